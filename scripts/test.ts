@@ -7,7 +7,7 @@
  * A file that fails beside others runs once more, alone, and that result counts: real time passes in these tests, and
  * another file may have had the processors.
  *
- *   bun scripts/test.ts [TEXT...]      only files whose path contains one of the texts, and no checks
+ *   bun scripts/test.ts [TEXT...]      only files whose path contains one of the texts, once, and no checks
  *
  * OVL_TEST_JOBS is how many processes run at a time: by default one for each processor, and one more since most of them
  * wait.
@@ -15,6 +15,7 @@
 import { readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { join } from "node:path"
+import { releasedProgram } from "../test/compat/released.ts"
 import { ROOT } from "./compile.ts"
 import { inParallel } from "./in-parallel.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
@@ -37,6 +38,10 @@ function testFiles(below: string, wanted: readonly string[]): string[] {
   const isWanted = (path: string) =>
     wanted.length === 0 ? !path.startsWith(LONG) : wanted.some((text) => path.includes(text))
   return paths.filter(isWanted).sort()
+}
+
+function sourceOf(file: string): string {
+  return readFileSync(join(ROOT, file), "utf8")
 }
 
 function rank(path: string): number {
@@ -84,13 +89,15 @@ async function main(wanted: readonly string[]): Promise<Tally> {
   const showOutput = wanted.length > 0
   const unit = [...testFiles("src", wanted), ...testFiles("scripts", wanted)]
   const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
-  const runsAlone = (file: string) => RUNS_ALONE.test(readFileSync(join(ROOT, file), "utf8"))
+  const runsAlone = (file: string) => RUNS_ALONE.test(sourceOf(file))
+  // Built here: it may need npm's registry, which an isolated process cannot reach.
+  if (isRoot && spanning.some((file) => sourceOf(file).includes("releasedProgram"))) releasedProgram()
   const again: (() => Promise<void>)[] = []
   const task = (title: string, files: string[], isolated: boolean) => {
     const alone = async () => addTally(total, await run(title, files, { isolated, showOutput }))
     const besideOthers = async () => {
       const tally = await run(title, files, { isolated, showOutput })
-      if (tally.failed === 0) addTally(total, tally)
+      if (tally.failed === 0 || wanted.length > 0) addTally(total, tally)
       else again.push(alone)
     }
     return { alone, besideOthers }

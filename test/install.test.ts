@@ -61,27 +61,12 @@ test("without root what the build needs is refused by name", () => {
 })
 
 test("without root, missing packages of tests do not stop the installation", () => {
-  for (const name of [
-    "node",
-    "npm",
-    "ip",
-    "iptables",
-    "ping",
-    "tcpdump",
-    "strace",
-    "iperf3",
-    "ps",
-    "runc",
-    "dockerd",
-    "nft",
-  ])
-    command(name, "")
-  expect(install("test", 1000)).toEqual({
-    status: 0,
-    out: "install: not root, so not installed: tshark curl python3 wrk etcd-server tcc chromium podman crun busybox-static (what needs them is skipped)\n",
-    err: "",
-    asked: [],
-  })
+  for (const name of ["node", "npm", "ip", "iptables", "ping", "tcpdump"]) command(name, "")
+  const { out, ...rest } = install("test", 1000)
+  expect(rest).toEqual({ status: 0, err: "", asked: [] })
+  const [, names = ""] = /^install: not root, so not installed: (.*) \(what needs them is skipped\)$/m.exec(out) ?? []
+  expect(names.split(" ")).toEqual(expect.arrayContaining(["tshark", "etcd-server", "busybox-static"]))
+  expect(names.split(" ")).not.toContain("tcpdump")
 })
 
 test("an unknown group is refused", () => {

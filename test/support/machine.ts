@@ -112,10 +112,14 @@ export class Background {
   /** Does nothing if the program has ended. */
   signal(name: NodeJS.Signals): void {
     const { pid } = this
-    // Pid 0 would signal the process group of this test.
-    if (pid !== null && pid > 1) process.kill(pid, name)
-    // `nsenter` stops with its child, and must be continued too.
-    if (name === "SIGCONT") process.kill(this.#child.pid, name)
+    try {
+      // Pid 0 would signal the process group of this test.
+      if (pid !== null && pid > 1) process.kill(pid, name)
+      // `nsenter` stops with its child, and must be continued too.
+      if (name === "SIGCONT") process.kill(this.#child.pid, name)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error
+    }
   }
 
   /** Resolves when stdout contains the text. Throws with the output if the program ends before, or after the timeout. */
