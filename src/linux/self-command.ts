@@ -1,4 +1,7 @@
-/** The command line that starts this program again: the compiled binary, or a checkout in the same Bun. */
+/**
+ * The command line that starts this program again: the compiled binary, or a checkout in the same Bun. A daemon must run it
+ * with `cwd: "/"`: Bun refuses to start in a directory that was deleted.
+ */
 export function selfCommand(args: string[]): string[] {
   const compiled = Bun.main.startsWith("/$bunfs/")
   return compiled ? [process.execPath, ...args] : [process.execPath, Bun.main, ...args]

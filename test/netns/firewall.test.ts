@@ -4,30 +4,13 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
+import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, type TwoHosts, twoHosts } from "./overlay-lab.ts"
 
 const OVL_VNI = 256
 const FOREIGN_VNI = 999
-/** Rules as nft(8) users write them: `iptables-save` prints neither table. */
-const NATIVE_RULES = `
-table ip nat {
-  chain POSTROUTING {
-    type nat hook postrouting priority 100; policy accept;
-    oifname "eth9" masquerade
-  }
-}
-table ip filter {
-  chain allowed {
-    ct state established,related accept
-    tcp dport 22 accept
-  }
-  chain input {
-    type filter hook input priority 0; policy accept;
-    jump allowed
-  }
-}`
 const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
 const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: EGRESS })
 

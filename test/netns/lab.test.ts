@@ -298,6 +298,12 @@ describeAsRoot("no trace", () => {
     expect(await machine.inventory()).toEqual(before)
   })
 
+  test("up works in a directory that a mount hides", async () => {
+    const hidden = "mkdir -p /run/a/b; cd /run/a/b; mount -t tmpfs cover /run/a"
+    const undo = "cd /; ovl lab down; umount /run/a; rm -r /run/a"
+    expect(done(await machine.run(["sh", "-ec", `${hidden}; trap '${undo}' EXIT; ovl lab up -q`]))).toBe("done")
+  })
+
   test("two labs side by side, removed with --all", async () => {
     const before = await machine.inventory()
     const ups = ["one", "two"].map((name) => machine.ovl("lab", "up", "--name", name))

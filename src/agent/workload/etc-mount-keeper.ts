@@ -60,7 +60,7 @@ export class EtcMountKeeper {
       const tasks = findMountNamespaces(this.#o.workloads(), this.#o.hidden)
       for (let at = 0; at < tasks.length; at += NAMESPACES_PER_PROCESS) {
         const { argv, env } = restoreCommand({ restore: tasks.slice(at, at + NAMESPACES_PER_PROCESS) })
-        await Bun.spawn(argv, { env, stdin: "ignore", stdout: "ignore", stderr: "ignore" }).exited
+        await Bun.spawn(argv, { env, cwd: "/", stdin: "ignore", stdout: "ignore", stderr: "ignore" }).exited
       }
     } catch (error) {
       this.#o.log.warn("cannot restore the mounts over /etc/resolv.conf in workloads", { why: messageOf(error) })

@@ -1,4 +1,5 @@
 /** The options of scheduled backups, shared by the commands that start or install a node. */
+import { resolve } from "node:path"
 import type { BackupSchedule } from "../../daemon/backup/backup-schedule.ts"
 import type { OptionTable, OptionValues } from "../option.ts"
 import { usageError } from "../usage-error.ts"
@@ -53,7 +54,7 @@ export function backupSchedule(options: OptionValues<typeof BACKUP_OPTIONS>): Ba
       "--backup-passphrase-file and --backup-recipient exclude each other",
       "leave one of them out",
     )
-  if (passphraseFile !== undefined) return { everyMs, dir, keep, seal: ["--passphrase-file", passphraseFile] }
+  if (passphraseFile !== undefined) return { everyMs, dir, keep, seal: ["--passphrase-file", resolve(passphraseFile)] }
   if (recipient !== undefined) return { everyMs, dir, keep, seal: ["--recipient", recipient] }
   throw usageError(
     "option_missing",

@@ -140,7 +140,7 @@ export const JOIN_OPTIONS = {
 
 /** Splits the SERVER argument: `192.168.1.51,192.168.1.52`. */
 export function splitServers(text: string | undefined): string[] {
-  return (text ?? "").split(",").filter((server) => server !== "")
+  return (text ?? "").split(/[\s,]+/).filter((server) => server !== "")
 }
 
 /** `sources` is that of the context. Errors: option_value_invalid. */

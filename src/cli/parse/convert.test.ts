@@ -23,6 +23,10 @@ test("text is never converted to a number", () => {
   expect(value({ kind: "text" }, "")).toBe("--it: it is empty")
 })
 
+test("items of a list may have blanks around them", () => {
+  expect(value({ kind: "list" }, "red, green ,blue")).toEqual(["red", "green", "blue"])
+})
+
 test("whole numbers and their limits", () => {
   expect(value({ kind: "integer" }, "256")).toBe(256)
   for (const wrong of ["x", "1.5", "-1", "0x10", "1e3", " 1", "9999999999999999"])

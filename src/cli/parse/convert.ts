@@ -94,7 +94,7 @@ function bounded(option: NumberOption, given: string, value: number): number {
 }
 
 function items(given: string, text: string): string[] {
-  const parts = text.split(",")
+  const parts = text.split(",").map((item) => item.trim())
   if (parts.includes("")) throw wrong(given, `"${text}" has an empty item`, "separate the items with single commas")
   return parts
 }

@@ -2,11 +2,14 @@
  * Runs `ovl backup save` in a process of its own: deriving a key from a passphrase takes a second of processor time, and
  * 256 MB, during which this server could not answer the others.
  */
+import { resolve } from "node:path"
 import { selfCommand } from "../../linux/self-command.ts"
 
 /** Rejects with the command's error message. */
 export async function saveInChild(path: string, seal: string[], socket: string): Promise<void> {
-  const child = Bun.spawn(selfCommand(["backup", "save", path, "--json", "--socket", socket, ...seal]), {
+  const args = ["backup", "save", resolve(path), "--json", "--socket", resolve(socket), ...seal]
+  const child = Bun.spawn(selfCommand(args), {
+    cwd: "/",
     stdin: "ignore",
     stdout: "ignore",
     stderr: "pipe",

@@ -26,6 +26,11 @@ export function enterHost(paths: LabPaths, host: string): void {
   const namespaces = openNamespaces(HOST_NAMESPACES, (kind) => paths.namespaceFile(host, kind))
   unshare(CLONE_FS)
   switchTo(namespaces)
+  restoreDirectory(directory)
+}
+
+/** Entering a mount namespace resets the working directory. The former one may be deleted, or hidden by a mount. */
+function restoreDirectory(directory: string): void {
   try {
     process.chdir(directory)
   } catch {
@@ -58,7 +63,7 @@ export function runAndReturn<T>(inside: () => T): T {
       // The runtime may have started a thread meanwhile, which shares them again.
       unshare(CLONE_FS)
       switchTo(home)
-      process.chdir(directory)
+      restoreDirectory(directory)
     } catch (error) {
       process.stderr.write(`ovl: cannot return from the namespaces of a lab host: ${String(error)}\n`)
       process.abort()
