@@ -23,6 +23,8 @@ export interface ClusterRecord {
   kvPrefix: string
   /** Raised when a server continues alone after a lost majority: nodes with a lower epoch are refused. */
   recoveryEpoch: number
+  /** New networks are secure unless the request says otherwise. */
+  secureByDefault?: boolean
   created: string
 }
 

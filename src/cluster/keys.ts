@@ -8,6 +8,7 @@ import { OvlError } from "../base/errors.ts"
 import { foldName } from "../model/names.ts"
 import type { PortMapping } from "../model/port-mapping.ts"
 import { dockerRecordKey, dockerRecordsPrefix } from "../model/docker-record.ts"
+import type { NodeRecord } from "../model/node.ts"
 
 export const OVL_PREFIX = "ovl/"
 export const KV_PREFIX = "kv/"
@@ -17,6 +18,8 @@ export const CLUSTER_KEY = "ovl/cluster"
 export const AUTHORITY_KEY = "ovl/authority"
 /** A `NetworksCursor`. */
 export const NETWORKS_CURSOR_KEY = "ovl/cursors/networks"
+/** The number of the tunnel address that was assigned last. */
+export const TUNNEL_CURSOR_KEY = "ovl/cursors/tunnel"
 
 export const NETWORKS_PREFIX = "ovl/networks/"
 export const ENDPOINTS_PREFIX = "ovl/endpoints/"
@@ -50,6 +53,9 @@ export const portKey = (nodeId: string, mapping: PortMapping, endpointId: string
 export const nodeKey = (id: string): string => `${NODES_PREFIX}${id}`
 export const nodeNameKey = (name: string): string => `ovl/node-names/${foldName(name)}`
 export const nodeAddressKey = (address: string): string => `ovl/node-addresses/${address.toLowerCase()}`
+/** Hosts behind different NATs may have the same address. */
+export const addressKeyOfNode = ({ id, address, nat }: NodeRecord): string =>
+  nodeAddressKey(nat ? `${address}%${id}` : address)
 export const aliveKey = (nodeId: string): string => `${ALIVE_PREFIX}${nodeId}`
 export const tokenKey = (id: string): string => `${TOKENS_PREFIX}${id}`
 

@@ -27,6 +27,7 @@ import { isMember, nodeName, updateNode } from "./nodes/nodes.ts"
 import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
 import { createToken, listTokens, removeToken, validToken } from "./nodes/tokens.ts"
+import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tunnels.ts"
 import { read } from "./records.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
@@ -181,6 +182,10 @@ function storedCalls(context: ClusterContext) {
     removeEndpoints: (ids) => removeEndpoints(context, ids),
     renameEndpoint: (names) => renameEndpoint(context, names),
     updateNode: (params) => updateNode(context, params),
+    updateTunnel: (params) => updateTunnel(context, params),
+    requestKeyRotation: (params) => requestKeyRotation(context, params),
+    setSecureByDefault: (params) => setSecureByDefault(context, params),
+    sourceAddress: async () => ({ address: null }),
     removeNode: (params) => removeNode(context, params),
     raft: async () => localRaftView(context),
     transferLeader: (params) => transferLeader(context, params),

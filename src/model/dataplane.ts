@@ -220,6 +220,8 @@ export interface ReplyTable {
 export interface FirewallState {
   /** VXLAN packets with these VNIs (null: all) are accepted from these VTEPs only. */
   vxlan: { port: number; vnis: readonly number[] | null; members: readonly string[] } | null
+  /** Packets from the WireGuard devices are accepted; the table `inet ovl-wg` restricts them. */
+  tunnel?: boolean
   egress: {
     /** `172.18.0.0/16`. */
     subnet: string

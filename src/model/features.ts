@@ -20,6 +20,8 @@ export const FEATURES = {
   endpoint_owners: "0.2.0",
   /** `ovl capture` and `ovl trace`. Older nodes take no part, the others do. */
   capture: "0.2.0",
+  /** The WireGuard tunnel: secure networks, and nodes behind NAT. */
+  tunnel: "0.2.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -2,6 +2,7 @@
 import type { ErrorCode } from "../base/codes/codes.ts"
 import { z } from "zod"
 import { nameSchema } from "./names.ts"
+import { tunnelPathSchema, tunnelRecordSchema, tunnelViewSchema } from "./tunnel/schemas.ts"
 
 export const roleSchema = z.enum(["server", "client"])
 export type Role = z.infer<typeof roleSchema>
@@ -24,6 +25,10 @@ export const nodeRecordSchema = z.object({
   bootId: z.string(),
   /** VNIs that devices of other programs have on this node. Nodes of version 0.1 do not report them. */
   usedVnis: z.array(z.int()).nullish(),
+  /** Other nodes cannot reach `address`, which need not be unique: all frames use the tunnel. */
+  nat: z.boolean().nullish(),
+  /** Present while the node takes part in the WireGuard tunnel. */
+  tunnel: tunnelRecordSchema.nullish(),
   joined: z.string(),
   /** SHA-256 of the node's certificate request: a join that is repeated after a lost answer is recognised by it. */
   joinHash: z.string().nullish(),
@@ -39,6 +44,17 @@ export const nodeViewSchema = z.object({
   leader: z.boolean(),
   state: z.enum(["alive", "failed", "left"]),
   version: z.string(),
+  /** Only for a node behind NAT. */
+  nat: z.boolean().optional(),
+  /** Only for a node with a tunnel. `path` and `relay` are those from the node that answers. */
+  tunnel: z
+    .object({
+      address: z.string(),
+      publicKey: z.string(),
+      path: tunnelPathSchema.optional(),
+      relay: z.string().nullable().optional(),
+    })
+    .optional(),
 })
 export type NodeView = z.infer<typeof nodeViewSchema>
 
@@ -85,6 +101,8 @@ export const statusViewSchema = z.object({
   }),
   /** Only on servers with scheduled backups: when the newest one was made. */
   backup: z.object({ newest: z.string().nullable() }).optional(),
+  /** Only while this node has a tunnel. */
+  tunnel: tunnelViewSchema.optional(),
   health: z.enum(["ok", "degraded"]),
   problems: z.array(problemSchema),
 })

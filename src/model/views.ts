@@ -10,15 +10,18 @@ import type { Egress, EndpointRecord, EndpointView } from "./endpoint.ts"
 import { nodesWithout } from "./features.ts"
 import type { NetworkRecord, NetworkView } from "./network.ts"
 import type { NodeRecord, NodeView } from "./node.ts"
+import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
+import { isMemberBehindNat } from "./tunnel/usage.ts"
 
-/** Size of the outer headers between VTEPs of this node's address family, in bytes. */
-export function vxlanOverhead(node: Pick<NodeRecord, "address">): number {
+/** Size of the outer headers on an underlay of this node's address family, in bytes. The tunnel carries IPv4. */
+export function vxlanOverhead(node: Pick<NodeRecord, "address">, tunnelled = false): number {
+  if (tunnelled) return VXLAN_OVERHEAD_V4_BYTES + WIREGUARD_OVERHEAD_BYTES[familyOf(node.address)]
   return isIpv6(node.address) ? VXLAN_OVERHEAD_V6_BYTES : VXLAN_OVERHEAD_V4_BYTES
 }
 
 /** The largest MTU that an overlay over the node's underlay can have, in bytes. */
-export function overlayMtu(node: Pick<NodeRecord, "address" | "underlayMtu">): number {
-  return Math.max(MTU_MIN_BYTES, node.underlayMtu - vxlanOverhead(node))
+export function overlayMtu(node: Pick<NodeRecord, "address" | "underlayMtu">, tunnelled = false): number {
+  return Math.max(MTU_MIN_BYTES, node.underlayMtu - vxlanOverhead(node, tunnelled))
 }
 
 /** The member with the smallest underlay MTU. */
@@ -35,13 +38,18 @@ export function narrowestMember(nodes: Iterable<NodeRecord>): NodeRecord | undef
  * the network can carry. `nodeId` is a node that is about to have one. A network without endpoints has the smallest MTU of
  * all members, as have all networks while a member does not know the feature `mtu_by_network`.
  */
-export function networkMtu(catalog: Catalog, network: Pick<NetworkRecord, "id" | "mtu">, nodeId?: string): number {
+export function networkMtu(
+  catalog: Catalog,
+  network: Pick<NetworkRecord, "id" | "mtu"> & { secure?: boolean },
+  nodeId?: string,
+): number {
   if (network.mtu !== 0) return network.mtu
   const { narrowest, isByNetwork } = underlayOf(catalog)
   const ids = isByNetwork ? new Set([...catalog.nodesOf(network.id), ...(nodeId === undefined ? [] : [nodeId])]) : []
   const nodes = [...ids].map((id) => catalog.nodes.get(id)).filter((node) => node !== undefined)
   const decisive = narrowestMember(nodes) ?? narrowest
-  return decisive ? overlayMtu(decisive) : ETHERNET_MTU_BYTES - VXLAN_OVERHEAD_V4_BYTES
+  const tunnelled = network.secure || nodes.some(isMemberBehindNat)
+  return decisive ? overlayMtu(decisive, tunnelled) : ETHERNET_MTU_BYTES - VXLAN_OVERHEAD_V4_BYTES
 }
 
 interface Underlay {
@@ -129,6 +137,8 @@ export function nodeView(catalog: Catalog, node: NodeRecord, leaderId: string | 
     leader: node.id === leaderId,
     state: nodeState(catalog, node),
     version: node.version,
+    ...(node.nat && { nat: true }),
+    ...(node.tunnel && { tunnel: { address: node.tunnel.address, publicKey: node.tunnel.publicKey } }),
   }
 }
 

@@ -124,7 +124,12 @@ export interface NewVeth extends NewLink {
   peer: NewVethPeer
 }
 
-export type LinkSpec = NewBridge | NewVxlan | NewVeth
+/** Configured by `wireguard.ts`. */
+export interface NewWireguard extends NewLink {
+  kind: "wireguard"
+}
+
+export type LinkSpec = NewBridge | NewVxlan | NewVeth | NewWireguard
 
 /** Changes to an existing link. */
 export interface LinkChange {
@@ -229,7 +234,7 @@ export function add(target: RequestTarget, spec: LinkSpec): void {
   const data = writer.nest(IFLA_INFO_DATA)
   if (spec.kind === "bridge") putBridge(writer, spec)
   else if (spec.kind === "vxlan") putVxlan(writer, spec)
-  else putVethPeer(writer, spec.peer, spec.queues)
+  else if (spec.kind === "veth") putVethPeer(writer, spec.peer, spec.queues)
   writer.endNest(data)
   writer.endNest(info)
   target.end()

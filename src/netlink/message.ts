@@ -126,6 +126,13 @@ export class MessageWriter {
     this.pad()
   }
 
+  attributeBytes(type: number, value: Uint8Array): void {
+    this.attribute(type, value.length)
+    this.bytes.set(value, this.position)
+    this.position += value.length
+    this.pad()
+  }
+
   attributeMac(type: number, mac: string): void {
     this.attribute(type, 6)
     this.view.setUint32(this.position + 4, 0, true)
@@ -216,6 +223,12 @@ export class AttributeReader {
   u32(): number {
     this.need(4)
     return this.view.getUint32(this.start, true)
+  }
+
+  /** Exact up to 2^53. */
+  u64(): number {
+    this.need(8)
+    return Number(this.view.getBigUint64(this.start, true))
   }
 
   i32(): number {

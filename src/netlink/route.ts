@@ -47,6 +47,8 @@ export interface RouteSpec {
   /** `10.0.0.0/8`, an address alone, or `default`. */
   dst: string
   via?: string
+  /** Default: unicast. */
+  type?: "unreachable"
   /** Index of the outgoing interface. */
   index?: number
   /** Preferred source address. */
@@ -88,7 +90,7 @@ function put(target: RequestTarget, type: number, flags: number, spec: RouteSpec
   const dst = spec.dst === "default" ? null : splitPrefix(spec.dst)
   const deleting = type === RTM_DELROUTE
   // As `ip` does: scope link without a gateway, and any scope for deletions.
-  const natural = spec.via === undefined && family === AF_INET ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE
+  const natural = spec.via === undefined && !spec.type && family === AF_INET ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE
   const table = spec.table ?? RT_TABLE_MAIN
   assert(table > 0, `netlink: routing table ${table}`)
   const writer = target.begin(type, flags)
@@ -99,7 +101,7 @@ function put(target: RequestTarget, type: number, flags: number, spec: RouteSpec
   writer.u8(table < 256 ? table : 0)
   writer.u8(deleting ? (spec.protocol ?? 0) : (spec.protocol ?? RTPROT_BOOT))
   writer.u8(spec.scope ?? (deleting ? RT_SCOPE_NOWHERE : natural))
-  writer.u8(deleting ? 0 : RTN_UNICAST)
+  writer.u8(spec.type ? TYPES.indexOf(spec.type) : deleting ? 0 : RTN_UNICAST)
   writer.u32(0)
   if (dst !== null && dst.length > 0) writer.attributeAddress(RTA_DST, dst.address)
   if (spec.via !== undefined) writer.attributeAddress(RTA_GATEWAY, spec.via)

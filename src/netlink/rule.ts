@@ -4,6 +4,7 @@ import { NLM_F_CREATE, NLM_F_EXCL } from "./constants.ts"
 import { NetlinkError } from "./errors.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
+import { splitPrefix } from "./address-bytes.ts"
 
 const RTM_NEWRULE = 32
 const RTM_DELRULE = 33
@@ -11,6 +12,7 @@ const RTM_GETRULE = 34
 /** `struct fib_rule_hdr`. */
 const FIB_RULE_HDR_BYTES = 12
 const FR_ACT_TO_TBL = 1
+const FRA_DST = 1
 const FRA_SRC = 2
 const FRA_IIFNAME = 3
 const FRA_PRIORITY = 6
@@ -29,34 +31,49 @@ export interface MarkRule {
   priority: number
 }
 
+/** Packets to the IPv4 prefix `dst` use `table`. */
+export interface DestinationRule {
+  dst: string
+  table: number
+  priority: number
+}
+
 export interface Rule extends Omit<MarkRule, "device"> {
   /** The incoming interface; null: any. */
   device: string | null
   /** Source prefix; null: any. */
   source: string | null
+  /** Destination prefix; left out: any. */
+  dst?: string
   /** The source is its only condition. */
   bySourceOnly: boolean
 }
 
-function put(target: RequestTarget, type: number, flags: number, { device, mark, mask, table, priority }: MarkRule) {
+function put(target: RequestTarget, type: number, flags: number, spec: MarkRule | DestinationRule) {
+  const { table, priority } = spec
+  const dst = "dst" in spec ? splitPrefix(spec.dst) : null
   const writer = target.begin(type, flags)
-  for (const byte of [familyNumber(4), 0, 0, 0, table < 256 ? table : 0, 0, 0, FR_ACT_TO_TBL]) writer.u8(byte)
+  for (const byte of [familyNumber(4), dst?.length ?? 0, 0, 0, table < 256 ? table : 0, 0, 0, FR_ACT_TO_TBL])
+    writer.u8(byte)
   writer.u32(0)
-  writer.attributeString(FRA_IIFNAME, device)
   writer.attributeU32(FRA_PRIORITY, priority)
-  writer.attributeU32(FRA_FWMARK, mark)
-  writer.attributeU32(FRA_FWMASK, mask)
+  if (dst) writer.attributeAddress(FRA_DST, dst.address)
+  if ("mark" in spec) {
+    writer.attributeString(FRA_IIFNAME, spec.device)
+    writer.attributeU32(FRA_FWMARK, spec.mark)
+    writer.attributeU32(FRA_FWMASK, spec.mask)
+  }
   writer.attributeU32(FRA_TABLE, table)
   target.end()
 }
 
 /** EEXIST if there is an equal one. */
-export function add(target: RequestTarget, spec: MarkRule): void {
+export function add(target: RequestTarget, spec: MarkRule | DestinationRule): void {
   put(target, RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, spec)
 }
 
 /** ENOENT if there is none. */
-export function del(target: RequestTarget, spec: MarkRule): void {
+export function del(target: RequestTarget, spec: MarkRule | DestinationRule): void {
   put(target, RTM_DELRULE, 0, spec)
 }
 
@@ -93,6 +110,7 @@ function decode(message: ReceivedMessage): Rule | null {
   while (attributes.next()) {
     if (!UNRESTRICTING.has(attributes.type)) rule.bySourceOnly = false
     if (attributes.type === FRA_SRC) rule.source = `${attributes.address()}/${sourceLength}`
+    else if (attributes.type === FRA_DST) rule.dst = `${attributes.address()}/${targetLength}`
     else if (attributes.type === FRA_IIFNAME) rule.device = attributes.string()
     else if (attributes.type === FRA_PRIORITY) rule.priority = attributes.u32()
     else if (attributes.type === FRA_FWMARK) rule.mark = attributes.u32()

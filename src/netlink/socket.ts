@@ -53,6 +53,10 @@ const NETLINK_DUMP_RETRIES_MAX = 16
 export interface NetlinkSocketOptions {
   /** A path (`/run/netns/x`) or an open descriptor; this thread's own namespace if left out. */
   namespace?: NamespaceRef
+  /** NETLINK_*; default: NETLINK_ROUTE. */
+  family?: number
+  /** Renders a refused request of another family. */
+  describe?: (request: Uint8Array) => string
 }
 
 /** Dump parts have up to 32 KiB; a single object may need more. */
@@ -74,17 +78,18 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
     /** The descriptor, bound to its namespace. */
     readonly fd: number,
     private readonly port: number,
+    private readonly describe: (request: Uint8Array) => string,
   ) {}
 
   /** Throws `LinuxError` if the namespace does not exist or cannot be entered. */
   static open(options: NetlinkSocketOptions = {}): NetlinkSocket {
-    const fd = openNetlink(NETLINK_ROUTE, options.namespace, NETLINK_RECEIVE_BUFFER_BYTES)
+    const fd = openNetlink(options.family ?? NETLINK_ROUTE, options.namespace, NETLINK_RECEIVE_BUFFER_BYTES)
     try {
       for (const option of [NETLINK_EXT_ACK, NETLINK_CAP_ACK, NETLINK_GET_STRICT_CHK]) {
         setsockopt(fd, SOL_NETLINK, option, 1)
       }
       const port = new DataView(getsockname(fd, SOCKADDR_NL_BYTES).buffer).getUint32(4, true)
-      return new NetlinkSocket(fd, port)
+      return new NetlinkSocket(fd, port, options.describe ?? describeRequest)
     } catch (error) {
       close(fd)
       throw error
@@ -182,7 +187,7 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
         const error = view.getInt32(at + NLMSG_HEADER_BYTES, true)
         if (error === 0) continue
         const text = extendedText(slots.arena, view, at, length)
-        failures.push(new NetlinkError(describeRequest(nthMessage(requests, place)), -error, text, firstIndex + place))
+        failures.push(new NetlinkError(this.describe(nthMessage(requests, place)), -error, text, firstIndex + place))
       }
     }
     return failures
@@ -272,7 +277,7 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
     if (error === 0) return
     const at = message.start - NLMSG_HEADER_BYTES
     const text = extendedText(message.bytes, message.view, at, message.end - at)
-    throw new NetlinkError(describeRequest(this.writer.bytes.subarray(0, this.writer.position)), -error, text, 0)
+    throw new NetlinkError(this.describe(this.writer.bytes.subarray(0, this.writer.position)), -error, text, 0)
   }
 }
 

@@ -15,6 +15,7 @@ import type {
   PublishedPort,
 } from "../model/dataplane.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
+import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 
 /** The frames that a network's ports may send. */
 export function networkAntiSpoof(
@@ -45,10 +46,13 @@ export function desiredFirewall(
   published: readonly PublishedPort[] = [],
   ipv6: NonNullable<FirewallState["egress"]>["ipv6"] = null,
 ): FirewallState {
-  const members = [...catalog.nodes.values()].filter((node) => node.state === "member").map((node) => node.address)
+  const members = [...catalog.nodes.values()]
+    .filter((node) => node.state === "member" && !node.nat)
+    .map((node) => node.address)
   const vnis = [...catalog.networks.values()].map(({ vni }) => vni)
   return {
     vxlan: hasNetworks ? { port: VXLAN_PORT, vnis: vnis.sort((a, b) => a - b), members: members.sort() } : null,
+    ...(clusterUsesTunnel(catalog) && { tunnel: true }),
     egress: egress && {
       subnet: formatCidr(subnetOf(parseInterfaceAddress(egress.address))),
       ...(egress.sources?.length ? { sources: egress.sources } : {}),

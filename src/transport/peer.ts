@@ -20,6 +20,8 @@ export interface PeerIdentity {
 /** `peer` is null for a caller without a certificate; such a caller can only reach the method `join`. */
 export interface CallContext {
   peer: PeerIdentity | null
+  /** `ADDR:PORT` that the connection comes from. */
+  address?: string
 }
 
 /** Must match on both sides of a connection; exceptions are described in `session/greeting.ts`. */

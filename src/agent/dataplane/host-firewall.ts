@@ -12,6 +12,7 @@ import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
 import type { Repair } from "./repair-tracker.ts"
+import { addressingOf, clusterUsesTunnel } from "../../model/tunnel/usage.ts"
 
 /** Rules listed in the report of one repair. */
 export const REPORTED_RULES_MAX = 5
@@ -65,13 +66,13 @@ export class HostFirewall {
 
   #keyOf(networks: boolean, egress: boolean): string {
     const { catalog } = this.#o
-    const members = networks ? [...catalog.nodes.values()].map((node) => `${node.state} ${node.address}`).join() : ""
+    const members = networks ? [...catalog.nodes.values()].map(addressingOf).join() : ""
     const vnis = networks ? [...catalog.networks.values()].map(({ vni }) => vni).join() : ""
     const published = egress
       ? this.#wantedPorts().map((each) => `${formatPortMapping(each)} ${each.to} ${each.to6}`)
       : []
     const ipv6 = egress ? this.#o.egressIpv6() : null
-    return `${networks} ${egress} ${members} ${vnis} ${published.join()} ${ipv6}`
+    return `${networks} ${egress} ${members} ${vnis} ${published.join()} ${ipv6} ${clusterUsesTunnel(catalog)}`
   }
 
   #wantedPorts(): PublishedPort[] {

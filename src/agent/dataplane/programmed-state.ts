@@ -25,6 +25,7 @@ import {
   removeNetwork,
   removePort,
 } from "../../overlay/operations.ts"
+import { addressingOf } from "../../model/tunnel/usage.ts"
 
 interface ProgrammedNetwork {
   netns: string
@@ -91,7 +92,7 @@ export class ProgrammedState {
 
   recordNodes(): void {
     this.#nodes.clear()
-    for (const node of this.#catalog.nodes.values()) this.#nodes.set(node.id, `${node.state} ${node.address}`)
+    for (const node of this.#catalog.nodes.values()) this.#nodes.set(node.id, addressingOf(node))
   }
 
   /** True for a change that affects many rows: a node's address or membership. */
@@ -102,7 +103,7 @@ export class ProgrammedState {
   #nodeMoved(id: string): boolean {
     const before = this.#nodes.get(id)
     const node = this.#catalog.nodes.get(id)
-    const now = node ? `${node.state} ${node.address}` : undefined
+    const now = node ? addressingOf(node) : undefined
     return before !== undefined && before !== now
   }
 

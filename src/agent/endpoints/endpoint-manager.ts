@@ -44,6 +44,8 @@ export interface EndpointManagerOptions {
   dataplane: DataPlane
   kernel: Kernel
   pendingRemovals: PendingRemovals
+  /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
+  tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
   nodeId: string
   events: EventBus
   clock: Clock
@@ -449,9 +451,11 @@ export class EndpointManager {
     specs: EndpointSpec[],
     egress: { index: number; ifname: string; ipv6: boolean } | null,
   ): Promise<EndpointRecord[]> {
-    const { replica, pendingRemovals, random } = this.#o
+    const { replica, pendingRemovals, random, tunnel } = this.#o
+    const networkIds = [...new Set(specs.map((spec) => spec.networkId))]
+    await tunnel?.prepare(networkIds)
     // All endpoints of the network must be known before its first local endpoint is programmed.
-    const release = await replica.holdNetworks([...new Set(specs.map((spec) => spec.networkId))])
+    const release = await replica.holdNetworks(networkIds)
     // A pending removal may still hold the requested name.
     if (pendingRemovals.size > 0) await pendingRemovals.send()
     let reserved: Egress | null = null
@@ -464,7 +468,9 @@ export class EndpointManager {
         egress: index === egress?.index ? reserved : null,
       }))
       ports = this.#capacity.reserve(wanted)
-      return await this.#records.create(wanted, () => this.#egress.reportSubnet(reserved))
+      const records = await this.#records.create(wanted, () => this.#egress.reportSubnet(reserved))
+      await tunnel?.awaitHandshakes(networkIds)
+      return records
     } finally {
       ports?.release()
       if (reserved) this.#egress.release(reserved)

@@ -19,6 +19,7 @@ import { PEER_CODES } from "./peers.ts"
 import type { CodeRow, CodeTable } from "./row.ts"
 import { SERVICE_CODES } from "./service.ts"
 import { STORE_CODES } from "./store.ts"
+import { TUNNEL_CODES } from "./tunnel.ts"
 import { VALUE_CODES } from "./values.ts"
 import { WORKLOAD_CODES } from "./workloads.ts"
 
@@ -39,6 +40,7 @@ const SUBJECTS = [
   { title: "Workloads and endpoints", codes: WORKLOAD_CODES },
   { title: "Docker", codes: DOCKER_CODES },
   { title: "Container runtimes", codes: CONTAINER_CODES },
+  { title: "Encryption and NAT", codes: TUNNEL_CODES },
   { title: "Health", codes: HEALTH_CODES },
   { title: "Joining", codes: JOINING_CODES },
   { title: "Service and audit", codes: SERVICE_CODES },

@@ -31,6 +31,7 @@ import * as keys from "../keys.ts"
 import { networkNotFound } from "../networks/errors.ts"
 import { memberNode } from "../nodes/nodes.ts"
 import type { EndpointSpec } from "../cluster.ts"
+import { checkMayJoinNetwork } from "../nodes/tunnels.ts"
 
 /**
  * Attempts to find a free MAC for an endpoint without an IPv4 address. Each is taken with a chance of one in millions.
@@ -83,6 +84,7 @@ export class EndpointCreation {
     const byId = new Map<string, EndpointRecord>()
     for (const request of requests) for (const address of request.addresses) this.#reserveAddress(request, address)
     for (const request of requests) byId.set(request.id, this.#create(request, this.#chooseAddresses(request)))
+    for (const { spec } of requests) this.#checkTunnel(spec)
     for (const { network, cursor, cursorRevision } of this.#allocations.values()) {
       const key = keys.addressCursorKey(network.id)
       this.#compare.push({ key, modRevision: cursorRevision }, { key: keys.networkKey(network.id), exists: true })
@@ -199,6 +201,11 @@ export class EndpointCreation {
       if (!macs.has(mac) && !this.#store.get(keys.macKey(network.id, mac))) return mac
     }
     throw new OvlError("macs_exhausted", `address ${first}: no free MAC found`, { hint: "choose one with --mac" })
+  }
+
+  #checkTunnel({ networkId, nodeId }: EndpointSpec): void {
+    const { network } = this.#allocationFor(networkId)
+    if (network.secure) checkMayJoinNetwork(memberNode(this.#store, nodeId).node, network)
   }
 
   /** Compares the node's record: a node that leaves at the same moment gets no endpoint. */

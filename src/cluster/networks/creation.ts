@@ -18,12 +18,13 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../keys.ts"
-import { NETWORKS_LOCK } from "../locks.ts"
+import { NETWORKS_LOCK, NODES_LOCK } from "../locks.ts"
 import { put, readVersioned, recordsWithPrefix } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./cursor.ts"
 import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./errors.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "./validate.ts"
+import { requireTunnelFeature } from "../nodes/tunnels.ts"
 
 /**
  * Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large, and those of checkNetworkSpec.
@@ -35,12 +36,16 @@ export async function createNetwork(
   checkNetworkSpec(spec)
   const id = randomHex(context.random, 64)
   const created = timestamp(context.clock)
-  const decided = await context.transactions.run([NETWORKS_LOCK], () => decideNetwork(context.store, spec, id, created))
+  const decided = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
+    decideNetwork(context.store, spec, id, created),
+  )
   return { network: decided.result, revision: decided.revision }
 }
 
 function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: string): Decision<NetworkRecord> {
-  const { kvPrefix } = clusterRecord(store)
+  const { kvPrefix, secureByDefault = false } = clusterRecord(store)
+  const secure = spec.secure ?? secureByDefault
+  if (secure) requireTunnelFeature(store, "--secure")
   const nameKey = keys.networkNameKey(DEFAULT_TENANT, spec.name)
   if (store.get(nameKey)) throw networkNameTaken(spec.name)
   const { value: cursor = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(
@@ -49,7 +54,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
   )
   if (cursor.count >= NETWORKS_MAX) throw networksExhausted()
   const nodes = [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)]
-  checkMtuFits(spec.mtu, nodes)
+  checkMtuFits(spec.mtu, nodes, secure)
   const { addresses, number } = chooseSubnets(store, spec, cursor, nodes)
   checkEgressClash(spec, addresses.subnets, nodes)
   const { vni, last } = chooseVni(store, spec, cursor, nodes)
@@ -61,7 +66,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
     ...addresses,
     mtu: spec.mtu ?? 0,
     internal: spec.internal ?? false,
-    secure: false,
+    secure,
     multicast: spec.multicast ?? false,
     ...(spec.allowSpoof ? { allowSpoof: true } : {}),
     labels: spec.labels ?? {},

@@ -8,7 +8,7 @@ import type { NetworkRecord } from "../../model/network.ts"
 import type { Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import * as keys from "../keys.ts"
-import { NETWORKS_LOCK } from "../locks.ts"
+import { NETWORKS_LOCK, NODES_LOCK } from "../locks.ts"
 import { put, readVersioned } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { Decision } from "../transactions.ts"
@@ -16,6 +16,7 @@ import { networkOperations } from "./creation.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./cursor.ts"
 import { networkNameTaken, vniTaken } from "./errors.ts"
 import { checkNetworkSpec } from "./validate.ts"
+import { requireTunnelFeature } from "../nodes/tunnels.ts"
 
 /** Errors: network_name_taken, vni_taken (conflict), and those of checkNetworkSpec. */
 export async function restoreNetwork(
@@ -24,13 +25,16 @@ export async function restoreNetwork(
 ): Promise<{ revision: number }> {
   const { name, vni, mtu, subnets, ipRange, labels } = network
   checkNetworkSpec({ name, vni, mtu: mtu || undefined, subnets, ipRange: ipRange ?? undefined, labels })
-  const { revision } = await context.transactions.run([NETWORKS_LOCK], () => decideNetwork(context.store, network))
+  const { revision } = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
+    decideNetwork(context.store, network),
+  )
   return { revision }
 }
 
 function decideNetwork(store: Store, network: NetworkRecord): Decision<null> {
   const networkKey = keys.networkKey(network.id)
   if (store.get(networkKey)) return { compare: [], operations: [], result: null }
+  if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
   const nameKey = keys.networkNameKey(network.tenant, network.name)
   if (store.get(nameKey)) throw networkNameTaken(network.name)
   const vniKey = keys.vniKey(network.vni)

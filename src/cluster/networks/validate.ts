@@ -49,14 +49,15 @@ function checkMtu(mtu: number): void {
 }
 
 /** Errors: `mtu_too_large` (invalid), naming the member with the smallest underlay MTU. */
-export function checkMtuFits(mtu: number | undefined, nodes: Iterable<NodeRecord>): void {
+export function checkMtuFits(mtu: number | undefined, nodes: Iterable<NodeRecord>, secure: boolean): void {
   const narrowest = narrowestMember(nodes)
-  if (mtu === undefined || !narrowest || mtu <= overlayMtu(narrowest)) return
+  if (mtu === undefined || !narrowest || mtu <= overlayMtu(narrowest, secure)) return
   const { name, underlayMtu } = narrowest
-  const why = `node ${name} has an underlay MTU of ${underlayMtu}, less ${vxlanOverhead(narrowest)} for VXLAN`
+  const headers = secure ? "VXLAN and WireGuard" : "VXLAN"
+  const why = `node ${name} has an underlay MTU of ${underlayMtu}, less ${vxlanOverhead(narrowest, secure)} for ${headers}`
   throw new OvlError("mtu_too_large", `MTU ${mtu}: ${why}`, {
     kind: "invalid",
-    hint: `the largest that every node can carry is ${overlayMtu(narrowest)}`,
+    hint: `the largest that every node can carry is ${overlayMtu(narrowest, secure)}`,
   })
 }
 

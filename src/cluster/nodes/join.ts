@@ -6,6 +6,8 @@ import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
+import { nodesWithout } from "../../model/features.ts"
+import { isTranslated } from "../../model/tunnel/nat.ts"
 import { checkName } from "../../model/names.ts"
 import { type NodeRecord, raftIdOf } from "../../model/node.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
@@ -17,9 +19,10 @@ import type { Decision } from "../transactions.ts"
 import * as keys from "../keys.ts"
 import { NODES_LOCK } from "../locks.ts"
 import type { JoinAnswer, JoinRequest } from "../cluster.ts"
-import { checkAddressFamily, checkAddressFree, checkNodeAddress } from "./nodes.ts"
+import { checkAddressFamily, checkAddressUsable, checkNodeAddress, mayBeBehindNat } from "./nodes.ts"
 import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, validToken } from "./tokens.ts"
+import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels.ts"
 
 /** Attempts to find a free id for a new node. A conflict has never been seen. */
 export const MEMBER_ID_ATTEMPTS_MAX = 8
@@ -86,7 +89,15 @@ function newNode(context: ClusterContext, request: JoinRequest): NodeRecord {
     bootId: request.bootId,
     joined: timestamp(context.clock),
     joinHash: joinHash(request),
+    ...(isBehindNat(context.store, request) && { nat: true }),
   }
+}
+
+/** Detected NAT is ignored where the tunnel cannot be used; the probes after the join then report the blocked paths. */
+function isBehindNat(store: Store, request: JoinRequest): boolean {
+  if (request.nat != null) return request.nat
+  if (!request.localAddresses || !isTranslated(request.source ?? null, request.localAddresses)) return false
+  return mayBeBehindNat(request) && nodesWithout(storedMembers(store), "tunnel").length === 0
 }
 
 /** An id whose Raft id (see `raftIdOf`) belongs to no present server and to no node with a record. */
@@ -122,7 +133,7 @@ function checkToken(context: ClusterContext, request: JoinRequest) {
   })
 }
 
-/** Errors: name_taken, address_taken, address_family. */
+/** Errors: name_taken, address_taken, address_family, nodes_too_old, nat_unsupported. */
 function checkFree(store: Store, node: NodeRecord): void {
   if (store.get(keys.nodeNameKey(node.name)) && !formerNodeNamed(store, node.name)) {
     throw new OvlError("name_taken", `node ${node.name}: the name is taken`, {
@@ -130,7 +141,9 @@ function checkFree(store: Store, node: NodeRecord): void {
       hint: `choose another with --name; if that node no longer exists, remove it first: ovl node rm ${node.name}`,
     })
   }
-  checkAddressFree(store, node.address)
+  checkKnowsTunnel(store, node)
+  if (node.nat) requireTunnelFeature(store, "--nat")
+  checkAddressUsable(store, node)
   checkAddressFamily(store, node.address, node.id)
 }
 
@@ -149,7 +162,7 @@ function decideJoin(context: ClusterContext, request: JoinRequest, node: NodeRec
   const compare: Compare[] = [
     { key: keys.tokenKey(token.id), modRevision },
     { key: nameKey, modRevision: store.get(nameKey)?.modRevision ?? 0 },
-    { key: keys.nodeAddressKey(node.address), exists: false },
+    { key: keys.addressKeyOfNode(node), exists: false },
   ]
   const operations = nodeOperations(node)
   if (former) operations.push(remove(keys.nodeKey(former.id)))
@@ -165,7 +178,7 @@ export function nodeOperations(node: NodeRecord): Operation[] {
   return [
     put(keys.nodeKey(node.id), node),
     put(keys.nodeNameKey(node.name), node.id),
-    put(keys.nodeAddressKey(node.address), node.id),
+    put(keys.addressKeyOfNode(node), node.id),
   ]
 }
 

@@ -48,12 +48,12 @@ function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["fac
   if (JSON.stringify(changed) === JSON.stringify(node)) return { compare: [], operations: [], result: null }
   const compare: Compare[] = [{ key: keys.nodeKey(id), modRevision }]
   const operations: Operation[] = [put(keys.nodeKey(id), changed)]
-  if (keys.nodeAddressKey(changed.address) !== keys.nodeAddressKey(node.address)) {
-    checkAddressFree(store, changed.address)
+  if (keys.addressKeyOfNode(changed) !== keys.addressKeyOfNode(node)) {
+    checkAddressUsable(store, changed)
     if (familyOf(changed.address) !== familyOf(node.address)) checkAddressFamily(store, changed.address, id)
-    const key = keys.nodeAddressKey(changed.address)
+    const key = keys.addressKeyOfNode(changed)
     compare.push({ key, exists: false })
-    operations.push(put(key, id), remove(keys.nodeAddressKey(node.address)))
+    operations.push(put(key, id), remove(keys.addressKeyOfNode(node)))
   }
   return { compare, operations, result: null }
 }
@@ -83,8 +83,21 @@ export function checkAddressFamily(store: Store, address: string, nodeId: string
   }
 }
 
-/** Errors: `address_taken` (conflict). */
-export function checkAddressFree(store: Store, address: string): void {
+export function mayBeBehindNat({ role, address }: Pick<NodeRecord, "role" | "address">): boolean {
+  return role === "client" && familyOf(address) === 4
+}
+
+/** Errors: address_taken, nat_unsupported (conflict). */
+export function checkAddressUsable(store: Store, node: NodeRecord): void {
+  if (!node.nat) return checkAddressFree(store, node.address)
+  if (mayBeBehindNat(node)) return
+  throw new OvlError("nat_unsupported", `node ${node.name}: only a client with an IPv4 address can be behind NAT`, {
+    kind: "conflict",
+    hint: "leave --nat out",
+  })
+}
+
+function checkAddressFree(store: Store, address: string): void {
   const owner = read<string>(store, keys.nodeAddressKey(address))
   if (owner === undefined) return
   throw new OvlError("address_taken", `address ${address}: in use by node ${nodeName(store, owner)}`, {

@@ -40,10 +40,10 @@ function decideLeaving(store: Store, id: string): Decision<NodeRecord> {
   if (!node) throw nodeNotFound(id)
   if (node.state === "left") return { compare: [], operations: [], result: node }
   checkNotLastServer(store, node)
-  const left: NodeRecord = { ...node, state: "left", voter: false }
+  const left: NodeRecord = { ...node, state: "left", voter: false, tunnel: undefined }
   return {
     compare: [{ key: keys.nodeKey(id), modRevision }],
-    operations: [put(keys.nodeKey(id), left), remove(keys.nodeAddressKey(node.address)), remove(keys.aliveKey(id))],
+    operations: [put(keys.nodeKey(id), left), remove(keys.addressKeyOfNode(node)), remove(keys.aliveKey(id))],
     result: node,
   }
 }

@@ -19,6 +19,7 @@ import { pingReportSchema, pingRoundSchema } from "../../model/diagnostics/ping.
 import { probeOrderSchema, probeReportSchema } from "../../model/diagnostics/probe.ts"
 import { traceReportSchema, traceRoundSchema } from "../../model/diagnostics/trace.ts"
 import { raftViewSchema } from "../../model/raft.ts"
+import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
 import * as schemas from "./schemas.ts"
@@ -271,6 +272,33 @@ export const METHODS = {
     decidedBy: "leader",
     repeatable: true,
     nodes: (params) => [params.id],
+  }),
+  /**
+   * Records the node's WireGuard keys, and the first time assigns its tunnel address; null removes both. This and the
+   * next three calls belong to the feature `tunnel`. Errors: node_not_found, not_member, tunnel_key_taken.
+   */
+  updateTunnel: method({
+    params: z.strictObject({ id, facts: tunnelFactsSchema.nullable() }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+    nodes: (params) => [params.id],
+  }),
+  /** Asks a node to change its key. Errors: node_not_found, not_member, tunnel_missing, rotation_refused. */
+  requestKeyRotation: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
+  /** Errors: nodes_too_old. */
+  setSecureByDefault: method({
+    params: z.strictObject({ enabled: z.boolean() }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+  }),
+  /** The source address of the caller's connection, as the server sees it; null without a connection. */
+  sourceAddress: method({
+    params: nothing,
+    answer: z.object({ address: z.string().nullable() }),
+    decidedBy: "any",
+    repeatable: true,
   }),
   /**
    * Ends a membership: a server leaves Raft first, then the node's endpoints are withdrawn. With `leave` the record

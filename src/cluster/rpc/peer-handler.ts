@@ -24,8 +24,10 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       const isForwarded = context.peer?.role === "server" && !isOwnAnnouncement(name, params, context.peer)
       if (isForwarded && METHODS[name].decidedBy === "leader" && !cluster.isLeader()) throw notLeader(method)
       const target = isForwarded ? cluster.withoutForwarding : cluster
-      if (name === "join") return target.join(parseParams(name, params))
+      if (name === "join")
+        return target.join({ ...parseParams(name, params), ...(!isForwarded && { source: sourceOf(context) }) })
       const peer = await currentMember(cluster, context)
+      if (name === "sourceAddress") return { address: sourceOf(context) }
       const parsed = parseParams(name, params)
       await authorise(cluster, name, parsed, peer)
       return execute(target, name, parsed, peer)
@@ -42,6 +44,10 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       )
     },
   }
+}
+
+function sourceOf({ address }: CallContext): string | null {
+  return address?.replace(/^\[|\]?:\d+$/g, "") ?? null
 }
 
 function isOwnAnnouncement(name: MethodName, params: unknown, { nodeId }: PeerIdentity): boolean {

@@ -13,6 +13,7 @@ import { captureOrderSchema } from "../../model/diagnostics/capture.ts"
 import { pingOrderSchema } from "../../model/diagnostics/ping.ts"
 import { traceOrderSchema } from "../../model/diagnostics/trace.ts"
 import { probeOrderSchema } from "../../model/diagnostics/probe.ts"
+import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/nat.ts"
 
 export const idSchema = z.string().min(1).max(64)
 export const revisionSchema = z.int().min(0)
@@ -87,6 +88,7 @@ export const nodeFactsSchema = z.strictObject({
   egressSubnet: textSchema.nullish(),
   bootId: textSchema.optional(),
   usedVnis: z.array(z.int()).max(USED_VNIS_MAX).optional(),
+  nat: z.boolean().optional(),
 })
 export type NodeFacts = z.infer<typeof nodeFactsSchema>
 
@@ -101,6 +103,11 @@ export const joinRequestSchema = z.object({
   bootId: textSchema,
   /** For a server: the port on which the other nodes reach it, at `address`. */
   peerPort: z.int().min(1).max(65_535).nullish(),
+  /** Whether the node is behind NAT. Left out: it is if `source` is none of `localAddresses`. */
+  nat: z.boolean().nullish(),
+  localAddresses: z.array(textSchema).max(LOCAL_ADDRESSES_MAX).nullish(),
+  /** Source address of the connection, set by the server that accepted it. */
+  source: textSchema.nullish(),
 })
 export type JoinRequest = z.infer<typeof joinRequestSchema>
 

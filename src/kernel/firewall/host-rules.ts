@@ -56,7 +56,7 @@ export class HostRules {
   apply(state: FirewallState): { wrote: boolean; sourceNatWasMissing: boolean } {
     const before = this.familiesOf(state).map((family) => this.applyFamily(state, family))
     const changed = before.filter((installed) => installed !== null)
-    if (changed.length > 0 && state.vxlan === null && state.egress === null) this.removeCreated()
+    if (changed.length > 0 && state.vxlan === null && state.egress === null && !state.tunnel) this.removeCreated()
     return { wrote: changed.length > 0, sourceNatWasMissing: changed.includes("no-source-nat") }
   }
 

@@ -15,6 +15,7 @@ import {
 import { REPLY_MARK_MASK, replyMarks } from "./reply-marks.ts"
 import { memberChains } from "./member-chains.ts"
 import { vniMatches } from "./vni-match.ts"
+import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 
 export const TABLES = ["raw", "mangle", "filter", "nat"] as const
 export type TableName = (typeof TABLES)[number]
@@ -54,11 +55,14 @@ export function wantedTables(
   const members = state.vxlan?.members.filter((member) => member.includes(":") === (family === 6)) ?? []
   const vxlan = state.vxlan !== null && (family === 4 || members.length > 0) ? { ...state.vxlan, members } : null
   const egress = egressOf(state.egress, family)
-  if (vxlan === null && egress === null) return { raw: NOTHING, mangle: NOTHING, filter: NOTHING, nat: NOTHING }
+  const hasTunnel = state.tunnel === true && family === 4
+  if (vxlan === null && egress === null && !hasTunnel)
+    return { raw: NOTHING, mangle: NOTHING, filter: NOTHING, nat: NOTHING }
+  const filter = filterTable(vxlan, egress, family, hasDockerUser)
   return {
     raw: rawTable(egress),
     mangle: mangleTable(egress),
-    filter: filterTable(vxlan, egress, family, hasDockerUser),
+    filter: hasTunnel ? withTunnel(filter) : filter,
     nat: natTable(egress),
   }
 }
@@ -155,6 +159,18 @@ function filterTable(
     }
   }
   return { chains, hooks, userChain: egress !== null }
+}
+
+/** WireGuard has authenticated what leaves its devices, so it passes the member list and a policy of DROP. */
+function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
+  const devices = `${TUNNEL_DEVICE}+`
+  const input = [`-i ${devices} ${comment("from the tunnel")} -j ACCEPT`, ...(chains.get("OVL-INPUT") ?? [])]
+  const relay = [`-i ${devices} -o ${devices} ${comment("relay between nodes behind NAT")} -j ACCEPT`]
+  return {
+    chains: new Map([...chains, ["OVL-INPUT", input], ["OVL-RELAY", relay]]),
+    hooks: [...hooks, jump("FORWARD", "OVL-RELAY", "first")],
+    userChain,
+  }
 }
 
 function natTable(egress: EgressRules | null): WantedTable {

@@ -13,6 +13,7 @@ import {
 } from "../../netlink/index.ts"
 import { readSysctl } from "../sysctl.ts"
 import { namesOf } from "./links.ts"
+import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
 
 /** Up to this number, the links of the host are read one by one; for more, all are listed. */
 const LINKS_READ_SINGLY_MAX = 64
@@ -23,7 +24,8 @@ const STANDARD_TABLES = [253, RT_TABLE_MAIN, RT_TABLE_LOCAL]
 
 /** `remembered`: the sysctl keys that ovl has changed. */
 export function readHostFacts(socket: NetlinkSocket, remembered: readonly string[]): HostFacts {
-  const addresses = addr.list(socket)
+  // The tunnel is neither an uplink nor a candidate for the node's address.
+  const addresses = addr.list(socket).filter(({ address }) => !isInTunnelRange(address))
   const unicast = route.list(socket, { family: 4, table: "all" }).flatMap(pathsOf)
   const links = linksByIndex(socket, new Set([...addresses, ...unicast].flatMap(({ index }) => index ?? [])))
   const nameOf = namesOf(links)
@@ -63,7 +65,7 @@ function replyTables(socket: NetlinkSocket, addresses: readonly Address[]): Repl
 
 /** A route that packets leave by, once for each of its paths. */
 function pathsOf(one: Route): Route[] {
-  if (one.type !== "unicast" || one.table === RT_TABLE_LOCAL) return []
+  if (one.type !== "unicast" || one.table === RT_TABLE_LOCAL || isInTunnelRange(one.dst)) return []
   return one.paths.length === 0 ? [one] : one.paths.map((path) => ({ ...one, ...path }))
 }
 

@@ -39,7 +39,7 @@ export class ServerSession {
 
   constructor(options: ServerSessionOptions) {
     this.#options = options
-    this.#context = { peer: options.peer }
+    this.#context = { peer: options.peer, address: options.wire.address }
     const { limits, clock } = options
     this.#channel = new Channel(options.wire, {
       limits,

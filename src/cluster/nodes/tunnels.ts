@@ -1,0 +1,144 @@
+/** The tunnel part of node records: addresses, public keys and their rotation, and which nodes may take part. */
+import { OvlError } from "../../base/errors.ts"
+import { nodesWithout } from "../../model/features.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import { TUNNEL_NUMBER_MAX, tunnelAddress } from "../../model/tunnel/addresses.ts"
+import type { TunnelFacts } from "../../model/tunnel/schemas.ts"
+import { isMemberBehindNat } from "../../model/tunnel/usage.ts"
+import type { Store } from "../../store/store.ts"
+import { type ClusterContext, clusterRecord } from "../context.ts"
+import { requireFeature } from "../features.ts"
+import * as keys from "../keys.ts"
+import { NODES_LOCK } from "../locks.ts"
+import { put, readVersioned, recordsWithPrefix } from "../records.ts"
+import type { Params } from "../rpc/methods.ts"
+import type { Decision } from "../transactions.ts"
+import { memberNode } from "./nodes.ts"
+
+const NO_CHANGE: Decision<null> = { compare: [], operations: [], result: null }
+
+export function storedMembers(store: Store): NodeRecord[] {
+  return [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)].filter(({ state }) => state === "member")
+}
+
+/** Call under NODES_LOCK, so that no older node joins meanwhile. Errors: `nodes_too_old` (conflict). */
+export function requireTunnelFeature(store: Store, what: string): void {
+  requireFeature({ nodes: new Map(storedMembers(store).map((node) => [node.id, node])) }, "tunnel", what)
+}
+
+/** An older node would send the frames of a secure network in plain. Errors: `nodes_too_old` (conflict). */
+export function checkKnowsTunnel(store: Store, node: NodeRecord): void {
+  if (nodesWithout([node], "tunnel").length === 0) return
+  const use = tunnelUse(store)
+  if (use !== null) requireFeature({ nodes: new Map([[node.id, node]]) }, "tunnel", `cannot join: ${use}`)
+}
+
+function tunnelUse(store: Store): string | null {
+  const network = recordsWithPrefix<NetworkRecord>(store, keys.NETWORKS_PREFIX).find(({ secure }) => secure)
+  if (network) return `secure network ${network.name}`
+  const node = storedMembers(store).find(isMemberBehindNat)
+  if (node) return `node ${node.name} behind NAT`
+  return clusterRecord(store).secureByDefault ? "--secure-by-default" : null
+}
+
+/** Errors: `tunnel_missing` (conflict). */
+export function checkMayJoinNetwork(node: NodeRecord, network: NetworkRecord): void {
+  if (!network.secure || (node.tunnel && nodesWithout([node], "tunnel").length === 0)) return
+  throw tunnelMissing(`cannot join secure network ${network.name}`, node)
+}
+
+function tunnelMissing(what: string, { name }: NodeRecord): OvlError {
+  return new OvlError("tunnel_missing", `${what}: node ${name} has no WireGuard tunnel`, {
+    kind: "conflict",
+    hint: "a node has one if it has WireGuard, and the cluster a secure network or a node behind NAT; see `ovl status` there",
+  })
+}
+
+async function commit({ transactions }: ClusterContext, decide: () => Decision<null>): Promise<{ revision: number }> {
+  const { revision } = await transactions.run([NODES_LOCK], decide)
+  return { revision }
+}
+
+export function updateTunnel(context: ClusterContext, { id, facts }: Params<"updateTunnel">) {
+  return commit(context, () => decideTunnel(context.store, id, facts))
+}
+
+function decideTunnel(store: Store, id: string, facts: TunnelFacts | null): Decision<null> {
+  const { node, modRevision } = memberNode(store, id)
+  const before = node.tunnel
+  if (facts === null) return before ? replacing({ ...node, tunnel: undefined }, modRevision) : NO_CHANGE
+  const others = storedMembers(store).filter((each) => each.id !== id)
+  checkKeysFree(facts, others)
+  if (before) {
+    const hasEnded = before.nextKey !== null && facts.nextKey === null
+    return replacing({ ...node, tunnel: { ...before, ...facts, rotating: before.rotating && !hasEnded } }, modRevision)
+  }
+  const cursor = readVersioned<number>(store, keys.TUNNEL_CURSOR_KEY)
+  const number = nextNumber(cursor.value ?? 0, others)
+  const tunnel = { ...facts, address: tunnelAddress(number), rotating: false }
+  const decision = replacing({ ...node, tunnel }, modRevision)
+  decision.compare.push({ key: keys.TUNNEL_CURSOR_KEY, modRevision: cursor.modRevision })
+  decision.operations.push(put(keys.TUNNEL_CURSOR_KEY, number))
+  return decision
+}
+
+function replacing(node: NodeRecord, modRevision: number): Decision<null> {
+  const key = keys.nodeKey(node.id)
+  return { compare: [{ key, modRevision }], operations: [put(key, node)], result: null }
+}
+
+/** WireGuard identifies a peer by its key: a second node with it would cut the first one off. */
+function checkKeysFree({ publicKey, nextKey }: TunnelFacts, others: readonly NodeRecord[]): void {
+  const isClaimed = (key: string | null | undefined) => key != null && (key === publicKey || key === nextKey)
+  const owner = others.find(({ tunnel }) => isClaimed(tunnel?.publicKey) || isClaimed(tunnel?.nextKey))
+  if (!owner) return
+  throw new OvlError("tunnel_key_taken", `WireGuard key: in use by node ${owner.name}`, {
+    kind: "conflict",
+    hint: "delete wireguard.json in this node's data directory and restart its daemon",
+  })
+}
+
+/** In order, so that the address of a removed node is not reused soon. */
+function nextNumber(last: number, others: readonly NodeRecord[]): number {
+  const taken = new Set(others.map(({ tunnel }) => tunnel?.address))
+  for (let step = 0; step < TUNNEL_NUMBER_MAX; step++) {
+    const number = ((last + step) % TUNNEL_NUMBER_MAX) + 1
+    if (!taken.has(tunnelAddress(number))) return number
+  }
+  throw new OvlError("addresses_exhausted", "tunnel: no free address", { kind: "conflict" })
+}
+
+export function requestKeyRotation(context: ClusterContext, { id }: Params<"requestKeyRotation">) {
+  return commit(context, () => decideRotation(context.store, id))
+}
+
+/** One node at a time: each node has one standby device. */
+function decideRotation(store: Store, id: string): Decision<null> {
+  const { node, modRevision } = memberNode(store, id)
+  const what = `cannot rotate the key of ${node.name}`
+  if (!node.tunnel) throw tunnelMissing(what, node)
+  if (!store.get(keys.aliveKey(id))) throw rotationRefused(`${what}: it does not respond`, node)
+  if (node.tunnel.rotating) return NO_CHANGE
+  const busy = storedMembers(store).find(({ tunnel }) => tunnel?.rotating)
+  if (busy) throw rotationRefused(`${what}: node ${busy.name} is changing its key`, busy)
+  return replacing({ ...node, tunnel: { ...node.tunnel, rotating: true } }, modRevision)
+}
+
+function rotationRefused(message: string, { name }: NodeRecord): OvlError {
+  return new OvlError("rotation_refused", message, {
+    kind: "conflict",
+    hint: `try again in a moment; if ${name} is down, start its daemon or remove it: ovl node rm ${name}`,
+  })
+}
+
+export function setSecureByDefault(context: ClusterContext, { enabled }: Params<"setSecureByDefault">) {
+  const { store } = context
+  return commit(context, () => {
+    const record = clusterRecord(store)
+    if ((record.secureByDefault ?? false) === enabled) return NO_CHANGE
+    if (enabled) requireTunnelFeature(store, "--secure-by-default")
+    const compare = [{ key: keys.CLUSTER_KEY, modRevision: readVersioned(store, keys.CLUSTER_KEY).modRevision }]
+    return { compare, operations: [put(keys.CLUSTER_KEY, { ...record, secureByDefault: enabled })], result: null }
+  })
+}

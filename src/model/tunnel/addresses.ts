@@ -1,0 +1,48 @@
+/** Devices, ports and addresses of the WireGuard tunnel between nodes. */
+
+export const TUNNEL_DEVICE = "ovl-wg"
+/** Carries a node's traffic while its key changes. The name begins with that of the main device, for firewall rules. */
+export const STANDBY_DEVICE = "ovl-wg-next"
+export const TUNNEL_MARK = "ovl:tunnel"
+
+/** UDP ports on the underlay. */
+export const TUNNEL_PORT = 4794
+export const STANDBY_PORT = 4795
+/** UDP ports inside the tunnel: VXLAN of secure networks, and messages between daemons. */
+export const SECURE_VXLAN_PORT = 4796
+export const HELLO_PORT = 4797
+
+/** IP, UDP and WireGuard's 32 bytes, by the family of the underlay. */
+export const WIREGUARD_OVERHEAD_BYTES = { 4: 60, 6: 80 } as const
+
+/** Part of the reserved 240.0.0.0/4 (RFC 1112, section 4): Linux routes it, and no LAN or provider assigns it. */
+export const TUNNEL_RANGE = "247.110.0.0/15"
+/** The upper half of the range. Packets to these addresses pass through the relay. */
+export const RELAYED_RANGE = "247.111.0.0/16"
+const TUNNEL_PREFIX = "247.110."
+const RELAYED_PREFIX = "247.111."
+export const TUNNEL_NUMBER_MAX = 65_534
+
+/** `number` is from 1 to TUNNEL_NUMBER_MAX. */
+export function tunnelAddress(number: number): string {
+  return `${TUNNEL_PREFIX}${number >> 8}.${number & 255}`
+}
+
+/** The address at which other nodes behind NAT reach the WireGuard port of this one through the relay. */
+export function relayedAddress(address: string): string {
+  return address.replace(TUNNEL_PREFIX, RELAYED_PREFIX)
+}
+
+/** Takes an address, a prefix or an endpoint. */
+export function isRelayed(text: string): boolean {
+  return text.startsWith(RELAYED_PREFIX)
+}
+
+/** Takes an address, a prefix or an endpoint. */
+export function isInTunnelRange(text: string): boolean {
+  return text.startsWith(TUNNEL_PREFIX) || isRelayed(text)
+}
+
+export function isTunnelDevice(name: string): boolean {
+  return name === TUNNEL_DEVICE || name === STANDBY_DEVICE
+}

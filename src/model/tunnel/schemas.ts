@@ -1,0 +1,60 @@
+/** A node's end of the tunnel: its stored form, and the JSON of the API. */
+import { z } from "zod"
+
+/** 32 bytes in base64, as `wg` prints them. */
+export const keySchema = z.string().regex(/^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/)
+
+/** What a node reports. */
+export const tunnelFactsSchema = z.object({
+  publicKey: keySchema,
+  /** During a rotation: the key of the standby device. It equals `publicKey` once the main device has it too. */
+  nextKey: keySchema.nullable(),
+  /** Changes when the device is created again, which loses its sessions. */
+  instance: z.string().max(64),
+})
+export type TunnelFacts = z.infer<typeof tunnelFactsSchema>
+
+export const tunnelRecordSchema = tunnelFactsSchema.extend({
+  /** Assigned by the cluster. */
+  address: z.string(),
+  /** From the request for a new key until the node has withdrawn `nextKey`. */
+  rotating: z.boolean(),
+})
+export type TunnelRecord = z.infer<typeof tunnelRecordSchema>
+
+/** `idle`: the two nodes share no network that uses the tunnel. */
+export const tunnelPathSchema = z.enum(["direct", "relay", "connecting", "down", "idle"])
+export type TunnelPath = z.infer<typeof tunnelPathSchema>
+
+const tunnelPeerViewSchema = z.object({
+  node: z.string(),
+  address: z.string(),
+  path: tunnelPathSchema,
+  /** Name of the server that relays; null for other paths. */
+  relay: z.string().nullable(),
+  /** `ADDR:PORT` on the underlay; null while it is unknown or the relay is used. */
+  endpoint: z.string().nullable(),
+  lastHandshake: z.string().nullable(),
+  receivedBytes: z.number(),
+  sentBytes: z.number(),
+})
+export type TunnelPeerView = z.infer<typeof tunnelPeerViewSchema>
+
+export const tunnelViewSchema = z.object({
+  device: z.string(),
+  implementation: z.enum(["kernel", "wireguard-go"]),
+  address: z.string(),
+  port: z.int(),
+  publicKey: z.string(),
+  peers: z.array(tunnelPeerViewSchema),
+})
+export type TunnelView = z.infer<typeof tunnelViewSchema>
+export type WireguardImplementation = TunnelView["implementation"]
+
+export const keyRotationViewSchema = z.object({
+  node: z.string(),
+  publicKey: z.string(),
+  /** Nodes whose daemon is down. They cannot reach this node through the tunnel until it runs again. */
+  failedNodes: z.array(z.string()),
+})
+export type KeyRotationView = z.infer<typeof keyRotationViewSchema>
