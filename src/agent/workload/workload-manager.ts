@@ -1,3 +1,4 @@
+/** The life cycle of the workloads of `ovl run` on this node: create, stop, remove, and restore after a restart. */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
@@ -6,7 +7,6 @@ import type { Random } from "../../base/random.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { watchExit } from "../../linux/process.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { foldName } from "../../model/names.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/attach-target.ts"
@@ -17,7 +17,7 @@ import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
 import { createRecord, identifyProcess } from "./create-record.ts"
 import { EtcFiles } from "./etc-files.ts"
-import { isProcessIn, processesIn } from "../../linux/namespace-processes.ts"
+import { processesIn } from "../../linux/namespace-processes.ts"
 import {
   type CommandExit,
   deleteRecord,
@@ -30,6 +30,7 @@ import {
 import { restorable } from "./restorable.ts"
 import { SavedWorkloads } from "./saved-workloads.ts"
 import { startSupervisor } from "./start-supervisor.ts"
+import { enterSpec, workloadView } from "./workload-view.ts"
 
 /** Delay before the end of a workload is processed again, after a failure such as no server. */
 const WORKLOAD_RETRY_MS = 2_000
@@ -113,13 +114,13 @@ export class WorkloadManager {
     for (const record of [...this.#records.values()]) {
       if (record.status === "exited") continue
       if (record.restart !== "no" && record.supervisor === null) {
-        void this.#bringBack(record, RESTORE_RETRY_MIN_MS)
+        void this.#restore(record, RESTORE_RETRY_MIN_MS)
         continue
       }
       // The daemon ended after creating the workload and before starting its command.
       const neverStarted = lastProcess(record) === null && record.command.length > 0
-      const over = neverStarted || !this.#hasNamespace(record) || (lastProcess(record) !== null && !isAlive(record))
-      if (over) await this.#endAfterExit(record)
+      const hasEnded = neverStarted || !this.#hasNamespace(record) || (lastProcess(record) !== null && !isAlive(record))
+      if (hasEnded) await this.#endAfterExit(record)
       else this.#watch(record)
     }
   }
@@ -130,34 +131,7 @@ export class WorkloadManager {
   }
 
   list(): WorkloadView[] {
-    return [...this.#records.values()].map((record) => this.view(record))
-  }
-
-  view(record: WorkloadRecord): WorkloadView {
-    refreshCommand(this.#options.runDir, record)
-    return {
-      id: record.id,
-      name: record.name,
-      node: this.#options.nodeName,
-      pid: record.process?.pid ?? null,
-      command: record.command,
-      status: record.status,
-      exitCode: record.exitCode,
-      networks: record.networks.filter(({ id }) => this.#exists(id)).map((network) => network.name),
-      ports: record.ports,
-      created: record.created,
-      restart: record.restart,
-      restartCount: record.restartCount,
-      restarting: isRestarting(record),
-      reason: record.reason,
-      limits: record.limits,
-    }
-  }
-
-  /** A network may have been removed with --force. Before the first catalog arrives, all networks count. */
-  #exists(networkId: string): boolean {
-    const { catalog } = this.#options
-    return catalog.revision === 0 || catalog.networks.has(networkId)
+    return [...this.#records.values()].map((record) => workloadView(record, this.#options))
   }
 
   /** Errors: name_taken (conflict), and those of creating endpoints. A failed call leaves nothing behind. */
@@ -176,7 +150,7 @@ export class WorkloadManager {
       })
     this.#records.set(folded, record)
     try {
-      await this.#make(record, spec)
+      await this.#create(record, spec)
     } catch (error) {
       this.#records.delete(folded)
       this.#deleteNamespace(record)
@@ -188,7 +162,7 @@ export class WorkloadManager {
     this.#watch(record)
     this.#prepareNext()
     this.#options.events.emit("workload_started", `workload ${record.name} started`, { workload: record.name })
-    return { workload: this.view(record), enter: this.enterSpec(record) }
+    return { workload: workloadView(record, this.#options), enter: enterSpec(record, this.#options.runDir) }
   }
 
   /** Prepares a namespace for the next `run`, after this call's answer was sent. */
@@ -210,7 +184,7 @@ export class WorkloadManager {
     if (record.status === "exited")
       throw new OvlError("workload_exited", `cannot enter ${record.name}: it has exited`, { kind: "conflict" })
     this.#etcFiles.write(record)
-    return this.enterSpec(record)
+    return enterSpec(record, this.#options.runDir)
   }
 
   /** Reports the pid of a foreground command. */
@@ -291,29 +265,7 @@ export class WorkloadManager {
     for (const record of this.#records.values()) if (record.status === "running") this.#etcFiles.refresh(record)
   }
 
-  enterSpec(record: WorkloadRecord): EnterSpec {
-    const paths = new WorkloadPaths(this.#options.runDir, record.name)
-    refreshCommand(this.#options.runDir, record)
-    // A process that has not entered the namespace yet cannot be joined.
-    const pid = record.process?.pid
-    const live = pid !== undefined && isAlive(record) && isProcessIn(pid, record.netns) ? pid : null
-    return {
-      name: record.name,
-      netns: record.netns,
-      hostname: record.hostname,
-      hosts: paths.hosts,
-      hostnameFile: paths.hostnameFile,
-      resolvConf: paths.resolvConf,
-      hide: [this.#options.runDir, NETNS_DIRECTORY],
-      pid: live,
-      env: record.env,
-      cgroups: record.cgroups,
-      ...(record.user ? { user: record.user } : {}),
-      ...(record.workdir === null ? {} : { workdir: record.workdir }),
-    }
-  }
-
-  async #make(record: WorkloadRecord, spec: RunSpec): Promise<void> {
+  async #create(record: WorkloadRecord, spec: RunSpec): Promise<void> {
     const { runDir, kernel, endpoints } = this.#options
     // Save the records first: after a crash they name the namespace to remove or to restore.
     saveRecord(runDir, record)
@@ -346,7 +298,7 @@ export class WorkloadManager {
 
   async #startCommand(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
     const { runDir } = this.#options
-    const { process, supervisor } = await startSupervisor(runDir, record, this.enterSpec(record), options)
+    const { process, supervisor } = await startSupervisor(runDir, record, enterSpec(record, runDir), options)
     record.process = process
     // Without a restart policy the workload ends with its command, also if the supervisor was killed.
     record.supervisor = record.restart === "no" ? null : supervisor
@@ -358,7 +310,7 @@ export class WorkloadManager {
    * Starts the command of a workload that has its namespace back. What is missing, such as a server, a network or a
    * file system, may come later: it is tried again with growing pauses until the workload is stopped or removed.
    */
-  async #bringBack(record: WorkloadRecord, retryMs: number): Promise<void> {
+  async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
     const { runDir, kernel, restoredEndpoints, events, log, clock } = this.#options
     const isWanted = () => this.#records.get(foldName(record.name)) === record && record.status === "running"
     if (!isWanted()) return
@@ -382,7 +334,7 @@ export class WorkloadManager {
         log.warn("cannot restore a workload, will retry", { workload: record.name, why: message })
       record.reason = message
       const next = Math.min(retryMs * 2, RESTORE_RETRY_MAX_MS)
-      this.#cancels.add(clock.after(retryMs, () => void this.#bringBack(record, next)))
+      this.#cancels.add(clock.after(retryMs, () => void this.#restore(record, next)))
     }
   }
 
@@ -481,7 +433,7 @@ export class WorkloadManager {
     }
   }
 
-  /** The supervisor was killed: its command is not restarted and its output is lost, so both start anew. */
+  /** The supervisor was killed: its command is not restarted and its output is lost, so both are started again. */
   #replaceSupervisor(record: WorkloadRecord): void {
     if (record.status === "exited") return
     const { runDir, clock, log } = this.#options
@@ -489,10 +441,6 @@ export class WorkloadManager {
     killAll(record, processesIn(record.netns))
     refreshCommand(runDir, record)
     Object.assign(record, { process: null, supervisor: null, restartCount: record.restartCount + 1 })
-    this.#cancels.add(clock.after(WORKLOAD_RETRY_MS, () => void this.#bringBack(record, RESTORE_RETRY_MIN_MS)))
+    this.#cancels.add(clock.after(WORKLOAD_RETRY_MS, () => void this.#restore(record, RESTORE_RETRY_MIN_MS)))
   }
-}
-
-function isRestarting({ status, restart, command, process }: WorkloadRecord): boolean {
-  return status === "running" && restart !== "no" && command.length > 0 && process === null
 }

@@ -1,0 +1,63 @@
+/** Converts a workload's record to its API forms. Both first refresh the record's command state from the run directory. */
+import { isProcessIn } from "../../linux/namespace-processes.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import type { EnterSpec, WorkloadView } from "../../model/workload.ts"
+import { isAlive, refreshCommand } from "./command-processes.ts"
+import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
+
+interface ViewContext {
+  runDir: string
+  nodeName: string
+  catalog: Catalog
+}
+
+export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog }: ViewContext): WorkloadView {
+  refreshCommand(runDir, record)
+  // A network may have been removed with --force. Before the first catalog arrives, all networks count.
+  const exists = (networkId: string) => catalog.revision === 0 || catalog.networks.has(networkId)
+  return {
+    id: record.id,
+    name: record.name,
+    node: nodeName,
+    pid: record.process?.pid ?? null,
+    command: record.command,
+    status: record.status,
+    exitCode: record.exitCode,
+    networks: record.networks.filter(({ id }) => exists(id)).map((network) => network.name),
+    ports: record.ports,
+    created: record.created,
+    restart: record.restart,
+    restartCount: record.restartCount,
+    restarting: isRestarting(record),
+    reason: record.reason,
+    limits: record.limits,
+  }
+}
+
+/** The namespaces, files and settings with which a process enters the workload. */
+export function enterSpec(record: WorkloadRecord, runDir: string): EnterSpec {
+  const paths = new WorkloadPaths(runDir, record.name)
+  refreshCommand(runDir, record)
+  // A process that has not entered the namespace yet cannot be joined.
+  const pid = record.process?.pid
+  const live = pid !== undefined && isAlive(record) && isProcessIn(pid, record.netns) ? pid : null
+  return {
+    name: record.name,
+    netns: record.netns,
+    hostname: record.hostname,
+    hosts: paths.hosts,
+    hostnameFile: paths.hostnameFile,
+    resolvConf: paths.resolvConf,
+    hide: [runDir, NETNS_DIRECTORY],
+    pid: live,
+    env: record.env,
+    cgroups: record.cgroups,
+    ...(record.user ? { user: record.user } : {}),
+    ...(record.workdir === null ? {} : { workdir: record.workdir }),
+  }
+}
+
+function isRestarting({ status, restart, command, process }: WorkloadRecord): boolean {
+  return status === "running" && restart !== "no" && command.length > 0 && process === null
+}
