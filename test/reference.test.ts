@@ -5,7 +5,7 @@ import { join } from "node:path"
 import { referencePages, staleReference } from "../scripts/reference.ts"
 import { allCodes } from "../src/base/codes/codes.ts"
 import { EVENT_TYPES } from "../src/base/event-types.ts"
-import { callOf } from "../src/cli/command.ts"
+import { invocationOf } from "../src/cli/command.ts"
 import { variableOf } from "../src/cli/option.ts"
 import { COMMANDS } from "../src/cli/all-commands.ts"
 
@@ -13,7 +13,7 @@ const pages = referencePages()
 const all = [...pages.values()].join("\n")
 
 test("every command, option, code and event has its place", () => {
-  for (const command of COMMANDS) expect(all).toContain(`\n## ${callOf(command)}\n`)
+  for (const command of COMMANDS) expect(all).toContain(`\n## ${invocationOf(command)}\n`)
   const options = COMMANDS.flatMap((command) => Object.entries(command.options).filter(([, one]) => !one.unavailable))
   for (const [name] of options) expect(pages.get("configuration.md")! + all).toContain(`\`${variableOf(name)}\``)
   for (const code of allCodes()) expect(pages.get("errors.md")).toContain(`\n| \`${code}\` |`)

@@ -1,5 +1,5 @@
 /** The pages of the commands: one for each group, and one for the remaining commands of each task. */
-import { callOf, type Command, TASKS } from "../../src/cli/command.ts"
+import { invocationOf, type Command, TASKS } from "../../src/cli/command.ts"
 import { configKeyOf, type Option, variableOf } from "../../src/cli/option.ts"
 import { GLOBAL_OPTIONS } from "../../src/cli/global-options.ts"
 import { optionNotes, optionText, shownOptions, summaryOf, usageLine } from "../../src/cli/help/pages.ts"
@@ -26,7 +26,7 @@ function commandPage(commands: readonly Command[]): string {
   const title = noun ? `# ovl ${path[0]}` : `# ${task}`
   const about = noun ? `${capital(summaryOf([path[0]!]))}.` : ""
   const list = commands.map(
-    (command) => `- [${callOf(command)}](#${anchor(callOf(command))}) - ${prose(command.summary)}`,
+    (command) => `- [${invocationOf(command)}](#${anchor(invocationOf(command))}) - ${prose(command.summary)}`,
   )
   const rest = `The options of every command are in [configuration](configuration.md#options-of-every-command).`
   return page(title, prose(about), list.join("\n"), ...commands.map(section), rest)
@@ -35,7 +35,7 @@ function commandPage(commands: readonly Command[]): string {
 function section(command: Command): string {
   const { summary, details = "", aliases = [], unavailable } = command
   return [
-    `## ${callOf(command)}`,
+    `## ${invocationOf(command)}`,
     `${prose(summary)}.${unavailable ? " Not available in this version." : ""}`,
     unavailable ? "" : block("text", [usageLine(command), ...aliases.map((alias) => `ovl ${alias.join(" ")}`)]),
     prose(details),
@@ -88,13 +88,13 @@ export function indexPage(files: readonly string[]): string {
   const parts = TASKS.map((task) => {
     const commands = COMMANDS.filter((command) => command.task === task && !command.unavailable)
     const rows = commands.map((command) => [
-      `[${callOf(command)}](${fileOf(command)}#${anchor(callOf(command))})`,
+      `[${invocationOf(command)}](${fileOf(command)}#${anchor(invocationOf(command))})`,
       prose(command.summary),
     ])
     return `## ${task}\n\n${table(["Command", "Description"], rows)}`
   })
   const others = files.filter((file) => !pages.has(file)).map((file) => `[${file.replace(".md", "")}](${file})`)
-  const missing = COMMANDS.filter((command) => command.unavailable).map((command) => code(callOf(command)))
+  const missing = COMMANDS.filter((command) => command.unavailable).map((command) => code(invocationOf(command)))
   return page(
     "# Reference",
     `All commands, options, errors and events. \`ovl COMMAND --help\` shows the same for one command. Further pages: ${others.join(", ")}.`,

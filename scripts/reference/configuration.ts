@@ -1,5 +1,5 @@
 /** The page of the configuration: all options with a variable or a configuration key. */
-import { callOf } from "../../src/cli/command.ts"
+import { invocationOf } from "../../src/cli/command.ts"
 import { configKeyOf, type Option } from "../../src/cli/option.ts"
 import { DEFAULT_CONFIG } from "../../src/cli/global-options.ts"
 import { COMMANDS } from "../../src/cli/all-commands.ts"
@@ -41,7 +41,7 @@ function rowsOf(ofCommands: boolean): string[][] {
       const key = configKeyOf(command, name, option)
       if (key === null || option.unavailable || key.includes(".") !== ofCommands || rows.has(key)) continue
       const row = optionRow(command, name, option)
-      rows.set(key, ofCommands ? [code(callOf(command)), ...row] : row)
+      rows.set(key, ofCommands ? [code(invocationOf(command)), ...row] : row)
     }
   }
   return [...rows.values()]

@@ -27,7 +27,7 @@ export interface AppOptions {
   blocking?: BlockingQueries
   /** Records every change; null for none. */
   audit?: Audit | null
-  /** Calls of container runtimes and of the page, which are no part of the documented API. */
+  /** Routes for container runtimes and the web page; not part of the documented API. */
   pluginRoutes?: readonly Route[]
 }
 

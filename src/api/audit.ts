@@ -120,16 +120,16 @@ export class Audit {
 class RateLimit {
   readonly #max: number
   readonly #clock: Clock
-  readonly #tell: (count: number) => void
+  readonly #onOmitted: (count: number) => void
   #second = Number.NEGATIVE_INFINITY
   #passed = 0
   #leftOut = 0
   #cancelTelling: (() => void) | null = null
 
-  constructor(max: number, clock: Clock, tell: (count: number) => void) {
+  constructor(max: number, clock: Clock, onOmitted: (count: number) => void) {
     this.#max = max
     this.#clock = clock
-    this.#tell = tell
+    this.#onOmitted = onOmitted
   }
 
   allow(): boolean {
@@ -140,24 +140,24 @@ class RateLimit {
     }
     if (++this.#passed <= this.#max) return true
     this.#leftOut++
-    this.#cancelTelling ??= this.#clock.after(SECOND_MS, () => this.#tellLeftOut())
+    this.#cancelTelling ??= this.#clock.after(SECOND_MS, () => this.#reportOmitted())
     return false
   }
 
   close(): void {
     this.#cancelTelling?.()
-    this.#tellLeftOut()
+    this.#reportOmitted()
   }
 
-  #tellLeftOut(): void {
+  #reportOmitted(): void {
     this.#cancelTelling = null
     const count = this.#leftOut
     this.#leftOut = 0
-    if (count > 0) this.#tell(count)
+    if (count > 0) this.#onOmitted(count)
   }
 }
 
-/** The caller as the listener knows it, before a token is checked. */
+/** The caller as identified by the listener, before a token is checked. */
 export function callerOf({ listener, remote, user }: Pick<Bindings, "listener" | "remote" | "user">): Caller {
   if (listener.kind === "unix") {
     const name = user?.()
@@ -175,6 +175,6 @@ export function outcomeOf(thrown: unknown): { outcome: AuditedOutcome; limitClas
 
 /** Untrusted text with a limited length and escaped control characters. */
 function printable(object: string): string {
-  const whole = object.length <= AUDIT_OBJECT_MAX_CHARS ? object : `${object.slice(0, AUDIT_OBJECT_MAX_CHARS)}...`
-  return whole.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`)
+  const truncated = object.length <= AUDIT_OBJECT_MAX_CHARS ? object : `${object.slice(0, AUDIT_OBJECT_MAX_CHARS)}...`
+  return truncated.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`)
 }

@@ -23,7 +23,7 @@ export function consulErrorAnswer(thrown: unknown, log: Log): Response {
   if (error.kind === "unauthorized") return consulText(403, `Permission denied: ${error.message}`)
   if (error.kind === "unavailable")
     return consulText(500, NO_LEADER.has(error.code) ? "No cluster leader" : error.message)
-  // Consul knows no 422.
+  // Consul never returns 422.
   return consulText(error.kind === "invalid" ? 400 : error.httpStatus, error.message)
 }
 

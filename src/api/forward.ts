@@ -7,7 +7,7 @@ import { asOvlError, OvlError } from "../base/errors.ts"
 import { type Application, queryOf } from "./request-context.ts"
 
 /** Connection-specific headers (RFC 9110 section 7.6.1), and those that the next hop sets itself. */
-const OF_ONE_HOP = new Set([
+const HOP_BY_HOP_HEADERS = new Set([
   "connection",
   "keep-alive",
   "proxy-connection",
@@ -21,7 +21,7 @@ const OF_ONE_HOP = new Set([
   "date",
 ])
 /** Credentials are checked on this node and not forwarded; the server authorises the forwarding node. */
-const NOT_PASSED_ON = new Set(["authorization", "x-consul-token", "cookie", "origin"])
+const UNFORWARDED_HEADERS = new Set(["authorization", "x-consul-token", "cookie", "origin"])
 
 interface Forwarded {
   method: string
@@ -36,7 +36,7 @@ export async function forward(
   node: LocalNode,
   { method, target, headers, body, signal }: Forwarded,
 ): Promise<Response> {
-  const passed = [...headers].filter(([name]) => !OF_ONE_HOP.has(name) && !NOT_PASSED_ON.has(name))
+  const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))
   const question = { method, target: withoutToken(target), headers: passed, body }
   const answer = await node.forwardRequest(question, signal).catch((error) => {
     throw method === "GET" ? asNoServer(error) : error
@@ -76,7 +76,7 @@ export async function answerForwarded(
     disableIdleTimeout: () => {},
   }
   const response = await app.fetch(request, bindings)
-  const answered: [string, string][] = [...response.headers].filter(([name]) => !OF_ONE_HOP.has(name))
+  const answered: [string, string][] = [...response.headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name))
   return { status: response.status, headers: answered, body: response.body ?? new Uint8Array() }
 }
 

@@ -33,7 +33,7 @@ export interface TlsIdentity {
 }
 
 /** Practically unlimited, because Bun would close the connection without a response: the application checks the size. */
-const BODY_WALL_BYTES = 2 ** 40
+const SERVER_BODY_MAX_BYTES = 2 ** 40
 
 /** Members of this group may use the socket, like those of the group `docker` with Docker's socket. */
 const SOCKET_GROUP = "ovl"
@@ -95,7 +95,7 @@ export function listenTcp(app: Application, address: HttpAddress, tls?: TlsIdent
 
 function serveOptions(app: Application, listener: Listener, user?: () => string | undefined) {
   return {
-    maxRequestBodySize: BODY_WALL_BYTES,
+    maxRequestBodySize: SERVER_BODY_MAX_BYTES,
     development: false,
     routes: dotSegmentRoutes(),
     fetch: (request: Request, server: Bun.Server<undefined>) =>
@@ -136,12 +136,12 @@ async function removeStale(path: string): Promise<void> {
   const found = lstatSync(path, { throwIfNoEntry: false })
   if (!found) return
   if (!found.isSocket()) {
-    throw new OvlError("socket_path_taken", `cannot listen on ${path}: the file exists and is no socket`, {
+    throw new OvlError("socket_path_taken", `cannot listen on ${path}: the file exists and is not a socket`, {
       kind: "conflict",
       hint: "remove it, or choose another --socket",
     })
   }
-  if (await somebodyListens(path)) {
+  if (await hasListener(path)) {
     throw new OvlError("socket_in_use", `cannot listen on ${path}: another daemon is listening there`, {
       kind: "conflict",
       hint: "each daemon needs its own --run-dir",
@@ -151,7 +151,7 @@ async function removeStale(path: string): Promise<void> {
 }
 
 /** Only ECONNREFUSED proves that there is no listener: a daemon with a full backlog causes other errors. */
-async function somebodyListens(path: string): Promise<boolean> {
+async function hasListener(path: string): Promise<boolean> {
   try {
     const socket = await Bun.connect({ unix: path, socket: { data: () => {} } })
     socket.end()

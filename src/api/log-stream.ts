@@ -47,13 +47,13 @@ class LogReader {
   constructor(path: string, tail?: number) {
     this.#path = path
     if (tail === undefined) return
-    this.#fd = openIfThere(path)
+    this.#fd = openIfExists(path)
     if (this.#fd !== null) this.#offset = startOfTail(this.#fd, tail)
   }
 
   /** The next piece, or null at the end of the file. */
   next(): Uint8Array | null {
-    this.#fd ??= openIfThere(this.#path)
+    this.#fd ??= openIfExists(this.#path)
     if (this.#fd === null) return null
     const { size } = fstatSync(this.#fd)
     if (size < this.#offset) this.#offset = this.#findOffsetAfterTrim(this.#fd, size)
@@ -71,12 +71,12 @@ class LogReader {
     this.#fd = null
   }
 
-  /** The offset behind the bytes sent last, as far as they are still in the file; else 0. */
+  /** The offset after the most recently sent bytes, if the file still contains them; otherwise 0. */
   #findOffsetAfterTrim(fd: number, size: number): number {
     const kept = Buffer.alloc(size)
     readSync(fd, kept, 0, size, 0)
-    const whole = kept.lastIndexOf(this.#last)
-    if (whole >= 0) return whole + this.#last.length
+    const fullMatch = kept.lastIndexOf(this.#last)
+    if (fullMatch >= 0) return fullMatch + this.#last.length
     let length = Math.min(this.#last.length, size)
     while (length > 0 && !kept.subarray(0, length).equals(this.#last.subarray(-length))) length--
     return length
@@ -102,7 +102,7 @@ function startOfTail(fd: number, lines: number): number {
 
 const NEWLINE = 0x0a
 
-function openIfThere(path: string): number | null {
+function openIfExists(path: string): number | null {
   try {
     return openSync(path, "r")
   } catch (error) {

@@ -27,10 +27,10 @@ export class TokenIdentifier {
     const hash = createHash("sha256").update(token).digest("base64")
     const known = this.#known.get(hash)
     if (known && known.until > performance.now()) return known.who
-    const who = await this.#check(token)
+    const caller = await this.#check(token)
     if (this.#known.size >= CACHED_MAX) this.#known.clear()
-    this.#known.set(hash, { who, until: performance.now() + CACHED_MS })
-    return who
+    this.#known.set(hash, { who: caller, until: performance.now() + CACHED_MS })
+    return caller
   }
 
   async #check(token: string): Promise<string> {

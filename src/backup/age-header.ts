@@ -11,7 +11,7 @@ export const AGE_HEADER_MAX_BYTES = 65_536
 /** Type of the stanza with the facts. */
 const FACTS_STANZA = "ovl-backup"
 
-/** What a backup says about itself without a key. */
+/** Metadata of a backup that is readable without a key. */
 export interface BackupFacts {
   cluster: string
   revision: number

@@ -1,4 +1,6 @@
-/** What a backup is sealed and opened with: a passphrase, or the key pair of a recipient, as in age(1). */
+/**
+ * The secrets that encrypt (seal) and decrypt (open) a backup: a passphrase, or a recipient's key pair, as in age(1).
+ */
 import { OvlError } from "../base/errors.ts"
 
 /** Longest file with a passphrase or private keys. */

@@ -28,15 +28,15 @@ export async function openBackup(file: Blob, secret: Secret): Promise<() => Asyn
 }
 
 async function unlock({ bytes, sealedWith }: AgeHeader, secret: Secret): Promise<Uint8Array> {
-  const given = "passphrase" in secret ? "passphrase" : "key"
-  if (given !== sealedWith) throw wrongSecret(`it is sealed with a ${sealedWith}, and a ${given} was given`)
+  const supplied = "passphrase" in secret ? "passphrase" : "key"
+  if (supplied !== sealedWith) throw wrongSecret(`it is sealed with a ${sealedWith}, and a ${supplied} was given`)
   const decrypter = new Decrypter()
   try {
     if ("passphrase" in secret) decrypter.addPassphrase(secret.passphrase)
     else for (const identity of secret.identities) decrypter.addIdentity(identity)
     return await decrypter.decryptHeader(bytes)
   } catch (cause) {
-    if (/no identity matched/.test(messageOf(cause))) throw wrongSecret(`the ${given} is wrong`)
+    if (/no identity matched/.test(messageOf(cause))) throw wrongSecret(`the ${supplied} is wrong`)
     throw backupInvalid("its header is damaged", cause)
   }
 }

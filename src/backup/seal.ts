@@ -12,7 +12,7 @@ export interface SealOptions {
   cluster: string
   /** Appends to the sealed file. */
   put: (bytes: Uint8Array) => Promise<void>
-  /** Base-2 logarithm of scrypt's work factor; left out: that of age, which takes a second. */
+  /** Base-2 logarithm of scrypt's work factor; default: age's own, which takes a second. */
   scryptWork?: number
 }
 
@@ -48,7 +48,7 @@ export async function sealBackup(
       throw error
     },
   )
-  // The first error counts: a full disk also ends the reading, and a lost connection the writing.
+  // Report the first error: a full disk also aborts the read, and a lost connection also aborts the write.
   return (await Promise.all([info, written]))[0]
 }
 
@@ -68,7 +68,7 @@ async function writeAll(sealed: ReadableStream<Uint8Array>, put: SealOptions["pu
   for await (const piece of sealed) await put(piece)
 }
 
-/** Yields each chunk after it was taken. */
+/** Yields each chunk once it has been consumed. */
 async function* passing(
   chunks: AsyncIterable<Uint8Array>,
   take: (chunk: Uint8Array) => Promise<void>,

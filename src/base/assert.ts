@@ -7,7 +7,9 @@ export class AssertionError extends Error {
   }
 }
 
-/** On frequent paths pass a value as `detail`: a template string would be built each time, also when all is well. */
+/**
+ * On hot paths pass a value as `detail`: a template string would be built on every call, even if the assertion holds.
+ */
 export function assert(condition: unknown, message: string, detail?: unknown): asserts condition {
   if (!condition) throw new AssertionError(detail === undefined ? message : `${message}: ${detail}`)
 }

@@ -1,6 +1,6 @@
 /**
- * Strings for arguments, variables and paths, which are bytes on Linux. A byte that is not UTF-8 becomes a lone surrogate from
- * U+DC80 to U+DCFF, like Python's `surrogateescape` (PEP 383), so that nothing is lost on the way back.
+ * Strings for arguments, variables and paths, which are bytes on Linux. A byte that is not UTF-8 becomes a lone
+ * surrogate from U+DC80 to U+DCFF, like Python's `surrogateescape` (PEP 383), so that the conversion is reversible.
  */
 
 const ESCAPE = 0xdc00

@@ -192,7 +192,7 @@ export class ByteReader {
   }
 }
 
-/** Fields at a known place of a row. */
+/** Accessors for fields at a fixed offset in a row. */
 export function setUint32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value >>> 24
   bytes[at + 1] = value >>> 16

@@ -1,4 +1,4 @@
-/** Shows a place in a text as compilers do: the line itself, and carets below what is meant. */
+/** Shows a position in a text as compilers do: the source line, with carets under the range. */
 
 /** Counted from 1, as editors do. */
 export interface TextPlace {
@@ -11,28 +11,28 @@ export interface TextPlace {
 const INDENT = "    "
 const LINE_MAX_CHARS = 120
 
-/** Two lines, the first of which begins with a line end; empty where the line of the text is blank. */
+/** Returns the source line and the caret line, preceded by a newline; empty if the source line is blank. */
 export function excerpt(text: string, { line, column, length }: TextPlace): string {
-  const whole = withoutControls(text.split("\n")[line - 1] ?? "")
-  if (whole.trim() === "") return ""
-  // Of a long line the part around the place.
+  const sourceLine = withoutControls(text.split("\n")[line - 1] ?? "")
+  if (sourceLine.trim() === "") return ""
+  // Show only the part of a long line around the position.
   const start = Math.max(0, column - 1 - LINE_MAX_CHARS / 2)
-  const shown = whole.slice(start, start + LINE_MAX_CHARS)
+  const shown = sourceLine.slice(start, start + LINE_MAX_CHARS)
   const before = shown.slice(0, column - 1 - start)
   const carets = "^".repeat(Math.max(1, Math.min(length, shown.length - before.length)))
-  // A tab stays one, so that the carets stand below their place.
+  // Tabs are kept so that the carets line up.
   return `\n${INDENT}${shown}\n${INDENT}${before.replace(/[^\t]/g, " ")}${carets}`
 }
 
 /** For an error at a blank line, such as the end of a file: the end of the last line with text before it. */
-export function visiblePlace(text: string, place: TextPlace): TextPlace {
+export function visiblePlace(text: string, position: TextPlace): TextPlace {
   const lines = text.split("\n")
-  let line = Math.min(place.line, lines.length)
+  let line = Math.min(position.line, lines.length)
   while (line > 1 && lines[line - 1]!.trim() === "") line--
-  return line === place.line ? place : { line, column: lines[line - 1]!.length + 1, length: 1 }
+  return line === position.line ? position : { line, column: lines[line - 1]!.length + 1, length: 1 }
 }
 
-/** The text with a dot for each control character, which a terminal would obey. Tabs stay. */
+/** The text with a dot for each control character, which a terminal would interpret. Tabs stay. */
 export function withoutControls(text: string): string {
   return text.replace(/\r$/, "").replace(/[^\P{Cc}\t]/gu, "\u00b7")
 }

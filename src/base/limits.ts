@@ -1,4 +1,7 @@
-/** Limits that several parts of ovl share, with their unit in the name. Those of a single part are beside their user. */
+/**
+ * Limits that several parts of ovl share, with their unit in the name. A limit that only one module uses is defined
+ * there.
+ */
 
 /** Linux IFNAMSIZ without the terminating zero (include/uapi/linux/if.h). */
 export const IFNAME_MAX_CHARS = 15
@@ -23,8 +26,8 @@ export const LABELS_MAX = 64
 export const LABEL_MAX_CHARS = 1024
 export const NETWORKS_PER_WORKLOAD_MAX = 32
 /**
- * Both address families together. Each subnet has a gateway address on the bridge, and a route in every workload on
- * another one.
+ * Counts both address families. Each subnet needs a gateway address on the bridge, and a route in every workload of the
+ * other subnets.
  */
 export const SUBNETS_PER_NETWORK_MAX = 8
 /** Published port mappings of one workload. */
@@ -37,7 +40,9 @@ export const KV_VALUE_MAX_BYTES = 524_288
 export const PEER_CALL_TIMEOUT_MS = 3_000
 /** Longest frame of a peer without a certificate: a join request. */
 export const UNAUTHENTICATED_FRAME_MAX_BYTES = 65_536
-/** As long as the certificate authority. A removed node is refused by its missing record, not by an expiry date. */
+/**
+ * Same lifetime as the certificate authority. A removed node is rejected because its record is missing, not by expiry.
+ */
 export const NODE_CERTIFICATE_DAYS = 7_300
 /** Servers that one join tries, and the timeout of each. */
 export const JOIN_SERVERS_MAX = 16

@@ -18,8 +18,8 @@ const ORDER: LogLevel[] = ["debug", "info", "warn", "error"]
 type LineOf = (time: string, level: LogLevel, message: string, fields: LogFields) => string
 
 /** Writes lines such as `2026-01-31T12:00:00.000Z info  peer joined node=swarm-02`; `now` returns the time stamp. */
-export function lineLog(write: (line: string) => void, least: LogLevel, now: () => string): Log {
-  return logOf(write, least, now, (time, level, message, fields) => {
+export function lineLog(write: (line: string) => void, minLevel: LogLevel, now: () => string): Log {
+  return logOf(write, minLevel, now, (time, level, message, fields) => {
     const rest = Object.entries(fields)
       .filter(([, v]) => v !== undefined)
       .map(([k, v]) => ` ${k}=${quote(String(v))}`)
@@ -29,15 +29,17 @@ export function lineLog(write: (line: string) => void, least: LogLevel, now: () 
 }
 
 /** Writes one JSON object for each event, with `time`, `level`, `message` and the fields. */
-export function jsonLog(write: (line: string) => void, least: LogLevel, now: () => string): Log {
-  return logOf(write, least, now, (time, level, message, fields) => JSON.stringify({ time, level, message, ...fields }))
+export function jsonLog(write: (line: string) => void, minLevel: LogLevel, now: () => string): Log {
+  return logOf(write, minLevel, now, (time, level, message, fields) =>
+    JSON.stringify({ time, level, message, ...fields }),
+  )
 }
 
-function logOf(write: (line: string) => void, least: LogLevel, now: () => string, lineOf: LineOf): Log {
+function logOf(write: (line: string) => void, minLevel: LogLevel, now: () => string, lineOf: LineOf): Log {
   const at =
     (level: LogLevel) =>
     (message: string, fields: LogFields = {}) => {
-      if (ORDER.indexOf(level) >= ORDER.indexOf(least)) write(`${lineOf(now(), level, message, fields)}\n`)
+      if (ORDER.indexOf(level) >= ORDER.indexOf(minLevel)) write(`${lineOf(now(), level, message, fields)}\n`)
     }
   return { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") }
 }
@@ -47,9 +49,9 @@ const JOURNAL_PRIORITIES: Record<LogLevel, number> = { debug: 7, info: 6, warn: 
 
 /** Wraps `lineLog` or `jsonLog` for a stderr that is connected to the journal: `<4>2026-01-31T12:00:00.000Z warn  ...`. */
 export function journalLog(logOfLines: typeof lineLog): typeof lineLog {
-  return (write, least, now) => {
+  return (write, minLevel, now) => {
     const ofLevel = (level: LogLevel) =>
-      logOfLines((line) => write(`<${JOURNAL_PRIORITIES[level]}>${line}`), least, now)[level]
+      logOfLines((line) => write(`<${JOURNAL_PRIORITIES[level]}>${line}`), minLevel, now)[level]
     return { debug: ofLevel("debug"), info: ofLevel("info"), warn: ofLevel("warn"), error: ofLevel("error") }
   }
 }

@@ -1,4 +1,4 @@
-/** A clock for tests that only advances when told to, and fires each timer at its time. */
+/** A clock for tests that is advanced manually, and fires each timer at its time. */
 import type { Clock } from "./clock.ts"
 
 interface Timer {

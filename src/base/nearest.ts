@@ -1,13 +1,13 @@
 /** Suggestions for misspelt words: "did you mean". */
 
-/** The known word most similar to `given`, if it is similar enough. */
-export function nearest(given: string, known: Iterable<string>): string | undefined {
+/** The known word most similar to `input`, if it is similar enough. */
+export function nearest(input: string, known: Iterable<string>): string | undefined {
   let best: string | undefined
-  let least = Math.max(1, Math.floor(given.length / 3)) + 1
+  let bestDistance = Math.max(1, Math.floor(input.length / 3)) + 1
   for (const word of known) {
-    const distance = word.startsWith(given) && given.length >= 2 ? 1 : editDistance(given, word)
-    if (distance < least) {
-      least = distance
+    const distance = word.startsWith(input) && input.length >= 2 ? 1 : editDistance(input, word)
+    if (distance < bestDistance) {
+      bestDistance = distance
       best = word
     }
   }
@@ -15,9 +15,9 @@ export function nearest(given: string, known: Iterable<string>): string | undefi
 }
 
 /** Hint for an unknown name: the most similar one, and `lister`, the command that lists all. */
-export function nameHint(given: string, known: Iterable<string>, lister: string): string {
-  const meant = nearest(given, known)
-  return meant === undefined ? `see ${lister}` : `did you mean ${meant}? ${lister} shows all`
+export function nameHint(input: string, known: Iterable<string>, lister: string): string {
+  const suggestion = nearest(input, known)
+  return suggestion === undefined ? `see ${lister}` : `did you mean ${suggestion}? ${lister} shows all`
 }
 
 /** Number of letters to insert, delete, replace or swap (optimal string alignment distance). */
@@ -28,10 +28,10 @@ function editDistance(a: string, b: string): number {
     const row = [i]
     for (let j = 1; j <= b.length; j++) {
       const same = a[i - 1] === b[j - 1]
-      let least = Math.min(row[j - 1]! + 1, last[j]! + 1, last[j - 1]! + (same ? 0 : 1))
+      let cost = Math.min(row[j - 1]! + 1, last[j]! + 1, last[j - 1]! + (same ? 0 : 1))
       const swapped = i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1]
-      if (swapped) least = Math.min(least, beforeLast[j - 2]! + 1)
-      row.push(least)
+      if (swapped) cost = Math.min(cost, beforeLast[j - 2]! + 1)
+      row.push(cost)
     }
     beforeLast = last
     last = row

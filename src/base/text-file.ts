@@ -1,16 +1,16 @@
 /**
- * Text files as people save them: UTF-8, or UTF-16 with its byte order mark, which is what `>` of PowerShell writes. Every
- * file that a person edits goes through `decodeTextFile`, so that no text is changed by reading it.
+ * Decodes text files: UTF-8, or UTF-16 with a byte order mark, which PowerShell's `>` writes. All user-edited files go
+ * through `decodeTextFile`, so that no text is silently altered.
  */
 import { OvlError } from "./errors.ts"
 
 /**
- * The text of a file, without its byte order mark and with `\n` line ends. `name` is how errors call the file.
+ * The text of a file, without its byte order mark and with `\n` line ends. `name` names the file in error messages.
  * Errors: text_undecodable (usage), with the line. An unmarked code page such as Windows-1252 is never guessed.
  */
 export function decodeTextFile(name: string, bytes: Uint8Array): string {
   const encoding = encodingOf(bytes)
-  // Replaces what it cannot decode, so that the place can be named. It takes the mark off.
+  // The decoder replaces invalid bytes, so that their position can be reported. It strips the byte order mark.
   const text = new TextDecoder(encoding).decode(bytes)
   const wrong = encoding === "utf-8" ? wrongUtf8(bytes, text) : wrongUtf16(encoding, bytes, text)
   if (wrong !== null) throw undecodable(name, wrong)
@@ -27,19 +27,19 @@ function encodingOf([first, second]: Uint8Array): Encoding {
 }
 
 interface Wrong {
-  /** From 1. */
+  /** 1-based. */
   line: number
   why: string
 }
 
 const UTF8_MARK_BYTES = 3
 
-/** The first byte at which the decoded text, encoded again, is another one. */
+/** Finds the first invalid byte by re-encoding the decoded text and comparing it with the input. */
 function wrongUtf8(bytes: Uint8Array, text: string): Wrong | null {
   if (!text.includes("\ufffd")) return null
   const skipped = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? UTF8_MARK_BYTES : 0
   const same = new TextEncoder().encode(text)
-  const at = same.findIndex((byte, place) => byte !== bytes[place + skipped])
+  const at = same.findIndex((byte, index) => byte !== bytes[index + skipped])
   if (at < 0) return null
   const before = new TextDecoder().decode(same.subarray(0, at))
   const byte = (bytes[at + skipped] ?? 0).toString(16).padStart(2, "0")

@@ -1,4 +1,7 @@
-/** Reads what a backup is sealed or opened with. A passphrase is never an argument: other users see those. */
+/**
+ * Reads the passphrase or key that encrypts or decrypts a backup. It is never a command-line argument, which other
+ * users could see.
+ */
 import { statSync } from "node:fs"
 import type { Seal, Secret } from "../backup/keys.ts"
 import type { Io } from "./io/io.ts"
@@ -8,7 +11,7 @@ import { usageError } from "./usage-error.ts"
 export const PASSPHRASE_FILE_OPTION = {
   kind: "text",
   value: "FILE",
-  description: "File with the passphrase in its first line, or with private keys of age; - is standard input",
+  description: "File with the passphrase on its first line, or with age private keys; - is standard input",
 } as const
 
 /** Errors: file_not_found, file_unreadable, passphrase_missing. */
@@ -52,8 +55,8 @@ export async function readSeal(
   if ("passphrase" in secret) return secret
   throw usageError(
     "recipient_invalid",
-    `${sourceName(file)} has a private key, which only opens backups`,
-    "seal with its public key: --recipient age1...",
+    `${sourceName(file)} has a private key, which can only decrypt backups`,
+    "encrypt with its public key: --recipient age1...",
   )
 }
 

@@ -3,7 +3,7 @@
  * arguments are checked before anything is opened or changed.
  */
 import { asOvlError, notAvailable } from "../base/errors.ts"
-import { callOf, type Command, nameOf } from "./command.ts"
+import { invocationOf, type Command, nameOf } from "./command.ts"
 import type { OptionTable } from "./option.ts"
 import { type Configuration, loadConfiguration } from "./parse/config-file.ts"
 import { Context, type Settings, type Runtime } from "./context.ts"
@@ -29,17 +29,17 @@ export async function runCommandLine(argv: readonly string[], runtime: Runtime):
   } catch (thrown) {
     if (thrown instanceof BrokenPipe) return 0
     const { io } = runtime
-    const asked = { json: asksFor(argv, ["--json"]), noColor: asksFor(argv, ["--no-color"]) }
-    const json = asked.json || isTrue(io.env.OVL_JSON)
-    const style = styleFor(io.stderrIsTerminal, asked.noColor, io.env)
-    io.stderr(errorText(thrown, json, asksFor(argv, ["-v", "--verbose"]), style))
+    const outputFlags = { json: hasFlag(argv, ["--json"]), noColor: hasFlag(argv, ["--no-color"]) }
+    const json = outputFlags.json || isTrue(io.env.OVL_JSON)
+    const style = styleFor(io.stderrIsTerminal, outputFlags.noColor, io.env)
+    io.stderr(errorText(thrown, json, hasFlag(argv, ["-v", "--verbose"]), style))
     return asOvlError(thrown).exitStatus
   }
 }
 
 async function dispatch(argv: readonly string[], runtime: Runtime): Promise<number> {
   const found = (await calledCommand(argv)) ?? (await import("./find-command.ts")).findCommand(argv)
-  const style = styleFor(runtime.io.stdoutIsTerminal, asksFor(argv, ["--no-color"]), runtime.io.env)
+  const style = styleFor(runtime.io.stdoutIsTerminal, hasFlag(argv, ["--no-color"]), runtime.io.env)
   if (found.type === "help") {
     const { helpPage } = await import("./help/pages.ts")
     runtime.io.stdout(helpPage(found.path, style))
@@ -51,9 +51,9 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
     runtime.io.stdout(commandPage(command, style))
     return 0
   }
-  if (isOn(found.before, "help") || asksFor(found.rest, HELP, positionalsBeforeCommand(command))) return showHelp()
+  if (isOn(found.before, "help") || hasFlag(found.rest, HELP, positionalsBeforeCommand(command))) return showHelp()
   if (command.unavailable) throw notAvailable(nameOf(command))
-  const line = splitLine(found.rest, optionTablesOf(command), positionalsBeforeCommand(command), callOf(command))
+  const line = splitLine(found.rest, optionTablesOf(command), positionalsBeforeCommand(command), invocationOf(command))
   const options = merged(found.before, line.options)
   if (isOn(options, "help")) return showHelp()
   if (isOn(options, "version"))
@@ -62,8 +62,8 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
 }
 
 /**
- * The command if the line begins with its path, loaded without the others. Null for aliases, mistakes, and options before the
- * command's name, which `findCommand` handles.
+ * Fast path: loads only the command whose name starts the line. Returns null for aliases, unknown commands and leading
+ * options; `findCommand` handles those.
  */
 async function calledCommand(argv: readonly string[]): Promise<Found | null> {
   for (let length = 1; length <= PATH_MAX_WORDS && length <= argv.length; length++) {
@@ -74,7 +74,7 @@ async function calledCommand(argv: readonly string[]): Promise<Found | null> {
   return null
 }
 
-/** `lab link down`. */
+/** Words in the longest command name, `lab link down`. */
 const PATH_MAX_WORDS = 3
 
 async function runCommand(command: Command, line: SplitLine, runtime: Runtime): Promise<number> {
@@ -137,8 +137,8 @@ function refuseUnavailable(command: Command, options: Record<string, unknown>): 
   for (const [name, option] of Object.entries(command.options)) {
     if (!option.unavailable) continue
     const value = options[name]
-    const given = Array.isArray(value) ? value.length > 0 : value !== false && value !== undefined
-    if (given) throw notAvailable(`${nameOf(command)} --${name}`)
+    const isSet = Array.isArray(value) ? value.length > 0 : value !== false && value !== undefined
+    if (isSet) throw notAvailable(`${nameOf(command)} --${name}`)
   }
 }
 
@@ -151,7 +151,7 @@ async function checkFormats(command: Command, options: ResolvedOptions, args: Bo
   checkValues(command.options, options.values, options.given)
 }
 
-/** Options before and after the command; of the same option, the later one applies. */
+/** Merges the options before and after the command name. If an option appears in both, the later one wins. */
 function merged(before: ReadonlyMap<string, GivenOption>, after: Map<string, GivenOption>): Map<string, GivenOption> {
   return new Map([...before, ...after])
 }
@@ -165,10 +165,10 @@ function isTrue(text: string | undefined): boolean {
 }
 
 /**
- * Whether the line contains one of the words. Used before the line is parsed, so that --help and --json work in a line with
- * mistakes. Ignores the words of the command that ovl is to run.
+ * Whether argv contains one of the flags. Runs before parsing, so that --help and --json also work on an invalid line.
+ * Ignores the arguments of a nested command, as in `exec NAME CMD...`.
  */
-function asksFor(words: readonly string[], wanted: readonly string[], positionals: number | null = null): boolean {
+function hasFlag(words: readonly string[], wanted: readonly string[], positionals: number | null = null): boolean {
   let seen = 0
   for (const word of words) {
     if (word === "--" || (positionals !== null && seen > positionals)) return false

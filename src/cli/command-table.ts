@@ -1,6 +1,6 @@
 /**
- * The table of all commands, in the order in which help shows them. A command's file is imported when the command is called,
- * since the start of a short command is mostly the loading of code.
+ * The table of all commands, in the order in which help shows them. A command's file is imported when the command is
+ * called, because loading code dominates the run time of a short command.
  */
 import type { Command } from "./command.ts"
 

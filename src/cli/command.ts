@@ -23,12 +23,12 @@ export type Task = (typeof TASKS)[number]
 
 export interface Command<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable> {
   path: readonly string[]
-  /** Further paths: `network list` for `network ls`. */
+  /** Alternative names, such as `network list` for `network ls`. */
   aliases?: readonly (readonly string[])[]
   task: Task
   /** One line, no full stop. */
   summary: string
-  /** Further sentences for the command's own page. */
+  /** Longer description for the command's help page. */
   details?: string
   examples: readonly Example[]
   options: O
@@ -47,12 +47,12 @@ export function defineCommand<const O extends OptionTable, const A extends Argum
   return command as unknown as Command
 }
 
-/** How errors name a command: `network create`. */
+/** The command's name in error messages: `network create`. */
 export function nameOf(command: Command): string {
   return command.path.join(" ")
 }
 
-/** How a command is called: `ovl network create`. */
-export function callOf(command: Command): string {
+/** The command as the user types it: `ovl network create`. */
+export function invocationOf(command: Command): string {
   return `ovl ${nameOf(command)}`
 }

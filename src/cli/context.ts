@@ -32,12 +32,15 @@ export interface Runtime {
 }
 
 export interface ContextParts<O extends OptionTable, A extends ArgumentTable> {
-  /** As errors name it: `network create`. */
+  /** The command's name in error messages: `network create`. */
   commandName: string
   options: OptionValues<O>
   /** Where each option's value came from. */
   origins: Readonly<Record<string, Origin>>
-  /** How errors name that source: `--http`, `OVL_HTTP`, `/etc/ovl/config.yaml:3: http`. No entry for a default. */
+  /**
+   * Each option's source, for error messages: `--http`, `OVL_HTTP`, `/etc/ovl/config.yaml:3: http`. No entry for a
+   * default.
+   */
   sources: Readonly<Record<string, string>>
   /** The options of the command line, unconverted. */
   given: ReadonlyMap<string, GivenOption>
@@ -51,7 +54,7 @@ export interface ContextParts<O extends OptionTable, A extends ArgumentTable> {
 
 const WRITE_MIN_BYTES = 65_536
 
-/** Also escapes DEL and the C1 controls, which JSON.stringify leaves and some terminals obey. */
+/** Also escapes DEL and the C1 controls, which JSON.stringify leaves and some terminals interpret. */
 function jsonText(value: unknown): string {
   return JSON.stringify(value, null, 2).replace(/[\x7f-\x9f]/g, (c) => `\\u00${c.charCodeAt(0).toString(16)}`)
 }

@@ -1,20 +1,20 @@
 /**
- * Commands that end something name it on stderr before they do it, and with `--dry-run` only name it. They never ask, since
- * scripts call them.
+ * Destructive commands list the affected objects on stderr first; with `--dry-run` they only list them. They never
+ * prompt, because scripts call them.
  */
 import type { Context } from "./context.ts"
 
 export const DRY_RUN_OPTION = {
   kind: "flag",
   config: "",
-  description: "List what would be ended, and change nothing",
+  description: "List what would be stopped or removed, and change nothing",
 } as const
 
 const SHOWN_MAX = 20
 
 /**
- * Returns whether to go on. `objects` are texts such as `workload web`; `restarts` names workloads that come back with the
- * next start of the node.
+ * Returns whether to proceed. `objects` are texts such as `workload web`; `restarts` names workloads that restart at
+ * the next start of the node.
  */
 export function announceEnd(
   context: Pick<Context, "commandName" | "settings" | "writeJson" | "notice">,

@@ -1,6 +1,5 @@
 /**
- * Finds the command that a line calls, by the longest path. For an unknown word the error suggests what was probably
- * meant.
+ * Finds the command that a line calls, by the longest path. For an unknown word the error suggests a similar command.
  */
 import { notAvailable } from "../base/errors.ts"
 import type { Command } from "./command.ts"
@@ -65,9 +64,10 @@ function pathsOf(command: Command): readonly (readonly string[])[] {
 function unknownCommand(path: readonly string[], rest: readonly string[]): Error {
   const next = rest.find((word) => !isOption(word)) ?? ""
   const calls = similarCommands(path, next, (each) => commandAt(each) !== undefined)
-  const meant = calls.length > 0 ? calls : nearestCall(path, next)
+  const suggestions = calls.length > 0 ? calls : nearestCall(path, next)
   const help = `\`${["ovl", ...path.slice(0, -1), "--help"].join(" ")}\` lists the commands`
-  const hint = meant.length > 0 ? `did you mean ${meant.map((call) => `\`ovl ${call}\``).join(" or ")}?` : help
+  const hint =
+    suggestions.length > 0 ? `did you mean ${suggestions.map((call) => `\`ovl ${call}\``).join(" or ")}?` : help
   return usageError("unknown_command", `${path.join(" ")}: unknown command`, hint)
 }
 
@@ -81,9 +81,9 @@ function nearestCall(path: readonly string[], next: string): string[] {
   return [[...right, ...(verb === undefined ? [] : [verb])].join(" ")]
 }
 
-function nearestWord(known: readonly string[], given: string): string | undefined {
+function nearestWord(known: readonly string[], typed: string): string | undefined {
   const words = commandsBelow(known).flatMap((command) => pathsOf(command).map((each) => each[known.length] ?? ""))
-  return words.includes(given) ? given : nearest(given, words)
+  return words.includes(typed) ? typed : nearest(typed, words)
 }
 
 function commandMissing(path: readonly string[]): Error {

@@ -33,10 +33,10 @@ export async function forEachName(
       answers.push(answer)
     }
   }
-  for (const [place, name] of names.entries()) {
-    startUpTo(place + width)
+  for (const [index, name] of names.entries()) {
+    startUpTo(index + width)
     try {
-      await withProgress(context, answers[place]!, `${context.commandName} ${escapeControls(name)}`)
+      await withProgress(context, answers[index]!, `${context.commandName} ${escapeControls(name)}`)
       done.push(name)
       if (!context.settings.json) context.writeLine(name)
     } catch (thrown) {

@@ -1,4 +1,4 @@
-/** The options of every command. They can stand before or after the command's name. */
+/** The options of every command. They can appear before or after the command's name. */
 import { join } from "node:path"
 import type { OptionTable, OptionValues } from "./option.ts"
 

@@ -1,7 +1,7 @@
 /**
- * Commands for ovl's own use, not listed in help: ovl starts itself with them in a workload, as its supervisor and on a lab
- * host, shells call one for completion, and container runtimes one as a hook. They are looked up before the command table
- * is loaded, for a fast start.
+ * Commands for ovl's own use, not listed in help: ovl starts itself with them in a workload, as its supervisor and on a
+ * lab host, shells call one for completion, and container runtimes one as a hook. They are resolved before the command
+ * table is loaded, for a fast start.
  */
 import { asOvlError } from "../base/errors.ts"
 

@@ -1,11 +1,11 @@
 /**
- * How a command declares its options and arguments, and what each declaration makes of the values that `run` gets.
- * Parsing, help, completion, configuration keys and the reference pages all read these tables.
+ * Types with which a command declares its options and arguments, and the value types that `run` receives for them.
+ * Parsing, help, completion, configuration keys and the reference pages all use these declarations.
  */
 
 /**
- * What a value must look like (`check-values.ts`), and which names completion offers for it. `new network` is a name to be
- * given; `network` refers to an existing one by name, id or the beginning of an id.
+ * What a value must look like (`check-values.ts`), and which names completion offers for it. `new network` is the name
+ * of a network to create; `network` refers to an existing one by name, id or the beginning of an id.
  */
 export type ValueFormat =
   | `new ${"network" | "workload" | "node"}`
@@ -17,7 +17,10 @@ interface OptionCommon {
   /** One letter: `d` for `-d`. */
   short?: string
   description: string
-  /** Key in the configuration file, "" for none; by default the command's path and the option's name. */
+  /**
+   * Key in the configuration file. Default: the command's path plus the option's name. "" means that the option cannot
+   * be set in the file.
+   */
   config?: string
   /** Documented, but not implemented yet: an error if given. */
   unavailable?: boolean
@@ -81,7 +84,7 @@ export interface Argument {
   format?: ValueFormat
   /** Accepts bytes that are not UTF-8; `bytesFromText` restores them. */
   bytes?: boolean
-  /** As of an option. */
+  /** Same as `suggests` of an option. */
   suggests?: ValueFormat | readonly string[]
   /** The only accepted values. */
   choices?: readonly string[]
@@ -110,12 +113,12 @@ export type Origin = "line" | "variable" | "file" | "default"
 
 /** The texts of one option from one source, before conversion. */
 export interface GivenTexts {
-  /** How errors name the source: `--vni`, `OVL_VNI`, `/etc/ovl/config.yaml:3: vni`. */
+  /** The source, for error messages: `--vni`, `OVL_VNI`, `/etc/ovl/config.yaml:3: vni`. */
   given: string
   texts: string[]
 }
 
-/** An option as it stands on the command line. The texts of a flag are `true` and `false`. */
+/** An option as typed on the command line. The texts of a flag are `true` and `false`. */
 export interface GivenOption extends GivenTexts {
   name: string
 }

@@ -8,7 +8,7 @@ export function requireRoot(io: Io, command: string, purpose: string): void {
   if (io.isRoot) return
   throw new OvlError("not_root", `${command}: root is needed ${purpose}`, {
     kind: "forbidden",
-    hint: "run the same line as root, or with sudo before it",
+    hint: "run the command as root, or with sudo",
   })
 }
 

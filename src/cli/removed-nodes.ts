@@ -1,4 +1,4 @@
-/** What `node rm` and `raft rm` end: the nodes with their state, and their endpoints. */
+/** Lists what `node rm` and `raft rm` remove: the nodes with their state, and their endpoints. */
 import type { Client } from "../client/client.ts"
 import type { NodeView } from "../model/node.ts"
 

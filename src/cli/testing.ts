@@ -16,7 +16,10 @@ export interface Outcome {
 /** The output on stdout, one character per byte. */
 export async function ovlBytes(words: readonly string[], fake: FakeWorld = {}): Promise<string> {
   let written = ""
-  await runCommandLine(words, made(fake, { stdout: (chunk) => (written += Buffer.from(chunk).toString("latin1")) }))
+  await runCommandLine(
+    words,
+    fakeRuntime(fake, { stdout: (chunk) => (written += Buffer.from(chunk).toString("latin1")) }),
+  )
   return written
 }
 
@@ -43,7 +46,7 @@ export interface FakeWorld {
 export async function ovl(words: readonly string[], fake: FakeWorld = {}): Promise<Outcome> {
   const outcome = { status: 0, stdout: "", stderr: "" }
   const decoder = new TextDecoder()
-  const world = made(fake, {
+  const world = fakeRuntime(fake, {
     stdout: (chunk) => {
       outcome.stdout += typeof chunk === "string" ? chunk : decoder.decode(chunk)
     },
@@ -55,7 +58,7 @@ export async function ovl(words: readonly string[], fake: FakeWorld = {}): Promi
   return outcome
 }
 
-function made(fake: FakeWorld, streams: Partial<Io>): Runtime {
+function fakeRuntime(fake: FakeWorld, streams: Partial<Io>): Runtime {
   return {
     io: {
       env: { OVL_CONFIG: "/dev/null", ...fake.env },

@@ -63,7 +63,7 @@ export class Client {
     return this.#delete(`/api/v1/endpoints/${encode(reference)}`)
   }
 
-  /** Connects a workload of the daemon's node to a further network. */
+  /** Connects a workload of the daemon's node to an additional network. */
   connect(network: string, spec: ConnectSpec): Promise<EndpointView> {
     return this.#post(`/api/v1/networks/${encode(network)}/connect`, spec)
   }
@@ -139,8 +139,9 @@ export class Client {
 
   /** The same, reported line by line: the pair, each reply as it arrives, and the complete result at the end. */
   async *pingLines(options: PingOptions): AsyncGenerator<PingLine> {
-    const asked: HttpRequest = { method: "POST", target: "/api/v1/ping?follow=true", body: options }
-    for await (const line of splitStream(streamBody(this.#address, asked), "\n")) yield JSON.parse(line) as PingLine
+    const httpRequest: HttpRequest = { method: "POST", target: "/api/v1/ping?follow=true", body: options }
+    for await (const line of splitStream(streamBody(this.#address, httpRequest), "\n"))
+      yield JSON.parse(line) as PingLine
   }
 
   /** Follows packets from a workload to another one, or to an address, hop by hop. */

@@ -10,7 +10,7 @@ const CLOSING = [0x5d, 0x7d]
  * not on the array. Errors: answer_malformed if the array is incomplete.
  */
 export async function* jsonItems(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  // From the beginning of the present item, if there is one.
+  // Keep the text from the start of the current item, if any.
   let buffer = Buffer.alloc(0)
   let at = 0
   let depth = 0
@@ -48,7 +48,7 @@ export async function* jsonItems(chunks: AsyncIterable<Uint8Array>): AsyncGenera
   if (depth !== 0) throw new OvlError("answer_malformed", "the daemon's answer is incomplete", { hint: "try again" })
 }
 
-/** Whether an odd number of backslashes stands before the quote. */
+/** Whether an odd number of backslashes precedes the quote. */
 function isEscaped(buffer: Buffer, quote: number, stringStart: number): boolean {
   let start = quote
   while (start > stringStart && buffer[start - 1] === BACKSLASH) start--

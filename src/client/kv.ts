@@ -162,8 +162,8 @@ function waitingQuery({ index = 0, waitMs }: BlockingQuery): Query {
  */
 function kvTarget(key: string, query: Query): string {
   const segment = key === "." ? "%2F." : encodeURIComponent(key)
-  const given = Object.entries(query).filter(([, value]) => value !== undefined)
-  const pairs = given.map(([name, value]) => (value === "" ? name : `${name}=${encodeURIComponent(value!)}`))
+  const defined = Object.entries(query).filter(([, value]) => value !== undefined)
+  const pairs = defined.map(([name, value]) => (value === "" ? name : `${name}=${encodeURIComponent(value!)}`))
   return `/v1/kv/${segment}${pairs.length > 0 ? `?${pairs.join("&")}` : ""}`
 }
 

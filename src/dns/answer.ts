@@ -17,7 +17,7 @@ import {
 import type { SearchListQueries } from "./search-list.ts"
 import type { DnsClient, LookupResult, WorkloadNames } from "./workload-names.ts"
 
-/** TTL of answers about workloads. Short, as an address may change hands. */
+/** TTL of answers about workloads. Short, as an address may be reassigned. */
 export const DNS_TTL_SECONDS = 1
 
 export type DnsTransport = "udp" | "tcp"
@@ -28,7 +28,7 @@ export const TCP_MESSAGE_MAX_BYTES = 65_535
 /** `reply` null: no answer is sent. */
 export type Resolution = { reply: Uint8Array | null } | { forward: Query }
 
-/** Types that only resolvers ask for names of one label, which are top-level domains to them. */
+/** Record types for which a single-label name means a top-level domain; only resolvers send such queries. */
 const TOP_LEVEL_TYPES = [TYPE.NS, TYPE.SOA, TYPE.DS, TYPE.DNSKEY]
 /** Zone transfers are refused. */
 const TRANSFERS = [TYPE.AXFR, TYPE.IXFR]
@@ -82,7 +82,9 @@ function lookUp(names: WorkloadNames, client: DnsClient, { name, labels, type }:
   const address = name === null ? null : reversedAddress(name)
   if (address !== null) {
     const found = names.namesOf(client, address)
-    return typeof found === "string" ? found : { known: wants(type, TYPE.PTR) ? found.known.flatMap(pointer) : [] }
+    return typeof found === "string"
+      ? found
+      : { known: matchesType(type, TYPE.PTR) ? found.known.flatMap(pointer) : [] }
   }
   const found = name === null ? "elsewhere" : names.addressesOf(client, name)
   if (typeof found === "object") return { known: found.known.flatMap((text) => addressRecord(text, type)) }
@@ -91,15 +93,15 @@ function lookUp(names: WorkloadNames, client: DnsClient, { name, labels, type }:
   return found === "elsewhere" && labels === 1 && !TOP_LEVEL_TYPES.includes(type) ? "unknown" : found
 }
 
-function wants(asked: number, type: number): boolean {
-  return asked === type || asked === TYPE.ANY
+function matchesType(queryType: number, type: number): boolean {
+  return queryType === type || queryType === TYPE.ANY
 }
 
-function addressRecord(text: string, asked: number): AnswerRecord[] {
+function addressRecord(text: string, queryType: number): AnswerRecord[] {
   const data = addressBytes(text)
   if (data === null) return []
   const type = data.length === 4 ? TYPE.A : TYPE.AAAA
-  return wants(asked, type) ? [{ type, data }] : []
+  return matchesType(queryType, type) ? [{ type, data }] : []
 }
 
 /** Empty for a name with two consecutive dots, which DNS cannot encode. */

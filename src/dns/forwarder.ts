@@ -7,12 +7,12 @@ import type { Random } from "../base/random.ts"
 import { replyLimit, replyTo, type DnsTransport } from "./answer.ts"
 import { responseCode, relayAnswer, type Query, RCODE, writeUpstreamQuery } from "./message.ts"
 
-/** How long a query waits for the host's resolvers, and how long where none of them answered the last time. */
+/** Timeout for the host's resolvers, and the shorter one used if none of them answered last time. */
 export const DNS_FORWARD_TIMEOUT_MS = 1_500
 export const DNS_FORWARD_SILENT_MS = 200
 /** How long late answers are still accepted, to learn that a resolver is slow rather than dead. */
 export const DNS_FORWARD_LISTEN_MS = 4_000
-/** How long a failed query of a client fails again at once, and for how many queries that is remembered. */
+/** How long a client's failed query is cached as a failure, and the size of that cache. */
 export const DNS_FAILURE_KEPT_MS = 1_000
 export const DNS_FAILURES_MAX = 1_024
 /** Time after which the next resolver is queried too, and the number of queries for one question. */
@@ -147,7 +147,7 @@ class Exchange {
   readonly #waitingFor = new Map<string, number>()
   /** Resolvers that failed or refused. */
   readonly #failed = new Set<string>()
-  readonly #asked: string[] = []
+  readonly #queried: string[] = []
   #replied = false
   #ended = false
   #cancelNext: () => void = () => {}
@@ -175,11 +175,11 @@ class Exchange {
     this.#cancelNext()
     const { servers, query, transport, upstreams, clock, random } = this.#o
     // The resolver with the fewest queries, in order of preference.
-    const times = (server: string) => this.#asked.filter((each) => each === server).length
+    const times = (server: string) => this.#queried.filter((each) => each === server).length
     const [server] = servers.filter((each) => !this.#failed.has(each)).sort((a, b) => times(a) - times(b))
     if (server === undefined) return this.#fail()
-    if (this.#asked.length >= DNS_FORWARD_ASKS_MAX) return
-    this.#asked.push(server)
+    if (this.#queried.length >= DNS_FORWARD_ASKS_MAX) return
+    this.#queried.push(server)
     if (!this.#waitingFor.has(server)) this.#waitingFor.set(server, clock.monotonic())
     const [high = 0, low = 0] = random.bytes(2)
     const id = (high << 8) | low

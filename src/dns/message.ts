@@ -62,7 +62,7 @@ export interface Query {
   edns: { udpBytes: number; version: number; dnssecOk: boolean } | null
 }
 
-/** A message that is no valid query. `rcode` null: do not answer. */
+/** A message that is not a valid query. `rcode` null: do not answer. */
 export interface Malformed {
   id: number
   flags: number
@@ -178,17 +178,17 @@ export function writeAnswer(
   const tail = edns === null ? 0 : OPT_BYTES
   const body = records.reduce((sum, record) => sum + 12 + record.data.length, 0)
   const fits = HEADER_BYTES + question.length + body + tail <= maxBytes
-  const given = fits ? records : []
+  const included = fits ? records : []
   const bytes = new Uint8Array(HEADER_BYTES + question.length + (fits ? body : 0) + tail)
   const isOurs = rcode === RCODE.ok || rcode === RCODE.nameError
   put16(bytes, 0, query.id)
   put16(bytes, 2, QR | RA | (query.flags & (RD | CD)) | (isOurs ? AA : 0) | (fits ? 0 : TC) | (rcode & 15))
   put16(bytes, 4, 1)
-  put16(bytes, 6, given.length)
+  put16(bytes, 6, included.length)
   put16(bytes, 10, edns === null ? 0 : 1)
   bytes.set(question, HEADER_BYTES)
   let at = HEADER_BYTES + question.length
-  for (const { type, data } of given) {
+  for (const { type, data } of included) {
     // A pointer to the question's name.
     put16(bytes, at, 0xc000 | HEADER_BYTES)
     put16(bytes, at + 2, type)
@@ -245,7 +245,7 @@ export function udpLimit({ edns }: Query): number {
   return edns === null ? PLAIN_UDP_BYTES : Math.min(EDNS_UDP_BYTES, Math.max(PLAIN_UDP_BYTES, edns.udpBytes))
 }
 
-/** The RCODE of a response to `query`, which was sent with `id`; null if the message is no response to it. */
+/** The RCODE of a response to `query`, which was sent with `id`; null if the message is not a response to it. */
 export function responseCode(query: Query, id: number, bytes: Uint8Array): number | null {
   const { question } = query
   const end = HEADER_BYTES + question.length

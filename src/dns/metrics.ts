@@ -33,13 +33,13 @@ export class DnsMetrics {
   }
 
   measures(): Measure[] {
-    const ways: DnsTransport[] = ["udp", "tcp"]
+    const transports: DnsTransport[] = ["udp", "tcp"]
     return [
       {
         name: "ovl_dns_questions_total",
         type: "counter",
         help: "DNS queries from workloads of this node, by transport and result",
-        values: ways.flatMap((transport) =>
+        values: transports.flatMap((transport) =>
           RESULTS.map(
             (result) => [{ way: transport, result }, this.#results.get(`${transport} ${result}`) ?? 0] as const,
           ),

@@ -1,7 +1,7 @@
 /**
  * Recognises queries that a resolver library only sends because of the `search` domains in resolv.conf(5). Where `web`
- * has no AAAA record, glibc continues with `web.corp.example`, and a wildcard record there would send the workload to a
- * stranger's address.
+ * has no AAAA record, glibc continues with `web.corp.example`, and a wildcard record there would send the workload to
+ * an unrelated address.
  */
 import type { Clock } from "../base/clock.ts"
 

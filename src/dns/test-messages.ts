@@ -57,8 +57,8 @@ export function question(name: string, type: TypeName = "A", options: QuestionOp
 export function readable(bytes: Uint8Array): string {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const flags = view.getUint16(2)
-  const said = FLAGS.filter(([bit]) => flags & bit).map(([, name]) => name)
-  const parts = [[RCODE_NAMES[flags & 15], ...said].join(" ")]
+  const flagNames = FLAGS.filter(([bit]) => flags & bit).map(([, name]) => name)
+  const parts = [[RCODE_NAMES[flags & 15], ...flagNames].join(" ")]
   let at = 12
   for (let left = view.getUint16(4); left > 0; left--) {
     const name = readName(bytes, at)

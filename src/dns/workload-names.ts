@@ -10,7 +10,7 @@ import { foldName } from "../model/names.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import { addressKey } from "./address-records.ts"
 
-/** How long the name of a workload that ended is not looked up elsewhere, and for how many names that is remembered. */
+/** How long queries for an ended workload's name are not forwarded, and how many such names are kept. */
 export const ENDED_NAME_KEPT_MS = 3_600_000
 const ENDED_NAMES_MAX = 16_384
 
@@ -22,8 +22,8 @@ export interface DnsClient {
 }
 
 /**
- * `ended`: the name belonged to a workload until recently. `unknown`: nobody has the name, and no other resolver can
- * know it. `elsewhere`: other resolvers may know it.
+ * `ended`: the name belonged to a workload until recently. `unknown`: no workload has the name, and it is not
+ * forwarded. `elsewhere`: other resolvers may resolve it.
  */
 export type LookupResult<T> = { known: T } | "ended" | "unknown" | "elsewhere"
 
@@ -85,7 +85,8 @@ export class WorkloadNames {
 
   /**
    * The addresses of `<workload>` on the client's networks in their order, or of `<workload>.<network>`; an exact name
-   * wins. A network's name is no domain of its own: networks are called `dev` or `corp.example` too.
+   * wins. A network's name is not treated as a zone, because it may also be a real domain such as `dev` or
+   * `corp.example`.
    */
   addressesOf(client: DnsClient, name: string): LookupResult<string[]> {
     const exact = this.#onNetworks(name, client.networks)
@@ -145,7 +146,7 @@ export class WorkloadNames {
     const { id, networkId } = endpoint
     this.#endpoints.delete(id)
     const index = this.#indexes.get(networkId)
-    // The address may belong to another endpoint by now.
+    // The address may have been reassigned to another endpoint.
     for (const address of index ? bareAddresses(endpoint) : [])
       if (index?.get(addressKey(address))?.id === id) index.delete(addressKey(address))
     if (isEnded) this.#rememberEnded(endpoint)

@@ -109,7 +109,7 @@ export class DoctorContext {
 
   async #ask(): Promise<DaemonAnswers | OvlError> {
     const { client } = this.options
-    const begun = client.probe().catch((error) => asOvlError(error))
+    const probing = client.probe().catch((error) => asOvlError(error))
     try {
       const [status, networks, nodes, endpoints] = await withTimeout(
         Promise.all([
@@ -120,7 +120,7 @@ export class DoctorContext {
         ]),
         DAEMON_ANSWER_TIMEOUT_MS,
       )
-      const paths = await withTimeout(begun, DAEMON_PROBE_TIMEOUT_MS).catch((error) => asOvlError(error))
+      const paths = await withTimeout(probing, DAEMON_PROBE_TIMEOUT_MS).catch((error) => asOvlError(error))
       return { status, networks, nodes, endpoints, paths }
     } catch (error) {
       return asOvlError(error)

@@ -1,4 +1,4 @@
-/** `ovl lab down`: removes a lab completely, including one that is only partly there. */
+/** `ovl lab down`: removes a lab completely, including one that is only partly created. */
 import { isMountPoint } from "../linux/mounts.ts"
 import { runOnHost, stopDaemon } from "./host/daemon.ts"
 import { HOST_NAMESPACES } from "./host/enter.ts"

@@ -17,11 +17,11 @@ export function lockLab(paths: LabPaths): LabLock {
   for (let attempt = 0; attempt < LOCK_ATTEMPTS_MAX; attempt++) {
     paths.createRunDir()
     const fd = open(paths.runDir, O_RDONLY)
-    const mine = tryLock(fd)
+    const locked = tryLock(fd)
     // `lab down` may have deleted the directory between open and lock: then the lock is on a deleted one.
-    if (mine && isSameDirectory(fd, paths.runDir)) return { release: () => close(fd) }
+    if (locked && isSameDirectory(fd, paths.runDir)) return { release: () => close(fd) }
     close(fd)
-    if (!mine) break
+    if (!locked) break
   }
   throw new OvlError("lab_busy", `lab ${paths.lab} is in use by another ovl process`, {
     kind: "conflict",
@@ -31,8 +31,8 @@ export function lockLab(paths: LabPaths): LabLock {
 
 function isSameDirectory(fd: number, path: string): boolean {
   if (!existsSync(path)) return false
-  const [held, there] = [fstatSync(fd), statSync(path)]
-  return held.ino === there.ino && held.dev === there.dev
+  const [held, onDisk] = [fstatSync(fd), statSync(path)]
+  return held.ino === onDisk.ino && held.dev === onDisk.dev
 }
 
 /**

@@ -4,6 +4,6 @@ export type Progress = (step: string) => void
 /** Progress of steps that can end with failed checks. */
 export interface CheckProgress {
   step: Progress
-  /** Marks the present step as failed. */
+  /** Marks the current step as failed. */
   failed(): void
 }

@@ -57,7 +57,7 @@ export const topologySchema = z.strictObject({
 })
 export type Topology = z.infer<typeof topologySchema>
 
-/** `10.0.0.1/24` to `10.0.0.1`. */
+/** Strips the prefix length: `10.0.0.1/24` becomes `10.0.0.1`. */
 export function withoutPrefix(address: string): string {
   return address.split("/")[0] ?? address
 }

@@ -44,12 +44,12 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
     // Removed nodes are forgotten now; everything else stays in the saved state until the end, in case of an interruption.
     const beforeNow = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
     paths.saveState(stateOf(topology, beforeNow))
-    const made = await makeHosts(paths, topology)
+    const hostsChanged = await makeHosts(paths, topology)
     const changed = await makeCluster(paths, topology, nodes, beforeNow, progress)
-    const apart = planDisconnects(desiredUnderlay(topology), observeUnderlay(paths))
-    applySteps(paths, apart)
+    const disconnects = planDisconnects(desiredUnderlay(topology), observeUnderlay(paths))
+    applySteps(paths, disconnects)
     paths.saveState(stateOf(topology, null))
-    return { isChanged: nodes.removed.length > 0 || made || changed || apart.length > 0 }
+    return { isChanged: nodes.removed.length > 0 || hostsChanged || changed || disconnects.length > 0 }
   } finally {
     lock.release()
   }

@@ -25,8 +25,8 @@ const SO_BINDTODEVICE = 25
 const SOL_RAW = 255
 const ICMP_FILTER = 1
 const ICMP6_FILTER = 1
-const HEARD_4 = [0, 3, 11]
-const HEARD_6 = [129, 1, 2, 3]
+const ACCEPTED_TYPES_V4 = [0, 3, 11]
+const ACCEPTED_TYPES_V6 = [129, 1, 2, 3]
 
 export interface IcmpOptions {
   namespace: NamespaceRef
@@ -86,8 +86,8 @@ function openInside({ family, from, device, bufferBytes }: IcmpOptions): number 
   const flags = SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK
   const fd = v4 ? socket(AF_INET, flags, IPPROTO_ICMP) : socket(AF_INET6, flags, IPPROTO_ICMPV6)
   try {
-    if (v4) setsockopt(fd, SOL_RAW, ICMP_FILTER, filterOf(HEARD_4, 1))
-    else setsockopt(fd, IPPROTO_ICMPV6, ICMP6_FILTER, filterOf(HEARD_6, 8))
+    if (v4) setsockopt(fd, SOL_RAW, ICMP_FILTER, filterOf(ACCEPTED_TYPES_V4, 1))
+    else setsockopt(fd, IPPROTO_ICMPV6, ICMP6_FILTER, filterOf(ACCEPTED_TYPES_V6, 8))
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, bufferBytes)
     if (device !== null) setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, new TextEncoder().encode(`${device}\0`))
     if (from !== null) bind(fd, socketAddress(from))

@@ -92,7 +92,7 @@ function pidsOf(inodes: ReadonlySet<number>): Map<number, number> {
   return found
 }
 
-/** Where a process's descriptors lead; empty for another user's process and for one that has ended. */
+/** The link targets of a process's descriptors; empty for another user's process and for one that has ended. */
 function descriptorsOf(pid: string): string[] {
   try {
     const directory = `/proc/${pid}/fd`

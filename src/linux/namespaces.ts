@@ -43,7 +43,7 @@ export interface NamespaceId {
 export type NamespaceRef = string | number
 
 /**
- * The caller closes the descriptor. Throws `not_found` if the path does not exist, `invalid` if it is no network
+ * The caller closes the descriptor. Throws `not_found` if the path does not exist, `invalid` if it is not a network
  * namespace.
  */
 export function openNamespace(path: string): number {
@@ -91,9 +91,9 @@ export function sameNamespace(a: NamespaceRef, b: NamespaceRef): boolean {
 }
 
 /**
- * Runs `inside` in a namespace and always returns to the own one. What it opens stays bound to that namespace. `inside`
- * must not await: the code after its first `await` would run outside. If returning fails, the process aborts, because
- * it would continue in the wrong namespace.
+ * Runs `inside` in a namespace and always returns to the original one. What it opens stays bound to that namespace.
+ * `inside` must not await: the code after its first `await` would run outside. If returning fails, the process aborts,
+ * because it would continue in the wrong namespace.
  */
 export function withNamespace<T>(namespace: NamespaceRef, inside: () => T): T {
   const home = open(OWN_NETWORK, O_RDONLY)
@@ -133,7 +133,7 @@ function returnHome(home: number): void {
   try {
     setns(home, CLONE_NEWNET, "back home")
   } catch (error) {
-    process.stderr.write(`ovl: cannot come back from a network namespace: ${String(error)}\n`)
+    process.stderr.write(`ovl: cannot return from a network namespace: ${String(error)}\n`)
     process.abort()
   }
 }
@@ -168,7 +168,7 @@ export function releaseNamespaceDirectory(directory: string): boolean {
   try {
     rmdirSync(directory)
   } catch {
-    // In use again, or a mount point of somebody else.
+    // In use again, or mounted by another program.
   }
   return true
 }
@@ -243,10 +243,10 @@ export interface PinnedNamespace {
 }
 
 /** The pinned namespaces whose names match, sorted by name; empty if the directory does not exist. */
-export function listNamespaces(directory: string, meant: (name: string) => boolean = () => true): PinnedNamespace[] {
+export function listNamespaces(directory: string, matches: (name: string) => boolean = () => true): PinnedNamespace[] {
   if (!existsSync(directory)) return []
   return readdirSync(directory)
-    .filter(meant)
+    .filter(matches)
     .sort()
     .map((name) => {
       const path = join(directory, name)

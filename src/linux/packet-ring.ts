@@ -29,7 +29,7 @@ const PACKET_VERSION = 10
 const TPACKET_V3 = 2
 const ENODEV = 19
 const SO_RCVBUFFORCE = 33
-/** Block header: status at 8, number of frames at 12, place of the first one at 16. */
+/** Block header: status at 8, number of frames at 12, offset of the first one at 16. */
 const BLOCK_STATUS = 8
 const TP_STATUS_USER = 1
 /** `struct tpacket3_hdr`, aligned; `struct sockaddr_ll` follows. */

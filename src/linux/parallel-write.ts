@@ -32,20 +32,20 @@ export function writeInParallel(writes: readonly PendingWrite[]): void {
   const view = new DataView(blocks.buffer)
   const list = new BigUint64Array(writes.length)
   const start = addressOf(blocks)
-  for (const [place, { fd, bytes }] of writes.entries()) {
-    const at = place * AIOCB_BYTES
+  for (const [index, { fd, bytes }] of writes.entries()) {
+    const at = index * AIOCB_BYTES
     view.setInt32(at, fd, true)
     view.setInt32(at + OPCODE_AT, LIO_WRITE, true)
     view.setBigUint64(at + BUFFER_AT, addressOf(bytes), true)
     view.setBigUint64(at + LENGTH_AT, BigInt(bytes.length), true)
-    list[place] = start + BigInt(at)
+    list[index] = start + BigInt(at)
   }
   // Its result covers all writes and interrupting signals, so each write is checked separately.
   calls.lio_listio(LIO_WAIT, list, writes.length, null)
   let failure: LinuxError | null = null
-  for (const [place, { fd, bytes }] of writes.entries()) {
-    const block = blocks.subarray(place * AIOCB_BYTES)
-    const error = waitForWrite(calls, block, list.subarray(place, place + 1))
+  for (const [index, { fd, bytes }] of writes.entries()) {
+    const block = blocks.subarray(index * AIOCB_BYTES)
+    const error = waitForWrite(calls, block, list.subarray(index, index + 1))
     const taken = Number(calls.aio_return(block))
     if (error === 0 && taken === bytes.length) continue
     failure ??= new LinuxError(`write descriptor ${fd}`, error === 0 ? EIO : error)

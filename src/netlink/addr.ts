@@ -1,4 +1,4 @@
-/** Addresses of interfaces, IPv4 and IPv6, as `ip address` has them. */
+/** Adds, removes and lists IPv4 and IPv6 interface addresses, like `ip address`. */
 import {
   AF_INET,
   AF_INET6,
@@ -130,7 +130,7 @@ export function decodeAddress(message: ReceivedMessage): Address | null {
     else if (attributes.type === IFA_LABEL) found.label = attributes.string()
     else if (attributes.type === IFA_FLAGS) flags = attributes.u32()
   }
-  // On a point-to-point link IFA_ADDRESS is the peer's address, IFA_LOCAL the own one.
+  // On a point-to-point link IFA_ADDRESS is the peer's address, IFA_LOCAL the local one.
   found.address = local ?? found.address
   found.permanent = (flags & IFA_F_PERMANENT) !== 0
   found.tentative = (flags & IFA_F_TENTATIVE) !== 0

@@ -10,7 +10,7 @@ import type { RequestTarget } from "./request.ts"
 /** Requests in one send, so that their refusals (1.3 KiB of kernel memory each) fit any receive buffer. */
 export const NETLINK_SEND_MAX_REQUESTS = 256
 
-/** Where in a writer the next message starts, and its place among all of them. */
+/** The byte offset and the index of the next message in a writer. */
 interface WriterPosition {
   at: number
   index: number

@@ -1,4 +1,4 @@
-/** A bridge's port and its flags, as `bridge link` has them. */
+/** Reads and sets the flags of a bridge port, like `bridge link`. */
 import {
   AF_BRIDGE,
   IFLA_BRPORT_BCAST_FLOOD,
@@ -43,7 +43,7 @@ const ATTRIBUTES: Record<keyof BridgePort, number> = {
 const FLAGS = Object.keys(ATTRIBUTES) as (keyof BridgePort)[]
 const FLAG_OF = new Map(FLAGS.map((flag) => [ATTRIBUTES[flag], flag]))
 
-/** Changes the given flags of a port. EOPNOTSUPP if the interface is no bridge port. */
+/** Changes the given flags of a port. EOPNOTSUPP if the interface is not a bridge port. */
 export function setPort(target: RequestTarget, index: number, flags: Partial<BridgePort>): void {
   const writer = target.begin(RTM_SETLINK, 0)
   // `struct ifinfomsg`
@@ -79,8 +79,8 @@ export function decodePort(attributes: AttributeReader): BridgePort {
   return port
 }
 
-/** The flags named in a request: ` isolated on learning off`. */
-export function portFlags(attributes: AttributeReader): string {
+/** Formats the flags in a request as text: ` isolated on learning off`. */
+export function formatPortFlags(attributes: AttributeReader): string {
   let text = ""
   while (attributes.next()) {
     const flag = FLAG_OF.get(attributes.type)

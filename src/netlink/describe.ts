@@ -32,7 +32,7 @@ import { decodeFdb } from "./fdb.ts"
 import { decodeLink, type Link } from "./link-decode.ts"
 import { attributesAfter, forEachMessage, type ReceivedMessage } from "./message.ts"
 import { decodeNeighbour } from "./neigh.ts"
-import { portFlags } from "./bridge-port.ts"
+import { formatPortFlags } from "./bridge-port.ts"
 import { decodeRoute } from "./route.ts"
 
 const LISTS: Record<number, string> = {
@@ -115,7 +115,7 @@ function describePort(message: ReceivedMessage): string {
   const attributes = attributesAfter(message, 16)
   let text = ""
   while (attributes.next()) {
-    if (attributes.type === IFLA_PROTINFO) text += portFlags(attributes.nested())
+    if (attributes.type === IFLA_PROTINFO) text += formatPortFlags(attributes.nested())
   }
   return text
 }

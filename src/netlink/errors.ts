@@ -8,7 +8,7 @@ export class NetlinkError extends LinuxError {
   readonly extended: string
   /** The request as an `ip` or `bridge` line. */
   readonly request: string
-  /** The request's place in its batch, from 0. */
+  /** The request's index in its batch, from 0. */
   readonly index: number
 
   constructor(request: string, errno: number, extended: string, index: number) {
@@ -20,7 +20,7 @@ export class NetlinkError extends LinuxError {
   }
 }
 
-/** The kernel sent bytes that are no valid netlink message. */
+/** The kernel sent bytes that are not a valid netlink message. */
 export function malformed(what: string): OvlError {
   return new OvlError("netlink_malformed", `reading a netlink message: ${what}`)
 }

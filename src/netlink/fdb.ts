@@ -56,7 +56,7 @@ export interface FdbEntry {
   mac: string
   on: FdbTable
   dst: string | null
-  /** Null if it is the device's own. */
+  /** UDP port; null for the device's default. */
   port: number | null
   vni: number | null
   vlan: number | null
@@ -67,7 +67,7 @@ export interface FdbEntry {
   sticky: boolean
 }
 
-/** As `bridge fdb` sends them. */
+/** The NUD_* bits that `bridge fdb` sends for each state. */
 const STATES: Record<FdbState, number> = {
   permanent: NUD_NOARP | NUD_PERMANENT,
   static: NUD_NOARP | NUD_REACHABLE,
@@ -100,7 +100,7 @@ export function append(target: RequestTarget, row: { index: number; mac: string;
   target.end()
 }
 
-/** Removes a row. ENOENT if it is not there. */
+/** Removes a row. ENOENT if it does not exist. */
 export function del(target: RequestTarget, row: { index: number; mac: string; dst?: string; on?: FdbTable }): void {
   const writer = target.begin(RTM_DELNEIGH, 0)
   putNdmsg(writer, AF_BRIDGE, row.index, STATES.permanent, row.on === "master" ? NTF_MASTER : NTF_SELF)

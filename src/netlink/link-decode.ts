@@ -80,11 +80,11 @@ export interface Link {
   altnames: string[]
   /** IFLA_LINK. For a veth: the index of its peer, in the namespace `linkNetnsid`. */
   link: number | null
-  /** The namespace of `link` by this namespace's number for it (`nsid`); null for the same one. */
+  /** The nsid of the namespace that contains `link`; null for the same namespace. */
   linkNetnsid: number | null
   vxlan: VxlanInfo | null
   bridge: BridgeInfo | null
-  /** Its flags as a bridge port; null if it is none. */
+  /** Bridge port flags; null if the link is not a bridge port. */
   port: BridgePort | null
 }
 

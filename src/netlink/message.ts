@@ -8,9 +8,9 @@ import { NLA_F_NESTED, NLA_TYPE_MASK, NLMSG_HEADER_BYTES } from "./constants.ts"
 import { malformed } from "./errors.ts"
 import { addressBytes, readAddress, readMac, writeAddress, writeMac } from "./address-bytes.ts"
 
-/** One request: the largest, a veth pair with all its attributes, has under 2,000. */
+/** Size limit of one request. The largest, a veth pair with all attributes, is under 2,000 bytes. */
 export const NETLINK_REQUEST_MAX_BYTES = 4_096
-/** All requests of one batch: some 400,000 rows. */
+/** Size limit of one batch: about 400,000 rows. */
 const NETLINK_BATCH_MAX_BYTES = 33_554_432
 
 // Netlink uses host byte order. ovl supports x86-64 and arm64, which are little-endian.
@@ -176,7 +176,7 @@ export class AttributeReader {
   ) {}
 
   /** Sets the range to iterate over, which must lie within the bytes. */
-  over(start: number, limit: number): this {
+  setRange(start: number, limit: number): this {
     if (start > limit || limit > this.bytes.length) throw malformed(`attributes at ${start} to ${limit}`)
     this.position = start
     this.limit = limit
@@ -185,7 +185,7 @@ export class AttributeReader {
 
   /** A reader of the attributes nested in the current one. */
   nested(): AttributeReader {
-    return new AttributeReader(this.bytes, this.view).over(this.start, this.end)
+    return new AttributeReader(this.bytes, this.view).setRange(this.start, this.end)
   }
 
   /** Moves to the next attribute; false at the end. Throws on an attribute that does not fit. */
@@ -308,5 +308,5 @@ export function forEachMessage(bytes: Uint8Array, length: number, visit: (messag
 /** The attributes after a fixed header of `headerBytes`. Throws if the message is shorter. */
 export function attributesAfter(message: ReceivedMessage, headerBytes: number): AttributeReader {
   if (message.end - message.start < headerBytes) throw malformed(`a message of type ${message.type} without its header`)
-  return new AttributeReader(message.bytes, message.view).over(message.start + headerBytes, message.end)
+  return new AttributeReader(message.bytes, message.view).setRange(message.start + headerBytes, message.end)
 }

@@ -29,7 +29,7 @@ const SUBSYSTEM_NFTABLES = 10
 const NFGENMSG_BYTES = 4
 /** The kernel's datagrams have 32 KiB at most. */
 const RECEIVE_BYTES = 65_536
-/** What every socket takes in one send; the kernel's default, 208 KiB, is less than a thousand ports can need. */
+/** Send buffer size. The kernel's default, 208 KiB, can be too small for the rules of a thousand ports. */
 const SEND_BYTES = 65_536
 const received = Buffer.alloc(RECEIVE_BYTES)
 
@@ -224,7 +224,7 @@ export class NetfilterSocket {
   }
 }
 
-/** True for what the kernel answers where it lacks nf_tables, or a part of it. */
+/** Whether the error means that the kernel lacks nf_tables, or a part of it. */
 export function isUnsupported(thrown: unknown): boolean {
   return isErrno(thrown, "EPROTONOSUPPORT", "EOPNOTSUPP", "EAFNOSUPPORT")
 }

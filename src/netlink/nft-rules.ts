@@ -1,4 +1,4 @@
-/** Chains and rules of nf_tables as values, and the changes of a transaction that make them. */
+/** Describes nf_tables chains and rules as data, and encodes the transaction steps that create them. */
 import {
   type Attribute,
   bytes,
@@ -22,7 +22,7 @@ export type NftMatch =
   | { field: NftField; is: boolean; value: Uint8Array }
   /** The field is in this range, both ends included. */
   | { field: NftField; first: Uint8Array; last: Uint8Array }
-  /** The fields one after another are a key that the set has, or lacks. */
+  /** The concatenated fields form a key that must be in the set, or must not. */
   | { fields: readonly NftField[]; in: boolean; set: string }
 
 export interface NftRule {
@@ -68,8 +68,8 @@ export function newTable(table: string): NftChange {
 
 /** The changes that make a chain with its rules. */
 export function newChain(table: string, { name, hook, rules, priority }: NftChain): NftChange[] {
-  const place = nested(4, [number(1, HOOKS[hook]), number(2, priority ?? PRIORITY_FILTER_BRIDGED)])
-  const attributes = [text(1, table), text(3, name), place, number(5, NF_ACCEPT), text(7, "filter")]
+  const hookAttribute = nested(4, [number(1, HOOKS[hook]), number(2, priority ?? PRIORITY_FILTER_BRIDGED)])
+  const attributes = [text(1, table), text(3, name), hookAttribute, number(5, NF_ACCEPT), text(7, "filter")]
   return [{ type: NEW_CHAIN, attributes }, ...rules.map((rule) => newRule(table, name, rule))]
 }
 

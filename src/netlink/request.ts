@@ -1,4 +1,7 @@
-/** What the functions of the kernel objects need of a socket; `socket.ts` and `batch.ts` implement it. */
+/**
+ * The socket interface that `link.ts`, `route.ts` and the other object modules use; `socket.ts` and `batch.ts`
+ * implement it.
+ */
 import type { MessageWriter, ReceivedMessage } from "./message.ts"
 
 /** Where a request goes: a `NetlinkSocket` sends it at once, a `Batch` keeps it for its next `send`. */

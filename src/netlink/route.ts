@@ -1,4 +1,4 @@
-/** Routes, IPv4 and IPv6, as `ip route` has them. */
+/** Adds, removes, lists and looks up IPv4 and IPv6 routes, like `ip route`. */
 import { assert } from "../base/assert.ts"
 import { type Family, familyNumber } from "./addr.ts"
 import {
@@ -36,7 +36,7 @@ import { addressBytes, splitPrefix } from "./address-bytes.ts"
 
 /** `struct rtmsg`. */
 const RTMSG_BYTES = 12
-/** RTM_F_CLONED: a cache entry, no configured route. */
+/** RTM_F_CLONED: a cache entry, not a configured route. */
 const RTM_F_CLONED = 0x200
 
 /** rtm_type, as `ip` prints it (include/uapi/linux/rtnetlink.h). */
@@ -203,7 +203,7 @@ function decodePaths({ bytes, view }: ReceivedMessage, start: number, end: numbe
   for (let at = start; at + RTNEXTHOP_BYTES <= end; ) {
     const length = view.getUint16(at, true)
     if (length < RTNEXTHOP_BYTES) break
-    const attributes = new AttributeReader(bytes, view).over(at + RTNEXTHOP_BYTES, at + length)
+    const attributes = new AttributeReader(bytes, view).setRange(at + RTNEXTHOP_BYTES, at + length)
     let via: string | null = null
     while (attributes.next()) if (attributes.type === RTA_GATEWAY) via = attributes.address()
     paths.push({ via, index: view.getInt32(at + 4, true) })

@@ -1,4 +1,6 @@
-/** Routing rules, as `ip rule` has them: which routing table a packet uses (include/uapi/linux/fib_rules.h). */
+/**
+ * Policy routing rules, like `ip rule`: they select the routing table for a packet (include/uapi/linux/fib_rules.h).
+ */
 import { type Family, familyNumber } from "./addr.ts"
 import { NLM_F_CREATE, NLM_F_EXCL } from "./constants.ts"
 import { NetlinkError } from "./errors.ts"

@@ -47,7 +47,7 @@ import type { QuerySocket, RequestTarget } from "./request.ts"
 /** Requests in one send(2): the kernel's default send buffer takes 200 KiB. */
 const NETLINK_SEND_MAX_BYTES = 65_536
 const NETLINK_RECEIVE_BUFFER_BYTES = 4_194_304
-/** Attempts at a dump that changes interrupt (NLM_F_DUMP_INTR). */
+/** Maximum attempts of a dump that concurrent changes interrupt (NLM_F_DUMP_INTR). */
 const NETLINK_DUMP_RETRIES_MAX = 16
 
 export interface NetlinkSocketOptions {
@@ -133,12 +133,12 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
    */
   transact(writer: MessageWriter): NetlinkError[] {
     const failures: NetlinkError[] = []
-    for (let place = WRITER_START; ; ) {
-      const piece = this.nextChunk(writer, place)
+    for (let position = WRITER_START; ; ) {
+      const piece = this.nextChunk(writer, position)
       if (piece === null) return failures
       send(this.fd, piece.requests, piece.requests.length)
       failures.push(...this.readAcks(piece))
-      place = piece.next
+      position = piece.next
     }
   }
 
@@ -180,14 +180,16 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
         const at = slot * ANSWER_SLOT_BYTES
         const length = Math.min(slots.length(slot), ANSWER_SLOT_BYTES)
         if (length < NLMSG_HEADER_BYTES + 4) throw malformed(`an acknowledgement of ${length} bytes`)
-        const place = (view.getUint32(at + 8, true) - firstSeq) >>> 0
+        const requestIndex = (view.getUint32(at + 8, true) - firstSeq) >>> 0
         // An answer to an earlier request that was abandoned.
-        if (place >= count || view.getUint16(at + 4, true) !== NLMSG_ERROR) continue
-        if (place === count - 1) through = true
+        if (requestIndex >= count || view.getUint16(at + 4, true) !== NLMSG_ERROR) continue
+        if (requestIndex === count - 1) through = true
         const error = view.getInt32(at + NLMSG_HEADER_BYTES, true)
         if (error === 0) continue
         const text = extendedText(slots.arena, view, at, length)
-        failures.push(new NetlinkError(this.describe(nthMessage(requests, place)), -error, text, firstIndex + place))
+        failures.push(
+          new NetlinkError(this.describe(nthMessage(requests, requestIndex)), -error, text, firstIndex + requestIndex),
+        )
       }
     }
     return failures
@@ -292,7 +294,7 @@ function extendedText(bytes: Uint8Array, view: DataView, at: number, length: num
     const echoed = (flags & NLM_F_CAPPED) !== 0 ? NLMSG_HEADER_BYTES : (view.getUint32(start, true) + 3) & ~3
     start += echoed
   }
-  const reader = new AttributeReader(bytes, view).over(start, limit)
+  const reader = new AttributeReader(bytes, view).setRange(start, limit)
   while (reader.next()) if (reader.type === NLMSGERR_ATTR_MSG) return reader.string()
   return ""
 }

@@ -113,7 +113,7 @@ function handleHeartbeatResponse(raft: Raft, m: Message, progress: Progress): vo
 /** The driver reports whether a snapshot was delivered. Sending resumes after the member's next response. */
 function handleSnapshotStatus(m: Message, progress: Progress): void {
   if (progress.state !== "snapshot") return
-  // After a failure, probing must not continue behind the snapshot.
+  // After a failure, probing must not continue after the snapshot.
   if (m.reject) progress.pendingSnapshot = 0
   progress.becomeProbe()
   progress.paused = true

@@ -30,7 +30,7 @@ export function maybeSendAppend(raft: Raft, to: NodeId, sendIfEmpty: boolean): b
 }
 
 /**
- * Section 7. Not for an inactive server: a snapshot is expensive, and the server may be gone for good. Not with a
+ * Section 7. Not for an inactive server: a snapshot is expensive, and the server may be permanently gone. Not with a
  * snapshot from before the server became a member either: the server would ignore it.
  */
 function maybeSendSnapshot(raft: Raft, to: NodeId, progress: Progress): boolean {

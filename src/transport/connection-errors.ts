@@ -25,7 +25,7 @@ const CONNECT: Record<string, Explanation> = {
   EPIPE: ["peer_closed", "the peer closed the connection", "see the log of the daemon there"],
   CERT_HAS_EXPIRED: ["peer_certificate_expired", "its certificate has expired", "check the clocks", "forbidden"],
   CERT_NOT_YET_VALID: ["peer_certificate_expired", "its certificate is not valid yet", "check the clocks", "forbidden"],
-  INVALID_PURPOSE: ["peer_not_server", "that node is no server", "give the address of a server", "forbidden"],
+  INVALID_PURPOSE: ["peer_not_server", "that node is not a server", "give the address of a server", "forbidden"],
   CERT_SIGNATURE_FAILURE: WRONG_CLUSTER,
   DEPTH_ZERO_SELF_SIGNED_CERT: WRONG_CLUSTER,
   SELF_SIGNED_CERT_IN_CHAIN: WRONG_CLUSTER,
@@ -61,7 +61,12 @@ export function wrongNode(address: string, name: string): OvlError {
 
 const LISTEN: Record<string, Explanation> = {
   EADDRINUSE: ["port_in_use", "the port is in use", "stop what uses it, or choose another with --bind", "conflict"],
-  EADDRNOTAVAIL: ["address_not_local", "this host has no such address", "give --bind one of its own", "invalid"],
+  EADDRNOTAVAIL: [
+    "address_not_local",
+    "this host has no such address",
+    "use one of this host's addresses with --bind",
+    "invalid",
+  ],
   EACCES: ["port_forbidden", "permission denied", "choose a port above 1023 with --bind", "forbidden"],
 }
 

@@ -154,7 +154,7 @@ export interface ListenOptions {
 }
 
 export interface ConnectOptions {
-  /** `host:port`; an IPv6 address stands in brackets. */
+  /** `host:port`; an IPv6 address is written in brackets. */
   address: string
   /** The cluster that the server must belong to; its recovery epoch may be higher if this node is a client. */
   expect: ClusterIdentity

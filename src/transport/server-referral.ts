@@ -1,7 +1,7 @@
 /**
- * Names a cluster's servers to a node that tries to join at a client. A client does not serve the peer protocol. To a
- * line with the fingerprint of the cluster's authority, which is in every join token, it answers with the servers'
- * addresses, and to nothing else.
+ * Tells a node that tries to join through a client where the servers are. A client does not serve the peer protocol. It
+ * answers only one request, a line with the fingerprint of the cluster's authority (part of every join token), with the
+ * servers' addresses.
  */
 import { connect } from "node:net"
 import { parseAddress } from "./address.ts"

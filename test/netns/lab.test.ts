@@ -103,7 +103,7 @@ describeAsRoot("the red/green lab", () => {
     const installed = await machine.on("swarm-01", "ovl install")
     expect([installed.status, installed.stderr]).toEqual([
       4,
-      expect.stringContaining("its files are those of the machine"),
+      expect.stringContaining("it shares the machine's file system"),
     ])
   })
 

@@ -48,7 +48,7 @@ describe("a lost voter", () => {
   test("is named, with the time since contact, the remaining tolerance and a hint", () => {
     expect(told({ servers: view("s1* s2 s3!") })).toEqual([
       "error voter_lost: server s3 (10.0.0.3:8300) has not responded for 12 s; the cluster stops if another one fails",
-      "hint: start its daemon; if it is lost for good, `ovl raft rm s3` and add another with `ovl join --server`",
+      "hint: start its daemon; if it is permanently lost, `ovl raft rm s3` and add another with `ovl join --server`",
     ])
     expect(told({ servers: view("s1* s2 s3! s4 s5") })[0]).toEndWith(
       "for 12 s; the cluster tolerates the loss of 1 more",

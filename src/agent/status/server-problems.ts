@@ -69,7 +69,7 @@ function voterProblem({ name, address, silentMs }: LostVoter, spare: number | nu
   return {
     code: "voter_lost",
     message: `server ${name} (${address}) ${since}${left}`,
-    hint: `start its daemon; if it is lost for good, \`ovl raft rm ${name}\` and add another with \`ovl join --server\``,
+    hint: `start its daemon; if it is permanently lost, \`ovl raft rm ${name}\` and add another with \`ovl join --server\``,
   }
 }
 

@@ -393,14 +393,14 @@ export class WorkloadManager {
     const folded = foldName(name)
     const record = this.#records.get(folded) ?? [...this.#records.values()].find((each) => each.id.startsWith(folded))
     if (record) return record
-    const meant = nearest(
+    const suggestion = nearest(
       name,
       [...this.#records.values()].map((each) => each.name),
     )
     throw new OvlError("workload_not_found", `no workload ${name} on this node`, {
       kind: "not_found",
-      hint: meant
-        ? `did you mean ${meant}? \`ovl ps\` lists this node's workloads`
+      hint: suggestion
+        ? `did you mean ${suggestion}? \`ovl ps\` lists this node's workloads`
         : "`ovl ps` lists this node's workloads, `ovl endpoint ls` those of every node",
     })
   }

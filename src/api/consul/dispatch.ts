@@ -120,9 +120,9 @@ function refuseOtherScope(query: Map<string, string>, headers: Headers): Respons
     ["partition", "Partition"],
   ] as const) {
     const why = `${what}s are a Consul Enterprise feature`
-    const given = query.get(name) || headers.get(`x-consul-${what}`)
+    const requested = query.get(name) || headers.get(`x-consul-${what}`)
     // Consul's own clients send `default` explicitly.
-    if (!given || toText(given) === "default") continue
+    if (!requested || toText(requested) === "default") continue
     const where = query.get(name) ? `query parameter: "${name}"` : `header: "X-Consul-${what}"`
     return consulText(400, `Invalid ${where} - ${why}`)
   }
@@ -133,7 +133,8 @@ function refuseOtherScope(query: Map<string, string>, headers: Headers): Respons
 function tooLarge(headers: Headers, maxBytes: number, { bodyMaxBytes: bound }: ConsulEndpoint): Response {
   const length = declaredLength(headers) ?? `more than ${maxBytes}`
   const what = `Request body(${length} bytes) too large, max size: ${maxBytes} bytes.`
-  if (bound === "streamed") return consulText(413, `${what} Restore on a server: a client node passes on no more`)
+  if (bound === "streamed")
+    return consulText(413, `${what} Restore on a server: a client node cannot forward a larger body`)
   return consulText(
     413,
     bound === "value"

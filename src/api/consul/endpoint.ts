@@ -16,7 +16,7 @@ export interface ConsulContext {
 export interface LocalCall extends ConsulContext {
   request: Request
   method: string
-  /** The path behind the endpoint's own, still encoded: a key, a session id. */
+  /** The rest of the path after the endpoint's prefix, still encoded: a key or a session id. */
   rest: string
   query: Map<string, string>
   /** The body of a PUT; empty for endpoints that read it as a stream. */

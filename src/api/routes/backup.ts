@@ -1,6 +1,6 @@
 /**
- * `/api/v1/backup`: everything that a new server needs, as one stream of a single revision. It contains the private key of
- * the cluster's authority. The caller seals it, so that no passphrase travels.
+ * `/api/v1/backup`: everything that a new server needs, as one stream of a single revision. It contains the private key
+ * of the cluster's authority. The caller encrypts it, so that no passphrase is transmitted.
  */
 import type { LocalNode } from "../../agent/local-node.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
@@ -12,7 +12,7 @@ export const backupRoutes: Route[] = [
   {
     method: "GET",
     path: "/api/v1/backup",
-    summary: "The whole cluster at one revision, with its private key: seal it before it is stored",
+    summary: "The whole cluster at one revision, with its private key: encrypt it before it is stored",
     requirement: "full",
     answer: { status: 200, type: "application/octet-stream" },
     change: "backup save",

@@ -27,7 +27,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/networks",
-    summary: "Make a network; what is left out is chosen",
+    summary: "Create a network; omitted fields get defaults",
     requirement: "full",
     body: networkSpecSchema,
     answer: { status: 201, schema: networkViewSchema },
@@ -44,7 +44,7 @@ export const networkRoutes: Route[] = [
     method: "GET",
     path: "/api/v1/networks/:ref",
     summary:
-      "One network, by id, unambiguous beginning of an id, or name; with kernel, as this node's kernel has it at this moment",
+      "Show a network by id, unique id prefix or name; with kernel, also its current state in this node's kernel",
     requirement: "read",
     query: z.strictObject({ kernel: flagSchema }),
     answer: { status: 200, schema: networkViewSchema },
@@ -73,7 +73,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/networks/:ref/connect",
-    summary: "Connect a running workload of this node to a further network",
+    summary: "Connect a running workload of this node to an additional network",
     requirement: "full",
     body: connectSpecSchema,
     answer: { status: 201, schema: endpointViewSchema },

@@ -43,18 +43,18 @@ async function followed(node: LocalNode, request: PingRequest): Promise<Response
   const writer = lines.writable.getWriter()
   // Writing fails after the client has disconnected; the ping ends by itself.
   const ignore = () => {}
-  const began = Promise.withResolvers<void>()
+  const started = Promise.withResolvers<void>()
   const work = node.ping(request, (line) => {
     writer.write(line).catch(ignore)
-    began.resolve()
+    started.resolve()
   })
   work.then(
     () => writer.close().catch(ignore),
     (error) => {
       writer.abort(error).catch(ignore)
-      began.reject(error)
+      started.reject(error)
     },
   )
-  await began.promise
+  await started.promise
   return new Response(lines.readable, { headers: { "Content-Type": "application/x-ndjson" } })
 }

@@ -67,7 +67,7 @@ export const raftRoutes: Route[] = [
       if (server) return body.confirm ? server.recover() : server.recoveryPreview()
       throw new OvlError("not_a_server", `cannot recover: ${node.name} is a client and has no copy of the store`, {
         kind: "conflict",
-        hint: "ask the daemon of a server that is left",
+        hint: "run the command on a remaining server",
       })
     },
   }),

@@ -118,11 +118,11 @@ async function withNodeHint<T>(node: LocalNode, name: string, work: () => Promis
     if (!(error instanceof OvlError) || error.code !== "workload_not_found") throw error
     const catalog = await node.completeCatalog(null).catch(() => node.catalog)
     const [endpoint] = catalog.endpointsOfWorkload(name)
-    const there = endpoint && catalog.nodes.get(endpoint.nodeId)
-    if (!there || there.id === node.id) throw error
-    throw new OvlError(error.code, `no workload ${name} on this node: it runs on ${there.name}`, {
+    const owner = endpoint && catalog.nodes.get(endpoint.nodeId)
+    if (!owner || owner.id === node.id) throw error
+    throw new OvlError(error.code, `no workload ${name} on this node: it runs on ${owner.name}`, {
       kind: "not_found",
-      hint: `run the same command on ${there.name}`,
+      hint: `run the same command on ${owner.name}`,
     })
   }
 }

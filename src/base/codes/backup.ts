@@ -53,7 +53,7 @@ export const BACKUP_CODES = {
   },
   cluster_running: {
     kinds: ["conflict"],
-    means: "A server of the cluster in the backup still runs, so a restore would make two clusters of it.",
+    means: "A server of the cluster in the backup is still running, so a restore would split the cluster in two.",
     causes: "Only some of the servers were lost.",
     remedy:
       "Join a new server to those that are left; after the loss of the majority, run `ovl raft recover` on one of them. To go back to the backup, stop all servers first.",

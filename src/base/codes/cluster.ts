@@ -26,7 +26,7 @@ export const CLUSTER_CODES = {
     means: "The servers have no leader, so no changes are possible. Existing traffic continues.",
     causes: "A majority of the servers is down or unreachable, or an election is in progress.",
     remedy:
-      "`ovl status` shows which are missing; start them. `ovl raft recover` is for servers that are lost for good.",
+      "`ovl status` shows which are missing; start them. `ovl raft recover` is for servers that are permanently lost.",
   },
   no_server: {
     kinds: ["unavailable"],
@@ -78,7 +78,7 @@ export const CLUSTER_CODES = {
   },
   quorum_would_be_lost: {
     kinds: ["conflict"],
-    means: "Without this server the remaining ones would be no majority.",
+    means: "Without this server the remaining ones would not form a majority.",
     causes: "Another voter is already down.",
     remedy: "Start the missing servers, or add one, before you remove this one.",
   },
@@ -104,7 +104,7 @@ export const CLUSTER_CODES = {
     kinds: ["conflict"],
     means: "The only server cannot leave while other nodes are members.",
     causes: "The cluster would be lost with it.",
-    remedy: "Let the other nodes leave first. `ovl down --all` on this server deletes the cluster for good.",
+    remedy: "Let the other nodes leave first. `ovl down --all` on this server deletes the cluster permanently.",
   },
   member_unknown: {
     kinds: ["not_found"],
@@ -127,7 +127,7 @@ export const CLUSTER_CODES = {
   },
   member_lagging: {
     kinds: ["conflict"],
-    means: "The server lacks too much of the store to become a voter.",
+    means: "The server is too far behind to become a voter.",
     causes: "It has just joined.",
     remedy: "Wait until `ovl raft ls` shows that it has caught up.",
   },
@@ -146,7 +146,7 @@ export const CLUSTER_CODES = {
   },
   nodes_too_old: {
     kinds: ["conflict"],
-    means: "Some nodes run a version that does not know what was requested.",
+    means: "Some nodes run a version that does not support the request.",
     causes: "The cluster is being upgraded.",
     remedy: "Upgrade the nodes that the message names; `ovl node ls` shows the versions.",
   },
@@ -159,7 +159,7 @@ export const CLUSTER_CODES = {
   node_is_self: {
     kinds: ["conflict"],
     means: "A node cannot do this to itself.",
-    causes: "`ovl node rm` with the own node.",
+    causes: "`ovl node rm` was given the name of the local node.",
     remedy: "Use `ovl leave`, or run the command on another node.",
   },
   not_member: {

@@ -80,19 +80,19 @@ export function allCodes(): string[] {
 export function findCode(code: string): CodeRow | undefined {
   for (const { codes } of CODE_SUBJECTS) {
     if (Object.hasOwn(codes, code) && !code.endsWith("*")) return codes[code]
-    const family = Object.keys(codes).find((each) => each.endsWith("*") && belongs(code, each.slice(0, -1)))
+    const family = Object.keys(codes).find((each) => each.endsWith("*") && matchesPrefix(code, each.slice(0, -1)))
     if (family !== undefined) return codes[family]
   }
   return undefined
 }
 
-function belongs(code: string, beginning: string): boolean {
+function matchesPrefix(code: string, beginning: string): boolean {
   return code.startsWith(beginning) && /^[a-z0-9]+$/.test(code.slice(beginning.length))
 }
 
 /** The most similar code, for suggestions. */
-export function codeNear(given: string): string | undefined {
-  const folded = given.toLowerCase().replaceAll("-", "_")
+export function codeNear(input: string): string | undefined {
+  const folded = input.toLowerCase().replaceAll("-", "_")
   const codes = allCodes()
   return nearest(folded, codes) ?? codes.find((code) => folded.length >= 3 && code.includes(folded))
 }

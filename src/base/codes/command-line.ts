@@ -79,7 +79,7 @@ export const COMMAND_LINE_CODES = {
     kinds: ["forbidden"],
     means: "The command requires root.",
     causes: "It creates or removes namespaces, interfaces or firewall rules.",
-    remedy: "Run the same line with sudo.",
+    remedy: "Run the same command with sudo.",
   },
   not_a_terminal: {
     kinds: ["usage"],

@@ -28,7 +28,7 @@ export const DOCKER_CODES = {
   },
   docker_call_invalid: {
     kinds: ["usage"],
-    means: "A call on the plugin's socket is no JSON.",
+    means: "A call on the plugin's socket is not valid JSON.",
     causes: "A connection of Docker broke, or another program uses the socket.",
     remedy: "Repeat the Docker command.",
   },

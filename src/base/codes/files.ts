@@ -16,7 +16,7 @@ export const FILE_CODES = {
   },
   config_invalid: {
     kinds: ["usage"],
-    means: "The configuration file has a mistake.",
+    means: "The configuration file is invalid.",
     causes: "A misspelt key, a value of the wrong type, or a YAML syntax error. The message has file and line.",
     remedy: "Correct the line. Keys are the long options without their dashes; `ovl config show` prints a valid file.",
   },

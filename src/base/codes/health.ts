@@ -28,7 +28,7 @@ export const HEALTH_CODES = {
     problem: "warning",
     means: "A node has stopped responding.",
     causes: "Its host or daemon is down, or the network to it is interrupted. Its workloads may still run.",
-    remedy: "Start its daemon. If it is lost for good, `ovl node rm NAME` removes it.",
+    remedy: "Start its daemon. If it is permanently lost, `ovl node rm NAME` removes it.",
   },
   voter_lost: {
     kinds: [],
@@ -36,7 +36,7 @@ export const HEALTH_CODES = {
     means: "A voting server has stopped responding.",
     causes: "Its host or daemon is down, or the network to it is interrupted.",
     remedy:
-      "Start it. If it is lost for good, remove it with `ovl raft rm NAME` and add another with `ovl join --server`.",
+      "Start it. If it is permanently lost, remove it with `ovl raft rm NAME` and add another with `ovl join --server`.",
   },
   learner_lagging: {
     kinds: [],
@@ -97,7 +97,7 @@ export const HEALTH_CODES = {
   versions_differ: {
     kinds: [],
     problem: "warning",
-    means: "The nodes of the cluster run different versions of ovl. What older ones do not know is not used meanwhile.",
+    means: "The nodes of the cluster run different versions of ovl. Features that the older ones lack stay disabled.",
     causes: "The cluster is being upgraded, or a node was forgotten.",
     remedy: "`ovl version --cluster` shows the version of each node. Install the newest one on all.",
   },

@@ -85,7 +85,7 @@ export const JOINING_CODES = {
   token_expired: {
     kinds: ["forbidden"],
     means: "The token is no longer valid.",
-    causes: "Its time is over (24 h by default), or it was used as often as allowed.",
+    causes: "It has expired (after 24 h by default) or reached its use limit.",
     remedy: "Create a new one with `ovl token create`.",
   },
   token_role: {

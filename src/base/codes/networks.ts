@@ -133,7 +133,7 @@ export const NETWORK_CODES = {
   capture_target_unknown: {
     kinds: ["not_found"],
     means: "There is no network, workload, endpoint or node of that name to capture.",
-    causes: "A typing error, or a filter whose first word is none.",
+    causes: "A typing error, or a filter that does not begin with a filter keyword.",
     remedy: "`ovl network ls`, `ovl endpoint ls` and `ovl node ls` list the names.",
   },
   capture_failed: {
@@ -180,7 +180,7 @@ export const NETWORK_CODES = {
   },
   trace_row: {
     kinds: ["failed"],
-    means: "A device or an entry on the way of the packet is missing or wrong.",
+    means: "A device or an entry on the packet's path is missing or wrong.",
     causes: "Somebody has changed it, or the daemon is not running.",
     remedy: "The hint has the command; `ovl network inspect NAME --kernel` shows all of them.",
   },

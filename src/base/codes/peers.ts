@@ -137,7 +137,7 @@ export const PEER_CODES = {
   },
   method_unknown: {
     kinds: ["not_found"],
-    means: "The other node does not know this request.",
+    means: "The other node does not support this request.",
     causes: "It runs an older version.",
     remedy: "Upgrade it.",
   },

@@ -12,7 +12,7 @@ export const STORE_CODES = {
     kinds: ["forbidden"],
     means: "Only ovl can write this key.",
     causes: "Keys below `<prefix>/docker/network/` contain the networks in Docker's format.",
-    remedy: "Read them as you like; change them with `ovl network create` and `ovl network rm`.",
+    remedy: "They can be read; change them with `ovl network create` and `ovl network rm`.",
   },
   value_too_large: {
     kinds: ["too_large"],

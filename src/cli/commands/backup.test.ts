@@ -57,7 +57,7 @@ test("save writes nothing without a passphrase or recipient, or with the wrong k
     return [status, stderr.split("\n")[0]]
   }
   expect(await refused()).toEqual([2, expect.stringContaining("a backup needs a passphrase or a recipient")])
-  expect(await refused("--passphrase-file", key)).toEqual([2, expect.stringContaining("only opens backups")])
+  expect(await refused("--passphrase-file", key)).toEqual([2, expect.stringContaining("can only decrypt backups")])
   expect(await refused("--passphrase-file", empty)).toEqual([2, expect.stringContaining("its first line is empty")])
   expect(await refused("--recipient", "age1x")).toEqual([2, expect.stringContaining("not a public key of age")])
   expect(await refused("--recipient", recipient, "--passphrase-file", key)).toEqual([

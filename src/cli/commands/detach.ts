@@ -8,7 +8,7 @@ export const detach = defineCommand({
   summary: "Remove interfaces that `ovl attach` created",
   examples: [
     { what: "By the name that attach printed", line: "ovl detach h1" },
-    { what: "Only the interface on one further network", line: "ovl detach h1.green" },
+    { what: "Only its interface on one network", line: "ovl detach h1.green" },
   ],
   arguments: {
     names: { name: "NAME", description: "An endpoint of this node", required: true, takes: "many", format: "endpoint" },

@@ -8,7 +8,7 @@ import type { Style } from "../render/style.ts"
 import { plural, truncate, escapeControls } from "../render/text.ts"
 import { requireRoot } from "../preconditions.ts"
 
-/** Without faults, all checks take about half as long. */
+/** About twice the time that all checks take on a healthy node. */
 const NOTICE_AFTER_MS = 1_500
 
 export const doctor = defineCommand({
@@ -60,12 +60,12 @@ export const doctor = defineCommand({
 async function withDelayNotice<T>(context: Context, work: Promise<T>): Promise<T> {
   const { io, settings } = context
   if (settings.json || !io.stderrIsTerminal) return work
-  let over = false
+  let finished = false
   void context.sleep(NOTICE_AFTER_MS).then(() => {
-    if (!over) context.notice("Waiting for other nodes to answer the VXLAN probes; this takes some seconds.")
+    if (!finished) context.notice("Waiting for other nodes to answer the VXLAN probes; this takes some seconds.")
   })
   return work.finally(() => {
-    over = true
+    finished = true
   })
 }
 

@@ -11,7 +11,7 @@ export const down = defineCommand({
   task: "Nodes",
   summary: "Stop this node and remove all that ovl created in the kernel",
   details:
-    "Stops the daemon, if it runs, and the workloads of `ovl run`, and names them first. The node stays a member of its cluster: its next start brings back workloads with a restart policy, withdraws the endpoints of the others, and reconnects attached namespaces that still exist.",
+    "Stops the daemon, if it runs, and the workloads of `ovl run`, after listing them. The node stays a member of its cluster: its next start restarts workloads with a restart policy, withdraws the endpoints of the others, and reconnects attached namespaces that still exist.",
   examples: [
     { what: "Keep the data, so that the node can start again", line: "ovl down" },
     { what: "Remove the data too", line: "ovl down --all" },
@@ -32,22 +32,22 @@ export const down = defineCommand({
     const dataDir = (isGiven ? null : recordedDataDir(runDir)) ?? context.options["data-dir"]
     const ended = await objectsOfNode(runDir)
     if (all) ended.push(`data in ${dataDir}`)
-    const restarts = all ? [] : await workloadsThatComeBack(dataDir)
+    const restarts = all ? [] : await workloadsToRestore(dataDir)
     if (!announceEnd(context, dryRun, ended, { restarts })) return 0
     const { cleanUpHost } = await import("../../daemon/cleanup.ts")
     const progress = progressOf(context)
-    await progress.over(cleanUpHost({ runDir, dataDir, all, progress: progress.step }))
+    await progress.track(cleanUpHost({ runDir, dataDir, all, progress: progress.step }))
     return 0
   },
 })
 
 /** Names of the workloads that the next start of this node starts again. */
-async function workloadsThatComeBack(dataDir: string): Promise<string[]> {
+async function workloadsToRestore(dataDir: string): Promise<string[]> {
   const { SavedWorkloads } = await import("../../agent/workload/saved-workloads.ts")
   const { restorable } = await import("../../agent/workload/restorable.ts")
   const { silentLog } = await import("../../base/log.ts")
-  const back = restorable(new SavedWorkloads(dataDir, silentLog).load(), () => undefined)
-  return back.flatMap(({ name, status }) => (status === "running" ? [name] : [])).sort()
+  const restored = restorable(new SavedWorkloads(dataDir, silentLog).load(), () => undefined)
+  return restored.flatMap(({ name, status }) => (status === "running" ? [name] : [])).sort()
 }
 
 /** The daemon and the workloads on this run directory, whether or not the daemon runs. Changes nothing. */

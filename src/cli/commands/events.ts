@@ -91,7 +91,7 @@ async function followEvents(
       if (error.kind !== "unavailable") throw thrown
     }
     if (!lost) context.notice("waiting for the daemon: the connection was closed")
-    // Includes events from the daemon's start until this connects again.
+    // Replay the events between the daemon's start and the reconnect.
     from ??= new Date(context.now()).toISOString()
     lost = true
     await context.sleep(RETRY_MS)
@@ -104,11 +104,11 @@ export function eventLine({ time, node, type, message }: EventView, style: Style
 
 function checkType(type: string): void {
   if ((EVENT_TYPES as readonly string[]).includes(type)) return
-  const meant = nearest(type, EVENT_TYPES)
+  const suggestion = nearest(type, EVENT_TYPES)
   throw usageError(
     "event_type_unknown",
     `--type: "${type}" is not an event type`,
-    meant ? `did you mean "${meant}"?` : `one of ${EVENT_TYPES.join(", ")}`,
+    suggestion ? `did you mean "${suggestion}"?` : `one of ${EVENT_TYPES.join(", ")}`,
   )
 }
 

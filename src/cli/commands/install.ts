@@ -115,7 +115,7 @@ async function installRequest({
   if (root === "" && !dryRun) {
     requireRoot(io, "install", "to write to /etc and /usr")
     const { refuseOnLabHost } = await import("../../lab/lock.ts")
-    refuseOnLabHost("install", "its files are those of the machine")
+    refuseOnLabHost("install", "it shares the machine's file system")
   }
   const { unitArguments } = await import("../service/unit-arguments.ts")
   const { readManifest } = await import("../service/manifest.ts")
@@ -188,7 +188,7 @@ function serviceNotices({ service, files }: Installed, start: readonly string[],
   return [STATES[service], ...call, ...(isKept ? ["--force replaces the files that were kept"] : [])]
 }
 
-/** The file of the token is a placeholder: on a host without systemd none was written. */
+/** The token file is a placeholder: none is written on a host without systemd. */
 function commandLine(start: readonly string[]): string {
   return start.map((word) => (word.startsWith("--token-file=") ? "--token-file FILE" : word)).join(" ")
 }

@@ -6,7 +6,7 @@ import { DAEMON_OPTIONS, JOIN_OPTIONS, splitServers } from "../daemon/options.ts
 export const join = defineCommand({
   path: ["join"],
   task: "Nodes",
-  summary: "Join a cluster with a further node, in the foreground",
+  summary: "Join this host to a cluster, in the foreground",
   details:
     "With a data directory that belongs to a cluster, it resumes as a member of that cluster and ignores SERVER, the token and --server. A new server first loads the store and then gets its vote without further commands; `ovl raft ls` shows the progress.",
   examples: [

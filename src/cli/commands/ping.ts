@@ -124,7 +124,7 @@ async function pingOne(context: PingContext, from: string, to: string): Promise<
     else if ("pair" in line) context.writeLine(pingHeading(line.pair, context.style))
     else show(line.reply)
   }
-  if (view === null) throw answerCut()
+  if (view === null) throw connectionClosedError()
   if (json) context.writeJson(view)
   else {
     // Lost packets, and replies that another node reported all at once.
@@ -144,8 +144,8 @@ async function pingNetwork(context: PingContext, network: string): Promise<numbe
   if (intervalMs > PING_PAIR_INTERVAL_MAX_MS)
     throw usageError("ping_too_long", "ping: with --all-pairs at most 1s between two packets", hint)
   const client = await context.client()
-  const asked = client.pingNetwork(network, { count, intervalMs, family: familyOf(context) })
-  const view = await withProgress(context, asked, `pinging all pairs of ${network}`)
+  const request = client.pingNetwork(network, { count, intervalMs, family: familyOf(context) })
+  const view = await withProgress(context, request, `pinging all pairs of ${network}`)
   const { pairsLost, pingMatrix } = await import("../render/ping.ts")
   context.writeResult(view, () => pingMatrix(view, context.style))
   const lost = pairsLost(view)
@@ -153,10 +153,10 @@ async function pingNetwork(context: PingContext, network: string): Promise<numbe
   return lost?.exitStatus ?? 0
 }
 
-function answerCut(): OvlError {
+function connectionClosedError(): OvlError {
   return new OvlError("connection_lost", "ping: the daemon closed the connection before the last answer", {
     kind: "unavailable",
-    hint: "`ovl status` says whether it runs",
+    hint: "`ovl status` shows whether it is running",
   })
 }
 

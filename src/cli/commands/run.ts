@@ -28,7 +28,7 @@ export const run = defineCommand({
       line: "ovl run -d --network red --name web -p 8080:80 -- python3 -m http.server 80",
     },
     {
-      what: "A service that comes back after failures and reboots, with limits",
+      what: "A service that restarts after failures and reboots, with limits",
       line: "ovl run -d --restart unless-stopped --memory 512m --cpus 0.5 --network red --name api -- python3 -m http.server 80",
     },
   ],
@@ -84,7 +84,7 @@ export const run = defineCommand({
     alias: {
       kind: "list",
       value: "NAME",
-      description: "Further name, under which workloads on the same networks find it",
+      description: "Additional DNS name on the workload's networks",
     },
     "add-host": {
       kind: "list",
@@ -212,7 +212,7 @@ export const run = defineCommand({
   },
 })
 
-/** Left out without limits: an older daemon does not know them. */
+/** Omitted if no limit is set, because an older daemon does not support the field. */
 function limitsOf(limits: WorkloadLimits): WorkloadLimits | undefined {
   return Object.values(limits).some((limit) => limit !== undefined) ? limits : undefined
 }

@@ -18,7 +18,7 @@ export const serve = defineCommand({
       line: "ovl serve --advertise 192.168.1.51 --data-dir /srv/ovl",
     },
     {
-      what: "A lost cluster again, from the file of `ovl backup save`",
+      what: "Restore a lost cluster from a file of `ovl backup save`",
       line: "ovl serve --restore cluster.age --passphrase-file passphrase",
     },
   ],
@@ -30,7 +30,7 @@ export const serve = defineCommand({
       kind: "text",
       value: "FILE",
       config: "",
-      description: "Continue the cluster in this backup; the data directory must be empty",
+      description: "Restore the cluster from this backup; the data directory must be empty",
     },
     "passphrase-file": { ...PASSPHRASE_FILE_OPTION, config: "" },
   },

@@ -43,12 +43,12 @@ export const uninstall = defineCommand({
     if (root === "" && !dryRun) {
       requireRoot(io, "uninstall", "to remove system files and interfaces")
       const { refuseOnLabHost } = await import("../../lab/lock.ts")
-      refuseOnLabHost("uninstall", "its files are those of the machine")
+      refuseOnLabHost("uninstall", "it shares the machine's file system")
     }
     const { uninstall: removeInstallation } = await import("../service/uninstall.ts")
     const { systemdOf } = await import("../service/systemd.ts")
     const progress = progressOf(context)
-    const done = await progress.over(
+    const done = await progress.track(
       removeInstallation({
         root,
         purge: options.purge,
@@ -56,9 +56,9 @@ export const uninstall = defineCommand({
         dataDir: resolve(io.cwd(), options["data-dir"]),
         runDir: resolve(io.cwd(), settings.runDir),
         systemd: systemdOf(io),
-        async cleanUp(places) {
+        async cleanUp(directories) {
           const { cleanUpHost } = await import("../../daemon/cleanup.ts")
-          await cleanUpHost({ ...places, progress: progress.step })
+          await cleanUpHost({ ...directories, progress: progress.step })
         },
       }),
     )

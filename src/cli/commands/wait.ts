@@ -6,9 +6,9 @@ import { optionMissing } from "../usage-error.ts"
 import { durationText } from "../parse/convert.ts"
 import { CONDITIONS, type Condition, parseCondition, type Seen } from "../wait/conditions.ts"
 
-/** Interval between checks without an event: changes of other nodes' endpoints, for example, cause none here. */
+/** Polling interval for changes that cause no local event, such as those of endpoints on other nodes. */
 const CHECK_INTERVAL_MS = 500
-/** Time after the timeout for a check that has begun. A daemon that hangs never answers. */
+/** Extra time after the timeout for a check in progress. Bounded, because a hung daemon never answers. */
 const LAST_CHECK_MS = 1_000
 
 export const wait = defineCommand({
@@ -55,14 +55,14 @@ async function waitFor(
   timeoutMs: number,
 ): Promise<Seen[]> {
   const stop = new AbortController()
-  let over = false
+  let finished = false
   const timeout = context.sleep(timeoutMs).then(() => {
-    over = true
+    finished = true
   })
   let wake = () => {}
-  let happened: Promise<void> = Promise.resolve()
+  let nextEvent: Promise<void> = Promise.resolve()
   const expect = () => {
-    happened = new Promise((resolve) => {
+    nextEvent = new Promise((resolve) => {
       wake = resolve
     })
   }
@@ -77,11 +77,11 @@ async function waitFor(
     for (;;) {
       // Before the check, so that an event during it causes another one.
       expect()
-      const last = over
+      const last = finished
       const seen = await Promise.race([checkAll(client, conditions), noAnswer])
       if (Array.isArray(seen) && seen.every(({ met }) => met)) return seen
       if (last || seen === silent) throw timedOut(conditions, seen, timeoutMs)
-      await Promise.race([happened, timeout, context.sleep(CHECK_INTERVAL_MS)])
+      await Promise.race([nextEvent, timeout, context.sleep(CHECK_INTERVAL_MS)])
     }
   } finally {
     clearTimeout(deadline)

@@ -61,9 +61,7 @@ test.each([
 ])("ovl %s wants root", async (words) => {
   const outcome = await ovl(line(words))
   expect(outcome.status).toBe(5)
-  expect(outcome.stderr).toMatch(
-    /^ovl: [a-z ]+: root is needed to .*\nhint: run the same line as root, or with sudo before it\n$/,
-  )
+  expect(outcome.stderr).toMatch(/^ovl: [a-z ]+: root is needed to .*\nhint: run the command as root, or with sudo\n$/)
 })
 
 test("ps -a is accepted, as with docker, and more ports than possible are explained", async () => {

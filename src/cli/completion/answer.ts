@@ -27,10 +27,10 @@ export async function completionProgram(words: readonly string[], runtime: Runti
 /** The client for the socket chosen by the line, the environment or the configuration file. */
 async function clientOf(words: readonly string[], runtime: Runtime): Promise<Client> {
   const { env } = runtime.io
-  const given = globalsIn(words.slice(0, -1))
-  const { config } = resolveOptions({ config: GLOBAL_OPTIONS.config }, null, given, env, new Map()).values
+  const globals = globalsIn(words.slice(0, -1))
+  const { config } = resolveOptions({ config: GLOBAL_OPTIONS.config }, null, globals, env, new Map()).values
   const configuration = await loadConfiguration(config as string, async () => configKeys(COMMANDS))
-  const { values } = resolveOptions(GLOBAL_OPTIONS, null, given, env, configuration)
+  const { values } = resolveOptions(GLOBAL_OPTIONS, null, globals, env, configuration)
   return runtime.openClient(socketOf(values as GlobalValues))
 }
 
@@ -43,16 +43,16 @@ async function clientOfLabHost({ host, lab }: LabHost): Promise<Client> {
 
 /** The global options in the line. Ignores everything else. */
 function globalsIn(words: readonly string[]): Map<string, GivenOption> {
-  const given = new Map<string, GivenOption>()
+  const globals = new Map<string, GivenOption>()
   for (let at = 0; at < words.length && words[at] !== "--"; at++) {
     if (!isOption(words[at]!)) continue
     try {
-      at += takeOption(given, words[at]!, words[at + 1], [GLOBAL_OPTIONS], "ovl")
+      at += takeOption(globals, words[at]!, words[at + 1], [GLOBAL_OPTIONS], "ovl")
     } catch {
       // An option of the command, or one whose value is not typed yet.
     }
   }
-  return given
+  return globals
 }
 
 async function labsHere(): Promise<{ name: string; hosts: readonly string[] }[]> {

@@ -12,7 +12,7 @@ export interface Completion {
   shell: "nothing" | "files" | "folders" | "programs"
 }
 
-export const NOTHING: Completion = { candidates: [], shell: "nothing" }
+export const NO_COMPLETION: Completion = { candidates: [], shell: "nothing" }
 
 export function fromShell(shell: Completion["shell"]): Completion {
   return { candidates: [], shell }
@@ -26,8 +26,8 @@ export function beginningWith(typed: string, candidates: readonly Candidate[]): 
 }
 
 /**
- * The output for the shells' scripts: `shell` in the first line, then a line per candidate with a tab before its description.
- * Leaves out names that a shell would interpret.
+ * Formats the output for the completion scripts: `shell` in the first line, then a line per candidate with a tab before
+ * its description. Leaves out names that a shell would interpret.
  */
 export function completionText({ candidates, shell }: Completion): string {
   const lines = candidates

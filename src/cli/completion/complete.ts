@@ -5,9 +5,9 @@ import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { summaryOf } from "../help/pages.ts"
 import { commandAt, commandsBelow } from "../find-command.ts"
 import { positionalsBeforeCommand } from "../parse/split-line.ts"
-import { beginningWith, type Candidate, type Completion, fromShell, NOTHING } from "./candidate.ts"
+import { beginningWith, type Candidate, type Completion, fromShell, NO_COMPLETION } from "./candidate.ts"
 
-/** A host of a lab, whose own daemon has the names; `lab` is undefined if only one is running. */
+/** The lab host whose daemon is queried for names; `lab` is undefined if only one lab is running. */
 export interface LabHost {
   host: string
   lab: string | undefined
@@ -24,7 +24,7 @@ export async function complete(
 ): Promise<Completion> {
   const typed = words.at(-1) ?? ""
   const line = readLine(words.slice(0, -1))
-  const names: NamesHere = (format, text) => lookUp(format, text, labHost)
+  const names: NameLookup = (format, text) => lookUp(format, text, labHost)
   if (line.command?.path.join(" ") === "lab exec" && line.inner.length > 0 && isOvl(line.inner[0]!))
     return complete([...line.inner.slice(1), typed], lookUp, { host: line.positionals[0]!, lab: line.lab })
   if (line.expects) return valuesFor(line.expects, typed, "", names)
@@ -32,13 +32,13 @@ export async function complete(
   if (!line.ended && typed.startsWith("-")) return optionOrValue(line, typed, names)
   if (!line.command) return { candidates: beginningWith(typed, verbsAfter(line.path)), shell: "nothing" }
   const argument = argumentAt(line.command, line.positionals.length)
-  if (!argument || line.help) return NOTHING
+  if (!argument || line.help) return NO_COMPLETION
   if (argument.takes === "command") return fromShell("programs")
   const { candidates, shell } = await valuesFor(argument, typed, "", names)
   return { candidates: candidates.filter(({ word }) => !line.positionals.includes(word)), shell }
 }
 
-type NamesHere = (format: ValueFormat, typed: string) => Promise<Candidate[]>
+type NameLookup = (format: ValueFormat, typed: string) => Promise<Candidate[]>
 
 /** `ovl`, also with a path. */
 function isOvl(program: string): boolean {
@@ -52,12 +52,12 @@ interface Line {
   given: Set<string>
   /** The option whose value is next. */
   expects: Option | null
-  /** Whether the cursor is in the command that ovl is to run, and the complete words of it. */
+  /** Whether the cursor is in a nested command, as in `exec NAME CMD...`, and that command's complete words. */
   isInner: boolean
   inner: string[]
   /** The value of `--name`, which chooses the lab. */
   lab: string | undefined
-  /** After `--`. */
+  /** Whether the cursor is after `--`. */
   ended: boolean
   /** After `ovl help`: only command names follow. */
   help: boolean
@@ -118,37 +118,37 @@ function optionsAt({ command }: Line): [string, Option][] {
   return tables.flatMap((table) => Object.entries(table))
 }
 
-/** `--net`, or `--network=re`. */
-async function optionOrValue(line: Line, typed: string, names: NamesHere): Promise<Completion> {
+/** Completes an option name (`--net`) or its inline value (`--network=re`). */
+async function optionOrValue(line: Line, typed: string, names: NameLookup): Promise<Completion> {
   const equals = typed.indexOf("=")
   if (equals > 0) {
     const option = optionsAt(line).find(([name]) => `--${name}` === typed.slice(0, equals))?.[1]
-    return option ? valuesFor(option, typed.slice(equals + 1), typed.slice(0, equals + 1), names) : NOTHING
+    return option ? valuesFor(option, typed.slice(equals + 1), typed.slice(0, equals + 1), names) : NO_COMPLETION
   }
   const offered = optionsAt(line).filter(([name, option]) => {
-    const again = option.kind === "list" || option.kind === "pair"
-    return !option.unavailable && !option.hidden && (again || !line.given.has(name))
+    const isRepeatable = option.kind === "list" || option.kind === "pair"
+    return !option.unavailable && !option.hidden && (isRepeatable || !line.given.has(name))
   })
   const candidates = offered.map(([name, { description }]) => ({ word: `--${name}`, description }))
   return { candidates: beginningWith(typed, candidates), shell: "nothing" }
 }
 
-type Place = (Option & { name?: string }) | Argument
+type Parameter = (Option & { name?: string }) | Argument
 
 /** `before` is the part of the word before the value: `--network=`. */
-async function valuesFor(place: Place, typed: string, before: string, names: NamesHere): Promise<Completion> {
-  if ("kind" in place && place.kind === "list") {
+async function valuesFor(parameter: Parameter, typed: string, before: string, names: NameLookup): Promise<Completion> {
+  if ("kind" in parameter && parameter.kind === "list") {
     const comma = typed.lastIndexOf(",") + 1
     const [had, last] = [typed.slice(0, comma), typed.slice(comma)]
-    const { candidates, shell } = await oneValue(place, last, before + had, names)
-    const again = new Set(had.split(",").map((each) => before + had + each))
-    return { candidates: candidates.filter(({ word }) => !again.has(word)), shell }
+    const { candidates, shell } = await oneValue(parameter, last, before + had, names)
+    const alreadyListed = new Set(had.split(",").map((each) => before + had + each))
+    return { candidates: candidates.filter(({ word }) => !alreadyListed.has(word)), shell }
   }
-  return oneValue(place, typed, before, names)
+  return oneValue(parameter, typed, before, names)
 }
 
-async function oneValue(place: Place, typed: string, before: string, names: NamesHere): Promise<Completion> {
-  const offered = await offers(place, typed, names)
+async function oneValue(parameter: Parameter, typed: string, before: string, names: NameLookup): Promise<Completion> {
+  const offered = await candidatesFor(parameter, typed, names)
   if (typeof offered === "string") return fromShell(offered)
   const candidates = beginningWith(typed, offered).map(({ word, description }) => ({
     word: before + word,
@@ -157,12 +157,16 @@ async function oneValue(place: Place, typed: string, before: string, names: Name
   return { candidates, shell: "nothing" }
 }
 
-async function offers(place: Place, typed: string, names: NamesHere): Promise<Candidate[] | "files" | "folders"> {
-  const words = "choices" in place && place.choices ? place.choices : place.suggests
+async function candidatesFor(
+  parameter: Parameter,
+  typed: string,
+  names: NameLookup,
+): Promise<Candidate[] | "files" | "folders"> {
+  const words = "choices" in parameter && parameter.choices ? parameter.choices : parameter.suggests
   if (typeof words === "object") return words.map((word) => ({ word, description: "" }))
-  const format = place.format ?? words
+  const format = parameter.format ?? words
   if (format !== undefined) return names(format, typed)
-  const placeholder = "value" in place ? place.value : place.name
+  const placeholder = "value" in parameter ? parameter.value : parameter.name
   if (placeholder === "FILE" || placeholder === "PATH") return "files"
   return placeholder === "DIR" ? "folders" : []
 }

@@ -1,4 +1,4 @@
-/** Names of existing objects for completion, from the daemon or this host. Any error means that there are none. */
+/** Names of existing objects for completion, from the daemon or this host. Any error yields an empty list. */
 import type { Client } from "../../client/client.ts"
 import type { ValueFormat } from "../option.ts"
 import { beginningWith, type Candidate } from "./candidate.ts"

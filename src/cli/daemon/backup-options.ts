@@ -37,7 +37,7 @@ export const BACKUP_OPTIONS = {
     kind: "text",
     value: "KEY",
     config: "backup-recipient",
-    description: "Public key of age that can open these backups, in place of a passphrase",
+    description: "Encrypt these backups to an age public key instead of a passphrase",
   },
 } as const satisfies OptionTable
 

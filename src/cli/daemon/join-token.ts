@@ -11,7 +11,7 @@ const TOKEN_TEXT_MAX_BYTES = 4_096
 export interface TokenSource {
   /** Reads the token. Standard input can be read only once. Errors: token_unreadable, token_missing. */
   read(io: Io): string
-  /** Given as text: reading it has no effect, so it can be checked first. */
+  /** Whether the token was passed as text. Reading it then has no side effect, so it can be validated early. */
   isText: boolean
 }
 

@@ -27,7 +27,7 @@ export const DATA_DIR_OPTION = {
   description: "Directory of the node's identity and its store",
 } as const
 
-/** Their keys stand at the top of the configuration file, since they describe the node. */
+/** These options describe the node, so they are top-level keys in the configuration file. */
 export const DAEMON_OPTIONS = {
   name: {
     kind: "text",
@@ -68,7 +68,7 @@ export const DAEMON_OPTIONS = {
     value: "PATH",
     config: "docker",
     default: "/run/docker.sock",
-    description: "Socket of Docker, which gets the cluster's networks where it exists; off: none",
+    description: "Docker's socket; if it exists, the cluster's networks are created in Docker; off to disable",
   },
   "kv-max-value": {
     kind: "integer",
@@ -102,7 +102,7 @@ export const DAEMON_OPTIONS = {
     config: "audit",
     default: "changes",
     choices: ["changes", "all"],
-    description: "Log each change that this node is asked for; all: also writes of keys and sessions",
+    description: "Log each change requested through this node; all: also writes of keys and sessions",
   },
   "audit-log": {
     kind: "text",
@@ -143,7 +143,7 @@ export function splitServers(text: string | undefined): string[] {
   return (text ?? "").split(/[\s,]+/).filter((server) => server !== "")
 }
 
-/** `sources` is that of the context. Errors: option_value_invalid. */
+/** `sources` is `Context.sources`. Errors: option_value_invalid. */
 export function checkKvPrefix(prefix: string, sources: Readonly<Record<string, string>> = {}): void {
   if (prefix.split("/").every((part) => /^(?!\.{1,2}$)[a-zA-Z0-9_.-]+$/.test(part))) return
   throw usageError(
@@ -177,7 +177,7 @@ export function checkDaemonOptions(
   if (subnet !== undefined) checkEgressSubnet(sources["egress-subnet"] ?? "--egress-subnet", subnet)
 }
 
-function checkEgressSubnet(given: string, text: string): void {
+function checkEgressSubnet(source: string, text: string): void {
   const [address = "", prefix = ""] = text.split("/")
   if (
     isIP(address) === 4 &&
@@ -188,16 +188,16 @@ function checkEgressSubnet(given: string, text: string): void {
     return
   throw usageError(
     "option_value_invalid",
-    `${given}: "${text}" is no IPv4 subnet of length ${EGRESS_PREFIX_MIN} to ${EGRESS_PREFIX_MAX}`,
+    `${source}: "${text}" is not an IPv4 subnet of length ${EGRESS_PREFIX_MIN} to ${EGRESS_PREFIX_MAX}`,
     "write it as 10.200.0.0/16",
   )
 }
 
 /** A listening address must be an IP address: a host name may have several. */
-function checkListener(given: string, text: string, leastPort: number, example: string): void {
-  const { address } = addressAndPort(given, text, leastPort, example)
+function checkListener(source: string, text: string, leastPort: number, example: string): void {
+  const { address } = addressAndPort(source, text, leastPort, example)
   if (isIP(address) !== 0 || address === "localhost") return
-  throw usageError("option_value_invalid", `${given}: "${address}" is not an IP address`, `write it as ${example}`)
+  throw usageError("option_value_invalid", `${source}: "${address}" is not an IP address`, `write it as ${example}`)
 }
 
 /**

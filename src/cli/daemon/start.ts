@@ -16,7 +16,7 @@ export interface DaemonRequest {
   servers: string[]
   /** Whether a new node becomes a server. */
   server: boolean
-  /** Null where none was given. */
+  /** Null if no token was supplied. */
   token: TokenSource | null
   /** A backup to restore into the empty data directory first. */
   restore?: RestoreRequest | null

@@ -35,11 +35,11 @@ export interface FileSystemFacts {
 /** Exported for tests: the first directory from which a library can be loaded, created if missing. */
 export function firstUsable(candidates: readonly string[], factsOf: (path: string) => FileSystemFacts): string {
   const reasons: string[] = []
-  const made: string[] = []
+  const created: string[] = []
   let noexec = false
   for (const dir of candidates) {
     try {
-      if (mkdirSync(dir, { recursive: true, mode: 0o700 }) !== undefined) made.push(dir)
+      if (mkdirSync(dir, { recursive: true, mode: 0o700 }) !== undefined) created.push(dir)
       removeUnpacked(dir)
       const why = whyNot(factsOf(dir))
       if (why === null) return dir
@@ -49,12 +49,12 @@ export function firstUsable(candidates: readonly string[], factsOf: (path: strin
       reasons.push(`${dir}: ${(error as NodeJS.ErrnoException).code ?? error}`)
     }
   }
-  for (const dir of made) rmSync(dir, { recursive: true, force: true })
+  for (const dir of created) rmSync(dir, { recursive: true, force: true })
   throw new OvlError(
     noexec ? "tmp_noexec" : "tmp_unusable",
     `cannot start: no directory to unpack a library into: ${reasons.join(", ")}`,
     {
-      hint: "make room there, mount one of them read-write and with exec, or choose others with --run-dir or --data-dir",
+      hint: "free up space there, mount one of them read-write and with exec, or choose others with --run-dir or --data-dir",
     },
   )
 }

@@ -12,8 +12,8 @@ export function dotGraph({ nodes, networks }: Graph): string {
     lines.push(`  subgraph cluster_${at} {`, `    label=${title};`)
     // Graphviz does not draw an empty cluster.
     if (workloads.length === 0) lines.push(`    node${at} [style=invis, label=""];`)
-    for (const [place, workload] of workloads.entries()) {
-      const id = `node${at}w${place}`
+    for (const [index, workload] of workloads.entries()) {
+      const id = `node${at}w${index}`
       lines.push(`    ${id} [label=${text([workload.name])}];`)
       for (const { network, address: own, state: up } of workload.interfaces)
         edges.push(`  ${id} -- ${idOf.get(network)} [label=${text(up === "up" ? [own] : [own, up])}];`)

@@ -45,8 +45,8 @@ export function graphOf(allNetworks: readonly NetworkView[], nodes: readonly Nod
       role: node.leader ? "server (leader)" : node.role,
       state: node.state,
       workloads: workloadsOf(endpoints.filter((each) => each.node === node.name)).flatMap(({ name, interfaces }) => {
-        const here = interfaces.filter(({ network }) => shown.has(network))
-        return here.length === 0 ? [] : [{ name, interfaces: here }]
+        const visible = interfaces.filter(({ network }) => shown.has(network))
+        return visible.length === 0 ? [] : [{ name, interfaces: visible }]
       }),
     }
   }

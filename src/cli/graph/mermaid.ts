@@ -15,8 +15,8 @@ export function mermaidGraph({ nodes, networks }: Graph): string {
       continue
     }
     lines.push(`  subgraph node${at}["${quoted(title)}"]`)
-    for (const [place, workload] of workloads.entries()) {
-      const id = `node${at}w${place}`
+    for (const [index, workload] of workloads.entries()) {
+      const id = `node${at}w${index}`
       lines.push(`    ${id}["${quoted(workload.name)}"]`)
       for (const { network, address: at4, state: up } of workload.interfaces) {
         const label = up === "up" ? at4 : `${at4} ${up}`

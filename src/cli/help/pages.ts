@@ -1,6 +1,6 @@
 /** The help pages: an overview on one screen, a page for each group such as `ovl network`, and one for each command. */
 import { VERSION } from "../../base/version.ts"
-import { callOf, type Command, type Task, TASKS } from "../command.ts"
+import { invocationOf, type Command, type Task, TASKS } from "../command.ts"
 import { type Argument, type Option, type OptionTable, variableOf } from "../option.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { COMMANDS } from "../all-commands.ts"
@@ -14,7 +14,7 @@ const GROUPS: Record<string, string> = {
   lab: "several nodes on this machine",
   "lab link": "links between the nodes of a lab",
   config: "effective options and their origin",
-  token: "join tokens for further nodes",
+  token: "join tokens for new nodes",
   network: "isolated layer-2 networks",
   endpoint: "workload interfaces on all nodes",
   node: "the hosts of the cluster",
@@ -38,7 +38,7 @@ const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
 /** Shorter summaries for the first page, where the command's own is too long. */
 const SHORT_SUMMARIES: Record<string, string> = {
   serve: "Run the first server of a new cluster, in the foreground",
-  join: "Join a cluster with a further node, in the foreground",
+  join: "Join this host to a cluster, in the foreground",
   run: "Run a command in a namespace on one or more networks",
   exec: "Run a command in a workload's namespaces",
   ps: "List the workloads of `ovl run` on this node",
@@ -50,7 +50,7 @@ const SHORT_SUMMARIES: Record<string, string> = {
 
 /** Width of the left column on the first page, the same for all tasks, and of the right one. */
 const FIRST_PAGE_COLUMN = "install, uninstall".length
-const FIRST_PAGE_ROOM = PAGE_COLUMNS - FIRST_PAGE_COLUMN - 4
+const FIRST_PAGE_SUMMARY_WIDTH = PAGE_COLUMNS - FIRST_PAGE_COLUMN - 4
 
 /** The page of `ovl`, or of a group such as `ovl network`. */
 export function helpPage(path: readonly string[], style: Style): string {
@@ -88,7 +88,7 @@ function taskRows(task: Task, built: readonly Command[]): string[] {
   }
   return [...lines].map(
     ([left, right]) =>
-      `  ${left.padEnd(FIRST_PAGE_COLUMN)}  ${wrap(right, PAGE_COLUMNS, PAGE_COLUMNS - FIRST_PAGE_ROOM)}\n`,
+      `  ${left.padEnd(FIRST_PAGE_COLUMN)}  ${wrap(right, PAGE_COLUMNS, PAGE_COLUMNS - FIRST_PAGE_SUMMARY_WIDTH)}\n`,
   )
 }
 
@@ -98,16 +98,16 @@ function wordSummary(word: string, built: readonly Command[]): string {
   if (own[0]!.path.length === 1) return SHORT_SUMMARIES[word] ?? own[0]!.summary
   const verbs = [...new Set(own.map((command) => command.path[1]))].join(", ")
   const both = `${verbs}: ${GROUPS[word] ?? ""}`
-  return both.length <= FIRST_PAGE_ROOM ? both : verbs
+  return both.length <= FIRST_PAGE_SUMMARY_WIDTH ? both : verbs
 }
 
 function groupPage(path: readonly string[], style: Style): string {
   const verbs = commandsBelow(path)
-  const about = GROUPS[path.join(" ")]
+  const description = GROUPS[path.join(" ")]
   const summary = (command: Command) =>
     `${command.summary}${command.unavailable ? " (not available in this version)" : ""}`
   return [
-    `${style.bold(`ovl ${path.join(" ")}`)}${about ? ` - ${about}` : ""}\n`,
+    `${style.bold(`ovl ${path.join(" ")}`)}${description ? ` - ${description}` : ""}\n`,
     `${style.bold("Usage:")} ovl ${path.join(" ")} COMMAND [options]\n`,
     rows(verbs.map((command) => [command.path.slice(path.length).join(" "), summary(command)])),
     `"ovl ${path.join(" ")} COMMAND --help" explains a command.\n`,
@@ -142,8 +142,11 @@ export function usageLine(command: Command): string {
   const inner = args.filter((argument) => argument.takes === "command").map(argumentText)
   // `--dry-run` alone is not mentioned: the command is complete without options.
   const options = Object.keys(shownOptions(command.options)).some((name) => name !== "dry-run") ? ["[options]"] : []
-  // Options of ovl must stand before the command that it runs.
-  return [callOf(command), ...(inner.length > 0 ? [...options, ...words, ...inner] : [...words, ...options])].join(" ")
+  // Options of ovl must precede the command that it runs.
+  return [
+    invocationOf(command),
+    ...(inner.length > 0 ? [...options, ...words, ...inner] : [...words, ...options]),
+  ].join(" ")
 }
 
 function argumentText({ name, required, takes }: Argument): string {

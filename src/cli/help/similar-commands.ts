@@ -116,12 +116,12 @@ const VERBS: Readonly<Record<string, readonly string[]>> = {
 
 /**
  * Equivalent commands for a line whose last word in `path` is unknown; `next` is the word after it. Empty if there is no
- * equivalent. `has` says whether ovl has a command.
+ * equivalent. `hasCommand` says whether ovl has a command.
  */
 export function similarCommands(
   path: readonly string[],
   next: string,
-  has: (path: readonly string[]) => boolean,
+  hasCommand: (path: readonly string[]) => boolean,
 ): string[] {
   const words = path.join(" ")
   const known = [`${words} ${next}`, words].find((each) => Object.hasOwn(SIMILAR_COMMANDS, each))
@@ -129,6 +129,6 @@ export function similarCommands(
   const noun = path.slice(0, -1)
   const word = path.at(-1) ?? ""
   if (noun.length === 0 || !Object.hasOwn(VERBS, word)) return []
-  const verb = VERBS[word]!.find((each) => has([...noun, each]))
+  const verb = VERBS[word]!.find((each) => hasCommand([...noun, each]))
   return verb === undefined ? [] : [[...noun, verb].join(" ")]
 }

@@ -1,6 +1,6 @@
 /**
- * The arguments and the environment of this process without loss. Bun decodes them with U+FFFD for each byte that is not
- * UTF-8; the kernel keeps the bytes (proc(5)). `bytesFromText` restores them from the texts here.
+ * Reads the arguments and environment of this process byte for byte. Bun replaces invalid UTF-8 with U+FFFD, but /proc
+ * has the original bytes (proc(5)). `bytesFromText` recovers them from the returned strings.
  */
 import { readFileSync } from "node:fs"
 import { textFromBytes } from "../../base/byte-text.ts"

@@ -25,7 +25,7 @@ function typedLine(stdin: NodeJS.ReadStream): Promise<string> {
     for (const [at, character] of [...text].entries()) {
       if (character === CTRL_C) return reject(new OvlError("interrupted", "interrupted: nothing was written"))
       if (character === "\r" || character === "\n" || character === CTRL_D) {
-        // What was typed ahead belongs to the next question.
+        // Input typed ahead belongs to the next prompt.
         const rest = [...text].slice(at + 1).join("")
         stdin.off("data", take).pause()
         if (rest !== "") stdin.unshift(Buffer.from(rest))

@@ -12,7 +12,7 @@ import {
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
-import { writeWhole } from "./atomic-file.ts"
+import { writeAtomically } from "./atomic-file.ts"
 
 const dir = mkdtempSync(join(tmpdir(), "ovl-atomic-"))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -20,17 +20,17 @@ afterAll(() => rmSync(dir, { recursive: true }))
 const bytes = new TextEncoder().encode("content")
 
 async function refused(path: string): Promise<string> {
-  const error = (await writeWhole(path, (put) => put(bytes)).catch((each) => each)) as OvlError
+  const error = (await writeAtomically(path, (put) => put(bytes)).catch((each) => each)) as OvlError
   return `${error.code} ${error.exitStatus}`
 }
 
 test("creates with mode 0600, replaces an old file, follows a link", async () => {
   const path = join(dir, "new")
-  await writeWhole(path, (put) => put(bytes))
+  await writeAtomically(path, (put) => put(bytes))
   expect([readFileSync(path, "utf8"), statSync(path).mode & 0o777]).toEqual(["content", 0o600])
   writeFileSync(join(dir, "old"), "before")
   symlinkSync(join(dir, "old"), join(dir, "link"))
-  await writeWhole(join(dir, "link"), (put) => put(bytes))
+  await writeAtomically(join(dir, "link"), (put) => put(bytes))
   expect(readFileSync(join(dir, "old"), "utf8")).toBe("content")
   expect(readdirSync(dir).sort()).toEqual(["link", "new", "old"])
 })
@@ -38,7 +38,7 @@ test("creates with mode 0600, replaces an old file, follows a link", async () =>
 test("a failure leaves the old file", async () => {
   const path = join(dir, "kept")
   writeFileSync(path, "before")
-  const failing = writeWhole(path, async (put) => {
+  const failing = writeAtomically(path, async (put) => {
     await put(bytes)
     throw new OvlError("internal", "it: is over")
   })
@@ -48,7 +48,7 @@ test("a failure leaves the old file", async () => {
 })
 
 test("an interrupt removes the temporary file", async () => {
-  const interrupted = writeWhole(join(dir, "never"), async (put, signal) => {
+  const interrupted = writeAtomically(join(dir, "never"), async (put, signal) => {
     await put(bytes)
     process.kill(process.pid, "SIGINT")
     await new Promise((resolve) => signal.addEventListener("abort", resolve))
@@ -65,7 +65,7 @@ test("invalid paths", async () => {
   expect(await refused(join(dir, "none", "x"))).toBe("folder_not_found 3")
   expect(await refused(join(dir, "old", "x"))).toBe("folder_not_found 3")
   expect(await refused("/proc/self/x")).toBe("file_unwritable 1")
-  await expect(writeWhole("/proc/self/x", async () => {})).rejects.toThrow(
+  await expect(writeAtomically("/proc/self/x", async () => {})).rejects.toThrow(
     "/proc/self/x: files cannot be created there",
   )
 })

@@ -11,15 +11,18 @@ const PRIVATE = 0o600
  * `write` receives a function that appends to the file, and a signal that aborts on SIGINT. If it rejects, the old file
  * stays. Errors: file_special (usage), folder_not_found (not_found), file_unwritable, interrupted, those of `write`.
  */
-export async function writeWhole(path: string, write: (put: Put, signal: AbortSignal) => Promise<void>): Promise<void> {
-  const place = await placeOf(path)
-  const draft = `${place}.${randomBytes(6).toString("hex")}.part`
+export async function writeAtomically(
+  path: string,
+  write: (put: Put, signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const target = await resolveTarget(path)
+  const draft = `${target}.${randomBytes(6).toString("hex")}.part`
   const interrupted = new AbortController()
   const stop = () => interrupted.abort()
   for (const signal of SIGNALS) process.once(signal, stop)
   try {
     await fill(draft, path, (put) => write(put, interrupted.signal))
-    await rename(draft, place).catch((thrown) => {
+    await rename(draft, target).catch((thrown) => {
       throw unwritable(path, thrown)
     })
   } catch (thrown) {
@@ -36,11 +39,11 @@ export type Put = (bytes: Uint8Array) => Promise<void>
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const
 
 /** The path of the file, following symbolic links. */
-async function placeOf(path: string): Promise<string> {
-  const there = await stat(path).catch(() => null)
-  if (there && !there.isFile())
+async function resolveTarget(path: string): Promise<string> {
+  const existing = await stat(path).catch(() => null)
+  if (existing && !existing.isFile())
     throw usageError("file_special", `cannot write ${path}: not a regular file`, "name a file; - is standard output")
-  if (there) return realpath(path)
+  if (existing) return realpath(path)
   const folder = dirname(path)
   if ((await stat(folder).catch(() => null))?.isDirectory()) return path
   throw new OvlError("folder_not_found", `cannot write ${path}: there is no directory ${folder}`, {
@@ -77,7 +80,7 @@ function unwritable(path: string, thrown: unknown): OvlError {
   const { code = "", message } = thrown as NodeJS.ErrnoException
   return new OvlError("file_unwritable", `cannot write ${path}: ${WHY[code] ?? (code || message)}`, {
     kind: code === "EACCES" || code === "EPERM" ? "forbidden" : "failed",
-    hint: "choose another place",
+    hint: "choose another path",
     cause: thrown,
   })
 }

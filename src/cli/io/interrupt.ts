@@ -13,11 +13,11 @@ export async function untilInterrupted(work: (signal: AbortSignal) => Promise<vo
   }
 }
 
-/** Waits for work that can be interrupted at any point. On SIGINT calls `tell`, then ends the process by that signal. */
-export async function noticeOnInterrupt<T>(work: Promise<T>, tell: () => void): Promise<T> {
+/** Waits for work that can be interrupted at any point. On SIGINT calls `onInterrupt`, then ends the process by that signal. */
+export async function noticeOnInterrupt<T>(work: Promise<T>, onInterrupt: () => void): Promise<T> {
   const end = () => {
     process.off("SIGINT", end)
-    tell()
+    onInterrupt()
     process.kill(process.pid, "SIGINT")
   }
   process.on("SIGINT", end)

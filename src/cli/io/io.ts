@@ -82,7 +82,7 @@ export const systemIo: Io = {
   isRoot: process.geteuid?.() === 0,
 }
 
-/** For a terminal of unknown width. */
+/** Fallback for a terminal of unknown width. */
 const COLUMNS_UNKNOWN = 80
 
 /** Major numbers of devices (Documentation/admin-guide/devices.txt): /dev/null and similar, and pseudo-terminals. */

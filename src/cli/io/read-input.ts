@@ -4,7 +4,10 @@ import { OvlError } from "../../base/errors.ts"
 import type { Io } from "./io.ts"
 import { nearest } from "../usage-error.ts"
 
-/** `-` is standard input. `what` is how errors call the content. Errors: file_not_found, file_unreadable, input_too_large. */
+/**
+ * `-` is standard input. `what` names the content in error messages. Errors: file_not_found, file_unreadable,
+ * input_too_large.
+ */
 export function readInput(io: Io, source: string, maxBytes: number, what: string): Uint8Array {
   // One byte more than allowed, to detect a larger input.
   const bytes = source === "-" ? io.readStdin(maxBytes + 1) : readFile(io, source, maxBytes + 1, what)
@@ -22,25 +25,25 @@ function readFile(io: Io, path: string, maxBytes: number, what: string): Uint8Ar
   try {
     return io.readFile(path, maxBytes)
   } catch (thrown) {
-    throw fileError(path, what, thrown, meantFile(io, path))
+    throw fileError(path, what, thrown, similarFile(io, path))
   }
 }
 
-/** The file that was probably meant: with another extension, or with a similar name. */
-function meantFile(io: Io, path: string): string | undefined {
+/** An existing file to suggest: one with another extension or a similar name. */
+function similarFile(io: Io, path: string): string | undefined {
   const [directory, stem] = [dirname(path), parse(path).name]
   const near = io.listDirectory(directory).filter((file) => nearest(stem, [parse(file).name]) !== undefined)
-  const meant = nearest(basename(path), near)
-  return meant && join(directory, meant)
+  const suggestion = nearest(basename(path), near)
+  return suggestion && join(directory, suggestion)
 }
 
-/** Translates an error of the file system. `meant` is an existing file to suggest. */
-export function fileError(path: string, what: string, thrown: unknown, meant?: string): OvlError {
+/** Translates an error of the file system. `suggestion` is an existing file to suggest. */
+export function fileError(path: string, what: string, thrown: unknown, suggestion?: string): OvlError {
   const { code = "", message } = thrown as NodeJS.ErrnoException
   if (code === "ENOENT" || code === "ENOTDIR") {
     return new OvlError("file_not_found", `cannot read ${what} ${path}: there is no such file`, {
       kind: "not_found",
-      hint: meant ? `did you mean ${meant}?` : "check the path",
+      hint: suggestion ? `did you mean ${suggestion}?` : "check the path",
       cause: thrown,
     })
   }

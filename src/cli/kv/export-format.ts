@@ -34,7 +34,7 @@ export function isExcluded(key: string, prefixes: readonly string[]): boolean {
   return prefixes.some((prefix) => key.startsWith(prefixOf(prefix)))
 }
 
-/** `source` is how errors call the input. Errors: import_invalid (usage), with the number of the entry, from 1. */
+/** `source` names the input in error messages. Errors: import_invalid (usage), with the number of the entry, from 1. */
 export function parseImport(bytes: Uint8Array, source: string, prefix: string): KvWrite[] {
   const list = parse(bytes, source)
   if (!Array.isArray(list)) throw invalid(source, "it is not an array", "`ovl kv export` writes the expected format")
@@ -70,9 +70,9 @@ function checked(item: unknown, prefix: string, refuse: (why: string) => OvlErro
   if (other !== undefined) throw refuse(`its ${other} is ${JSON.stringify(fields[other])}, and ovl has only "default"`)
   const { key, flags = 0n, value } = fields
   if (typeof key !== "string" || prefixOf(key) === "") throw refuse("its key is not a text, or empty")
-  const whole = prefix + prefixOf(key)
+  const fullKey = prefix + prefixOf(key)
   try {
-    checkKey(whole)
+    checkKey(fullKey)
   } catch (thrown) {
     throw refuse((thrown as OvlError).message)
   }
@@ -83,7 +83,7 @@ function checked(item: unknown, prefix: string, refuse: (why: string) => OvlErro
   if (base64(decoded) !== value) throw refuse("its value is not base64")
   if (decoded.length > STORE_VALUE_MAX_BYTES)
     throw refuse(`its value has ${decoded.length} bytes, more than ${STORE_VALUE_MAX_BYTES}`)
-  return { key: whole, flags, value: decoded }
+  return { key: fullKey, flags, value: decoded }
 }
 
 function invalid(what: string, why: string, hint: string): OvlError {

@@ -26,7 +26,7 @@ export function valueLine(value: Uint8Array): string {
   return escapeControls(textFromBytes(value))
 }
 
-/** The value for a terminal: its lines stay, and nothing in it controls the terminal. */
+/** Formats the value for a terminal: keeps line breaks and escapes other control characters. */
 export function valueLines(value: Uint8Array): string {
   return escapeLines(textFromBytes(value))
 }

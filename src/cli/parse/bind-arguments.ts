@@ -5,7 +5,7 @@
  */
 
 import { foreignByte } from "../../base/byte-text.ts"
-import { callOf, type Command, nameOf } from "../command.ts"
+import { invocationOf, type Command, nameOf } from "../command.ts"
 import type { Argument } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
 import type { SplitLine } from "./split-line.ts"
@@ -70,11 +70,11 @@ function checkChoices(command: Command, values: BoundArguments): void {
   for (const [key, { name, choices }] of Object.entries(command.arguments)) {
     const wrong = choices && [values[key] ?? []].flat().find((text) => !choices.includes(text))
     if (!choices || wrong === undefined) continue
-    const meant = nearest(wrong, choices)
+    const suggestion = nearest(wrong, choices)
     throw usageError(
       "argument_invalid",
       `${nameOf(command)}: ${name} "${wrong}" is not one of ${choices.join(", ")}`,
-      meant ? `did you mean "${meant}"?` : `choose one of ${choices.join(", ")}`,
+      suggestion ? `did you mean "${suggestion}"?` : `choose one of ${choices.join(", ")}`,
     )
   }
 }
@@ -89,23 +89,23 @@ function unmark(bound: string | string[] | undefined): string | string[] | undef
   return bound?.slice(MARK.length)
 }
 
-function withCommand(command: Command, values: BoundArguments, given: string[] | null): BoundArguments {
+function withCommand(command: Command, values: BoundArguments, words: string[] | null): BoundArguments {
   for (const [key, argument] of Object.entries(command.arguments)) {
     if (argument.takes !== "command") continue
-    if (argument.required && !given?.length) throw missing(command, argument)
-    values[key] = given ?? []
+    if (argument.required && !words?.length) throw missing(command, argument)
+    values[key] = words ?? []
   }
   return values
 }
 
-function wrongCount(command: Command, wanted: Argument[], given: readonly string[]): Error {
-  const lacking = wanted.find((argument, index) => argument.required && index >= given.length)
-  if (lacking) return missing(command, lacking)
-  const extra = given[wanted.length] ?? given.at(-1)
+function wrongCount(command: Command, wanted: Argument[], words: readonly string[]): Error {
+  const firstMissing = wanted.find((argument, index) => argument.required && index >= words.length)
+  if (firstMissing) return missing(command, firstMissing)
+  const extra = words[wanted.length] ?? words.at(-1)
   return usageError(
     "argument_unexpected",
     `${nameOf(command)}: unexpected argument "${extra}"`,
-    `\`${callOf(command)} --help\` shows the arguments`,
+    `\`${invocationOf(command)} --help\` shows the arguments`,
   )
 }
 
@@ -120,7 +120,7 @@ function missing(command: Command, { name, description }: Argument): Error {
 
 /** The first example line that calls the command itself; examples may contain others. */
 function example(command: Command): string {
-  const call = callOf(command)
+  const call = invocationOf(command)
   const lines = command.examples.flatMap(({ line }) => line.split("\n").map((each) => each.trim()))
   return lines.find((line) => line.startsWith(call)) ?? call
 }

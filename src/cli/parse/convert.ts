@@ -13,7 +13,7 @@ export function convert(option: Option, { given, texts }: GivenTexts, env: Recor
     case "flag":
       return parseFlag(given, texts.at(-1)!)
     case "text":
-      return chosen(option, given, texts.at(-1)!)
+      return parseChoice(option, given, texts.at(-1)!)
     case "integer":
       return bounded(option, given, integer(given, texts.at(-1)!))
     case "duration":
@@ -30,80 +30,83 @@ export function isPath(option: Option): boolean {
   return option.kind === "text" && ["DIR", "FILE", "PATH"].includes(option.value)
 }
 
-function checkText(option: Option, given: string, text: string): void {
-  if (text === "") throw wrong(given, "it is empty", "give it a value, or leave it out")
+function checkText(option: Option, source: string, text: string): void {
+  if (text === "") throw invalidValue(source, "it is empty", "give it a value, or leave it out")
   const byte = foreignByte(text)
   if (byte !== null && !(option.kind === "pair" && option.inherit))
-    throw wrong(given, `the byte ${byte} is not UTF-8`, "use a terminal and an editor with UTF-8")
+    throw invalidValue(source, `the byte ${byte} is not UTF-8`, "use a terminal and an editor with UTF-8")
   // Only shells expand it, and not in `--data-dir=~/ovl`. It would become a directory called `~`.
   if (isPath(option) && /^~(\/|$)/.test(text))
-    throw wrong(
-      given,
+    throw invalidValue(
+      source,
       `"${text}" begins with ~, which only shells replace`,
       "write the path in full, such as /root/ovl",
     )
 }
 
-function wrong(given: string, why: string, hint: string): OvlError {
-  return usageError("option_value_invalid", `${given}: ${why}`, hint)
+function invalidValue(source: string, why: string, hint: string): OvlError {
+  return usageError("option_value_invalid", `${source}: ${why}`, hint)
 }
 
 const TRUE = ["true", "1", "yes", "on"]
 const FALSE = ["false", "0", "no", "off"]
 
-function parseFlag(given: string, text: string): boolean {
+function parseFlag(source: string, text: string): boolean {
   const word = text.toLowerCase()
   if (TRUE.includes(word)) return true
   if (FALSE.includes(word)) return false
-  throw wrong(given, `"${text}" is neither true nor false`, "write true or false")
+  throw invalidValue(source, `"${text}" is neither true nor false`, "write true or false")
 }
 
-function chosen(option: TextOption, given: string, text: string): string {
+function parseChoice(option: TextOption, source: string, text: string): string {
   if (!option.choices || option.choices.includes(text)) return text
-  const meant = nearest(text, option.choices)
-  throw wrong(
-    given,
+  const suggestion = nearest(text, option.choices)
+  throw invalidValue(
+    source,
     `"${text}" is not one of ${option.choices.join(", ")}`,
-    meant ? `did you mean "${meant}"?` : `choose ${option.choices.join(" or ")}`,
+    suggestion ? `did you mean "${suggestion}"?` : `choose ${option.choices.join(" or ")}`,
   )
 }
 
-function integer(given: string, text: string): number {
+function integer(source: string, text: string): number {
   const value = /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN
-  if (Number.isNaN(value)) throw wrong(given, `"${text}" is not a whole number`, "write it in decimal digits")
+  if (Number.isNaN(value)) throw invalidValue(source, `"${text}" is not a whole number`, "write it in decimal digits")
   return value
 }
 
 const UNIT_MS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 }
 
 /** `24h`, `1h30m`, `1.5h` or `500ms`, in milliseconds. The syntax of Go's durations, plus days and weeks. */
-function duration(given: string, text: string): number {
+function duration(source: string, text: string): number {
   const hint = "write a number with a unit, such as 90s, 30m, 24h or 7d"
-  if (!/^(\d+(\.\d+)?(ms|s|m|h|d|w))+$/.test(text)) throw wrong(given, `"${text}" is not a duration`, hint)
+  if (!/^(\d+(\.\d+)?(ms|s|m|h|d|w))+$/.test(text)) throw invalidValue(source, `"${text}" is not a duration`, hint)
   let total = 0
   for (const [, count, unit] of text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhdw])/g)) total += Number(count) * UNIT_MS[unit!]!
   return Math.round(total)
 }
 
-function bounded(option: NumberOption, given: string, value: number): number {
+function bounded(option: NumberOption, source: string, value: number): number {
   const show = (bound: number) => (option.kind === "duration" ? durationText(bound) : String(bound))
   const { min, max } = option
-  if (min !== undefined && value < min) throw wrong(given, `it must be at least ${show(min)}`, "give a larger value")
-  if (max !== undefined && value > max) throw wrong(given, `it must be at most ${show(max)}`, "give a smaller value")
+  if (min !== undefined && value < min)
+    throw invalidValue(source, `it must be at least ${show(min)}`, "give a larger value")
+  if (max !== undefined && value > max)
+    throw invalidValue(source, `it must be at most ${show(max)}`, "give a smaller value")
   return value
 }
 
-function items(given: string, text: string): string[] {
+function items(source: string, text: string): string[] {
   const parts = text.split(",").map((item) => item.trim())
-  if (parts.includes("")) throw wrong(given, `"${text}" has an empty item`, "separate the items with single commas")
+  if (parts.includes(""))
+    throw invalidValue(source, `"${text}" has an empty item`, "separate the items with single commas")
   return parts
 }
 
-function pair(given: string, text: string, inherit: boolean, env: Record<string, string | undefined>): string[] {
+function pair(source: string, text: string, inherit: boolean, env: Record<string, string | undefined>): string[] {
   const equals = text.indexOf("=")
   if (equals > 0) return [text]
-  if (equals === 0) throw wrong(given, `"${text}" has no key`, "write KEY=VALUE")
-  if (!inherit) throw wrong(given, `"${text}" has no value`, "write KEY=VALUE")
+  if (equals === 0) throw invalidValue(source, `"${text}" has no key`, "write KEY=VALUE")
+  if (!inherit) throw invalidValue(source, `"${text}" has no value`, "write KEY=VALUE")
   const inherited = env[text]
   return inherited === undefined ? [] : [`${text}=${inherited}`]
 }
@@ -120,7 +123,7 @@ export function durationText(ms: number): string {
 
 /** Splits `127.0.0.1:8500` or `[::1]:8500`; the hint of the error shows `example`. Errors: option_value_invalid. */
 export function addressAndPort(
-  given: string,
+  source: string,
   text: string,
   leastPort: number,
   example = "127.0.0.1:8500 or [::1]:8500",
@@ -128,6 +131,6 @@ export function addressAndPort(
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text)
   const port = Number(match?.[3])
   if (!match || port < leastPort || port > 65_535)
-    throw wrong(given, `"${text}" is not ADDR:PORT`, `write it as ${example}`)
+    throw invalidValue(source, `"${text}" is not ADDR:PORT`, `write it as ${example}`)
   return { address: match[1] ?? match[2]!, port }
 }

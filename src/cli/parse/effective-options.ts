@@ -49,10 +49,10 @@ export function effectiveOptions(
   return [...settings.values()]
 }
 
-/** Removes the key from the end of a place in a file. */
-function sourceOf(given: string, key: string): string {
+/** Strips the trailing key from a `file:line: key` source. */
+function sourceOf(source: string, key: string): string {
   const end = `: ${key}`
-  return given.endsWith(end) ? given.slice(0, -end.length) : given
+  return source.endsWith(end) ? source.slice(0, -end.length) : source
 }
 
 function shown(option: Option, value: unknown): unknown {

@@ -1,6 +1,6 @@
 /**
- * Parses the configuration file, a YAML mapping. Options of the node stand at the top (`data-dir`, `http`), options of one
- * command below its name (`network: { create: { mtu: 1400 } }`). Unknown keys are errors.
+ * Parses the configuration file, a YAML mapping. Options of the node are top-level keys (`data-dir`, `http`), options
+ * of one command are nested under its name (`network: { create: { mtu: 1400 } }`). Unknown keys are errors.
  */
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, type Pair, parseDocument } from "yaml"
 import { excerpt, type TextPlace, unusualBlank, visiblePlace } from "../../base/excerpt.ts"
@@ -9,7 +9,9 @@ import type { GivenTexts, Option } from "../option.ts"
 import { isPath } from "./convert.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
-/** `path` is how errors call the file. Errors: config_invalid (usage), with the line and carets below the mistake. */
+/**
+ * `path` names the file in error messages. Errors: config_invalid (usage), with the line and carets below the error.
+ */
 export function parseConfiguration(
   path: string,
   text: string,
@@ -58,9 +60,9 @@ class ConfigParser {
     // `token` is an option and also the name of a command group: a mapping is for the group.
     if (isGroup && (!option || isMap(value))) return this.#readMap(value, `${name}.`)
     if (!option) {
-      const meant = nearest(name, this.#keys.keys())
-      const hint = meant
-        ? `did you mean "${meant}"?`
+      const suggestion = nearest(name, this.#keys.keys())
+      const hint = suggestion
+        ? `did you mean "${suggestion}"?`
         : "keys are the long options of `ovl serve --help`, without dashes"
       throw this.#errorAt(key, `unknown key "${name}"`, hint)
     }
@@ -102,9 +104,9 @@ class ConfigParser {
   }
 
   /** A no-break space causes misleading errors elsewhere, so it is reported first. */
-  #error(place: TextPlace, why: string, hint: string): OvlError {
+  #error(position: TextPlace, why: string, hint: string): OvlError {
     const blank = unusualBlank(this.#text)
-    const shown = blank ?? visiblePlace(this.#text, place)
+    const shown = blank ?? visiblePlace(this.#text, position)
     const message = `cannot use ${this.#path}:${shown.line}: ${blank?.why ?? why}${excerpt(this.#text, shown)}`
     return usageError("config_invalid", message, blank ? "replace it, then try again" : hint)
   }

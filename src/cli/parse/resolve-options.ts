@@ -16,7 +16,10 @@ export type Environment = Record<string, string | undefined>
 export interface ResolvedOptions {
   values: Record<string, unknown>
   origins: Record<string, Origin>
-  /** How the source is named: `--mtu`, `OVL_MTU`, `/etc/ovl/config.yaml:3: mtu`. No entry for a default. */
+  /**
+   * Each option's source, for error messages: `--mtu`, `OVL_MTU`, `/etc/ovl/config.yaml:3: mtu`. No entry for a
+   * default.
+   */
   given: Record<string, string>
 }
 
@@ -38,24 +41,24 @@ export function resolveOptions(
       ["variable", fromVariable(variable, env[variable], option)],
       ["file", key === null ? undefined : configuration.get(key)],
     ]
-    const [origin, given] = sources.find(([, texts]) => texts !== undefined) ?? (["default", undefined] as const)
+    const [origin, input] = sources.find(([, texts]) => texts !== undefined) ?? (["default", undefined] as const)
     resolved.origins[name] = origin
-    if (given) resolved.given[name] = given.given
-    resolved.values[name] = given ? convert(option, given, env) : fallback(option)
+    if (input) resolved.given[name] = input.given
+    resolved.values[name] = input ? convert(option, input, env) : fallback(option)
   }
   return resolved
 }
 
 /**
- * An empty variable counts as unset: shells and unit files often leave one. Pairs stand on lines of their own, or
- * `KEY=VALUE,KEY=VALUE` on one line. Variables for a workload's environment are not split at commas, which their values often
- * contain.
+ * An empty variable counts as unset: shells and unit files often leave one. Pairs are written one per line, or
+ * `KEY=VALUE,KEY=VALUE` on one line. Variables for a workload's environment are not split at commas, which their values
+ * often contain.
  */
-function fromVariable(given: string, text: string | undefined, option: Option): GivenTexts | undefined {
+function fromVariable(variable: string, text: string | undefined, option: Option): GivenTexts | undefined {
   if (text === undefined || text === "") return undefined
-  if (option.kind !== "pair") return { given, texts: [text] }
+  if (option.kind !== "pair") return { given: variable, texts: [text] }
   const separator = option.inherit || text.includes("\n") ? "\n" : COMMA_BEFORE_PAIR
-  return { given, texts: text.split(separator).filter((each) => each !== "") }
+  return { given: variable, texts: text.split(separator).filter((each) => each !== "") }
 }
 
 /** In `a=1,2,b=3` only the second comma begins another pair. */

@@ -105,35 +105,35 @@ function takeShort(
   call: string,
 ): number {
   for (let i = 1; i < word.length; i++) {
-    const given = `-${word[i]}`
+    const spelling = `-${word[i]}`
     const known = findShort(tables, word[i]!)
-    if (!known) throw unknownOption(given, tables, call)
+    if (!known) throw unknownOption(spelling, tables, call)
     if (known.option.kind === "flag") {
-      add(into, known, given, "true")
+      add(into, known, spelling, "true")
       continue
     }
     const rest = word.slice(i + 1).replace(/^=/, "")
-    add(into, known, given, i + 1 < word.length ? rest : valueFrom(known, given, next, tables))
+    add(into, known, spelling, i + 1 < word.length ? rest : valueFrom(known, spelling, next, tables))
     return i + 1 < word.length ? 0 : 1
   }
   return 0
 }
 
 /** The next word as the option's value. A word that looks like an option is refused: the value was probably forgotten. */
-function valueFrom(known: Known, given: string, next: string | undefined, tables: readonly OptionTable[]): string {
+function valueFrom(known: Known, spelling: string, next: string | undefined, tables: readonly OptionTable[]): string {
   if (next !== undefined && next !== "--" && (!isOption(next) || isNumber(next, tables))) return next
   const placeholder = known.option.kind === "flag" ? "" : known.option.value
   const hint =
     next !== undefined && next !== "--"
       ? `if "${next}" is the value, write --${known.name}=${next}`
       : `write --${known.name} ${placeholder}`
-  throw usageError("option_value_missing", `${given}: the option requires a value (${placeholder})`, hint)
+  throw usageError("option_value_missing", `${spelling}: the option requires a value (${placeholder})`, hint)
 }
 
-function add(into: Map<string, GivenOption>, { name }: Known, given: string, text: string): void {
+function add(into: Map<string, GivenOption>, { name }: Known, spelling: string, text: string): void {
   const before = into.get(name)
   if (before) before.texts.push(text)
-  else into.set(name, { name, given, texts: [text] })
+  else into.set(name, { name, given: spelling, texts: [text] })
 }
 
 function findLong(tables: readonly OptionTable[], name: string): Known | undefined {
@@ -147,20 +147,20 @@ function findShort(tables: readonly OptionTable[], letter: string): Known | unde
   return undefined
 }
 
-function unknownOption(given: string, tables: readonly OptionTable[], call: string): Error {
+function unknownOption(spelling: string, tables: readonly OptionTable[], call: string): Error {
   const names = tables.flatMap((table) => Object.keys(table)).map((name) => `--${name}`)
-  const meant = given.startsWith("--") ? nearest(given, names) : undefined
+  const meant = spelling.startsWith("--") ? nearest(spelling, names) : undefined
   const help = `\`${call} --help\` lists the options`
-  const instead = Object.hasOwn(DOCKER_OPTIONS, given) ? DOCKER_OPTIONS[given] : undefined
-  const hint = instead ? `${instead}; ${help}` : meant ? `did you mean ${meant}? ${help}` : help
+  const alternative = Object.hasOwn(DOCKER_OPTIONS, spelling) ? DOCKER_OPTIONS[spelling] : undefined
+  const hint = alternative ? `${alternative}; ${help}` : meant ? `did you mean ${meant}? ${help}` : help
   const where = call.replace(/^ovl ?/, "")
-  return usageError("unknown_option", `${where === "" ? "" : `${where}: `}unknown option ${given}`, hint)
+  return usageError("unknown_option", `${where === "" ? "" : `${where}: `}unknown option ${spelling}`, hint)
 }
 
 /** Number of arguments before the command that ovl is to run; null if it runs none. */
 export function positionalsBeforeCommand(command: Command): number | null {
-  const takes = Object.values(command.arguments).map((argument) => argument.takes)
-  const at = takes.indexOf("command")
+  const arities = Object.values(command.arguments).map((argument) => argument.takes)
+  const at = arities.indexOf("command")
   return at < 0 ? null : at
 }
 

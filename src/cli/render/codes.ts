@@ -14,10 +14,10 @@ export function lookUp(code: string): CodeRow {
 }
 
 function codeNotFound(code: string): OvlError {
-  const meant = codeNear(code)
+  const suggestion = codeNear(code)
   return new OvlError("code_not_found", `explain ${escapeControls(code)}: there is no such code`, {
     kind: "not_found",
-    hint: meant ? `did you mean \`ovl explain ${meant}\`?` : "`ovl explain` lists all codes",
+    hint: suggestion ? `did you mean \`ovl explain ${suggestion}\`?` : "`ovl explain` lists all codes",
   })
 }
 
@@ -50,12 +50,12 @@ export function codeText(code: string, row: CodeRow, style: Style): string {
     `${style.bold(code)}\n  ${wrap(row.means, PAGE_COLUMNS, 2)}\n`,
     paragraph("Usual causes", row.causes),
     paragraph("Remedy", row.remedy),
-    paragraph("For programs", placesOf(row)),
+    paragraph("For programs", describeReporting(row)),
   ].join("\n")
 }
 
-/** `conflict: exit status 4, HTTP 409`. */
-function placesOf({ kinds, problem }: CodeRow): string {
+/** Describes how a code is reported, such as `conflict: exit status 4, HTTP 409`. */
+function describeReporting({ kinds, problem }: CodeRow): string {
   const parts = kinds.map(kindText)
   if (problem === "error") parts.push("an error in `ovl status` and `ovl doctor`, which then exit with 7")
   if (problem === "warning") parts.push("a warning in `ovl status` and `ovl doctor`, without effect on the exit status")

@@ -50,7 +50,7 @@ function lineOf({ state, object, device, endpoint, expected, found }: KernelRow)
   return state === "differs" ? [line, { ...EMPTY, text: `expected ${expected}` }] : [line]
 }
 
-/** `12 ok, 1 missing`. */
+/** Formats totals such as `12 ok, 1 missing`. */
 function sums(rows: KernelView["rows"]): string {
   const counts = KERNEL_STATES.map((state) => [rows.filter((row) => row.state === state).length, state] as const)
   return counts

@@ -18,9 +18,9 @@ export function parseMetrics(text: string): Metric[] {
     return metric
   }
   for (const line of text.split("\n")) {
-    const [, what, about, rest] = /^# (HELP|TYPE) (\S+) (.*)$/.exec(line) ?? []
-    if (what === "HELP") named(about!).help = rest!
-    else if (what === "TYPE") named(about!).type = rest!
+    const [, what, metricName, rest] = /^# (HELP|TYPE) (\S+) (.*)$/.exec(line) ?? []
+    if (what === "HELP") named(metricName!).help = rest!
+    else if (what === "TYPE") named(metricName!).type = rest!
     const [, name, labels = "", value] = SAMPLE.exec(line) ?? []
     if (name === undefined) continue
     const pairs = [...labels.matchAll(LABEL)].map(([, key, text]) => [key!, unescaped(text!)])

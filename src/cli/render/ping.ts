@@ -43,15 +43,15 @@ export function packetsLost(view: PingView): OvlError | null {
 
 function lostText({ sent, received, replies }: PingView): string {
   if (received === 0) {
-    const said = new Set(replies.flatMap(({ why }) => why ?? []))
+    const reasons = new Set(replies.flatMap(({ why }) => why ?? []))
     const none = sent === 1 ? "the only packet was not answered" : `none of ${sent} packets were answered`
-    return [none, ...said].join(": ")
+    return [none, ...reasons].join(": ")
   }
   const lost = replies.flatMap(({ seq, ms }) => (ms === null ? [seq] : []))
   return `${lost.length} of ${sent} packets were not answered: seq ${numbersText(lost)}`
 }
 
-/** `1, 3-5`. */
+/** Formats numbers as ranges: `1, 3-5`. */
 function numbersText(numbers: readonly number[]): string {
   const runs: [first: number, last: number][] = []
   for (const each of numbers) {

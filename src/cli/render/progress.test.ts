@@ -13,7 +13,7 @@ async function shown(settings: Partial<Settings>, terminal: boolean, fails = fal
     progress.step("nodes")
     if (fails) throw new Error("no")
   }
-  await progress.over(work()).catch(() => {})
+  await progress.track(work()).catch(() => {})
   return lines.join("")
 }
 

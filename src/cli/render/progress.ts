@@ -7,15 +7,15 @@ import type { Io } from "../io/io.ts"
 import type { Style } from "./style.ts"
 
 export interface Progress {
-  /** Marks the present step as done and begins this one. */
+  /** Marks the current step as done and begins this one. */
   step(text: string): void
-  /** Marks the present step as failed when it ends. */
+  /** Marks the current step as failed when it ends. */
   failed(): void
   /** Waits for the work, then marks the last step as done, or as failed if the work rejects. */
-  over<T>(work: Promise<T>): Promise<T>
+  track<T>(work: Promise<T>): Promise<T>
 }
 
-const SILENT: Progress = { step: () => {}, failed: () => {}, over: (work) => work }
+const SILENT: Progress = { step: () => {}, failed: () => {}, track: (work) => work }
 
 export function progressOf(context: { settings: Settings; io: Io; errorStyle: Style }): Progress {
   const { settings, io, errorStyle } = context
@@ -36,7 +36,7 @@ export async function withProgress<T>(context: ProgressContext, work: Promise<T>
   const ended = () => true
   const isQuick = await Promise.race([work.then(ended, ended), context.sleep(SILENT_MS)])
   if (isQuick !== true) progress.step(what)
-  return progress.over(work)
+  return progress.track(work)
 }
 
 class LiveProgress implements Progress {
@@ -60,7 +60,7 @@ class LiveProgress implements Progress {
     this.#hasFailed = true
   }
 
-  async over<T>(work: Promise<T>): Promise<T> {
+  async track<T>(work: Promise<T>): Promise<T> {
     try {
       const result = await work
       this.#finish(this.#style.good("ok"))
@@ -71,7 +71,7 @@ class LiveProgress implements Progress {
     }
   }
 
-  /** Rewrites the present line with its mark. */
+  /** Rewrites the current line with its mark. */
   #finish(mark: string): void {
     const shown = this.#hasFailed ? this.#style.bad("no") : mark
     if (this.#present !== null) this.#io.stderr(`\r${shown} ${this.#present}\n`)

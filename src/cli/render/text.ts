@@ -32,14 +32,14 @@ export function alignedFacts(pairs: readonly (readonly [string, string])[]): str
 }
 
 /**
- * Characters that a terminal obeys: controls, and those that change the order or the lines of the text (Unicode's
+ * Characters that a terminal interprets: controls, and those that change the order or the lines of the text (Unicode's
  * Bidi_Control, U+2028, U+2029). Bytes that are not UTF-8 are lone surrogates here (see `byte-text.ts`).
  */
-const OBEYED = /[\p{Cc}\p{Bidi_Control}\u2028\u2029\ud800-\udfff]/gu
+const TERMINAL_CONTROLS = /[\p{Cc}\p{Bidi_Control}\u2028\u2029\ud800-\udfff]/gu
 
 /** Makes text from users safe for a terminal: control characters become escapes such as `\x1b`. */
 export function escapeControls(text: string): string {
-  return text.replace(OBEYED, (character) => SHORT_ESCAPES[character] ?? hexEscape(character))
+  return text.replace(TERMINAL_CONTROLS, (character) => SHORT_ESCAPES[character] ?? hexEscape(character))
 }
 
 const SHORT_ESCAPES: Record<string, string> = { "\n": "\\n", "\t": "\\t" }

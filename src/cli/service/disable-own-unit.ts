@@ -3,7 +3,7 @@ import type { Systemd } from "./systemd.ts"
 import { UNIT_NAME } from "./unit-files.ts"
 
 /**
- * After `ovl leave`: prevents that the service starts at the next boot, where it would fail without a token or create a
+ * After `ovl leave`: keeps the service from starting at the next boot, where it would fail without a token or create a
  * new cluster. Only for a daemon that the unit started, which its control group shows; `controlGroups` is the text of
  * /proc/self/cgroup (cgroups(7)). Returns whether the unit was disabled.
  */

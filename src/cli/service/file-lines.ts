@@ -24,7 +24,7 @@ export function fileLines(files: readonly FileOutcome<string>[], dryRun: boolean
 }
 
 /** The value of --root as an absolute path without a trailing slash; empty for this host. */
-export function rootOf(given: string | undefined, cwd: string): string {
-  const root = given === undefined ? "/" : resolve(cwd, given)
+export function rootOf(option: string | undefined, cwd: string): string {
+  const root = option === undefined ? "/" : resolve(cwd, option)
   return root === "/" ? "" : root
 }

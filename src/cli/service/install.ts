@@ -96,7 +96,7 @@ function writeAndRecord(
   let done = 0
   try {
     for (const file of files) {
-      for (const made of installFile(root, file, plan[done]!.action)) directories.add(made)
+      for (const directory of installFile(root, file, plan[done]!.action)) directories.add(directory)
       done++
     }
   } finally {
@@ -113,7 +113,9 @@ function writeAndRecord(
   }
 }
 
-/** Files of an earlier installation that this one does without: a copied program would hide that of the package. */
+/**
+ * Plans the removal of files that only an earlier installation needed: a copied executable would shadow the package's.
+ */
 function planObsolete(
   root: string,
   files: readonly FileToInstall[],
@@ -165,8 +167,8 @@ async function startService(
   notices: string[],
 ): Promise<ServiceState> {
   const { systemd, startNow, prefix, runDir } = options
-  await must(systemd, "systemctl", "daemon-reload")
-  await must(systemd, "systemctl", "--quiet", "enable", UNIT_NAME)
+  await runChecked(systemd, "systemctl", "daemon-reload")
+  await runChecked(systemd, "systemctl", "--quiet", "enable", UNIT_NAME)
   writeToken(options)
   const active = await isActive(systemd)
   if (!startNow) return active ? "running" : "enabled"
@@ -178,9 +180,9 @@ async function startService(
     return "not started"
   }
   try {
-    await must(systemd, "systemctl", active ? "restart" : "start", UNIT_NAME)
+    await runChecked(systemd, "systemctl", active ? "restart" : "start", UNIT_NAME)
   } catch (error) {
-    // The unit would restart again and again, although the token is removed below.
+    // Otherwise the unit would keep restarting without the token, which is removed below.
     if (options.token !== null) await systemd.call("systemctl", "stop", UNIT_NAME)
     throw error
   } finally {
@@ -195,7 +197,7 @@ function writeToken({ token }: InstallOptions): void {
   if (token !== null) writeFileAtomic(JOIN_TOKEN_PATH, `${token}\n`, 0o600)
 }
 
-async function must(systemd: Systemd, ...words: string[]): Promise<void> {
+async function runChecked(systemd: Systemd, ...words: string[]): Promise<void> {
   const status = await systemd.call(...words)
   if (status === 0) return
   const starting = words.includes(UNIT_NAME)

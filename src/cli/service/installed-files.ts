@@ -53,13 +53,13 @@ export function planFiles(
 /** Carries out the planned action for one file. Returns the directories that it created, outermost first. */
 export function installFile(root: string, { path, content, mode }: FileToInstall, action: InstallAction): string[] {
   if (action === "kept") return []
-  const place = join(root, path)
-  return writing(place, () => {
-    const made = action === "unchanged" ? [] : makeDirectories(root, dirname(path))
-    if (action !== "unchanged") writeFileAtomic(place, content, mode)
+  const fullPath = join(root, path)
+  return writing(fullPath, () => {
+    const created = action === "unchanged" ? [] : makeDirectories(root, dirname(path))
+    if (action !== "unchanged") writeFileAtomic(fullPath, content, mode)
     // The umask may have removed bits of the mode.
-    chmodSync(place, mode)
-    return made
+    chmodSync(fullPath, mode)
+    return created
   })
 }
 
@@ -72,13 +72,13 @@ const WHY: Record<string, string> = {
 }
 
 /** Runs `work` and translates errors of the file system. Errors: file_unwritable. */
-export function writing<T>(place: string, work: () => T): T {
+export function writing<T>(fullPath: string, work: () => T): T {
   try {
     return work()
   } catch (error) {
     const { code = "", message } = error as NodeJS.ErrnoException
     if (!code.startsWith("E")) throw error
-    throw new OvlError("file_unwritable", `cannot write ${place}: ${WHY[code] ?? message}`, {
+    throw new OvlError("file_unwritable", `cannot write ${fullPath}: ${WHY[code] ?? message}`, {
       kind: code === "EACCES" || code === "EPERM" ? "forbidden" : "failed",
       hint: "`ovl uninstall` removes what was written so far",
       cause: error,
@@ -135,9 +135,9 @@ function makeDirectories(root: string, path: string): string[] {
 }
 
 /** `special`: not a regular file, such as the link to /dev/null that masks a unit. */
-function read(place: string): Buffer | "nothing" | "special" {
+function read(fullPath: string): Buffer | "nothing" | "special" {
   try {
-    return lstatSync(place).isFile() ? readFileSync(place) : "special"
+    return lstatSync(fullPath).isFile() ? readFileSync(fullPath) : "special"
   } catch (error) {
     if (["ENOENT", "ENOTDIR"].includes((error as NodeJS.ErrnoException).code ?? "")) return "nothing"
     throw error

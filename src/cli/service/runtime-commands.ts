@@ -50,7 +50,7 @@ async function placesOf({ options, io }: RuntimeContext, command: string): Promi
   if (root === "" && !dryRun) {
     requireRoot(io, command, "to write to /etc and /opt")
     const { refuseOnLabHost } = await import("../../lab/lock.ts")
-    refuseOnLabHost(command, "its files are those of the machine")
+    refuseOnLabHost(command, "it shares the machine's file system")
   }
   return { root, dryRun }
 }

@@ -18,7 +18,7 @@ export async function isActive(systemd: Systemd, unit = UNIT_NAME): Promise<bool
   return (await systemd.call("systemctl", "--quiet", "is-active", unit)) === 0
 }
 
-/** Services that read files of ours, and how each is reloaded. */
+/** Services that read the installed files, and the command that reloads each. */
 const READERS: { paths: string[]; unit: string; reload: string[] }[] = [
   { paths: [NETWORKD_PATH], unit: "systemd-networkd.service", reload: ["networkctl", "reload"] },
   { paths: [LINK_PATH], unit: "systemd-udevd.service", reload: ["udevadm", "control", "--reload"] },

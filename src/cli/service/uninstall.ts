@@ -18,7 +18,7 @@ export interface UninstallOptions {
   dataDir: string
   runDir: string
   systemd: Systemd
-  cleanUp: (places: { dataDir: string; runDir: string; all: boolean }) => Promise<void>
+  cleanUp: (directories: { dataDir: string; runDir: string; all: boolean }) => Promise<void>
 }
 
 export interface Uninstalled {
@@ -84,7 +84,7 @@ async function stopService(systemd: Systemd): Promise<void> {
 
 async function reloadSystemd(systemd: Systemd, { files }: Manifest): Promise<void> {
   await systemd.call("systemctl", "daemon-reload")
-  // Of a unit that did not fail, systemd may know nothing any more, and `reset-failed` would print an error.
+  // systemd may have unloaded a unit that did not fail; `reset-failed` would then print an error.
   const hasFailed = (await systemd.call("systemctl", "--quiet", "is-failed", UNIT_NAME)) === 0
   if (hasFailed) await systemd.call("systemctl", "--quiet", "reset-failed", UNIT_NAME)
   await reloadServices(

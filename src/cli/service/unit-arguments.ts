@@ -52,8 +52,8 @@ export function unitArguments(choice: StartChoice): Start {
       `install: ${words.map((word) => JSON.stringify(word)).join(" ")} is neither serve nor join SERVER`,
       "use `ovl install serve`, or `ovl install join SERVER --token-file FILE`",
     )
-  const said = [...Object.keys(PASSED_OPTIONS), "server"].some((name) => origins[name] === "line")
-  if (verb === undefined && !said && before !== null) return { words: [...before], joins: false, servers: [] }
+  const hasOptions = [...Object.keys(PASSED_OPTIONS), "server"].some((name) => origins[name] === "line")
+  if (verb === undefined && !hasOptions && before !== null) return { words: [...before], joins: false, servers: [] }
   const mode = verb ?? (resumes ? "join" : "serve")
   refuseMisplaced(mode, origins)
   const joins = mode === "join" && !resumes

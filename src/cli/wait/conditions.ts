@@ -6,7 +6,7 @@ import { nearest, usageError } from "../usage-error.ts"
 /** The result of a check. */
 export interface Seen {
   met: boolean
-  /** The present state, in words. */
+  /** The current state as text. */
   now: string
   /** Exit status of an exited workload. */
   exitCode?: number | null
@@ -50,10 +50,14 @@ export function parseCondition(text: string): Condition {
   const word = equals < 0 ? text : text.slice(0, equals)
   const kind = Object.hasOwn(KINDS, word) ? KINDS[word]! : null
   if (kind === null) {
-    const meant = nearest(word, Object.keys(KINDS))
+    const suggestion = nearest(word, Object.keys(KINDS))
     const list = `one of ${CONDITIONS.join(", ")}`
     const message = `--for: "${text}" is not a condition`
-    throw usageError("condition_unknown", message, meant === undefined ? list : `did you mean "${meant}"? ${list}`)
+    throw usageError(
+      "condition_unknown",
+      message,
+      suggestion === undefined ? list : `did you mean "${suggestion}"? ${list}`,
+    )
   }
   const [name = "", state, ...more] = equals < 0 ? [] : text.slice(equals + 1).split(":")
   if (
@@ -104,8 +108,8 @@ async function node(client: Client, name: string, wanted: string): Promise<Seen>
 }
 
 async function network(client: Client, name: string, wanted: string): Promise<Seen> {
-  const isThere = (await foundOrNull(client.network(name))) !== null
-  return { met: isThere === (wanted === "present"), now: `there is ${isThere ? "a" : "no"} network ${name}` }
+  const exists = (await foundOrNull(client.network(name))) !== null
+  return { met: exists === (wanted === "present"), now: `there is ${exists ? "a" : "no"} network ${name}` }
 }
 
 async function endpoint(client: Client, name: string, wanted: string): Promise<Seen> {
@@ -120,8 +124,8 @@ async function workload(client: Client, name: string, wanted: string): Promise<S
   if (!found) return { met: wanted === "gone", now: `there is no workload ${name} on the node that was asked` }
   const { status, exitCode } = found
   if (status === "running") return { met: wanted === status, now: `workload ${name} is running` }
-  const how = exitCode === null ? "" : `, exit status ${exitCode}`
-  return { met: wanted === status, now: `workload ${name} has ended${how}`, exitCode }
+  const statusText = exitCode === null ? "" : `, exit status ${exitCode}`
+  return { met: wanted === status, now: `workload ${name} has ended${statusText}`, exitCode }
 }
 
 async function foundOrNull<T>(answer: Promise<T>): Promise<T | null> {

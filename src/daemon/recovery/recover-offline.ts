@@ -28,13 +28,13 @@ export async function recoverOffline({ dataDir, confirm, log = silentLog }: Offl
   if (identity.role !== "server")
     throw new OvlError("not_a_server", `cannot recover: ${identity.name} is a client and has no copy of the store`, {
       kind: "conflict",
-      hint: "use the data directory of a server that is left",
+      hint: "use the data directory of a remaining server",
     })
   const self = identity.nodeId
   if (!existsSync(join(dataDir, "store")))
     throw new OvlError("store_missing", `cannot recover: ${dataDir} holds no store`, {
       kind: "not_found",
-      hint: "use the data directory of a server that is left",
+      hint: "use the data directory of a remaining server",
     })
   const how = { clock: systemClock, random: systemRandom, log }
   const { store, replication } = await openEmbeddedStore({ ...how, dir: dataDir, self, joined: true })

@@ -4,7 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
 
-/** Clock differences from which the check warns and fails. */
+/** Clock offsets at which the check warns and fails. */
 const WARNING_MS = 1_000
 const FAILED_MS = 60_000
 
@@ -30,7 +30,7 @@ export function clockFinding(paths: readonly ProbeView[]): Finding {
     clockAheadMs === null ? [] : [{ node, ahead: clockAheadMs }],
   )
   if (known.length === 0) return skipped("not checked: no other node answers")
-  const { node, ahead } = known.reduce((most, each) => (Math.abs(each.ahead) > Math.abs(most.ahead) ? each : most))
+  const { node, ahead } = known.reduce((worst, each) => (Math.abs(each.ahead) > Math.abs(worst.ahead) ? each : worst))
   const off = Math.abs(ahead)
   const text = `${off < 1_000 ? `${off} ms` : `${Math.round(off / 100) / 10} s`} ${ahead > 0 ? "behind" : "ahead of"} ${node}'s`
   if (off >= FAILED_MS) return failed(text, HINT)

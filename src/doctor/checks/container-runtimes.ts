@@ -19,15 +19,15 @@ function findingOf({ runtime, link, directory }: NetworkFiles): Finding {
   return failed(`${runtime}: ${link} points to a program that does not exist`, `run \`ovl install ${runtime}\` again`)
 }
 
-/** An integration that the installed Podman does not look at. */
+/** Reports an integration that the installed Podman does not use. */
 function podmanFindings(installed: readonly NetworkFiles[]): Finding[] {
   const version = podmanVersion()
   if (version === null) return []
   const backend = networkBackend()
-  const has = (runtime: NetworkFiles["runtime"]) => installed.some((each) => each.runtime === runtime)
-  if (has("podman") && !hasPlugins(version))
+  const isInstalledFor = (runtime: NetworkFiles["runtime"]) => installed.some((each) => each.runtime === runtime)
+  if (isInstalledFor("podman") && !hasPlugins(version))
     return [warning(`podman: version ${version} has no network plugins`, "run `ovl install podman`: it uses CNI then")]
-  if (has("podman") || backend === "cni") return []
+  if (isInstalledFor("podman") || backend === "cni") return []
   if (hasPlugins(version)) return []
   return [
     warning(

@@ -59,8 +59,8 @@ function whyUnusable(directory: string): string | null {
 
 /** File system of the directory; if it does not exist yet, of its nearest existing parent. */
 function fileSystemOf(directory: string): { place: string; flags: number; freeBytes: number } {
-  let place = directory
-  while (!existsSync(place) && dirname(place) !== place) place = dirname(place)
-  const { bavail, bsize } = statfsSync(place)
-  return { place, flags: statfs(place).flags, freeBytes: bavail * bsize }
+  let existing = directory
+  while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
+  const { bavail, bsize } = statfsSync(existing)
+  return { place: existing, flags: statfs(existing).flags, freeBytes: bavail * bsize }
 }

@@ -25,7 +25,7 @@ const ETHERNET_BYTES = 14
 const ETHERTYPE_IPV4 = 0x0800
 const ETHERTYPE_ARP = 0x0806
 const FRAMES_MAX = 4_096
-const LOOK_MS = 10
+const POLL_INTERVAL_MS = 10
 
 export const egress: Check = {
   name: "egress",
@@ -112,12 +112,12 @@ async function sendTestPacket(workload: EndpointView, to: string, device: string
       ttl: TTL,
     })
     if (refused !== null) return null
-    for (let waited = 0; waited < CAPTURE_TIMEOUT_MS; waited += LOOK_MS) {
+    for (let waited = 0; waited < CAPTURE_TIMEOUT_MS; waited += POLL_INTERVAL_MS) {
       for (const frame of socket.drain(FRAMES_MAX)) {
         const seen = seenIn(frame, from, to)
         if (seen !== null) return seen
       }
-      await Bun.sleep(LOOK_MS)
+      await Bun.sleep(POLL_INTERVAL_MS)
     }
     return null
   } finally {

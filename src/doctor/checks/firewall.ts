@@ -82,9 +82,9 @@ function dropsVxlan(rule: string): boolean {
 
 /** Whether the rule matches UDP port 4789, alone, in a range or in a list. */
 function namesVxlan(rule: string): boolean {
-  const asked = /(?:^| )--(?:dport|dports|destination-port|destination-ports) (\S+)/.exec(rule)?.[1]
-  if (asked === undefined || / ! --dport/.test(rule) || !/-p (udp|17)\b/.test(rule)) return false
-  return asked.split(",").some((part) => {
+  const portList = /(?:^| )--(?:dport|dports|destination-port|destination-ports) (\S+)/.exec(rule)?.[1]
+  if (portList === undefined || / ! --dport/.test(rule) || !/-p (udp|17)\b/.test(rule)) return false
+  return portList.split(",").some((part) => {
     const [first = 0, last = first] = part.split(":").map(Number)
     return first <= VXLAN_PORT && VXLAN_PORT <= last
   })

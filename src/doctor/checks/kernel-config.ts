@@ -7,9 +7,9 @@ export type BuiltAs = "y" | "m" | "n"
 
 /** Options by name without CONFIG_; null if the host has no readable configuration. */
 export function readKernelConfig(): Map<string, BuiltAs> | null {
-  const release = readIfThere("/proc/sys/kernel/osrelease")?.toString().trim() ?? ""
-  const packed = readIfThere("/proc/config.gz")
-  const text = packed ? gunzipSync(packed).toString() : readIfThere(`/boot/config-${release}`)?.toString()
+  const release = readIfExists("/proc/sys/kernel/osrelease")?.toString().trim() ?? ""
+  const packed = readIfExists("/proc/config.gz")
+  const text = packed ? gunzipSync(packed).toString() : readIfExists(`/boot/config-${release}`)?.toString()
   return text === undefined ? null : parseKernelConfig(text)
 }
 
@@ -24,7 +24,7 @@ export function parseKernelConfig(text: string): Map<string, BuiltAs> {
   return options
 }
 
-function readIfThere(path: string): Buffer | undefined {
+function readIfExists(path: string): Buffer | undefined {
   try {
     return readFileSync(path)
   } catch {

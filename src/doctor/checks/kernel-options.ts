@@ -185,8 +185,10 @@ function byConfig(): Finding[] {
   const built = readKernelConfig()
   return [...NEEDED, ...NETFILTER].map((option) => {
     const name = `kernel: ${option.name}`
-    const as = option.config.map((key) => built?.get(key)).find((value) => value !== undefined)
-    if (as === undefined) return skipped("not checked: root is required", "run `ovl doctor` as root", name)
-    return as === "n" ? missing(option, "the kernel was built without it") : ok("the kernel was built with it", name)
+    const builtAs = option.config.map((key) => built?.get(key)).find((value) => value !== undefined)
+    if (builtAs === undefined) return skipped("not checked: root is required", "run `ovl doctor` as root", name)
+    return builtAs === "n"
+      ? missing(option, "the kernel was built without it")
+      : ok("the kernel was built with it", name)
   })
 }

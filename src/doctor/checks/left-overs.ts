@@ -16,11 +16,11 @@ export const leftOvers: Check = {
     const found = leftOversOf(context)
     if (found.length === 0) return [ok("none")]
     const text = `no daemon runs, but it left ${found.join(", ")}`
-    const living = livingWorkloads(context.options.runDir)
-    if (living.length > 0)
+    const running = runningWorkloads(context.options.runDir)
+    if (running.length > 0)
       return [
         warning(
-          `${text}; still running: ${living.join(", ")}`,
+          `${text}; still running: ${running.join(", ")}`,
           "start the daemon again to keep them, or end them and remove everything with `ovl down`",
         ),
       ]
@@ -44,7 +44,7 @@ function leftOversOf({ kernel, options }: DoctorContext): string[] {
 }
 
 /** Workloads with a running process. They survive the daemon and are not left-overs. */
-function livingWorkloads(runDir: string): string[] {
+function runningWorkloads(runDir: string): string[] {
   return loadRecords(runDir)
     .filter(({ netns }) => processesIn(netns).length > 0)
     .map(({ name }) => name)
@@ -57,9 +57,9 @@ function livingWorkloads(runDir: string): string[] {
 export function removeLeftOvers(context: DoctorContext): string[] {
   const { runDir } = context.options
   if (context.daemonPid() !== null || leftOversOf(context).length === 0) return []
-  const living = livingWorkloads(runDir)
-  if (living.length === 0) return removeHostState(runDir, context.kernel)
-  throw new OvlError("workloads_running", `cannot remove the left-overs: workloads still run: ${living.join(", ")}`, {
+  const running = runningWorkloads(runDir)
+  if (running.length === 0) return removeHostState(runDir, context.kernel)
+  throw new OvlError("workloads_running", `cannot remove the left-overs: workloads still run: ${running.join(", ")}`, {
     kind: "conflict",
     hint: "start the daemon again to keep them, or end them and remove everything with `ovl down`",
   })

@@ -28,10 +28,10 @@ export function tableFinding(family: "ipv4" | "ipv6", limit: number, statistics:
   const [titles = "", ...lines] = statistics.trimEnd().split("\n")
   const column = titles.trim().split(/\s+/).indexOf("table_fulls")
   const counts = lines.map((line) => Number.parseInt(line.trim().split(/\s+/)[column] ?? "0", 16))
-  const fulls = counts.reduce((sum, count) => sum + count, 0)
+  const overflows = counts.reduce((sum, count) => sum + count, 0)
   const capacity = `the limit is ${limit} learned entries in all namespaces together`
   const name = `neighbour table, ${family === "ipv4" ? "IPv4" : "IPv6"}`
-  if (fulls === 0) return ok(`never full since the host started; ${capacity}`, name)
+  if (overflows === 0) return ok(`never full since the host started; ${capacity}`, name)
   const hint = `sysctl -w net.${family}.neigh.default.gc_thresh3=${SUGGESTED_LIMIT}, and add the same line to /etc/sysctl.d`
-  return warning(`was full ${fulls} times since the host started, and packets were lost; ${capacity}`, hint, name)
+  return warning(`was full ${overflows} times since the host started, and packets were lost; ${capacity}`, hint, name)
 }

@@ -66,7 +66,7 @@ export function portFinding(
   { protocol, port, what }: { protocol: "tcp" | "udp"; port: number; what: string },
   holders: readonly ListeningProcess[],
   daemon: number | null,
-  otherwise: string,
+  alternative: string,
 ): Finding {
   const name = `port ${port}/${protocol}`
   const others = holders.filter(({ kernel, pid }) => !kernel && (pid === null || pid !== daemon))
@@ -74,7 +74,7 @@ export function portFinding(
     const holder = [...new Set(others.map(describe))].join(", ")
     // Without root, the owner of a socket is unknown, also of the daemon's own.
     if (daemon !== null && others.every(({ pid }) => pid === null)) return ok("in use, most likely by the daemon", name)
-    return failed(`in use by ${holder}: not available for ${what}`, `stop it, ${otherwise}`, name)
+    return failed(`in use by ${holder}: not available for ${what}`, `stop it, ${alternative}`, name)
   }
   if (holders.some(({ kernel }) => kernel)) return ok("in use by the kernel for VXLAN devices", name)
   return ok(holders.length > 0 ? `in use by the daemon (pid ${daemon}) for ${what}` : `free, for ${what}`, name)

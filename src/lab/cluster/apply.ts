@@ -22,28 +22,28 @@ export async function applyCluster(
   steps: readonly ClusterStep[],
   progress: Progress,
 ): Promise<void> {
-  const of = <Kind extends ClusterStep["do"]>(kind: Kind) =>
+  const stepsOfKind = <Kind extends ClusterStep["do"]>(kind: Kind) =>
     steps.filter((step): step is StepOf<Kind> => step.do === kind)
   const first = clients.get(server)!
   const networksOf = async (client: Client) => (await client.networks()).map(nameOf)
   // A node whose link was blocked until now needs a moment to reconnect.
   await everyNodeSees(topology, clients, [], networksOf)
-  for (const { name, host } of of("workload-remove")) {
+  for (const { name, host } of stepsOfKind("workload-remove")) {
     progress(`removing workload ${name}`)
     await clients.get(host)!.removeWorkload(name, { force: true })
   }
-  for (const { name } of of("network-remove")) {
+  for (const { name } of stepsOfKind("network-remove")) {
     progress(`removing network ${name}`)
     await removeNetwork(first, name)
   }
-  for (const { spec } of of("network-create")) {
+  for (const { spec } of stepsOfKind("network-create")) {
     progress(`network ${spec.name}`)
     await first.createNetwork(spec)
   }
   const networks = topology.networks.map((network) => network.name)
   await everyNodeSees(topology, clients, networks, networksOf)
   progress("workloads")
-  const runs = of("workload-run").map((step) => step.workload)
+  const runs = stepsOfKind("workload-run").map((step) => step.workload)
   // Hosts in parallel, the workloads of one host in the order of the file.
   await runLimited([...clients], STARTS_AT_ONCE_MAX, async ([host, client]) => {
     for (const workload of runs) if (workload.host === host) await run(client, workload)
@@ -80,7 +80,7 @@ async function run(client: Client, workload: LabWorkload): Promise<void> {
     } catch (error) {
       if (!(error instanceof OvlError) || performance.now() > until) throw error
       hasTimedOut ||= error.kind === "unavailable"
-      // Until the first run is undone, its own endpoint is in the way of the next one.
+      // Until the first attempt is rolled back, its endpoint conflicts with the retry.
       if (!hasTimedOut || !["unavailable", "conflict"].includes(error.kind)) throw error
       await client.removeWorkload(workload.name, { force: true }).catch(() => {})
       await Bun.sleep(RETRY_DELAY_MS)

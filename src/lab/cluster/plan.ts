@@ -66,10 +66,10 @@ function refuseOtherCluster(before: Topology, wanted: Topology): void {
 
 /** `remedy`: a hint for this case, printed before the general one. */
 function differs(lab: string, why: string, remedy?: string): OvlError {
-  const otherwise = `run \`ovl lab down --name ${lab}\` first, or choose another name with --name`
+  const generalHint = `run \`ovl lab down --name ${lab}\` first, or choose another name with --name`
   return new OvlError("lab_differs", `lab ${lab} is up and cannot be changed to this file: ${why}`, {
     kind: "conflict",
-    hint: remedy === undefined ? otherwise : `${remedy}; or ${otherwise}`,
+    hint: remedy === undefined ? generalHint : `${remedy}; or ${generalHint}`,
   })
 }
 
@@ -106,9 +106,9 @@ function workloadsOn(live: ObservedCluster, host: string) {
 
 /** Networks of the lab that are not in the file any more, or changed there. */
 function outdatedNetworks(before: LabState | null, wanted: Topology, live: ObservedCluster): string[] {
-  const asked = new Map(savedNetworks(wanted).map((each) => [each.name, each.asked]))
+  const desired = new Map(savedNetworks(wanted).map((each) => [each.name, each.asked]))
   return (before?.networks ?? [])
-    .filter((own) => live.networks.includes(own.name) && asked.get(own.name) !== own.asked)
+    .filter((own) => live.networks.includes(own.name) && desired.get(own.name) !== own.asked)
     .map((own) => own.name)
 }
 
@@ -144,20 +144,20 @@ function workloadRemovals(
   outdated: string[],
   leaving: ReadonlySet<string>,
 ): { name: string; host: string }[] {
-  const asked = new Map(savedWorkloads(wanted).map((each) => [each.name, each.asked]))
+  const desired = new Map(savedWorkloads(wanted).map((each) => [each.name, each.asked]))
   const owned = new Map((before?.workloads ?? []).map((each) => [each.name, each]))
-  const mine = new Set([...asked.keys(), ...owned.keys()])
+  const managed = new Set([...desired.keys(), ...owned.keys()])
   const removals: { name: string; host: string }[] = []
   for (const [host, workloads] of live.workloads) {
     if (leaving.has(host)) continue
     for (const { name, isRunning } of workloads) {
-      if (!mine.has(name)) continue
+      if (!managed.has(name)) continue
       const own = owned.get(name)
       const workload = wanted.workloads.find((each) => each.name === name && each.host === host)
       const isRight =
         workload !== undefined &&
         isRunning &&
-        (own === undefined || own.asked === asked.get(name)) &&
+        (own === undefined || own.asked === desired.get(name)) &&
         isAttached(workload, host, live) &&
         !workload.networks.some((network) => outdated.includes(network))
       if (!isRight) removals.push({ name, host })

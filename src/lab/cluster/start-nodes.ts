@@ -15,7 +15,7 @@ import { nodeArguments } from "./steps.ts"
 const TOKEN_TTL_MS = 600_000
 /** A start is mostly CPU work: more at a time would only make each of them slower. */
 export const STARTS_AT_ONCE_MAX = availableParallelism() * 2
-/** What failed or timed out on a busy machine succeeds when it is repeated. */
+/** Attempts per join: on a busy machine a join can fail or time out, and then succeed. */
 const JOIN_ATTEMPTS_MAX = 2
 
 /** A running server that is a member of its cluster, and the members that it lists. */

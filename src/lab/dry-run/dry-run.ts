@@ -29,10 +29,10 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
   const present = isRoot ? await readCurrentState(new LabPaths(topology.name)) : NO_LAB
   const nodes = planNodes(present.saved, topology)
   const gone = new Set(nodes.removed.map((node) => node.name))
-  const underlay = without(present.underlay, gone)
+  const underlay = withoutHosts(present.underlay, gone)
   const wanted = desiredUnderlay(topology)
   const build = planUnderlay(wanted, underlay)
-  const apart = planDisconnects(wanted, underlay)
+  const disconnects = planDisconnects(wanted, underlay)
   const start = nodeSteps(topology, nodes, new Set([...present.running].filter((name) => !gone.has(name))))
   const cluster = planCluster(present.saved, topology, present.cluster, nodes.removed)
   const render = (step: ClusterStep) => renderClusterStep(topology, nodes.server, step)
@@ -57,10 +57,10 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
     ...(cluster.length > 0 ? kernelSections(topology, present.saved) : []),
     ...section(
       "Links to block",
-      apart.flatMap((step) => renderStep(topology.name, step)),
+      disconnects.flatMap((step) => renderStep(topology.name, step)),
     ),
   ]
-  const changes = leave.length + build.length + start.length + cluster.length + apart.length
+  const changes = leave.length + build.length + start.length + cluster.length + disconnects.length
   return { changes, lines, notices: noticesOf(topology, changes, isRoot) }
 }
 
@@ -76,12 +76,12 @@ function noticesOf({ name }: Topology, changes: number, isRoot: boolean): string
 }
 
 /** The underlay after the removal of these hosts: their namespaces and links are gone. */
-function without(observed: ObservedUnderlay, gone: ReadonlySet<string>): ObservedUnderlay {
-  const stays = <T>(map: ReadonlyMap<string, T>) => new Map([...map].filter(([name]) => !gone.has(name)))
+function withoutHosts(observed: ObservedUnderlay, gone: ReadonlySet<string>): ObservedUnderlay {
+  const remaining = <T>(map: ReadonlyMap<string, T>) => new Map([...map].filter(([name]) => !gone.has(name)))
   return {
     ...observed,
-    switch: observed.switch && { ...observed.switch, ports: stays(observed.switch.ports) },
-    hosts: stays(observed.hosts),
+    switch: observed.switch && { ...observed.switch, ports: remaining(observed.switch.ports) },
+    hosts: remaining(observed.hosts),
   }
 }
 

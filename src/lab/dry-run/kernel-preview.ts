@@ -87,8 +87,8 @@ function nodeRecord(topology: Topology, { name, address, role, mtu }: LabHost): 
 /** Assigns VNIs and subnets like the cluster, in the order of the file. */
 function networkRecords(topology: Topology): NetworkRecord[] {
   const vnis = new Set(topology.networks.map((spec) => spec.vni))
-  const asked = topology.networks.flatMap((spec) => validateSubnets(spec)?.subnets ?? [])
-  const used = asked.filter(({ subnet }) => !subnet.includes(":")).map(({ subnet }) => parseCidr(subnet))
+  const requested = topology.networks.flatMap((spec) => validateSubnets(spec)?.subnets ?? [])
+  const used = requested.filter(({ subnet }) => !subnet.includes(":")).map(({ subnet }) => parseCidr(subnet))
   const underlay = topology.hosts.map(({ address }) => parseIpv4(withoutPrefix(address))!)
   let vni = VNI_FIRST
   let last: number | null = null
@@ -125,8 +125,8 @@ function endpointRecords(topology: Topology, networks: NetworkRecord[]): Endpoin
     const exit = own.findIndex((network) => !network.internal)
     return own.map((network, at): EndpointRecord => {
       const id = idOf("endpoint", `${topology.name} ${workload.name} ${network.name}`)
-      const asked = at === 0 ? [workload.address, workload.address6] : []
-      const [ip, ip6] = addresses.choose(network, asked)
+      const requested = at === 0 ? [workload.address, workload.address6] : []
+      const [ip, ip6] = addresses.choose(network, requested)
       const isExit = at === exit
       const egressIp = isExit ? nextEgressOf(egressLast, workload.host) : null
       return {
@@ -177,21 +177,23 @@ class Addresses {
   constructor(topology: Topology, networks: readonly NetworkRecord[]) {
     for (const network of networks) {
       const workloads = topology.workloads.filter((each) => each.networks[0] === network.name)
-      const given = workloads.flatMap(({ address, address6 }) => [address, address6]).filter((each) => each !== null)
+      const assigned = workloads.flatMap(({ address, address6 }) => [address, address6]).filter((each) => each !== null)
       const pools = addressPools(network)
-      const cursor = given.reduce<NetworkCursor>((before, address) => {
+      const cursor = assigned.reduce<NetworkCursor>((before, address) => {
         const pool = poolFor(pools, address)
         return pool ? withCursor(before, pool, reserve(pool, cursorOf(before, pool), address)) : before
       }, NEW_CURSOR)
-      this.#allocations.set(network.id, { cursor, taken: new Set(given) })
+      this.#allocations.set(network.id, { cursor, taken: new Set(assigned) })
     }
   }
 
   /** Returns one address per family of the network: the requested one, or the next free one. */
-  choose(network: NetworkRecord, asked: readonly (string | null)[]): [string, string?] {
+  choose(network: NetworkRecord, requested: readonly (string | null)[]): [string, string?] {
     const families = new Set(network.subnets.map(({ subnet }) => familyOf(subnet)))
     const [first, second] = [...families].map((family) => {
-      return asked.find((address) => address !== null && familyOf(address) === family) ?? this.#next(network, family)
+      return (
+        requested.find((address) => address !== null && familyOf(address) === family) ?? this.#next(network, family)
+      )
     })
     return [first!, second]
   }

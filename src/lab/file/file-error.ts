@@ -5,10 +5,11 @@
 import { OvlError } from "../../base/errors.ts"
 import { excerpt, type TextPlace, withoutControls } from "../../base/excerpt.ts"
 
-/** Mistakes that one error lists. */
+/** Maximum number of mistakes listed in one error. */
 export const REPORTED_MISTAKES_MAX = 10
 
-export interface Mistake extends TextPlace {
+/** One validation error and its position. The field names are part of the `--json` output. */
+export interface LabFileMistake extends TextPlace {
   /** Path of the value, such as `nodes.swarm-01.address`; "" for the whole file. */
   what: string
   why: string
@@ -26,9 +27,9 @@ export interface LabFileErrorBody {
 /** Exit status 2. The JSON form has the mistakes as a list. */
 export class LabFileError extends OvlError {
   readonly file: string
-  readonly mistakes: readonly Mistake[]
+  readonly mistakes: readonly LabFileMistake[]
 
-  constructor(file: string, text: string, mistakes: readonly Mistake[]) {
+  constructor(file: string, text: string, mistakes: readonly LabFileMistake[]) {
     const sorted = [...mistakes].sort((a, b) => a.line - b.line || a.column - b.column)
     const reported = sorted.slice(0, REPORTED_MISTAKES_MAX).map((mistake) => {
       return { ...mistake, what: withoutControls(mistake.what), why: withoutControls(mistake.why) }
@@ -53,6 +54,6 @@ export class LabFileError extends OvlError {
   }
 }
 
-function summary(file: string, { line, column, what, why }: Mistake): string {
+function summary(file: string, { line, column, what, why }: LabFileMistake): string {
   return `${file}:${line}:${column}: ${what === "" ? "" : `${what}: `}${why}`
 }

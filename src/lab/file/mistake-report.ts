@@ -1,11 +1,11 @@
 /** Collects the mistakes that are found in a file that matches the schema: references, addresses, duplicates. */
 import { OvlError } from "../../base/errors.ts"
 import { foldName } from "../../model/names.ts"
-import type { Mistake } from "./file-error.ts"
+import type { LabFileMistake } from "./file-error.ts"
 import { type Path, pathText, type YamlSource } from "./yaml-source.ts"
 
 export class MistakeReport {
-  readonly mistakes: Mistake[] = []
+  readonly mistakes: LabFileMistake[] = []
   readonly #source: YamlSource
 
   constructor(source: YamlSource) {

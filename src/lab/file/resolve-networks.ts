@@ -25,13 +25,13 @@ export function resolveNetworks(file: LabFile, report: MistakeReport): NetworkSp
 /** Keys that the file does not have are left out: saved and new requests are compared as JSON. */
 function specOf(name: string, entry: NetworkEntry, report: MistakeReport): NetworkSpec {
   const path = ["networks", name]
-  const asked = entry.subnet === undefined ? [] : [entry.subnet].flat()
+  const requested = entry.subnet === undefined ? [] : [entry.subnet].flat()
   const gateways = entry.gateway === undefined ? [] : [entry.gateway].flat()
   const malformed = gateways.filter((gateway) => parseIp(gateway) === null)
   for (const gateway of malformed) report.add([...path, "gateway"], `${gateway}: not an IP address`)
   const wellFormed = gateways.filter((gateway) => !malformed.includes(gateway))
   const subnets =
-    report.validate([...path, "gateway"], () => assignGateways(asked, wellFormed)) ?? assignGateways(asked, [])
+    report.validate([...path, "gateway"], () => assignGateways(requested, wellFormed)) ?? assignGateways(requested, [])
   const labels = Object.keys(entry.labels ?? {}).map((key) => [key, report.text([...path, "labels", key])])
   return {
     name,

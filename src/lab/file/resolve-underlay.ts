@@ -72,7 +72,7 @@ function underlaySubnet(text: string, report: MistakeReport): Cidr | null {
   return subnet
 }
 
-/** Parses a host address of the subnet; reports it and returns null if it is none. */
+/** Parses a host address in the subnet. Reports an invalid one and returns null. */
 function underlayAddress(text: string, subnet: Cidr, path: Path, report: MistakeReport): number | null {
   const address = parseIpv4(text)
   const why =
@@ -99,8 +99,9 @@ function resolveOutside(
 ): Topology["outside"] {
   const { name = DEFAULT_OUTSIDE.name, address = DEFAULT_OUTSIDE.address } = file.outside ?? {}
   names.claim(name, "the outside host")
-  const asked = file.underlay?.gateway
-  const own = asked === undefined ? lastHost(subnet) : underlayAddress(asked, subnet, ["underlay", "gateway"], report)
+  const requested = file.underlay?.gateway
+  const own =
+    requested === undefined ? lastHost(subnet) : underlayAddress(requested, subnet, ["underlay", "gateway"], report)
   const underlay = formatIpv4(own ?? lastHost(subnet))
   addresses.claim(underlay, "the outside host")
   const path = ["outside", "address"]
@@ -121,7 +122,7 @@ function resolveHosts(
 ): LabHost[] {
   const entries = Object.entries(file.nodes)
   const anyServer = entries.some(([, node]) => node.role === "server")
-  const given = new Map<string, number>()
+  const assigned = new Map<string, number>()
   for (const [name, { address }] of entries) {
     const path = ["nodes", name]
     const other = names.claim(name, `node ${name}`)
@@ -132,18 +133,18 @@ function resolveHosts(
     if (parsed === null) continue
     const owner = addresses.claim(formatIpv4(parsed), `node ${name}`)
     if (owner !== null) report.add([...path, "address"], `${address} is used by ${owner}`)
-    given.set(name, parsed)
+    assigned.set(name, parsed)
   }
-  // Nodes without an address in the file keep their current one; only then are free addresses given out.
+  // Nodes without an address in the file keep their current one; only then are free addresses assigned.
   for (const host of before?.hosts ?? []) {
     const known = parseIpv4(withoutPrefix(host.address))
     const asksForNone = file.nodes[host.name] && file.nodes[host.name]!.address === undefined
     if (known === null || !asksForNone || !containsAddress(subnet, known)) continue
-    if (addresses.claim(formatIpv4(known), `node ${host.name}`) === null) given.set(host.name, known)
+    if (addresses.claim(formatIpv4(known), `node ${host.name}`) === null) assigned.set(host.name, known)
   }
   return entries.map(([name, node], at): LabHost => {
     const path = ["nodes", name]
-    const address = given.get(name) ?? nextFree(subnet, addresses, `node ${name}`)
+    const address = assigned.get(name) ?? nextFree(subnet, addresses, `node ${name}`)
     if (address === null) report.addForKey(path, `the underlay subnet ${formatCidr(subnet)} has no free address`)
     const role = node.role ?? (at === 0 && !anyServer ? "server" : "client")
     const rate = node.rate === undefined ? undefined : rateBits(node.rate, [...path, "rate"], report)
@@ -196,7 +197,7 @@ function resolveBlockedLinks(file: LabFile, names: string[], report: MistakeRepo
 
 /** `unknown node swarm-3: did you mean swarm-03?` */
 export function unknownName(name: string, kind: string, known: readonly string[]): string {
-  const meant = nearest(name, known)
-  if (meant) return `unknown ${kind} ${name}: did you mean ${meant}?`
+  const suggestion = nearest(name, known)
+  if (suggestion) return `unknown ${kind} ${name}: did you mean ${suggestion}?`
   return `unknown ${kind} ${name}${known.length === 0 ? "" : `: known are ${known.join(", ")}`}`
 }

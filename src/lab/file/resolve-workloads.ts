@@ -62,7 +62,8 @@ export function resolveWorkloads(
   })
   const published: { host: string; owner: string; mapping: PortMapping }[] = []
   for (const workload of workloads) checkPorts(workload, networks, published, report)
-  // Addresses from the file are reserved by now; those in use outside of the file come next, then current and free ones.
+  // Order of precedence: addresses in the file (already reserved), those of workloads outside the file, each workload's
+  // current address, then free ones.
   for (const { network, address, owner } of foreign) spaces.get(network)?.taken.claim(address, owner)
   for (const workload of workloads) keepAddress(workload, spaces.get(workload.networks[0] ?? ""), before)
   for (const workload of workloads) assignAddress(workload, spaces.get(workload.networks[0] ?? ""), report)
@@ -72,10 +73,10 @@ export function resolveWorkloads(
 function addressSpaceOf(spec: NetworkSpec): AddressSpace {
   const taken = new UniqueValues()
   try {
-    const asked = validateSubnets(spec)
-    const subnets = (asked?.subnets ?? []).map(({ subnet, gateway }) => ({ subnet: parseSubnet(subnet), gateway }))
+    const requested = validateSubnets(spec)
+    const subnets = (requested?.subnets ?? []).map(({ subnet, gateway }) => ({ subnet: parseSubnet(subnet), gateway }))
     for (const { gateway } of subnets) taken.claim(gateway, "the gateway")
-    const range = asked?.ipRange ? parseSubnet(asked.ipRange) : null
+    const range = requested?.ipRange ? parseSubnet(requested.ipRange) : null
     const pools = subnets
       .map(({ subnet }) => (range !== null && subnetContainsSubnet(subnet, range) ? range : subnet))
       .filter(({ family }) => family === subnets[0]?.subnet.family)
@@ -95,7 +96,7 @@ function resolveWorkload(
 ): LabWorkload {
   const path = ["workloads", name]
   const other = names.claim(name, `workload ${name}`)
-  if (other !== null) report.addForKey(path, `${name} is what ${other} is called`)
+  if (other !== null) report.addForKey(path, `the name ${name} is used by ${other}`)
   const nodes = hosts.map((host) => host.name)
   if (!nodes.includes(entry.node)) report.add([...path, "node"], unknownName(entry.node, "node", nodes))
   const networks = networksOf(path, entry, spaces, report)
@@ -127,13 +128,13 @@ function networksOf(
   if (networks.length === 0) report.addForKey(path, "network is missing")
   const seen = new Set<string>()
   networks.forEach((network, at) => {
-    const place = isList ? [...path, "networks", at] : [...path, "network"]
-    if (!spaces.has(network)) report.add(place, unknownName(network, "network", [...spaces.keys()]))
-    if (seen.has(foldName(network))) report.add(place, `network ${network} is named twice`)
+    const entryPath = isList ? [...path, "networks", at] : [...path, "network"]
+    if (!spaces.has(network)) report.add(entryPath, unknownName(network, "network", [...spaces.keys()]))
+    if (seen.has(foldName(network))) report.add(entryPath, `network ${network} is named twice`)
     seen.add(foldName(network))
     const clash = networks.slice(0, at).find((each) => addressSpacesOverlap(spaces.get(each), spaces.get(network)))
     if (clash && clash !== network)
-      report.add(place, `its subnet overlaps that of ${clash}: a workload cannot be on both`)
+      report.add(entryPath, `its subnet overlaps that of ${clash}: a workload cannot be on both`)
   })
   return networks
 }

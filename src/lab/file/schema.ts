@@ -20,7 +20,7 @@ const LINKS_MAX = 128
 const TEXT_MAX_CHARS = 4_096
 const COMMAND_MAX_WORDS = 128
 
-const about = <T extends z.ZodType>(schema: T, description: string): T => schema.meta({ description })
+const described = <T extends z.ZodType>(schema: T, description: string): T => schema.meta({ description })
 
 const name = z.string().regex(NAME_PATTERN, NAME_RULE)
 /** Also the name of the node's interface on the switch. */
@@ -35,16 +35,19 @@ const state = z.enum(["up", "down"])
 const rate = z.string().regex(/^\d+(\.\d+)?[kmg]bit$/, "must be a rate such as 512kbit, 10mbit or 1gbit")
 
 const underlaySchema = z.strictObject({
-  subnet: about(text, "IPv4 subnet of the nodes; default 192.168.1.0/24").optional(),
-  gateway: about(text, "Address of the outside host on the underlay; default: the last one of the subnet").optional(),
-  mtu: about(underlayMtu, "MTU of every cable in bytes; default 1500").optional(),
-  rate: about(rate, "Rate limit of every cable in each direction, such as 10mbit; default: none").optional(),
-  links: about(
+  subnet: described(text, "IPv4 subnet of the nodes; default 192.168.1.0/24").optional(),
+  gateway: described(
+    text,
+    "Address of the outside host on the underlay; default: the last one of the subnet",
+  ).optional(),
+  mtu: described(underlayMtu, "MTU of every cable in bytes; default 1500").optional(),
+  rate: described(rate, "Rate limit of every cable in each direction, such as 10mbit; default: none").optional(),
+  links: described(
     z
       .array(
         z.strictObject({
-          between: about(z.tuple([name, name]), "Two nodes, or a node and the outside host"),
-          state: about(state, "down: frames between the two are dropped").optional(),
+          between: described(z.tuple([name, name]), "Two nodes, or a node and the outside host"),
+          state: described(state, "down: frames between the two are dropped").optional(),
         }),
       )
       .max(LINKS_MAX),
@@ -53,65 +56,68 @@ const underlaySchema = z.strictObject({
 })
 
 const outsideSchema = z.strictObject({
-  name: about(nodeName, "Name of the host; default outside").optional(),
-  address: about(text, "Its public address; default 203.0.113.1").optional(),
+  name: described(nodeName, "Name of the host; default outside").optional(),
+  address: described(text, "Its public address; default 203.0.113.1").optional(),
 })
 
 const nodeSchema = z.strictObject({
-  role: about(
+  role: described(
     z.enum(["server", "client"]),
     "server or client; default client. If no node is a server, the first one is",
   ).optional(),
-  address: about(text, "Underlay address (VTEP); default: the next free one").optional(),
-  mtu: about(underlayMtu, "MTU of its cable in bytes; default: that of the underlay").optional(),
-  rate: about(
+  address: described(text, "Underlay address (VTEP); default: the next free one").optional(),
+  mtu: described(underlayMtu, "MTU of its cable in bytes; default: that of the underlay").optional(),
+  rate: described(
     rate,
     "Rate limit of its cable in each direction, such as 10mbit; default: that of the underlay",
   ).optional(),
-  link: about(state, "down: its cable is set down when the lab is up").optional(),
+  link: described(state, "down: its cable is set down when the lab is up").optional(),
 })
 
 const networkSchema = z.strictObject({
-  subnet: about(
+  subnet: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
     "One subnet or several, IPv4 or IPv6; default: chosen by the cluster",
   ).optional(),
-  gateway: about(
+  gateway: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
     "Gateway address, the same on every node; default: the first address of its subnet",
   ).optional(),
-  "ip-range": about(text, "Part of a subnet from which addresses are assigned").optional(),
-  vni: about(z.int().min(1).max(VNI_MAX), "VXLAN network identifier; default: the next free one from 256").optional(),
-  mtu: about(
+  "ip-range": described(text, "Part of a subnet from which addresses are assigned").optional(),
+  vni: described(
+    z.int().min(1).max(VNI_MAX),
+    "VXLAN network identifier; default: the next free one from 256",
+  ).optional(),
+  mtu: described(
     z.int().min(MTU_MIN_BYTES).max(MTU_MAX_BYTES),
     "MTU in bytes; default: that of the underlay minus 50",
   ).optional(),
-  internal: about(z.boolean(), "No connection to the outside").optional(),
-  multicast: about(z.boolean(), "Forward multicast and broadcast between nodes").optional(),
-  "allow-spoof": about(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
-  labels: about(z.record(z.string(), scalar), "Labels of the network").optional(),
+  internal: described(z.boolean(), "No connection to the outside").optional(),
+  multicast: described(z.boolean(), "Forward multicast and broadcast between nodes").optional(),
+  "allow-spoof": described(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
+  labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
 })
 
 const workloadSchema = z.strictObject({
-  node: about(name, "Node that it runs on"),
-  network: about(name, "Its network").optional(),
-  networks: about(
+  node: described(name, "Node that it runs on"),
+  network: described(name, "Its network").optional(),
+  networks: described(
     z.array(name).min(1).max(NETWORKS_PER_WORKLOAD_MAX),
     "Its networks; the first one is eth0",
   ).optional(),
-  ip: about(text, "Address on the first network; default: the next free one").optional(),
-  ip6: about(text, "IPv6 address on the first network, in addition to an IPv4 one").optional(),
-  mac: about(text, "MAC address on the first network; default: 02:42 followed by the IPv4 address").optional(),
-  hostname: about(name, "Host name; default: the name of the workload").optional(),
-  command: about(
+  ip: described(text, "Address on the first network; default: the next free one").optional(),
+  ip6: described(text, "IPv6 address on the first network, in addition to an IPv4 one").optional(),
+  mac: described(text, "MAC address on the first network; default: 02:42 followed by the IPv4 address").optional(),
+  hostname: described(name, "Host name; default: the name of the workload").optional(),
+  command: described(
     z.union([text, z.array(scalar).min(1).max(COMMAND_MAX_WORDS)]),
     "Command: a list of arguments, or a string for `sh -c`; default: none, the namespace is kept open",
   ).optional(),
-  env: about(
+  env: described(
     z.record(z.string().regex(/^[^=\s]+$/, "must not contain = or white space"), scalar),
     "Environment variables",
   ).optional(),
-  ports: about(
+  ports: described(
     z.array(text).max(PORT_MAPPINGS_PER_WORKLOAD_MAX),
     "Published ports: [ADDR:]HOST:PORT[/udp|tcp]",
   ).optional(),
@@ -121,18 +127,18 @@ const workloadSchema = z.strictObject({
 export const SECTIONS = { nodes: nodeSchema, networks: networkSchema, workloads: workloadSchema } as const
 
 export const labFileSchema = z.strictObject({
-  name: about(name, "Name of the lab; `--name` overrides it"),
-  description: about(text, "Description in one line").optional(),
-  "kv-prefix": about(
+  name: described(name, "Name of the lab; `--name` overrides it"),
+  description: described(text, "Description in one line").optional(),
+  "kv-prefix": described(
     z.string().regex(/^[a-zA-Z0-9_.-]+$/, "must consist of letters, digits, '_', '.', '-'"),
     "Prefix of the cluster's keys; default ovl",
   ).optional(),
-  underlay: about(underlaySchema, "The network between the nodes: a switch, and a cable to each node").optional(),
-  outside: about(outsideSchema, "A host that represents the internet").optional(),
-  nodes: about(z.record(nodeName, nodeSchema), "The nodes: a daemon each, in its own namespaces"),
-  networks: about(z.record(name, networkSchema), "The networks of the cluster").optional(),
-  workloads: about(z.record(name, workloadSchema), "The workloads, as `ovl run -d` creates them").optional(),
-  expect: about(
+  underlay: described(underlaySchema, "The network between the nodes: a switch, and a cable to each node").optional(),
+  outside: described(outsideSchema, "A host that represents the internet").optional(),
+  nodes: described(z.record(nodeName, nodeSchema), "The nodes: a daemon each, in its own namespaces"),
+  networks: described(z.record(name, networkSchema), "The networks of the cluster").optional(),
+  workloads: described(z.record(name, workloadSchema), "The workloads, as `ovl run -d` creates them").optional(),
+  expect: described(
     z.array(text).max(EXPECTATIONS_MAX),
     "What `ovl lab verify` checks: `a reaches b`, `a does not reach b`, `a reaches b tcp 8080`, `a reaches b with 8950 bytes`, `a hears b on 239.1.1.1`, `all of red reach each other`",
   ).optional(),

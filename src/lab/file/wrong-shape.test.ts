@@ -92,7 +92,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "a workload called as a node",
     withLine(11, "  n2: { node: n1, network: red }\n  a: { node: n1, network: red }"),
-    ["11:3 workloads.n2: n2 is what node n2 is called"],
+    ["11:3 workloads.n2: the name n2 is used by node n2"],
   ],
   [
     "an alias",

@@ -17,7 +17,7 @@ import {
 import { unusualBlank } from "../../base/excerpt.ts"
 import type { TextPlace } from "../../base/excerpt.ts"
 import { LAB_FILE_MAX_BYTES } from "./limits.ts"
-import type { Mistake } from "./file-error.ts"
+import type { LabFileMistake } from "./file-error.ts"
 
 /** Nesting levels of a lab file. */
 const MAX_DEPTH = 16
@@ -31,7 +31,7 @@ export class YamlSource {
   /** Plain values. Objects have no prototype, so that a key such as `toString` is only a key. */
   readonly data: unknown
   /** Syntax errors and unsupported constructs. */
-  readonly mistakes: Mistake[] = []
+  readonly mistakes: LabFileMistake[] = []
   readonly #counter = new LineCounter()
   readonly #values = new Map<string, Node>()
   readonly #keys = new Map<string, Node>()

@@ -39,7 +39,8 @@ export function createHostNamespaces(lab: string, host: string): NewHostNamespac
   return runAndReturn(() => {
     enterNetwork(new LabPaths(lab).namespaceFile(host, "net"))
     unshareForBindMount()
-    // Unmounts outside propagate to here, or a namespace deleted outside would stay alive; mounts in here stay in here.
+    // Unmounts must propagate into this namespace, or a namespace deleted outside would stay alive. Mounts must not
+    // propagate out.
     setPropagation("/", "slave")
     // The inherited namespace files of all labs would keep their namespaces alive.
     for (const each of labs) unmount(new LabPaths(each).namespaceDir, { detach: true })

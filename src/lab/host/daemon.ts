@@ -22,8 +22,8 @@ const SIGKILL = 9
 export function daemonPid(paths: LabPaths, host: string): number | null {
   const text = readOrNull(paths.pidFile(host))
   if (text === null) return null
-  const [pid = 0, began = 0] = text.trim().split(" ").map(Number)
-  return pid > 0 && pidAlive(pid, began) ? pid : null
+  const [pid = 0, startedAt = 0] = text.trim().split(" ").map(Number)
+  return pid > 0 && pidAlive(pid, startedAt) ? pid : null
 }
 
 /**
@@ -55,7 +55,7 @@ function readOrNull(path: string): string | null {
 
 /**
  * Starts `ovl <args>` inside the host, in its own session. Output goes to the host's log file. The daemon of a new node
- * gets its join token through standard input as soon as there is one.
+ * gets its join token through standard input as soon as the token is available.
  */
 export function startDaemon(paths: LabPaths, host: string, args: string[], token: Promise<string> | null): void {
   const path = paths.nodeLog(host)

@@ -38,7 +38,7 @@ function restoreDirectory(directory: string): void {
   }
 }
 
-/** Runs `inside` in these namespaces of the host, and returns to the own ones; see `runAndReturn`. */
+/** Runs `inside` in these namespaces of the host, and returns to the original ones; see `runAndReturn`. */
 export function withHost<T>(paths: LabPaths, host: string, kinds: readonly NamespaceKind[], inside: () => T): T {
   const namespaces = openNamespaces(kinds, (kind) => paths.namespaceFile(host, kind))
   return runAndReturn(() => {
@@ -48,9 +48,9 @@ export function withHost<T>(paths: LabPaths, host: string, kinds: readonly Names
 }
 
 /**
- * Runs `inside`, which may change the namespaces of this thread, and returns to the present ones. Processes that it starts
- * stay in the namespaces that it entered. `inside` must not await: the code after its first `await` would run outside. If
- * returning fails, the process aborts, because it would continue in the wrong namespaces.
+ * Runs `inside`, which may change the namespaces of this thread, and returns to the original ones. Processes that it
+ * starts stay in the namespaces that it entered. `inside` must not await: the code after its first `await` would run
+ * outside. If returning fails, the process aborts, because it would continue in the wrong namespaces.
  */
 export function runAndReturn<T>(inside: () => T): T {
   const directory = process.cwd()

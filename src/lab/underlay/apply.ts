@@ -71,7 +71,7 @@ function indexOf(socket: NetlinkSocket, name: string): number {
 
 type CableStep = Extract<UnderlayStep, { do: "cable-add" }>
 
-/** Creates the veth pair between a host and the switch. An end that is left of an earlier pair is deleted first. */
+/** Creates the veth pair between a host and the switch. A leftover end of an earlier pair is deleted first. */
 function addCable(paths: LabPaths, underlay: NetlinkSocket, { host, index, mtu }: CableStep): void {
   if (link.indexOf(underlay, host) !== null) link.del(underlay, host)
   using own = openHostNetlink(paths, host)

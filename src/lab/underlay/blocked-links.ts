@@ -66,8 +66,8 @@ export function writeBlockedLinks(namespace: string, links: readonly BlockedLink
   try {
     NetfilterSocket.use(namespace, (socket) => {
       const chains = socket.dump(GET_CHAIN, [])
-      const isThere = chains.some((chain) => textOf(attributesOf(chain).get(1)) === BLOCK_TABLE)
-      const changes: NftChange[] = isThere ? [{ type: DELETE_TABLE, attributes: [text(1, BLOCK_TABLE)] }] : []
+      const exists = chains.some((chain) => textOf(attributesOf(chain).get(1)) === BLOCK_TABLE)
+      const changes: NftChange[] = exists ? [{ type: DELETE_TABLE, attributes: [text(1, BLOCK_TABLE)] }] : []
       if (links.length > 0) changes.push(...newTable(links))
       if (changes.length > 0) socket.commit(changes)
     })
@@ -81,12 +81,12 @@ export function writeBlockedLinks(namespace: string, links: readonly BlockedLink
 }
 
 function newTable(links: readonly BlockedLink[]): NftChange[] {
-  const place = nested(4, [number(1, HOOK_FORWARD), number(2, PRIORITY_FILTER_BRIDGED)])
+  const hook = nested(4, [number(1, HOOK_FORWARD), number(2, PRIORITY_FILTER_BRIDGED)])
   return [
     { type: NEW_TABLE, attributes: [text(1, BLOCK_TABLE)] },
     {
       type: NEW_CHAIN,
-      attributes: [text(1, BLOCK_TABLE), text(3, BLOCK_CHAIN), place, number(5, NF_ACCEPT), text(7, "filter")],
+      attributes: [text(1, BLOCK_TABLE), text(3, BLOCK_CHAIN), hook, number(5, NF_ACCEPT), text(7, "filter")],
     },
     ...links.flatMap(([a, b]) => [dropRule(a, b), dropRule(b, a)]),
   ]

@@ -78,14 +78,14 @@ function planHost(
   const fresh = { up: false, mtu, master: null, rateBytes: null }
   // A cable that should be unplugged is left to `planDisconnects`.
   const near = link === null ? fresh : { ...port!, up: port!.up || !host.plugged }
-  const far = link ?? { up: false, mtu, rateBytes: null }
+  const hostEnd = link ?? { up: false, mtu, rateBytes: null }
   steps.push(
     ...planLink(SWITCH_NAMESPACE, name, near, mtu, SWITCH_BRIDGE),
-    ...planLink(name, HOST_LINK, far, mtu, null),
+    ...planLink(name, HOST_LINK, hostEnd, mtu, null),
   )
   steps.push(
     ...planRate(SWITCH_NAMESPACE, name, near.rateBytes, host),
-    ...planRate(name, HOST_LINK, far.rateBytes, host),
+    ...planRate(name, HOST_LINK, hostEnd.rateBytes, host),
   )
   const addresses = link === null ? [] : (own?.addresses ?? [])
   if (!addresses.includes(host.address))

@@ -58,13 +58,13 @@ export class CaptureSet {
   }
 
   /**
-   * Reads until `hasCome` returns true or REPLY_TIMEOUT_MS have passed, then for SETTLE_MS more to catch frames
+   * Reads until `hasArrived` returns true or REPLY_TIMEOUT_MS have passed, then for SETTLE_MS more to catch frames
    * that should not arrive. Send those first.
    */
-  async waitUntil(hasCome: () => boolean): Promise<void> {
+  async waitUntil(hasArrived: () => boolean): Promise<void> {
     const until = performance.now() + REPLY_TIMEOUT_MS
     this.#read()
-    while (!hasCome() && performance.now() < until) {
+    while (!hasArrived() && performance.now() < until) {
       await Bun.sleep(READ_INTERVAL_MS)
       this.#read()
     }

@@ -20,10 +20,10 @@ export class Findings {
     this.#fail.push(fact)
   }
 
-  /** Records `fact` if `holds`, else the failure `otherwise`. */
-  expect(holds: boolean, fact: string, otherwise: string): void {
+  /** Records `fact` if `holds`, else the failure `failure`. */
+  expect(holds: boolean, fact: string, failure: string): void {
     if (holds) this.pass(fact)
-    else this.fail(otherwise)
+    else this.fail(failure)
   }
 
   /** Compares two lists without regard to order; duplicates are failures. */

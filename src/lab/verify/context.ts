@@ -52,7 +52,7 @@ export interface VerifyContext {
 
 /** Errors: lab_node_down, and lab_incomplete if a workload of the topology is missing. */
 export async function loadVerifyContext(paths: LabPaths, topology: Topology): Promise<VerifyContext> {
-  const hosts = await lookAtHosts(paths, topology)
+  const hosts = await loadHosts(paths, topology)
   const workloads = topology.workloads.map((workload) => workloadOf(workload, hosts))
   const { name, address } = topology.outside
   return {
@@ -93,20 +93,23 @@ function incomplete(why: string): OvlError {
   return new OvlError("lab_incomplete", `the lab is incomplete: ${why}`, { hint: "repair it with `ovl lab up`" })
 }
 
-type WholeView = Pick<VerifiedHost, "networks" | "endpoints">
+type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints">
 
-/** A node without a connection to a leader cannot list the cluster's objects: they are taken from another node. */
-async function lookAtHosts(paths: LabPaths, topology: Topology): Promise<VerifiedHost[]> {
+/**
+ * Reads each node's view. A node that cannot reach a leader cannot list cluster objects, so those are taken from
+ * another node.
+ */
+async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedHost[]> {
   const informed = new Set(hostsWithLeader(topology).map((host) => host.name))
   const first = topology.hosts.find((host) => informed.has(host.name))
-  const common = first && (await wholeView(clientOf(paths, first.name)))
+  const common = first && (await listClusterObjects(clientOf(paths, first.name)))
   return Promise.all(
     topology.hosts.map(async ({ name, address }) => {
       const client = clientOf(paths, name)
       const isCutOff = common !== undefined && !informed.has(name)
-      const [status, whole] = await Promise.all([
+      const [status, clusterObjects] = await Promise.all([
         client.status(),
-        isCutOff ? asSeenFrom(name, common) : wholeView(client),
+        isCutOff ? asSeenFrom(name, common) : listClusterObjects(client),
       ])
       const pathInside = (path: string) => pathInsideHost(paths, name, path)
       return {
@@ -115,20 +118,20 @@ async function lookAtHosts(paths: LabPaths, topology: Topology): Promise<Verifie
         vtep: withoutPrefix(address),
         client,
         status,
-        ...whole,
+        ...clusterObjects,
         pathInside,
       }
     }),
   )
 }
 
-async function wholeView(client: Client): Promise<WholeView> {
+async function listClusterObjects(client: Client): Promise<ClusterObjects> {
   const [networks, endpoints] = await Promise.all([client.networks(), client.endpoints()])
   return { networks, endpoints }
 }
 
 /** Derives `local` of each network for `host` from its endpoints. */
-function asSeenFrom(host: string, { networks, endpoints }: WholeView): WholeView {
+function asSeenFrom(host: string, { networks, endpoints }: ClusterObjects): ClusterObjects {
   const localTo = ({ id, name }: NetworkView): NetworkView["local"] => {
     const isHere = endpoints.some((each) => each.network === name && each.node === host)
     return isHere ? { netns: hiddenNamespace(id), bridge: BRIDGE_NAME, vxlan: VXLAN_NAME } : null

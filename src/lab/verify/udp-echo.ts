@@ -44,7 +44,10 @@ export interface Answer {
   seen: string
 }
 
-/** A timeout is counted in so many parts; after some of them the question is sent again, as a datagram may be lost. */
+/**
+ * The timeout is divided into this many ticks. The request is resent after some of them, because a datagram may be
+ * lost.
+ */
 const TIMEOUT_TICKS = 10
 const RESEND_TICKS: readonly number[] = [4, 7]
 
@@ -61,8 +64,8 @@ export async function askByUdp(
 ): Promise<Answer | null> {
   const { promise, resolve } = Promise.withResolvers<Answer | null>()
   const socket = await openSocket(netns, address, (text) => {
-    const [name = "", seen = "", about = ""] = text.split(" ")
-    if (about === question) resolve({ name, seen })
+    const [name = "", seen = "", echoed = ""] = text.split(" ")
+    if (echoed === question) resolve({ name, seen })
   })
   let ticks = 0
   const tick = () => {

@@ -64,7 +64,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // After a delivered snapshot, probing starts with the first entry behind it.
+    // After a delivered snapshot, probing starts with the first entry after it.
     const next = this.state === "snapshot" ? Math.max(this.match, this.pendingSnapshot) + 1 : this.match + 1
     this.become("probe")
     this.next = next

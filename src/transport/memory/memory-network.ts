@@ -150,9 +150,9 @@ export class MemoryNetwork {
   #dial(server: MemoryListener, address: string, credentials: Partial<MemoryCredentials>): Wire {
     const { identity } = credentials
     const [near, far, pipe] = pipePair(address, `memory:${identity?.name ?? "stranger"}`, this.#schedule)
-    const standing: OpenConnection = { pipe, nodeId: identity?.nodeId ?? null }
-    this.#connections.add(standing)
-    const forget = () => this.#connections.delete(standing)
+    const opened: OpenConnection = { pipe, nodeId: identity?.nodeId ?? null }
+    this.#connections.add(opened)
+    const forget = () => this.#connections.delete(opened)
     near.onGone(() => far.onGone(forget))
     const arrival = server.manager.accept(() => far.destroy())
     if (arrival === null) {

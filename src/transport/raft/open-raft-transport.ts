@@ -124,7 +124,7 @@ class ConnectedRaftTransport implements RaftTransport {
 /** The peer, which must be a server. Throws `server_only` (kind forbidden). */
 function serverOf({ peer }: CallContext): PeerIdentity {
   if (peer?.role === "server") return peer
-  throw new OvlError("server_only", `messages between servers: ${peer?.name ?? "the peer"} is no server`, {
+  throw new OvlError("server_only", `messages between servers: ${peer?.name ?? "the peer"} is not a server`, {
     kind: "forbidden",
     hint: "to become a server, a client leaves the cluster and joins with `--server`",
   })

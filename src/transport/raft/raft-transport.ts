@@ -101,7 +101,7 @@ export interface RaftTransport {
 }
 
 export interface RaftInbound {
-  /** For `PeerHandler.posted`. Throws, which closes the connection, for any post that is no valid Raft message. */
+  /** For `PeerHandler.posted`. Throws, which closes the connection, for any post that is not a valid Raft message. */
   posted(kind: number, bytes: Uint8Array, context: CallContext): void
   /** Answers `RAFT_PIECE_METHOD`. */
   piece(params: unknown, context: CallContext): Promise<SnapshotPiece>

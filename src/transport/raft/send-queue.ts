@@ -143,9 +143,9 @@ export class RaftSendQueue {
   }
 
   #redialMs(): number {
-    const most = Math.min(RAFT_REDIAL_MIN_MS * 2 ** Math.min(this.#tries, 16), RAFT_REDIAL_MAX_MS)
+    const maxDelayMs = Math.min(RAFT_REDIAL_MIN_MS * 2 ** Math.min(this.#tries, 16), RAFT_REDIAL_MAX_MS)
     const [chance = 0] = this.#options.random.bytes(1)
-    return Math.max(RAFT_REDIAL_MIN_MS, Math.round(most * (0.5 + chance / 512)))
+    return Math.max(RAFT_REDIAL_MIN_MS, Math.round(maxDelayMs * (0.5 + chance / 512)))
   }
 
   /** Passes messages to the connection up to RAFT_AHEAD_MAX_BYTES; `onDrain` sends more. */
@@ -177,9 +177,9 @@ export class RaftSendQueue {
     if (givenUp > 0) this.#options.onDropped(givenUp)
   }
 
-  #settleWaiting(how: (waiting: ConnectionWaiter) => void): void {
+  #settleWaiting(settle: (waiting: ConnectionWaiter) => void): void {
     const waiting = this.#waiting
     this.#waiting = null
-    if (waiting) how(waiting)
+    if (waiting) settle(waiting)
   }
 }

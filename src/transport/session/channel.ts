@@ -44,7 +44,7 @@ export class Channel {
   #outgoing: Uint8Array[] = []
   #outgoingBytes = 0
   #sentSinceTick = false
-  #heardSinceTick = true
+  #receivedSinceTick = true
   #silentTicks = 0
   #closed = false
   #gone = false
@@ -143,7 +143,7 @@ export class Channel {
 
   #receive(bytes: Uint8Array): void {
     if (this.#closed) return
-    this.#heardSinceTick = true
+    this.#receivedSinceTick = true
     let frames: Frame[]
     try {
       frames = this.#decoder.push(bytes)
@@ -179,14 +179,14 @@ export class Channel {
    * late tick must not close a connection whose bytes are still waiting to be read.
    */
   #tick(): void {
-    this.#silentTicks = this.#heardSinceTick ? 0 : this.#silentTicks + 1
+    this.#silentTicks = this.#receivedSinceTick ? 0 : this.#silentTicks + 1
     if (this.#silentTicks >= this.#options.limits.silentKeepAlivesMax) {
       this.#finish(peerClosed(this.address, "no keep-alive received in time"))
       this.#wire.destroy()
       return
     }
     if (!this.#sentSinceTick) this.send(FrameType.keepAlive, 0, undefined)
-    this.#heardSinceTick = false
+    this.#receivedSinceTick = false
     this.#sentSinceTick = false
     this.#scheduleTick()
   }

@@ -96,7 +96,7 @@ export class ConnectionManager {
   #serve(wire: Wire, peer: PeerIdentity | null, known: () => void): ServerSession {
     const { handler, log } = this.#listen
     const key = Symbol("session")
-    let over = false
+    let finished = false
     let connected = false
     const session = new ServerSession({
       wire,
@@ -112,7 +112,7 @@ export class ConnectionManager {
         handler.connected?.(peer)
       },
       onClosed: (error) => {
-        over = true
+        finished = true
         this.#sessions.delete(key)
         if (peer === null) return
         if (connected) handler.disconnected?.(peer)
@@ -122,7 +122,7 @@ export class ConnectionManager {
       },
     })
     // A byte stream that is broken already ends the session in its constructor.
-    if (!over && peer !== null) this.#sessions.set(key, { session, peer })
+    if (!finished && peer !== null) this.#sessions.set(key, { session, peer })
     return session
   }
 

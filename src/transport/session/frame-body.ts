@@ -85,13 +85,14 @@ function restoreBytes(value: unknown, rest: BinaryParts): unknown {
 }
 
 function restoreEach(value: unknown, rest: BinaryParts): unknown {
-  if (typeof value !== "object" || value === null) throw new TypeError("body with bytes: an escaped value is no object")
+  if (typeof value !== "object" || value === null)
+    throw new TypeError("body with bytes: an escaped value is not an object")
   const record = value as Record<string, unknown>
   for (const key of Object.keys(record)) record[key] = restoreBytes(record[key], rest)
   return record
 }
 
-/** The bytes behind the JSON. The placeholders must consume exactly all of them. */
+/** The bytes after the JSON. The placeholders must consume exactly all of them. */
 class BinaryParts {
   #bytes: Uint8Array
 

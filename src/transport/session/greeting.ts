@@ -30,7 +30,7 @@ export function createGreeting(cluster: ClusterIdentity | null, keepAliveMs?: nu
   }
 }
 
-/** Parses a frame's body; null when it is no greeting. */
+/** Parses a frame's body; null when it is not a greeting. */
 export function parseGreeting(body: unknown): Greeting | null {
   if (typeof body !== "object" || body === null) return null
   const { protocol, clusterId, recoveryEpoch, ...more } = body as Partial<Record<keyof Greeting, unknown>>
@@ -71,8 +71,8 @@ export function checkGreeting(
 
 export function checkProtocol(greeting: Greeting): OvlError | null {
   if (greeting.protocol >= PROTOCOL_VERSION_MIN && greeting.protocolMin <= PROTOCOL_VERSION) return null
-  const theirs = rangeText(greeting.protocolMin, greeting.protocol)
-  const why = `the peer uses protocol ${theirs}, this node ${rangeText(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION)}`
+  const peerVersions = rangeText(greeting.protocolMin, greeting.protocol)
+  const why = `the peer uses protocol ${peerVersions}, this node ${rangeText(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION)}`
   return new OvlError("wrong_protocol", `connection between nodes: ${why}`, {
     kind: "forbidden",
     hint: "run compatible versions of ovl on all nodes",

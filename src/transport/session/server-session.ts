@@ -69,7 +69,7 @@ export class ServerSession {
 
   #receiveGreeting(frame: Frame): void {
     const greeting = frame.type === FrameType.hello ? parseGreeting(frame.body) : null
-    const refusal = greeting === null ? protocolViolation("the first frame is no greeting") : this.#refusal(greeting)
+    const refusal = greeting === null ? protocolViolation("the first frame is not a greeting") : this.#refusal(greeting)
     if (refusal) {
       this.#channel.close(refusal)
       return

@@ -32,14 +32,17 @@ export function encodeError(error: OvlError): WireError {
 
 /** The error that the other side sent; a newer kind than ours counts as `failed`. */
 export function decodeError(value: unknown): OvlError {
-  const given = (typeof value === "object" && value !== null ? value : {}) as Partial<Record<keyof WireError, unknown>>
-  const text = (field: unknown, otherwise: string) => (typeof field === "string" ? field : otherwise)
-  const kind = typeof given.kind === "string" && Object.hasOwn(KINDS, given.kind) ? (given.kind as ErrorKind) : "failed"
+  const received = (typeof value === "object" && value !== null ? value : {}) as Partial<
+    Record<keyof WireError, unknown>
+  >
+  const text = (field: unknown, fallback: string) => (typeof field === "string" ? field : fallback)
+  const kind =
+    typeof received.kind === "string" && Object.hasOwn(KINDS, received.kind) ? (received.kind as ErrorKind) : "failed"
   return OvlError.received({
-    code: text(given.code, "internal"),
-    message: text(given.message, "the other node failed without a message"),
+    code: text(received.code, "internal"),
+    message: text(received.message, "the other node failed without a message"),
     kind,
-    hint: text(given.hint, ""),
+    hint: text(received.hint, ""),
   })
 }
 

@@ -91,7 +91,7 @@ export function dial<T>(options: DialOptions, then: (socket: TLSSocket) => T | P
 }
 
 function notServer(address: string): OvlError {
-  return new OvlError("peer_not_server", `connecting to ${address}: that node is no server`, {
+  return new OvlError("peer_not_server", `connecting to ${address}: that node is not a server`, {
     kind: "forbidden",
     hint: "give the address of a server",
   })

@@ -55,7 +55,7 @@ export function hashSecret(secret: string): string {
 
 /** Compares a secret with a stored hash in constant time. */
 export function secretMatches(secret: string, hash: string): boolean {
-  const given = Buffer.from(hashSecret(secret), "hex")
+  const actual = Buffer.from(hashSecret(secret), "hex")
   const stored = Buffer.from(hash, "hex")
-  return given.length === stored.length && timingSafeEqual(given, stored)
+  return actual.length === stored.length && timingSafeEqual(actual, stored)
 }

@@ -120,13 +120,13 @@ function wrongCluster(address: string): OvlError {
 function joinError(failures: OvlError[]): OvlError {
   const [first] = failures
   if (first !== undefined && failures.length === 1) return first
-  const telling = failures.find((failure) => failure.kind !== "unavailable") ?? first
+  const mostSpecific = failures.find((failure) => failure.kind !== "unavailable") ?? first
   return new OvlError(
     "join_failed",
     `join: no server accepted a connection: ${failures.map((f) => f.message).join("; ")}`,
     {
-      kind: (telling?.kind as KindOf<"join_failed"> | undefined) ?? "unavailable",
-      hint: telling?.hint ?? "",
+      kind: (mostSpecific?.kind as KindOf<"join_failed"> | undefined) ?? "unavailable",
+      hint: mostSpecific?.hint ?? "",
       cause: failures,
     },
   )

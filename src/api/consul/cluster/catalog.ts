@@ -133,13 +133,13 @@ async function answer(call: ConsulCall, content: () => unknown): Promise<Respons
   const index = () => Math.max(store.lastChange(NODES_PREFIX), store.lastChange(ALIVE_PREFIX))
   if (read.index > 0n) {
     call.disableIdleTimeout()
-    const over = new AbortController()
-    const signal = AbortSignal.any([call.request.signal, over.signal])
+    const finished = new AbortController()
+    const signal = AbortSignal.any([call.request.signal, finished.signal])
     const waiting = [NODES_PREFIX, ALIVE_PREFIX].map((prefix) =>
       blocking.wait(store, { target: { prefix }, options: read, index, signal }),
     )
     await Promise.race(waiting)
-    over.abort()
+    finished.abort()
     await afterWaiting(call)
   }
   const at = index()

@@ -16,10 +16,10 @@ const LISTING_PAGE_MAX_KEYS = 1_024
 
 export interface Listing {
   prefix: string
-  /** Names only, truncated after the first separator behind the prefix. */
+  /** Names only, truncated after the first separator after the prefix. */
   names: boolean
   separator: string
-  /** The listing starts behind this key or name. */
+  /** The listing starts after this key or name. */
   after: string | undefined
   limit: number
   pretty: boolean
@@ -122,13 +122,13 @@ function shareView(store: Store): { view: View; release: () => void } {
     shared = { view: store.view(), revision: store.revision, readers: 0 }
     views.set(store, shared)
   }
-  const mine = shared
-  mine.readers++
+  const acquired = shared
+  acquired.readers++
   let released = false
   const release = () => {
     if (released) return
     released = true
-    if (--mine.readers === 0) mine.view.close()
+    if (--acquired.readers === 0) acquired.view.close()
   }
-  return { view: mine.view, release }
+  return { view: acquired.view, release }
 }

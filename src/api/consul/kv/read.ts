@@ -110,7 +110,7 @@ function answerListing(call: ConsulCall, wanted: Omit<Listing, "pretty">): Respo
   }
   const name = `list ${JSON.stringify([what, fresh])}`
   const short = read.index > 0n ? blocking.sharedAnswer(name, store.revision, render) : render()
-  // Like Consul, 404 for an empty listing, except for names below the root; a page behind the last one is `[]`.
+  // Like Consul, 404 for an empty listing, except for names below the root; a page after the last one is `[]`.
   const isFirst = what.after === undefined
   if (short?.body === "[]" && isFirst && !(what.names && what.prefix === "")) {
     const { "Content-Type": _type, ...rest } = headers

@@ -77,10 +77,10 @@ function casIndex(query: Map<string, string>): number | null | Response {
 /** The refusal when more than one of these parameters is given. */
 function conflictingFlags(query: Map<string, string>, names: string[]): Response | null {
   if (names.filter((name) => query.has(name)).length < 2) return null
-  const given = [...query]
+  const present = [...query]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, value]) => `${queryEscape(name)}=${queryEscape(value)}`)
-  return consulText(400, `Conflicting flags: ${given.join("&")}\n`)
+  return consulText(400, `Conflicting flags: ${present.join("&")}\n`)
 }
 
 /** Like Go's `url.QueryEscape`. */

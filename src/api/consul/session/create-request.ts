@@ -27,7 +27,7 @@ export function sessionSpec(call: LocalCall): Fields | Response {
 
 /** Throws SyntaxError for a field of the wrong type. */
 function readSpec(call: LocalCall, body: unknown): Fields | Response {
-  if (body !== null && !isObject(body)) throw new SyntaxError("the body is no object")
+  if (body !== null && !isObject(body)) throw new SyntaxError("the body is not an object")
   const fields: JsonObject = body ?? {}
   const checks = checksOf(fields)
   const lockDelayMs = lockDelay(field(fields, "LockDelay"))
@@ -47,7 +47,7 @@ function readSpec(call: LocalCall, body: unknown): Fields | Response {
 
 function text(fields: JsonObject, name: string): string {
   const value = field(fields, name) ?? ""
-  if (typeof value !== "string") throw new SyntaxError(`${name} is no string`)
+  if (typeof value !== "string") throw new SyntaxError(`${name} is not a string`)
   return value
 }
 
@@ -55,7 +55,7 @@ function lockDelay(value: unknown): number {
   if (value === undefined) return LOCK_DELAY_DEFAULT_MS
   const ms =
     typeof value === "string" ? parseDuration(value || "0") : value instanceof JsonNumber ? bareDelay(value) : null
-  if (ms === null || Number.isNaN(ms)) throw new SyntaxError("LockDelay is no duration")
+  if (ms === null || Number.isNaN(ms)) throw new SyntaxError("LockDelay is not a duration")
   return Math.min(Math.max(0, ms), SESSION_LOCK_DELAY_MAX_MS)
 }
 
@@ -65,8 +65,8 @@ function bareDelay({ text }: JsonNumber): number {
 }
 
 /** The member's name as recorded in the cluster, or null when there is no such member. */
-function nodeOf({ node, askedNode }: LocalCall, given: string): string | null {
-  const folded = foldName(given === "" ? askedNode : given)
+function nodeOf({ node, askedNode }: LocalCall, requested: string): string | null {
+  const folded = foldName(requested === "" ? askedNode : requested)
   for (const { name, state } of node.catalog.nodes.values())
     if (state === "member" && foldName(name) === folded) return name
   return null
@@ -74,18 +74,18 @@ function nodeOf({ node, askedNode }: LocalCall, given: string): string | null {
 
 /** The checks of the session: `Checks` of old clients, `NodeChecks` of newer ones, and service checks, which are refused. */
 function checksOf(fields: JsonObject): string[] {
-  const given = [...strings(fields, "Checks"), ...strings(fields, "NodeChecks")]
+  const requested = [...strings(fields, "Checks"), ...strings(fields, "NodeChecks")]
   const serviceChecks = field(fields, "ServiceChecks") ?? []
-  if (!Array.isArray(serviceChecks)) throw new SyntaxError("ServiceChecks is no list")
+  if (!Array.isArray(serviceChecks)) throw new SyntaxError("ServiceChecks is not a list")
   const ofServices = serviceChecks.map((check) => (isObject(check) ? text(check, "ID") : ""))
   const isDefault = field(fields, "Checks") === undefined && field(fields, "NodeChecks") === undefined
-  return [...(isDefault ? [SERF_HEALTH] : given), ...ofServices]
+  return [...(isDefault ? [SERF_HEALTH] : requested), ...ofServices]
 }
 
 function strings(fields: JsonObject, name: string): string[] {
   const list = field(fields, name) ?? []
   if (!Array.isArray(list) || !list.every((item) => typeof item === "string"))
-    throw new SyntaxError(`${name} is no list of strings`)
+    throw new SyntaxError(`${name} is not a list of strings`)
   return list
 }
 

@@ -30,7 +30,7 @@ export function onlyReads(verbs: KvVerb[]): boolean {
 
 /** Throws SyntaxError when the JSON does not have the expected structure. */
 export function parseTxn(body: unknown, limits: TxnLimits): Parsed {
-  if (body !== null && !Array.isArray(body)) throw new SyntaxError("the body is no list")
+  if (body !== null && !Array.isArray(body)) throw new SyntaxError("the body is not a list")
   const operations: unknown[] = body ?? []
   if (operations.length > limits.operationsMax) {
     const count = `(${operations.length} > ${limits.operationsMax})`
@@ -39,7 +39,7 @@ export function parseTxn(body: unknown, limits: TxnLimits): Parsed {
   const verbs: KvVerb[] = []
   const errors: TxnError[] = []
   for (const [index, operation] of operations.entries()) {
-    if (!isObject(operation)) throw new SyntaxError(`operation ${index} is no object`)
+    if (!isObject(operation)) throw new SyntaxError(`operation ${index} is not an object`)
     const one = parseOperation(operation, limits)
     if (one instanceof Response) return { refusal: one }
     if (typeof one === "string") errors.push({ OpIndex: index, What: one })
@@ -56,17 +56,17 @@ function parseOperation(operation: JsonObject, limits: TxnLimits): KvVerb | stri
     const other = OTHER_KINDS.find((kind) => field(operation, kind) !== undefined)
     return other ? `${other} operations are not served: there is no service registry` : "unknown operation type"
   }
-  if (!isObject(kv)) throw new SyntaxError("KV is no object")
+  if (!isObject(kv)) throw new SyntaxError("KV is not an object")
   checkFields(kv, FIELDS)
   for (const name of ["Namespace", "Partition"])
     if (!["", "default"].includes(text(kv, name))) return `${name}s are a Consul Enterprise feature`
-  const given = text(kv, "Key")
+  const keyText = text(kv, "Key")
   const value = bytes(kv)
   if (value.length > limits.valueMaxBytes) {
     const size = `(${value.length} > ${limits.valueMaxBytes} bytes)`
-    return consulText(413, `Value for key ${JSON.stringify(given)} is too large ${size}`)
+    return consulText(413, `Value for key ${JSON.stringify(keyText)} is too large ${size}`)
   }
-  const key = toByteString(given).replace(/^\/+/, "")
+  const key = toByteString(keyText).replace(/^\/+/, "")
   const verb = makeVerb(text(kv, "Verb"), kv, { key: kvKey(key), value }, limits.kvPrefix)
   const writes = typeof verb !== "string" && !READING.has(verb.verb)
   // Deleting a tree that contains the protected keys skips them; one inside them is refused like a single key.
@@ -117,7 +117,7 @@ function checkFields(object: JsonObject, known: string[]): void {
 
 function text(object: JsonObject, name: string): string {
   const value = field(object, name) ?? ""
-  if (typeof value !== "string") throw new SyntaxError(`${name} is no string`)
+  if (typeof value !== "string") throw new SyntaxError(`${name} is not a string`)
   return value
 }
 
@@ -125,16 +125,19 @@ function uint64(object: JsonObject, name: string): bigint {
   const value = field(object, name)
   if (value === undefined) return 0n
   const parsed = value instanceof JsonNumber ? parseUint64(value.text) : { problem: "" }
-  if ("problem" in parsed) throw new SyntaxError(`${name} is no unsigned 64-bit number`)
+  if ("problem" in parsed) throw new SyntaxError(`${name} is not an unsigned 64-bit number`)
   return parsed.value
 }
 
-/** Together with a length that is a multiple of four. A repeated group here would take seconds for some megabytes. */
+/**
+ * The length must also be a multiple of four. Checking that with a repeated group would take seconds for a few
+ * megabytes.
+ */
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/
 
 /** Go's `base64.StdEncoding`, which ignores line ends. */
 function bytes(kv: JsonObject): Uint8Array {
   const base64 = text(kv, "Value").replace(/[\r\n]/g, "")
-  if (base64.length % 4 !== 0 || !BASE64.test(base64)) throw new SyntaxError("Value is no base64")
+  if (base64.length % 4 !== 0 || !BASE64.test(base64)) throw new SyntaxError("Value is not base64")
   return Buffer.from(base64, "base64")
 }

@@ -8,9 +8,9 @@ export const backupInspect = defineCommand({
   task: "Nodes",
   summary: "Check a backup and show what it contains",
   details:
-    "With the passphrase or private key, checks the whole file. Without it, shows how the file is sealed, and for a file with recipients also its cluster, revision and time. Requires no daemon.",
+    "With the passphrase or private key, checks the whole file. Without it, shows how the file is encrypted, and for a file with recipients also its cluster, revision and time. Requires no daemon.",
   examples: [
-    { what: "How is it sealed?", line: "ovl backup inspect cluster.age" },
+    { what: "Show how it is encrypted", line: "ovl backup inspect cluster.age" },
     { what: "Check everything", line: "ovl backup inspect cluster.age --passphrase-file passphrase" },
   ],
   arguments: { file: { name: "FILE", description: "A backup", required: true, takes: "one" } },

@@ -8,18 +8,18 @@ export const backupSave = defineCommand({
   task: "Nodes",
   summary: "Save the whole cluster to an encrypted file",
   details:
-    "The file has everything that a new server needs: networks, endpoints, nodes, tokens, keys, sessions and the cluster's authority, at one revision. Writes continue meanwhile. It is encrypted in the format of age(1), and readable by its owner only. An existing file is replaced when the new one is complete. `ovl serve --restore FILE` starts the cluster again.",
+    "The file contains everything that a new server needs: networks, endpoints, nodes, tokens, keys, sessions and the cluster's certificate authority, at one revision. Writes continue meanwhile. It is encrypted in the format of age(1), and readable by its owner only. An existing file is replaced when the new one is complete. `ovl serve --restore FILE` restores the cluster.",
   examples: [
     { what: "With a passphrase", line: "ovl backup save cluster.age --passphrase-file passphrase" },
     {
-      what: "For the owner of a key that `age-keygen` made",
+      what: "With a public key from `age-keygen`",
       line: "ovl backup save cluster.age --recipient age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p",
     },
   ],
   arguments: { file: { name: "FILE", description: "Output file", required: true, takes: "one" } },
   options: {
     "passphrase-file": PASSPHRASE_FILE_OPTION,
-    recipient: { kind: "list", value: "KEY", description: "Public key of age that can open the file (repeatable)" },
+    recipient: { kind: "list", value: "KEY", description: "Encrypt to this age public key (repeatable)" },
   },
   async run(context) {
     const { file } = context.arguments
@@ -28,10 +28,10 @@ export const backupSave = defineCommand({
     const client = await context.client()
     const { cluster } = await client.status()
     const { sealBackup } = await import("../../../backup/seal.ts")
-    const { writeWhole } = await import("../../io/atomic-file.ts")
+    const { writeAtomically } = await import("../../io/atomic-file.ts")
     const save = async () => {
       let info: Awaited<ReturnType<typeof sealBackup>>
-      await writeWhole(file, async (put, signal) => {
+      await writeAtomically(file, async (put, signal) => {
         info = await sealBackup(await client.backup({ signal }), { seal, cluster: cluster.id, put })
       })
       return info!

@@ -29,7 +29,7 @@ export const configShow = (loadCommands: () => Promise<readonly Command[]>): Com
       const commands = await loadCommands()
       const keys = configKeys(commands)
       const configuration = await loadConfiguration(settings.config, async () => keys)
-      // The options of this very command have the same names as options of others: `--all`.
+      // This command's own options, such as `--all`, have the same names as options of other commands.
       const globals = new Map([...given].filter(([name]) => name in GLOBAL_OPTIONS))
       const found = effectiveOptions(GLOBAL_OPTIONS, commands, globals, io.env, configuration)
       const shown = found.filter((each) => options.all || !each.key.includes(".") || each.origin !== "default")
@@ -56,8 +56,8 @@ function asText({ key, value }: EffectiveOption, keys: ReadonlyMap<string, Optio
 }
 
 /**
- * A configuration file with these settings, without unset and secret ones. It has flags of single commands only if the present
- * file does: `down: { all: true }`, copied from a variable, would delete the data at a plain `ovl down`.
+ * A configuration file with these settings, without unset and secret ones. Per-command flags are included only if the
+ * current file has them: `down: { all: true }`, copied from a variable, would delete the data at a plain `ovl down`.
  */
 async function asFile(settings: readonly EffectiveOption[], keys: ReadonlyMap<string, Option>): Promise<string> {
   const root: Record<string, unknown> = {}

@@ -6,7 +6,7 @@ export const endpointInspect = defineCommand({
   summary: "Show an endpoint as JSON",
   examples: [
     { what: "By the workload's name", line: "ovl endpoint inspect namespace_01" },
-    { what: "Its endpoint on a further network", line: "ovl endpoint inspect namespace_01.green" },
+    { what: "Its endpoint on an additional network", line: "ovl endpoint inspect namespace_01.green" },
   ],
   arguments: {
     name: { name: "NAME", description: "An endpoint's name or id", required: true, takes: "one", format: "endpoint" },

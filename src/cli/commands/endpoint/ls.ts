@@ -2,7 +2,7 @@ import type { EndpointView } from "../../../model/endpoint.ts"
 import { defineCommand } from "../../command.ts"
 import { type Column, table } from "../../render/text.ts"
 
-/** As `podman ps` and `crictl ps` shorten ids. */
+/** Length of a short container id in `podman ps` and `crictl ps`. */
 const OWNER_ID_CHARS = 12
 
 /** Only shown if a container runtime owns one of the endpoints. */

@@ -9,7 +9,7 @@ export const kvDel = defineCommand({
   aliases: [["kv", "delete"]],
   task: "Keys and values",
   summary: "Delete a key, or all keys with a prefix",
-  details: "Deleting a key that does not exist is no error. The records of networks are never deleted.",
+  details: "Deleting a missing key is not an error. Network records are never deleted.",
   examples: [
     { what: "One key", line: "ovl kv del config/web/port" },
     { what: "All keys below config/", line: "ovl kv del --recurse config/" },

@@ -88,7 +88,7 @@ async function* documents(entries: AsyncIterable<KvEntry>): AsyncGenerator<objec
   for await (const entry of entries) yield entryDocument(entry)
 }
 
-/** `KEY:VALUE`, with the bytes of the value unless a terminal shows them. */
+/** Formats `KEY:VALUE`. The value is raw bytes, except on a terminal. */
 function entryLine({ key, value }: KvEntry, asBase64: boolean, onTerminal: boolean): string | Uint8Array {
   if (asBase64) return `${onTerminal ? escapeControls(key) : key}:${base64(value)}\n`
   if (onTerminal) return `${escapeControls(key)}:${valueLine(value)}\n`

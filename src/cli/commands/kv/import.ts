@@ -9,7 +9,7 @@ import { EXCLUDE_OPTION, isExcluded, parseImport } from "../../kv/export-format.
 import { plural } from "../../render/text.ts"
 
 const KV_IMPORT_MAX_BYTES = 536_870_912
-/** Keys and values of one transaction. As base64 they stay far below TXN_BODY_MAX_BYTES. */
+/** Maximum size of the keys and values in one transaction. Even as base64 it stays well below TXN_BODY_MAX_BYTES. */
 const KV_IMPORT_BATCH_MAX_BYTES = 4_194_304
 
 export const kvImport = defineCommand({
@@ -92,10 +92,12 @@ async function writeAll(kv: KvClient, writes: readonly KvWrite[]): Promise<{ wri
   return { written, skipped }
 }
 
-/** The records of networks stand below `<prefix>/docker/network/`; only the cluster knows the prefix. */
+/**
+ * Network records are stored under `<prefix>/docker/network/`. The prefix is a cluster setting, unavailable to the CLI.
+ */
 const RECORDS = "/docker/network/"
 
-/** Finds the prefix with a write of a single key, which the daemon refuses or not. */
+/** Detects the read-only prefix by writing a single key and checking whether the daemon rejects it. */
 async function findReadOnlyPrefix(kv: KvClient, batch: readonly KvWrite[]): Promise<string | null> {
   const candidates = new Map<string, KvWrite>()
   for (const write of batch) {

@@ -17,7 +17,7 @@ export const kvLs = defineCommand({
   arguments: {
     prefix: {
       name: "PREFIX",
-      description: "Prefix of the keys; that of a directory ends with /",
+      description: "Key prefix; end it with / to list a directory",
       required: false,
       takes: "one",
       format: "key",

@@ -105,7 +105,7 @@ function valueGiven(io: Io, text: string, isBase64: boolean): Uint8Array {
 }
 
 function bytesOf(io: Io, text: string): Uint8Array {
-  // Enough for base64 of the largest value. Whatever is larger than allowed is then reported with its size.
+  // Read enough for the largest value in base64, so that an oversized value can be reported with its size.
   const maxBytes = 2 * STORE_VALUE_MAX_BYTES
   if (text === "-") return readInput(io, text, maxBytes, "a value")
   if (text.startsWith("@")) return readInput(io, text.slice(1), maxBytes, "a value")
@@ -123,12 +123,12 @@ function refusal(key: string, condition: KvCondition): OvlError {
   if (condition.acquire !== undefined)
     return new OvlError("lock_not_acquired", `kv put ${key}: locked by another session, or in its lock-delay`, {
       kind: "conflict",
-      hint: `\`ovl kv get ${key} --detailed\` shows which`,
+      hint: `\`ovl kv get ${key} --detailed\` shows the session`,
     })
   if (condition.release !== undefined)
     return new OvlError("lock_not_held", `kv put ${key}: not locked by session ${condition.release}`, {
       kind: "conflict",
-      hint: `\`ovl kv get ${key} --detailed\` shows which has`,
+      hint: `\`ovl kv get ${key} --detailed\` shows the session that holds the lock`,
     })
   return casFailed(`kv put ${key}`, key)
 }

@@ -29,8 +29,8 @@ export const labDown = defineCommand({
     if (!announceEnd(context, context.options["dry-run"], ended)) return 0
     const progress = progressOf(context)
     const [only, ...others] = names
-    if (only !== undefined && others.length === 0) await progress.over(takeApart(only, progress.step))
-    else await progress.over(labsDown(names, progress.step))
+    if (only !== undefined && others.length === 0) await progress.track(takeApart(only, progress.step))
+    else await progress.track(labsDown(names, progress.step))
     if (context.settings.json) context.writeJson({ down: names })
     else if (names.length > 1) context.notice(`labs ${names.join(", ")} are down`)
     else context.notice(names.length === 0 ? "no lab is up" : `lab ${names[0]} is down`)

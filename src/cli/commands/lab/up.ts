@@ -48,11 +48,13 @@ export const labUp = defineCommand({
     requireRootForLab(io, "up")
     const { labUp: bringUp } = await import("../../../lab/up.ts")
     const progress = progressOf(context)
-    const { isChanged } = await noticeOnInterrupt(progress.over(bringUp(topology, progress.step)), () => {
+    const { isChanged } = await noticeOnInterrupt(progress.track(bringUp(topology, progress.step)), () => {
       const down = `${io.programName()} lab down --name ${topology.name}`
-      // Below the line of the step, and the terminal's own ^C.
+      // Start a new line after the progress line and the terminal's ^C.
       const begin = io.stderrIsTerminal ? "\n" : ""
-      context.notice(`${begin}lab ${topology.name} is half up: the same line again goes on, \`${down}\` takes it away`)
+      context.notice(
+        `${begin}lab ${topology.name} is incomplete: run the same command again to finish it, or \`${down}\` to remove it`,
+      )
     })
     if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged })
     else if (isChanged) context.notice(await tryNext(topology, io.programName(), false))

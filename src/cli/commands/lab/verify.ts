@@ -23,7 +23,7 @@ export const labVerify = defineCommand({
     requireRootForLab(context.io, "verify")
     const { labVerify: verify } = await import("../../../lab/verify/verify.ts")
     const progress = progressOf(context)
-    const result = await progress.over(verify(name, progress))
+    const result = await progress.track(verify(name, progress))
     const { io, settings } = context
     context.writeResult(result, () => verifyText(result, context.style, settings.verbose))
     if (settings.json) return result.failed > 0 ? DEGRADED : 0

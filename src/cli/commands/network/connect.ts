@@ -5,7 +5,7 @@ import { egressOption, INTERFACE_OPTIONS } from "../attach.ts"
 export const networkConnect = defineCommand({
   path: ["network", "connect"],
   task: "Networks",
-  summary: "Connect a workload of this node to a further network, while it runs",
+  summary: "Connect a running workload of this node to an additional network",
   details:
     "Works for workloads of `ovl run` and for attached namespaces. The interface becomes the first free ethN unless --ifname names it. Prints the endpoint's name.",
   examples: [
@@ -34,8 +34,8 @@ export const networkConnect = defineCommand({
     const { network, workload } = context.arguments
     const egress = egressOption(context)
     const client = await context.client()
-    const asked = client.connect(network, { workload, ip, ip6, mac, ifname, egress })
-    const endpoint = await withProgress(context, asked, `connecting ${workload} to ${network}`)
+    const request = client.connect(network, { workload, ip, ip6, mac, ifname, egress })
+    const endpoint = await withProgress(context, request, `connecting ${workload} to ${network}`)
     context.writeResult(endpoint, () => `${endpoint.name}\n`)
     return 0
   },

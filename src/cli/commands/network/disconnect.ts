@@ -4,7 +4,7 @@ import { withProgress } from "../../render/progress.ts"
 export const networkDisconnect = defineCommand({
   path: ["network", "disconnect"],
   task: "Networks",
-  summary: "Disconnect a workload of this node from a network, while it runs",
+  summary: "Disconnect a running workload of this node from a network",
   details:
     "If the workload reached outside hosts through this network, it uses its next network with egress from then on.",
   examples: [

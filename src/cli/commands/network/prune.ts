@@ -14,7 +14,7 @@ export const networkPrune = defineCommand({
     "Lists the networks and asks before it removes them; in a script, --yes is required. A network with an endpoint on any node stays.",
   examples: [
     { what: "List them, then ask", line: "ovl network prune" },
-    { what: "Those with a label, without a question", line: "ovl network prune --yes --label project=shop" },
+    { what: "Those with a label, without confirmation", line: "ovl network prune --yes --label project=shop" },
   ],
   arguments: {},
   options: {
@@ -39,7 +39,7 @@ export const networkPrune = defineCommand({
         if (!context.settings.json) context.writeLine(name)
       } catch (thrown) {
         const error = asOvlError(thrown)
-        // Since the listing it got an endpoint, or was removed.
+        // The network gained an endpoint or was removed after it was listed.
         if (error.kind === "conflict" || error.kind === "not_found") continue
         context.reportError(error)
         failed ??= error
@@ -71,7 +71,7 @@ function confirmed({ io }: Pick<Context, "io">, networks: readonly NetworkView[]
     throw usageError(
       "confirmation_missing",
       `network prune: nothing was removed: ${plural(networks.length, "network")} without endpoints: ${names}`,
-      "standard input is not a terminal, so there is no question; add --yes to remove them",
+      "standard input is not a terminal, so ovl cannot ask; add --yes to remove them",
     )
   io.stderr(`Without endpoints: ${names}\nRemove ${networks.length === 1 ? "it" : `all ${networks.length}`}? [y/N] `)
   return /^y(es)?$/i.test(readLine(io).trim())

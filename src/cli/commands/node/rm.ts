@@ -10,7 +10,7 @@ export const nodeRm = defineCommand({
   details:
     "Withdraws the node's endpoints, rejects its certificate from then on, and frees its name. A server also loses its vote; refused if the remaining servers would lose quorum. To remove a running node, use `ovl leave` on it.",
   examples: [
-    { what: "A host that failed for good", line: "ovl node rm swarm-02" },
+    { what: "A host that has failed permanently", line: "ovl node rm swarm-02" },
     { what: "Two of them", line: "ovl node rm swarm-02 swarm-03" },
     { what: "Show the endpoints that would be lost", line: "ovl node rm swarm-02 --dry-run" },
   ],

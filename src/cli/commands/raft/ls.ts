@@ -18,7 +18,7 @@ export const raftLs = defineCommand({
   task: "Nodes",
   summary: "List the servers with their Raft role and replication progress",
   details:
-    "MATCH is the last log entry known to be on the server's disk, LAG the number of missing entries, CONTACT the time since the leader last heard from it; all three are unknown without a leader. A learner has no vote yet and is promoted automatically. `waiting`: joined, not yet a learner. `leaving`: being removed.",
+    "MATCH is the last log entry known to be on the server's disk, LAG the number of missing entries, CONTACT the time since its last reply to the leader; all three are unknown without a leader. A learner has no vote yet and is promoted automatically. `waiting`: joined, not yet a learner. `leaving`: being removed.",
   examples: [
     { what: "All servers", line: "ovl raft ls" },
     { what: "The leader's name", line: "ovl raft ls --json | jq -r .leader" },

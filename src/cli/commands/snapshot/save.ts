@@ -51,9 +51,9 @@ async function toStdout(context: Pick<Context, "write">, kv: KvClient): Promise<
 }
 
 async function toFile(file: string, kv: KvClient): Promise<SnapshotInfo> {
-  const { writeWhole } = await import("../../io/atomic-file.ts")
+  const { writeAtomically } = await import("../../io/atomic-file.ts")
   let info: SnapshotInfo | undefined
-  await writeWhole(file, async (put, signal) => {
+  await writeAtomically(file, async (put, signal) => {
     const { chunks } = await kv.saveSnapshot({ signal })
     info = await inspect(passing(chunks, put), file)
   })

@@ -21,8 +21,8 @@ const FIRST_UNUSED_PORT = 40_000
 const UNUSED_PORTS = 20_000
 
 /** Empty if no workload has an egress interface. */
-export function egressChecks(whole: VerifyContext): Check[] {
-  const context = withEgressWorkloads(whole)
+export function egressChecks(fullContext: VerifyContext): Check[] {
+  const context = withEgressWorkloads(fullContext)
   if (context.workloads.length === 0) return []
   return [
     { name: "the outside is reached with the node's address", run: (findings) => checkSourceNat(context, findings) },

@@ -68,7 +68,7 @@ function participant({ workloads, hosts, outside }: VerifyContext, name: string)
   return { name, netns, ifname: HOST_LINK, workload: null }
 }
 
-/** The target address and its owner; `owner` is null if no one has the address. */
+/** The target address and its owner; `owner` is null if the address is unassigned. */
 function targetOf(
   context: VerifyContext,
   { from, to }: ReachExpectation,
@@ -91,20 +91,20 @@ function addressFor(workload: VerifiedWorkload, source: VerifiedWorkload | undef
   return withoutPrefix((shared ?? workload.endpoints[0]!).endpoint.ip)
 }
 
-/** Several workloads may have the address on different networks: the one on a network of `source` is meant. */
+/** Several workloads may have the address on different networks: this picks the one on a network of `source`. */
 function ownerOf(context: VerifyContext, address: string, source: VerifiedWorkload | undefined): Participant | null {
   const { hosts, outside, workloads, topology } = context
   const host = hosts.find((each) => each.vtep === address)
   if (host) return participant(context, host.name)
   if ([outside.address, withoutPrefix(topology.outside.underlay)].includes(address))
     return participant(context, outside.name)
-  const has = (each: VerifiedWorkload, network: string) =>
+  const hasAddress = (each: VerifiedWorkload, network: string) =>
     each.endpoints.some(
       ({ network: own, endpoint }) =>
         own.id === network && [endpoint.ip, endpoint.ip6].some((ip) => ip && withoutPrefix(ip) === address),
     )
   for (const { network } of source?.endpoints ?? []) {
-    const owner = workloads.find((each) => has(each, network.id))
+    const owner = workloads.find((each) => hasAddress(each, network.id))
     if (owner) return participant(context, owner.name)
   }
   return null
@@ -151,8 +151,8 @@ async function answerOf(
   const timeoutMs = holds ? REPLY_TIMEOUT_MS : SILENCE_MS
   if (port?.protocol === "tcp") {
     const name = await readGreeting(from.netns, address, port.number, timeoutMs)
-    const said = name === null ? "no connection" : name === "" ? "connected" : name
-    return { name, text: `${said} at tcp ${port.number}` }
+    const outcome = name === null ? "no connection" : name === "" ? "connected" : name
+    return { name, text: `${outcome} at tcp ${port.number}` }
   }
   const marker = newMarkers("expect")(text.replaceAll(" ", "_").slice(0, MARKER_MAX_CHARS))
   if (bytes !== null) {

@@ -21,8 +21,8 @@ type Marker = (name: string) => string
 type CaptureByWorkload = Map<VerifiedWorkload, Capture>
 
 /** The crossing checks need two networks, and two connected workloads on one of them for the control frames. */
-export function isolationChecks(whole: VerifyContext): Check[] {
-  const context = withPlainWorkloads(whole)
+export function isolationChecks(fullContext: VerifyContext): Check[] {
+  const context = withPlainWorkloads(fullContext)
   const networks = new Set(context.workloads.map((each) => each.network.id))
   const hasPeers = context.workloads.some((each) => networkPeers(context, each).length > 0)
   const forged = { name: "forged VXLAN is dropped", run: (findings: Findings) => checkForgedVxlan(context, findings) }
@@ -105,9 +105,9 @@ function report(
     findings.fail(`frames of ${from.name} (${from.network.name}) arrived at ${to.name} (${to.network.name})`)
   for (const to of networkPeers(context, from)) {
     const arrived = captureOf.get(to)!.received(marker(nameOf(from, to)))
-    const not = others.map((each) => each.name).join(", ")
+    const otherNames = others.map((each) => each.name).join(", ")
     if (!arrived) findings.fail(`${action(to)}: not received by ${to.name}`)
-    else if (crossed.length === 0) findings.pass(`${action(to)}: received by ${to.name}, not by ${not}`)
+    else if (crossed.length === 0) findings.pass(`${action(to)}: received by ${to.name}, not by ${otherNames}`)
   }
 }
 

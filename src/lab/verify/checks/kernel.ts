@@ -68,9 +68,9 @@ function isIpv4(address: string): boolean {
  * VXLAN overhead.
  */
 function overlayMtu({ workloads, topology }: VerifyContext, { name }: NetworkView): number {
-  const asked = topology.networks.find((each) => each.name === name)?.mtu
+  const requested = topology.networks.find((each) => each.name === name)?.mtu
   const members = workloads.filter(({ endpoints }) => endpoints.some(({ network }) => network.name === name))
-  return asked ?? Math.min(...members.map(({ host }) => underlayMtu(host))) - VXLAN_OVERHEAD_V4_BYTES
+  return requested ?? Math.min(...members.map(({ host }) => underlayMtu(host))) - VXLAN_OVERHEAD_V4_BYTES
 }
 
 function underlayMtu(host: VerifiedHost): number {

@@ -42,8 +42,8 @@ interface Recording {
 }
 
 /** The first check that runs makes the recording; no other check may send frames at that time. */
-export function wireChecks(whole: VerifyContext): Check[] {
-  const context = withPlainWorkloads(whole)
+export function wireChecks(fullContext: VerifyContext): Check[] {
+  const context = withPlainWorkloads(fullContext)
   const pairs = context.workloads.flatMap((from) => networkPeers(context, from).map((to) => ({ from, to })))
   const names = new Set(pairs.map(({ from }) => from.network.name))
   const crossing = pairs.some(({ from, to }) => from.host !== to.host)
@@ -190,13 +190,14 @@ function checkNoArp(context: VerifyContext, recording: Recording, findings: Find
   for (const [workload, seen] of recording.arp) {
     // A workload of the same node may already be known from its own ARP request.
     for (const to of networkPeers(context, workload).filter((each) => each.host !== workload.host)) {
-      const asked = seen.some(
+      const sentRequest = seen.some(
         (arp) => arp.outgoing && arp.message.operation === "request" && arp.message.targetIp === to.ip,
       )
       const answered = seen.find(
         (arp) => !arp.outgoing && arp.message.operation === "reply" && arp.message.senderIp === to.ip,
       )
-      if (!asked) findings.fail(`${workload.name} sent no ARP request for ${to.ip}: its neighbour cache was not empty`)
+      if (!sentRequest)
+        findings.fail(`${workload.name} sent no ARP request for ${to.ip}: its neighbour cache was not empty`)
       else if (answered?.message.senderMac !== to.mac)
         findings.fail(`${workload.name}: ARP for ${to.ip}: ${answered?.message.senderMac ?? "no reply"}`)
       else findings.pass(`${workload.name}: ARP for ${to.ip} answered by its own node with ${to.mac}`)
