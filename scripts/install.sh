@@ -2,11 +2,12 @@
 # Installs what is missing on this machine, one line for each thing it installs, and nothing when nothing is missing.
 # Plain POSIX shell, because on a fresh machine there is nothing else yet.
 #
-#   sh scripts/install.sh build|lab|test
+#   sh scripts/install.sh build|lab|test|vm
 #
 #   build   what turns the sources into dist/ovl: node, npm, the npm packages of package-lock.json
 #   lab     build, and what a node uses at run time: iproute2, iptables, ping
 #   test    lab, and what tests and benchmarks compare and measure with
+#   vm      test, and what builds the disks of virtual machines
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -28,7 +29,8 @@ refuse() {
 # A table of command and Debian package: a command that is there needs no package, wherever it came from.
 build_tools="node:nodejs npm:npm"
 lab_tools="ip:iproute2 iptables:iptables ping:iputils-ping"
-test_tools="tcpdump:tcpdump tshark:tshark strace:strace iperf3:iperf3 curl:curl python3:python3 ps:procps wrk:wrk etcd:etcd-server tcc:tcc chromium:chromium podman:podman runc:runc crun:crun busybox:busybox-static dockerd:docker.io nft:nftables"
+test_tools="tcpdump:tcpdump tshark:tshark strace:strace iperf3:iperf3 curl:curl python3:python3 ps:procps wrk:wrk etcd:etcd-server tcc:tcc chromium:chromium podman:podman runc:runc crun:crun busybox:busybox-static dockerd:docker.io nft:nftables qemu-system-x86_64:qemu-system-x86 depmod:kmod"
+vm_tools="qemu-img:qemu-utils mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs"
 
 missing_packages() {
   for pair in $1; do
@@ -105,7 +107,8 @@ case "$group" in
 build) need_packages "" ;;
 lab) need_packages "$lab_tools" ;;
 test) need_packages "$lab_tools $test_tools" ;;
-*) refuse "no such group: $group" "one of: build lab test" ;;
+vm) need_packages "$lab_tools $test_tools $vm_tools" ;;
+*) refuse "no such group: $group" "one of: build lab test vm" ;;
 esac
 
 # Two runs at once must not take each other's packages away.
