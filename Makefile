@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos sim sim-mutants powercut check reference build install dist dist-test clean install-deps
+.PHONY: help lab test bench chaos sim sim-mutants powercut vm soak check reference build install dist dist-test clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -24,6 +24,8 @@ help:
 	@echo "make sim            simulate thousands of clusters with faults; ARGS='--seed N' repeats one"
 	@echo "make sim-mutants    simulate with known bugs, all of which must be caught"
 	@echo "make powercut       check the disks of running servers after simulated power cuts (root)"
+	@echo "make vm             install, reboot, upgrade and restore on virtual Debian machines (root); ARGS='reboot upgrade'"
+	@echo "make soak           use a cluster for an hour and check that nothing grows (root); ARGS='--minutes 480'"
 	@echo "make check          format, lint, types, layering, documentation"
 	@echo "make reference      write docs/reference from the tables of commands, codes and events"
 	@echo "make build          build dist/ovl, a single executable"
@@ -93,6 +95,19 @@ powercut:
 	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/powercut.ts $(ARGS)
+
+vm:
+	$(call need-root,building the disk of a Debian system)
+	@$(INSTALL) vm
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/vm.ts $(ARGS)
+
+soak:
+	$(call need-root,network namespaces for the daemons)
+	@$(INSTALL) vm
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/soak.ts $(ARGS)
+	@$(BUN) scripts/vm.ts clock certificate full-disk log-rotation
 
 check:
 	@$(INSTALL) build

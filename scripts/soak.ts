@@ -1,0 +1,91 @@
+/**
+ * Runs a cluster through hours of ordinary use and checks that nothing grows: docs/soak.md.
+ * The exit status is 0 if nothing grew and no activity failed, 1 otherwise, 2 for a usage error.
+ */
+import { mkdirSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { parseArgs } from "node:util"
+import { messageOf } from "../src/base/errors.ts"
+import { ROOT } from "./compile.ts"
+import { ACTIVITIES, fillHistories } from "./soak/activities.ts"
+import { type SoakCluster, startSoakCluster } from "./soak/cluster.ts"
+import { growthTable, verdictOf } from "./soak/growth.ts"
+import { Sampler } from "./soak/sampler.ts"
+
+const USAGE = `usage: soak.ts [options]
+  --minutes N    duration (60)
+  --round-ms N   time from one round of activities to the next; 0 for no pause (2000)
+  --keep DIR     where samples and logs are saved (.cache/soak)`
+const SAMPLES = 120
+const SAMPLES_PER_PROGRESS_LINE = 10
+
+interface Settings {
+  durationMs: number
+  roundMs: number
+  keep: string
+}
+
+function readArguments(): Settings {
+  const text = (value: string) => ({ type: "string", default: value }) as const
+  try {
+    const options = { minutes: text("60"), "round-ms": text("2000"), keep: text(join(ROOT, ".cache/soak")) }
+    const { values } = parseArgs({ options })
+    for (const name of ["minutes", "round-ms"] as const)
+      if (!/^\d+$/.test(values[name])) throw new Error(`--${name} requires a number, not ${values[name]}`)
+    return { durationMs: Number(values.minutes) * 60_000, roundMs: Number(values["round-ms"]), keep: values.keep }
+  } catch (error) {
+    console.error(`soak: ${messageOf(error)}\n${USAGE}`)
+    process.exit(2)
+  }
+}
+
+/** Runs the activities that are due, and returns the number of failures. */
+async function runRound(cluster: SoakCluster, round: number): Promise<number> {
+  let failures = 0
+  for (const { name, everyRounds, run } of ACTIVITIES) {
+    if (round % everyRounds !== 0) continue
+    try {
+      await run(cluster, round / everyRounds)
+    } catch (error) {
+      failures++
+      console.log(`${new Date().toISOString()} FAILED ${name}: ${messageOf(error)}`)
+    }
+  }
+  return failures
+}
+
+function save(directory: string, cluster: SoakCluster, sampler: Sampler): void {
+  mkdirSync(directory, { recursive: true })
+  writeFileSync(join(directory, "samples.json"), JSON.stringify(sampler.series))
+  for (const { name, daemon } of cluster.nodes) writeFileSync(join(directory, `${name}.log`), daemon?.stderr ?? "")
+}
+
+async function soak(cluster: SoakCluster, { durationMs, roundMs, keep }: Settings): Promise<boolean> {
+  await fillHistories(cluster)
+  const sampler = new Sampler(cluster)
+  const start = performance.now()
+  let [rounds, failures] = [0, 0]
+  for (let sample = 1; sample <= SAMPLES; sample++) {
+    do {
+      const pause = Bun.sleep(roundMs)
+      failures += await runRound(cluster, rounds++)
+      await pause
+    } while (performance.now() - start < (durationMs * sample) / SAMPLES)
+    sampler.sample(rounds)
+    if (sample % SAMPLES_PER_PROGRESS_LINE !== 0) continue
+    console.log(`soak: minute ${Math.round((performance.now() - start) / 60_000)}, ${rounds} rounds`)
+    save(keep, cluster, sampler)
+  }
+  const growing = sampler.series.filter((series) => verdictOf(series) === "GROWS").length
+  console.log(`\n${growthTable(sampler.series)}\nsamples and logs: ${keep}`)
+  console.log(`${rounds} rounds, ${failures} activities failed, ${growing} of ${sampler.series.length} figures grow`)
+  return failures + growing === 0
+}
+
+const settings = readArguments()
+const cluster = await startSoakCluster()
+try {
+  process.exitCode = (await soak(cluster, settings)) ? 0 : 1
+} finally {
+  await cluster.close()
+}

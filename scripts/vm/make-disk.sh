@@ -1,0 +1,20 @@
+#!/bin/sh
+# make-disk.sh ROOT.tar KERNEL DIRECTORY: writes DIRECTORY/disk.raw, configured as an installer would. Mounts nothing.
+set -eu
+
+root="$3/root"
+mkdir "$root"
+tar -xf "$1" -C "$root" --numeric-owner --exclude './dev/*'
+cp -a "$2/lib/modules" "$root/usr/lib/"
+cp "$2"/boot/config-* "$root/boot/"
+
+rm -f "$root/etc/hostname" "$root/etc/resolv.conf" "$root/etc/machine-id"
+echo 'nameserver 192.168.1.1' >"$root/etc/resolv.conf"
+echo '/dev/vda / ext4 errors=remount-ro 0 0' >"$root/etc/fstab"
+chroot "$root" systemctl --root=/ --quiet disable NetworkManager NetworkManager-wait-online
+chroot "$root" systemctl --root=/ --quiet enable systemd-networkd
+# Timers would fire at every jump of the clock.
+rm -rf "$root/etc/systemd/system/timers.target.wants"
+
+mkfs.ext4 -q -d "$root" "$3/disk.raw" 3G
+rm -rf "$root"
