@@ -6,16 +6,18 @@ import { withNamespace } from "../linux/namespaces.ts"
 import type { NamespacePath } from "../model/dataplane.ts"
 import { readSysctl, writeSysctl } from "./sysctl.ts"
 
-const KEYS = ["iptables", "ip6tables", "arptables"].map((table) => `net.bridge.bridge-nf-call-${table}`)
+export const BRIDGE_FILTER_KEYS = ["iptables", "ip6tables", "arptables"].map(
+  (table) => `net.bridge.bridge-nf-call-${table}`,
+)
 
 /** False until br_netfilter is loaded. */
 export function hasBridgeFilters(): boolean {
-  return readSysctl(KEYS[0]!) !== null
+  return readSysctl(BRIDGE_FILTER_KEYS[0]!) !== null
 }
 
 /** Those that are on in this thread's namespace. */
 export function activeBridgeFilters(): string[] {
-  return hasBridgeFilters() ? KEYS.filter((key) => readSysctl(key) === "1") : []
+  return hasBridgeFilters() ? BRIDGE_FILTER_KEYS.filter((key) => readSysctl(key) === "1") : []
 }
 
 export function disableBridgeFilters(ns: NamespacePath): void {

@@ -35,6 +35,9 @@ export interface HiddenNamespace {
  */
 export type ApplyMode = "all-or-nothing" | "best-effort"
 
+/** `without-ports` leaves out the ports of local endpoints, whose number then does not add to the cost. */
+export type BridgeScope = "whole" | "without-ports"
+
 /** What ovl has in this host's kernel, as sorted lines. Two inventories are equal exactly if the state is. */
 export interface Inventory {
   namespaces: string[]
@@ -64,6 +67,8 @@ export interface KernelWatch {
   follow(namespaces: ReadonlySet<NamespacePath>): void
   /** The changes that the kernel has reported since the last call. Cheap if there are none. */
   read(): KernelChanges
+  /** Calls `wake` once when `read` is due, which may be at once. Replaces an earlier `wake` that was not called. */
+  whenChanged(wake: () => void): void
   /** Compares what the kernel does not report: the namespaces pinned at the paths, and sysctls. */
   poll(): KernelChanges
   /** Closing twice is allowed. */
@@ -72,9 +77,9 @@ export interface KernelWatch {
 
 export interface Kernel {
   /** A network's hidden namespace with its links and rows; null if it does not exist. */
-  observeNetwork(netns: NamespacePath): ObservedNetwork | null
+  observeNetwork(netns: NamespacePath, scope?: BridgeScope): ObservedNetwork | null
   /** The egress bridge and its ports; null if it does not exist. */
-  observeEgress(): ObservedEgress | null
+  observeEgress(scope?: BridgeScope): ObservedEgress | null
   /**
    * One port of a bridge, at the cost of one port. Of its static rows only the one for `mac` is read. Null if it does
    * not exist.
@@ -142,6 +147,8 @@ export interface Kernel {
   inventory(): Inventory
   /** Starts to collect changes. Only the latest watch works. */
   watch(): KernelWatch
+  /** True while a watch is open and receives the notifications of all namespaces. */
+  isWatched(): boolean
   /** Closes all sockets. */
   close(): void
 }

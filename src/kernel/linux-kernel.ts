@@ -48,7 +48,7 @@ import { readHostFacts, readPathMtu } from "./observe/host-facts.ts"
 import { readInterface, readWorkload } from "./observe/interfaces.ts"
 import { readNetwork, readPort } from "./observe/network.ts"
 import { readIpv6Facts } from "./observe/ipv6-facts.ts"
-import type { ApplyMode, HiddenNamespace, Inventory, Kernel, KernelWatch } from "./kernel.ts"
+import type { ApplyMode, BridgeScope, HiddenNamespace, Inventory, Kernel, KernelWatch } from "./kernel.ts"
 import { SavedHostState } from "./saved-host-state.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
 import { WorkloadInterfaces } from "./observe/workload-interfaces.ts"
@@ -82,13 +82,13 @@ export class LinuxKernel implements Kernel {
     this.owned = new OwnedObjects(this.sockets, this.saved, this.hostRules)
   }
 
-  observeNetwork(netns: NamespacePath): ObservedNetwork | null {
-    return this.sockets.with(netns, ({ socket }) => readNetwork(socket, netns))
+  observeNetwork(netns: NamespacePath, scope: BridgeScope = "whole"): ObservedNetwork | null {
+    return this.sockets.with(netns, ({ socket }) => readNetwork(socket, netns, scope))
   }
 
   /** Errors: `egress_bridge_taken` if another program's bridge has the name. */
-  observeEgress(): ObservedEgress | null {
-    const observed = readEgress(this.sockets.host)
+  observeEgress(scope: BridgeScope = "whole"): ObservedEgress | null {
+    const observed = readEgress(this.sockets.host, scope)
     if (observed === null || observed.bridge.alias === EGRESS_MARK) return observed
     throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: another program's bridge has this name`, {
       kind: "conflict",
@@ -250,6 +250,10 @@ export class LinuxKernel implements Kernel {
     this.watching?.close()
     this.watching = new LinuxKernelWatch(this.sockets, () => Object.keys(this.saved.read().sysctls))
     return this.watching
+  }
+
+  isWatched(): boolean {
+    return this.watching?.coversAllNamespaces ?? false
   }
 
   close(): void {

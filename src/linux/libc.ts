@@ -44,6 +44,8 @@ const SYMBOLS = {
   gettid: { args: [], returns: "i32" },
   flock: { args: ["i32", "i32"], returns: "i32" },
   poll: { args: ["ptr", "u64", "i32"], returns: "i32" },
+  epoll_create1: { args: ["i32"], returns: "i32" },
+  epoll_ctl: { args: ["i32", "i32", "i32", "ptr"], returns: "i32" },
   mmap: { args: ["ptr", "u64", "i32", "i32", "i32", "i64"], returns: "ptr" },
   munmap: { args: ["ptr", "u64"], returns: "i32" },
 } as const
@@ -327,6 +329,20 @@ export function poll(fd: number, events: number, timeoutMs: number): number {
   const asked = new Int32Array([fd, events])
   check(libc().calls.poll(asked, 1, timeoutMs), `poll descriptor ${fd}`)
   return asked[1]! >>> 16
+}
+
+const EPOLL_CTL_ADD = 1
+
+/** The caller closes the descriptor. */
+export function epollCreate(): number {
+  return check(libc().calls.epoll_create1(O_CLOEXEC), "epoll_create1")
+}
+
+/** Makes `epoll` readable while `fd` is (epoll(7)). */
+export function epollWatch(epoll: number, fd: number): void {
+  // `struct epoll_event`: the events, then data that is not used here. EPOLLIN equals POLLIN.
+  const event = new Uint32Array([POLLIN, 0, 0, 0])
+  check(libc().calls.epoll_ctl(epoll, EPOLL_CTL_ADD, fd, event), `epoll_ctl descriptor ${fd}`)
 }
 
 // Files and descriptors ----------------------------------------------------------------------------------------------

@@ -21,6 +21,7 @@ import {
   unblockSignals,
   unshare,
 } from "./libc.ts"
+import { closeWhenReadable } from "./readable.ts"
 import { setPropagation } from "./mounts.ts"
 import { type NamespaceRef, openNamespace } from "./namespaces.ts"
 
@@ -68,33 +69,13 @@ export function bootId(): string {
  * returned function cancels the watch.
  */
 export function watchExit(pid: number, onExit: () => void): () => void {
-  let waiting = true
-  const end = () => {
-    if (!waiting) return
-    waiting = false
-    onExit()
-  }
-  let fd: number
   try {
-    fd = pidfdOpen(pid)
+    // A pidfd becomes readable at the end of its process.
+    return closeWhenReadable(pidfdOpen(pid), onExit)
   } catch (error) {
     if (!isErrno(error, "ESRCH")) throw error
-    setImmediate(end)
-    return () => {
-      waiting = false
-    }
-  }
-  // A pidfd becomes readable at the end of its process. Bun then tries to receive from it, which a pidfd refuses, and
-  // closes the "socket": that is the event.
-  const handlers = { data: end, close: end, error: end }
-  const connecting = Bun.connect({ fd, socket: handlers } as unknown as Parameters<typeof Bun.connect>[0])
-  connecting.catch(end)
-  return () => {
-    waiting = false
-    connecting.then(
-      (socket) => socket.terminate(),
-      () => {},
-    )
+    const immediate = setImmediate(onExit)
+    return () => clearImmediate(immediate)
   }
 }
 

@@ -121,7 +121,8 @@ export class NotificationSocket {
   private open = true
 
   private constructor(
-    private readonly fd: number,
+    /** Readable while notifications wait. */
+    readonly fd: number,
     private readonly family: number,
     private readonly elementsOf: ElementsTable | null,
     /** False if only changes in the socket's own namespace are received. */

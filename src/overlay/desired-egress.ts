@@ -61,7 +61,7 @@ export function desiredEgress(
   const node = catalog.nodes.get(view.nodeId)
   if (!node) return null
   const ports = new Map<string, PortState>()
-  for (const endpoint of catalog.endpoints.values()) {
+  for (const endpoint of catalog.endpointsOfNode(view.nodeId)) {
     if (!isLocalPort(endpoint, view)) continue
     const port = egressPort(endpoint, node.underlayMtu, facts.bridgesFiltered ?? false)
     if (port) ports.set(endpoint.id, port)

@@ -31,25 +31,34 @@ const NONE: ReadonlySet<string> = new Set()
 /** The ids of the networks that have an endpoint on this node. */
 export function localNetworkIds(catalog: Catalog, view: NodeView): Set<string> {
   const ids = new Set<string>()
-  for (const endpoint of catalog.endpoints.values()) if (isLocalPort(endpoint, view)) ids.add(endpoint.networkId)
+  for (const endpoint of catalog.endpointsOfNode(view.nodeId))
+    if (isLocalPort(endpoint, view)) ids.add(endpoint.networkId)
   return ids
 }
 
 /** Null if the network has no endpoint on this node, or is unknown. */
 export function desiredNetwork(catalog: Catalog, view: NodeView, networkId: string): NetworkState | null {
-  const base = networkBase(catalog, view.nodeId, networkId)
-  if (base === null) return null
+  const network = networkWithoutPorts(catalog, view.nodeId, networkId)
+  if (network === null) return null
   const subnets = subnetsOf(catalog, networkId)
   const ports = new Map<string, PortState>()
+  for (const endpoint of catalog.endpointsOf(networkId))
+    if (isLocalPort(endpoint, view)) ports.set(endpoint.id, overlayPort(endpoint, network, subnets))
+  return ports.size === 0 ? null : { ...network, ports }
+}
+
+/** A network's own objects and the rows of its remote endpoints; null if the network or the node is unknown. */
+export function networkWithoutPorts(catalog: Catalog, nodeId: string, networkId: string): NetworkState | null {
+  const base = networkBase(catalog, nodeId, networkId)
+  if (base === null) return null
   const peers = new Map<string, PeerState>()
   for (const endpoint of catalog.endpointsOf(networkId)) {
-    if (isLocalPort(endpoint, view)) ports.set(endpoint.id, overlayPort(endpoint, base, subnets))
-    const peer = peerOf(catalog, view.nodeId, endpoint)
+    const peer = peerOf(catalog, nodeId, endpoint)
     if (peer) peers.set(peer.mac, peer)
   }
   const flood = new Set<string>()
   if (base.multicast) for (const { vtep } of peers.values()) flood.add(vtep)
-  return ports.size === 0 ? null : { ...base, ports, peers, flood }
+  return { ...base, ports: new Map(), peers, flood }
 }
 
 /** A network's own objects, whether or not it has endpoints here; null if the network or the node is unknown. */

@@ -209,6 +209,14 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
       expect(kernel.observePort("/run/netns/none", "br0", "veth2", "02:42:0a:41:0a:02")).toBeNull()
     })
 
+    test("a bridge without its ports is observed as the whole one", () => {
+      reconcile()
+      const facts = kernel.hostFacts()
+      kernel.apply(planEgress(desiredEgress(catalog, VIEW, GATEWAY, facts), null, facts), "all-or-nothing")
+      expect(kernel.observeNetwork(HIDDEN, "without-ports")).toEqual({ ...kernel.observeNetwork(HIDDEN)!, ports: [] })
+      expect(kernel.observeEgress("without-ports")).toEqual({ ...kernel.observeEgress()!, ports: [] })
+    })
+
     test("a single change has the same result as a whole plan", () => {
       reconcile()
       const before = { ips: ["10.65.10.3"], mac: "02:42:0a:41:0a:03", vtep: "192.168.1.52", pinned: false }
@@ -451,6 +459,9 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         const egress = desiredEgress(catalog, VIEW, GATEWAY, facts)
         kernel.applyFirewall(desiredFirewall(catalog, true, egress, facts))
         kernel.apply(planEgress(egress, null, facts), "all-or-nothing")
+        // Reading a link makes the kernel process its carrier event, which may otherwise wait for a second.
+        for (const name of ["br0", VXLAN_NAME]) kernel.observeInterface(HIDDEN, name)
+        kernel.observeEgress()
         const watch = kernel.watch()
         watch.follow(new Set([HIDDEN, W1]))
         // Some things the kernel says a moment later, such as that there is a carrier.
@@ -496,6 +507,30 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         const watch = begin()
         harness.disturb(change)
         expect([...watch.read().byOthers]).toContain(ns)
+      })
+
+      test("wakes its reader for each change, also if another call has taken the notification", async () => {
+        const watch = begin()
+        for (const mtu of [1400, 1410, 1420]) {
+          const woken = new Promise<void>((resolve) => watch.whenChanged(resolve))
+          harness.disturb({ op: "link-set", ns: W1, name: "eth0", mtu })
+          if (mtu === 1410) kernel.withCachedFacts(() => {})
+          await woken
+          expect([...watch.read().byOthers]).toContain(W1)
+        }
+        expect(kernel.isWatched()).toBe(true)
+        watch.close()
+        expect(kernel.isWatched()).toBe(false)
+      })
+
+      test.each([
+        ["net.bridge.bridge-nf-call-arptables", "1"],
+        ["net.ipv6.conf.default.disable_ipv6", "0"],
+        ["net.ipv6.conf.vxlan1.disable_ipv6", "0"],
+      ])("reports %s of a hidden namespace", (key, value) => {
+        const watch = begin()
+        harness.disturb({ op: "sysctl", ns: HIDDEN, key, value, remember: false })
+        expect([...watch.read().byOthers, ...watch.poll().byOthers]).toContain(HIDDEN)
       })
 
       test("distinguishes own changes", () => {

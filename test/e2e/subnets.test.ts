@@ -1,6 +1,6 @@
 /** Networks with several subnets of one family: one layer-2 segment without a router between the subnets. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
-import { RECONCILE_INTERVAL_MS } from "../../src/agent/dataplane/dataplane.ts"
+import { RECONCILE_INTERVAL_MS } from "../../src/agent/dataplane/reconcile-timer.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { withTrace, tracedWrites } from "../support/netlink-writes.ts"

@@ -1,6 +1,6 @@
 /** An idle daemon does not write to the kernel, neither in full reconciles nor while it watches. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { RECONCILE_INTERVAL_MS } from "../../src/agent/dataplane/dataplane.ts"
+import { RECONCILE_INTERVAL_MS } from "../../src/agent/dataplane/reconcile-timer.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { withTrace, tracedWrites } from "../support/netlink-writes.ts"

@@ -67,16 +67,19 @@ export class AntiSpoofSync {
     else this.#repair(HOST_NAMESPACE, egressAntiSpoof(state))
   }
 
-  /** Compares the rules of the egress bridge. */
-  recheckHost(): void {
-    this.#o.repairs.attempt("anti-spoofing rules", () => {
-      if (this.#rules.recheck(HOST_NAMESPACE)) this.#report(HOST_NAMESPACE)
-    })
+  /** Compares the rules of a bridge with those written last, and repairs them. */
+  recheck(ns: NamespacePath): void {
+    this.#attempt(ns, () => this.#rules.recheck(ns))
   }
 
   #repair(ns: NamespacePath, state: AntiSpoofState): void {
+    this.#attempt(ns, () => this.#rules.repair(ns, state))
+  }
+
+  /** `repair` returns true if another program had changed the rules. */
+  #attempt(ns: NamespacePath, repair: () => boolean): void {
     this.#o.repairs.attempt(ns === HOST_NAMESPACE ? "anti-spoofing rules" : `anti-spoofing rules in ${ns}`, () => {
-      if (this.#rules.repair(ns, state)) this.#report(ns)
+      if (repair()) this.#report(ns)
     })
   }
 

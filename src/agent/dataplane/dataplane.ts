@@ -7,7 +7,7 @@ import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
 import {
   BRIDGE_NAME,
   type EgressState,
@@ -33,10 +33,9 @@ import { EndpointPresence } from "./endpoint-presence.ts"
 import { ProgrammedState } from "./programmed-state.ts"
 import { isEndpointInSync } from "./endpoint-check.ts"
 import type { KernelHealth } from "../status/status-facts.ts"
-
-/** Time between two full reconciles, and after one that failed. */
-export const RECONCILE_INTERVAL_MS = 10_000
-const RECONCILE_RETRY_MS = 1_000
+import { ReconcileTimer } from "./reconcile-timer.ts"
+import { scrubComparisons } from "./scrub-comparisons.ts"
+import { Scrubber } from "./scrubber.ts"
 
 export interface DataPlaneOptions {
   kernel: Kernel
@@ -67,16 +66,13 @@ export class DataPlane {
   readonly #reconciler: Reconciler
   readonly #firewall: HostFirewall
   readonly #antiSpoof: AntiSpoofSync
-  #lastReconcile: string | null = null
-  /** CPU time of the last full reconcile, over all threads. */
-  #reconcileCpuMs: number | null = null
+  readonly #timer: ReconcileTimer
   /** Cached result of `watchedNamespaces()`. */
   #watchedNamespaces: ReadonlySet<NamespacePath> = new Set()
   #namespacesMayDiffer = true
   #conflicts: Problem[] = []
   /** What the last reconcile wanted. Where not all of it could be created, the firewall still covers it. */
   #wanted = { networks: false, egress: false }
-  #cancelTimer: () => void = () => {}
 
   constructor(options: DataPlaneOptions) {
     this.#o = options
@@ -96,14 +92,35 @@ export class DataPlane {
     const { address: egressAddress, wantedIpv6: egressIpv6 } = this.egress
     const onPublished = (ports: readonly PublishedPort[]) => options.onPublished?.(ports)
     this.#firewall = new HostFirewall({ kernel, catalog, nodeId, egressAddress, egressIpv6, onPublished })
+    this.#timer = this.#createTimer()
+  }
+
+  #createTimer(): ReconcileTimer {
+    const { clock, kernel } = this.#o
+    const comparisons = scrubComparisons({
+      ...this.#o,
+      programmed: this.#programmed,
+      presence: this.presence,
+      egress: this.egress,
+      antiSpoof: this.#antiSpoof,
+      repairs: this.#repairs,
+      repairHost: () => this.#repairFirewall(this.#hasNetworks, this.#hasEgress),
+      onEgress: (desired) => this.#findConflicts(desired),
+    })
+    return new ReconcileTimer({
+      clock,
+      scrubber: new Scrubber({ clock, ...comparisons }),
+      isScrubEnough: () => kernel.isWatched() && !this.#mayHoldMore,
+      reconcile: () => this.reconcile(),
+    })
   }
 
   health(): KernelHealth {
     const { problems, count } = this.#repairs
     return {
       inSync: problems.length === 0,
-      lastReconcile: this.#lastReconcile,
-      reconcileCpuMs: this.#reconcileCpuMs,
+      lastReconcile: this.#timer.last?.at ?? null,
+      reconcileCpuMs: this.#timer.last?.cpuMs ?? null,
       repairs: count,
       problems,
       conflicts: this.#conflicts,
@@ -145,7 +162,7 @@ export class DataPlane {
   }
 
   close(): void {
-    this.#cancelTimer()
+    this.#timer.close()
     this.#antiSpoof.close()
   }
 
@@ -169,17 +186,16 @@ export class DataPlane {
    * Compares everything ovl has in the kernel and repairs the differences. Never throws; failures are in `health()`.
    */
   reconcile(): void {
-    const before = process.cpuUsage()
-    this.#o.kernel.withCachedFacts(() => this.#reconcileAll())
-    const { user, system } = process.cpuUsage(before)
-    this.#reconcileCpuMs = (user + system) / 1_000
+    this.#timer.measure(() => {
+      this.#o.kernel.withCachedFacts(() => this.#reconcileAll())
+      return this.#repairs.problems.length === 0
+    })
     this.#o.onReconciled()
   }
 
   #reconcileAll(): void {
-    const { catalog, kernel, clock } = this.#o
+    const { catalog, kernel } = this.#o
     this.#namespacesMayDiffer = true
-    this.#cancelTimer()
     this.#repairs.clearProblems()
     const view = this.presence.viewpoint(() => true)
     const wanted = localNetworkIds(catalog, view)
@@ -200,9 +216,8 @@ export class DataPlane {
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
     this.#programmed.recordNodes()
     this.#attempt("firewall", () => this.#firewall.ensure(this.#wanted.networks, this.#wanted.egress))
-    this.#lastReconcile = new Date(clock.now()).toISOString()
-    const next = this.#repairs.problems.length > 0 ? RECONCILE_RETRY_MS : RECONCILE_INTERVAL_MS
-    this.#cancelTimer = clock.after(next, () => this.reconcile())
+    // Until endpoints without a namespace are withdrawn, or have it back.
+    if (view.absent.size > 0) this.#timer.requestReconcile()
   }
 
   /**
@@ -212,14 +227,16 @@ export class DataPlane {
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): void {
     this.#namespacesMayDiffer = true
     // Without a catalog there is no desired state to compare with.
-    if (this.#lastReconcile === null) return
+    if (this.#timer.last === null) return
     const { catalog, nodeId } = this.#o
     const repairs = this.#repairs.count
     if (rules) this.#repairFirewall(this.#hasNetworks, this.#hasEgress)
     const own = catalog.endpointsOfNode(nodeId)
     const touched = own.filter(({ netns }) => netns !== null && namespaces.has(netns))
     const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces))
-    if (gone || this.#repairs.count > repairs) this.#o.onReconciled()
+    if (!gone && this.#repairs.count === repairs) return
+    this.#timer.requestReconcile()
+    this.#o.onReconciled()
   }
 
   /**
@@ -251,13 +268,14 @@ export class DataPlane {
 
   /** Call when the changed places are unknown. */
   checkAll(): void {
-    if (this.#lastReconcile !== null) this.reconcile()
+    if (this.#timer.last !== null) this.reconcile()
   }
 
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch): void {
     if (batch.changes.length > 0) this.#namespacesMayDiffer = true
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
+    if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
     try {
       const operations = this.#programmed.operationsFor(batch.changes)
       if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
@@ -270,6 +288,12 @@ export class DataPlane {
       })
       this.reconcile()
     }
+  }
+
+  /** True for a changed record of a local network or endpoint, for which `applyBatch` has no operations. */
+  #isLeftToReconcile({ type, id, value }: Change): boolean {
+    if (type === "network") return this.#programmed.networks.has(id)
+    return type === "endpoint" && value?.nodeId === this.#o.nodeId && !this.presence.isAttaching(value)
   }
 
   /**
@@ -298,6 +322,7 @@ export class DataPlane {
       this.#o.onAttached()
     } catch (error) {
       this.#attempt("firewall", () => this.#firewall.ensure(this.#hasNetworks, this.#hasEgress))
+      this.#timer.requestReconcile()
       throw error
     }
   }
@@ -326,11 +351,15 @@ export class DataPlane {
   #reconcileEgress(desired: EgressState | null, workloads: "all" | ReadonlySet<string>): void {
     this.#attempt("egress bridge", () => this.#reconciler.reconcileEgress(desired, workloads))
     if (!this.#additiveOnly) this.#antiSpoof.checkEgress(desired)
+    this.#findConflicts(desired)
+  }
+
+  #findConflicts(desired: EgressState | null): void {
     this.#conflicts = desired === null ? [] : this.egress.conflicts(desired)
   }
 
   #repairFirewall(networks: boolean, egress: boolean): void {
-    this.#antiSpoof.recheckHost()
+    this.#antiSpoof.recheck(HOST_NAMESPACE)
     const lines = this.#attempt("firewall", () => this.#firewall.repair(networks, egress)) ?? []
     if (lines.length === 0) return
     this.#repairs.record(firewallRepair(lines))

@@ -1,7 +1,7 @@
 /** The drift watch over a kernel in memory: changes by others are repaired within 2 s and reported. */
 import { afterEach, beforeEach, describe, expect, mock, spyOn, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { RECONCILE_INTERVAL_MS } from "./dataplane.ts"
+import { RECONCILE_INTERVAL_MS } from "./reconcile-timer.ts"
 import { silentLog } from "../../base/log.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -198,6 +198,14 @@ describe("changes by others to objects of ovl", () => {
     expect(dataplane.health()).toMatchObject({ inSync: true, repairs: repairs + events.length })
   })
 
+  test.each(damages)("%s, without a notification: repaired after the next scrub", (_, damage) => {
+    const before = world()
+    kernel.host.perform(damage)
+    expect(world()).not.toEqual(before)
+    clock.advance(RECONCILE_INTERVAL_MS)
+    expect(world()).toEqual(before)
+  })
+
   test("deleted firewall rules are restored (pain 38)", () => {
     const before = kernel.inventory()
     kernel.flushRules()
@@ -241,6 +249,45 @@ test("without changes nothing is written, and only the timer reads the kernel (p
   clock.advance(5 * RECONCILE_INTERVAL_MS)
   expect(renderPlan(kernel.performed)).toBe("")
   expect([looks, events]).toEqual([0, []])
+})
+
+test("without changes the watch wakes only to poll, and a notification wakes it at once", () => {
+  const reads = spyOn(kernel.watching!, "read")
+  clock.advance(5_000)
+  expect(reads).toHaveBeenCalledTimes(5)
+  kernel.disturb({ op: "link-del", ...VXLAN })
+  clock.advance(100)
+  expect(looks).toBe(1)
+})
+
+describe("the timer", () => {
+  const reconcilesOfThreeIntervals = () => {
+    const reconcile = spyOn(dataplane, "reconcile")
+    clock.advance(3 * RECONCILE_INTERVAL_MS)
+    return reconcile.mock.calls.length
+  }
+
+  test("only scrubs an unchanged node", () => {
+    const { lastReconcile } = dataplane.health()
+    expect(reconcilesOfThreeIntervals()).toBe(0)
+    expect(dataplane.health().lastReconcile).not.toBe(lastReconcile)
+  })
+
+  test("reconciles once after a repair", () => {
+    kernel.disturb({ op: "link-del", ...VXLAN })
+    expect(reconcilesOfThreeIntervals()).toBe(1)
+  })
+
+  test("reconciles once after the record of a local endpoint has changed", () => {
+    const value = catalog.endpointsOfNode(NODE_1)[0]!
+    dataplane.applyBatch({ revision: 2, snapshot: false, changes: [{ type: "endpoint", id: value.id, value }] })
+    expect(reconcilesOfThreeIntervals()).toBe(1)
+  })
+
+  test("reconciles each time without a watch", () => {
+    watch.close()
+    expect(reconcilesOfThreeIntervals()).toBe(3)
+  })
 })
 
 test("objects of others are left alone", () => {

@@ -1,6 +1,6 @@
 /**
- * Detects changes that others make in the kernel, and has only the touched namespaces checked. It reads the kernel's
- * notifications at short intervals. Changes that arrive together are one check, done in slices so that other work runs
+ * Detects changes that others make in the kernel, and has only the touched namespaces checked. The kernel's
+ * notifications wake it. Changes that arrive together are one check, done in slices so that other work runs
  * in between; after an expensive check it pauses, so that a busy host is not slowed down further.
  */
 import type { Clock } from "../../base/clock.ts"
@@ -10,8 +10,8 @@ import { isHiddenPath } from "../../kernel/namespace-sockets.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 
-/** Time between two reads of the kernel's notifications; a read without any costs some microseconds. */
-const WATCH_POLL_MS = 100
+/** Time from a notification until it is read, together with those that follow it. */
+const GATHER_MS = 100
 /** Time between two checks of state without notifications: namespace mounts and sysctls. */
 const POLLED_STATE_INTERVAL_MS = 1_000
 /** Changes made while this node was writing itself are checked after this time, once for many writes. */
@@ -40,7 +40,9 @@ export class DriftWatch {
   #kernel: KernelWatch | null = null
   #cancelTimer: () => void = () => {}
   #followed: ReadonlySet<NamespacePath> = new Set()
-  #nextGlance = 0
+  /** Times on the monotonic clock. */
+  #nextTurn = Number.POSITIVE_INFINITY
+  #nextPoll = 0
   /** No check before this time of the monotonic clock. */
   #pausedUntil = 0
   /** Time spent in the slices of an unfinished check. */
@@ -59,8 +61,8 @@ export class DriftWatch {
   /** Reports changes from now on. Earlier ones are found by a full reconcile. */
   start(): void {
     this.#kernel = this.#o.kernel.watch()
-    this.#nextGlance = this.#o.clock.monotonic() + POLLED_STATE_INTERVAL_MS
-    this.#scheduleTurn()
+    this.#nextPoll = this.#o.clock.monotonic() + POLLED_STATE_INTERVAL_MS
+    this.#turnWithin(GATHER_MS)
   }
 
   /** Calls `listener` when something changed in the host's own namespace, such as its addresses. */
@@ -75,27 +77,39 @@ export class DriftWatch {
     this.#kernel = null
   }
 
-  #scheduleTurn(afterMs = WATCH_POLL_MS): void {
-    this.#cancelTimer = this.#o.clock.after(afterMs, () => {
-      const more = this.#turn()
-      if (this.#kernel) this.#scheduleTurn(more ? SLICE_PAUSE_MS : WATCH_POLL_MS)
-    })
+  /** Keeps an earlier turn. */
+  #turnWithin(ms: number): void {
+    const { clock } = this.#o
+    const when = clock.monotonic() + ms
+    if (this.#kernel === null || when >= this.#nextTurn) return
+    this.#cancelTimer()
+    this.#nextTurn = when
+    this.#cancelTimer = clock.after(Math.ceil(ms), () => this.#turn())
   }
 
-  /** True if more slices follow. */
-  #turn(): boolean {
+  #turn(): void {
+    this.#nextTurn = Number.POSITIVE_INFINITY
     try {
       if (this.#spentMs === 0) this.#readChanges()
-      const more = this.#checkDue()
+      if (this.#checkDue()) this.#turnWithin(SLICE_PAUSE_MS)
+      else this.#sleep()
       this.#failing = false
-      return more
     } catch (error) {
-      // Full reconciles continue on their own timer.
       if (!this.#failing) this.#o.log.error("cannot read kernel notifications", { why: asOvlError(error).message })
       this.#failing = true
+      // Changes may have been missed.
+      this.#everything = true
       this.#spentMs = 0
-      return false
+      this.#turnWithin(POLLED_STATE_INTERVAL_MS)
     }
+  }
+
+  /** Until the next notification, scheduled check or poll. */
+  #sleep(): void {
+    const isWaiting = this.#everything || this.#due.size > 0 || this.#rulesDue < Number.POSITIVE_INFINITY
+    if (isWaiting) return this.#turnWithin(GATHER_MS)
+    this.#turnWithin(Math.max(0, this.#nextPoll - this.#o.clock.monotonic()))
+    this.#kernel?.whenChanged(() => this.#turnWithin(GATHER_MS))
   }
 
   #readChanges(): void {
@@ -103,8 +117,8 @@ export class DriftWatch {
     const now = this.#o.clock.monotonic()
     this.#follow(watch, now)
     this.#scheduleTouched(watch.read(), now)
-    if (now < this.#nextGlance) return
-    this.#nextGlance = now + POLLED_STATE_INTERVAL_MS
+    if (now < this.#nextPoll) return
+    this.#nextPoll = now + POLLED_STATE_INTERVAL_MS
     this.#scheduleTouched(watch.poll(), now)
   }
 

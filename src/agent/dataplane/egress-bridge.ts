@@ -3,7 +3,8 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { EgressState } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
-import { desiredEgress } from "../../overlay/desired-egress.ts"
+import { isOnLoopback } from "../../model/port-mapping.ts"
+import { desiredEgress, egressBase, publishedPorts } from "../../overlay/desired-egress.ts"
 import type { NodeView } from "../../overlay/desired-network.ts"
 import { chooseEgressAddress } from "../../overlay/egress-ipv4.ts"
 import {
@@ -68,10 +69,23 @@ export class EgressBridge {
   desired(view: NodeView): EgressState | null {
     const { catalog, kernel } = this.#o
     if (!this.#own().some((each) => each.egress !== null)) return null
-    const facts = kernel.hostFacts()
+    return desiredEgress(catalog, view, this.address(), kernel.hostFacts(), this.#desiredIpv6())
+  }
+
+  /** The state of the programmed bridge without its ports; null where there is no bridge. */
+  desiredWithoutPorts(): EgressState | null {
+    const { catalog, kernel, nodeId, programmed } = this.#o
+    const node = catalog.nodes.get(nodeId)
+    if (!node || programmed.egressAddress === null) return null
+    const base = egressBase(programmed.egressAddress, node.underlayMtu, kernel.hostFacts())
+    const loopback = publishedPorts(catalog, nodeId).some(isOnLoopback)
+    return { ...base, loopback, ports: new Map(), ipv6: this.#desiredIpv6() }
+  }
+
+  #desiredIpv6(): EgressState["ipv6"] {
+    const { kernel } = this.#o
     const address = this.wantedIpv6()
-    const ipv6 = address === null ? null : egressIpv6(address, kernel.ipv6Facts(), facts)
-    return desiredEgress(catalog, view, this.address(), facts, ipv6)
+    return address === null ? null : egressIpv6(address, kernel.ipv6Facts(), kernel.hostFacts())
   }
 
   /** Foreign routes in the egress subnet, and endpoints without IPv6 egress. */

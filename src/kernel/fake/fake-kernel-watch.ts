@@ -9,7 +9,8 @@ export class FakeKernelWatch implements KernelWatch {
   private byOthers = new Set<NamespacePath>()
   private byUs = new Set<NamespacePath>()
   private rules: KernelChanges["rules"] = null
-  private closed = false
+  private wake: (() => void) | null = null
+  closed = false
   /** Set by a test: notifications were lost. */
   lost = false
 
@@ -26,10 +27,24 @@ export class FakeKernelWatch implements KernelWatch {
       const into = ours ? this.byUs : this.byOthers
       into.add(path)
     }
+    this.wakeIfChanged()
   }
 
   rulesChanged(by: "others" | "us"): void {
     if (!this.closed) this.rules = by
+    this.wakeIfChanged()
+  }
+
+  whenChanged(wake: () => void): void {
+    this.wake = wake
+    this.wakeIfChanged()
+  }
+
+  private wakeIfChanged(): void {
+    if (this.byOthers.size + this.byUs.size === 0 && this.rules === null) return
+    const { wake } = this
+    this.wake = null
+    wake?.()
   }
 
   read(): KernelChanges {

@@ -32,7 +32,7 @@ import { type Failure, operationError, summarizeFailures, vniTakenError } from "
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import { type FakeLink, type FakeNamespace, FakeHost } from "./fake-host.ts"
 import { MISSING_BRIDGE, ROUTE_LOCALNET_KEY } from "../observe/egress-bridge.ts"
-import type { ApplyMode, HiddenNamespace, Inventory, Kernel } from "../kernel.ts"
+import type { ApplyMode, BridgeScope, HiddenNamespace, Inventory, Kernel } from "../kernel.ts"
 
 export interface FakeKernelOptions {
   /** Facts of the host. Forwarding, which ovl changes itself, is kept up to date. */
@@ -71,7 +71,7 @@ export class FakeKernel implements Kernel {
     return [...(this.host.namespaces.get(ns)?.links.values() ?? [])]
   }
 
-  observeNetwork(netns: NamespacePath): ObservedNetwork | null {
+  observeNetwork(netns: NamespacePath, scope: BridgeScope = "whole"): ObservedNetwork | null {
     const found = this.host.namespaces.get(netns)
     if (!found) return null
     const loopback = found.links.get("lo")
@@ -87,7 +87,7 @@ export class FakeKernel implements Kernel {
       ),
       bridge: bridge ? observedBridge(bridge, this.hasIpv6(netns, bridge)) : null,
       vxlan: vxlan ? observedVxlan(vxlan, this.hasIpv6(netns, vxlan)) : null,
-      ports: portsOf(found, [BRIDGE_NAME, VXLAN_NAME, "lo"]),
+      ports: scope === "whole" ? portsOf(found, [BRIDGE_NAME, VXLAN_NAME, "lo"]) : [],
       fdb: [...(vxlan?.fdb.values() ?? [])],
       neighbours: [...(vxlan?.neighbours ?? [])].map(([ip, row]) => ({ ip, ...row })),
     }
@@ -97,17 +97,18 @@ export class FakeKernel implements Kernel {
     return this.host.sysctlOf(netns, `net.ipv6.conf.${name}.disable_ipv6`) === "0"
   }
 
-  observeEgress(): ObservedEgress | null {
+  observeEgress(scope: BridgeScope = "whole"): ObservedEgress | null {
     const host = this.host.namespaceAt(HOST_NAMESPACE)
     const bridge = host.links.get(EGRESS_BRIDGE_NAME)
+    const links = scope === "whole" ? portsOf(host, []) : []
     if (!bridge) {
-      const ports = portsOf(host, []).filter(isEgressPort)
+      const ports = links.filter(isEgressPort)
       return ports.length === 0 ? null : { bridge: MISSING_BRIDGE, ipv6Off: true, loopback: false, ports }
     }
     if (bridge.alias !== EGRESS_MARK) {
       throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: not ovl's`, { kind: "conflict" })
     }
-    const ports = portsOf(host, []).filter((port) => port.master === EGRESS_BRIDGE_NAME)
+    const ports = links.filter((port) => port.master === EGRESS_BRIDGE_NAME)
     const ipv6 = `net.ipv6.conf.${EGRESS_BRIDGE_NAME}`
     const ipv6Off = host.sysctls.get(`${ipv6}.disable_ipv6`) === "1"
     const takesRouters = !ipv6Off && host.sysctls.get(`${ipv6}.accept_ra`) !== "0"
@@ -327,6 +328,10 @@ export class FakeKernel implements Kernel {
     this.watching?.close()
     this.watching = new FakeKernelWatch(this.host)
     return this.watching
+  }
+
+  isWatched(): boolean {
+    return this.watching?.closed === false
   }
 
   private hostLinks(): FakeLink[] {

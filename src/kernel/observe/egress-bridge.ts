@@ -7,6 +7,7 @@ import {
   type ObservedEgress,
 } from "../../model/dataplane.ts"
 import { fdb, link, type NetlinkSocket } from "../../netlink/index.ts"
+import type { BridgeScope } from "../kernel.ts"
 import { readSysctl } from "../sysctl.ts"
 import { addressesOf, hasIpv6, namesOf, observedBridge, observedPorts, staticRows } from "./links.ts"
 
@@ -29,11 +30,11 @@ export const MISSING_BRIDGE: ObservedBridge = {
 }
 
 /** The egress bridge in the host's namespace, or its remaining ports; null if there is neither. */
-export function readEgress(socket: NetlinkSocket): ObservedEgress | null {
+export function readEgress(socket: NetlinkSocket, scope: BridgeScope): ObservedEgress | null {
   const bridge = link.get(socket, EGRESS_BRIDGE_NAME)
-  if (bridge === null) return readStrayPorts(socket)
+  if (bridge === null) return scope === "whole" ? readStrayPorts(socket) : null
   if (bridge.kind !== "bridge") return null
-  const ports = link.list(socket, { master: bridge.index })
+  const ports = scope === "whole" ? link.list(socket, { master: bridge.index }) : []
   const nameOf = namesOf([bridge, ...ports])
   const rows = ports.length > 0 ? fdb.list(socket, { bridge: bridge.index }) : []
   const ipv6 = hasIpv6(EGRESS_BRIDGE_NAME)

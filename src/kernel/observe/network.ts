@@ -11,6 +11,7 @@ import {
 } from "../../model/dataplane.ts"
 import { fdb, type Link, link, type NetlinkSocket, neigh } from "../../netlink/index.ts"
 import { activeBridgeFilters } from "../bridge-filters.ts"
+import type { BridgeScope } from "../kernel.ts"
 import { readSysctl } from "../sysctl.ts"
 import {
   type NameOf,
@@ -51,14 +52,17 @@ export function readPort(socket: NetlinkSocket, bridge: string, name: string, ma
   return observedPorts([one], staticRows(row === null ? [] : [row]), nameOf)[0]!
 }
 
-/** The whole state of a hidden namespace. */
-export function readNetwork(socket: NetlinkSocket, netns: NamespacePath): ObservedNetwork {
-  const links = link.list(socket)
+/** The state of a hidden namespace. */
+export function readNetwork(socket: NetlinkSocket, netns: NamespacePath, scope: BridgeScope): ObservedNetwork {
+  const isWhole = scope === "whole"
+  const links = isWhole
+    ? link.list(socket)
+    : ["lo", BRIDGE_NAME, VXLAN_NAME].flatMap((name) => link.get(socket, name) ?? [])
   const nameOf = namesOf(links)
   const loopback = links.find((one) => one.name === "lo")
   const bridge = links.find((one) => one.name === BRIDGE_NAME)
   const vxlan = links.find((one) => one.name === VXLAN_NAME)
-  const rows = links.length > 1 ? fdb.list(socket) : []
+  const rows = links.length > 1 ? fdb.list(socket, isWhole ? {} : { index: vxlan?.index }) : []
   const ports = links.filter((one) => one !== loopback && one !== bridge && one !== vxlan)
   const macs = staticRows(rows)
   const inside = withNamespace(netns, () => ({

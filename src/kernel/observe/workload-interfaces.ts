@@ -78,6 +78,8 @@ export class WorkloadInterfaces {
 
   /** Null if the namespace or the interface does not exist. */
   observe(ns: NamespacePath, ifname: string): ObservedInterface | null {
+    // What is read now may be newer than what is known, although no notification said so.
+    if (this.cache === null) this.known.delete(ns)
     if (this.cache === null || ns === HOST_NAMESPACE || isHiddenPath(ns)) return this.readOne(ns, ifname)
     if (!this.cache.has(ns)) this.cache.set(ns, this.interfacesOf(ns))
     const ends = this.cache.get(ns)
@@ -95,13 +97,13 @@ export class WorkloadInterfaces {
     const bytes = this.sockets.with(ns, ({ fd }) => dumpNamespace(fd))
     if (bytes === null) return undefined
     if (known && Buffer.compare(known.bytes, bytes) === 0) {
-      Object.assign(known, { version, looksLeft: WORKLOAD_REUSES_MAX - 1 })
+      Object.assign(known, { version, reusesLeft: WORKLOAD_REUSES_MAX - 1 })
       return known.interfaces
     }
-    const looksLeft = this.reads++ % WORKLOAD_REUSES_MAX
+    const reusesLeft = this.reads++ % WORKLOAD_REUSES_MAX
     const ends = interfacesOf(decodeNamespaceDump(bytes))
     if (this.known.size >= IDENTIFIED_NAMESPACES_MAX) this.known.clear()
-    this.known.set(ns, { bytes: bytes.slice(), interfaces: ends, version, reusesLeft: looksLeft })
+    this.known.set(ns, { bytes: bytes.slice(), interfaces: ends, version, reusesLeft })
     return ends
   }
 }

@@ -3,12 +3,12 @@
  * have a number (nsid) in the host's; unlike sockets inside them, they keep none alive. A notification that follows an
  * own write to the same namespace counts as caused by it.
  */
-import { closeSync } from "node:fs"
 import { isErrno } from "../../linux/errno.ts"
 import { close } from "../../linux/libc.ts"
 import { MountChanges } from "../../linux/mount-changes.ts"
 import { openNamespace } from "../../linux/namespaces.ts"
-import { HOST_NAMESPACE, type NamespacePath, NETNS_DIRECTORY, VXLAN_NAME } from "../../model/dataplane.ts"
+import { whenReadable } from "../../linux/readable.ts"
+import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
 import { link, type Notification, type NotificationKind, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
@@ -16,14 +16,11 @@ import { hasBridgeFilters } from "../bridge-filters.ts"
 import { usesOnlyNfTables } from "../firewall/iptables.ts"
 import { isHiddenPath, type NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
-import { readHostSysctls, inodeOf, openHiddenSysctl, readRulesText, readOpenSysctl } from "./polled-state.ts"
+import { HIDDEN_SYSCTLS, HOST_SYSCTLS, inodeOf, isPinnedByMount, OpenSysctls, readRulesText } from "./polled-state.ts"
 
 /** Notifications that name a device. */
 const DEVICE_KINDS: ReadonlySet<NotificationKind> = new Set(["link", "addr", "fdb", "sysctl"])
 const isNoEcho = () => false
-
-/** Files here are mount points of namespaces, never symbolic links. */
-const PINNED_BELOW = `${NETNS_DIRECTORY}/`
 
 interface FollowedNamespace {
   /** The host's number for it; null if there is no namespace at the path, or it has no number. */
@@ -31,9 +28,8 @@ interface FollowedNamespace {
   inode: number | null
   /** Index of its vxlan device; undefined until it is needed. */
   vxlan: number | null | undefined
-  sysctls: string
-  /** The descriptor from `openHiddenSysctl`. */
-  sysctlFd: number | null
+  /** Only of a hidden namespace. */
+  sysctls: OpenSysctls | null
   /** Changes with each notification about its links, addresses and routes. */
   version: number
 }
@@ -49,9 +45,11 @@ export class LinuxKernelWatch implements KernelWatch {
    */
   private rulesText: string | null
   private readonly followed = new Map<NamespacePath, FollowedNamespace>()
+  /** Those of `followed` that every `poll` compares; the others change only with a mount. */
+  private readonly polled = new Set<NamespacePath>()
   private readonly byNsid = new Map<number, NamespacePath[]>()
   private hostNsid: number | null = null
-  private hostSysctls: string
+  private host: { keys: string; sysctls: OpenSysctls }
   private bridgeFilters = hasBridgeFilters()
   /** Namespaces written to since the last `read`, and before it: some notifications arrive late. */
   private written = new Set<NamespacePath>()
@@ -60,6 +58,8 @@ export class LinuxKernelWatch implements KernelWatch {
   /** Changes read from the sockets before the next `read`. */
   private pending = noChanges()
   private versions = 0
+  private wake: (() => void) | null = null
+  private cancelWait: (() => void) | null = null
   private closed = false
 
   /** `remembered`: the sysctl keys that ovl has changed. */
@@ -67,19 +67,41 @@ export class LinuxKernelWatch implements KernelWatch {
     private readonly sockets: NamespaceSockets,
     private readonly remembered: () => readonly string[],
   ) {
-    this.hostSysctls = readHostSysctls(this.remembered())
+    this.host = this.openHostSysctls()
     this.rulesText = this.rules !== null && usesOnlyNfTables() ? null : readRulesText()
   }
 
+  get coversAllNamespaces(): boolean {
+    return !this.closed && this.route.allNamespaces
+  }
+
   follow(namespaces: ReadonlySet<NamespacePath>): void {
-    let changed = false
-    for (const path of this.followed.keys()) if (!namespaces.has(path)) changed = this.drop(path)
-    for (const path of namespaces) {
-      if (path === HOST_NAMESPACE || this.followed.has(path)) continue
-      this.followed.set(path, this.observe(path))
-      changed = true
-    }
-    if (changed) this.indexByNsid()
+    for (const path of this.followed.keys()) if (!namespaces.has(path)) this.drop(path)
+    for (const path of namespaces) if (path !== HOST_NAMESPACE && !this.followed.has(path)) this.add(path)
+  }
+
+  whenChanged(wake: () => void): void {
+    if (this.closed) return
+    this.wake = wake
+    this.wakeIfPending()
+    if (this.wake === null) return
+    this.cancelWait ??= whenReadable([this.route.fd, ...(this.rules ? [this.rules.fd] : [])], () => {
+      this.cancelWait = null
+      this.wakeNow()
+    })
+  }
+
+  /** A write needs two further reads, after which changes in its namespace count as those of others again. */
+  private wakeIfPending(): void {
+    const { byOthers, byUs, rules, eventsLost } = this.pending
+    const count = byOthers.size + byUs.size + this.written.size + this.writtenBefore.size
+    if (count > 0 || rules !== null || eventsLost) this.wakeNow()
+  }
+
+  private wakeNow(): void {
+    const { wake } = this
+    this.wake = null
+    wake?.()
   }
 
   read(): KernelChanges {
@@ -95,6 +117,7 @@ export class LinuxKernelWatch implements KernelWatch {
   /** Reads the waiting notifications, for the next `read` and for `versionOf`. */
   readPending(): void {
     this.readNotifications(isNoEcho)
+    this.wakeIfPending()
   }
 
   /**
@@ -128,6 +151,7 @@ export class LinuxKernelWatch implements KernelWatch {
       return run()
     } finally {
       this.readNotifications(isEcho)
+      this.wakeIfPending()
     }
   }
 
@@ -155,26 +179,36 @@ export class LinuxKernelWatch implements KernelWatch {
 
   poll(): KernelChanges {
     const byOthers = new Set<NamespacePath>()
-    // A pinned namespace is a mount, so without new mounts and unmounts the paths are unchanged.
+    const isHostChanged = this.pollHostSysctls()
+    if (isHostChanged) byOthers.add(HOST_NAMESPACE)
+    // Loading br_netfilter adds keys to every namespace.
+    const hasNewKeys = isHostChanged && hasBridgeFilters() !== this.bridgeFilters
+    if (hasNewKeys) this.bridgeFilters = !this.bridgeFilters
     const mounted = this.mounts.hasChanged()
-    for (const [path, before] of this.followed) {
-      const inode = mounted || !path.startsWith(PINNED_BELOW) ? inodeOf(path) : before.inode
-      const same = inode === before.inode
-      if (same && (inode === null || before.sysctls === readOpenSysctl(before.sysctlFd))) continue
+    for (const path of [...(mounted ? this.followed.keys() : this.polled)]) {
+      const { inode, sysctls } = this.followed.get(path)!
+      const isReplaced = (mounted || sysctls === null) && inodeOf(path) !== inode
+      if (!isReplaced && !(sysctls && (hasNewKeys || sysctls.haveChanged()))) continue
       byOthers.add(path)
       this.drop(path)
-      this.followed.set(path, this.observe(path))
+      this.add(path)
     }
-    const sysctls = readHostSysctls(this.remembered())
-    if (sysctls !== this.hostSysctls) byOthers.add(HOST_NAMESPACE)
-    if (!this.bridgeFilters && hasBridgeFilters()) {
-      this.bridgeFilters = true
-      for (const path of this.followed.keys()) if (isHiddenPath(path)) byOthers.add(path)
-    }
-    this.hostSysctls = sysctls
-    this.hostNsid = this.nsidOf("/proc/thread-self/ns/net", false)
-    this.indexByNsid()
+    this.hostNsid ??= this.nsidOf("/proc/thread-self/ns/net", false)
     return { byOthers, byUs: new Set(), rules: this.rulesDiffer() ? "others" : null, eventsLost: false }
+  }
+
+  /** True if they have changed. */
+  private pollHostSysctls(): boolean {
+    const { keys, sysctls } = this.host
+    if (keys === this.remembered().join() && !sysctls.haveChanged() && !sysctls.haveAppeared()) return false
+    this.host = this.openHostSysctls()
+    sysctls.close()
+    return true
+  }
+
+  private openHostSysctls(): { keys: string; sysctls: OpenSysctls } {
+    const remembered = this.remembered()
+    return { keys: remembered.join(), sysctls: new OpenSysctls(HOST_NAMESPACE, [...HOST_SYSCTLS, ...remembered]) }
   }
 
   /** Call it before the operations are applied, so that their notifications count as own ones. */
@@ -182,6 +216,8 @@ export class LinuxKernelWatch implements KernelWatch {
     for (const operation of operations) {
       this.written.add(operation.ns)
       if (operation.op === "veth-add") this.written.add(operation.peer.ns)
+      if (operation.op === "bridge-add" || operation.op === "vxlan-add")
+        this.followed.get(operation.ns)?.sysctls?.expire()
     }
   }
 
@@ -199,17 +235,33 @@ export class LinuxKernelWatch implements KernelWatch {
   close(): void {
     if (this.closed) return
     this.closed = true
+    this.wake = null
+    this.cancelWait?.()
+    this.host.sysctls.close()
     this.route.close()
     this.mounts.close()
     this.rules?.close()
     for (const path of this.followed.keys()) this.drop(path)
-    this.byNsid.clear()
   }
 
-  private drop(path: NamespacePath): boolean {
-    const fd = this.followed.get(path)?.sysctlFd ?? null
-    if (fd !== null) closeSync(fd)
-    return this.followed.delete(path)
+  private add(path: NamespacePath): void {
+    const inode = inodeOf(path)
+    const number = inode === null ? null : this.nsidOf(path, true)
+    const sysctls = inode !== null && isHiddenPath(path) ? new OpenSysctls(path, HIDDEN_SYSCTLS) : null
+    this.followed.set(path, { nsid: number, inode, vxlan: undefined, sysctls, version: ++this.versions })
+    if (sysctls !== null || !isPinnedByMount(path)) this.polled.add(path)
+    if (number !== null) this.byNsid.set(number, [...(this.byNsid.get(number) ?? []), path])
+  }
+
+  private drop(path: NamespacePath): void {
+    const { nsid: number, sysctls } = this.followed.get(path)!
+    sysctls?.close()
+    this.followed.delete(path)
+    this.polled.delete(path)
+    if (number === null) return
+    const others = this.byNsid.get(number)!.filter((other) => other !== path)
+    if (others.length > 0) this.byNsid.set(number, others)
+    else this.byNsid.delete(number)
   }
 
   private isHost(number: number | null): boolean {
@@ -233,30 +285,6 @@ export class LinuxKernelWatch implements KernelWatch {
     const followed = this.followed.get(path)!
     followed.vxlan ??= this.sockets.with(path, ({ socket }) => link.indexOf(socket, VXLAN_NAME))
     return followed.vxlan
-  }
-
-  private observe(path: NamespacePath): FollowedNamespace {
-    const inode = inodeOf(path)
-    const number = inode === null ? null : this.nsidOf(path, true)
-    const sysctlFd = inode === null ? null : openHiddenSysctl(path)
-    return {
-      nsid: number,
-      inode,
-      vxlan: undefined,
-      sysctls: readOpenSysctl(sysctlFd),
-      sysctlFd,
-      version: ++this.versions,
-    }
-  }
-
-  private indexByNsid(): void {
-    this.byNsid.clear()
-    for (const [path, { nsid: number }] of this.followed) {
-      if (number === null) continue
-      const paths = this.byNsid.get(number)
-      if (paths) paths.push(path)
-      else this.byNsid.set(number, [path])
-    }
   }
 
   /** Null if there is no namespace, or if it has no number and `give` is false. */

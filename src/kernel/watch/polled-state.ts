@@ -1,16 +1,24 @@
 /** State whose changes the kernel does not report: sysctls, pinned namespaces, and the rules of iptables-legacy. */
-import { openSync, readSync } from "node:fs"
+import { closeSync, existsSync, lstatSync, openSync, readSync } from "node:fs"
 import { isErrno } from "../../linux/errno.ts"
 import { namespaceId, withNamespace } from "../../linux/namespaces.ts"
-import { EGRESS_BRIDGE_NAME, type NamespacePath } from "../../model/dataplane.ts"
+import {
+  BRIDGE_NAME,
+  EGRESS_BRIDGE_NAME,
+  HOST_NAMESPACE,
+  type NamespacePath,
+  VXLAN_NAME,
+} from "../../model/dataplane.ts"
+import { BRIDGE_FILTER_KEYS } from "../bridge-filters.ts"
 import { hasIptables, saveRules } from "../firewall/iptables.ts"
-import { isHiddenPath } from "../namespace-sockets.ts"
 import { EGRESS_ACCEPT_RA_KEY, ROUTE_LOCALNET_KEY } from "../observe/egress-bridge.ts"
-import { readSysctl, sysctlPath } from "../sysctl.ts"
+import { sysctlPath } from "../sysctl.ts"
 
-/** The default for new devices in a hidden namespace. */
-const HIDDEN_SYSCTL = "net.ipv6.conf.default.disable_ipv6"
-const HOST_SYSCTLS = [
+export const HIDDEN_SYSCTLS = [
+  ...["default", BRIDGE_NAME, VXLAN_NAME].map((device) => `net.ipv6.conf.${device}.disable_ipv6`),
+  ...BRIDGE_FILTER_KEYS,
+]
+export const HOST_SYSCTLS = [
   "net.ipv4.ip_forward",
   `net.ipv4.conf.${EGRESS_BRIDGE_NAME}.forwarding`,
   `net.ipv6.conf.${EGRESS_BRIDGE_NAME}.disable_ipv6`,
@@ -23,11 +31,6 @@ const HOST_SYSCTLS = [
 
 /** More than the text of a switch. */
 const SYSCTL_TEXT_BYTES = 16
-
-/** In the host's namespace; `remembered` are the keys that ovl has changed. */
-export function readHostSysctls(remembered: readonly string[]): string {
-  return [...HOST_SYSCTLS, ...remembered].map((key) => readSysctl(key)).join()
-}
 
 /** All rules without counters and comments, which change by themselves; empty without iptables. */
 export function readRulesText(): string {
@@ -43,29 +46,66 @@ export function readRulesText(): string {
 }
 
 /**
- * Opens HIDDEN_SYSCTL of a hidden namespace for `readOpenSysctl`; null for other namespaces and missing ones. The
- * caller closes the descriptor, which does not keep the namespace alive. It is opened once and read many times: looking
- * up a path below /proc/sys/net in one namespace after another takes a hundred times as long as reading.
+ * Sysctls of one namespace, opened once and read many times: on a host with many namespaces, looking up a path below
+ * /proc/sys/net takes a hundred times as long as reading. The descriptors do not keep the namespace alive.
  */
-export function openHiddenSysctl(path: NamespacePath): number | null {
-  if (!isHiddenPath(path)) return null
-  try {
-    return withNamespace(path, () => openSync(sysctlPath(HIDDEN_SYSCTL), "r"))
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ENOTDIR", "ESRCH", "EINVAL", "ENOTTY")) return null
-    throw error
+export class OpenSysctls {
+  readonly #open: { fd: number; value: string }[] = []
+  /** Paths of the keys that did not exist. */
+  readonly #missing: string[] = []
+  #expired = false
+
+  constructor(ns: NamespacePath, keys: readonly string[]) {
+    const openAll = () => {
+      for (const key of keys) this.#openOne(sysctlPath(key))
+    }
+    try {
+      if (ns === HOST_NAMESPACE) openAll()
+      else withNamespace(ns, openAll)
+    } catch (error) {
+      this.close()
+      if (!isErrno(error, "ENOENT", "ENOTDIR", "ESRCH", "EINVAL", "ENOTTY")) throw error
+    }
+  }
+
+  /** True if a value has changed since it was opened, or its device is gone. */
+  haveChanged(): boolean {
+    return this.#expired || this.#open.some(({ fd, value }) => readOpenSysctl(fd) !== value)
+  }
+
+  /** Call when a device is added whose keys may have been missing: they count as changed from now on. */
+  expire(): void {
+    this.#expired = true
+  }
+
+  /** True if a key that was missing exists by now. Call it inside the namespace. */
+  haveAppeared(): boolean {
+    return this.#missing.some((path) => existsSync(path))
+  }
+
+  close(): void {
+    for (const { fd } of this.#open.splice(0)) closeSync(fd)
+  }
+
+  #openOne(path: string): void {
+    try {
+      const fd = openSync(path, "r")
+      this.#open.push({ fd, value: readOpenSysctl(fd) })
+    } catch (error) {
+      if (!isErrno(error, "ENOENT")) throw error
+      this.#missing.push(path)
+    }
   }
 }
 
 const sysctlText = Buffer.alloc(SYSCTL_TEXT_BYTES)
 
 /** Empty if there is no value. */
-export function readOpenSysctl(fd: number | null): string {
-  if (fd === null) return ""
+function readOpenSysctl(fd: number): string {
   try {
     return sysctlText.toString("latin1", 0, readSync(fd, sysctlText, 0, SYSCTL_TEXT_BYTES, 0))
   } catch (error) {
-    // The namespace is gone.
+    // The device or the namespace is gone.
     if (isErrno(error, "ENOENT", "EINVAL", "EIO")) return ""
     throw error
   }
@@ -78,5 +118,15 @@ export function inodeOf(path: NamespacePath): number | null {
   } catch (error) {
     if (isErrno(error, "ENOENT", "ENOTDIR", "ESRCH")) return null
     throw error
+  }
+}
+
+/** True if the path leads to the same namespace until something is mounted or unmounted. */
+export function isPinnedByMount(path: NamespacePath): boolean {
+  try {
+    // Paths below /proc end with their process.
+    return !path.startsWith("/proc/") && !lstatSync(path).isSymbolicLink()
+  } catch {
+    return false
   }
 }

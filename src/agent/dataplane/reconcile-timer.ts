@@ -1,0 +1,61 @@
+/** Decides when the node is compared next, and whether by a reconcile or by a scrub. */
+import type { Clock } from "../../base/clock.ts"
+import { cpuMsSince, type Scrubber } from "./scrubber.ts"
+
+/** Time between two comparisons, and after a reconcile that failed. */
+export const RECONCILE_INTERVAL_MS = 10_000
+const RECONCILE_RETRY_MS = 1_000
+
+export interface ReconcileTimerOptions {
+  clock: Clock
+  scrubber: Pick<Scrubber, "start">
+  /** False while changes may go unreported, or something is known to be wrong. */
+  isScrubEnough: () => boolean
+  /** Must call `measure`. */
+  reconcile: () => void
+}
+
+export class ReconcileTimer {
+  readonly #o: ReconcileTimerOptions
+  /** End and processor time of the last reconcile or scrub; null before the first. */
+  last: { at: string; cpuMs: number } | null = null
+  #reconcileRequested = false
+  #cancel: () => void = () => {}
+
+  constructor(options: ReconcileTimerOptions) {
+    this.#o = options
+  }
+
+  /** Runs a reconcile, which returns whether it succeeded, and starts the interval again. */
+  measure(reconcile: () => boolean): void {
+    this.#cancel()
+    this.#reconcileRequested = false
+    const before = process.cpuUsage()
+    const succeeded = reconcile()
+    this.#finished(cpuMsSince(before), succeeded ? RECONCILE_INTERVAL_MS : RECONCILE_RETRY_MS)
+  }
+
+  /** Makes the next comparison a reconcile. */
+  requestReconcile(): void {
+    this.#reconcileRequested = true
+  }
+
+  close(): void {
+    this.#cancel()
+  }
+
+  #finished(cpuMs: number, nextMs: number): void {
+    const { clock } = this.#o
+    this.last = { at: new Date(clock.now()).toISOString(), cpuMs }
+    this.#cancel = clock.after(nextMs, () => this.#compare())
+  }
+
+  #compare(): void {
+    const { scrubber, isScrubEnough, reconcile } = this.#o
+    if (this.#reconcileRequested || !isScrubEnough()) return reconcile()
+    this.#cancel = scrubber.start(({ matches, cpuMs }) => {
+      if (matches) this.#finished(cpuMs, RECONCILE_INTERVAL_MS)
+      else reconcile()
+    })
+  }
+}
