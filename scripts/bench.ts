@@ -1,7 +1,7 @@
 /**
  * Runs the benchmarks. Each figure stands beside a reference measured in the same run.
  *
- *     bun scripts/bench.ts [NAME...] [--json] [--profile] [--long] [--write-docs]
+ *     bun scripts/bench.ts [NAME...] [--json] [--profile] [--long] [--released] [--write-docs]
  *
  * Runs all benchmarks unless names are given. The exit status is 1 only if a measurement failed, not if a goal was missed. A new
  * benchmark is a file in scripts/bench/ and a line below.
@@ -9,8 +9,10 @@
 import { existsSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { parseArgs } from "node:util"
+import { releasedProgram } from "../test/compat/released.ts"
 import { attach } from "./bench/attach.ts"
-import type { Benchmark, Context, Row } from "./bench/benchmark.ts"
+import type { Benchmark, Context } from "./bench/benchmark.ts"
+import { compare, ROUNDS } from "./bench/compare.ts"
 import { daemon } from "./bench/daemon.ts"
 import { dns } from "./bench/dns.ts"
 import { firstPing } from "./bench/first-ping.ts"
@@ -30,7 +32,7 @@ import { replicatedFailover } from "./bench/replicated/failover.ts"
 import { replicatedFollowers } from "./bench/replicated/followers.ts"
 import { replicatedGet } from "./bench/replicated/get.ts"
 import { replicatedPut } from "./bench/replicated/put.ts"
-import { describeHost, textTable, thisHost, writeTable } from "./bench/report.ts"
+import { type Cells, comparisonCells, describeHost, resultCells, textTable, thisHost, writeTable } from "./bench/report.ts"
 import { scaleHost } from "./bench/scale/host.ts"
 import { scaleJoin } from "./bench/scale/join.ts"
 import { throughput } from "./bench/throughput.ts"
@@ -50,11 +52,14 @@ const REPLICATED = [
   replicatedDark,
 ]
 const BENCHMARKS: Benchmark[] = [...OVERLAY, ...SCALE, ...STORE, ...REPLICATED]
+/** The benchmarks with tracked figures. */
+const TRACKED: Benchmark[] = [attach, ...SCALE, kvPut, replicatedPut, replicatedCatchUp, daemon, lab]
 
-const USAGE = `usage: bench.ts [NAME...] [--json] [--profile] [--long] [--write-docs]
+const USAGE = `usage: bench.ts [NAME...] [--json] [--profile] [--long] [--released] [--write-docs]
   --json          one JSON document on stdout
   --profile       also print where time and memory are spent, if the benchmark supports it
   --long          full length: 50 failovers, 10 minutes of load, 60 s without servers
+  --released      compares the released build with this one, ${ROUNDS} rounds in turn
   --write-docs    writes the table to docs/benchmarks.md
 ${BENCHMARKS.map(({ name, summary }) => `  ${name.padEnd(20)}  ${summary}`).join("\n")}`
 
@@ -69,14 +74,16 @@ function readArguments() {
         json: { type: "boolean", default: false },
         profile: { type: "boolean", default: false },
         long: { type: "boolean", default: false },
+        released: { type: "boolean", default: false },
         "write-docs": { type: "boolean", default: false },
         help: { type: "boolean", default: false },
       },
     })
-    const unknown = positionals.filter((name) => !BENCHMARKS.some((each) => each.name === name))
+    const offered = values.released ? TRACKED : BENCHMARKS
+    const unknown = positionals.filter((name) => !offered.some((each) => each.name === name))
     if (unknown.length > 0) throw new UsageError(`unknown benchmark ${unknown.join(", ")}`)
-    const chosen = BENCHMARKS.filter(({ name }) => positionals.length === 0 || positionals.includes(name))
-    if (values["write-docs"] && chosen.length < BENCHMARKS.length)
+    const chosen = offered.filter(({ name }) => positionals.length === 0 || positionals.includes(name))
+    if (values["write-docs"] && chosen.length < offered.length)
       throw new UsageError("--write-docs requires all benchmarks, so that the table is one run")
     return { ...values, chosen }
   } catch (error) {
@@ -84,17 +91,18 @@ function readArguments() {
   }
 }
 
-async function runAll(
+/** Continues after a benchmark that fails. */
+async function runAll<Row>(
   chosen: readonly Benchmark[],
-  options: Pick<Context, "profile" | "long">,
+  measure: (benchmark: Benchmark) => Promise<Row[]>,
 ): Promise<{ rows: Row[]; failed: string[] }> {
   const rows: Row[] = []
   const failed: string[] = []
-  const context: Context = { ...options, say: (line) => console.error(line) }
-  for (const { name, summary, run } of chosen) {
+  for (const benchmark of chosen) {
+    const { name, summary } = benchmark
     console.error(`bench: ${name}: ${summary}`)
     try {
-      rows.push(...(await run(context)))
+      rows.push(...(await measure(benchmark)))
     } catch (error) {
       failed.push(name)
       console.error(`bench: ${name}: ${error instanceof Error ? error.message : error}`)
@@ -103,8 +111,30 @@ async function runAll(
   return { rows, failed }
 }
 
+interface Results {
+  rows: unknown[]
+  failed: string[]
+  cells: Cells
+  /** Names the table in docs/benchmarks.md. */
+  mark: string
+  method: string
+}
+
+async function besideReferences(chosen: readonly Benchmark[], context: Context): Promise<Results> {
+  const { rows, failed } = await runAll(chosen, ({ run }) => run(context))
+  return { rows, failed, cells: resultCells(rows), mark: "bench", method: "Medians of one run of `make bench`." }
+}
+
+async function besideReleased(chosen: readonly Benchmark[], context: Context): Promise<Results> {
+  const program = releasedProgram()
+  if ("missing" in program) throw new Error(program.missing)
+  const { rows, failed } = await runAll(chosen, (benchmark) => compare(benchmark, context, program.path))
+  const method = `Of ${ROUNDS} rounds, each row shows the one with the lowest gain.`
+  return { rows, failed, cells: comparisonCells(rows), mark: "released", method }
+}
+
 async function main(): Promise<number> {
-  const { chosen, help, json, profile, long, ...options } = readArguments()
+  const { chosen, help, json, profile, long, released, ...options } = readArguments()
   if (help) {
     console.log(USAGE)
     return 0
@@ -117,12 +147,13 @@ async function main(): Promise<number> {
     console.error("bench: dist/ovl is missing\nhint: make build")
     return 1
   }
-  const { rows, failed } = await runAll(chosen, { profile, long })
+  const context: Context = { profile, long, trackedOnly: released, say: (line) => console.error(line) }
+  const { rows, failed, cells, mark, method } = await (released ? besideReleased : besideReferences)(chosen, context)
   const host = thisHost()
   const date = new Date().toISOString().slice(0, 10)
   if (json) console.log(JSON.stringify({ date, host, rows, failed }, null, 2))
-  else console.log(`${textTable(rows)}\n\n${describeHost(host)}`)
-  if (options["write-docs"] && failed.length === 0) writeTable(join(ROOT, "docs/benchmarks.md"), rows, host, date)
+  else console.log(`${textTable(cells)}\n\n${describeHost(host)}`)
+  if (options["write-docs"] && failed.length === 0) writeTable(join(ROOT, "docs/benchmarks.md"), mark, cells, `Measured on ${date}: ${describeHost(host)}. ${method}`)
   return failed.length === 0 ? 0 : 1
 }
 

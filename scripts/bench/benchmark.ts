@@ -17,6 +17,17 @@ export interface Row {
   reached: boolean
   /** All measured values for programs, with the unit in the name (`ovlMs`). */
   figures: Record<string, number>
+  /** The figures that `--released` compares between builds. */
+  tracked?: TrackedFigure[]
+}
+
+export interface TrackedFigure {
+  /** The same text in every run. */
+  what: string
+  value: number
+  /** `ms`, `/s`. */
+  unit: string
+  better: "lower" | "higher"
 }
 
 export interface Context {
@@ -26,6 +37,8 @@ export interface Context {
   profile: boolean
   /** Full length; rows contain the actual length. */
   long: boolean
+  /** Only tracked figures are read, so references and other rows may be left out. */
+  trackedOnly: boolean
 }
 
 export interface Benchmark {

@@ -11,8 +11,8 @@ const START_TIMEOUT_MS = 15_000
 const IDLE_MS = 10_000
 const SETTLE_MS = 2_000
 const WORKLOADS = 20
-const GOAL_START_MS = 400
-const GOAL_MEBIBYTES = 90
+const GOAL_START_MS = 150
+const GOAL_MEBIBYTES = 60
 /** dockerd, containerd and etcd together, idle; and dockerd from its start to its answer. */
 const DOCKER_MEBIBYTES = 138
 const DOCKER_START_MS = [480, 630] as const
@@ -88,6 +88,7 @@ function startRow(fresh: number[], again: number[]): Row {
     comparison: `${(DOCKER_START_MS[0] / ms).toFixed(1)}-${(DOCKER_START_MS[1] / ms).toFixed(1)} x`,
     goal: `under ${GOAL_START_MS} ms`,
     reached: ms < GOAL_START_MS,
+    tracked: [{ what: "daemon: from start to its first answer", value: ms, unit: "ms", better: "lower" }],
     figures: { ovlNewDataMs: first, ovlOldDataMs: resumed, recordedMs: DOCKER_START_MS[0] },
   }
 }
@@ -99,8 +100,9 @@ function memoryRow(idle: Memory, busy: Memory): Row {
     ovl: `${Math.round(idle.resident)} / ${Math.round(busy.resident)} MiB (${Math.round(idle.anonymous)} / ${Math.round(busy.anonymous)} of its own)`,
     reference: `${DOCKER_MEBIBYTES} MiB: dockerd, containerd, etcd (recorded)`,
     comparison: `${(most / DOCKER_MEBIBYTES).toFixed(2)}`,
-    goal: `under ${GOAL_MEBIBYTES} MB`,
-    reached: most * 1.048576 < GOAL_MEBIBYTES,
+    goal: `under ${GOAL_MEBIBYTES} MiB when idle`,
+    reached: idle.resident < GOAL_MEBIBYTES,
+    tracked: [{ what: "daemon: resident memory, idle", value: idle.resident, unit: "MiB", better: "lower" }],
     figures: {
       idleMebibytes: idle.resident,
       idleAnonymousMebibytes: idle.anonymous,

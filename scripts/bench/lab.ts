@@ -5,7 +5,7 @@ import type { Benchmark, Row } from "./benchmark.ts"
 import { median, timed } from "./statistics.ts"
 
 const ROUNDS = 3
-const GOAL_SECONDS = 5
+const GOAL_SECONDS = 1
 const TIMEOUT_MS = 60_000
 
 async function run(): Promise<Row[]> {
@@ -38,12 +38,13 @@ function row(ups: number[], verifies: number[]): Row {
   const both = median(ups.map((one, i) => one + verifies[i]!))
   return {
     what: "`ovl lab up` from nothing to verified",
-    ovl: `${both.toFixed(1)} s (up ${up.toFixed(1)}, verify ${verify.toFixed(1)})`,
+    ovl: `${both.toFixed(2)} s (up ${up.toFixed(2)}, verify ${verify.toFixed(2)})`,
     reference: "-",
     comparison: "-",
     goal: `under ${GOAL_SECONDS} s`,
     reached: both < GOAL_SECONDS,
     figures: { ovlSeconds: both, upSeconds: up, verifySeconds: verify },
+    tracked: [{ what: "`ovl lab up`, verified", value: both, unit: "s", better: "lower" }],
   }
 }
 

@@ -1,11 +1,11 @@
 /** Prints benchmark results as a table, for the terminal and for docs/benchmarks.md, with the hardware. */
 import { readFileSync, writeFileSync } from "node:fs"
 import { cpus, release } from "node:os"
-import type { Row } from "./benchmark.ts"
+import type { Row, TrackedFigure } from "./benchmark.ts"
+import { type Comparison, gain } from "./compare.ts"
 
-const START = "<!-- bench:start -->"
-const END = "<!-- bench:end -->"
-const HEADINGS = ["what", "ovl", "beside it", "compared", "to reach", ""]
+/** The lines of a table, the headings first. */
+export type Cells = string[][]
 
 export interface Host {
   cpu: string
@@ -22,34 +22,39 @@ export function describeHost({ cpu, cores, kernel }: Host): string {
   return `${cpu}, ${cores} cores, Linux ${kernel}`
 }
 
-function cells(row: Row): string[] {
-  return [row.what, row.ovl, row.reference, row.comparison, row.goal, row.reached ? "reached" : "missed"]
+export function resultCells(rows: readonly Row[]): Cells {
+  return [
+    ["what", "ovl", "beside it", "compared", "to reach", ""],
+    ...rows.map((row) => [row.what, row.ovl, row.reference, row.comparison, row.goal, row.reached ? "reached" : "missed"]),
+  ]
 }
 
-export function textTable(rows: readonly Row[]): string {
-  const table = [HEADINGS, ...rows.map(cells)]
-  const widths = HEADINGS.map((_, column) => Math.max(...table.map((line) => line[column]!.length)))
-  return table
-    .map((line) =>
-      line
-        .map((cell, i) => cell.padEnd(widths[i]!))
-        .join("  ")
-        .trimEnd(),
-    )
-    .join("\n")
+export function comparisonCells(comparisons: readonly Comparison[]): Cells {
+  return [
+    ["what", "released build", "this build", "gain"],
+    ...comparisons.map((each) => [each.current.what, figureText(each.released), figureText(each.current), `${gain(each).toFixed(2)} x`]),
+  ]
 }
 
-export function markdownTable(rows: readonly Row[]): string {
-  const table = [HEADINGS, HEADINGS.map(() => "---"), ...rows.map(cells)]
-  return table.map((line) => `| ${line.join(" | ")} |`).join("\n")
+function figureText({ value, unit }: TrackedFigure): string {
+  return `${value.toLocaleString("en-US", { maximumSignificantDigits: 3 })}${unit.startsWith("/") ? "" : " "}${unit}`
 }
 
-/** Replaces the table between the two marks of a page. Throws if they are missing. */
-export function writeTable(path: string, rows: readonly Row[], host: Host, date: string): void {
+export function textTable(table: Cells): string {
+  const widths = table[0]!.map((_, column) => Math.max(...table.map((line) => line[column]!.length)))
+  const padded = (line: string[]) => line.map((cell, column) => cell.padEnd(widths[column]!))
+  return table.map((line) => padded(line).join("  ").trimEnd()).join("\n")
+}
+
+function markdownTable([headings = [], ...lines]: Cells): string {
+  return [headings, headings.map(() => "---"), ...lines].map((line) => `| ${line.join(" | ")} |`).join("\n")
+}
+
+/** Replaces the text between `<!-- MARK:start -->` and `<!-- MARK:end -->` of a page. Throws if they are missing. */
+export function writeTable(path: string, mark: string, table: Cells, caption: string): void {
+  const [startMark, endMark] = [`<!-- ${mark}:start -->`, `<!-- ${mark}:end -->`]
   const text = readFileSync(path, "utf8")
-  const [start, end] = [text.indexOf(START), text.indexOf(END)]
-  if (start < 0 || end < start) throw new Error(`${path}: ${START} and ${END} are missing`)
-  const measured = `Measured on ${date}: ${describeHost(host)}. Medians of one run of \`make bench\`.`
-  const block = `${START}\n${markdownTable(rows)}\n\n${measured}\n`
-  writeFileSync(path, text.slice(0, start) + block + text.slice(end))
+  const [start, end] = [text.indexOf(startMark), text.indexOf(endMark)]
+  if (start < 0 || end < start) throw new Error(`${path}: ${startMark} and ${endMark} are missing`)
+  writeFileSync(path, `${text.slice(0, start)}${startMark}\n${markdownTable(table)}\n\n${caption}\n${text.slice(end)}`)
 }
