@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos sim sim-mutants powercut vm soak check reference build install dist dist-test clean install-deps
+.PHONY: help lab test bench chaos sim sim-mutants powercut vm soak check reference build install dist dist-test firewalls clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -32,6 +32,7 @@ help:
 	@echo "make install        install dist/ovl to PREFIX/bin (default /usr/local), below DESTDIR (root)"
 	@echo "make dist           build packages in dist: Debian, npm, tarball; ARGS='--only x64'"
 	@echo "make dist-test      install, upgrade and remove the packages in a Debian system of their own (root)"
+	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
 	@echo "make clean          remove build products, labs and processes"
 	@echo "make install-deps   only install missing packages"
 
@@ -57,6 +58,13 @@ dist-test:
 	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/debian-package
+
+firewalls:
+	$(call need-root,network namespaces and firewall rules)
+	@$(INSTALL) test
+	@sh scripts/unpack-packages.sh .cache/firewalls ufw firewalld dbus-daemon
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/test.ts test/long/firewalls
 
 lab:
 	$(call need-root,network namespaces$(comma) links and firewall rules)

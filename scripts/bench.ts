@@ -32,7 +32,15 @@ import { replicatedFailover } from "./bench/replicated/failover.ts"
 import { replicatedFollowers } from "./bench/replicated/followers.ts"
 import { replicatedGet } from "./bench/replicated/get.ts"
 import { replicatedPut } from "./bench/replicated/put.ts"
-import { type Cells, comparisonCells, describeHost, resultCells, textTable, thisHost, writeTable } from "./bench/report.ts"
+import {
+  type Cells,
+  comparisonCells,
+  describeHost,
+  resultCells,
+  textTable,
+  thisHost,
+  writeTable,
+} from "./bench/report.ts"
 import { scaleHost } from "./bench/scale/host.ts"
 import { scaleJoin } from "./bench/scale/join.ts"
 import { throughput } from "./bench/throughput.ts"
@@ -153,7 +161,8 @@ async function main(): Promise<number> {
   const date = new Date().toISOString().slice(0, 10)
   if (json) console.log(JSON.stringify({ date, host, rows, failed }, null, 2))
   else console.log(`${textTable(cells)}\n\n${describeHost(host)}`)
-  if (options["write-docs"] && failed.length === 0) writeTable(join(ROOT, "docs/benchmarks.md"), mark, cells, `Measured on ${date}: ${describeHost(host)}. ${method}`)
+  if (options["write-docs"] && failed.length === 0)
+    writeTable(join(ROOT, "docs/benchmarks.md"), mark, cells, `Measured on ${date}: ${describeHost(host)}. ${method}`)
   return failed.length === 0 ? 0 : 1
 }
 

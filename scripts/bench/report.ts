@@ -25,14 +25,26 @@ export function describeHost({ cpu, cores, kernel }: Host): string {
 export function resultCells(rows: readonly Row[]): Cells {
   return [
     ["what", "ovl", "beside it", "compared", "to reach", ""],
-    ...rows.map((row) => [row.what, row.ovl, row.reference, row.comparison, row.goal, row.reached ? "reached" : "missed"]),
+    ...rows.map((row) => [
+      row.what,
+      row.ovl,
+      row.reference,
+      row.comparison,
+      row.goal,
+      row.reached ? "reached" : "missed",
+    ]),
   ]
 }
 
 export function comparisonCells(comparisons: readonly Comparison[]): Cells {
   return [
     ["what", "released build", "this build", "gain"],
-    ...comparisons.map((each) => [each.current.what, figureText(each.released), figureText(each.current), `${gain(each).toFixed(2)} x`]),
+    ...comparisons.map((each) => [
+      each.current.what,
+      figureText(each.released),
+      figureText(each.current),
+      `${gain(each).toFixed(2)} x`,
+    ]),
   ]
 }
 

@@ -87,6 +87,9 @@ test("INPUT policy DROP is a warning unless a rule may accept VXLAN", () => {
   expect(of("ufw")[0]!.hint).toBe("ufw allow 4789/udp && ufw allow 8300/tcp")
   expect(of(null, "-A INPUT -p udp -m udp --dport 4789 -j ACCEPT")).toEqual([])
   expect(of(null, "-A INPUT -s 192.168.1.0/24 -j ACCEPT")).toEqual([])
+  const acceptsAll = [":ufw-user-limit-accept - [0:0]", "-A ufw-user-limit-accept -j ACCEPT"]
+  expect(of("ufw", ...acceptsAll, "-A INPUT -p tcp -m tcp --dport 22 -j ufw-user-limit-accept")).toHaveLength(1)
+  expect(of("ufw", ...acceptsAll, "-A INPUT -j ufw-user-limit-accept")).toEqual([])
 })
 
 test("FORWARD: policy DROP is fine, a DROP rule before ovl's chain is not", () => {

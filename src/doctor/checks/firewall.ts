@@ -56,8 +56,8 @@ export function vxlanFindings(tables: SavedTables, manager: string | null): Find
         if (dropsVxlan(rule)) found.push(droppedBy(`iptables -t ${table} -A ${chain} ${rule}`, rule))
     }
   const filter = tables.get("filter")
-  const rules = [...(filter?.chains ?? [])].flatMap(([chain, each]) => (chain.startsWith(CHAIN_PREFIX) ? [] : each))
-  if (found.length === 0 && filter?.policies.get("INPUT") !== "ACCEPT" && filter && !rules.some(mayAcceptVxlan))
+  const dropsByPolicy = filter !== undefined && filter.policies.get("INPUT") !== "ACCEPT"
+  if (found.length === 0 && dropsByPolicy && !inputMayAcceptVxlan(filter.chains))
     found.push(
       warning(
         `INPUT drops what no rule accepts, and no rule accepts UDP port ${VXLAN_PORT}`,
@@ -90,9 +90,19 @@ function namesVxlan(rule: string): boolean {
   })
 }
 
-/** Whether the rule accepts VXLAN, or is broad enough that it may. */
-function mayAcceptVxlan(rule: string): boolean {
-  if (targetOf(rule) !== "ACCEPT" || /-i lo\b/.test(rule)) return false
+/** Follows the jumps from INPUT. Other chains do not count: ufw has some that accept everything. */
+function inputMayAcceptVxlan(chains: ReadonlyMap<string, readonly string[]>): boolean {
+  const reached = new Set(["INPUT"])
+  for (const chain of reached) {
+    if (chain.startsWith(CHAIN_PREFIX)) continue
+    for (const rule of chains.get(chain) ?? []) if (mayMatchVxlan(rule)) reached.add(targetOf(rule))
+  }
+  return reached.has("ACCEPT")
+}
+
+/** Whether the rule names VXLAN, or is broad enough that it may match it. */
+function mayMatchVxlan(rule: string): boolean {
+  if (/-i lo\b/.test(rule)) return false
   if (namesVxlan(rule)) return true
   const isNarrow = /(--dport|--sport|--ctstate|--state|-p (tcp|icmp|6|1|ipv6-icmp)\b|--icmp-type|--pkt-type|-d )/.test(
     rule,

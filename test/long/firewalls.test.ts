@@ -1,0 +1,139 @@
+/**
+ * ovl beside the real firewalls of Debian, each started before and after it: workloads keep their traffic, the number of
+ * ovl's rules stays the same for a minute, and `ovl down` leaves none. `make firewalls` unpacks ufw and firewalld first.
+ */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { join } from "node:path"
+import { ROOT } from "../../scripts/compile.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { DockerHost } from "../support/docker-host.ts"
+import { until } from "../support/machine.ts"
+import { NATIVE_RULES } from "../support/native-rules.ts"
+import { describeAsRoot } from "../support/netns.ts"
+
+const PACKAGES = join(ROOT, ".cache/firewalls")
+const OBSERVED_MS = 60_000
+const TIMEOUT_MS = 240_000
+/** Gives a host its own /usr and /etc, with the unpacked packages in them. */
+const MOUNT_PACKAGES = `set -e
+for dir in usr etc; do
+  mkdir -p /run/upper/$dir /run/scratch/$dir
+  mount -t overlay -o lowerdir=${PACKAGES}/$dir:/$dir,upperdir=/run/upper/$dir,workdir=/run/scratch/$dir packages /$dir
+done
+mount -t tmpfs log /var/log`
+const FILTER_RULES = "iptables -P FORWARD DROP; iptables -I INPUT -s 198.51.100.1 -j DROP"
+
+interface Firewall {
+  name: string
+  /** A script that runs before ovl in either order. */
+  setup?: string
+  start: (node: TestNode) => unknown
+  /** Matches the commands in the hints of `ovl doctor` that open this firewall. */
+  remedy?: RegExp
+}
+
+const engines: DockerHost[] = []
+
+const FIREWALLS: Firewall[] = [
+  { name: "iptables-nft", start: ({ machine }) => machine.sh(FILTER_RULES) },
+  {
+    name: "iptables-legacy",
+    setup: `for tool in ip{,6}tables{,-save,-restore}; do ln -sf xtables-legacy-multi /usr/sbin/$tool; done`,
+    start: ({ machine }) => machine.sh(FILTER_RULES),
+  },
+  { name: "native", start: ({ machine }) => machine.run("nft -f -", { input: NATIVE_RULES }) },
+  {
+    name: "ufw",
+    setup: "cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw",
+    start: ({ machine }) => machine.run("ufw --force enable", { timeoutMs: TIMEOUT_MS }),
+    remedy: /ufw allow [\w/]+/g,
+  },
+  {
+    name: "firewalld",
+    // The unpacked polkit is not configured. Without it, firewalld accepts the commands of root.
+    setup: `mkdir -p /run/dbus; rm /usr/share/dbus-1/system-services/org.freedesktop.PolicyKit1.service
+      id messagebus || useradd --system --no-log-init messagebus`,
+    start: async ({ machine }) => {
+      await machine.start("dbus-daemon --system --nofork --nopidfile --print-address").waitForOutput("unix:")
+      machine.start("firewalld --nofork --nopid")
+      await until(
+        () => machine.try("firewall-cmd --state", { timeoutMs: TIMEOUT_MS }).status === 0,
+        "firewalld runs",
+        TIMEOUT_MS,
+      )
+    },
+    remedy: /firewall-cmd .*/g,
+  },
+  {
+    name: "docker",
+    start: (node) => {
+      const engine = new DockerHost(node)
+      engines.push(engine)
+      return engine.start()
+    },
+  },
+]
+
+/** The rules in ovl's chains and the jumps to them, in both backends. */
+function ruleCount({ machine }: TestNode): number {
+  const { nftables } = machine.json<{ nftables: { rule?: object }[] }>("nft -j list ruleset")
+  const rules = nftables.flatMap(({ rule }) => (rule ? [JSON.stringify(rule)] : []))
+  const legacy = machine.run("iptables-legacy-save").split("\n")
+  return [...rules, ...legacy].filter((rule) => /OVL-|"table":"ovl/.test(rule)).length
+}
+
+function hasTraffic(node: TestNode): boolean {
+  return ["peer", OUTSIDE].every((to) => node.try(`exec ${node.name} ping -c 1 -W 2 ${to}`).status === 0)
+}
+
+describeAsRoot("beside other firewalls", () => {
+  let cluster: TestCluster
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["server"] })
+    cluster.node("server").ovl("network create red")
+    cluster.node("server").ovl("run -d --network red --name peer")
+  })
+  afterAll(async () => {
+    for (const engine of engines) await engine.close()
+    await cluster.close()
+  })
+
+  const startBoth = async ({ name, setup, start, remedy }: Firewall, order: string) => {
+    const node = await cluster.addNode(`${name}-${order}`)
+    node.machine.sh(`${MOUNT_PACKAGES}\n${setup ?? ""}`)
+    if (order === "before") await start(node)
+    await node.join(cluster.node("server"))
+    node.ovl(`run -d --network red --name ${node.name}`)
+    if (order === "after") await start(node)
+    if (remedy) {
+      expect(hasTraffic(node)).toBe(false)
+      const { stdout } = node.try("doctor", { timeoutMs: TIMEOUT_MS })
+      expect(stdout).toMatch(remedy)
+      for (const command of new Set(stdout.match(remedy))) node.machine.sh(command)
+    }
+    await until(() => hasTraffic(node), "the workload reaches its peer and the outside")
+    await until(() => node.status().health === "ok", "the node is healthy")
+    // Docker's chain gets a jump too, which traffic does not wait for.
+    if (name === "docker") await until(() => node.machine.run("iptables -S DOCKER-USER").includes("OVL"), "the jump")
+  }
+
+  for (const firewall of FIREWALLS)
+    for (const order of ["before", "after"])
+      test(`${firewall.name}, started ${order} ovl`, () => startBoth(firewall, order), TIMEOUT_MS)
+
+  test(
+    "the number of rules is the same after a minute, and 0 after down",
+    async () => {
+      const counts = new Map(cluster.nodes.slice(1).map((node) => [node, ruleCount(node)]))
+      expect([...counts.values()]).not.toContain(0)
+      await Bun.sleep(OBSERVED_MS)
+      for (const [node, count] of counts) {
+        expect([ruleCount(node), hasTraffic(node)], node.name).toEqual([count, true])
+        node.ovl("down")
+        expect(ruleCount(node), node.name).toBe(0)
+      }
+    },
+    TIMEOUT_MS,
+  )
+})
