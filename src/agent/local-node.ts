@@ -46,7 +46,7 @@ export interface LocalServer {
   /** What `recover` would lose. */
   recoveryPreview(): RecoveryPreview
   /**
-   * Continues as the only server after the majority was lost for good. Errors: `quorum_not_lost` (conflict) while a
+   * Continues as the only server after the majority was permanently lost. Errors: `quorum_not_lost` (conflict) while a
    * leader is known, `superseded` (conflict) where others have continued without this server, and those of the store.
    */
   recover(): Promise<RecoveryPreview>

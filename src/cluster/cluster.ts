@@ -18,10 +18,10 @@ export type {
   NodeOrders,
 } from "./rpc/schemas.ts"
 
-/** A value of no parameters or no answer is null on the wire and left out here. */
+/** Absent parameters or results are null on the wire and omitted in this type. */
 type Call<P, A> = (...params: P extends null ? [] : [params: P]) => Promise<A extends null ? void : A>
 
-/** The calls of `rpc/methods.ts`, where each is described, but for the one that only servers make. */
+/** The calls described in `rpc/methods.ts`, except the one that only servers make. */
 type Calls = {
   [Name in keyof typeof METHODS as Exclude<Name, "reportsProgrammed" | "reportProgrammed">]: Call<
     Params<Name>,

@@ -1,4 +1,4 @@
-/** What every part of the cluster's implementation works with. */
+/** Dependencies and helpers shared by all parts of the cluster's implementation. */
 import type { Clock } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"

@@ -2,12 +2,12 @@ import { OvlError } from "../base/errors.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { type Feature, FEATURES, nodesWithout } from "../model/features.ts"
 
-/** How many nodes the message names. */
+/** Maximum number of nodes named in the message. */
 const NAMED_MAX = 3
 
 /**
- * Call before something is sent or stored that older versions do not know. `what` is the user's word for it, such as
- * `--alias`. Errors: `nodes_too_old` (conflict), naming the members that do not know the feature.
+ * Call before sending or storing something that older versions do not support. `what` names the feature for the user,
+ * such as `--alias`. Errors: `nodes_too_old` (conflict), naming the members that lack it.
  */
 export function requireFeature(catalog: Pick<Catalog, "nodes">, feature: Feature, what: string): void {
   const old = nodesWithout(catalog.nodes.values(), feature)

@@ -1,4 +1,4 @@
-/** `Cluster` on a store: how a server answers. */
+/** The server-side implementation of `Cluster`, on top of the store. */
 import type { Clock } from "../base/clock.ts"
 import type { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
@@ -48,7 +48,7 @@ export interface OpenClusterOptions {
   self: string
 }
 
-/** `Cluster` as a server has it, with what the handler of its peers and its listener also need. */
+/** A server's `Cluster`, plus the methods that its peer handler and listener need. */
 export interface LocalCluster extends Cluster {
   readonly record: ClusterRecord
   /** Whether a node is a member, as far as this server's store says. */

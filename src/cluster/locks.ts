@@ -1,4 +1,4 @@
-/** What transactions lock while they run (see `transactions.ts`). */
+/** Names of the locks that transactions hold while they run (see `transactions.ts`). */
 export const NETWORKS_LOCK = "networks"
 export const NODES_LOCK = "nodes"
 export const TOKENS_LOCK = "tokens"

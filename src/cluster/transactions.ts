@@ -40,7 +40,7 @@ export class OptimisticTransactions {
     return this.#withLocks(locks, () => this.#commit(decide))
   }
 
-  /** Runs a task that is no transaction under a lock. Errors: `cluster_busy`. */
+  /** Runs a task that is not a transaction under a lock. Errors: `cluster_busy`. */
   runExclusive<T>(lock: string, task: () => Promise<T>): Promise<T> {
     return this.#withLocks([lock], task)
   }

@@ -43,7 +43,7 @@ export interface AgentOptions {
   dataDir: string
   kernel: Kernel
   cluster: Cluster
-  /** Of the egress bridge; null or left out: the first free one. */
+  /** Subnet of the egress bridge; null or omitted: the first free one. */
   egressSubnet?: string | null
   /** Opens a network's DNS listener; null with a fake kernel, which has no addresses to listen on. */
   listenForNames: OpenDnsListener | null
@@ -160,7 +160,7 @@ export function assembleAgent(options: AgentOptions): Agent {
   }
 
   let closed = false
-  // Off: changes of others stay in the kernel, to study or trace them.
+  // When off, changes by other programs stay in the kernel, so that they can be studied or traced.
   if (process.env.OVL_REPAIRS !== "off") watch.start()
   void replica.synced.then(() => {
     dataplane.catalogSynced()

@@ -44,7 +44,7 @@ export class NodeFactsReporter {
     this.#address = options.address
   }
 
-  /** Reports again and again. Returns the function that stops it. */
+  /** Reports periodically. Returns the function that stops it. */
   start(clock: Clock): () => void {
     let cancel = () => {}
     const next = () => {

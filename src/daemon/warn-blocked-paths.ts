@@ -5,7 +5,7 @@ import type { Log } from "../base/log.ts"
 import { probeFaults } from "../model/diagnostics/probe.ts"
 
 /** Blocked paths that are logged individually after a join. */
-const BLOCKED_TOLD_MAX = 16
+const BLOCKED_LOGGED_MAX = 16
 
 /** Logs a warning for each direction that is blocked or drops large frames. Never rejects. */
 export async function warnBlockedPaths(node: Pick<LocalNode, "name" | "probe">, log: Log): Promise<void> {
@@ -13,8 +13,8 @@ export async function warnBlockedPaths(node: Pick<LocalNode, "name" | "probe">, 
     const faults = (await node.probe(null)).flatMap((view) => probeFaults(node.name, view))
     // A node without any answer may be down, which `ovl status` reports.
     const blocked = faults.filter(({ code }) => code !== "probe_unanswered")
-    for (const { code, message, hint } of blocked.slice(0, BLOCKED_TOLD_MAX)) log.warn(message, { code, hint })
-    const more = blocked.length - BLOCKED_TOLD_MAX
+    for (const { code, message, hint } of blocked.slice(0, BLOCKED_LOGGED_MAX)) log.warn(message, { code, hint })
+    const more = blocked.length - BLOCKED_LOGGED_MAX
     if (more > 0) log.warn("further paths are blocked", { more, hint: "ovl doctor lists all of them" })
   } catch (error) {
     log.debug("cannot probe the paths to other nodes", { why: messageOf(error) })

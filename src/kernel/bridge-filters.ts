@@ -1,6 +1,6 @@
 /**
- * The switches that pass bridged frames through iptables. The module br_netfilter turns them on in every namespace,
- * also in those that exist when it is loaded.
+ * The sysctls that pass bridged frames through iptables. The module br_netfilter turns them on in every namespace, also
+ * in those that exist when it is loaded.
  */
 import { withNamespace } from "../linux/namespaces.ts"
 import type { NamespacePath } from "../model/dataplane.ts"
@@ -15,7 +15,7 @@ export function hasBridgeFilters(): boolean {
   return readSysctl(BRIDGE_FILTER_KEYS[0]!) !== null
 }
 
-/** Those that are on in this thread's namespace. */
+/** The bridge filter sysctls that are enabled in this thread's namespace. */
 export function activeBridgeFilters(): string[] {
   return hasBridgeFilters() ? BRIDGE_FILTER_KEYS.filter((key) => readSysctl(key) === "1") : []
 }

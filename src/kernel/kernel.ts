@@ -1,5 +1,5 @@
 /**
- * What the node agent can ask of a host's kernel. `LinuxKernel` implements it over netlink, `FakeKernel` in memory;
+ * The node agent's interface to the host's kernel. `LinuxKernel` implements it over netlink, `FakeKernel` in memory;
  * `test/contract/kernel.ts` runs over both. All calls are synchronous: rtnetlink does its work inside send(2), so
  * nothing else in this process runs in between.
  */

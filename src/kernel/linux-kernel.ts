@@ -195,7 +195,8 @@ export class LinuxKernel implements Kernel {
     // Rules of iptables-legacy have no generation.
     if (usesOnlyNfTables()) this.rulesetCache.matches(HOST_NAMESPACE, [state, this.saved.read().ipv6Rules], compare)
     else compare()
-    if (!replyRoutesMatch(this.sockets.host, state.egress)) difference.push("ip rule: those of ovl are not as written")
+    if (!replyRoutesMatch(this.sockets.host, state.egress))
+      difference.push("ip rule: ovl's routing rules are missing or changed")
     return difference
   }
 

@@ -27,7 +27,7 @@ export function isHiddenName(name: string): boolean {
 export class OpenNamespace {
   private opened: NetlinkSocket | undefined
 
-  /** That of the host has a shared socket and is never released. */
+  /** The host's namespace uses a shared socket and is never released. */
   constructor(
     readonly fd: number,
     socket?: NetlinkSocket,
@@ -54,7 +54,7 @@ interface KeptSocket {
 
 export class NamespaceSockets {
   readonly host: NetlinkSocket
-  /** To place links in the host's namespace from another one. */
+  /** Descriptor for moving links from another namespace into the host's. */
   private readonly hostFd: number
   private readonly kept = new Map<NamespacePath, KeptSocket>()
   /** Namespaces of workloads opened by the plan that is being applied; null outside `keepOpenDuring`. */

@@ -45,7 +45,7 @@ export class SavedHostState {
     } catch (error) {
       if (isErrno(error, "ENOENT", "ENOTDIR")) return factsSchema.parse({})
       throw new OvlError("state_unreadable", `${this.file}: ${error instanceof Error ? error.message : error}`, {
-        hint: "it says what the host's settings were before ovl; restore it, or remove it and set them by hand",
+        hint: "it records the host's original settings; restore it, or remove it and set them by hand",
         cause: error,
       })
     }

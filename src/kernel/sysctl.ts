@@ -9,7 +9,7 @@ import { withNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
 import type { SavedHostState } from "./saved-host-state.ts"
 
-/** `net.ipv4.conf.eth0/100.forwarding` is /proc/sys/net/ipv4/conf/eth0.100/forwarding, as sysctl(8) has it. */
+/** `net.ipv4.conf.eth0/100.forwarding` is /proc/sys/net/ipv4/conf/eth0.100/forwarding, as in sysctl(8). */
 export function sysctlPath(key: string): string {
   return `/proc/sys/${key.replace(/[./]/g, (separator) => (separator === "." ? "/" : "."))}`
 }
@@ -66,8 +66,8 @@ function ipv6Routers(all: string): string[] {
 }
 
 /**
- * Restores the saved values. If the whole host forwards by now, another program needs that, and the keys of single
- * devices stay on. Returns the keys that were written.
+ * Restores the saved values. If the whole host now forwards, another program needs that, and the keys of single devices
+ * stay on. Returns the keys that were written.
  */
 export function restoreSysctls(remembered: SavedHostState): string[] {
   const { sysctls } = remembered.read()

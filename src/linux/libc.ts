@@ -288,7 +288,7 @@ export function getsockopt(fd: number, level: number, option: number, length: nu
 
 const PROT_READ_WRITE = 3
 const MAP_SHARED = 1
-/** MAP_FAILED, (void *)-1, as the number that the foreign function interface makes of it. */
+/** MAP_FAILED, (void *)-1, as `bun:ffi` returns it. */
 const MAP_FAILED = 2 ** 64
 
 /** Memory that is shared with the kernel or a file. The caller unmaps it, and does not use it afterwards. */
@@ -315,20 +315,20 @@ export const POLLERR = 0x8
  * of each.
  */
 export function pollReadable(fds: readonly number[], timeoutMs: number): number[] {
-  const asked = new Int32Array(fds.flatMap((fd) => [fd, POLLIN]))
-  const count = libc().calls.poll(asked, fds.length, timeoutMs)
+  const pollFds = new Int32Array(fds.flatMap((fd) => [fd, POLLIN]))
+  const count = libc().calls.poll(pollFds, fds.length, timeoutMs)
   // EINTR
   if (count < 0 && lastErrno() === 4) return fds.map(() => 0)
   check(count, "poll")
-  return fds.map((_, index) => asked[index * 2 + 1]! >>> 16)
+  return fds.map((_, index) => pollFds[index * 2 + 1]! >>> 16)
 }
 
 /** Waits up to `timeoutMs` for `events` on one descriptor; returns the events that occurred. */
 export function poll(fd: number, events: number, timeoutMs: number): number {
   // `struct pollfd`: the descriptor, then requested and returned events in 16 bits each.
-  const asked = new Int32Array([fd, events])
-  check(libc().calls.poll(asked, 1, timeoutMs), `poll descriptor ${fd}`)
-  return asked[1]! >>> 16
+  const pollFd = new Int32Array([fd, events])
+  check(libc().calls.poll(pollFd, 1, timeoutMs), `poll descriptor ${fd}`)
+  return pollFd[1]! >>> 16
 }
 
 const EPOLL_CTL_ADD = 1
@@ -358,12 +358,12 @@ export function open(path: string, flags: number, mode = 0): number {
   return check(libc().calls.open(cstring(path), flags | O_CLOEXEC, mode), `open ${path}`)
 }
 
-/** Makes `as` a copy of `fd`, which programs started by `execve` inherit. Whatever `as` was is closed. */
-export function dup2(fd: number, as: number): void {
-  check(libc().calls.dup2(fd, as), `dup2 descriptor ${fd}`)
+/** Duplicates `fd` onto `target`, which is closed first if open. Programs started by `execve` inherit it. */
+export function dup2(fd: number, target: number): void {
+  check(libc().calls.dup2(fd, target), `dup2 descriptor ${fd}`)
 }
 
-/** Throws for an invalid descriptor, which is a mistake in this program. */
+/** Throws for an invalid descriptor, which is a bug in this program. */
 export function close(fd: number): void {
   check(libc().calls.close(fd), `close descriptor ${fd}`)
 }
@@ -484,7 +484,7 @@ export function closeOnExecFrom(first: number): void {
   check(Number(libc().calls.syscall(SYS_CLOSE_RANGE, first, 0xffffffff, CLOSE_RANGE_CLOEXEC, 0, 0)), "close_range")
 }
 
-/** Gives up root for good: this process, with all its threads, belongs to the user and these groups from now on. */
+/** Drops root permanently: switches all threads of this process to the user and groups. */
 export function becomeUser({ uid, gid, groups }: { uid: number; gid: number; groups: readonly number[] }): void {
   const { calls } = libc()
   const list = new Uint32Array(groups.length > 0 ? groups : [gid])

@@ -52,7 +52,7 @@ export function processStartTime(pid: number): number | null {
   return readStat(pid)?.startTime ?? null
 }
 
-/** True if the process runs: it exists, is no zombie and has the given start time. */
+/** True if the process runs: it exists, is not a zombie and has the given start time. */
 export function pidAlive(pid: number, startTime?: number): boolean {
   const stat = readStat(pid)
   if (stat === null || stat.state === "Z" || stat.state === "X") return false

@@ -30,7 +30,7 @@ export interface StreamStart {
   head: number
   /**
    * The networks whose endpoints the stream carries, beside the subscriber's own endpoints; null: all. In a batch that
-   * is no snapshot, the changes are the endpoints of the networks that are new to the subscriber.
+   * is not a snapshot, the changes are the endpoints of the networks that are new to the subscriber.
    */
   networks: string[] | null
 }

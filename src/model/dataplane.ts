@@ -88,7 +88,7 @@ export interface PortState {
    * net/core/link_watch.c), and the first packets are lost.
    */
   index: number
-  /** Of the bridge's end. */
+  /** MAC address of the bridge's end. */
   mac: string
   flags: PortFlags
   workload: InterfaceState
@@ -161,7 +161,7 @@ export interface EgressIpv6 {
   bridgesFiltered: boolean
 }
 
-/** A port and what may come from it. */
+/** A bridge port and the source addresses that it may use. */
 export interface AntiSpoofPort {
   device: string
   mac: string
@@ -172,10 +172,10 @@ export interface AntiSpoofPort {
 export type AntiSpoofState =
   /** A hidden namespace: all ports but vxlan1 are workloads'. */
   | { place: "overlay"; gateways: readonly string[]; allowSpoof: boolean; ports: readonly AntiSpoofPort[] }
-  /** The host's namespace, where bridges are others' too: only ports that are listed are looked at. */
+  /** The host's namespace, which also has other programs' bridges: only the listed ports are filtered. */
   | {
       place: "egress"
-      /** IPv6 may go from port to port, as the host's rules see it there and keep all but answers from doing so. */
+      /** IPv6 may pass between ports, because the host's firewall filters bridged IPv6 and allows only replies. */
       ipv6Filtered?: boolean
       ports: readonly AntiSpoofPort[]
     }
@@ -232,7 +232,7 @@ export interface FirewallState {
     /** VXLAN packets to this port are dropped when they come from a workload. */
     vxlanPort: number
     published: readonly PublishedPort[]
-    /** Replies of ports that were asked for by these addresses use their tables. Left out: none. */
+    /** Replies from ports published on these addresses use the addresses' routing tables. Default: none. */
     replies?: readonly ReplyTable[]
     /** Null or left out: the bridge has no IPv6. */
     ipv6?: {
@@ -297,7 +297,7 @@ export interface ObservedVxlan extends ObservedLink {
 }
 
 export interface ObservedBridge extends ObservedLink {
-  /** Of both families. */
+  /** IPv4 and IPv6 addresses. */
   addresses: string[]
   multicastSnooping: boolean
   /** IPv6 is on. */
@@ -349,7 +349,7 @@ export interface ObservedEgress {
 }
 
 export interface ObservedInterface extends ObservedLink {
-  /** Of both families. */
+  /** IPv4 and IPv6 addresses. */
   addresses: string[]
   /**
    * IPv4 routes of the main table that leave by this interface, without those that the kernel derives from addresses,
@@ -358,7 +358,7 @@ export interface ObservedInterface extends ObservedLink {
   routes: RouteState[]
 }
 
-/** What an attach has to know of a workload's namespace. */
+/** The state of a workload's namespace that an attach needs. */
 export interface ObservedWorkload {
   interfaces: string[]
   /** It has an IPv4 default route. */
@@ -377,7 +377,7 @@ export interface PathMtu {
 
 /** Facts of the host's own namespace that the desired state depends on. */
 export interface HostFacts {
-  /** Those that have an address or an IPv4 route. */
+  /** The links that have an address or an IPv4 route. */
   links: { name: string; mtu: number; up: boolean }[]
   /** With prefix length. */
   addresses: { device: string; address: string }[]

@@ -1,10 +1,10 @@
 /**
- * What nodes of an older version do not know. A feature of this table is only used when every member of the cluster
- * knows it, so that nodes of different versions can work together during an upgrade.
+ * Features that older versions lack. A feature in this table is used only when every member supports it, so that nodes
+ * of different versions can work together during an upgrade.
  */
 import type { NodeRecord } from "./node.ts"
 
-/** The first version that knows the feature. */
+/** The first version that supports the feature. */
 export const FEATURES = {
   /** `--alias`: further names of a workload. */
   workload_aliases: "0.2.0",
@@ -26,7 +26,7 @@ export const FEATURES = {
 
 export type Feature = keyof typeof FEATURES
 
-/** The members that do not know the feature. Nodes that have left do not count. */
+/** The members that do not support the feature. Nodes that have left do not count. */
 export function nodesWithout(nodes: Iterable<NodeRecord>, feature: Feature): NodeRecord[] {
   return [...nodes].filter((node) => node.state === "member" && !isAtLeast(node.version, FEATURES[feature]))
 }

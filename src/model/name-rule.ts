@@ -2,7 +2,7 @@
 import { OvlError } from "../base/errors.ts"
 import { IFNAME_MAX_CHARS } from "../base/limits.ts"
 
-/** As NAME_PATTERN has it. */
+/** Must match the length in NAME_PATTERN. */
 export const NAME_MAX_CHARS = 63
 
 export const NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/

@@ -7,7 +7,7 @@ import type { Catalog } from "./catalog.ts"
 import type { NetworkRecord } from "./network.ts"
 import type { NodeRecord, Problem } from "./node.ts"
 
-/** How many nodes a message names. */
+/** Maximum number of nodes named in a message. */
 const NAMED_MAX = 3
 
 export function networkProblems(catalog: Pick<Catalog, "nodes">, network: NetworkRecord): Problem[] {

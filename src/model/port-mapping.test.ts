@@ -32,7 +32,7 @@ describe("port mappings", () => {
     ["[::1:80:80", "malformed"],
     ["[127.0.0.1]:80:80", "not an address"],
     ["host:80:80", "not an address"],
-    ["4000-5000:4000-5000/udp", "the overlay's own"],
+    ["4000-5000:4000-5000/udp", "reserved for VXLAN"],
   ])("%s is refused", (text, why) => {
     expect(() => parsePortMapping(text)).toThrow(why)
   })

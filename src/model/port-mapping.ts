@@ -35,7 +35,7 @@ export function parsePortMapping(text: string): PortMapping {
   if (protocol !== "tcp" && protocol !== "udp") throw invalid(text, `${match[6]} is neither tcp nor udp`)
   const address = addressOf(text, match[1])
   const mapping: PortMapping = { protocol, address, hostPort: host.first, port: inner.first, count: host.count }
-  if (mappingsOverlap(mapping, OVERLAY)) throw invalid(text, `UDP port ${VXLAN_PORT} of a node is the overlay's own`)
+  if (mappingsOverlap(mapping, OVERLAY)) throw invalid(text, `UDP port ${VXLAN_PORT} of a node is reserved for VXLAN`)
   return mapping
 }
 
@@ -49,11 +49,11 @@ function rangeOf(text: string, first: string, last: string | undefined): { first
 }
 
 /** 0.0.0.0 stands for all addresses, `::` for all IPv6 addresses. */
-function addressOf(text: string, given: string | undefined): string | null {
-  if (given === undefined) return null
-  const inBrackets = given.startsWith("[")
-  const address = canonicalIp(inBrackets ? given.slice(1, -1) : given)
-  if (address === null || inBrackets !== address.includes(":")) throw invalid(text, `${given} is not an address`)
+function addressOf(text: string, addressText: string | undefined): string | null {
+  if (addressText === undefined) return null
+  const inBrackets = addressText.startsWith("[")
+  const address = canonicalIp(inBrackets ? addressText.slice(1, -1) : addressText)
+  if (address === null || inBrackets !== address.includes(":")) throw invalid(text, `${addressText} is not an address`)
   return address === "0.0.0.0" ? null : address
 }
 

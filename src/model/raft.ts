@@ -33,7 +33,7 @@ export const raftViewSchema = z.object({
   term: z.int(),
   commit: z.int(),
   applied: z.int(),
-  /** By name. */
+  /** Sorted by name. */
   servers: z.array(raftServerViewSchema),
 })
 export type RaftView = z.infer<typeof raftViewSchema>

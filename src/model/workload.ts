@@ -34,7 +34,7 @@ export const runSpecSchema = z.strictObject({
   networks: z.array(z.string()).min(1).max(NETWORKS_PER_WORKLOAD_MAX),
   name: nameSchema.optional(),
   hostname: nameSchema.optional(),
-  /** Further names under which workloads on the same networks find it. */
+  /** Additional DNS names on the workload's networks. */
   aliases: z.array(nameSchema).max(WORKLOAD_ALIASES_MAX).optional(),
   /** Lines for its own /etc/hosts: `NAME:ADDRESS`. */
   addHosts: z.array(z.string()).max(ADDED_HOSTS_MAX).optional(),
@@ -89,7 +89,7 @@ export type WorkloadView = z.infer<typeof workloadViewSchema>
 export const workloadUserSchema = z.object({
   uid: z.int(),
   gid: z.int(),
-  /** Further groups. */
+  /** Supplementary groups. */
   groups: z.array(z.int()),
   /** For USER and HOME; null for a number without an entry. */
   name: z.string().nullable(),

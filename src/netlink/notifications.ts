@@ -155,11 +155,11 @@ export class NotificationSocket {
       if (!trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, NETLINK_MONITOR_BUFFER_BYTES))
         setsockopt(fd, SOL_SOCKET, SO_RCVBUF, NETLINK_MONITOR_BUFFER_BYTES)
       // Without CAP_NET_BROADCAST only the own namespace is covered.
-      const everywhere = trySetsockopt(fd, SOL_NETLINK, NETLINK_LISTEN_ALL_NSID, 1)
+      const allNamespaces = trySetsockopt(fd, SOL_NETLINK, NETLINK_LISTEN_ALL_NSID, 1)
       for (const group of groups) setsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
       // Linux before 5.3 has no nexthop objects.
       if (family === NETLINK_ROUTE) trySetsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, RTNLGRP_NEXTHOP)
-      return new NotificationSocket(fd, family, elementsOf, everywhere)
+      return new NotificationSocket(fd, family, elementsOf, allNamespaces)
     } catch (error) {
       close(fd)
       throw error

@@ -34,7 +34,7 @@ export const CATCH_ALL_PREFIX_MAX = 1
  * The gateway address of the egress bridge, such as `172.18.0.1/16`. Keeps `current`, the bridge's present address,
  * because workloads use it; otherwise it is in `chosen`, the subnet that the user asked for. Without one it takes the
  * first candidate that does not overlap a route or address of the host or a network of the cluster, or else the first
- * one that only lies inside larger routes: of these, a part is then not reachable from this host. Errors:
+ * one that only lies inside larger routes: part of those routes is then unreachable from this host. Errors:
  * `egress_subnet_taken` (conflict) if none is free.
  */
 export function chooseEgressAddress(
@@ -154,7 +154,7 @@ export function egressSources(facts: HostFacts, nodeAddress: string): EgressSour
   ]
 }
 
-/** Only such addresses, or none. */
+/** Whether the device has only transfer addresses, or no address. */
 function hasTransferAddress({ addresses }: Pick<HostFacts, "addresses">, device: string): boolean {
   const own = addresses.filter((each) => each.device === device).flatMap(({ address }) => subnetsIn(address))
   return own.every((subnet) => subnet.prefix >= TRANSFER_PREFIX_MIN || overlaps(subnet, LINK_LOCAL))

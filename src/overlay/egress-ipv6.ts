@@ -66,7 +66,7 @@ export function chooseEgressIpv6(
     `egress bridge: all of ${formatSubnet(EGRESS_IPV6_POOL)} overlaps a route`,
     {
       kind: "conflict",
-      hint: "look at `ip -6 route`, or make the network with --internal",
+      hint: "check `ip -6 route`, or create the network with --internal",
     },
   )
 }
@@ -90,8 +90,8 @@ export function egressIpv6Subnet(address: string): string {
 export function egressIpv6For(ip: string, bridgeAddress: string): string {
   const own = parseInterfaceAddress(ip)
   const network = (parseIp(bareIp(bridgeAddress))?.value ?? 0n) >> SUBNET_SHIFT
-  const place = BigInt(own.address - subnetOf(own).address)
-  return `${formatIp({ family: 6, value: (network << SUBNET_SHIFT) | place })}/${PREFIX}`
+  const offset = BigInt(own.address - subnetOf(own).address)
+  return `${formatIp({ family: 6, value: (network << SUBNET_SHIFT) | offset })}/${PREFIX}`
 }
 
 /** Whether the network's endpoints have egress by IPv6. */

@@ -13,7 +13,7 @@ export const NODE_1 = "1".repeat(64)
 export const NODE_2 = "2".repeat(64)
 const CREATED = "2026-01-31T12:00:00Z"
 
-export function nodeRecord(id: string, address: string, given: Partial<NodeRecord> = {}): NodeRecord {
+export function nodeRecord(id: string, address: string, overrides: Partial<NodeRecord> = {}): NodeRecord {
   return {
     id,
     name: `node-${id[0]}`,
@@ -26,11 +26,11 @@ export function nodeRecord(id: string, address: string, given: Partial<NodeRecor
     underlayMtu: 1500,
     bootId: "boot",
     joined: CREATED,
-    ...given,
+    ...overrides,
   }
 }
 
-export function networkRecord(id: string, vni: number, given: Partial<NetworkRecord> = {}): NetworkRecord {
+export function networkRecord(id: string, vni: number, overrides: Partial<NetworkRecord> = {}): NetworkRecord {
   return {
     id,
     name: `net-${vni}`,
@@ -44,7 +44,7 @@ export function networkRecord(id: string, vni: number, given: Partial<NetworkRec
     multicast: false,
     labels: {},
     created: CREATED,
-    ...given,
+    ...overrides,
   }
 }
 
@@ -54,7 +54,7 @@ export function endpointRecord(
   networkId: string,
   nodeId: string,
   ip: string,
-  given: Partial<EndpointRecord> = {},
+  overrides: Partial<EndpointRecord> = {},
 ): EndpointRecord {
   return {
     id: number.toString(16).padStart(4, "0").padEnd(12, "e").padEnd(64, "0"),
@@ -71,7 +71,7 @@ export function endpointRecord(
     egress: null,
     state: "up",
     created: CREATED,
-    ...given,
+    ...overrides,
   }
 }
 

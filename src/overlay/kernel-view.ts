@@ -120,12 +120,15 @@ function portSides(
   const left = new Map(observed?.ports.map((port) => [port.name, port]))
   const sides: Sides[] = []
   for (const port of desired?.ports.values() ?? []) {
-    const there = left.get(port.device)
-    const isIts = there && (there.endpointId ? there.endpointId === port.endpointId : there.mac === port.mac)
+    const existing = left.get(port.device)
+    const isIts =
+      existing && (existing.endpointId ? existing.endpointId === port.endpointId : existing.mac === port.mac)
     if (isIts) left.delete(port.device)
-    const place = { device: port.device, endpoint: nameOf(port.endpointId) }
-    sides.push({ object: "link", ...place, wanted: wantedPort(port), found: isIts ? observedPort(there) : null })
-    sides.push(...staticSides(place.device, [port.workload.mac], isIts ? there.staticMacs : [], () => place.endpoint))
+    const location = { device: port.device, endpoint: nameOf(port.endpointId) }
+    sides.push({ object: "link", ...location, wanted: wantedPort(port), found: isIts ? observedPort(existing) : null })
+    sides.push(
+      ...staticSides(location.device, [port.workload.mac], isIts ? existing.staticMacs : [], () => location.endpoint),
+    )
   }
   for (const port of left.values()) {
     const endpoint = nameOf(port.endpointId)
@@ -136,14 +139,14 @@ function portSides(
 
 function wantedPort({ mac, workload, endpointId, flags }: PortState): LinkText {
   const link = { mtu: workload.mtu, mac, up: true, master: BRIDGE_NAME, alias: mark(endpointId) }
-  return [...linkText(link), ...portFlags(flags)]
+  return [...linkText(link), ...describePortFlags(flags)]
 }
 
 function observedPort(port: ObservedPort): LinkText {
-  return [...linkText(port), ...portFlags(port.flags)]
+  return [...linkText(port), ...describePortFlags(port.flags)]
 }
 
-function portFlags(flags: PortFlags | null): LinkText {
+function describePortFlags(flags: PortFlags | null): LinkText {
   return [...flagText(flags), [`hairpin ${flags?.hairpin ? "on" : "off"}`, "quiet"]]
 }
 
@@ -154,25 +157,25 @@ function remoteRows(
   nameOf: (mac: string) => string | null,
 ): Sides[] {
   const left = Map.groupBy(observed?.fdb ?? [], ({ mac }) => mac)
-  const place = { object: "fdb", device: VXLAN_NAME } as const
+  const location = { object: "fdb", device: VXLAN_NAME } as const
   const sides: Sides[] = []
   for (const { mac, vtep } of desired?.peers.values() ?? []) {
     const rows = left.get(mac) ?? []
-    const its = rows.find((row) => row.dst === vtep) ?? rows[0]
-    const others = rows.filter((row) => row !== its)
+    const matching = rows.find((row) => row.dst === vtep) ?? rows[0]
+    const others = rows.filter((row) => row !== matching)
     left.set(mac, others)
     const wanted = fdbText({ mac, dst: vtep, permanent: true })
-    sides.push({ ...place, endpoint: nameOf(mac), wanted, found: its ? fdbText(its) : null })
+    sides.push({ ...location, endpoint: nameOf(mac), wanted, found: matching ? fdbText(matching) : null })
   }
   const floods = left.get(FLOOD_MAC) ?? []
   for (const vtep of desired?.flood ?? []) {
-    const its = floods.find(({ dst }) => dst === vtep)
-    const wanted = fdbText({ mac: FLOOD_MAC, dst: vtep, permanent: its?.permanent ?? true })
-    sides.push({ ...place, wanted, found: its ? fdbText(its) : null })
+    const matching = floods.find(({ dst }) => dst === vtep)
+    const wanted = fdbText({ mac: FLOOD_MAC, dst: vtep, permanent: matching?.permanent ?? true })
+    sides.push({ ...location, wanted, found: matching ? fdbText(matching) : null })
   }
   const unwanted = floods.filter(({ dst }) => !desired?.flood.has(dst))
   left.set(FLOOD_MAC, unwanted)
-  for (const row of [...left.values()].flat()) sides.push({ ...place, wanted: null, found: fdbText(row) })
+  for (const row of [...left.values()].flat()) sides.push({ ...location, wanted: null, found: fdbText(row) })
   return sides
 }
 
@@ -216,17 +219,17 @@ function neighbourRows(
   nameOf: (mac: string) => string | null,
 ): Sides[] {
   const left = new Map(observed?.neighbours.map((row) => [row.ip, row]))
-  const place = { object: "neigh", device: VXLAN_NAME } as const
+  const location = { object: "neigh", device: VXLAN_NAME } as const
   const sides: Sides[] = []
   for (const { ips, mac } of desired?.peers.values() ?? []) {
     for (const ip of ips) {
       const row = left.get(ip)
       left.delete(ip)
       const wanted = neighbourText({ ip, mac, permanent: true })
-      sides.push({ ...place, endpoint: nameOf(mac), wanted, found: row ? neighbourText(row) : null })
+      sides.push({ ...location, endpoint: nameOf(mac), wanted, found: row ? neighbourText(row) : null })
     }
   }
-  for (const row of left.values()) sides.push({ ...place, wanted: null, found: neighbourText(row) })
+  for (const row of left.values()) sides.push({ ...location, wanted: null, found: neighbourText(row) })
   return sides
 }
 

@@ -18,11 +18,11 @@ export type LinkText = readonly (readonly [text: string, quiet?: "quiet"])[]
 
 /** Renders both sides: expected, found. */
 export function renderSides(wanted: LinkText | null, found: LinkText | null): [string | null, string | null] {
-  const say = (own: LinkText, other: LinkText | null) => {
+  const render = (own: LinkText, other: LinkText | null) => {
     const shown = own.filter(([text, quiet], at) => !quiet || (other !== null && other[at]?.[0] !== text))
     return shown.map(([text]) => text).join(" ")
   }
-  return [wanted && say(wanted, found), found && say(found, wanted)]
+  return [wanted && render(wanted, found), found && render(found, wanted)]
 }
 
 export function linkText(link: Pick<ObservedLink, "mtu" | "mac" | "up" | "master" | "alias">): LinkText {

@@ -38,7 +38,7 @@ export const PUBLISHED_PORT_FLAGS: PortFlags = { learning: false, flood: false, 
  */
 export const VXLAN_PORT_FLAGS: PortFlags = { learning: false, flood: true, isolated: false }
 
-/** Creates the namespace, disables IPv6 in it, so that it sends nothing unasked, and sets the mark. */
+/** Creates the namespace, disables IPv6 in it, so that it sends no unsolicited packets, and sets the mark. */
 export function addNamespace(network: Pick<NetworkState, "netns" | "networkId">): Operation[] {
   return [{ op: "netns-add", ns: network.netns }, disableIpv6ByDefault(network), markLoopback(network)]
 }
@@ -77,7 +77,7 @@ export function disableIpv6(ns: NamespacePath, name: string): Operation {
   return { op: "sysctl", ns, key: ipv6Key(name, "disable_ipv6"), value: "1", remember: false }
 }
 
-/** `/` stands for the dots of a name such as eth0.100, as sysctl(8) has it. */
+/** Dots in a device name such as eth0.100 are written as `/`, as in sysctl(8). */
 function ipv6Key(device: string, key: string): string {
   return `net.ipv6.conf.${device.replaceAll(".", "/")}.${key}`
 }
@@ -233,7 +233,7 @@ export function enableForwarding(device: string): Operation {
   }
 }
 
-/** `/` stands for the dots of a name such as eth0.100, as sysctl(8) has it. */
+/** Dots in a device name such as eth0.100 are written as `/`, as in sysctl(8). */
 export function forwardingKey(device: string): string {
   return `net.ipv4.conf.${device.replaceAll(".", "/")}.forwarding`
 }

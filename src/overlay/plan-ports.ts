@@ -23,7 +23,7 @@ export interface PortBridge {
  * Links without ovl's mark are left alone.
  */
 export function planPorts(
-  place: PortBridge,
+  bridge: PortBridge,
   desired: ReadonlyMap<string, PortState>,
   observed: readonly ObservedPort[],
   interfaces: ReadonlyMap<string, ObservedInterface | null>,
@@ -37,15 +37,15 @@ export function planPorts(
     const wanted = desired.get(id)
     const farEnd = interfaces.get(id)
     if (wanted === undefined || port.name !== wanted.device || farEnd === null || present.has(id)) {
-      deletions.push({ op: "link-del", ns: place.ns, name: port.name })
+      deletions.push({ op: "link-del", ns: bridge.ns, name: port.name })
       continue
     }
     present.add(id)
-    repairs.push(...repairPort(place, wanted, port))
+    repairs.push(...repairPort(bridge, wanted, port))
     if (farEnd !== undefined) repairs.push(...planInterface(id, wanted.workload, farEnd))
   }
   const additions: Operation[] = []
-  for (const [id, port] of desired) if (!present.has(id)) additions.push(...place.add(port))
+  for (const [id, port] of desired) if (!present.has(id)) additions.push(...bridge.add(port))
   return [...deletions, ...repairs, ...additions]
 }
 
@@ -55,15 +55,15 @@ function ownerOfUnmarked(port: ObservedPort, desired: ReadonlyMap<string, PortSt
   return null
 }
 
-function repairPort(place: PortBridge, wanted: PortState, observed: ObservedPort): Operation[] {
-  const { ns } = place
+function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPort): Operation[] {
+  const { ns } = bridge
   const name = wanted.device
   const operations: Operation[] = []
   const change: LinkChange = {}
   if (observed.alias !== mark(wanted.endpointId)) change.alias = mark(wanted.endpointId)
   if (observed.mac !== wanted.mac) change.mac = wanted.mac
   if (observed.mtu !== wanted.workload.mtu) change.mtu = wanted.workload.mtu
-  if (observed.master !== place.master) change.master = place.master
+  if (observed.master !== bridge.master) change.master = bridge.master
   if (!observed.up) change.up = true
   if (Object.keys(change).length > 0) operations.push({ op: "link-set", ns, name, ...change })
   // A port that leaves a bridge loses its flags and rows.

@@ -7,7 +7,10 @@ import type { EndpointRecord } from "../model/endpoint.ts"
 
 /** First interface index of the ports in a hidden namespace: far above those that the kernel assigns itself. */
 const OVERLAY_PORT_INDEX_BASE = 100_000
-/** First of the 2^28 interface indexes for ports whose address lies too far out in its subnet to be a number. */
+/**
+ * First of the 2^28 interface indexes for ports whose address has too large an offset in its subnet to serve as a port
+ * number.
+ */
 const OVERLAY_PORT_FAR_INDEX_BASE = 1_073_741_824
 
 /** The subnets in which the endpoint has no address. It has one address of each family. */
@@ -21,19 +24,20 @@ function isOf(subnet: string, address: string): boolean {
 }
 
 /**
- * An address that the user chose may be too far out in its subnet for a number: then the name uses the endpoint's id.
+ * A user-chosen address may have too large an offset in its subnet to serve as a number; the name then uses the
+ * endpoint's id.
  */
 export function portName({ id, ip }: EndpointRecord, subnets: readonly string[]): Pick<PortState, "device" | "index"> {
-  const place = placeInSubnet(ip)
-  if (place <= IPV6_POOL_MAX_ADDRESSES) {
-    const number = Number(place) + placesBefore(ip, subnets)
+  const offset = offsetInSubnet(ip)
+  if (offset <= IPV6_POOL_MAX_ADDRESSES) {
+    const number = Number(offset) + offsetsBefore(ip, subnets)
     return { device: `veth${number}`, index: OVERLAY_PORT_INDEX_BASE + number }
   }
   return { device: `veth${id.slice(0, 10)}x`, index: OVERLAY_PORT_FAR_INDEX_BASE + Number.parseInt(id.slice(0, 7), 16) }
 }
 
 /** The number of positions in the preceding subnets of the same family. */
-function placesBefore(address: string, subnets: readonly string[]): number {
+function offsetsBefore(address: string, subnets: readonly string[]): number {
   const family = familyOf(address)
   const ofFamily = subnets.filter((subnet) => familyOf(subnet) === family)
   if (ofFamily.length < 2) return 0
@@ -45,7 +49,7 @@ function placesBefore(address: string, subnets: readonly string[]): number {
   return sizes.reduce((sum, size) => sum + size, 0)
 }
 
-function placeInSubnet(address: string): bigint | number {
+function offsetInSubnet(address: string): bigint | number {
   if (familyOf(address) === 4) {
     const own = parseInterfaceAddress(address)
     return own.address - subnetOf(own).address

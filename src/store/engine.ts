@@ -332,13 +332,13 @@ export class StoreEngine extends StateQueries implements Store {
   async #expire(expired: ExpiredLeases): Promise<void> {
     if (this.#state.closing) return
     const proposal = expireCommand(expired, this.#now())
-    const about = { count: expired.length, first: expired[0]?.id }
+    const logFields = { count: expired.length, first: expired[0]?.id }
     try {
       await this.#proposeSessionEnd(proposal)
-      this.#log.info("leases expired", about)
+      this.#log.info("leases expired", logFields)
     } catch (thrown) {
       if (this.#state.closing) return
-      this.#log.warn("cannot write the expiry of leases, will retry", { ...about, error: String(thrown) })
+      this.#log.warn("cannot write the expiry of leases, will retry", { ...logFields, error: String(thrown) })
       this.#leaseManager.retry(expired)
     }
   }

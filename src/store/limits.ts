@@ -26,7 +26,7 @@ export const MEMTABLE_FLUSH_TICKS = 10
 export const RAFT_LOG_MAX_ENTRIES = 20_000
 export const RAFT_LOG_KEPT_ENTRIES = 10_000
 export const RAFT_COMPACT_SLICE_ENTRIES = 512
-/** The same by size. KEPT is enough for a server that was away for a while. */
+/** The same by size. KEPT is enough for a server that was offline for a while. */
 export const RAFT_LOG_MAX_BYTES = 67_108_864
 export const RAFT_LOG_KEPT_BYTES = 33_554_432
 /** States pinned for other servers, and how long one stays pinned after it was last read. */

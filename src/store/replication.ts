@@ -1,5 +1,5 @@
 /**
- * The servers of the replicated store: who is the leader, who lags, and how servers are added and removed. Node ids are
+ * The servers of the replicated store: the leader, replication lag, and how servers are added and removed. Node ids are
  * those of the node records and certificates. A single server has one member.
  */
 import type { OvlError } from "../base/errors.ts"
@@ -57,12 +57,12 @@ export interface Replication {
   addLearner(nodeId: string): Promise<void>
   /** Makes a learner a voter. Rejects with `member_lagging` (conflict) if it lags too far. */
   promote(nodeId: string): Promise<void>
-  /** Removes a server for good. The leader transfers leadership before it can be removed. */
+  /** Removes a server permanently. The leader transfers leadership before it can be removed. */
   remove(nodeId: string): Promise<void>
   /** Transfers leadership, by default to the most up-to-date voter. Rejects with `transfer_failed` (unavailable). */
   transfer(nodeId: string | null): Promise<void>
   /**
-   * For a cluster that has lost its majority for good: makes this server the only member, in a new term, and commits
+   * For a cluster that has permanently lost its majority: makes this server the only member, in a new term, and commits
    * every entry of its log. The caller raises the recovery epoch of the cluster, and makes no other change meanwhile.
    */
   recoverAlone(): Promise<void>

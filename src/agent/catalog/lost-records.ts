@@ -1,8 +1,8 @@
 /**
  * Keeps a client's workloads connected when the cluster continues from an older state, after a restored backup or a
- * recovery with an incomplete log. Endpoints that the cluster does not know any more stay in this node's catalog, and so in
- * its kernel. This node's own are reported again, with their addresses; those of other nodes wait for the reports of these
- * nodes.
+ * recovery with an incomplete log. Endpoints that the cluster has lost stay in this node's catalog, and so in its
+ * kernel. This node registers its own endpoints again, with the same addresses, and keeps those of other nodes until
+ * these nodes do the same.
  */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
@@ -42,7 +42,7 @@ export class LostRecords {
     this.#o = options
   }
 
-  /** `before` is the last catalog of the former state, `snapshot` the first of the older one. */
+  /** `before` is the last catalog before the cluster was rolled back, `snapshot` the first one after. */
   begin(before: Catalog, snapshot: ChangeBatch): void {
     const { nodeId, isCreating, withdraw, log } = this.#o
     const known = new Set(snapshot.changes.map(({ id }) => id))
@@ -130,7 +130,7 @@ export class LostRecords {
     }
   }
 
-  /** Its name or address has another owner by now. */
+  /** Handles an endpoint whose name or address has since been assigned to another one. */
   #refused(endpoints: EndpointRecord[], { message: why }: OvlError): void {
     if (this.#closed) return
     this.#o.log.error("endpoints removed: the restored cluster refused them", {

@@ -41,7 +41,7 @@ export class AntiSpoofSync {
       throw error
     }
     for (const [ns, state] of guards) {
-      const own = ports.filter(([place]) => place === ns).map(([, port]) => port)
+      const own = ports.filter(([portNamespace]) => portNamespace === ns).map(([, port]) => port)
       this.#rules.install(ns, { ...state, ports: [...state.ports, ...own] })
     }
   }

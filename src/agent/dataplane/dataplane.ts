@@ -43,7 +43,7 @@ export interface DataPlaneOptions {
   nodeId: string
   clock: Clock
   log: Log
-  /** Of the egress bridge; null or left out: the first free one. */
+  /** Subnet of the egress bridge; null or omitted: the first free one. */
   egressSubnet?: string | null
   /** Called with each repaired difference. */
   onRepair: (repair: Repair) => void
@@ -71,7 +71,7 @@ export class DataPlane {
   #watchedNamespaces: ReadonlySet<NamespacePath> = new Set()
   #namespacesMayDiffer = true
   #conflicts: Problem[] = []
-  /** What the last reconcile wanted. Where not all of it could be created, the firewall still covers it. */
+  /** The desired state of the last reconcile. The firewall covers all of it, even parts that could not be created. */
   #wanted = { networks: false, egress: false }
 
   constructor(options: DataPlaneOptions) {
@@ -266,7 +266,7 @@ export class DataPlane {
     return touched.some((each) => view.absent.has(each.id) && !this.presence.isAttaching(each))
   }
 
-  /** Call when the changed places are unknown. */
+  /** Call when it is unknown which namespaces changed. */
   checkAll(): void {
     if (this.#timer.last !== null) this.reconcile()
   }

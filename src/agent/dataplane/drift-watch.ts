@@ -50,7 +50,7 @@ export class DriftWatch {
   /** Namespaces to check, and when. */
   readonly #due = new Map<NamespacePath, number>()
   #rulesDue = Number.POSITIVE_INFINITY
-  #everything = false
+  #needsFullCheck = false
   #failing = false
   readonly #hostListeners = new Set<() => void>()
 
@@ -98,7 +98,7 @@ export class DriftWatch {
       if (!this.#failing) this.#o.log.error("cannot read kernel notifications", { why: asOvlError(error).message })
       this.#failing = true
       // Changes may have been missed.
-      this.#everything = true
+      this.#needsFullCheck = true
       this.#spentMs = 0
       this.#turnWithin(POLLED_STATE_INTERVAL_MS)
     }
@@ -106,7 +106,7 @@ export class DriftWatch {
 
   /** Until the next notification, scheduled check or poll. */
   #sleep(): void {
-    const isWaiting = this.#everything || this.#due.size > 0 || this.#rulesDue < Number.POSITIVE_INFINITY
+    const isWaiting = this.#needsFullCheck || this.#due.size > 0 || this.#rulesDue < Number.POSITIVE_INFINITY
     if (isWaiting) return this.#turnWithin(GATHER_MS)
     this.#turnWithin(Math.max(0, this.#nextPoll - this.#o.clock.monotonic()))
     this.#kernel?.whenChanged(() => this.#turnWithin(GATHER_MS))
@@ -138,7 +138,7 @@ export class DriftWatch {
     for (const path of byOthers) this.#schedule(path, now)
     for (const path of byUs) this.#schedule(path, now + OWN_CHANGE_DELAY_MS)
     if (rules !== null) this.#rulesDue = Math.min(this.#rulesDue, rules === "us" ? now + OWN_CHANGE_DELAY_MS : now)
-    this.#everything ||= everything
+    this.#needsFullCheck ||= everything
   }
 
   /** Keeps an earlier time, so that a busy namespace is not postponed for ever. */
@@ -152,13 +152,13 @@ export class DriftWatch {
     if (now < this.#pausedUntil) return false
     const { namespaces, more } = this.#slice(now)
     const rules = this.#rulesDue <= now
-    if (!this.#everything && !rules && namespaces.size === 0) return false
+    if (!this.#needsFullCheck && !rules && namespaces.size === 0) return false
     for (const path of namespaces) this.#due.delete(path)
     if (rules) this.#rulesDue = Number.POSITIVE_INFINITY
-    if (this.#everything || namespaces.has(HOST_NAMESPACE)) for (const listener of this.#hostListeners) listener()
-    if (this.#everything) this.#o.checkAll()
+    if (this.#needsFullCheck || namespaces.has(HOST_NAMESPACE)) for (const listener of this.#hostListeners) listener()
+    if (this.#needsFullCheck) this.#o.checkAll()
     else this.#o.check(namespaces, rules)
-    this.#everything = false
+    this.#needsFullCheck = false
     const end = clock.monotonic()
     this.#spentMs += end - now
     if (more) return true

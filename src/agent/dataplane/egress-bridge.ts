@@ -91,19 +91,19 @@ export class EgressBridge {
   /** Foreign routes in the egress subnet, and endpoints without IPv6 egress. */
   conflicts(state: EgressState): Problem[] {
     const { kernel, catalog } = this.#o
-    const without = this.#own().filter(
+    const lackingIpv6 = this.#own().filter(
       ({ egress, networkId }) => egress !== null && !egress.ip6 && hasIpv6Subnet(catalog.networks.get(networkId)),
     )
-    if (state.ipv6 === null && without.length === 0) return egressConflicts(kernel.hostFacts(), state.address)
+    if (state.ipv6 === null && lackingIpv6.length === 0) return egressConflicts(kernel.hostFacts(), state.address)
     const ipv6 = kernel.ipv6Facts()
     return [
       ...egressConflicts(kernel.hostFacts(), state.address),
       ...(state.ipv6 === null ? [] : ipv6Conflicts(ipv6, state.ipv6.address)),
-      ...(without.length === 0
+      ...(lackingIpv6.length === 0
         ? []
         : [
             noIpv6Egress(
-              without.map(({ name }) => name),
+              lackingIpv6.map(({ name }) => name),
               ipv6.missing,
             ),
           ]),

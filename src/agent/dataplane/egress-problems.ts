@@ -1,4 +1,4 @@
-/** Problems of the egress network that others have caused on this host and that ovl must not repair. Pure. */
+/** Problems of the egress network that other programs have caused on this host and that ovl must not repair. Pure. */
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import { overlaps, parseInterfaceAddress, parseIpv4, subnetOf } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME, type HostFacts, type Ipv6Facts } from "../../model/dataplane.ts"
@@ -6,7 +6,7 @@ import type { Problem } from "../../model/node.ts"
 import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
 
-/** Routes of others that overlap the subnet of the egress bridge, whose address is for example `172.18.0.1/16`. */
+/** Foreign routes that overlap the subnet of the egress bridge, whose address is for example `172.18.0.1/16`. */
 export function egressConflicts(facts: Pick<HostFacts, "routes">, address: string): Problem[] {
   const subnet = subnetOf(parseInterfaceAddress(address))
   return facts.routes.flatMap(({ dst, via, device }): Problem[] => {
@@ -46,7 +46,9 @@ export function ipv6Conflicts({ routes }: Pick<Ipv6Facts, "routes">, address: st
   })
 }
 
-/** `missing`: why this host has no IPv6 egress; null if it has, but not when these endpoints were attached. */
+/**
+ * `missing`: why this host has no IPv6 egress; null if it has it now but did not when these endpoints were attached.
+ */
 export function noIpv6Egress(endpoints: readonly string[], missing: string | null): Problem {
   const names = endpoints.length > 3 ? `${endpoints.length} endpoints` : endpoints.join(", ")
   return {

@@ -30,20 +30,20 @@ export function isEndpointInSync(endpoint: EndpointRecord, options: EndpointChec
   const network = projection.networks.get(endpoint.networkId)
   if (!network) return false
   const ns = network.netns
-  const place = { ns, master: BRIDGE_NAME, add: addPort.bind(null, ns) }
+  const portBridge = { ns, master: BRIDGE_NAME, add: addPort.bind(null, ns) }
   const port = overlayPort(endpoint, network, subnetsOf(catalog, endpoint.networkId))
-  if (!isPortInSync(kernel, place, port)) return false
+  if (!isPortInSync(kernel, portBridge, port)) return false
   if (endpoint.egress === null) return true
   const filtered = (endpoint.ports && kernel.hostFacts().bridgesFiltered) ?? false
   const egress = egressPort(endpoint, catalog.nodes.get(nodeId)?.underlayMtu ?? 0, filtered)
   return egress === null || isPortInSync(kernel, EGRESS_PLACE, egress)
 }
 
-function isPortInSync(kernel: Kernel, place: PortBridge, port: PortState): boolean {
+function isPortInSync(kernel: Kernel, portBridge: PortBridge, port: PortState): boolean {
   const { endpointId, device, workload } = port
-  const near = kernel.observePort(place.ns, place.master, device, workload.mac)
-  const far = workload.unmanaged ? undefined : kernel.observeInterface(workload.netns, workload.ifname)
-  if (near === null || far === null) return false
-  const interfaces = new Map(far ? [[endpointId, far]] : [])
-  return planPorts(place, new Map([[endpointId, port]]), [near], interfaces).length === 0
+  const near = kernel.observePort(portBridge.ns, portBridge.master, device, workload.mac)
+  const workloadEnd = workload.unmanaged ? undefined : kernel.observeInterface(workload.netns, workload.ifname)
+  if (near === null || workloadEnd === null) return false
+  const interfaces = new Map(workloadEnd ? [[endpointId, workloadEnd]] : [])
+  return planPorts(portBridge, new Map([[endpointId, port]]), [near], interfaces).length === 0
 }

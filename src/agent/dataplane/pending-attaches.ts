@@ -17,7 +17,7 @@ export class PendingAttaches {
     for (const key of keys) this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1)
     return {
       settle: () => {
-        // Two attaches may use the same name, of which one fails: only its own count goes.
+        // Two attaches may use the same name. If one fails, only its own count is removed.
         for (const key of keys) {
           const count = this.#counts.get(key)
           if (count !== undefined && count > 1) this.#counts.set(key, count - 1)

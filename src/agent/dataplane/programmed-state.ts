@@ -119,10 +119,10 @@ export class ProgrammedState {
       const { netns, ports } = programmed
       if (mtu === programmed.mtu) continue
       const ends = [...ports.keys()].map((port) => this.#catalog.endpoints.get(port))
-      // Without a namespace of its own, the interface is on its way to a container.
-      const far = ends.map((endpoint) => ({ ns: endpoint?.netns || null, name: endpoint?.ifname }))
-      const near = [BRIDGE_NAME, VXLAN_NAME, ...ports.values()].map((name) => ({ ns: netns, name }))
-      operations.push(...resize(mtu, programmed.mtu, near, far))
+      // An interface without a recorded namespace is being moved into a container.
+      const workloadEnds = ends.map((endpoint) => ({ ns: endpoint?.netns || null, name: endpoint?.ifname }))
+      const hostEnds = [BRIDGE_NAME, VXLAN_NAME, ...ports.values()].map((name) => ({ ns: netns, name }))
+      operations.push(...resize(mtu, programmed.mtu, hostEnds, workloadEnds))
       programmed.mtu = mtu
     }
     return operations
@@ -133,10 +133,10 @@ export class ProgrammedState {
     const before = this.#egressMtu
     if (this.egressAddress === null || mtu === undefined || mtu === before) return []
     const ends = [...this.egressPorts.keys()].map((port) => this.#catalog.endpoints.get(port))
-    const far = ends.map((endpoint) => ({ ns: endpoint?.netns, name: endpoint?.egress?.ifname }))
-    const near = [EGRESS_BRIDGE_NAME, ...this.egressPorts.values()].map((name) => ({ ns: HOST_NAMESPACE, name }))
+    const workloadEnds = ends.map((endpoint) => ({ ns: endpoint?.netns, name: endpoint?.egress?.ifname }))
+    const hostEnds = [EGRESS_BRIDGE_NAME, ...this.egressPorts.values()].map((name) => ({ ns: HOST_NAMESPACE, name }))
     this.#egressMtu = mtu
-    return resize(mtu, before, near, far)
+    return resize(mtu, before, hostEnds, workloadEnds)
   }
 
   /** Call after the catalog has applied the changes. Returns the operations for them, and records their result. */
@@ -205,15 +205,20 @@ export class ProgrammedState {
   }
 }
 
-type Place = { ns: string | null | undefined; name: string | undefined }
+type DeviceLocation = { ns: string | null | undefined; name: string | undefined }
 
 /**
- * Changes the MTU of devices on this host (`near`) and in workloads (`far`). Senders grow last and shrink first, so
+ * Changes the MTU of devices on this host (`hostEnds`) and in workloads (`workloadEnds`). Senders grow last and shrink first, so
  * that no frame is larger than the next device accepts.
  */
-function resize(mtu: number, before: number, near: readonly Place[], far: readonly Place[]): Operation[] {
-  const places = mtu > before ? [...near, ...far] : [...far, ...near]
-  return places.flatMap(({ ns, name }): Operation[] =>
+function resize(
+  mtu: number,
+  before: number,
+  hostEnds: readonly DeviceLocation[],
+  workloadEnds: readonly DeviceLocation[],
+): Operation[] {
+  const ordered = mtu > before ? [...hostEnds, ...workloadEnds] : [...workloadEnds, ...hostEnds]
+  return ordered.flatMap(({ ns, name }): Operation[] =>
     ns == null || name === undefined ? [] : [{ op: "link-set", ns, name, mtu }],
   )
 }

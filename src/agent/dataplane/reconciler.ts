@@ -115,9 +115,9 @@ export class Reconciler {
 
 /** Keeps deletions only of objects that the same plan creates again. */
 function withoutLosses(planned: readonly Operation[]): Operation[] {
-  const made = new Set(planned.flatMap((o) => (o.op.endsWith("-add") && "name" in o ? [`${o.ns} ${o.name}`] : [])))
+  const created = new Set(planned.flatMap((o) => (o.op.endsWith("-add") && "name" in o ? [`${o.ns} ${o.name}`] : [])))
   return planned.filter((o) => {
-    if (o.op === "link-del") return made.has(`${o.ns} ${o.name}`)
+    if (o.op === "link-del") return created.has(`${o.ns} ${o.name}`)
     return !o.op.endsWith("-del") && o.op !== "sysctl-restore"
   })
 }

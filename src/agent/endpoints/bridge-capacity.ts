@@ -34,7 +34,7 @@ export class BridgeCapacity {
    * reserved.
    */
   reserve(added: readonly NewEndpoint[]): { release: () => void } {
-    const present = [this.#own(), this.#underWay(), added]
+    const present = [this.#own(), this.#pendingEndpoints(), added]
     for (const { networkId, name, egress } of added) {
       const onNetwork = count(present, (each) => each.networkId === networkId)
       if (onNetwork > BRIDGE_ENDPOINTS_MAX) throw this.#networkFull(name, networkId)
@@ -49,7 +49,7 @@ export class BridgeCapacity {
     }
   }
 
-  #underWay(): NewEndpoint[] {
+  #pendingEndpoints(): NewEndpoint[] {
     return [...this.#pending.values()].filter(({ id }) => !this.#catalog.endpoints.has(id))
   }
 

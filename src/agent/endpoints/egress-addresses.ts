@@ -39,12 +39,12 @@ export class EgressAddresses {
     const bridge = egress.address()
     const own = this.#own()
     // The first candidate is usually free, so building a set of all addresses would be wasted.
-    const has = (address: string) => this.#reserved.has(address) || own.some((each) => each.egress?.ip === address)
-    const ip = nextEgressAddress(bridge, this.#last, { has })
-    const given: Egress = { ifname, ip, gateway: bareIp(bridge), ...this.#ipv6(ip, ipv6) }
+    const isTaken = (address: string) => this.#reserved.has(address) || own.some((each) => each.egress?.ip === address)
+    const ip = nextEgressAddress(bridge, this.#last, { has: isTaken })
+    const assigned: Egress = { ifname, ip, gateway: bareIp(bridge), ...this.#ipv6(ip, ipv6) }
     this.#reserved.add(ip)
     this.#last = ip
-    return given
+    return assigned
   }
 
   #ipv6(ip: string, wanted: boolean): Pick<Egress, "ip6" | "gateway6"> {
@@ -97,8 +97,8 @@ export class EgressAddresses {
   }
 
   /**
-   * Call after a start. Assigns new addresses if the egress bridge had to take another subnet because the old one is in
-   * use by now, and to endpoints that gained or lost IPv6 egress.
+   * Call after a start. Assigns new addresses if the egress bridge had to take another subnet because the old one is
+   * now taken, and to endpoints that gained or lost IPv6 egress.
    */
   async renumber(): Promise<void> {
     const withEgress = this.#own().filter((each) => each.egress !== null)

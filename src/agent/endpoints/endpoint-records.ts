@@ -18,8 +18,8 @@ const PROGRAMMED_WAIT_MS = 2_000
 /** An attach of unknown outcome is withdrawn after this time, when no server can still be processing it. */
 const UNKNOWN_OUTCOME_DELAY_MS = 6_000
 /**
- * Tries to create endpoints whose name or address an earlier attach of unknown outcome may hold, and the pause between
- * two.
+ * Attempts, and the pause between them, to create endpoints whose name or address may be held by an earlier attach of
+ * unknown outcome.
  */
 const CREATE_TRIES_MAX = 5
 const CREATE_RETRY_MS = 100
@@ -154,7 +154,7 @@ export class EndpointRecords {
     } catch (error) {
       const { kind, message } = asOvlError(error)
       if (kind !== "unavailable") throw error
-      log.warn("no server to remove endpoints at, will retry", { why: message })
+      log.warn("no server reachable to remove endpoints, will retry", { why: message })
       this.#withdraw(ids)
     }
   }

@@ -9,7 +9,7 @@ import type { Log } from "../../base/log.ts"
 import { ANY_IPV6, IPV6_LOOPBACK } from "../../model/port-mapping.ts"
 import type { PublishedPort } from "../../model/dataplane.ts"
 
-/** Ports answered on ::1. Each needs a socket, so longer ranges such as TURN's are not. */
+/** Maximum number of ports proxied on ::1. Each needs a socket, so long ranges such as TURN's are not proxied. */
 export const LOOPBACK_PORTS_MAX = 2_048
 const LOOPBACK_RANGE_MAX_PORTS = 1_024
 /** Connections to one port, and UDP flows through one port, at a time. */
@@ -96,10 +96,10 @@ function forwardingsOf({ protocol, address, hostPort, port, count, to6 }: Publis
 function openTcp({ port, to }: Forwarding, failed: (error: Error) => void): Listener {
   const sockets = new Set<Socket>()
   const server: Server = createServer({ allowHalfOpen: true }, (near) => {
-    const far = connect({ ...to, allowHalfOpen: true })
+    const upstream = connect({ ...to, allowHalfOpen: true })
     for (const [one, other] of [
-      [near, far],
-      [far, near],
+      [near, upstream],
+      [upstream, near],
     ] as const) {
       sockets.add(one)
       one.on("error", () => other.destroy())

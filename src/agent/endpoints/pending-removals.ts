@@ -17,8 +17,8 @@ const fileSchema = z.object({ format: z.literal(1), clusterId: z.string(), ids: 
 
 interface PendingRemoval {
   /**
-   * Until this time of the monotonic clock a server may still create the endpoint. A removal before it takes back what
-   * is there already, and is repeated after it.
+   * Until this time of the monotonic clock a server may still create the endpoint. An earlier removal deletes the
+   * endpoint if it already exists, and is repeated after this time.
    */
   settledAt: number
   /** Revision of the final removal from the cluster; null: not removed yet. */
@@ -118,9 +118,9 @@ export class PendingRemovals {
     let removed = 0
     try {
       for (let start = 0; start < due.length; start += ENDPOINTS_PER_CALL_MAX) {
-        const some = due.slice(start, start + ENDPOINTS_PER_CALL_MAX)
-        const { revision } = await this.#options.cluster.removeEndpoints(some.map(([id]) => id))
-        for (const [, each] of some) {
+        const chunk = due.slice(start, start + ENDPOINTS_PER_CALL_MAX)
+        const { revision } = await this.#options.cluster.removeEndpoints(chunk.map(([id]) => id))
+        for (const [, each] of chunk) {
           if (each.settledAt > now) continue
           each.removedAt = revision
           removed++

@@ -39,11 +39,11 @@ export class RemovalQueue {
   async #run(): Promise<void> {
     this.#running = true
     while (this.#waiting.length > 0) {
-      const together = this.#next()
-      const endpoints = together.flatMap((each) => each.endpoints)
+      const batch = this.#next()
+      const endpoints = batch.flatMap((each) => each.endpoints)
       await this.#remove(endpoints).then(
-        () => settle(together, ({ resolve }) => resolve()),
-        (error) => settle(together, ({ reject }) => reject(error)),
+        () => settle(batch, ({ resolve }) => resolve()),
+        (error) => settle(batch, ({ reject }) => reject(error)),
       )
       // Callers that just got their answer may have further removals.
       await new Promise<void>((resolve) => this.#clock.after(REMOVALS_GATHER_MS, resolve))

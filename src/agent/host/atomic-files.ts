@@ -21,18 +21,18 @@ export const WITHDRAWALS_FILE = "withdrawn.json"
  * Throws the system's error.
  */
 export function writeFileAtomic(path: string, content: string | Uint8Array, mode: number): void {
-  const beside = `${path}.${process.pid}.new`
+  const temporaryPath = `${path}.${process.pid}.new`
   try {
-    const file = openSync(beside, "w", mode)
+    const file = openSync(temporaryPath, "w", mode)
     try {
       writeWhole(file, content)
       fsyncSync(file)
     } finally {
       closeSync(file)
     }
-    renameSync(beside, path)
+    renameSync(temporaryPath, path)
   } catch (error) {
-    rmSync(beside, { force: true })
+    rmSync(temporaryPath, { force: true })
     throw error
   }
   const dir = openSync(dirname(path), "r")
@@ -43,7 +43,7 @@ export function writeFileAtomic(path: string, content: string | Uint8Array, mode
   }
 }
 
-/** One write may take only a part of a large file. */
+/** Loops, because one write(2) may accept only part of the data. */
 function writeWhole(file: number, content: string | Uint8Array): void {
   const bytes = Buffer.from(content)
   for (let at = 0; at < bytes.length; ) at += writeSync(file, bytes, at)

@@ -39,11 +39,11 @@ export function serviceManager(env: Record<string, string | undefined>, pid: num
     watch(clock) {
       if (!path || !(intervalMs > 0)) return () => {}
       let cancel = () => {}
-      const again = () => {
+      const scheduleNext = () => {
         notify("WATCHDOG=1\n")
-        cancel = clock.after(intervalMs, again)
+        cancel = clock.after(intervalMs, scheduleNext)
       }
-      again()
+      scheduleNext()
       return () => cancel()
     },
   }

@@ -55,7 +55,7 @@ class EchoSeries {
   readonly finish: () => void
   readonly #o: EchoOptions
   readonly #to: Uint8Array
-  /** Tells our answers from those to other pings. */
+  /** Distinguishes replies to this ping from those to other pings. */
   readonly #mark: { family: Family; identifier: number; token: Uint8Array }
   readonly #sentAt: number[] = []
   #missing: number

@@ -89,7 +89,7 @@ export class PathMonitor {
     const [view] = await prober.probe([node], { full, largest: true })
     if (!view || this.#closed) return
     const self = catalog.nodes.get(nodeId)?.name ?? nodeId
-    // A node that does not answer at all is no fault of the path; `status` reports the node itself.
+    // A node that does not answer at all is not a path fault; `status` reports the node itself.
     const found = probeFaults(self, view).filter(({ code }) => code !== "probe_unanswered")
     // Silence does not prove a repair either: a known fault stays until full-size frames have passed.
     const faults = found.length === 0 && !(view.there.full && view.back.full) ? before : found

@@ -157,8 +157,8 @@ function nodeName(catalog: Catalog, id: string): string {
   return catalog.nodes.get(id)?.name ?? id
 }
 
-function familyMissing(whose: string, family: Family): OvlError {
-  return new OvlError("family_missing", `cannot ping: ${whose} has no IPv${family} address on the network`, {
+function familyMissing(endpointName: string, family: Family): OvlError {
+  return new OvlError("family_missing", `cannot ping: ${endpointName} has no IPv${family} address on the network`, {
     kind: "invalid",
     hint: `omit -${family}, or create the network with an IPv${family} subnet`,
   })

@@ -119,12 +119,12 @@ export class Pinger {
       const { count, intervalMs } = pace
       return { nodeId: source.nodeId, task, endpointId: source.id, to, onLink, count, intervalMs }
     })
-    const away = tasks.filter((task) => task.nodeId !== nodeId)
-    const [here, there] = await Promise.all([
+    const remoteTasks = tasks.filter((task) => task.nodeId !== nodeId)
+    const [localResults, remoteResults] = await Promise.all([
       Promise.all(tasks.filter((task) => task.nodeId === nodeId).map((task) => this.#run(task, onReply))),
-      this.#requestPings(away, pace),
+      this.#requestPings(remoteTasks, pace),
     ])
-    const results = new Map([...here, ...there].map((result) => [result.task, result]))
+    const results = new Map([...localResults, ...remoteResults].map((result) => [result.task, result]))
     return pairs.map(({ sides }, task) => {
       const { replies, problem } = results.get(task) ?? silent(task, sides.from.node)
       return { ...sides, ...pingStatistics(replies), replies, problem }

@@ -55,10 +55,10 @@ export class ProbeAttempt {
     if (this.complete) this.#wake()
   }
 
-  #measure(ms: number, theirs: number, now: number): void {
+  #measure(ms: number, peerTime: number, now: number): void {
     if (this.#ms !== null) return
     this.#ms = Math.round(ms * 1_000) / 1_000
-    this.#clockAheadMs = Math.round(theirs + ms / 2 - now)
+    this.#clockAheadMs = Math.round(peerTime + ms / 2 - now)
   }
 
   /**

@@ -105,17 +105,17 @@ export class Prober {
   }
 
   /** Sends probes to the requesting node, then reports what was received from it. */
-  async #sendAndReport(asker: NodeRecord, round: string): Promise<void> {
+  async #sendAndReport(requester: NodeRecord, round: string): Promise<void> {
     const { clock, cluster, nodeId, log } = this.#o
     const end = clock.monotonic() + PROBE_ROUND_SEND_MS
     while (clock.monotonic() < end && !this.#closed) {
-      this.#sendAsks(asker, round, this.#fullSize(asker))
+      this.#sendAsks(requester, round, this.#fullSize(requester))
       await this.#wait(PROBE_RETRY_MS)
     }
     if (this.#closed) return
-    const received = this.#received.get(round, probeNodeTag(asker.id))
+    const received = this.#received.get(round, probeNodeTag(requester.id))
     await cluster
-      .reportProbe({ nodeId, asker: asker.id, round, ...received })
+      .reportProbe({ nodeId, asker: requester.id, round, ...received })
       .catch((error) => log.debug("cannot report received probes", { why: asOvlError(error).message }))
   }
 
@@ -164,7 +164,7 @@ export class Prober {
     const alive = silent.filter(({ node }) => catalog.alive.has(node.id))
     if (alive.length === 0 || this.#closed) return
     const others = alive.map(({ node }) => node.id)
-    let over = false
+    let finished = false
     const reports = cluster
       .probeRound({ asker: nodeId, round, others, timeoutMs: PROBE_ROUND_MS })
       .then((answer) => answer.reports)
@@ -173,9 +173,9 @@ export class Prober {
         return []
       })
       .finally(() => {
-        over = true
+        finished = true
       })
-    while (!over && !this.#closed) {
+    while (!finished && !this.#closed) {
       for (const attempt of alive) if (!attempt.small) this.#send(attempt)
       await Promise.race([reports, this.#wait(PROBE_RETRY_MS)])
     }

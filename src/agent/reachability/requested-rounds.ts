@@ -12,8 +12,8 @@ export class RequestedRounds {
   }
 
   /** `run` must not reject. */
-  start(asker: string, round: string, run: () => Promise<void>): void {
-    const key = `${asker} ${round}`
+  start(requester: string, round: string, run: () => Promise<void>): void {
+    const key = `${requester} ${round}`
     if (this.#running.has(key) || this.#running.size >= this.#max) return
     this.#running.add(key)
     void run().finally(() => this.#running.delete(key))

@@ -54,27 +54,27 @@ export function forwardRequest(
   const timeoutMs = budgetMs + (blocking ? BLOCKING_QUERY_MAX_MS : 0)
   return new Promise((resolve, reject) => {
     const params: ForwardParams = { id, question }
-    const over = (error?: OvlError) => {
+    const finish = (error?: OvlError) => {
       cancelTimer()
       signal.removeEventListener("abort", gone)
       subscription.close()
       if (error) reject(error)
     }
-    const gone = () => over(new OvlError("caller_gone", "cannot forward a request: the caller has disconnected"))
+    const gone = () => finish(new OvlError("caller_gone", "cannot forward a request: the caller has disconnected"))
     const onHead = (message: unknown) => {
       const { status, headers, body, more } = message as Head
-      if (!more) over()
+      if (!more) finish()
       else cancelTimer()
-      resolve({ status, headers, body: more ? pieces(connection, id, body, over) : body })
+      resolve({ status, headers, body: more ? pieces(connection, id, body, finish) : body })
     }
-    const cancelTimer = clock.after(timeoutMs, () => over(timedOut(connection, question)))
-    const subscription = connection.subscribe(FORWARD_METHOD, params, onHead, (error) => over(error ?? endedEarly()))
+    const cancelTimer = clock.after(timeoutMs, () => finish(timedOut(connection, question)))
+    const subscription = connection.subscribe(FORWARD_METHOD, params, onHead, (error) => finish(error ?? endedEarly()))
     signal.addEventListener("abort", gone)
     if (signal.aborted) gone()
   })
 }
 
-function pieces(connection: PeerConnection, id: string, first: Uint8Array, over: () => void) {
+function pieces(connection: PeerConnection, id: string, first: Uint8Array, finish: () => void) {
   let next: Uint8Array | null = first
   return new ReadableStream<Uint8Array>({
     async pull(stream) {
@@ -86,17 +86,17 @@ function pieces(connection: PeerConnection, id: string, first: Uint8Array, over:
       const { body, more } = (await connection.call(FORWARD_MORE_METHOD, { id })) as Piece
       if (body.length > 0) stream.enqueue(body)
       if (more) return
-      over()
+      finish()
       stream.close()
     },
-    cancel: over,
+    cancel: finish,
   })
 }
 
 /** Answers a request; `client` is the name of the client node. `signal` is aborted when the caller has gone. */
 export type AnswerForwardedRequest = (
   question: HttpRequestMessage,
-  about: { client: string; signal: AbortSignal },
+  caller: { client: string; signal: AbortSignal },
 ) => Promise<HttpResponseMessage>
 
 /** The server's side. A node can only continue its own responses. */

@@ -26,8 +26,8 @@ export interface OnlyInstanceOptions {
 }
 
 /**
- * Call before the server takes part in Raft. A server that starts at the address that it had is no copy, and does not wait.
- * Errors: node_running_elsewhere (conflict).
+ * Call before the server takes part in Raft. A server that starts at the address that it had is not a copy, and does
+ * not wait. Errors: node_running_elsewhere (conflict).
  */
 export async function requireOnlyInstance(options: OnlyInstanceOptions): Promise<void> {
   const { identity, address, kernel } = options

@@ -43,7 +43,7 @@ export class ServerConnector {
   #connecting: Promise<PeerConnection> | null = null
   #pausedUntil = 0
   #switchAfter = 0
-  /** The server that answered last, and the one that was left. */
+  /** The server that answered last, and the one that this client switched away from. */
   #preferred: string | null = null
   #avoided: string | null = null
   #lastError: OvlError | null = null
@@ -132,7 +132,7 @@ export class ServerConnector {
     }
   }
 
-  /** Starting at this client's own index; the last good server first, the one that was left last. */
+  /** Orders the servers from this client's start index, with the last working one first and the abandoned one last. */
   #serversInOrder(): string[] {
     const servers = this.#options.servers().slice(0, SERVERS_PER_ROUND_MAX)
     const start = servers.length === 0 ? 0 : this.#options.start % servers.length
@@ -148,12 +148,12 @@ export class ServerConnector {
   #connectFirst(servers: readonly string[]): Promise<PeerConnection> {
     const { credentials, expect, clock, connect = connectTls } = this.#options
     return new Promise((resolve, reject) => {
-      let [begun, failed] = [0, 0]
-      let over = false
+      let [started, failed] = [0, 0]
+      let settled = false
       let worst: OvlError | null = null
       let cancelStagger = () => {}
       const end = () => {
-        over = true
+        settled = true
         cancelStagger()
         cancelDeadline()
       }
@@ -166,13 +166,13 @@ export class ServerConnector {
       const cancelDeadline = clock.after(CONNECT_TIMEOUT_MS, fail)
       const next = () => {
         cancelStagger()
-        const address = servers[begun]
-        if (over || address === undefined) return
-        begun++
+        const address = servers[started]
+        if (settled || address === undefined) return
+        started++
         cancelStagger = clock.after(CONNECT_STAGGER_MS, next)
         connect({ address, credentials, expect: expect(), timeoutMs: CONNECT_TIMEOUT_MS, clock }).then(
           (connection) => {
-            if (over) return connection.close()
+            if (settled) return connection.close()
             end()
             resolve(connection)
           },
@@ -180,7 +180,7 @@ export class ServerConnector {
             const error = asOvlError(thrown)
             if (worst?.kind !== "forbidden") worst = error
             failed++
-            if (over) return
+            if (settled) return
             if (failed === servers.length) fail()
             else next()
           },

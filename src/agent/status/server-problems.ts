@@ -91,8 +91,8 @@ function learnerProblem({ name, lag, state, progress }: RaftServerView): Problem
 }
 
 function countProblems(voters: readonly RaftServerView[], { servers }: RaftView): Problem[] {
-  const onTheirWay = servers.length > voters.length
-  if (voters.length === 1 && !onTheirWay)
+  const hasNonVoters = servers.length > voters.length
+  if (voters.length === 1 && !hasNonVoters)
     return [
       {
         code: "single_server",
@@ -101,7 +101,7 @@ function countProblems(voters: readonly RaftServerView[], { servers }: RaftView)
         level: "warning",
       },
     ]
-  if (voters.length % 2 === 1 || onTheirWay) return []
+  if (voters.length % 2 === 1 || hasNonVoters) return []
   return [
     {
       code: "even_voters",
@@ -112,7 +112,7 @@ function countProblems(voters: readonly RaftServerView[], { servers }: RaftView)
   ]
 }
 
-/** Only these errors are final. Others, such as a certificate that a wrong clock makes invalid, pass. */
+/** Only these errors are final. Others, such as a certificate that a wrong clock makes invalid, are temporary. */
 const MEMBERSHIP_ENDED = new Set(["not_member", "wrong_recovery_epoch"])
 const REJOIN = "`ovl down --all` ends the workloads here and deletes this node's data; then `ovl join` with a new token"
 
@@ -130,9 +130,9 @@ function noLeader({ refusal, here, servers, catalog }: ServerFacts): Problem {
     const message = refusal?.message ?? "the cluster has no leader"
     return { code, message, hint: "existing traffic continues; start a server, or check the connection to it", level }
   }
-  const apart = votersOf(servers).filter(({ id }) => id !== here.self)
-  const missing = apart.filter(({ state }) => state === "failed")
-  const others = missing.length > 0 ? missing : apart
+  const otherVoters = votersOf(servers).filter(({ id }) => id !== here.self)
+  const missing = otherVoters.filter(({ state }) => state === "failed")
+  const others = missing.length > 0 ? missing : otherVoters
   const names = others.map(({ id, name }) => catalog.nodes.get(id)?.name ?? name).join(", ")
   const since = here.lastContactMs === null ? "" : `; last contact with a leader ${duration(here.lastContactMs)} ago`
   const voters = votersOf(servers).length
@@ -142,12 +142,12 @@ function noLeader({ refusal, here, servers, catalog }: ServerFacts): Problem {
     hint:
       names === ""
         ? "this server waits for the server that it joins; check that it runs"
-        : `existing traffic continues; start ${names}, or check the connection; if they are lost for good: \`ovl raft recover\``,
+        : `existing traffic continues; start ${names}, or check the connection; if they are permanently lost: \`ovl raft recover\``,
     level,
   }
 }
 
-/** `900 ms`, `12 s`, `3 min`. */
+/** Formats a duration: `900 ms`, `12 s`, `3 min`. */
 function duration(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`
   if (ms < 120_000) return `${Math.round(ms / 1_000)} s`

@@ -2,10 +2,13 @@ import type { Catalog } from "../../model/catalog.ts"
 import { type Feature, FEATURES, nodesWithout } from "../../model/features.ts"
 import type { Problem } from "../../model/node.ts"
 
-/** How many nodes the message names. */
+/** Maximum number of nodes named in the message. */
 const NAMED_MAX = 5
 
-/** A warning while members run different versions, with the features that wait for the older ones. */
+/**
+ * A warning while members run different versions, with the features that stay disabled until the older nodes are
+ * upgraded.
+ */
 export function versionProblems({ nodes }: Pick<Catalog, "nodes">): Problem[] {
   const members = [...nodes.values()].filter(({ state }) => state === "member")
   const versions = [...new Set(members.map(({ version }) => version))].sort()

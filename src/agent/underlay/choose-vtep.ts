@@ -20,8 +20,8 @@ export interface Vtep {
  * address.
  */
 export function chooseVtep(facts: HostFacts, advertise: string | null, known: string | null): Vtep {
-  const asked = advertise === null ? null : checked(advertise)
-  const address = known === null ? (asked ?? defaultAddress(facts)) : resumed(facts, asked, known)
+  const requested = advertise === null ? null : checked(advertise)
+  const address = known === null ? (requested ?? defaultAddress(facts)) : resumed(facts, requested, known)
   if (known === null && deviceWithAddress(facts, address) === null)
     throw new OvlError("address_unknown", `cannot advertise ${address}: no interface of this host has it`, {
       kind: "invalid",
@@ -30,7 +30,7 @@ export function chooseVtep(facts: HostFacts, advertise: string | null, known: st
   return { address, mtu: Math.min(underlayMtu(facts, address) ?? ETHERNET_MTU_BYTES, MTU_MAX_BYTES) }
 }
 
-/** In the kernel's notation. */
+/** Validates the address and returns it in the kernel's notation. */
 function checked(advertise: string): string {
   const address = canonicalIp(advertise) ?? advertise
   if (isAddress(address)) return address
@@ -66,8 +66,8 @@ export function replacementAddress(
   const isIpv6 = missing.includes(":")
   const candidates = usable(facts).filter((each) => each.address.includes(":") === isIpv6)
   const route = facts.routes.find((each) => each.dst === "default" && each.device !== null)
-  const places = [device, route?.device].filter((each) => each != null)
-  const found = places.flatMap((place) => candidates.filter((each) => each.device === place))[0]
+  const devices = [device, route?.device].filter((each) => each != null)
+  const found = devices.flatMap((deviceName) => candidates.filter((each) => each.device === deviceName))[0]
   return found ? bare(found.address) : null
 }
 

@@ -37,11 +37,11 @@ export async function waitForVtep(options: WaitForVtepOptions): Promise<Vtep> {
       const vtep = chooseVtep(kernel.hostFacts(), advertise, known)
       if (!waited) return vtep
       log.info("the advertised address is available", { address: vtep.address })
-      // Let routes to the servers and the like appear too.
+      // Allow time for the rest of the network configuration, such as routes to the servers.
       await pause(VTEP_SETTLE_MS, options)
       return vtep
     } catch (error) {
-      if (!isNotThere(error) || stopped || clock.monotonic() >= until) throw error
+      if (!isAddressUnknown(error) || stopped || clock.monotonic() >= until) throw error
       if (!waited)
         log.warn("waiting for the advertised address", {
           why: error.message,
@@ -53,14 +53,14 @@ export async function waitForVtep(options: WaitForVtepOptions): Promise<Vtep> {
   }
 }
 
-function isNotThere(error: unknown): error is OvlError {
+function isAddressUnknown(error: unknown): error is OvlError {
   return error instanceof OvlError && error.code === "address_unknown"
 }
 
 function pause(ms: number, { clock, stopped }: WaitForVtepOptions): Promise<unknown> {
   let cancel = () => {}
-  const over = new Promise<void>((resolve) => {
+  const elapsed = new Promise<void>((resolve) => {
     cancel = clock.after(ms, resolve)
   })
-  return Promise.race([over, stopped]).finally(() => cancel())
+  return Promise.race([elapsed, stopped]).finally(() => cancel())
 }

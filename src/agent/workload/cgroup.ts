@@ -112,7 +112,7 @@ function createGroup(
   return group
 }
 
-/** In v2 a group has only the controllers that the one above passes on. */
+/** In cgroup v2 a group has only the controllers that its parent enables for its children. */
 function passOn(group: string, controller: Controller): void {
   const file = join(group, "cgroup.subtree_control")
   if (!readFileSync(file, "utf8").trim().split(" ").includes(controller)) writeFileSync(file, `+${controller}`)

@@ -1,4 +1,6 @@
-/** The processes of a workload's command: whether it runs, how it is stopped, and what its supervisor says about it. */
+/**
+ * The processes of a workload's command: whether it runs, how it is stopped, and the state that its supervisor reports.
+ */
 import type { Clock } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { kill } from "../../linux/libc.ts"
@@ -22,7 +24,7 @@ export function isAlive(record: WorkloadRecord): boolean {
   return last !== null && pidAlive(last.pid, last.startTime)
 }
 
-/** A supervisor that restarts its command only writes a file about it. */
+/** Updates the record from the supervisor's state file, the only place where restarts are reported. */
 export function refreshCommand(runDir: string, record: WorkloadRecord): void {
   if (record.supervisor === null || record.status === "exited") return
   const state = readCommandState(runDir, record.name)

@@ -74,7 +74,7 @@ export function identifyProcess(pid: number): WorkloadRecord["process"] {
   return startTime === null ? null : { pid, startTime }
 }
 
-/** A requested host name is a name for other workloads too, as with Docker, if every node knows aliases. */
+/** As with Docker, a requested host name is also a DNS alias, provided that every node supports aliases. */
 function aliasesOf({ aliases = [], hostname }: RunSpec, name: string, catalog: Catalog): string[] {
   if (aliases.length > 0) requireFeature(catalog, "workload_aliases", "--alias")
   const isKnown = nodesWithout(catalog.nodes.values(), "workload_aliases").length === 0

@@ -1,6 +1,6 @@
 /**
  * Enters a workload: its network namespace, host name and mounts, then replaces this process by the command, so that
- * pid, terminal and exit status stay the caller's. This separates networks; it is no sandbox.
+ * pid, terminal and exit status stay the caller's. This separates networks; it is not a sandbox.
  */
 import { existsSync, writeSync } from "node:fs"
 import { constants as system } from "node:os"
@@ -40,7 +40,7 @@ export function runEnterTask(): number {
   const task = JSON.parse(text) as EnterTask | RestoreTask
   if ("restore" in task) return restoreEtcMounts(task)
   try {
-    return become(task)
+    return enterAndExec(task)
   } catch (error) {
     if (task.reportFd !== undefined) writeSync(task.reportFd, JSON.stringify(startFailureOf(error)))
     throw error
@@ -122,10 +122,10 @@ export function exitStatusOf(child: Pick<Bun.Subprocess, "exitCode" | "signalCod
 /** Replaces this process by the command inside. Throws ExecError (status 126 or 127) if the command cannot start. */
 export function execIn(enter: EnterSpec, command: string[], options: { interactive: boolean; tty: boolean }): never {
   if (!options.interactive) stdinFromNull()
-  return become({ enter, command, cwd: process.cwd() })
+  return enterAndExec({ enter, command, cwd: process.cwd() })
 }
 
-function become({ enter, command, cwd }: EnterTask): never {
+function enterAndExec({ enter, command, cwd }: EnterTask): never {
   const [program, ...args] = command
   if (program === undefined) throw new OvlError("command_missing", "no command to run", { kind: "usage" })
   const cgroups = openCgroups(enter.cgroups ?? [])
@@ -157,7 +157,7 @@ export function workdirNotFound(workdir: string, cause?: unknown): OvlError {
   })
 }
 
-/** Moves this process into the workload for good; call it only before `exec`. */
+/** Moves this process into the workload permanently; call it only before `exec`. */
 function enterWorkload(enter: EnterSpec): void {
   const files = openEtcMounts(enter)
   if (enter.pid !== null) {

@@ -18,7 +18,7 @@ const NAMESPACES_PER_PROCESS = 100
 export interface EtcMountKeeperOptions {
   /** Running workloads: the path of the network namespace, and the workload's files. */
   workloads: () => readonly (EtcSources & { netns: string })[]
-  /** A directory that is hidden in every workload, which tells a workload's mount namespace from others. */
+  /** A directory that is hidden in every workload, which distinguishes a workload's mount namespace from others. */
   hidden: string
   clock: Clock
   log: Log

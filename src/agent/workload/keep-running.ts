@@ -1,4 +1,4 @@
-/** Runs a command again and again, as its restart policy says. */
+/** Runs a command and restarts it according to its restart policy. */
 import type { Clock } from "../../base/clock.ts"
 import { nextRestart, type RestartPolicy, type Restarts } from "../../model/restart-policy.ts"
 
@@ -11,11 +11,11 @@ export interface KeepRunningOptions<Exit extends { exitCode: number }> {
   run: (restartCount: number) => Promise<Exit>
   /** Called before the pause that precedes a restart. */
   onPause: (exit: Exit, next: Restarts) => void
-  /** Aborted to end the command for good. */
+  /** Abort it to end the command without a restart. */
   stop: AbortSignal
 }
 
-/** Resolves with the last end of the command. */
+/** Resolves with the command's final exit. */
 export async function keepRunning<Exit extends { exitCode: number }>(options: KeepRunningOptions<Exit>): Promise<Exit> {
   const { policy, clock, stop } = options
   let restarts: Restarts = { count: options.restartCount, delayMs: 0 }

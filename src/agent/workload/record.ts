@@ -25,7 +25,7 @@ export const recordSchema = z.object({
   command: z.array(z.string()),
   env: z.array(z.string()),
   cwd: z.string(),
-  /** Further names, the given host name among them. */
+  /** Additional DNS names, including the requested host name. */
   aliases: z.array(z.string()).default([]),
   /** Lines of `--add-host`. */
   addedHosts: z.array(z.object({ name: z.string(), address: z.string() })).default([]),

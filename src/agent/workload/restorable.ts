@@ -3,9 +3,9 @@ import type { WorkloadRecord } from "./record.ts"
 import type { SavedWorkload } from "./saved-workloads.ts"
 
 /**
- * The records that change at the start of a node. `known` is the record in the run directory, which is gone after a reboot
- * and after `ovl down`. Workloads that come back have the status `running` and no process yet; the others are listed as
- * `exited`.
+ * The records that change at the start of a node. `known` is the record in the run directory, which is gone after a
+ * reboot and after `ovl down`. Workloads to restore have the status `running` and no process yet; the others are listed
+ * as `exited`.
  */
 export function restorable(
   saved: readonly SavedWorkload[],

@@ -1,7 +1,7 @@
 /**
  * `ovl __supervise DIR`: parent process of a detached workload's command. It writes the command's output to the bounded
- * log, starts the command again as its restart policy says, writes its exit status to a file, and notifies the daemon. It
- * works without a daemon too. SIGTERM ends the command for good.
+ * log, starts the command again as its restart policy says, writes its exit status to a file, and notifies the daemon.
+ * It works without a daemon too. SIGTERM ends the command without a restart.
  */
 import { closeSync, readFileSync } from "node:fs"
 import { join } from "node:path"
@@ -46,7 +46,7 @@ export async function supervise(dir: string): Promise<number> {
   if (command.neverStarted) return 1
   // Background processes of the command may keep the pipes open. The daemon kills them; then the log is complete.
   writeExit(dir, exit)
-  await tellDaemon(task, exit.exitCode)
+  await notifyDaemon(task, exit.exitCode)
   await command.close()
   return 0
 }
@@ -112,7 +112,7 @@ class SupervisedCommand {
     return Promise.race([this.#output, Bun.sleep(LAST_OUTPUT_MS)])
   }
 
-  /** Tells the daemon about the first start, which it waits for. */
+  /** Reports the first start to the daemon, which waits for it. */
   #report(start: SupervisorStart): void {
     if (!this.#hasReported) process.stdout.write(`${JSON.stringify(start)}\n`)
     this.#hasReported = true
@@ -132,7 +132,7 @@ async function pump(stream: ReadableStream<Uint8Array>, log: BoundedLog): Promis
 }
 
 /** Best effort: without a daemon, its next start reads the exit file. */
-async function tellDaemon(task: SupervisorTask, exitCode: number): Promise<void> {
+async function notifyDaemon(task: SupervisorTask, exitCode: number): Promise<void> {
   try {
     const target = `/api/v1/workloads/${encodeURIComponent(task.enter.name)}/ended`
     await send({ socket: task.socket }, { method: "POST", target, body: { exitCode } })

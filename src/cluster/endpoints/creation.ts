@@ -34,7 +34,7 @@ import type { EndpointSpec } from "../cluster.ts"
 import { checkMayJoinNetwork } from "../nodes/tunnels.ts"
 
 /**
- * Attempts to find a free MAC for an endpoint without an IPv4 address. Each is taken with a chance of one in millions.
+ * Attempts to find a free MAC for an endpoint without an IPv4 address. The chance of a collision is one in millions.
  */
 export const MAC_ATTEMPTS_MAX = 16
 
@@ -264,7 +264,7 @@ export class EndpointCreation {
     reservation.created.push(endpoint)
   }
 
-  /** Published ports are unique on a node. Sockets of other programs on them are the node's own check. */
+  /** Published ports are unique on a node. The node itself checks for conflicts with other programs' sockets. */
   #reservePorts({ id, nodeId, ports = [] }: EndpointRecord): void {
     if (ports.length === 0) return
     const prefix = keys.portsPrefix(nodeId)

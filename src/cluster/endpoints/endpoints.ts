@@ -48,7 +48,7 @@ function checkCount(count: number): void {
   })
 }
 
-/** Everything that is wrong without regard to the cluster's state. */
+/** Validates what can be checked without the cluster's state. */
 function checkSpec(spec: EndpointSpec, id: string): EndpointRequest {
   checkName(spec.workload, "workload")
   checkIfname(spec.ifname)
@@ -111,7 +111,7 @@ function updated(endpoint: EndpointRecord, update: EndpointUpdate): EndpointReco
   return { ...endpoint, state, egress, ifname, netns, netnsId }
 }
 
-/** Endpoints that do not exist are no error. More than ENDPOINTS_PER_CALL_MAX are removed in several commits. */
+/** Missing endpoints are ignored. More than ENDPOINTS_PER_CALL_MAX are removed in several commits. */
 export async function removeEndpoints(context: ClusterContext, ids: string[]): Promise<{ revision: number }> {
   const unique = [...new Set(ids)]
   // A missing endpoint may have been removed, or be too new for this server's store.

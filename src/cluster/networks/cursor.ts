@@ -1,6 +1,4 @@
-/**
- * Where the creation of networks continues: the last VNI and the number of the last default subnet that were chosen.
- */
+/** The allocation cursor for new networks: the last VNI and the number of the last default subnet. */
 export interface NetworksCursor {
   vni: number | null
   subnet: number | null

@@ -45,7 +45,7 @@ export function vnisExhausted(): OvlError {
   })
 }
 
-/** How many endpoints the message names. */
+/** Maximum number of endpoints named in the message. */
 const NAMED_MAX = 3
 
 /** `more`: there are further endpoints than those given. */

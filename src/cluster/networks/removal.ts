@@ -1,4 +1,4 @@
-/** Removing a network takes back what its creation wrote, and with `force` its endpoints. */
+/** Removes a network's record and index entries, and with `force` its endpoints. */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
@@ -13,8 +13,8 @@ import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./cursor.ts"
 import { networkInUse, networkNotFound } from "./errors.ts"
 
 /**
- * With `force` the endpoints go in the same commit; of a network with very many, all but the last
- * ENDPOINTS_PER_CALL_MAX go in commits before it. Errors: network_not_found; network_in_use (conflict) unless `force`.
+ * With `force`, up to ENDPOINTS_PER_CALL_MAX endpoints are removed in the same commit, and any others in earlier
+ * commits. Errors: network_not_found; network_in_use (conflict) unless `force`.
  */
 export async function removeNetwork(
   { store, transactions }: ClusterContext,

@@ -11,9 +11,8 @@ import type { NodeRecord } from "../../model/node.ts"
 import { narrowestMember, overlayMtu, vxlanOverhead } from "../../model/views.ts"
 
 /**
- * Everything that is wrong without regard to the cluster's state.
- * Errors: name_invalid, not_available, driver_unknown, vni_invalid, mtu_invalid, labels_invalid, subnet_invalid,
- * gateway_invalid, ip_range_invalid.
+ * Validates what can be checked without the cluster's state. Errors: name_invalid, not_available, driver_unknown,
+ * vni_invalid, mtu_invalid, labels_invalid, subnet_invalid, gateway_invalid, ip_range_invalid.
  */
 export function checkNetworkSpec(spec: NetworkSpec): void {
   checkName(spec.name, "network")
@@ -44,7 +43,7 @@ function checkMtu(mtu: number): void {
   if (Number.isInteger(mtu) && mtu >= MTU_MIN_BYTES && mtu <= MTU_MAX_BYTES) return
   throw new OvlError("mtu_invalid", `MTU ${mtu}: must be a whole number from ${MTU_MIN_BYTES} to ${MTU_MAX_BYTES}`, {
     kind: "usage",
-    hint: "leave --mtu out to get what the nodes' underlay can carry",
+    hint: "omit --mtu to use the largest MTU that the underlay supports",
   })
 }
 

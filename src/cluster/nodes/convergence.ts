@@ -52,12 +52,12 @@ export class ConvergenceTracker {
   }
 
   /**
-   * Waits for all nodes that are alive, have one of the networks and are not `asker`. Resolves with the ids of those
+   * Waits for all nodes that are alive, have one of the networks and are not `requester`. Resolves with the ids of those
    * that have not programmed `revision` within `timeoutMs`. Errors: `cluster_busy`.
    */
-  wait(networkIds: string[], revision: number, timeoutMs: number, asker: string): Promise<string[]> {
+  wait(networkIds: string[], revision: number, timeoutMs: number, requester: string): Promise<string[]> {
     const nodeIds = new Set(networkIds.flatMap((id) => [...(this.#nodesOf.get(id)?.keys() ?? [])]))
-    nodeIds.delete(asker)
+    nodeIds.delete(requester)
     const waiter: Waiter = { revision, networkIds, missing: new Set(), settle: () => {} }
     for (const nodeId of nodeIds) if (!this.#done(nodeId, waiter)) waiter.missing.add(nodeId)
     if (waiter.missing.size === 0) return Promise.resolve([])

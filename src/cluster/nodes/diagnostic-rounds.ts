@@ -1,6 +1,6 @@
 /**
  * Pings and probes that one node asks of others. The leader cannot call nodes: each node receives its orders with the
- * answer to its next heartbeat, carries them out and reports. All of it is in memory at the leader and over within
+ * answer to its next heartbeat, carries them out and reports. All of it is in memory at the leader and lasts only
  * seconds.
  */
 import type { Clock } from "../../base/clock.ts"
@@ -146,8 +146,8 @@ class Rounds<Order, Report extends { nodeId: string; round: string; asker?: stri
     })
   }
 
-  #isFull(asker: string): boolean {
-    const own = [...this.#rounds.values()].filter((round) => round.asker === asker)
+  #isFull(requester: string): boolean {
+    const own = [...this.#rounds.values()].filter((round) => round.asker === requester)
     return this.#rounds.size >= this.#limits.rounds || own.length >= this.#limits.perAsker
   }
 

@@ -40,9 +40,14 @@ export async function admitInstance(
 interface Known {
   current: Announcement
   heardAt: number
-  /** The instance that `current` replaced as its restarted daemon. If it sends another heartbeat, it was no restart. */
+  /**
+   * The instance that `current` replaced as its restarted daemon. If it sends another heartbeat, it was not a restart.
+   */
   replaced: string | null
-  /** Two instances with the same address and boot id were alive at the same time: no restart is taken for granted. */
+  /**
+   * Two instances with the same address and boot id were alive at the same time: a new instance is no longer assumed to
+   * be a restart.
+   */
   isContested: boolean
 }
 
@@ -61,16 +66,17 @@ export class NodeInstances {
    * alive. Errors: `node_running_elsewhere` (conflict).
    */
   async admit(announcement: Announcement, record: NodeState): Promise<void> {
-    // What this server knew in an earlier term as the leader is outdated.
+    // State from an earlier term as leader is outdated.
     if (record.term !== this.#term) this.#known.clear()
     this.#term = record.term
     const known = this.#known.get(announcement.nodeId)
-    const isHeard = known !== undefined && this.#clock.monotonic() - known.heardAt < NODE_LEASE_TTL_MS
+    const hasRecentHeartbeat = known !== undefined && this.#clock.monotonic() - known.heardAt < NODE_LEASE_TTL_MS
     if (known?.current.instance === announcement.instance) return this.#accept(announcement, known)
     if (known?.replaced === announcement.instance)
       return this.#accept(announcement, { replaced: null, isContested: true })
-    if (!isHeard && (!record.isAlive || announcement.address === record.address)) return this.#accept(announcement)
-    if (isHeard && !known.isContested && isSameMachine(known.current, announcement))
+    if (!hasRecentHeartbeat && (!record.isAlive || announcement.address === record.address))
+      return this.#accept(announcement)
+    if (hasRecentHeartbeat && !known.isContested && isSameMachine(known.current, announcement))
       return this.#accept(announcement, { replaced: known.current.instance, isContested: false })
     const other = await this.#otherInstance(announcement)
     if (other) throw runningElsewhere(record.name, other, announcement)

@@ -43,8 +43,8 @@ export async function updateNode(
 
 function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["facts"]): Decision<null> {
   const { node, modRevision } = memberNode(store, id)
-  const given = Object.fromEntries(Object.entries(facts).filter(([, value]) => value !== undefined))
-  const changed: NodeRecord = { ...node, ...given }
+  const defined = Object.fromEntries(Object.entries(facts).filter(([, value]) => value !== undefined))
+  const changed: NodeRecord = { ...node, ...defined }
   if (JSON.stringify(changed) === JSON.stringify(node)) return { compare: [], operations: [], result: null }
   const compare: Compare[] = [{ key: keys.nodeKey(id), modRevision }]
   const operations: Operation[] = [put(keys.nodeKey(id), changed)]

@@ -16,7 +16,7 @@ import { ignoreUnknownLease } from "./heartbeat.ts"
 
 /**
  * In this order, each step its own commit, so that a call that was cut off can be repeated: a server leaves Raft; the
- * node is no member any more and can create nothing; its endpoints are withdrawn; unless it `leave`s, its record is
+ * node stops being a member and can create nothing; its endpoints are withdrawn; unless it `leave`s, its record is
  * deleted. Errors: node_not_found, last_server (conflict), and for a server those of `removeFromRaft`.
  */
 export async function removeNode(
@@ -69,7 +69,7 @@ function hasOtherServer(store: Store, than: NodeRecord): boolean {
   return otherMembers(store, than).some((node) => node.role === "server")
 }
 
-/** Removes all endpoints of a node that is no member any more. */
+/** Removes all endpoints of a node that is no longer a member. */
 export async function withdrawEndpoints({ store, transactions }: ClusterContext, nodeId: string): Promise<void> {
   const page = () => {
     const { entries, more } = store.range(keys.nodeEndpointsPrefix(nodeId), { limit: ENDPOINTS_PER_CALL_MAX })

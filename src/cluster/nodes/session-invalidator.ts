@@ -87,7 +87,7 @@ export class SessionInvalidator {
     )
   }
 
-  /** Names of nodes that have sessions but are not alive, or no members any more. */
+  /** Names of nodes that have sessions but are not alive, or are no longer members. */
   #absentSessionNodes(): Set<string> {
     const { store } = this.#options
     const absent = new Set<string>()

@@ -36,17 +36,17 @@ export async function createToken(context: ClusterContext, spec: TokenSpec): Pro
     throw specInvalid("ttl", "must be above zero, and the expiry before the year 10000")
   if (uses !== null && !(Number.isInteger(uses) && uses > 0))
     throw specInvalid("uses", "must be a whole number above zero")
-  const made = makeToken(clusterAuthority(context.store).certPem, context.random)
+  const created = makeToken(clusterAuthority(context.store).certPem, context.random)
   const record: TokenRecord = {
-    id: made.id,
-    hash: made.hash,
+    id: created.id,
+    hash: created.hash,
     role,
     expires: new Date(expires).toISOString(),
     usesLeft: uses,
     created: timestamp(context.clock),
   }
   await context.transactions.run([TOKENS_LOCK], () => decideToken(context, record))
-  return { id: record.id, token: made.token, role, expires: record.expires }
+  return { id: record.id, token: created.token, role, expires: record.expires }
 }
 
 /** Used-up tokens whose records are kept until they expire, so that a further use is refused with the reason. */

@@ -120,7 +120,7 @@ async function currentMember(cluster: LocalCluster, context: CallContext): Promi
   return member(cluster, context)
 }
 
-/** Whether this server's store suffices to judge the peer. */
+/** Whether this server's store is recent enough to authorise the peer. */
 function isCurrent(cluster: LocalCluster, { peer }: CallContext): boolean {
   return peer === null || cluster.isMember(peer.nodeId)
 }

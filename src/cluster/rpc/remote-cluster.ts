@@ -55,7 +55,7 @@ export async function callServer<N extends MethodName>(
   throw answerInvalid(wireName(name), answer.error.issues[0]?.message)
 }
 
-/** The time for everything: a connection, the answer, and another server where the first one fails. */
+/** The total time budget: connecting, the answer, and a retry on another server. */
 function budgetOf<N extends MethodName>(name: N, params: Params<N>): number {
   const durationMs = METHODS[name].durationMs as ((params: Params<N>) => number) | undefined
   return SERVER_CALL_BUDGET_MS + (durationMs?.(params) ?? 0)

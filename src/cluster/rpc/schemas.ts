@@ -1,6 +1,6 @@
 /**
- * What the calls between nodes carry. A call whose value is judged by the cluster itself, with an error code for each
- * fault, is checked for its shape only. FRAME_MAX_BYTES bounds the length of lists that have no limit here.
+ * Schemas of the calls between nodes. Values that the cluster validates itself, with specific error codes, are checked
+ * here for shape only. FRAME_MAX_BYTES bounds the length of lists that have no limit here.
  */
 import { z } from "zod"
 import { INTEREST_MAX_NETWORKS, UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
@@ -155,7 +155,7 @@ export type NodeOrders = z.infer<typeof nodeOrdersSchema>
  */
 export const interestSchema = z.strictObject({
   networks: z.array(idSchema).max(INTEREST_MAX_NETWORKS),
-  /** Those of them of which the subscriber has nothing yet: their endpoints are in the first batch. */
+  /** The networks that are new to the subscriber; their endpoints are sent in the first batch. */
   fresh: z.array(idSchema).max(INTEREST_MAX_NETWORKS),
 })
 export type Interest = z.infer<typeof interestSchema>

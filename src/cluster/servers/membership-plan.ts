@@ -1,6 +1,6 @@
 /**
- * The next change of the Raft configuration, from the node records and Raft's status. Pure. The rule above all others:
- * after a change, the live voters must still be a majority of the voters.
+ * The next change of the Raft configuration, from the node records and Raft's status. Pure. Invariant: after a change,
+ * the live voters must still be a majority of the voters.
  */
 import { OvlError } from "../../base/errors.ts"
 import { MEMBER_LAG_MAX_ENTRIES, MEMBER_LIVE_MAX_MS } from "../../base/limits.ts"

@@ -11,9 +11,9 @@ export const MEMBER_CHANGE_RETRY_MS = 50
 
 /**
  * Call before the server's membership ends: committing the removal may need its acknowledgement, which is refused from
- * a node that is no member. A leader that is to remove itself transfers leadership and rejects with `not_leader`; the
- * caller repeats the call at the new leader. Idempotent. Errors: quorum_would_be_lost, member_change_busy (conflict),
- * not_leader, no_leader (unavailable).
+ * a node that is not a member. A leader that is to remove itself transfers leadership and rejects with `not_leader`;
+ * the caller repeats the call at the new leader. Idempotent. Errors: quorum_would_be_lost, member_change_busy
+ * (conflict), not_leader, no_leader (unavailable).
  */
 export async function removeFromRaft(context: ClusterContext, nodeId: string): Promise<void> {
   const { store, replication, clock } = context

@@ -64,6 +64,6 @@ export function checkQuorumWithout({ servers }: RaftView, id: string): void {
   const voters = others.filter(({ role }) => role !== "learner")
   const lost = voters.filter(({ state }) => state === "failed")
   if (isMajority(voters.length - lost.length, voters.length)) return
-  const names = (some: RaftServerView[]) => some.map(({ name }) => name)
+  const names = (group: RaftServerView[]) => group.map(({ name }) => name)
   throw quorumLostError(leaving.name, names(lost), names(others.filter(({ role }) => role === "learner")))
 }

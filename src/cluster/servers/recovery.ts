@@ -33,7 +33,7 @@ export function recoveryPreview({ store, replication }: ClusterContext): Recover
 
 /**
  * Call on the remaining server, after `Replication.recoverAlone`. Idempotent. Raises the epoch first: from then on the
- * other servers of before are refused.
+ * former servers are refused.
  */
 export async function completeRecovery(context: ClusterContext, epoch: number): Promise<void> {
   const { store, transactions, replication, log } = context
@@ -43,7 +43,7 @@ export async function completeRecovery(context: ClusterContext, epoch: number): 
     (node) => isServer(node) && node.id !== self && !members.some(({ nodeId }) => nodeId === node.id),
   )
   for (const node of others) await removeNode(context, { id: node.id, leave: false })
-  log.warn("continues as the only server; the others must join again", { epoch, removed: others.length })
+  log.warn("this server is now the only one; the others must join again", { epoch, removed: others.length })
 }
 
 function decideEpoch({ store }: ClusterContext, epoch: number): Decision<null> {

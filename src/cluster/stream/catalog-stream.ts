@@ -16,9 +16,7 @@ export const FOLLOW_SNAPSHOTS_MAX = 16
 
 const CATALOG_PREFIXES = [NETWORKS_PREFIX, NODES_PREFIX, ALIVE_PREFIX, ENDPOINTS_PREFIX]
 
-/**
- * What a subscriber receives that does not want everything. `nodeId` is the subscriber: its own endpoints are included.
- */
+/** Limits what a subscriber receives. `nodeId` is the subscriber, whose own endpoints are always included. */
 export interface SubscriptionScope {
   interest: Interest
   nodeId: string

@@ -76,7 +76,7 @@ export class InterestFilter {
     return isOwnElsewhere || this.#wasSent(revision, location)
   }
 
-  /** The removal of an endpoint whose location is unknown goes to everybody. */
+  /** The removal of an endpoint whose location is unknown goes to all subscribers. */
   includes(revision: number, location: Location | undefined): boolean {
     if (location === undefined) return true
     if (this.#wasSent(revision, location)) return false

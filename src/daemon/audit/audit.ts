@@ -20,10 +20,10 @@ export interface AuditSettings {
 /** Errors: audit_log_unwritable (usage). */
 export function openAudit(
   { scope, file }: AuditSettings,
-  about: { clock: Clock; log: Log },
+  dependencies: { clock: Clock; log: Log },
   undo: UndoStack,
 ): AuditTargets {
-  const { clock, log } = about
+  const { clock, log } = dependencies
   const sinks: AuditSink[] = [logSink(log)]
   if (file !== null) {
     const audit = new AuditFile({ path: file, now: () => clock.now(), log })
@@ -40,8 +40,8 @@ export interface AuditTargets {
 }
 
 /** Starts the audit as soon as the node's name is known. */
-export function startAudit(places: AuditTargets, node: string, undo: UndoStack): Audit {
-  const audit = new Audit({ ...places, node })
+export function startAudit(targets: AuditTargets, node: string, undo: UndoStack): Audit {
+  const audit = new Audit({ ...targets, node })
   undo.add(() => audit.close())
   return audit
 }
@@ -49,7 +49,7 @@ export function startAudit(places: AuditTargets, node: string, undo: UndoStack):
 function logSink(log: Log): AuditSink {
   return {
     write: (line) => log.info("audit", { ...line }),
-    omitted: (leftOut, of) => log.warn("audit", { leftOut, of }),
+    omitted: (leftOut, limitClass) => log.warn("audit", { leftOut, of: limitClass }),
   }
 }
 

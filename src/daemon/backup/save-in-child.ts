@@ -14,16 +14,16 @@ export async function saveInChild(path: string, seal: string[], socket: string):
     stdout: "ignore",
     stderr: "pipe",
   })
-  const said = await new Response(child.stderr).text()
+  const stderr = await new Response(child.stderr).text()
   if ((await child.exited) === 0) return
-  throw new Error(messageIn(said) || `the process ended with status ${child.exitCode}`)
+  throw new Error(messageIn(stderr) || `the process ended with status ${child.exitCode}`)
 }
 
 /** With `--json`, an error is an object too. */
-function messageIn(said: string): string {
+function messageIn(stderr: string): string {
   try {
-    return (JSON.parse(said) as { error: { message: string } }).error.message
+    return (JSON.parse(stderr) as { error: { message: string } }).error.message
   } catch {
-    return said.trim().split("\n").at(-1) ?? ""
+    return stderr.trim().split("\n").at(-1) ?? ""
   }
 }

@@ -36,11 +36,11 @@ export async function recoverOffline({ dataDir, confirm, log = silentLog }: Offl
       kind: "not_found",
       hint: "use the data directory of a remaining server",
     })
-  const how = { clock: systemClock, random: systemRandom, log }
-  const { store, replication } = await openEmbeddedStore({ ...how, dir: dataDir, self, joined: true })
+  const dependencies = { clock: systemClock, random: systemRandom, log }
+  const { store, replication } = await openEmbeddedStore({ ...dependencies, dir: dataDir, self, joined: true })
   let close = () => {}
   try {
-    const cluster = openCluster({ ...how, store, replication, self })
+    const cluster = openCluster({ ...dependencies, store, replication, self })
     close = () => cluster.close()
     if (!confirm) return cluster.recoveryPreview()
     return await recoverAlone({ identity, dataDir, cluster, replication, onEpoch: () => {} })

@@ -60,8 +60,8 @@ export async function finishRecovery({
   replication,
 }: Omit<RecoveryContext, "onEpoch" | "dataDir">): Promise<void> {
   const { role, members } = replication.status()
-  const alone = role === "leader" && members.length === 1
-  if (alone && isUnfinished({ identity, cluster })) await cluster.completeRecovery(identity.recoveryEpoch)
+  const isOnlyMember = role === "leader" && members.length === 1
+  if (isOnlyMember && isUnfinished({ identity, cluster })) await cluster.completeRecovery(identity.recoveryEpoch)
 }
 
 /** Whether a recovery was started and not completed: the node's own epoch is higher than the recorded one. */

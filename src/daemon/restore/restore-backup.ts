@@ -1,7 +1,7 @@
 /**
- * Restores a backup into an empty data directory. The store is built in a directory beside its place and moved there when
- * it is complete. `bootstrap` then finds a cluster without a node's identity and continues as its server. An interrupted
- * restore is started again from the beginning.
+ * Restores a backup into an empty data directory. The store is built in a temporary sibling directory and renamed when
+ * it is complete. `bootstrap` then finds a cluster without a node's identity and continues as its server. An
+ * interrupted restore is started again from the beginning.
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
@@ -24,7 +24,7 @@ import { adjustRestoredCluster } from "./restored-cluster.ts"
 const UNFINISHED = "restore.part"
 /** Entries that an empty data directory may have: a file system's own, and unpacked libraries. */
 const IGNORED = new Set(["lost+found", "tmp"])
-/** Revisions that the lost cluster may have made since the backup, at least and for each millisecond. */
+/** Estimate of the revisions that the lost cluster made after the backup: a minimum, and a rate per millisecond. */
 const REVISIONS_AHEAD_MIN = 1_000_000
 
 export interface RestoreRequest {
@@ -47,10 +47,10 @@ export interface RestoreOptions extends RestoreRequest {
 
 /** Errors: `data_not_empty` (conflict). */
 export function requireEmptyDataDir(dataDir: string): void {
-  const there = existsSync(dataDir) ? readdirSync(dataDir).filter((name) => !IGNORED.has(name)) : []
-  // Beside an unfinished restore, a store is its result.
-  const isUnfinished = there.includes(UNFINISHED) && !there.includes("node.json")
-  const others = there.filter((name) => !isUnfinished || (name !== UNFINISHED && name !== "store"))
+  const entries = existsSync(dataDir) ? readdirSync(dataDir).filter((name) => !IGNORED.has(name)) : []
+  // A store next to an unfinished restore was written by that restore.
+  const isUnfinished = entries.includes(UNFINISHED) && !entries.includes("node.json")
+  const others = entries.filter((name) => !isUnfinished || (name !== UNFINISHED && name !== "store"))
   if (others.length === 0) return
   throw new OvlError("data_not_empty", `cannot restore: ${dataDir} is not empty: it has ${others.sort()[0]}`, {
     kind: "conflict",
@@ -83,10 +83,10 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
     await store.close()
   }
   renameSync(join(building, "store"), join(dataDir, "store"))
-  const made = new Date(info.time).toISOString()
+  const createdAt = new Date(info.time).toISOString()
   log.warn("restored a backup; changes after it are lost, except endpoints that clients still have", {
     cluster: info.cluster.id,
-    made,
+    made: createdAt,
     server: self.name,
     networks: info.networks,
     endpoints: info.endpoints,
@@ -98,7 +98,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
     })
 }
 
-/** The data directory is that of a node from now on. */
+/** Marks the restore as complete: the data directory now belongs to a node. */
 export function finishRestore(dataDir: string): void {
   rmSync(join(dataDir, UNFINISHED), { recursive: true, force: true })
 }

@@ -46,7 +46,7 @@ export async function adjustRestoredCluster(store: Store, { self, address, now }
   ]
   for (const node of recordsWithPrefix<NodeRecord>(store, NODES_PREFIX)) {
     if (node.state !== "member") continue
-    // Consul sessions end with their node, so each has the time of a lease to connect.
+    // Consul sessions end with their node, so each node gets one lease period to reconnect.
     const lease = nodeLease(node.id)
     await store.grantLease(lease, NODE_LEASE_TTL_MS)
     operations.push({ ...put(aliveKey(node.id), true), lease } as Operation)

@@ -107,14 +107,14 @@ export async function openServer(options: ServerOptions, undo: UndoStack): Promi
   })
   const cluster = leaderCluster({ local, store, replication, leader: link, clock: systemClock })
   undo.add(() => cluster.close())
-  const keeper = startMembershipController({
+  const membershipController = startMembershipController({
     store: embedded.store,
     replication,
     clock: systemClock,
     log,
     removeNode: (params) => local.removeNode(params),
   })
-  undo.add(() => keeper.close())
+  undo.add(() => membershipController.close())
   handlers.cluster = cluster
   handlers.store = storeHandler({ local: embedded.store, isMember: (id) => cluster.isMember(id), clock: systemClock })
   const localServer = openLocalServer({

@@ -30,12 +30,12 @@ const ICMP_TYPE: NftField = { base: "transport", offset: 0, bytes: 1 }
 const ND_TARGET: NftField = { base: "transport", offset: 8, bytes: 16 }
 
 const hex = (digits: string) => Buffer.from(digits, "hex")
-const is = (field: NftField, digits: string): NftMatch => ({ field, is: true, value: hex(digits) })
+const equals = (field: NftField, digits: string): NftMatch => ({ field, is: true, value: hex(digits) })
 const isNot = (field: NftField, digits: string): NftMatch => ({ field, is: false, value: hex(digits) })
 const missing = (set: SetName, ...fields: NftField[]): NftMatch => ({ fields, in: false, set })
 const within = (set: SetName, ...fields: NftField[]): NftMatch => ({ fields, in: true, set })
-const protocol = (digits: string) => is(ETHER_TYPE, digits)
-const l4 = (digits: string) => is({ meta: "l4proto" }, digits)
+const protocol = (digits: string) => equals(ETHER_TYPE, digits)
+const l4 = (digits: string) => equals({ meta: "l4proto" }, digits)
 const rule = (line: string, verdict: NftRule["verdict"], ...matches: NftMatch[]): NftRule => ({
   line: `${line} ${verdict}`,
   matches,
@@ -63,29 +63,50 @@ const OWN_ADDRESSES: readonly NftRule[] = [
   rule("arp htype != 1 ptype != ip", "drop", ARP, isNot(ARP_FORM, "000108000604")),
   rule("arp saddr ether != own", "drop", ARP, missing("macs", IIFNAME, ARP_MAC)),
   // An ARP probe (RFC 5227): it changes no neighbour table.
-  rule("arp saddr ip 0.0.0.0", "accept", ARP, is(ARP_SOURCE, "00000000")),
+  rule("arp saddr ip 0.0.0.0", "accept", ARP, equals(ARP_SOURCE, "00000000")),
   rule("iifname . arp saddr != @ipv4", "drop", ARP, missing("ipv4", IIFNAME, ARP_MAC, ARP_SOURCE)),
-  rule("ip saddr 0.0.0.0 udp dport 67", "accept", IPV4, is(IPV4_SOURCE, "00000000"), l4("11"), is(PORT_TARGET, "0043")),
+  rule(
+    "ip saddr 0.0.0.0 udp dport 67",
+    "accept",
+    IPV4,
+    equals(IPV4_SOURCE, "00000000"),
+    l4("11"),
+    equals(PORT_TARGET, "0043"),
+  ),
   rule("ip, of another", "drop", IPV4),
-  rule("icmpv6 nd-router-advert", "drop", IPV6, ICMPV6, is(ICMP_TYPE, "86")),
-  rule("icmpv6 nd-redirect", "drop", IPV6, ICMPV6, is(ICMP_TYPE, "89")),
+  rule("icmpv6 nd-router-advert", "drop", IPV6, ICMPV6, equals(ICMP_TYPE, "86")),
+  rule("icmpv6 nd-redirect", "drop", IPV6, ICMPV6, equals(ICMP_TYPE, "89")),
   rule(
     "icmpv6 nd-neighbor-advert taddr != @ipv6",
     "drop",
     IPV6,
     ICMPV6,
-    is(ICMP_TYPE, "88"),
+    equals(ICMP_TYPE, "88"),
     missing("ipv6", IIFNAME, ETHER_SOURCE, ND_TARGET),
   ),
-  rule("ip6 saddr :: nd-neighbor-solicit", "accept", IPV6, is(IPV6_SOURCE, NO_IPV6), ICMPV6, is(ICMP_TYPE, "87")),
-  rule("ip6 saddr :: mld2-listener-report", "accept", IPV6, is(IPV6_SOURCE, NO_IPV6), ICMPV6, is(ICMP_TYPE, "8f")),
+  rule(
+    "ip6 saddr :: nd-neighbor-solicit",
+    "accept",
+    IPV6,
+    equals(IPV6_SOURCE, NO_IPV6),
+    ICMPV6,
+    equals(ICMP_TYPE, "87"),
+  ),
+  rule(
+    "ip6 saddr :: mld2-listener-report",
+    "accept",
+    IPV6,
+    equals(IPV6_SOURCE, NO_IPV6),
+    ICMPV6,
+    equals(ICMP_TYPE, "8f"),
+  ),
   rule("iifname . ip6 saddr != @ipv6", "drop", IPV6, missing("ipv6", IIFNAME, ETHER_SOURCE, IPV6_SOURCE)),
 ]
 
 export function antiSpoofChains(state: AntiSpoofState): NftChain[] {
   if (state.place === "egress") return egressChains(state.ipv6Filtered ?? false)
   const foreign = [
-    rule(`iifname ${VXLAN_NAME}`, "accept", is(IIFNAME, deviceNameBytes(VXLAN_NAME).toString("hex"))),
+    rule(`iifname ${VXLAN_NAME}`, "accept", equals(IIFNAME, deviceNameBytes(VXLAN_NAME).toString("hex"))),
     ...OWN_ADDRESSES,
   ]
   return [
@@ -102,18 +123,18 @@ function hostRules(gateways: readonly string[]): NftRule[] {
     if (ip === null) continue
     const [kind, target, digits] =
       ip.family === 4 ? ([IPV4, IPV4_TARGET, 8] as const) : ([IPV6, IPV6_TARGET, 32] as const)
-    const to = is(target, ip.value.toString(16).padStart(digits, "0"))
-    const echo = ip.family === 4 ? [l4("01"), is(ICMP_TYPE, "08")] : [ICMPV6, is(ICMP_TYPE, "80")]
+    const to = equals(target, ip.value.toString(16).padStart(digits, "0"))
+    const echo = ip.family === 4 ? [l4("01"), equals(ICMP_TYPE, "08")] : [ICMPV6, equals(ICMP_TYPE, "80")]
     rules.push(
-      rule(`daddr ${gateway} udp dport 53`, "accept", kind, to, l4("11"), is(PORT_TARGET, "0035")),
-      rule(`daddr ${gateway} tcp dport 53`, "accept", kind, to, l4("06"), is(PORT_TARGET, "0035")),
+      rule(`daddr ${gateway} udp dport 53`, "accept", kind, to, l4("11"), equals(PORT_TARGET, "0035")),
+      rule(`daddr ${gateway} tcp dport 53`, "accept", kind, to, l4("06"), equals(PORT_TARGET, "0035")),
       rule(`daddr ${gateway} echo-request`, "accept", kind, to, ...echo),
     )
   }
   if (gateways.some((gateway) => gateway.includes(":"))) {
     rules.push(
-      rule("icmpv6 nd-neighbor-solicit", "accept", IPV6, ICMPV6, is(ICMP_TYPE, "87")),
-      rule("icmpv6 nd-neighbor-advert", "accept", IPV6, ICMPV6, is(ICMP_TYPE, "88")),
+      rule("icmpv6 nd-neighbor-solicit", "accept", IPV6, ICMPV6, equals(ICMP_TYPE, "87")),
+      rule("icmpv6 nd-neighbor-advert", "accept", IPV6, ICMPV6, equals(ICMP_TYPE, "88")),
     )
   }
   return [...rules, rule(`to ${BRIDGE_NAME}`, "drop")]
@@ -127,10 +148,10 @@ function egressChains(ipv6: boolean): NftChain[] {
   const others = rule("iifname != @ports", "accept", missing("ports", IIFNAME))
   const both = [within("ports", IIFNAME), within("ports", OIFNAME)]
   const notIp = [isNot(ETHER_TYPE, "0800"), ...(ipv6 ? [isNot(ETHER_TYPE, "86dd")] : [])]
-  const apart = rule(`iifname @ports oifname @ports not ip${ipv6 ? ", not ip6" : ""}`, "drop", ...both, ...notIp)
+  const isolation = rule(`iifname @ports oifname @ports not ip${ipv6 ? ", not ip6" : ""}`, "drop", ...both, ...notIp)
   return [
     { name: "spoofing", hook: "prerouting", rules: [others, ...OWN_ADDRESSES] },
-    { name: "apart", hook: "forward", rules: [apart] },
+    { name: "apart", hook: "forward", rules: [isolation] },
   ]
 }
 

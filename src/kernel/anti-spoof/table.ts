@@ -129,8 +129,8 @@ function elementChanges(type: number, ports: readonly AntiSpoofPort[]): NftChang
   const changes: NftChange[] = []
   for (const [set, elements] of bySet) {
     for (let from = 0; from < elements.length; from += ELEMENTS_PER_MESSAGE_MAX) {
-      const some = elements.slice(from, from + ELEMENTS_PER_MESSAGE_MAX)
-      const list = some.map(([, key]) => nested(LIST_ELEMENT, [nested(1, [bytes(1, key)])]))
+      const chunk = elements.slice(from, from + ELEMENTS_PER_MESSAGE_MAX)
+      const list = chunk.map(([, key]) => nested(LIST_ELEMENT, [nested(1, [bytes(1, key)])]))
       changes.push({ type, attributes: [text(1, TABLE), text(2, set), nested(3, list)] })
     }
   }

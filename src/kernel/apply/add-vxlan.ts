@@ -1,6 +1,6 @@
 /**
  * Creates vxlan devices. The request goes to the host's socket, so the UDP socket stays in the host's namespace, and
- * names the hidden namespace as the place for the device. So the device never appears among the host's links, where
+ * names the hidden namespace as the device's destination. So the device never appears among the host's links, where
  * other programs would rename or configure it, and no move can be interrupted.
  */
 import { OvlError } from "../../base/errors.ts"
@@ -19,7 +19,7 @@ type VxlanAdd = Extract<Operation, { op: "vxlan-add" }>
 
 /** Errors: `vni_taken_on_host` (conflict), `netns_not_found`, `device_not_found`, or the kernel's. */
 export function addVxlan(sockets: NamespaceSockets, operation: VxlanAdd): void {
-  const made = sockets.with(operation.ns, (hidden) => {
+  const created = sockets.with(operation.ns, (hidden) => {
     try {
       create(sockets, hidden, operation)
     } catch (error) {
@@ -29,7 +29,7 @@ export function addVxlan(sockets: NamespaceSockets, operation: VxlanAdd): void {
     }
     return true
   })
-  if (made === null) {
+  if (created === null) {
     throw new OvlError("netns_not_found", `${operation.ns}: no such namespace`, { kind: "not_found" })
   }
 }

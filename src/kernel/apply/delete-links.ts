@@ -22,18 +22,18 @@ export interface LinkDeletions {
 export function deleteLinks(deletions: readonly LinkDeletions[]): (NetlinkError | null)[] {
   const refusals: (NetlinkError | null)[] = deletions.map(() => null)
   for (let start = 0; ; start += NAMES_PER_SEND_MAX) {
-    const places = deletions.flatMap(({ names }, place) => (names.length > start ? [place] : []))
-    if (places.length === 0) return refusals
-    const some = (place: number) => ({
-      socket: deletions[place]!.socket,
-      names: deletions[place]!.names.slice(start, start + NAMES_PER_SEND_MAX),
+    const indexes = deletions.flatMap(({ names }, index) => (names.length > start ? [index] : []))
+    if (indexes.length === 0) return refusals
+    const chunkAt = (index: number) => ({
+      socket: deletions[index]!.socket,
+      names: deletions[index]!.names.slice(start, start + NAMES_PER_SEND_MAX),
     })
-    const sent = sendBatchesInParallel(places.map((place) => batchOf(some(place))))
+    const sent = sendBatchesInParallel(indexes.map((index) => batchOf(chunkAt(index))))
     for (const [at, failures] of sent.entries()) {
       const refusal = failures.find((one) => one.errnoName !== "ENODEV")
       if (refusal === undefined) continue
-      refusals[places[at]!] ??= refusal
-      unmark(some(places[at]!))
+      refusals[indexes[at]!] ??= refusal
+      unmark(chunkAt(indexes[at]!))
     }
   }
 }

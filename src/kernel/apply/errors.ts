@@ -8,8 +8,8 @@ import { type Operation, renderOperation } from "../../model/operation.ts"
 const APPLY_FAILURES_NAMED_MAX = 3
 
 /**
- * An error that has a specific code already keeps it; the kernel's own refusals are `kernel_refused` unless users meet
- * them.
+ * An error that has a specific code already keeps it; the kernel's own refusals are `kernel_refused` except for the
+ * common ones, which have their own codes.
  */
 export function operationError(operation: Operation, thrown: unknown): OvlError {
   const line = renderOperation(operation)
@@ -87,10 +87,10 @@ export function vniTakenError(
   { vni, port }: Extract<Operation, { op: "vxlan-add" }>,
   owner: { where: string; device: string } | null,
 ): OvlError {
-  const whose = owner
+  const usedBy = owner
     ? `in use by ${owner.device} in ${owner.where}`
     : "in use by a device in a namespace that ovl cannot see, or one that is being removed"
-  return new OvlError("vni_taken_on_host", `VNI ${vni}, UDP port ${port}: ${whose}`, {
+  return new OvlError("vni_taken_on_host", `VNI ${vni}, UDP port ${port}: ${usedBy}`, {
     kind: "conflict",
     hint: owner
       ? "the device belongs to another program; create the network again without --vni, which avoids VNIs in use"

@@ -67,7 +67,7 @@ export class OperationBatch {
     const { failures } = this.batch.send()
     if (failures.length === 0) {
       // The requests of one operation are consecutive.
-      const done = this.owners.filter((operation, place) => operation !== this.owners[place - 1])
+      const done = this.owners.filter((operation, position) => operation !== this.owners[position - 1])
       this.clear()
       return { done, failures: [] }
     }
@@ -78,12 +78,12 @@ export class OperationBatch {
       if (!refusedOnes.has(owner)) refusedOnes.set(owner, failure)
     }
     // An operation whose first request succeeded has created its object, even if a later request failed.
-    const made = (operation: NetlinkOperation) => {
+    const wasCreated = (operation: NetlinkOperation) => {
       const failure = refusedOnes.get(operation)
       return failure === undefined || this.owners.indexOf(operation) !== failure.index
     }
     const result = {
-      done: [...new Set(this.owners.filter(made))],
+      done: [...new Set(this.owners.filter(wasCreated))],
       failures: [...refusedOnes].map(([operation, error]) => ({ operation, error })),
     }
     this.clear()
@@ -99,8 +99,8 @@ export class OperationBatch {
 }
 
 /**
- * What should be deleted is gone, or a device without IPv6 cannot stop generating IPv6 addresses: IPv6 is off on the
- * whole host, or the device's MTU is below 1280.
+ * Whether an error can be ignored: the object to delete is already gone, or `addrgenmode` was set on a device without
+ * IPv6 (IPv6 is off on the host, or the MTU is below 1280).
  */
 function isHarmless({ op }: NetlinkOperation, errno: string): boolean {
   if (op === "veth-add" || op === "link-set") return errno === "EAFNOSUPPORT"
@@ -108,7 +108,7 @@ function isHarmless({ op }: NetlinkOperation, errno: string): boolean {
 }
 
 const CHANGES_INDEXES: ReadonlySet<string> = new Set(["bridge-add", "link-del"])
-/** Most requests of a single operation. */
+/** Maximum number of requests for one operation. */
 const REQUESTS_PER_OPERATION_MAX = 4
 /**
  * At most one send. The kernel processes a whole send even if the process is killed meanwhile, so no link is left

@@ -88,9 +88,9 @@ export class OperationRunner {
 
   /** Objects that are gone already count as undone. */
   private undo(): void {
-    const back = this.done.toReversed().flatMap((operation) => undoOperation(operation) ?? [])
+    const inverse = this.done.toReversed().flatMap((operation) => undoOperation(operation) ?? [])
     try {
-      new OperationRunner(this.sockets, this.remembered, "best-effort", this.spare).run(back)
+      new OperationRunner(this.sockets, this.remembered, "best-effort", this.spare).run(inverse)
     } catch (error) {
       const first = this.failures[0]!
       const message = `${first.error.message}; undoing it failed too: ${(error as Error).message}`
@@ -184,8 +184,8 @@ export class OperationRunner {
     const refusals = deleteLinks(
       deletions.map(({ socket, links }) => ({ socket, names: links.map((one) => one.name) })),
     )
-    for (const [place, { links }] of deletions.entries()) {
-      const refusal = refusals[place]
+    for (const [position, { links }] of deletions.entries()) {
+      const refusal = refusals[position]
       if (!refusal) this.done.push(...links)
       else for (const link of links) this.fail(link, refusal)
     }

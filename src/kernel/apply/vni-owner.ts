@@ -117,7 +117,7 @@ function devicesOfHost(path: string, matches: (one: Link) => boolean): Link[] {
   }
 }
 
-/** The number by which the namespace of `socket` knows this thread's namespace. */
+/** The nsid of this thread's namespace, as seen from the namespace of `socket`. */
 function homeNsid(socket: NetlinkSocket): number | null {
   const home = openNamespace("/proc/thread-self/ns/net")
   try {

@@ -63,10 +63,10 @@ export class FakeHost {
   /** As `ip netns add`: a namespace with `lo`, which is down. */
   addNamespace(ns: NamespacePath): FakeNamespace {
     if (this.namespaces.has(ns)) throw new LinuxError(`open ${ns}`, EEXIST)
-    const made: FakeNamespace = { id: ++this.made, links: new Map(), sysctls: new Map() }
-    this.namespaces.set(ns, made)
+    const created: FakeNamespace = { id: ++this.made, links: new Map(), sysctls: new Map() }
+    this.namespaces.set(ns, created)
     this.addLink(ns, { name: "lo", kind: null, mac: "00:00:00:00:00:00", mtu: 65_536 })
-    return made
+    return created
   }
 
   /** Deletes its links too, with the peers of veth pairs. */
@@ -75,10 +75,10 @@ export class FakeHost {
     this.namespaces.delete(ns)
   }
 
-  addLink(ns: NamespacePath, given: Partial<FakeLink> & { name: string }): FakeLink {
+  addLink(ns: NamespacePath, fields: Partial<FakeLink> & { name: string }): FakeLink {
     const { links } = this.namespaceAt(ns)
-    if (links.has(given.name)) throw new LinuxError(`link add ${given.name}`, EEXIST)
-    const made: FakeLink = {
+    if (links.has(fields.name)) throw new LinuxError(`link add ${fields.name}`, EEXIST)
+    const created: FakeLink = {
       kind: "veth",
       mac: "06:00:00:00:00:01",
       mtu: 1500,
@@ -93,10 +93,10 @@ export class FakeHost {
       vxlan: null,
       fdb: new Map(),
       neighbours: new Map(),
-      ...given,
+      ...fields,
     }
-    links.set(given.name, made)
-    return made
+    links.set(fields.name, created)
+    return created
   }
 
   deleteLink(ns: NamespacePath, name: string): void {

@@ -220,8 +220,8 @@ export class FakeKernel implements Kernel {
     if (failures.length === 0) return
     if (mode === "all-or-nothing") {
       for (const operation of done.reverse()) {
-        const back = undoOperation(operation)
-        if (back) this.attempt(back)
+        const inverse = undoOperation(operation)
+        if (inverse) this.attempt(inverse)
       }
     }
     throw summarizeFailures(failures)

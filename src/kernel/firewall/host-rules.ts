@@ -84,8 +84,8 @@ export class HostRules {
     const { rules: written } = this.saved.read()
     const changes = new Map(
       TABLES.map((table) => {
-        const isAsWritten = (place: string, text: string, fingerprints: readonly string[]) =>
-          written[`${family} ${table} ${place}`] === writtenHash(text, fingerprints)
+        const isAsWritten = (ruleKey: string, text: string, fingerprints: readonly string[]) =>
+          written[`${family} ${table} ${ruleKey}`] === writtenHash(text, fingerprints)
         return [table, compareTable(table, wanted[table], installed.get(table) ?? emptyTable(), isAsWritten)]
       }),
     )
@@ -143,7 +143,7 @@ export class HostRules {
       writtenPlaces(`${family} ${table}`, wanted[table], installed.get(table) ?? emptyTable()),
     )
     this.saved.update((state) => {
-      const others = Object.entries(state.rules).filter(([place]) => !place.startsWith(`${family} `))
+      const others = Object.entries(state.rules).filter(([ruleKey]) => !ruleKey.startsWith(`${family} `))
       state.rules = Object.fromEntries([...others, ...written])
     })
   }
@@ -169,7 +169,7 @@ export class HostRules {
     })
   }
 
-  /** Deletes the tables and standard chains that did not exist before ovl, unless others use them by now. */
+  /** Deletes the tables and standard chains that did not exist before ovl, unless other programs now use them. */
   private removeCreated(): void {
     const { tables, chains, rules, ipv6Rules } = this.saved.read()
     for (const one of chains) {

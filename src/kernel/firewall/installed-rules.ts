@@ -1,7 +1,7 @@
 /**
- * What the kernel has of ovl's iptables rules. Rules are never parsed: each has a fingerprint, which is compared with the
- * one that it had after ovl wrote it. So it does not matter how a version of iptables prints a rule, nor whether it can
- * print the table at all: iptables-save leaves out tables that contain native nf_tables rules.
+ * ovl's iptables rules as installed in the kernel. Rules are never parsed: each has a fingerprint, which is compared
+ * with the one that it had after ovl wrote it. So it does not matter how a version of iptables prints a rule, nor
+ * whether it can print the table at all: iptables-save leaves out tables that contain native nf_tables rules.
  */
 import type { Family } from "../../model/addresses/ip.ts"
 import type { TableName } from "./rules.ts"

@@ -82,7 +82,7 @@ export function saveRules(family: Family): string {
   return run(programName(family, "save"), [], "")
 }
 
-/** The same of iptables-legacy, also while the host uses iptables-nft. Empty if it has no tables. */
+/** Like `saveRules`, for iptables-legacy, even while the host uses iptables-nft. Empty if it has no tables. */
 export function saveLegacyRules(family: Family): string {
   return hasLegacyTables(family) ? run(legacyName(family, "save"), [], "") : ""
 }
@@ -119,8 +119,8 @@ function run(program: string, args: string[], input: string): string {
     timeout: IPTABLES_TIMEOUT_MS,
   })
   if (child.success) return child.stdout.toString()
-  const said = child.stderr.toString().trim().split("\n")[0] ?? ""
-  const why = said === "" ? (child.exitedDueToTimeout ? "timed out" : `exit ${child.exitCode}`) : said
+  const stderrText = child.stderr.toString().trim().split("\n")[0] ?? ""
+  const why = stderrText === "" ? (child.exitedDueToTimeout ? "timed out" : `exit ${child.exitCode}`) : stderrText
   const denied = /permission denied|you must be root/i.test(why)
   throw new OvlError(denied ? "not_permitted" : "iptables_failed", `firewall: ${program}: ${why}`, {
     kind: denied ? "forbidden" : "failed",

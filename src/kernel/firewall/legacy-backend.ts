@@ -9,7 +9,7 @@ export const legacyBackend: RulesBackend = {
 
   remove(family, table, jumps, chains) {
     const lines = [
-      // Deletes the first rule with this text. Of equal rules any one may go.
+      // Deletes the first rule with this text. Among identical rules it does not matter which.
       ...jumps.map(({ chain, id }) => `-D ${chain} ${id}`),
       // All chains are emptied before one is deleted, since they refer to each other.
       ...chains.map((chain) => `-F ${chain}`),
@@ -34,10 +34,10 @@ export function tablesOf(saveText: string): InstalledTables {
         continue
       }
       found.otherChains.add(chain)
-      for (const [place, rule] of rules.entries()) {
+      for (const [index, rule] of rules.entries()) {
         const target = targetOf(rule)
         if (!target.startsWith(CHAIN_PREFIX)) continue
-        found.jumps.push({ chain, target, fingerprint: rule, isLast: place === rules.length - 1, id: rule })
+        found.jumps.push({ chain, target, fingerprint: rule, isLast: index === rules.length - 1, id: rule })
       }
     }
   }

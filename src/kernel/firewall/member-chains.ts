@@ -9,7 +9,7 @@ import type { Family } from "../../model/addresses/ip.ts"
 const VXLAN_FILTER_LEAF_MAX = 16
 
 const ROOT = "OVL-VXLAN"
-/** Each level divides by three more bits: at most eight ways. */
+/** Each level divides by three more bits: at most eight branches. */
 const LEVEL_BITS = 3
 
 /** The chains, by name; OVL-VXLAN is where they begin. A member returns, everything else is dropped. */

@@ -1,13 +1,13 @@
 /**
- * Replies of published ports on hosts with several uplinks. `ip rule ... from ADDR lookup TABLE` sends what has an
- * uplink's address as source by that uplink, but replies of a workload get this address only after they were routed. So
- * iptables rules mark the connections to such an address, and rules of ovl's own route what has the mark.
+ * Routes replies from published ports on hosts with several uplinks. `ip rule ... from ADDR lookup TABLE` selects the
+ * uplink by source address, but a workload's reply gets that address only after routing. So iptables marks connections
+ * to such an address, and ovl's own routing rules match the mark.
  */
 import { EGRESS_BRIDGE_NAME, type FirewallState } from "../../model/dataplane.ts"
 import { type NetlinkSocket, rule } from "../../netlink/index.ts"
 import { REPLY_MARK_MASK, replyMarks } from "./reply-marks.ts"
 
-/** Before the main table, whose rule has 32766, and what others add before it. */
+/** Precedes the main table's rule (32766) and the rules that other programs add just before it. */
 const PRIORITY = 30_000
 
 export function replyRoutesMatch(socket: NetlinkSocket, egress: FirewallState["egress"]): boolean {

@@ -6,7 +6,7 @@ import { emptyTable, type InstalledJump, type InstalledTable } from "./installed
 import { type Hook, TABLES, type TableName, USER_CHAIN, type WantedTable } from "./rules.ts"
 
 /** Whether a chain or jump still has the fingerprints that it had after `text` was written. */
-export type IsAsWritten = (place: string, text: string, fingerprints: readonly string[]) => boolean
+export type IsAsWritten = (ruleKey: string, text: string, fingerprints: readonly string[]) => boolean
 
 export interface TableChange {
   /** Chains to write again. */

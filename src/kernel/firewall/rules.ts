@@ -44,7 +44,7 @@ export interface WantedTable {
   userChain: boolean
 }
 
-const NOTHING: WantedTable = { chains: new Map(), hooks: [], userChain: false }
+const EMPTY_TABLE: WantedTable = { chains: new Map(), hooks: [], userChain: false }
 
 /** The rules of one family. IPv6 rules exist only if a VTEP or the egress bridge has an IPv6 address. */
 export function wantedTables(
@@ -57,7 +57,7 @@ export function wantedTables(
   const egress = egressOf(state.egress, family)
   const hasTunnel = state.tunnel === true && family === 4
   if (vxlan === null && egress === null && !hasTunnel)
-    return { raw: NOTHING, mangle: NOTHING, filter: NOTHING, nat: NOTHING }
+    return { raw: EMPTY_TABLE, mangle: EMPTY_TABLE, filter: EMPTY_TABLE, nat: EMPTY_TABLE }
   const filter = filterTable(vxlan, egress, family, hasDockerUser)
   return {
     raw: rawTable(egress),
@@ -102,7 +102,7 @@ function egressOf(state: FirewallState["egress"], family: Family): EgressRules |
  * from the bridge. It never accepts ::1 from outside (ip6_rcv_core in net/ipv6/ip6_input.c).
  */
 function rawTable(egress: EgressRules | null): WantedTable {
-  if (egress === null || egress.family === 6) return NOTHING
+  if (egress === null || egress.family === 6) return EMPTY_TABLE
   const rule = `-d 127.0.0.0/8 ! -i lo ${comment("127.0.0.1 only from this host")} -j DROP`
   return {
     chains: new Map([["OVL-PREROUTING", [rule]]]),
@@ -113,7 +113,7 @@ function rawTable(egress: EgressRules | null): WantedTable {
 
 /** Marks connections by the uplink that they came in by, and their replies (`reply-routes.ts`). */
 function mangleTable(egress: EgressRules | null): WantedTable {
-  if (egress === null || egress.replies.length === 0) return NOTHING
+  if (egress === null || egress.replies.length === 0) return EMPTY_TABLE
   const mask = `0x${REPLY_MARK_MASK.toString(16)}`
   const marks = replyMarks(egress.replies).map(
     ({ address, mark }) =>
@@ -174,7 +174,7 @@ function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
 }
 
 function natTable(egress: EgressRules | null): WantedTable {
-  if (egress === null) return NOTHING
+  if (egress === null) return EMPTY_TABLE
   // Matches workload addresses only, so never the overlay's outer packets.
   const out = `-s ${egress.subnet} ! -o ${EGRESS_BRIDGE_NAME} ${comment("source NAT")} -j MASQUERADE`
   const sources = egress.sources.map(({ device, dst, address }) => {
@@ -212,9 +212,9 @@ function publishRule({ protocol, address, hostPort, port, count, to }: Published
   const where = address === null ? "" : `-d ${address}/${address.includes(":") ? 128 : 32} `
   const host = to.includes(":") ? `[${to}]` : to
   const [hostLast, last] = [hostPort + count - 1, port + count - 1]
-  const asked = count === 1 ? String(hostPort) : `${hostPort}:${hostLast}`
-  const given = count === 1 ? `${host}:${port}` : port === hostPort ? to : `${host}:${port}-${last}/${hostPort}`
-  return `${where}-p ${protocol} -m ${protocol} --dport ${asked} ${comment("published")} -j DNAT --to-destination ${given}`
+  const hostPorts = count === 1 ? String(hostPort) : `${hostPort}:${hostLast}`
+  const destination = count === 1 ? `${host}:${port}` : port === hostPort ? to : `${host}:${port}-${last}/${hostPort}`
+  return `${where}-p ${protocol} -m ${protocol} --dport ${hostPorts} ${comment("published")} -j DNAT --to-destination ${destination}`
 }
 
 /** Neighbour solicitation and advertisement (RFC 4861). The anti-spoof rules check their addresses. */

@@ -9,7 +9,7 @@ export interface SavedTable {
 
 export type SavedTables = Map<string, SavedTable>
 
-/** Lines of other forms (comments, COMMIT) are passed over. */
+/** Lines of other forms (comments, COMMIT) are skipped. */
 export function parseSaveText(text: string): SavedTables {
   const tables: SavedTables = new Map()
   let table: SavedTable | undefined

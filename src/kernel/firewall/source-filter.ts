@@ -36,7 +36,10 @@ const SOURCE: Record<Subnet["family"], NftField> = {
   6: { base: "network", offset: 8, bytes: 16 },
 }
 
-/** To clients outside that the administrator lets in by OVL-USER. They know the workload's own address. */
+/**
+ * Allows replies to outside clients that the administrator admits through OVL-USER; they connect to the workload's own
+ * address.
+ */
 const REPLIES: NftRule = {
   line: "ct direction reply accept",
   matches: [{ field: { ct: "direction" }, is: true, value: Buffer.from([1]) }],
@@ -68,12 +71,12 @@ function matches(socket: NetfilterSocket, egress: FirewallState["egress"]): bool
   return found.join("\n") === wanted.join("\n")
 }
 
-/** `otherwise` is the result on a kernel whose nf_tables lack the family `inet`. The rules of iptables remain there. */
-function withTables(otherwise: boolean, run: (socket: NetfilterSocket) => boolean): boolean {
+/** `fallback` is the result on a kernel whose nf_tables lack the family `inet`. The rules of iptables remain there. */
+function withTables(fallback: boolean, run: (socket: NetfilterSocket) => boolean): boolean {
   try {
     return NetfilterSocket.use("", run)
   } catch (error) {
-    if (isUnsupported(error)) return otherwise
+    if (isUnsupported(error)) return fallback
     throw error
   }
 }

@@ -45,8 +45,8 @@ export function staleConnections(
     const isLocal = ours.has(askedAddress) || /^7f.{6}$/.test(askedAddress)
     const now = published.find((each) => isLocal && cameInBy(each, connection))
     if (now === undefined) return askedAddress !== answerAddress && targets.has(answerAddress)
-    const leadsThere = answerAddress === addressHex(now.to) && answerPort === now.port + (askedPort - now.hostPort)
-    return !leadsThere
+    const reachesTarget = answerAddress === addressHex(now.to) && answerPort === now.port + (askedPort - now.hostPort)
+    return !reachesTarget
   }
 }
 

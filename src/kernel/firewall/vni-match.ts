@@ -38,8 +38,8 @@ function rangesOf(vnis: readonly number[]): Range[] {
 
 /** Ranges are ascending: a VNI that is not above one range's end either lies in it or in none. */
 function program(ranges: readonly Range[], family: Family): string {
-  const tests = ranges.flatMap(([first, last], place) => {
-    const toReject = 2 * (ranges.length - place) - 2
+  const tests = ranges.flatMap(([first, last], index) => {
+    const toReject = 2 * (ranges.length - index) - 2
     // Above the end: next range. From the start on: accept. Otherwise: reject.
     return [`37 1 0 ${last}`, `53 ${toReject + 1} ${toReject} ${first}`]
   })

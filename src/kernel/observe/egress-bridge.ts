@@ -15,7 +15,7 @@ export const ROUTE_LOCALNET_KEY = `net.ipv4.conf.${EGRESS_BRIDGE_NAME}.route_loc
 
 export const EGRESS_ACCEPT_RA_KEY = `net.ipv6.conf.${EGRESS_BRIDGE_NAME}.accept_ra`
 
-/** Stands for a missing egress bridge. */
+/** Placeholder for a missing egress bridge. */
 export const MISSING_BRIDGE: ObservedBridge = {
   name: EGRESS_BRIDGE_NAME,
   kind: null,

@@ -23,8 +23,8 @@ export function interfacesOf({ links, addresses, routes }: NamespaceDump): Map<s
   const found = new Map<string, ObservedInterface>()
   for (const one of links) {
     const own = addresses.filter(({ index }) => index === one.index).map(addressText)
-    const ways = routes.filter(({ index, family }) => index === one.index && (family === 4 || own.some(isIpv6)))
-    const observed = observedInterface(one, own, ways)
+    const linkRoutes = routes.filter(({ index, family }) => index === one.index && (family === 4 || own.some(isIpv6)))
+    const observed = observedInterface(one, own, linkRoutes)
     for (const name of [one.name, ...one.altnames]) found.set(name, observed)
   }
   return found

@@ -7,7 +7,7 @@ import { hasIptables, hasNat } from "../firewall/iptables.ts"
 import { readSysctl } from "../sysctl.ts"
 
 const OFF_KEY = "net.ipv6.conf.all.disable_ipv6"
-/** Entries of /proc/sys/net/ipv6/conf that are no device of others. */
+/** Entries of /proc/sys/net/ipv6/conf to skip: they are not devices of other programs. */
 const NOT_DEVICES = ["all", "default", "lo", EGRESS_BRIDGE_NAME]
 
 /** Recognised by name alone (`egressDevice`), since there may be a thousand. */
@@ -25,7 +25,7 @@ export function readIpv6Facts(socket: NetlinkSocket): Ipv6Facts {
     missing,
     routes: found.map(({ dst, via, index }) => ({ dst, via, device: names.get(index) ?? null })),
     forwarding: readSysctl("net.ipv6.conf.all.forwarding") === "1",
-    listening: devices().filter(listens),
+    listening: devices().filter(losesRouterAdvertisements),
     bridgesFiltered: readSysctl("net.bridge.bridge-nf-call-ip6tables") === "1",
   }
 }
@@ -48,8 +48,11 @@ function devices(): string[] {
   }
 }
 
-/** True for accept_ra=1, which stops when the host forwards. With 2 the device goes on accepting them. */
-function listens(device: string): boolean {
+/**
+ * Whether the device has accept_ra=1, which ignores router advertisements once the host forwards; 2 keeps accepting
+ * them.
+ */
+function losesRouterAdvertisements(device: string): boolean {
   const key = `net.ipv6.conf.${device.replaceAll(".", "/")}`
   return readSysctl(`${key}.accept_ra`) === "1" && readSysctl(`${key}.disable_ipv6`) === "0"
 }

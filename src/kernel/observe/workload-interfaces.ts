@@ -9,9 +9,9 @@ import { decodeNamespaceDump, dumpNamespace } from "../../netlink/index.ts"
 import { isHiddenPath, type NamespaceSockets } from "../namespace-sockets.ts"
 import { interfacesOf, readInterface } from "./interfaces.ts"
 
-/** A workload without notified changes is still read in one of this many reconciliations. */
+/** A workload without reported changes is still re-read once in this many reconciles. */
 const WORKLOAD_REUSES_MAX = 6
-/** Namespaces of which something is cached; beyond that the cache starts empty again. */
+/** Maximum number of cached namespaces; beyond it the cache is cleared. */
 export const IDENTIFIED_NAMESPACES_MAX = 4_096
 
 type Interfaces = ReadonlyMap<string, ObservedInterface>
@@ -63,7 +63,7 @@ export class WorkloadInterfaces {
     for (const operation of operations) {
       this.forget(operation.ns)
       if (operation.op === "veth-add") this.forget(operation.peer.ns)
-      // A deleted link takes its peer along, in whatever namespace that is. The watch reports it in time for the next
+      // Deleting a veth also deletes its peer, in whatever namespace that is. The watch reports it in time for the next
       // call.
       if (operation.op !== "link-del" || this.cache === null) continue
       this.cache.clear()

@@ -29,7 +29,7 @@ export const HOST_SYSCTLS = [
   "net.bridge.bridge-nf-call-ip6tables",
 ]
 
-/** More than the text of a switch. */
+/** Buffer size; more than the text of a boolean sysctl needs. */
 const SYSCTL_TEXT_BYTES = 16
 
 /** All rules without counters and comments, which change by themselves; empty without iptables. */

@@ -178,7 +178,8 @@ export function allocate(
  */
 export function reserve(pool: AddressPool, cursor: AddressCursor, address: string): AddressCursor {
   const { subnet } = pool
-  const why = whyNotAssignable(subnet, ipOf(address)) ?? (address === pool.gateway ? "it is the gateway's" : null)
+  const why =
+    whyNotAssignable(subnet, ipOf(address)) ?? (address === pool.gateway ? "it is the gateway's address" : null)
   if (why !== null) {
     const ends = [firstHostIp(subnet), lastHostIp(subnet)]
     if (ipText(subnet, ends[0]!) === pool.gateway) ends[0]!++

@@ -57,8 +57,11 @@ export function parseCidr(text: string, code: "subnet_invalid" = "subnet_invalid
   const parsed = splitCidr(text, code)
   const address = networkOf(parsed.address, parsed.prefix)
   if (address !== parsed.address) {
-    const meant = formatCidr({ address, prefix: parsed.prefix })
-    throw new OvlError(code, `subnet ${text}: host bits are set`, { kind: "usage", hint: `did you mean ${meant}?` })
+    const suggestion = formatCidr({ address, prefix: parsed.prefix })
+    throw new OvlError(code, `subnet ${text}: host bits are set`, {
+      kind: "usage",
+      hint: `did you mean ${suggestion}?`,
+    })
   }
   return parsed
 }

@@ -14,7 +14,7 @@ const MAC_PATTERN =
 const ENDPOINT_MAC_PREFIX = "02:42"
 /** For endpoints without an IPv4 address; locally administered, unicast. */
 const IPV6_MAC_PREFIX = "0a"
-/** For devices that are no endpoints; locally administered, unicast. */
+/** For devices that are not endpoints; locally administered, unicast. */
 const HIDDEN_MAC_PREFIX = "06"
 
 /**

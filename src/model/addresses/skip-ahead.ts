@@ -1,4 +1,4 @@
-/** Moves the address cursors of a network to where its last assigned addresses are least likely to be. */
+/** Advances a restored network's address cursors past the addresses that were probably assigned after the backup. */
 import { addressPools, cursorOf, type NetworkCursor, type PoolSource, withCursor } from "./ipam.ts"
 
 /**

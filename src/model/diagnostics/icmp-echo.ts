@@ -6,7 +6,7 @@ import { assert } from "../../base/assert.ts"
 import type { Family } from "../addresses/ip.ts"
 
 export const ECHO_TOKEN_BYTES = 8
-/** As much as `ping` sends: 56 bytes of data. */
+/** 56 bytes of data, the default of ping(8). */
 const DATA_BYTES = 56
 const HEADER_BYTES = 8
 const REQUEST: Record<Family, number> = { 4: 8, 6: 128 }

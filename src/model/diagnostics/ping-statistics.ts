@@ -1,4 +1,4 @@
-/** Figures of a ping. Separate from its schemas, so that the command line need not load zod. */
+/** Ping statistics. Separate from its schemas, so that the command line need not load zod. */
 
 /** Time from the first packet to the last, in milliseconds, without the wait for the last reply. */
 export function pingDurationMs({ count, intervalMs }: { count: number; intervalMs: number }): number {

@@ -28,8 +28,8 @@ export function encodeTransaction({ command, bytes }: ValidatedCommand): Uint8Ar
 
 /** Throws `call_malformed` (invalid), like all decoders here. */
 export function decodeTransaction(bytes: unknown): Transaction {
-  return decode(bytes, (given) => {
-    const command = decodeCommand(given)
+  return decode(bytes, (input) => {
+    const command = decodeCommand(input)
     if (command.type !== "transaction") throw malformed(`unexpected command ${command.type}`)
     return { compare: command.compare, operations: command.operations }
   })
@@ -43,8 +43,8 @@ export function encodeKv({ command, bytes }: ValidatedCommand, { root = "" }: Kv
 }
 
 export function decodeKv(bytes: unknown): { verbs: KvVerb[]; options: KvOptions } {
-  return decode(bytes, (given) => {
-    const from = new ByteReader(given, truncated)
+  return decode(bytes, (input) => {
+    const from = new ByteReader(input, truncated)
     const root = from.byteString()
     const command = decodeCommand(from.bytes())
     if (!from.isAtEnd) throw malformed("unexpected data at the end")
@@ -100,8 +100,8 @@ function begin(): ByteWriter {
 }
 
 function decodeAnswer<T>(bytes: unknown, read: (from: ByteReader) => T): T {
-  return decode(bytes, (given) => {
-    const from = new ByteReader(given, truncated)
+  return decode(bytes, (input) => {
+    const from = new ByteReader(input, truncated)
     const version = from.uint8()
     if (version !== VERSION) throw malformed(`version ${version} is not supported, only ${VERSION}`)
     const value = read(from)

@@ -243,7 +243,7 @@ class ForwardingStore implements Store {
   async #callForId<T>(
     method: SmallMethod,
     params: unknown,
-    here: () => Promise<T>,
+    runLocally: () => Promise<T>,
     findResult: (error: OvlError) => Promise<T | undefined> = async () => undefined,
   ): Promise<T> {
     const orEarlierResult = async (
@@ -264,7 +264,7 @@ class ForwardingStore implements Store {
       local: (mayBeDone) =>
         orEarlierResult(
           mayBeDone,
-          here().then((value) => ({ value, revision: this.revision })),
+          runLocally().then((value) => ({ value, revision: this.revision })),
         ),
       remote: (connection, mayBeDone) =>
         orEarlierResult(mayBeDone, call(connection, STORE_METHODS[method], params) as Promise<ResultAtRevision<T>>),
@@ -284,6 +284,6 @@ async function call(connection: PeerConnection, method: string, params: unknown)
     return await connection.call(method, params, { timeoutMs: FORWARD_TIMEOUT_MS })
   } catch (error) {
     if (!(error instanceof OvlError) || error.code !== "peer_busy") throw error
-    throw storeBusy("too many writes are on their way to the leader")
+    throw storeBusy("too many writes are being forwarded to the leader")
   }
 }

@@ -8,6 +8,6 @@ export interface LeaderLink {
    * the leader refused the connection.
    */
   connection(): Promise<PeerConnection>
-  /** Closes the connection for good. */
+  /** Closes the connection permanently. */
   close(): void
 }

@@ -15,7 +15,7 @@ import type { Replication } from "../replication.ts"
 const LEADER_WAIT_MS = 2_500
 
 export interface LeaderRouteOptions {
-  /** Whether this server believes to be the leader. */
+  /** Whether this server considers itself the leader. */
   isLeader: () => boolean
   replication: Replication
   leader: LeaderLink
@@ -95,12 +95,12 @@ export class LeaderRoute {
     const { clock, replication } = this.#options
     return new Promise((resolve, reject) => {
       let cancel: (() => void) | null = null
-      const over = () => {
+      const cleanUp = () => {
         cancel?.()
         this.#pending.delete(pending)
       }
       const late = () => {
-        over()
+        cleanUp()
         reject(new OvlError("leader_lost", "the leader lost leadership before it answered", { kind: "unavailable" }))
       }
       const pending: Pending = {
@@ -110,7 +110,7 @@ export class LeaderRoute {
         },
       }
       this.#pending.add(pending)
-      answer.finally(over).then(resolve, reject)
+      answer.finally(cleanUp).then(resolve, reject)
       if (replication.status().leader !== nodeId) pending.leadershipLost()
     })
   }
@@ -136,7 +136,7 @@ export class LeaderRoute {
   }
 
   #replicationChanged(): void {
-    for (const go of [...this.#waiting]) go()
+    for (const wake of [...this.#waiting]) wake()
     if (this.#pending.size === 0) return
     const { leader } = this.#options.replication.status()
     for (const pending of this.#pending) if (this.#closed || pending.nodeId !== leader) pending.leadershipLost()
@@ -145,13 +145,13 @@ export class LeaderRoute {
   /** Resolves when the leader, role or members change, or after `ms`. */
   #changeOrTimeout(ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const go = () => {
+      const wake = () => {
         cancel()
-        this.#waiting.delete(go)
+        this.#waiting.delete(wake)
         resolve()
       }
-      const cancel = this.#options.clock.after(ms, go)
-      this.#waiting.add(go)
+      const cancel = this.#options.clock.after(ms, wake)
+      this.#waiting.add(wake)
     })
   }
 }

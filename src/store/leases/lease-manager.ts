@@ -10,7 +10,7 @@ import type { Lease } from "../store.ts"
 
 interface LeaseTerms {
   ttlMs: number
-  /** Tells this grant from an earlier one, whose expiry may be pending. */
+  /** Distinguishes this grant from an earlier one, whose expiry may be pending. */
   grantRevision: number
 }
 

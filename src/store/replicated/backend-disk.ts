@@ -141,11 +141,11 @@ export class BackendDisk implements RaftDisk {
   write(batch: WriteBatch, done: (error: OvlError | null) => void): void {
     assert(!this.#isWriting, "a batch is already being written")
     this.#isWriting = true
-    const begun = this.#clock.monotonic()
+    const startedAt = this.#clock.monotonic()
     const numbers = this.#numbersAfter(batch)
     const end = (error: OvlError | null): void => {
       this.#isWriting = false
-      const tookMs = this.#clock.monotonic() - begun
+      const tookMs = this.#clock.monotonic() - startedAt
       this.commits++
       this.totalCommitMs += tookMs
       if (error === null) this.#committed(batch, numbers)
@@ -179,14 +179,14 @@ export class BackendDisk implements RaftDisk {
   }
 
   #writeSync(batch: WriteBatch, numbers: Numbers): OvlError | null {
-    const begun = this.#clock.monotonic()
+    const startedAt = this.#clock.monotonic()
     try {
       this.#backend.commitNow((tables) => this.#writeRows(tables, batch, numbers))
       return null
     } catch (thrown) {
       return asOvlError(thrown, "cannot write to the store")
     } finally {
-      this.#recordSyncCommit(this.#clock.monotonic() - begun)
+      this.#recordSyncCommit(this.#clock.monotonic() - startedAt)
     }
   }
 

@@ -7,7 +7,10 @@ import type { Message } from "../../raft/message.ts"
 import type { NodeId } from "../../raft/types.ts"
 
 const DELAY_MS = 2
-/** After a delay in vain, this many appends are sent at once. A write through a follower waits for them. */
+/**
+ * After a delay that ended without another append, this many are sent undelayed, because a write through a follower
+ * waits for them.
+ */
 const UNDELAYED_AFTER_TIMEOUT = 64
 
 export class CommitAppends {

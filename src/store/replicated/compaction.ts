@@ -1,4 +1,7 @@
-/** Limits the log: long enough for servers that were away for a while, but bounded while one is gone for good. */
+/**
+ * Decides when to compact the log: it stays long enough for briefly offline servers to catch up, but bounded if one
+ * never returns.
+ */
 import {
   RAFT_COMPACT_SLICE_ENTRIES,
   RAFT_LOG_KEPT_BYTES,

@@ -1,6 +1,6 @@
 /**
- * The state that this server fetches because it lags too far. When it is here, the core gets the leader's message as if
- * the state had come with it. Only one is fetched at a time.
+ * The snapshot that this server fetches because it lags too far. Once it has arrived, the core receives the leader's
+ * MsgSnap as if the data had come with it. Only one is fetched at a time.
  */
 import type { Message } from "../../raft/message.ts"
 import type { Stage } from "../tables/backend.ts"

@@ -1,6 +1,6 @@
 /**
- * Tells commands that change few rows, which are applied at once in memory, from those that may change very many, which
- * the disk applies in slices. Servers may decide differently: the result is the same.
+ * Distinguishes commands that change few rows, which are applied at once in memory, from those that may change very
+ * many, which the disk applies in slices. Servers may decide differently: the result is the same.
  */
 import { DELETE_SLICE_KEYS } from "../limits.ts"
 import type { Command } from "../state/commands.ts"

@@ -7,8 +7,8 @@ import type { NodeId } from "../../raft/types.ts"
 
 export class LastContacts {
   readonly #now: () => number
-  readonly #heard = new Map<NodeId, number>()
-  #leaderHeard: number | null = null
+  readonly #lastMessageAt = new Map<NodeId, number>()
+  #lastLeaderMessageAt: number | null = null
 
   constructor(now: () => number) {
     this.#now = now
@@ -17,13 +17,13 @@ export class LastContacts {
   /** `term`: the term of this server. Messages of an earlier leader do not count as contact with the leader. */
   record({ type, from, term: theirs }: Message, term: number): void {
     const now = this.#now()
-    this.#heard.set(from, now)
+    this.#lastMessageAt.set(from, now)
     const isLeaders = type === "MsgApp" || type === "MsgHeartbeat" || type === "MsgSnap"
-    if (isLeaders && theirs >= term) this.#leaderHeard = now
+    if (isLeaders && theirs >= term) this.#lastLeaderMessageAt = now
   }
 
   /** Monotonic time of the last message; null if there was none. */
   of(id: NodeId | "leader"): number | null {
-    return (id === "leader" ? this.#leaderHeard : this.#heard.get(id)) ?? null
+    return (id === "leader" ? this.#lastLeaderMessageAt : this.#lastMessageAt.get(id)) ?? null
   }
 }

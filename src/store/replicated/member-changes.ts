@@ -73,7 +73,7 @@ export function memberLagging(nodeId: string, lag: number): OvlError {
 export function quorumWouldBeLost(nodeId: string): OvlError {
   return new OvlError(
     "quorum_would_be_lost",
-    `cannot remove server ${nodeId}: the remaining servers that answer would be no majority`,
+    `cannot remove server ${nodeId}: the remaining servers that answer would not form a majority`,
     { kind: "conflict", hint: "start the missing servers, or add one, before you remove this one" },
   )
 }

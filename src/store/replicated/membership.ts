@@ -146,8 +146,8 @@ export class Membership implements Replication {
   }
 
   #contactMs(id: NodeId): number | null {
-    const heard = this.#driver.lastContact(id)
-    return heard === null ? null : this.#clock.monotonic() - heard
+    const contactAt = this.#driver.lastContact(id)
+    return contactAt === null ? null : this.#clock.monotonic() - contactAt
   }
 
   #lag(id: NodeId): number {
@@ -166,11 +166,11 @@ export class Membership implements Replication {
     return contact !== null && contact <= MEMBER_LIVE_MAX_MS
   }
 
-  /** Refuses a removal after which the remaining servers that answer would be no majority. */
+  /** Refuses a removal after which the remaining servers that answer would not form a majority. */
   #checkQuorumWithout(id: NodeId, nodeId: string): void {
-    const staying = this.#confState.voters.filter((voter) => voter !== id)
-    const live = staying.filter((voter) => this.#isReachable(voter)).length
-    if (live < Math.floor(staying.length / 2) + 1) throw quorumWouldBeLost(nodeId)
+    const remaining = this.#confState.voters.filter((voter) => voter !== id)
+    const live = remaining.filter((voter) => this.#isReachable(voter)).length
+    if (live < Math.floor(remaining.length / 2) + 1) throw quorumWouldBeLost(nodeId)
   }
 
   #mostUpToDateVoter(): NodeId | null {

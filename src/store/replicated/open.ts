@@ -26,10 +26,10 @@ export function openMember(options: RaftConsensusOptions, joining: boolean): Raf
   return new RaftConsensus(options, disk)
 }
 
-/** The node id of the only member; `otherwise` if there are several. */
-function onlyMemberOf({ nodes }: Members, otherwise: string): string {
+/** The node id of the only member; `fallback` if there are several. */
+function onlyMemberOf({ nodes }: Members, fallback: string): string {
   const [first, ...others] = nodes.values()
-  return first !== undefined && others.length === 0 ? first : otherwise
+  return first !== undefined && others.length === 0 ? first : fallback
 }
 
 /** Opens the store of a server that never has others. */

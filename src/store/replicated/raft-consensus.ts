@@ -118,8 +118,8 @@ export class RaftConsensus implements Consensus {
   /** Milliseconds since the last message of the leader: 0 on the leader, null if there was none. */
   lastContactMs(): number | null {
     if (this.driver.role.isLeader) return 0
-    const heard = this.driver.lastContact("leader")
-    return heard === null ? null : this.#clock.monotonic() - heard
+    const contactAt = this.driver.lastContact("leader")
+    return contactAt === null ? null : this.#clock.monotonic() - contactAt
   }
 
   propose(proposal: ValidatedCommand): Promise<AppliedCommand> {

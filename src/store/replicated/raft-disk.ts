@@ -13,7 +13,7 @@ export interface Members {
   readonly removed: ReadonlySet<NodeId>
 }
 
-/** What a server knew when it was stopped. */
+/** The Raft state that survives a restart. */
 export interface DurableRaft {
   /** Undefined on a server that has never been started. */
   readonly hardState: HardState | undefined

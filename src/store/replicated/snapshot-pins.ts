@@ -8,7 +8,7 @@ import type { PinnableTables, PinnedTables } from "../tables/backend.ts"
 import type { ReadTables } from "../tables/tables.ts"
 
 /** How long an offered state stays pinned if the other server does not start to fetch it. */
-const RAFT_SNAPSHOT_UNHEARD_TICKS = 40
+const RAFT_SNAPSHOT_UNFETCHED_TICKS = 40
 
 interface PinnedState extends PinnedTables {
   usedAt: number
@@ -23,14 +23,14 @@ export class SnapshotPins {
   readonly #offered = new Map<NodeId, number>()
 
   /** Pins the present state, unless it is pinned already. Returns false if too many are. */
-  pin(index: number, keeper: PinnableTables, tick: number): boolean {
+  pin(index: number, tables: PinnableTables, tick: number): boolean {
     const state = this.#states.get(index)
     if (state) {
       state.usedAt = tick
       return true
     }
     if (this.#states.size >= RAFT_SNAPSHOTS_MAX) return false
-    this.#states.set(index, { ...keeper.pin(), usedAt: tick, isFetched: false })
+    this.#states.set(index, { ...tables.pin(), usedAt: tick, isFetched: false })
     return true
   }
 
@@ -56,8 +56,8 @@ export class SnapshotPins {
   /** Releases states that are not fetched any more. Returns the servers to which they were offered. */
   tick(tick: number): NodeId[] {
     for (const [index, state] of this.#states) {
-      const most = state.isFetched ? RAFT_SNAPSHOT_IDLE_TICKS : RAFT_SNAPSHOT_UNHEARD_TICKS
-      if (tick - state.usedAt >= most) this.#drop(index, state)
+      const maxIdleTicks = state.isFetched ? RAFT_SNAPSHOT_IDLE_TICKS : RAFT_SNAPSHOT_UNFETCHED_TICKS
+      if (tick - state.usedAt >= maxIdleTicks) this.#drop(index, state)
     }
     const failed = [...this.#offered].flatMap(([id, index]) => (this.#states.has(index) ? [] : [id]))
     for (const id of failed) this.#offered.delete(id)

@@ -62,7 +62,7 @@ function onlyVoter(self: NodeId): ConfState {
   return { voters: [self], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false }
 }
 
-/** A batch on its way to the disk, and what follows when it is there. */
+/** A batch that is being written, and the work that follows once it is durable. */
 export interface BatchInProgress {
   readonly batch: WriteBatch
   /** Messages that confirm what the batch writes. */

@@ -83,11 +83,11 @@ async function* pieces(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8A
     }
 }
 
-/** Whether a snapshot with the scope `held` contains everything below `area`, except prefixes in `spared`. */
-function covered(held: SnapshotScope, area: string, spared: string[]): boolean {
+/** Whether a snapshot with the scope `held` contains everything below `area`, except prefixes in `excluded`. */
+function covered(held: SnapshotScope, area: string, excluded: string[]): boolean {
   if (!held.areas.some((outer) => area.startsWith(outer))) return false
   const gaps = (held.except ?? []).filter((gap) => gap.startsWith(area) || area.startsWith(gap))
-  return gaps.every((gap) => spared.some((prefix) => gap.startsWith(prefix)))
+  return gaps.every((gap) => excluded.some((prefix) => gap.startsWith(prefix)))
 }
 
 class SnapshotCheck {
@@ -96,7 +96,7 @@ class SnapshotCheck {
   readonly #sessions = new Set<string>()
   #header: SnapshotHeader | null = null
   #held: Uint8Array = new Uint8Array()
-  #begun = false
+  #started = false
   #ended = false
   #lastKey = ""
   #keys = 0
@@ -111,12 +111,12 @@ class SnapshotCheck {
     this.#bytes += bytes.length
     this.#hash(bytes)
     this.#splitter.push(bytes)
-    if (!this.#begun) {
+    if (!this.#started) {
       const magic = this.#splitter.take(MAGIC.length)
       if (!magic) return
       if (Buffer.compare(magic, MAGIC) !== 0)
         throw snapshotInvalid("it is not a snapshot of ovl, or of another version")
-      this.#begun = true
+      this.#started = true
     }
     while (!this.#ended) {
       const row = this.#splitter.row()
@@ -126,14 +126,15 @@ class SnapshotCheck {
     if (this.#splitter.waiting > DIGEST_BYTES) throw snapshotInvalid("something follows its end")
   }
 
-  /** With a scope: it is to have all that lies there. */
+  /** With a scope, also checks that the snapshot covers all of it. */
   finish(wanted?: SnapshotScope): SnapshotInfo {
     const digest = this.#ended ? this.#splitter.take(DIGEST_BYTES) : undefined
     if (!this.#header || !digest) throw snapshotInvalid("the file is truncated")
     if (Buffer.compare(digest, this.#digest.digest()) !== 0) throw snapshotInvalid("its checksum does not match")
     const { revision, time, scope } = this.#header
-    const lacking = wanted?.areas.find((area) => !covered(scope, area, wanted.except ?? []))
-    if (lacking !== undefined) throw snapshotInvalid(`it does not contain all keys below ${JSON.stringify(lacking)}`)
+    const missingArea = wanted?.areas.find((area) => !covered(scope, area, wanted.except ?? []))
+    if (missingArea !== undefined)
+      throw snapshotInvalid(`it does not contain all keys below ${JSON.stringify(missingArea)}`)
     return { revision, time, scope, keys: this.#keys, sessions: this.#sessions.size, bytes: this.#bytes }
   }
 
@@ -221,11 +222,11 @@ function entryOf(body: Uint8Array): Entry {
 /** Reads the rows of one kind of a validated file. */
 function* rowsIn(file: Iterable<Uint8Array>, kind: string): Generator<SnapshotRow> {
   const splitter = new RowSplitter()
-  let begun = false
+  let started = false
   for (const piece of file) {
     splitter.push(piece)
-    begun ||= splitter.take(MAGIC.length) !== undefined
-    if (!begun) continue
+    started ||= splitter.take(MAGIC.length) !== undefined
+    if (!started) continue
     for (let row = splitter.row(); row; row = splitter.row()) {
       if (row.kind === kind) yield row
       else if (row.kind === "z" || (kind === "s" && row.kind === "e")) return

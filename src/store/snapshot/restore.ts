@@ -9,7 +9,7 @@ import type { Entry, Session, SnapshotScope } from "../store.ts"
 import type { StateReader } from "../state/state-reader.ts"
 import { sameBytes } from "../state/verbs.ts"
 
-/** Handling a value takes one more unit of time for every so many bytes. */
+/** For slicing the work, this many bytes of a value count as one additional key. */
 const VALUE_BYTES_PER_KEY = 8_192
 
 /** A validated snapshot. */
@@ -29,7 +29,7 @@ export interface RestoreActions {
 }
 
 export function inScope({ areas, except }: SnapshotScope, key: string): boolean {
-  return areas.some((area) => key.startsWith(area)) && !except?.some((spared) => key.startsWith(spared))
+  return areas.some((area) => key.startsWith(area)) && !except?.some((excluded) => key.startsWith(excluded))
 }
 
 /** The areas in byte order, without those inside another one. */
@@ -43,13 +43,13 @@ export function* entriesIn(reader: StateReader, scope: SnapshotScope): Generator
   for (const area of sortedAreas(scope)) {
     let from: string | null = area
     while (from?.startsWith(area)) {
-      let spared: string | undefined
+      let excluded: string | undefined
       for (const entry of reader.entries(area, from)) {
-        spared = scope.except?.find((kept) => entry.key.startsWith(kept))
-        if (spared !== undefined) break
+        excluded = scope.except?.find((kept) => entry.key.startsWith(kept))
+        if (excluded !== undefined) break
         yield entry
       }
-      from = spared === undefined ? null : successor(spared)
+      from = excluded === undefined ? null : successor(excluded)
     }
   }
 }

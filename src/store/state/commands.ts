@@ -31,7 +31,7 @@ export type Command =
   | { type: "end"; at: number; session: string }
   /** Ends the sessions of a failed node that have the check `serfHealth`. */
   | { type: "invalidate"; at: number; node: string }
-  /** Ends expired leases and sessions. `grantRevision` tells them from later ones with the same id. */
+  /** Ends expired leases and sessions. `grantRevision` distinguishes them from later ones with the same id. */
   | { type: "expire"; at: number; leases: { id: string; grantRevision: number }[] }
   /** A part of a snapshot file to restore. Offset 0 starts a new restore and replaces an unfinished one. */
   | { type: "piece"; at: number; id: string; offset: number; bytes: Uint8Array }
@@ -209,7 +209,7 @@ function checkKey(key: string): void {
 function checkPrefix(prefix: string): void {
   if (prefix.length > STORE_KEY_MAX_BYTES)
     throw invalid(`a key of ${prefix.length} bytes is longer than ${STORE_KEY_MAX_BYTES}`)
-  if (!isByteString(prefix)) throw invalid("a key holds a character above 255, so it is no string of bytes")
+  if (!isByteString(prefix)) throw invalid("a key holds a character above 255, so it is not a byte string")
 }
 
 function checkLease(id: string): void {

@@ -75,7 +75,7 @@ export function decodeEntry(key: string, row: Uint8Array): Entry {
 /** The replicated part of a lease. Only the leader knows when it was last renewed. */
 export interface LeaseRecord {
   ttlMs: number
-  /** Tells a new grant from an old one, whose expiry may be pending. */
+  /** Distinguishes a new grant from an old one, whose expiry may be pending. */
   grantRevision: number
 }
 
@@ -130,7 +130,7 @@ export interface Header {
   revision: number
   /** Time of the last command that changed something, in milliseconds since the epoch. */
   time: number
-  /** Number of rows in `graves`. */
+  /** Number of rows in table `graves`, the index of tombstones by revision. */
   graves: number
 }
 

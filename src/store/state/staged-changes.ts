@@ -78,7 +78,7 @@ export class StagedChanges {
 }
 
 function covers({ prefix, except }: PrefixDeletion, key: string): boolean {
-  return key.startsWith(prefix) && !except.some((spared) => key.startsWith(spared))
+  return key.startsWith(prefix) && !except.some((excluded) => key.startsWith(excluded))
 }
 
 function present(entry: Entry | null | undefined): Entry[] {

@@ -268,14 +268,14 @@ export class StateMachine extends StateReader {
     let count = 0
     let from: string | null = prefix
     while (from !== null) {
-      let spared: string | undefined
+      let excluded: string | undefined
       for (const entry of this.entries(prefix, from)) {
-        spared = except.find((kept) => entry.key.startsWith(kept))
-        if (spared !== undefined) break
+        excluded = except.find((kept) => entry.key.startsWith(kept))
+        if (excluded !== undefined) break
         this.#remove(entry, revision)
         if (++count % DELETE_SLICE_KEYS === 0) yield
       }
-      from = spared === undefined ? null : successor(spared)
+      from = excluded === undefined ? null : successor(excluded)
     }
     return count
   }

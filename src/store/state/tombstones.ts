@@ -14,7 +14,7 @@ import type { Tables } from "../tables/tables.ts"
 /** Deletions of one command that get tombstones; later ones only raise the floor of their folder. */
 const TOMBSTONES_PER_COMMAND_MAX = 4_096
 
-const NOTHING: Uint8Array = Uint8Array.of(1)
+const PLACEHOLDER_VALUE: Uint8Array = Uint8Array.of(1)
 
 export class Tombstones {
   readonly #header: Header
@@ -96,7 +96,7 @@ export class Tombstones {
     const key = graveKey(revision, kind, name)
     // A command may put and delete the same key several times.
     if (this.#graves.get(key)) return
-    this.#graves.put(key, NOTHING)
+    this.#graves.put(key, PLACEHOLDER_VALUE)
     this.#header.graves++
   }
 

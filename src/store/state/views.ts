@@ -49,18 +49,18 @@ export class Views {
 export class PinnedView extends StateQueries implements View {
   readonly #reader: StateReader
   readonly #release: () => void
-  readonly #life: Life
+  readonly #status: ViewStatus
 
   constructor(reader: StateReader, revision: number, release: () => void) {
-    const life = { over: false, used: true }
+    const status = { closed: false, used: true }
     super(
       reader,
       () => revision,
-      () => use(life),
+      () => markUsed(status),
     )
     this.#reader = reader
     this.#release = release
-    this.#life = life
+    this.#status = status
   }
 
   /** For long iterations; call `checkOpen` between them. */
@@ -71,31 +71,31 @@ export class PinnedView extends StateQueries implements View {
 
   /** Throws `view_expired`. */
   checkOpen(): void {
-    use(this.#life)
+    markUsed(this.#status)
   }
 
   /** Whether it was read since the last call. */
   wasUsed(): boolean {
-    const { used } = this.#life
-    this.#life.used = false
+    const { used } = this.#status
+    this.#status.used = false
     return used
   }
 
   close(): void {
-    if (this.#life.over) return
-    this.#life.over = true
+    if (this.#status.closed) return
+    this.#status.closed = true
     this.#release()
   }
 }
 
-interface Life {
-  over: boolean
+interface ViewStatus {
+  closed: boolean
   used: boolean
 }
 
-function use(life: Life): void {
-  if (life.over) throw viewExpired()
-  life.used = true
+function markUsed(status: ViewStatus): void {
+  if (status.closed) throw viewExpired()
+  status.used = true
 }
 
 function viewExpired(): OvlError {

@@ -11,7 +11,7 @@ import type { Log } from "../../base/log.ts"
 import { errorCode, isNoSpace, storeFull } from "./store-directory.ts"
 
 /** A commit that fails with less free space than this failed for lack of space. */
-const STORE_ROOM_MIN_BYTES = 2_097_152
+const STORE_FREE_MIN_BYTES = 2_097_152
 
 /** Size of a test file that shows whether a commit failed for lack of space. With quotas, free blocks do not tell. */
 const PROBE_BYTES = 262_144
@@ -32,13 +32,13 @@ export class DiskSpace {
   /** `store_full` while the disk is full; checks whether it still is. */
   fullDiskError(): OvlError | null {
     if (!this.#full) return null
-    if (this.#freeBytes() >= STORE_ROOM_MIN_BYTES + STORE_RESERVE_BYTES) this.checkRecovered()
+    if (this.#freeBytes() >= STORE_FREE_MIN_BYTES + STORE_RESERVE_BYTES) this.checkRecovered()
     return this.#full ? storeFull(this.#directory) : null
   }
 
   /** Returns whether a failed commit lacked space. If so, releases the reserve. */
   checkFullAfterFailure(): boolean {
-    if (this.#freeBytes() >= STORE_ROOM_MIN_BYTES && this.#probe()) return false
+    if (this.#freeBytes() >= STORE_FREE_MIN_BYTES && this.#probe()) return false
     this.#setFull()
     return true
   }

@@ -88,8 +88,8 @@ function checkFormat(root: RootDatabase, { dataFile }: StoreDirectory, existing:
   const found = namesIn(root)
   if (!existing || found.length === 0) return
   const former = found.includes("store") ? undefined : "meta"
-  const place = former ?? "store"
-  const row = found.includes(place) ? root.openDB(place, BINARY).get(FORMAT_KEY) : undefined
+  const formatTable = former ?? "store"
+  const row = found.includes(formatTable) ? root.openDB(formatTable, BINARY).get(FORMAT_KEY) : undefined
   if (!row || !found.every(isOurs)) throw dataForeign(`${dataFile} is LMDB data of another program`)
   const format = textOf(row)
   if (format !== (former ? FORMER_FORMAT : FORMAT))

@@ -19,7 +19,7 @@ import { ScratchFile } from "./scratch-file.ts"
 import { DiskSpace } from "./disk-space.ts"
 import { type CommitTables, type DurableTables, eachTable, type Tables } from "./tables.ts"
 
-/** Stale rows that a commit deletes, and a synchronous one. */
+/** Stale rows deleted by each asynchronous commit, and by each synchronous one. */
 export const GENERATION_DROP_ROWS = 1_024
 const GENERATION_DROP_INLINE_ROWS = 128
 

@@ -17,7 +17,7 @@ const LAST_NUMBER = counterKey(0)
 const FIRST_PAGE_ROWS = 4
 
 /** Location of a row: in `near`, or in `far` below a number. */
-interface Place<T extends ReadTable> {
+interface RowLocation<T extends ReadTable> {
   table: T
   key: string
 }
@@ -33,8 +33,8 @@ export class LongKeyReadTable<T extends ReadTable = ReadTable> {
 
   get(key: string): Uint8Array | undefined {
     if (key.length <= CHUNK_BYTES) return this.near.get(key)
-    const place = this.find(key)
-    return place?.table.get(place.key)
+    const location = this.find(key)
+    return location?.table.get(location.key)
   }
 
   /** The first row with `from` <= key < `to`. */
@@ -110,16 +110,16 @@ export class LongKeyReadTable<T extends ReadTable = ReadTable> {
   }
 
   /** The location of a key; undefined if a pointer row on the way to it is missing. */
-  protected find(key: string): Place<T> | undefined {
-    let place: Place<T> = { table: this.near, key: "" }
+  protected find(key: string): RowLocation<T> | undefined {
+    let location: RowLocation<T> = { table: this.near, key: "" }
     let rest = key
     while (rest.length > CHUNK_BYTES) {
-      const number = place.table.get(place.key + pointerKey(rest))
+      const number = location.table.get(location.key + pointerKey(rest))
       if (!number) return undefined
-      place = { table: this.far, key: text(number) }
+      location = { table: this.far, key: text(number) }
       rest = rest.slice(CHUNK_BYTES)
     }
-    return { table: place.table, key: place.key + rest }
+    return { table: location.table, key: location.key + rest }
   }
 }
 
@@ -139,11 +139,11 @@ export class LongKeyTable extends LongKeyReadTable<Table> {
 
   delete(key: string): void {
     if (key.length <= CHUNK_BYTES) return this.near.delete(key)
-    const place = this.find(key)
-    if (!place) return
-    place.table.delete(place.key)
+    const location = this.find(key)
+    if (!location) return
+    location.table.delete(location.key)
     // Deletes the pointer row when nothing is left below it.
-    const base = place.key.slice(0, COUNTER_BYTES)
+    const base = location.key.slice(0, COUNTER_BYTES)
     if (this.far.page(base, successor(base), 1).length > 0) return
     const chunks = Math.ceil(key.length / CHUNK_BYTES) - 1
     this.#deletePointer(key.slice(0, chunks * CHUNK_BYTES))
@@ -159,8 +159,8 @@ export class LongKeyTable extends LongKeyReadTable<Table> {
   }
 
   #numberOf(head: string): string {
-    const place = this.find(`${head}\0`)
-    return place ? place.key.slice(0, COUNTER_BYTES) : LAST_NUMBER
+    const location = this.find(`${head}\0`)
+    return location ? location.key.slice(0, COUNTER_BYTES) : LAST_NUMBER
   }
 
   #createPointer(table: Table, pointer: string): Uint8Array {

@@ -32,14 +32,14 @@ export class LayeredReadTable implements ReadTable {
    * row of a queue would cross all deleted rows each time.
    */
   protected gap: Gap | null = null
-  readonly #whole: Form<Row>
+  readonly #rowForm: Form<Row>
   readonly #keys: Form<string>
 
   constructor(below: ReadTable, fresh: MemtableLayer, frozen: MemtableLayer) {
     this.below = below
     this.fresh = fresh
     this.frozen = frozen
-    this.#whole = {
+    this.#rowForm = {
       below: (from, to, limit) => below.page(from, to, limit),
       keyOf: (row) => row.key,
       changed: (key, value) => ({ key, value: copyOf(value) }),
@@ -58,7 +58,7 @@ export class LayeredReadTable implements ReadTable {
   }
 
   page(from: string, to: string | null, limit: number): Row[] {
-    return this.#isPlain ? this.below.page(from, to, limit) : this.#merged(this.#whole, from, to, limit)
+    return this.#isPlain ? this.below.page(from, to, limit) : this.#merged(this.#rowForm, from, to, limit)
   }
 
   pageKeys(from: string, to: string | null, limit: number): string[] {
@@ -93,11 +93,11 @@ export class LayeredReadTable implements ReadTable {
       let isLast = rows.length < wanted
       if (skipping) {
         const keys = this.below.pageKeys(next, to, ahead)
-        const there = keys.find((key) => this.change(key) !== null)
-        isLast = there === undefined && keys.length < ahead
+        const liveKey = keys.find((key) => this.change(key) !== null)
+        isLast = liveKey === undefined && keys.length < ahead
         ahead = Math.min(4 * ahead, OVERLAY_SKIP_KEYS)
-        end = there ?? (isLast ? to : keyAfter(keys.at(-1)!))
-        skipping = there === undefined
+        end = liveKey ?? (isLast ? to : keyAfter(keys.at(-1)!))
+        skipping = liveKey === undefined
       }
       const before = found.length
       this.#merge(form, rows, changes, end, limit, found)

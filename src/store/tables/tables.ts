@@ -141,7 +141,7 @@ export function memoryTables(make: (name: TableName) => MemoryTable = () => new 
 
 /** Calls `make` for each table of the state. */
 export function eachTable<T>(make: (name: TableName) => T): Record<TableName, T> {
-  const made: Partial<Record<TableName, T>> = {}
-  for (const name of TABLE_NAMES) made[name] = make(name)
-  return made as Record<TableName, T>
+  const tables: Partial<Record<TableName, T>> = {}
+  for (const name of TABLE_NAMES) tables[name] = make(name)
+  return tables as Record<TableName, T>
 }

@@ -74,9 +74,9 @@ export class PrefixTrie<T> {
     while (at < prefix.length) {
       const child = present.children.get(prefix[at]!)
       if (!child) {
-        const made = node<T>(prefix.slice(at), present)
-        present.children.set(prefix[at]!, made)
-        return made
+        const created = node<T>(prefix.slice(at), present)
+        present.children.set(prefix[at]!, created)
+        return created
       }
       const common = commonLength(child.label, prefix, at)
       present = common < child.label.length ? this.#split(child, common) : child

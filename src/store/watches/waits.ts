@@ -66,10 +66,10 @@ export class Waits {
       const wake = this.#take(waiter)
       try {
         wake?.()
-      } catch (mistake) {
+      } catch (error) {
         // An exception of a callback is a bug of its owner: it ends the process, but not in the middle of a commit.
         queueMicrotask(() => {
-          throw mistake
+          throw error
         })
       }
     }

@@ -84,8 +84,8 @@ export class Watches {
     const missed = this.#history.after(watcher.seen)
     watcher.behind = false
     for (const { revision, events } of missed) {
-      const mine = events.filter((event) => event.key.startsWith(watcher.prefix))
-      if (mine.length > 0) this.#deliver(watcher, { revision, events: mine })
+      const matching = events.filter((event) => event.key.startsWith(watcher.prefix))
+      if (matching.length > 0) this.#deliver(watcher, { revision, events: matching })
     }
   }
 
@@ -94,10 +94,10 @@ export class Watches {
     watcher.seen = batch.revision
     try {
       watcher.onBatch(batch)
-    } catch (mistake) {
+    } catch (error) {
       // An exception of a callback is a bug of its owner: it ends the process, but not in the middle of a commit.
       queueMicrotask(() => {
-        throw mistake
+        throw error
       })
     }
   }
