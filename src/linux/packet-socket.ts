@@ -1,7 +1,7 @@
 /** Sends and receives raw Ethernet frames on one interface of any namespace. */
 import { MTU_MAX_BYTES } from "../base/limits.ts"
 import { LinuxError } from "./errno.ts"
-import { interfaceIndex } from "./interface-index.ts"
+import { interfaceIndex, interfaceName } from "./interface-index.ts"
 import {
   AF_PACKET,
   bind,
@@ -16,6 +16,7 @@ import {
   SOCK_RAW,
   SOL_SOCKET,
   sendto,
+  setSocketFilter,
   setsockopt,
   socket,
   trySetsockopt,
@@ -39,12 +40,14 @@ const FRAME_BYTES = MTU_MAX_BYTES + 64
 export interface PacketOptions {
   /** A path or a descriptor; this thread's own namespace if left out. */
   namespace?: NamespaceRef
-  /** Name or index of the interface. */
+  /** Name or index of the interface; 0 receives on all. */
   device: string | number
   /** EtherType to receive. If omitted, all frames are received, sent ones too. */
   protocol?: number
   /** Also receive frames for other MACs. */
   promiscuous?: boolean
+  /** A classic BPF program that chooses the frames, and how much of each. */
+  filter?: Uint8Array
 }
 
 export interface Frame {
@@ -52,6 +55,16 @@ export interface Frame {
   bytes: Uint8Array
   /** Sent by this host. */
   outgoing: boolean
+}
+
+export interface ReceivedFrame extends Frame {
+  interfaceIndex: number
+}
+
+export const ETHERNET_BYTES = 14
+/** ARPHRD_ETHER and ARPHRD_LOOPBACK (include/uapi/linux/if_arp.h). Packets of other devices begin with their IP header. */
+export function hasEthernetHeader(deviceType: number): boolean {
+  return deviceType === 1 || deviceType === 772
 }
 
 /** A raw socket on one interface. Frames wait between two calls of `receive`, up to a limit. */
@@ -75,6 +88,7 @@ export class PacketSocket {
       if (!trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, PACKET_BUFFER_BYTES)) {
         setsockopt(fd, SOL_SOCKET, SO_RCVBUF, PACKET_BUFFER_BYTES)
       }
+      if (options.filter) setSocketFilter(fd, options.filter)
       if (options.promiscuous === true) {
         const request = new Uint8Array(16)
         const view = new DataView(request.buffer)
@@ -96,19 +110,27 @@ export class PacketSocket {
   }
 
   /** The next waiting frame, or null. Throws ENETDOWN once after the interface went down. */
-  receive(): Frame | null {
+  receive(): ReceivedFrame | null {
     const length = recvfrom(this.fd, this.buffer, this.sender, MSG_DONTWAIT | MSG_TRUNC)
     if (length === -11) return null
     if (length < 0) throw new LinuxError("receiving a frame", -length)
-    return {
-      bytes: this.buffer.slice(0, Math.min(length, FRAME_BYTES)),
-      outgoing: this.sender[10] === PACKET_OUTGOING,
-    }
+    const sender = new DataView(this.sender.buffer)
+    const packet = this.buffer.slice(0, Math.min(length, FRAME_BYTES))
+    // Packets of a tunnel device get an Ethernet header without addresses.
+    const bytes = hasEthernetHeader(sender.getUint16(8, true))
+      ? packet
+      : Buffer.concat([new Uint8Array(ETHERNET_BYTES - 2), this.sender.subarray(2, 4), packet])
+    return { bytes, outgoing: this.sender[10] === PACKET_OUTGOING, interfaceIndex: sender.getInt32(4, true) }
+  }
+
+  /** The present name of an interface in the socket's namespace; null if it is gone. */
+  interfaceName(index: number): string | null {
+    return interfaceName(this.fd, index)
   }
 
   /** The waiting frames, up to `limit`. */
-  drain(limit: number): Frame[] {
-    const frames: Frame[] = []
+  drain(limit: number): ReceivedFrame[] {
+    const frames: ReceivedFrame[] = []
     while (frames.length < limit) {
       const frame = this.receive()
       if (frame === null) break

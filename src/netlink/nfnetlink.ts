@@ -4,9 +4,19 @@
  * costs ten milliseconds. Numbers in attributes are big-endian.
  */
 import { isErrno, LinuxError } from "../linux/errno.ts"
-import { close, MSG_DONTWAIT, recv, SO_SNDBUFFORCE, SOL_SOCKET, send, trySetsockopt } from "../linux/libc.ts"
+import {
+  close,
+  MSG_DONTWAIT,
+  recv,
+  SO_SNDBUFFORCE,
+  SOL_SOCKET,
+  send,
+  setsockopt,
+  trySetsockopt,
+} from "../linux/libc.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
+  NETLINK_ADD_MEMBERSHIP,
   NETLINK_NETFILTER,
   NLA_F_NESTED,
   NLA_TYPE_MASK,
@@ -18,6 +28,7 @@ import {
   NLMSG_DONE,
   NLMSG_ERROR,
   NLMSG_HEADER_BYTES,
+  SOL_NETLINK,
 } from "./constants.ts"
 import { openNetlink } from "./open-socket.ts"
 
@@ -132,12 +143,34 @@ export class NetfilterSocket {
    * kernel has no netfilter over netlink.
    */
   static use<T>(namespace: NamespaceRef, run: (socket: NetfilterSocket) => T): T {
-    const fd = openNetlink(NETLINK_NETFILTER, namespace === "" ? undefined : namespace)
+    const socket = NetfilterSocket.open(namespace)
     try {
-      return run(new NetfilterSocket(fd))
+      return run(socket)
     } finally {
-      close(fd)
+      socket.close()
     }
+  }
+
+  /** As `use`; the caller closes it. */
+  static open(namespace: NamespaceRef): NetfilterSocket {
+    return new NetfilterSocket(openNetlink(NETLINK_NETFILTER, namespace === "" ? undefined : namespace))
+  }
+
+  close(): void {
+    close(this.#fd)
+  }
+
+  /** Joins an NFNLGRP_* group. Afterwards the socket serves only `notifications`. */
+  subscribe(group: number): void {
+    setsockopt(this.#fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
+  }
+
+  /** What has arrived, from up to `datagrams` datagrams. */
+  *notifications(datagrams: number): Generator<NetfilterObject> {
+    // Goes on after an empty read, which may be the report of an overrun.
+    for (let read = 0; read < datagrams; read++)
+      for (const { body } of this.#receive() ?? [])
+        yield { family: body.readUInt8(0), attributes: body.subarray(NFGENMSG_BYTES) }
   }
 
   /** Carries out one nf_tables transaction. Throws the first refusal, a `LinuxError`; nothing has changed then. */

@@ -216,6 +216,9 @@ function decodePaths({ bytes, view }: ReceivedMessage, start: number, end: numbe
 export interface RouteLookup {
   /** Index of the outgoing interface. */
   index: number
+  via: string | null
+  /** The source address that the kernel chooses; null if one was given. */
+  source: string | null
   /** The route's MTU in bytes; null if it has none and the interface's applies. */
   mtu: number | null
   /** The MTU comes from a router's "fragmentation needed" (RFC 1191) and expires. */
@@ -227,17 +230,17 @@ const UNREACHABLE_ERRORS: readonly string[] = ["ENETUNREACH", "EHOSTUNREACH", "E
 /** `rta_expires` in `struct rta_cacheinfo`. */
 const EXPIRES_OFFSET = 8
 
-/** Looks up the route from one of this host's addresses to another address; null if there is none. */
-export function get(socket: QuerySocket, to: string, from: string): RouteLookup | null {
+/** Looks up the route from one of this host's addresses (null: any) to another address; null if there is none. */
+export function get(socket: QuerySocket, to: string, from: string | null): RouteLookup | null {
   const family = addressBytes(to) === 4 ? AF_INET : AF_INET6
   const bits = addressBytes(to) * 8
   const build = (writer: MessageWriter) => {
     writer.u8(family)
     writer.u8(bits)
-    writer.u8(bits)
+    writer.u8(from === null ? 0 : bits)
     for (let byte = 3; byte < RTMSG_BYTES; byte++) writer.u8(0)
     writer.attributeAddress(RTA_DST, to)
-    writer.attributeAddress(RTA_SRC, from)
+    if (from !== null) writer.attributeAddress(RTA_SRC, from)
   }
   try {
     return socket.get(RTM_GETROUTE, build, decodeLookup)
@@ -251,9 +254,13 @@ function decodeLookup(message: ReceivedMessage): RouteLookup | null {
   const attributes = attributesAfter(message, RTMSG_BYTES)
   let index: number | null = null
   let mtu: number | null = null
+  let via: string | null = null
+  let source: string | null = null
   let learned = false
   while (attributes.next()) {
     if (attributes.type === RTA_OIF) index = attributes.u32()
+    else if (attributes.type === RTA_GATEWAY) via = attributes.address()
+    else if (attributes.type === RTA_PREFSRC) source = attributes.address()
     else if (attributes.type === RTA_METRICS) {
       const metrics = attributes.nested()
       while (metrics.next()) if (metrics.type === RTAX_MTU) mtu = metrics.u32()
@@ -261,5 +268,5 @@ function decodeLookup(message: ReceivedMessage): RouteLookup | null {
       learned = message.view.getInt32(attributes.start + EXPIRES_OFFSET, true) !== 0
     }
   }
-  return index === null ? null : { index, mtu, learned: learned && mtu !== null }
+  return index === null ? null : { index, via, source, mtu, learned: learned && mtu !== null }
 }

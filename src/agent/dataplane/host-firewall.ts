@@ -49,6 +49,11 @@ export class HostFirewall {
     this.#publish(egress, false)
   }
 
+  /** The changes that the rules need, one line each. Writes nothing. */
+  difference(networks: boolean, egress: boolean): string[] {
+    return this.#o.kernel.firewallDifference(this.#wanted(networks, egress))
+  }
+
   /** Reads the rules and writes them if they differ. Returns what others had changed, one line each. */
   repair(networks: boolean, egress: boolean): string[] {
     const before = this.#key

@@ -40,12 +40,20 @@ const NOTHING = "nothing"
  * One finding for each object that was wrong. Operations that only follow from a missing parent object are left out.
  */
 export function describeRepair(operations: readonly Operation[], observed: ObservedState): Finding[] {
+  return [...findingsByOperation(operations, observed).values()]
+}
+
+/** As `describeRepair`, each finding with the operation that repairs it. */
+export function findingsByOperation(
+  operations: readonly Operation[],
+  observed: ObservedState,
+): Map<Operation, Finding> {
   const links = linksOf(observed)
   const made = madeBy(operations)
   const replaced = new Set(
     operations.flatMap((o) => (o.op === "fdb-replace" || o.op === "neigh-replace" ? rowKey(o) : [])),
   )
-  const findings: Finding[] = []
+  const findings = new Map<Operation, Finding>()
   for (const operation of operations) {
     const own = "name" in operation ? placeOf(operation.ns, operation.name) : null
     const isMaking = operation.op.endsWith("-add") && !ADDS_TO.has(operation.op)
@@ -54,7 +62,7 @@ export function describeRepair(operations: readonly Operation[], observed: Obser
     if (!isMaking && own !== null && made.has(own)) continue
     if ((operation.op === "fdb-del" || operation.op === "neigh-del") && replaced.has(rowKey(operation))) continue
     if (operation.op === "sysctl-restore") continue
-    findings.push(findingOf(operation, own === null ? undefined : links.get(own), observed))
+    findings.set(operation, findingOf(operation, own === null ? undefined : links.get(own), observed))
   }
   return findings
 }

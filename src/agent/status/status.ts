@@ -53,7 +53,7 @@ export function statusView(facts: StatusFacts): StatusView {
   }
 }
 
-function kernelProblems(facts: StatusFacts): Problem[] {
+export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
   const notInSync = facts.kernel.problems.map(
     (message): Problem => ({
       code: "kernel_not_in_sync",
