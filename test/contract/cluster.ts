@@ -276,7 +276,7 @@ function endpointsContract(harness: () => Harness): void {
       "conflict address_taken: address fd00:65:10::9: in use by b on network both",
     )
     expect(await outcome(create("d", { ip6: "fd00:65:10::1" }))).toBe(
-      "invalid address_invalid: address fd00:65:10::1: it is the gateway's",
+      "invalid address_invalid: address fd00:65:10::1: it is the gateway's address",
     )
     await create("e")
     await create("f")
@@ -327,7 +327,7 @@ function endpointsContract(harness: () => Harness): void {
       "invalid address_invalid: address 10.65.12.2: outside the subnets 10.65.10.0/30, 10.65.11.0/29",
     )
     expect(await outcome(create("e", { ip: "10.65.11.3" }))).toBe(
-      "invalid address_invalid: address 10.65.11.3: it is the gateway's",
+      "invalid address_invalid: address 10.65.11.3: it is the gateway's address",
     )
     expect(await outcome(create("e", { mac: "02:42:0a:41:0b:05", ip: "10.65.11.4" }))).toMatch(/^usage mac_invalid/)
     await cluster.removeEndpoints([a.id])
@@ -401,7 +401,7 @@ function endpointsContract(harness: () => Harness): void {
       "invalid address_invalid: address 10.65.11.1: outside the subnet 10.65.10.0/24",
     )
     expect(await said("a", { ip: "10.65.10.1" })).toBe(
-      "invalid address_invalid: address 10.65.10.1: it is the gateway's",
+      "invalid address_invalid: address 10.65.10.1: it is the gateway's address",
     )
     expect(await said("a", { ip: "fd00::1" })).toBe(
       "invalid address_invalid: address fd00::1: network red has no IPv6 subnet",

@@ -90,7 +90,7 @@ describe("allocated addresses", () => {
     ["10.65.11.2", "outside the subnet 10.65.10.0/24"],
     ["10.65.10.0", "it is the network address"],
     ["10.65.10.255", "it is the broadcast address"],
-    ["10.65.10.1", "it is the gateway's"],
+    ["10.65.10.1", "it is the gateway's address"],
   ])("%p cannot be had", (address, why) => {
     expect(() => new Pool("10.65.10.0/24").ask(address)).toThrow(`address ${address}: ${why}`)
   })
@@ -116,7 +116,7 @@ describe("allocated addresses", () => {
     expect([pool.cursor.taken, pool.cursor.freed]).toEqual([4, []])
     expect(() => pool.ask("fd00:65:11::2")).toThrow("outside the subnet fd00:65:10::/64")
     expect(() => pool.ask("fd00:65:10::")).toThrow("it is the subnet's router anycast address")
-    expect(() => pool.ask("fd00:65:10::1")).toThrow("it is the gateway's")
+    expect(() => pool.ask("fd00:65:10::1")).toThrow("it is the gateway's address")
   })
 
   test("of a small IPv6 subnet are used completely; a range may start anywhere", () => {
