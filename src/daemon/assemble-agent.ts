@@ -5,6 +5,8 @@ import { DriftWatch } from "../agent/dataplane/drift-watch.ts"
 import type { OpenDnsListener } from "../agent/dns/dns-listener.ts"
 import { HostResolvConf, HostResolvers } from "../agent/dns/host-resolvers.ts"
 import { NameServers } from "../agent/dns/name-servers.ts"
+import { hostProblems } from "../agent/status/host-problems.ts"
+import type { Problem } from "../model/node.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
 import { LostRecords, type LostRecordsOptions } from "../agent/catalog/lost-records.ts"
@@ -65,6 +67,7 @@ export interface Agent {
   connections: NetworkConnections
   names: NameServers
   events: EventBus
+  hostProblems: () => Problem[]
   /**
    * Restores a client's catalog and data plane from the cache on disk; false without a cache. Must be called before the
    * replica is started.
@@ -124,6 +127,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     restoredEndpoints,
     catalog,
     searchDomains,
+    saveCatalog: async () => cache?.flush(),
   })
   const connections = new NetworkConnections({
     catalog,
@@ -184,6 +188,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     connections,
     names,
     events,
+    hostProblems: hostProblems(options.dataDir, identity.caPem, clock),
     restore,
     synced: replica.synced,
     close: () => {

@@ -42,7 +42,7 @@ export class CatalogCache {
   readonly #read: () => CatalogSnapshot | null
   #cancel: (() => void) | null = null
   #pauseMs = CATALOG_CACHE_PAUSE_MS
-  #writing = false
+  #writing: Promise<void> | null = null
   /** The catalog has changed since the last write. */
   #stale = false
   #closed = false
@@ -73,10 +73,15 @@ export class CatalogCache {
   changed(): void {
     this.#stale = true
     if (this.#closed || this.#writing || this.#cancel !== null) return
-    this.#cancel = this.#options.clock.after(this.#pauseMs, () => {
-      this.#cancel = null
-      void this.#write()
-    })
+    this.#cancel = this.#options.clock.after(this.#pauseMs, () => this.#startWrite())
+  }
+
+  /** Resolves when the changes so far are on disk, or writing them has failed. Calls at the same time share a write. */
+  async flush(): Promise<void> {
+    // A write in progress may have an older catalog.
+    await this.#writing
+    if (this.#stale && !this.#closed) this.#startWrite()
+    await this.#writing
   }
 
   /** Writes pending changes synchronously. */
@@ -92,9 +97,17 @@ export class CatalogCache {
     }
   }
 
+  #startWrite(): void {
+    this.#cancel?.()
+    this.#cancel = null
+    this.#writing ??= this.#write().then(() => {
+      this.#writing = null
+      if (this.#stale) this.changed()
+    })
+  }
+
   /** Only the serialisation blocks the event loop; CATALOG_CACHE_PAUSE_FACTOR limits its share of the time. */
   async #write(): Promise<void> {
-    this.#writing = true
     this.#stale = false
     try {
       const start = this.#options.clock.monotonic()
@@ -107,8 +120,6 @@ export class CatalogCache {
       this.#stale = true
       this.#logFailure(error)
     }
-    this.#writing = false
-    if (this.#stale) this.changed()
   }
 
   /**
@@ -116,7 +127,8 @@ export class CatalogCache {
    */
   async #replace(text: string): Promise<void> {
     const { path } = this.#options
-    const beside = `${path}.${process.pid}.next`
+    // Always the same name, so that killed daemons do not leave a file each.
+    const beside = `${path}.next`
     try {
       await withFile(beside, "w", async (file) => {
         await file.writeFile(text)

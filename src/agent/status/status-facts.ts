@@ -42,6 +42,8 @@ export interface StatusFacts {
   underlay: Problem[]
   /** Networks whose DNS listener is down. */
   names: Problem[]
+  /** Disk space and certificates. */
+  host?: Problem[]
   /** Null or left out: no backups are scheduled here. */
   backup?: BackupReport | null
   /** Why the cluster did not answer. */

@@ -18,6 +18,7 @@ export function statusView(facts: StatusFacts): StatusView {
     ...kernelProblems(facts),
     ...mtuProblems(facts),
     ...facts.names,
+    ...(facts.host ?? []),
     ...overlapProblems(catalog, facts.nodeId),
     ...nodeProblems(facts),
     ...versionProblems(catalog),

@@ -51,6 +51,8 @@ export interface WorkloadManagerOptions {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
   catalog: Catalog
+  /** Resolves when this node's copy of the catalog is on disk. */
+  saveCatalog: () => Promise<void>
   /** The host's search domains. */
   searchDomains: () => readonly string[]
   events: EventBus
@@ -274,6 +276,8 @@ export class WorkloadManager {
     if (record.cgroups.length > 0) saveRecord(runDir, record)
     kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
     await this.#createEndpoints(record)
+    // After a power cut, the workload must find its endpoints without a server.
+    if (record.restart !== "no") await this.#options.saveCatalog()
     try {
       // Without a process inside, the files are not read yet; `exec` writes them.
       if (!spec.detach || record.command.length > 0) this.#etcFiles.write(record)
@@ -334,7 +338,11 @@ export class WorkloadManager {
         log.warn("cannot restore a workload, will retry", { workload: record.name, why: message })
       record.reason = message
       const next = Math.min(retryMs * 2, RESTORE_RETRY_MAX_MS)
-      this.#cancels.add(clock.after(retryMs, () => void this.#restore(record, next)))
+      const cancel = clock.after(retryMs, () => {
+        this.#cancels.delete(cancel)
+        void this.#restore(record, next)
+      })
+      this.#cancels.add(cancel)
     }
   }
 

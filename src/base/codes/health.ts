@@ -94,6 +94,15 @@ export const HEALTH_CODES = {
     causes: "`ovl run --network red,green`, `ovl network connect` or a second `ovl attach`.",
     remedy: "Use one workload for each network, or create one of the networks again with another --subnet.",
   },
+  certificate_expiring: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "The cluster's certificates end within a year, or have ended. Afterwards traffic continues, but nodes cannot connect to servers.",
+    causes: "This host's clock is wrong, or the cluster is 19 years old.",
+    remedy:
+      "Correct the clock. The authority cannot be renewed: start a new cluster, create the networks there, and move keys with `ovl snapshot save` and `ovl snapshot restore`.",
+  },
   versions_differ: {
     kinds: [],
     problem: "warning",

@@ -223,6 +223,7 @@ export const STORE_CODES = {
   },
   disk_full: {
     kinds: ["failed"],
+    problem: "warning",
     means: "There is no space for the daemon's files; nothing was lost.",
     causes: "A full disk.",
     remedy: "Free some space.",

@@ -1,0 +1,22 @@
+import { expect, test } from "bun:test"
+import { createAuthority } from "../../transport/tls/certificates.ts"
+import { hostProblems } from "./host-problems.ts"
+
+const { certPem } = await createAuthority()
+
+function messagesAfter(years: number, dataDir = import.meta.dir): string {
+  const problems = hostProblems(dataDir, certPem, { now: () => Date.now() + years * 365 * 86_400_000 })
+  return problems()
+    .map(({ code, message }) => `${code}: ${message}`)
+    .join()
+}
+
+test("warns in the last year of the certificates, and after it", () => {
+  expect(messagesAfter(18.9)).toBe("")
+  expect(messagesAfter(19.1)).toMatch(/^certificate_expiring: .* expire on \d{4}-\d\d-\d\d;/)
+  expect(messagesAfter(20.1)).toContain(" expired on ")
+})
+
+test("a missing directory and a file system without a size are not full", () => {
+  for (const directory of ["/nonexistent", "/proc"]) expect(messagesAfter(0, directory)).toBe("")
+})

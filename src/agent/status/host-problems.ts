@@ -1,0 +1,49 @@
+/** Warnings about what runs out on a host over the years: disk space, and the validity of the certificates. */
+import { X509Certificate } from "node:crypto"
+import { statfsSync } from "node:fs"
+import type { Clock } from "../../base/clock.ts"
+import type { Problem } from "../../model/node.ts"
+
+/** Above the free space from which a full store accepts writes again. */
+const DISK_FULL_BYTES = 4_194_304
+/** A year: the authority cannot be renewed, and moving to a new cluster takes planning. */
+const CERTIFICATE_WARNING_MS = 365 * 86_400_000
+
+/** The returned function lists the present problems. No certificate of a node ends before that of the authority. */
+export function hostProblems(dataDir: string, caPem: string, clock: Pick<Clock, "now">): () => Problem[] {
+  let end: Date | undefined
+  return () => {
+    end ??= new Date(new X509Certificate(caPem).validTo)
+    return [...diskProblems(dataDir), ...certificateProblems(end, clock.now())]
+  }
+}
+
+function diskProblems(dataDir: string): Problem[] {
+  if (!isFull(dataDir)) return []
+  const message = `the disk of ${dataDir} is full: changes that need space are refused`
+  return [{ code: "disk_full", message, hint: "free some space; no restart is needed", level: "warning" }]
+}
+
+/** False if unknown: `status` must answer also without the directory. */
+function isFull(directory: string): boolean {
+  try {
+    const { blocks, bavail, bsize } = statfsSync(directory)
+    // File systems without a limit, such as ramfs, report no blocks at all.
+    return blocks > 0 && bavail * bsize < DISK_FULL_BYTES
+  } catch {
+    return false
+  }
+}
+
+function certificateProblems(end: Date, now: number): Problem[] {
+  if (end.getTime() - now > CERTIFICATE_WARNING_MS) return []
+  const when = `${end.getTime() < now ? "expired" : "expire"} on ${end.toISOString().slice(0, 10)}`
+  return [
+    {
+      code: "certificate_expiring",
+      message: `the cluster's certificates ${when}; after that day, nodes cannot connect to servers`,
+      hint: "check this host's clock; if it is right: `ovl explain certificate_expiring`",
+      level: "warning",
+    },
+  ]
+}
