@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import type { AuditLine } from "../../api/audit.ts"
@@ -32,6 +32,25 @@ beforeEach(() => {
   logged.length = 0
 })
 afterEach(() => rmSync(dir, { recursive: true }))
+
+test.each<[string, () => void]>([
+  ["renamed", () => renameSync(path, `${path}.old`)],
+  ["truncated", () => truncateSync(path)],
+  [
+    "replaced",
+    () => {
+      renameSync(path, `${path}.old`)
+      writeFileSync(path, "")
+    },
+  ],
+])("continues at its path after the file was %s", (_how, rotate) => {
+  const file = open(300)
+  file.write(line("before"))
+  rotate()
+  for (const name of ["red", "green"]) file.write(line(name))
+  file.close()
+  expect(read("audit.log").map((text) => label(JSON.parse(text)))).toEqual(["red", "green"])
+})
 
 test("one JSON object per line, readable by root only, appended after restarts", () => {
   for (const name of ["red", "green"]) {

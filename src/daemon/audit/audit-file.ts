@@ -3,7 +3,7 @@
  * `FILE.2` and so on, and the oldest is deleted. When writing fails, the daemon continues, logs the error, and records the
  * number of missing lines as soon as it can write again.
  */
-import { closeSync, fstatSync, openSync, renameSync, rmSync, writeSync } from "node:fs"
+import { closeSync, fstatSync, openSync, renameSync, rmSync, statSync, writeSync } from "node:fs"
 import type { AuditLine, AuditSink } from "../../api/audit.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
@@ -26,7 +26,6 @@ export class AuditFile implements AuditSink {
   readonly #log: Log
   readonly #maxBytes: number
   #file: number
-  #bytes: number
   /** Lines lost since the last successful write. */
   #missing = 0
 
@@ -38,9 +37,7 @@ export class AuditFile implements AuditSink {
     this.#maxBytes = maxBytes
     try {
       this.#file = openSync(path, "a", PRIVATE)
-      const stat = fstatSync(this.#file)
-      if (!stat.isFile()) throw new Error("not a regular file")
-      this.#bytes = stat.size
+      if (!fstatSync(this.#file).isFile()) throw new Error("not a regular file")
     } catch (error) {
       throw new OvlError("audit_log_unwritable", `cannot write the audit log to ${path}: ${messageOf(error)}`, {
         kind: "usage",
@@ -78,18 +75,24 @@ export class AuditFile implements AuditSink {
   /** Writes all lines or, when the file must be rotated and cannot be, none. */
   #append(lines: object[]): void {
     const bytes = Buffer.from(lines.map((line) => `${JSON.stringify(line)}\n`).join(""))
-    if (this.#bytes > 0 && this.#bytes + bytes.length > this.#maxBytes) this.#rotate()
-    this.#bytes += writeSync(this.#file, bytes)
+    // logrotate may have renamed, deleted or truncated the file.
+    const { ino, size = 0 } = statSync(this.#path, { throwIfNoEntry: false }) ?? {}
+    if (ino !== fstatSync(this.#file).ino) this.#reopen()
+    if (size > 0 && size + bytes.length > this.#maxBytes) this.#rotate()
+    writeSync(this.#file, bytes)
   }
 
   #rotate(): void {
     rmSync(`${this.#path}.${AUDIT_FILES_KEPT - 1}`, { force: true })
     for (let age = AUDIT_FILES_KEPT - 2; age >= 0; age--)
       moveIfThere(nameOf(this.#path, age), nameOf(this.#path, age + 1))
+    this.#reopen()
+  }
+
+  #reopen(): void {
     const file = openSync(this.#path, "a", PRIVATE)
     closeSync(this.#file)
     this.#file = file
-    this.#bytes = 0
   }
 }
 
