@@ -140,6 +140,18 @@ describeAsRoot("the service", () => {
     expect(node.json<{ name: string }[]>("ps").map(({ name }) => name)).toEqual(["ns"])
   })
 
+  test("an install that ended before the restart is completed by the next one", () => {
+    const again = () => node.try(["install", "--prefix", prefix]).stderr
+    expect(again()).toContain("restarted")
+    expect(again()).toBe("ovl.service is running\n")
+    expect(calls().filter((call) => call.startsWith("restart"))).toHaveLength(1)
+  })
+
+  test("a daemon without a terminal ignores SIGHUP", () => {
+    server.daemon!.signal("SIGHUP")
+    expect(server.ovl("network ls")).toContain("red")
+  })
+
   test("the daemon notifies systemd: ready, watchdog, stopping", async () => {
     await until(() => notified.heard().includes("WATCHDOG=1\n"), "a sign of life")
     await server.stop()
@@ -166,8 +178,6 @@ describeAsRoot("the service", () => {
       "removed /etc/ovl/installed.json",
     ])
     expect(calls()).toEqual([
-      "daemon-reload",
-      "--quiet enable ovl.service",
       "--quiet disable ovl.service",
       "stop ovl.service",
       "daemon-reload",

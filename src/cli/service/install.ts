@@ -1,5 +1,5 @@
 /** `ovl install`: writes the program, its unit and its configuration files, then starts the service. */
-import { rmSync } from "node:fs"
+import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -28,6 +28,7 @@ import {
   NETWORKD_PATH,
   networkdText,
   networkManagerText,
+  RESTART_NEEDED_PATH,
   UNIT_NAME,
   UNIT_PATH,
   unitText,
@@ -73,16 +74,23 @@ export async function install(options: InstallOptions): Promise<Installed> {
   const onMachine = root === ""
   const notices: string[] = []
   if (dryRun) return { files: all, service: onMachine ? expectedState(options) : "staged", notices }
+  const changed = all
+    .filter(({ action }) => action === "added" || action === "replaced" || action === "removed")
+    .map(({ path }) => path)
+  if (onMachine && systemd.runs) noteRestart(options, changed)
   removeFiles(root, obsolete)
   writeAndRecord(options, files, plan, withoutFiles(known, obsolete))
   if (!onMachine) return { files: all, service: "staged", notices }
   if (!systemd.runs) return { files: all, service: "no systemd", notices }
-  const changed = all
-    .filter(({ action }) => action === "added" || action === "replaced" || action === "removed")
-    .map(({ path }) => path)
   for (const unit of await reloadServices(systemd, changed)) notices.push(`${unit} could not be reloaded`)
-  const service = await startService(options, changed, notices)
+  const service = await startService(options, notices)
   return { files: all, service, notices }
+}
+
+/** Call before the files change: if this run is interrupted, the next one finds them unchanged. */
+function noteRestart({ prefix }: InstallOptions, changed: readonly string[]): void {
+  if (changed.includes(programPath(prefix)) || changed.includes(UNIT_PATH))
+    writing(RESTART_NEEDED_PATH, () => writeFileSync(RESTART_NEEDED_PATH, ""))
 }
 
 /** The manifest is written even if a file fails, so that `uninstall` removes the files before it. */
@@ -163,17 +171,15 @@ function expectedState({ systemd, startNow }: InstallOptions): ServiceState {
 
 async function startService(
   options: InstallOptions,
-  changed: readonly string[],
   notices: string[],
 ): Promise<ServiceState> {
-  const { systemd, startNow, prefix, runDir } = options
+  const { systemd, startNow, runDir } = options
   await runChecked(systemd, "systemctl", "daemon-reload")
   await runChecked(systemd, "systemctl", "--quiet", "enable", UNIT_NAME)
   writeToken(options)
   const active = await isActive(systemd)
   if (!startNow) return active ? "running" : "enabled"
-  const renewed = changed.includes(programPath(prefix)) || changed.includes(UNIT_PATH)
-  if (active && !renewed) return "running"
+  if (active && !existsSync(RESTART_NEEDED_PATH)) return "running"
   const pid = active ? null : options.runningDaemon()
   if (pid !== null) {
     notices.push(`another daemon uses ${runDir} (pid ${pid}): stop it, then run systemctl start ovl`)
@@ -189,6 +195,7 @@ async function startService(
     // The unit removes it after a successful join; this covers a failed one.
     rmSync(JOIN_TOKEN_PATH, { force: true })
   }
+  rmSync(RESTART_NEEDED_PATH, { force: true })
   return active ? "restarted" : "started"
 }
 

@@ -7,7 +7,7 @@ import { isPackageInstalled, PACKAGED_PROGRAM } from "./debian-package.ts"
 import { type Manifest, MANIFEST_PATH, readManifest, removeManifest } from "./manifest.ts"
 import { type FileOutcome, planRemoval, removeDirectories, type RemoveAction, removeFiles } from "./installed-files.ts"
 import { isActive, type Systemd, reloadServices } from "./systemd.ts"
-import { JOIN_TOKEN_PATH, UNIT_NAME } from "./unit-files.ts"
+import { JOIN_TOKEN_PATH, RESTART_NEEDED_PATH, UNIT_NAME } from "./unit-files.ts"
 
 export interface UninstallOptions {
   root: string
@@ -53,7 +53,7 @@ export async function uninstall(options: UninstallOptions): Promise<Uninstalled>
   if (dryRun) return answer
   if (ofService) await stopService(systemd)
   if (clear) await options.cleanUp({ dataDir, runDir, all: purge })
-  rmSync(join(root, JOIN_TOKEN_PATH), { force: true })
+  for (const path of [JOIN_TOKEN_PATH, RESTART_NEEDED_PATH]) rmSync(join(root, path), { force: true })
   removeFiles(root, files)
   removeManifest(root)
   if (manifest) removeDirectories(root, manifest.directories)

@@ -16,6 +16,8 @@ export const NETWORK_MANAGER_PATH = "/etc/NetworkManager/conf.d/ovl.conf"
 export const CONFIG_PATH = "/etc/ovl/config.yaml"
 /** Contains the token of a first join until the join succeeds. */
 export const JOIN_TOKEN_PATH = "/etc/ovl/join-token"
+/** Exists from a change of the program or the unit until `install` has restarted the service. */
+export const RESTART_NEEDED_PATH = "/run/ovl-restart-needed"
 
 const HEAD = "# Written by `ovl install`, removed by `ovl uninstall`. Both leave a changed file alone."
 
