@@ -165,7 +165,7 @@ test("an expired or future certificate is refused", async () => {
   const handler = { call: async () => null, subscribe: () => {} }
   const credentials = await credentialsOf(SERVER, "ours")
   const listener = await listenTls({ host: "127.0.0.1", port: 0, cluster: CLUSTER, handler, credentials })
-  // Certificates are valid from an hour ago: this one was so for half of it.
+  // Certificates are backdated; this one ended half an hour ago.
   const expired = await credentialsOf(CLIENT, "ours", -0.02)
   const address = `127.0.0.1:${listener.port}`
   const error = await connectTls({ address, credentials: expired, expect: CLUSTER }).catch((e) => e)

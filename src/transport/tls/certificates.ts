@@ -37,8 +37,8 @@ import {
 
 /** Validity of the cluster's authority. It cannot be renewed: all nodes would have to join again. */
 const AUTHORITY_DAYS = 7_300
-/** Certificates are backdated for nodes whose clocks are behind. */
-const CERTIFICATE_BACKDATE_MS = 3_600_000
+/** Certificates are backdated for nodes whose clocks are behind; a hardware clock in local time makes that up to 14 hours. */
+const CERTIFICATE_BACKDATE_MS = 86_400_000
 
 const DAY_MS = 86_400_000
 
