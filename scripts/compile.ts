@@ -54,19 +54,25 @@ function embedPlugin(addon: string): BunPlugin {
  * /tmp may be missing, full or mounted noexec; `src/cli/daemon/unpack-directory.ts` chooses another one.
  */
 const ADDON_LOADER = `
-    import { readFileSync, rmSync, writeFileSync } from "node:fs"
+    import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
     import { tmpdir } from "node:os"
     import file from "lmdb-addon-file" with { type: "file" }
     export default () => {
-      const directory = globalThis[Symbol.for("ovl.unpack-directory")] ?? tmpdir()
-      const path = directory + "/lmdb-" + process.pid + ".node"
+      const chosen = globalThis[Symbol.for("ovl.unpack-directory")]
+      const directory = chosen ?? mkdtempSync(tmpdir() + "/ovl-")
+      const [path, bytes] = [directory + "/lmdb.node", readFileSync(file)]
       try {
-        writeFileSync(path, readFileSync(file), { mode: 0o700 })
+        if (!existsSync(path) || !bytes.equals(readFileSync(path))) {
+          // By rename: a running daemon may have mapped the former file.
+          const fresh = directory + "/lmdb-" + process.pid + ".node"
+          writeFileSync(fresh, bytes, { mode: 0o700 })
+          renameSync(fresh, path)
+        }
         const addon = { exports: {} }
         process.dlopen(addon, path)
         return addon.exports
       } finally {
-        rmSync(path, { force: true })
+        if (!chosen) rmSync(directory, { recursive: true })
       }
     }`
 

@@ -71,7 +71,8 @@ function parseJson(text: string): unknown {
   }
 }
 
-function dataDirError(dir: string, cause: unknown): OvlError {
+/** Explains a failed write below `dir`. */
+export function dataDirError(dir: string, cause: unknown): OvlError {
   const code = (cause as NodeJS.ErrnoException).code ?? "unknown"
   if (code === "ENOSPC")
     return new OvlError("disk_full", `cannot write to ${dir}: no space left on the device`, {

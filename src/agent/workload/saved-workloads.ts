@@ -5,11 +5,12 @@
 import { mkdirSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { z } from "zod"
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { foldName } from "../../model/names.ts"
 import type { WorkloadEnd } from "../../model/restart-policy.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { dataDirError } from "../host/identity.ts"
 import { recordSchema, type WorkloadRecord } from "./record.ts"
 
 /** In the data directory. */
@@ -33,9 +34,20 @@ export class SavedWorkloads {
     this.#log = log
   }
 
-  /** Does nothing without a restart policy. Errors: `workloads_saved_full` (conflict), and the system's. */
+  /** Does nothing without a restart policy. Errors, only without `end`: `workloads_saved_full`, `disk_full`. */
   save(record: WorkloadRecord, end: WorkloadEnd | null): void {
     if (record.restart === "no") return
+    try {
+      this.#write(record, end)
+    } catch (error) {
+      if (end === null) throw error instanceof OvlError ? error : dataDirError(this.#dir, error)
+      // The workload that fills the disk must be stoppable. Without its file it does not come back either.
+      this.#log.warn("cannot record the end of a workload", { workload: record.name, why: messageOf(error) })
+      if (record.restart !== "always") this.delete(record.name)
+    }
+  }
+
+  #write(record: WorkloadRecord, end: WorkloadEnd | null): void {
     mkdirSync(this.#dir, { recursive: true, mode: 0o700 })
     const path = this.#path(record.name)
     const count = readdirSync(this.#dir).length

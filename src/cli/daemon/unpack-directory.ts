@@ -1,8 +1,8 @@
 /**
  * Chooses the directory into which the executable unpacks the LMDB addon, since /tmp may be missing, full or mounted
- * noexec. The addon is loaded from there and deleted.
+ * noexec. The addon stays there, so that the next start needs no free space.
  */
-import { mkdirSync, readdirSync, rmSync, statfsSync } from "node:fs"
+import { existsSync, mkdirSync, readdirSync, rmSync, statfsSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { UNPACK_MIN_BYTES } from "../../base/limits.ts"
@@ -41,7 +41,7 @@ export function firstUsable(candidates: readonly string[], factsOf: (path: strin
     try {
       if (mkdirSync(dir, { recursive: true, mode: 0o700 }) !== undefined) created.push(dir)
       removeUnpacked(dir)
-      const why = whyNot(factsOf(dir))
+      const why = whyNot(factsOf(dir), existsSync(join(dir, "lmdb.node")))
       if (why === null) return dir
       noexec ||= why === NOEXEC
       reasons.push(`${dir} is ${why}`)
@@ -61,13 +61,13 @@ export function firstUsable(candidates: readonly string[], factsOf: (path: strin
 
 const NOEXEC = "mounted noexec"
 
-function whyNot({ flags, freeBytes }: FileSystemFacts): string | null {
+function whyNot({ flags, freeBytes }: FileSystemFacts, isUnpacked: boolean): string | null {
   if ((flags & ST_NOEXEC) !== 0) return NOEXEC
   if ((flags & ST_RDONLY) !== 0) return "mounted read-only"
-  return freeBytes < UNPACK_MIN_BYTES ? "full" : null
+  return !isUnpacked && freeBytes < UNPACK_MIN_BYTES ? "full" : null
 }
 
-/** Removes libraries that earlier or interrupted starts unpacked; each has some megabytes. */
+/** Removes libraries that older releases or interrupted starts unpacked; each has some megabytes. */
 function removeUnpacked(dir: string): void {
   for (const name of readdirSync(dir)) if (/^(\.bun-|lmdb-\d)/.test(name)) rmSync(join(dir, name), { force: true })
 }

@@ -169,10 +169,7 @@ function expectedState({ systemd, startNow }: InstallOptions): ServiceState {
   return startNow ? "started" : "enabled"
 }
 
-async function startService(
-  options: InstallOptions,
-  notices: string[],
-): Promise<ServiceState> {
+async function startService(options: InstallOptions, notices: string[]): Promise<ServiceState> {
   const { systemd, startNow, runDir } = options
   await runChecked(systemd, "systemctl", "daemon-reload")
   await runChecked(systemd, "systemctl", "--quiet", "enable", UNIT_NAME)

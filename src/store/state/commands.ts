@@ -64,7 +64,9 @@ export function transactionCommand(transaction: Transaction, at: number): Valida
   for (const operation of operations) bytes += operationBytes(operation)
   if (bytes > TRANSACTION_MAX_BYTES)
     throw tooLarge("transaction_too_large", `${bytes} bytes of keys and values, ${TRANSACTION_MAX_BYTES} are allowed`)
-  const needsSpace = operations.some((operation) => operation.op === "put")
+  // Removing an endpoint or a network also updates a counter, and must work on a full disk.
+  const puts = operations.filter((operation) => operation.op === "put").length
+  const needsSpace = puts > 0 && puts >= operations.length - puts
   return { command: { type: "transaction", at, compare, operations }, bytes, needsSpace }
 }
 
