@@ -1,6 +1,6 @@
 /**
- * Docker's driver over a node in memory, called as each engine from 20.10 to 29 does. Docker's API answers as its own
- * documentation says; test/e2e/docker.test.ts has the real engine.
+ * Docker's driver over a node in memory, called as each engine from 20.10 to 29 does.
+ * test/e2e/docker.test.ts has the real engine.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
@@ -15,13 +15,10 @@ import { type Agent, assembleAgent } from "../src/daemon/assemble-agent.ts"
 import { FakeKernel } from "../src/kernel/fake/fake-kernel.ts"
 import { systemClock, systemRandom } from "../src/linux/system-clock.ts"
 import type { NetworkRecord } from "../src/model/network.ts"
-import { ContainerEndpoints } from "../src/plugins/docker/container-endpoints.ts"
 import { DockerApi } from "../src/plugins/docker/docker-api.ts"
+import { DockerDriver } from "../src/plugins/docker/driver.ts"
 import type { PluginHost } from "../src/plugins/docker/host.ts"
-import { ipamCalls } from "../src/plugins/docker/ipam-driver.ts"
-import { KnownIds } from "../src/plugins/docker/known-ids.ts"
-import { networkCalls } from "../src/plugins/docker/network-driver.ts"
-import { specOf } from "../src/plugins/docker/network-mirror.ts"
+import { SavedState } from "../src/plugins/docker/saved-state.ts"
 import type { PluginCalls } from "../src/plugins/docker/plugin-socket.ts"
 import { openMemoryStore } from "../src/store/open-memory.ts"
 import { DockerEngine, ENGINES } from "./support/docker-engine.ts"
@@ -32,7 +29,8 @@ const DOCKER_NETWORK = "d".repeat(64)
 let dir: string
 let cluster: LocalCluster
 let agent: Agent
-let endpoints: ContainerEndpoints
+let driver: DockerDriver
+let state: SavedState
 let calls: PluginCalls
 let red: NetworkRecord
 
@@ -58,9 +56,10 @@ beforeEach(async () => {
   red = (await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })).network
   await Bun.sleep(5)
   calls = openDriver()
+  state.setNetwork(DOCKER_NETWORK, red.id)
 })
 afterEach(() => {
-  endpoints.close()
+  closeDriver()
   agent.close()
   cluster.close()
   rmSync(dir, { recursive: true })
@@ -74,17 +73,19 @@ function openDriver(): PluginCalls {
     name: "h1",
     catalog: replica.catalog,
     cluster,
-    completeCatalog: async () => replica.catalog,
     waitForRevision: (revision) => replica.waitForRevision(revision),
     detach: (reference) => agent.endpoints.detach(reference),
     events: () => () => {},
   }
-  const host = { node, endpoints: agent.endpoints }
-  const ids = new KnownIds(join(dir, "docker.json"), () => {})
+  state = new SavedState(join(dir, "docker.json"), () => {})
   // No engine listens here: names come later.
-  endpoints = new ContainerEndpoints({ host, api: new DockerApi(join(dir, "none.sock")), ids, log: silentLog })
-  const driver = { ...ipamCalls(host, endpoints), ...networkCalls({ host, ids, endpoints, onCreate: () => {} }) }
-  return Object.assign(driver, { flush: () => ids.flush() })
+  driver = new DockerDriver({ ...agent, node, state, api: new DockerApi(join(dir, "none.sock")), log: silentLog })
+  return driver.calls
+}
+
+function closeDriver(): void {
+  driver.close()
+  state.close()
 }
 
 const addressesInUse = () => [...agent.replica.catalog.endpoints.values()].map(({ ip }) => ip).sort()
@@ -106,6 +107,20 @@ describe.each([...ENGINES])("Docker %s", (version) => {
     await engine.stop(DOCKER_NETWORK, one)
     await engine.stop(DOCKER_NETWORK, two)
     expect(addressesInUse()).toEqual([])
+  })
+
+  test("at a boot, containers get their former addresses where the engine names them, and never each other's", async () => {
+    const engine = new DockerEngine(version, calls)
+    const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
+    const lease = { networkId: red.id, endpointId: "gone", restarts: true }
+    state.leases = [
+      { ...lease, containerId: "1", containerName: "web", ip: "10.65.10.50" },
+      { ...lease, containerId: "2", containerName: "db", ip: "10.65.10.60" },
+    ]
+    const web = await engine.start(DOCKER_NETWORK, pool, "web")
+    const db = await engine.start(DOCKER_NETWORK, pool, "db")
+    const expected = version === "29" ? ["10.65.10.50/24", "10.65.10.60/24"] : ["10.65.10.2/24", "10.65.10.3/24"]
+    expect([web.address, db.address]).toEqual(expected)
   })
 })
 
@@ -138,8 +153,7 @@ describe("the driver", () => {
     const engine = new DockerEngine("26", calls)
     const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
     const one = await engine.start(DOCKER_NETWORK, pool, "one")
-    ;(calls as unknown as { flush: () => void }).flush()
-    endpoints.close()
+    closeDriver()
     const restarted = new DockerEngine("26", openDriver())
     await restarted.stop(DOCKER_NETWORK, one)
     await restarted.stop(DOCKER_NETWORK, one)
@@ -149,27 +163,8 @@ describe("the driver", () => {
   test("reports a call that it does not know, a broken body and an unknown network", async () => {
     const engine = new DockerEngine("29", calls)
     expect(engine.call("NetworkDriver.AllocateNetwork", {})).rejects.toThrow("not implemented")
-    expect(engine.call("NetworkDriver.Join")).rejects.toThrow("ovl: ")
+    expect(engine.call("NetworkDriver.Join")).rejects.toThrow("missing or malformed: NetworkID, EndpointID, SandboxKey")
     const unknown = { NetworkID: "f".repeat(64), EndpointID: "1", Interface: { Address: "10.65.10.5/24" } }
     expect(engine.call("NetworkDriver.CreateEndpoint", unknown)).rejects.toThrow("not known to ovl yet")
-  })
-})
-
-describe("a network of `docker network create`", () => {
-  const network = { Id: DOCKER_NETWORK, Name: "red", Driver: "ovl", Labels: { a: "b" }, Options: {}, Internal: true }
-  const specWith = (...Config: object[]) => specOf({ ...network, IPAM: { Driver: "default", Config, Options: null } })
-
-  test("keeps its subnet, labels and --internal", () => {
-    expect(specWith({ Subnet: "172.20.0.0/16" })).toEqual({
-      name: "red",
-      subnets: [{ subnet: "172.20.0.0/16" }],
-      internal: true,
-      labels: { a: "b", "ovl.created-by": "docker" },
-    })
-  })
-
-  test("gets another subnet where Docker has chosen one for this host alone", () => {
-    expect(specWith({ Subnet: "172.20.0.0/16", Gateway: "172.20.0.1" }).subnets).toBeUndefined()
-    expect(specWith({ Subnet: "10.1.0.0/24", Gateway: "10.1.0.1" }).subnets).toHaveLength(1)
   })
 })

@@ -59,6 +59,11 @@ export interface AgentNodeParts {
   paths: PathMonitor
   /** Problems of this node's own underlay address. */
   vtepProblems: () => Problem[]
+  /** Of the plugins for container runtimes, which start after the node. */
+  containers: {
+    problems: () => Problem[]
+    attach: (container: string, spec: AttachSpec) => Promise<EndpointRecord>
+  }
   /** Scheduled backups of this server; null: none. */
   backupReport?: () => BackupReport | null
   endpoints: EndpointManager
@@ -128,6 +133,7 @@ export class AgentNode implements LocalNode {
   }
 
   attach(spec: AttachSpec): Promise<EndpointRecord> {
+    if (spec.container !== undefined) return this.#p.containers.attach(spec.container, spec)
     return this.#p.endpoints.attach(spec)
   }
 
@@ -200,7 +206,7 @@ export class AgentNode implements LocalNode {
       clusterId: this.#p.identity.clusterId,
       kernel: this.#p.dataplane.health(),
       underlay: [...this.#p.underlay.problems(), ...this.#p.paths.problems(), ...this.#p.vtepProblems()],
-      names: this.#p.names.problems(),
+      names: [...this.#p.names.problems(), ...this.#p.containers.problems()],
       backup: this.#p.backupReport?.() ?? null,
       refusal: refusal ?? server?.refusal() ?? null,
     })

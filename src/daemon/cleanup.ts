@@ -19,6 +19,7 @@ import type { Kernel } from "../kernel/kernel.ts"
 import { kill } from "../linux/libc.ts"
 import { deleteNamespace } from "../linux/namespaces.ts"
 import { pidAlive } from "../linux/process.ts"
+import { removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
 
 /** Time for the daemon to exit after SIGTERM, and again after SIGKILL. */
 const DAEMON_STOP_TIMEOUT_MS = 5_000
@@ -40,6 +41,7 @@ export interface CleanUpOptions {
 export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const { runDir, dataDir, progress } = options
   await stopDaemon(runDir, progress)
+  if (options.all) await removeDockerNetworks(dataDir)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   try {
     progress("workloads and kernel")
@@ -56,7 +58,8 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
  * The last step of `ovl leave`, inside the stopping daemon: like `down --all`, but a server's store is kept under another
  * name.
  */
-export function cleanUpAfterLeave(options: { runDir: string; dataDir: string; kernel: Kernel }): void {
+export async function cleanUpAfterLeave(options: { runDir: string; dataDir: string; kernel: Kernel }): Promise<void> {
+  await removeDockerNetworks(options.dataDir)
   removeHostState(options.runDir, options.kernel)
   retireStore(options.dataDir)
   removeNodeData(options.dataDir)

@@ -3,7 +3,6 @@
  * is ready when its socket accepts requests. Stopping it leaves the data plane in place.
  */
 import { existsSync } from "node:fs"
-import { join } from "node:path"
 import { AgentNode } from "../agent/agent-node.ts"
 import { openDnsListener } from "../agent/dns/dns-listener.ts"
 import { bootstrap, withPeerPort } from "../agent/host/bootstrap.ts"
@@ -35,6 +34,8 @@ import { canonicalIp, familyOf } from "../model/addresses/ip.ts"
 import { cniRoute } from "../plugins/cni/route.ts"
 import { INTEGRATIONS } from "../plugins/containers/integrations.ts"
 import { startNetworkFilesSync } from "../plugins/containers/network-files-sync.ts"
+import { containerManagers } from "../plugins/followed/container-managers.ts"
+import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
 import { startDockerPlugin } from "../plugins/docker/plugin.ts"
 import { ociRoute } from "../plugins/oci/route.ts"
 import { podmanRoute } from "../plugins/podman/commands.ts"
@@ -87,9 +88,6 @@ export interface DaemonOptions {
   out: (line: string) => void
   log: Log
 }
-
-/** In the data directory: which Docker network is which of the cluster's. */
-const DOCKER_STATE_FILE = "docker.json"
 
 /** EX_IOERR of sysexits(3): a service manager restarts the daemon, which recovers the store or reports its damage. */
 const STORE_FAILED_STATUS = 74
@@ -156,8 +154,8 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   const { kernel, auditTargets, openFiles } = await prepareHost(options, { bind, http }, undo, stop)
   // Registered first, so that it runs when everything that writes to the data directory is closed.
   let hasLeft = false
-  undo.add(() => {
-    if (hasLeft) cleanUpAfterLeave({ runDir, dataDir, kernel })
+  undo.add(async () => {
+    if (hasLeft) await cleanUpAfterLeave({ runDir, dataDir, kernel })
   })
   const { identity, embedded, address } = await openMembership(options, { kernel, bind }, stop)
   if (embedded) undo.add(() => embedded.store.close())
@@ -191,10 +189,11 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   undo.add(() => agent.close())
   let vtepMonitor: VtepMonitor | null = null
   let backups: BackupScheduler | null = null
-  const node = new AgentNode({
+  const node: AgentNode = new AgentNode({
     ...agent,
     ...access,
     vtepProblems: () => vtepMonitor?.problems() ?? [],
+    containers: { problems: () => docker?.problems() ?? [], attach: (name, spec) => followed.attach(name, spec) },
     backupReport: () => backups?.report() ?? null,
     identity,
     runDir,
@@ -225,12 +224,14 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     undo.add(() => networkFiles.close())
   }
 
-  if (options.docker) {
-    const stateFile = join(dataDir, DOCKER_STATE_FILE)
-    const { endpoints, synced } = agent
-    const docker = startDockerPlugin({ node, endpoints, synced, socket: options.docker, stateFile, log })
-    undo.add(() => docker.close())
-  }
+  const docker = options.docker ? startDockerPlugin({ ...containers, socket: options.docker, dataDir }) : null
+  undo.add(() => docker?.close())
+  const followed = new FollowedContainers({
+    ...containers,
+    kernel,
+    managers: containerManagers(options.docker ?? null),
+  })
+  undo.add(() => followed.close())
 
   const foreignVnis = () => kernel.foreignVnis()
   const facts = new NodeFactsReporter({ node, identity, dataDir, peerPort: bind.port, address, foreignVnis })

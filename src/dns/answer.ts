@@ -59,6 +59,19 @@ export function answerMessage(
   return answerQuestion(context, client, query, transport)
 }
 
+/** For clients that have another resolver too: null unless the query is for a workload on these networks. */
+export function answerIfKnown(
+  names: WorkloadNames,
+  networks: DnsClient["networks"],
+  message: Uint8Array,
+  transport: DnsTransport,
+): Uint8Array | null {
+  const parsed = parseQuery(message)
+  if ("malformed" in parsed || parsed.query.class !== CLASS_IN) return null
+  const found = lookUp(names, { workload: "", networks }, parsed.query)
+  return typeof found === "object" ? replyTo(parsed.query, transport, RCODE.ok, found.known) : null
+}
+
 function answerQuestion(
   { names, search }: AnswerContext,
   client: DnsClient,

@@ -114,10 +114,21 @@ export class WorkloadNames {
     return result
   }
 
-  /** A workload's name wins over the aliases of others. */
+  /**
+   * A workload's name wins over the aliases of others, except over a container of this node that has the same name in
+   * its runtime. Workloads of failed nodes are left out where others have the name.
+   */
   #onNetworks(name: string, networks: readonly NetworkRecord[]): EndpointRecord[] {
     const named = onNetworks(this.#catalog.endpointsOfWorkload(name), networks)
-    return named.length > 0 ? named : onNetworks(this.#catalog.endpointsOfAlias(name), networks)
+    const aliased = onNetworks(this.#catalog.endpointsOfAlias(name), networks)
+    if (aliased.length === 0) return named
+    const isAlive = ({ nodeId }: EndpointRecord) => this.#catalog.alive.has(nodeId)
+    const isNamesake = ({ nodeId, owner, workload }: EndpointRecord) =>
+      nodeId === this.#nodeId && owner !== undefined && foldName(workload).startsWith(name)
+    const namesakes = named.some(({ nodeId }) => nodeId !== this.#nodeId) ? aliased.filter(isNamesake) : []
+    return (
+      [namesakes, named.filter(isAlive), aliased.filter(isAlive), named].find(({ length }) => length > 0) ?? aliased
+    )
   }
 
   #hasEnded(workload: string, networks: readonly NetworkRecord[]): boolean {

@@ -3,6 +3,7 @@
  * `EndpointView` the JSON of the API with references by name.
  */
 import { z } from "zod"
+import { CONTAINER_PATTERN } from "./container-name.ts"
 import { foldName, nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"
 
@@ -18,12 +19,14 @@ export type Egress = z.infer<typeof egressSchema>
 
 /** The container runtime that asked for an endpoint, and its own names for it. */
 export const endpointOwnerSchema = z.object({
-  /** `cni`, `podman` or `oci`. */
+  /** Such as `docker`, `podman`, `cni` or `oci`. */
   program: z.string().max(32),
   /** Of the container, as the runtime lists it. */
   id: z.string().max(256),
   /** The interface that the runtime asked for. It may have been renamed since. */
   ifname: z.string().max(15),
+  /** Of `attach --container`: `id` is the container's name, and the endpoint outlives the container's namespace. */
+  followed: z.boolean().optional(),
 })
 export type EndpointOwner = z.infer<typeof endpointOwnerSchema>
 
@@ -67,6 +70,7 @@ export const attachSpecSchema = z.strictObject({
   name: nameSchema.optional(),
   netns: z.string().optional(),
   pid: z.int().positive().optional(),
+  container: z.string().regex(CONTAINER_PATTERN).optional(),
   ifname: z.string().optional(),
   /** An IPv6 address here counts as `ip6`. */
   ip: z.string().optional(),
@@ -78,7 +82,7 @@ export type AttachSpec = z.infer<typeof attachSpecSchema>
 
 /** The body of `POST /api/v1/networks/{ref}/connect`: a further interface for a running workload. */
 export const connectSpecSchema = attachSpecSchema
-  .omit({ network: true, name: true, netns: true, pid: true })
+  .omit({ network: true, name: true, netns: true, pid: true, container: true })
   .extend({ workload: nameSchema })
 export type ConnectSpec = z.infer<typeof connectSpecSchema>
 

@@ -3,6 +3,7 @@
  * transaction is one datagram, taken or refused as a whole; it costs some ten microseconds, where running a program
  * costs ten milliseconds. Numbers in attributes are big-endian.
  */
+import { close as closeInThread } from "node:fs"
 import { isErrno, LinuxError } from "../linux/errno.ts"
 import {
   close,
@@ -171,6 +172,19 @@ export class NetfilterSocket {
     for (let read = 0; read < datagrams; read++)
       for (const { body } of this.#receive() ?? [])
         yield { family: body.readUInt8(0), attributes: body.subarray(NFGENMSG_BYTES) }
+  }
+
+  /** Commits changes with an owned table, which exists until `close` is called or this process ends. */
+  static commitOwned(namespace: NamespaceRef, changes: readonly NftChange[], family: number) {
+    const socket = NetfilterSocket.open(namespace)
+    try {
+      socket.commit(changes, family)
+    } catch (error) {
+      socket.close()
+      throw error
+    }
+    // Releasing the table waits for an RCU grace period.
+    return { close: () => new Promise<void>((resolve) => closeInThread(socket.#fd, () => resolve())) }
   }
 
   /** Carries out one nf_tables transaction. Throws the first refusal, a `LinuxError`; nothing has changed then. */

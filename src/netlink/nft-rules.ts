@@ -2,6 +2,7 @@
 import {
   type Attribute,
   bytes,
+  FAMILY_IPV4,
   NEW_CHAIN,
   NEW_RULE,
   NEW_TABLE,
@@ -29,24 +30,29 @@ export interface NftRule {
   /** The rule as `nft` would show it. The kernel keeps it as the rule's comment, and it identifies the rule. */
   line: string
   matches: readonly NftMatch[]
-  verdict: "accept" | "drop"
+  /** `dnat` is an IPv4 address, for chains of type `nat`. */
+  verdict: "accept" | "drop" | { dnat: Uint8Array; port: number }
 }
 
-/** A base chain of type `filter` with the policy `accept`. */
+/** A base chain with the policy `accept`. */
 export interface NftChain {
   name: string
-  hook: "prerouting" | "input" | "forward" | "postrouting"
+  /** Default: `filter`. */
+  type?: "filter" | "nat"
+  hook: "prerouting" | "input" | "forward" | "output" | "postrouting"
   /** Default: that of filter chains in the family `bridge`. */
   priority?: number
   rules: readonly NftRule[]
 }
 
 /** The hooks have the same numbers in all families (include/uapi/linux/netfilter.h, netfilter_bridge.h). */
-const HOOKS = { prerouting: 0, input: 1, forward: 2, postrouting: 4 } as const
+const HOOKS = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4 } as const
 /** enum nf_br_hook_priorities. */
 const PRIORITY_FILTER_BRIDGED = -200
 const NF_ACCEPT = 1
 const NF_DROP = 0
+const NFT_NAT_DNAT = 1
+const NFT_TABLE_F_OWNER = 2
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
 const META_KEYS = { protocol: 1, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
 /** enum nft_ct_keys. */
@@ -66,18 +72,39 @@ export function newTable(table: string): NftChange {
   return { type: NEW_TABLE, attributes: [text(1, table)] }
 }
 
+/** A table that only its socket can change, and that ends with it (Linux 5.12). See `commitOwned`. */
+export function newOwnedTable(table: string): NftChange {
+  return { type: NEW_TABLE, attributes: [text(1, table), number(2, NFT_TABLE_F_OWNER)] }
+}
+
 /** The changes that make a chain with its rules. */
-export function newChain(table: string, { name, hook, rules, priority }: NftChain): NftChange[] {
+export function newChain(table: string, { name, type = "filter", hook, rules, priority }: NftChain): NftChange[] {
   const hookAttribute = nested(4, [number(1, HOOKS[hook]), number(2, priority ?? PRIORITY_FILTER_BRIDGED)])
-  const attributes = [text(1, table), text(3, name), hookAttribute, number(5, NF_ACCEPT), text(7, "filter")]
+  const attributes = [text(1, table), text(3, name), hookAttribute, number(5, NF_ACCEPT), text(7, type)]
   return [{ type: NEW_CHAIN, attributes }, ...rules.map((rule) => newRule(table, name, rule))]
 }
 
 function newRule(table: string, chain: string, { line, matches, verdict }: NftRule): NftChange {
-  const code = nested(2, [number(1, verdict === "drop" ? NF_DROP : NF_ACCEPT)])
-  const expressions = [...matches.flatMap(matchExpressions), expression("immediate", [number(1, 0), nested(2, [code])])]
+  const expressions = [...matches.flatMap(matchExpressions), ...verdictExpressions(verdict)]
   const comment = Buffer.concat([Buffer.from([COMMENT_KIND, line.length + 1]), Buffer.from(`${line}\0`)])
   return { type: NEW_RULE, attributes: [text(1, table), text(2, chain), nested(4, expressions), bytes(7, comment)] }
+}
+
+function verdictExpressions(verdict: NftRule["verdict"]): Attribute[] {
+  const immediate = (register: number, data: Attribute) =>
+    expression("immediate", [number(1, register), nested(2, [data])])
+  if (typeof verdict === "string")
+    return [immediate(0, nested(2, [number(1, verdict === "drop" ? NF_DROP : NF_ACCEPT)]))]
+  return [
+    immediate(REGISTER_0, bytes(1, verdict.dnat)),
+    immediate(REGISTER_0 + 1, bytes(1, Uint8Array.of(verdict.port >> 8, verdict.port & 0xff))),
+    expression("nat", [
+      number(1, NFT_NAT_DNAT),
+      number(2, FAMILY_IPV4),
+      number(3, REGISTER_0),
+      number(5, REGISTER_0 + 1),
+    ]),
+  ]
 }
 
 /** The text of a rule's comment attribute. */

@@ -1,81 +1,62 @@
-/** The networks of a cluster in real Docker engines on two hosts: the red/green lab, with containers. */
-import { afterAll, beforeAll, describe, expect, test } from "bun:test"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { DockerHost, PAGE, whyNoDocker } from "../support/docker-host.ts"
+/** The networks of a cluster in real Docker engines on two hosts: the red/green lab with containers, and Docker's options. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test"
+import { join } from "node:path"
+import { withLengthPrefix } from "../../src/dns/tcp-framing.ts"
+import { question, readable } from "../../src/dns/test-messages.ts"
+import { bareIp } from "../../src/model/addresses/ip.ts"
+import { OUTSIDE } from "../support/cluster.ts"
+import { type DockerHost, PAGE, whyNoDocker } from "../support/docker-host.ts"
+import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { remoteRows } from "../support/kernel-view.ts"
 import { until } from "../support/machine.ts"
 
-const missing = process.getuid?.() === 0 ? whyNoDocker() : "not root"
+const missing = whyNoDocker()
 if (missing !== null) console.log(`skipped: Docker cannot run here: ${missing}`)
+setDefaultTimeout(DOCKER_TEST_MS)
 
 const SUBNET = "10.65.10.0/24"
-const STARTUP_MS = 120_000
-const TEST_MS = 60_000
+const RESOLVER = join(import.meta.dir, "../support/dns-resolver.ts")
 
 describe.skipIf(missing !== null)("Docker on two hosts", () => {
-  let cluster: TestCluster
-  let hosts: DockerHost[]
+  let lab: DockerLab
   let one: DockerHost
   let two: DockerHost
-  let nodes: TestNode[]
+  const clusterNetworks = () => one.node.get<{ name: string }[]>("networks").map(({ name }) => name)
 
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["n1", "n2"], serve: ["--kv-prefix", "swarm"] })
-    nodes = [cluster.node("n1"), cluster.node("n2")]
-    hosts = nodes.map((node) => new DockerHost(node))
-    ;[one, two] = hosts as [DockerHost, DockerHost]
-    await Promise.all(hosts.map((host) => host.start()))
-    for (const host of hosts) host.importImage()
-    await until(
-      () => hosts.every(({ node }) => node.machine.try("test -S /run/docker/plugins/ovl.sock").status === 0),
-      "",
-    )
-  }, STARTUP_MS)
-  afterAll(async () => {
-    for (const host of hosts ?? []) await host.close()
-    await cluster?.close()
-  }, TEST_MS)
+    lab = await startDockerLab(["--kv-prefix", "swarm"])
+    ;({ one, two } = lab)
+  })
+  afterAll(() => lab?.close())
 
-  const run = (host: DockerHost, name: string, network: string) =>
-    host.docker(`run -d --name ${name} --network ${network} busybox sleep 600`)
-  const pings = (host: DockerHost, from: string, to: string) => host.succeeds(`exec ${from} ping -c1 -W2 ${to}`)
+  test("a network made on one host is there on both, with the same subnet twice", async () => {
+    for (const name of ["red", "green"]) {
+      one.docker(`network create -d ovl --subnet ${SUBNET} --label team=a ${name}`)
+      for (const host of [one, two]) await host.hasNetwork(name)
+    }
+    expect(two.get("/networks/red")).toMatchObject({
+      Labels: { team: "a" },
+      IPAM: { Config: [{ Subnet: SUBNET, Gateway: "10.65.10.1" }] },
+    })
+  })
 
-  test(
-    "a network made on one host is there on both, with the same subnet twice",
-    async () => {
-      for (const name of ["red", "green"]) {
-        one.docker(`network create -d ovl --subnet ${SUBNET} ${name}`)
-        // Docker refuses the same subnet until ovl manages the addresses of the first network.
-        const inspect = ["docker", "network", "inspect", "-f", "{{.IPAM.Driver}}", name]
-        await until(() => one.node.machine.try(inspect).stdout === "ovl\n", `ovl manages ${name}`, 5_000)
-      }
-      await until(() => two.docker("network ls -q --filter driver=ovl").split("\n").length === 2, "both on n2", 5_000)
-      expect(nodes[1]!.network("red").subnets).toEqual([{ subnet: SUBNET, gateway: "10.65.10.1" }])
-    },
-    TEST_MS,
-  )
-
-  test(
-    "containers reach each other by address and by name, and only on their own network",
-    async () => {
-      run(one, "namespace_01", "red")
-      run(one, "namespace_02", "green")
-      run(two, "namespace_03", "red")
-      expect(pings(two, "namespace_03", "10.65.10.2")).toBe(true)
-      run(two, "namespace_04", "green")
-      const named = () =>
-        nodes[0]!.get<{ name: string }[]>("endpoints").every(({ name }) => name.startsWith("namespace_"))
-      await until(named, "endpoints have the containers' names")
-      expect(pings(two, "namespace_03", "namespace_01")).toBe(true)
-      expect(pings(one, "namespace_01", "namespace_03.red")).toBe(true)
-      expect(pings(two, "namespace_04", "namespace_02")).toBe(true)
-      expect(pings(two, "namespace_04", "namespace_01")).toBe(false)
-    },
-    TEST_MS,
-  )
+  test("containers reach each other by address and by name, and only on their own network", async () => {
+    one.run("namespace_01", "--network red --network-alias both")
+    one.run("namespace_02", "--network green")
+    two.run("namespace_03", "--network red --network-alias both")
+    expect(two.pings("namespace_03", "10.65.10.2")).toBe(true)
+    two.run("namespace_04", "--network green")
+    const { owner } = await two.endpoint("namespace_03")
+    expect(owner).toEqual({ program: "docker", id: two.docker("inspect -f {{.Id}} namespace_03"), ifname: "eth0" })
+    expect(two.pings("namespace_03", "namespace_01")).toBe(true)
+    expect(one.pings("namespace_01", "namespace_03.red")).toBe(true)
+    expect(two.pings("namespace_04", "namespace_02")).toBe(true)
+    expect(two.inside("namespace_04", "nslookup -type=a -timeout=1 namespace_01").status).not.toBe(0)
+    expect(two.resolves("namespace_03", "both")).toEqual(["10.65.10.2", "10.65.10.3"])
+  })
 
   test("the kernel has a row for each remote container, and the store Docker's record", () => {
-    const node = nodes[1]!
+    const { node } = two
     expect(remoteRows(node, node.hidden("red"))).toEqual([
       expect.stringMatching(/^02:42:0a:41:0a:02 .*192\.168\.1\.51/),
     ])
@@ -87,67 +68,131 @@ describe.skipIf(missing !== null)("Docker on two hosts", () => {
     })
   })
 
-  test(
-    "a published port is reachable from this host, from another node and from outside",
-    async () => {
-      one.docker("run -d --name web --network red -p 8080:80 busybox httpd -f -p 80")
-      // Not wget of busybox: a static build of it crashes when it looks up a host.
-      const read = `curl -sS --max-time 5 http://${nodes[0]!.address}:8080/`
-      await until(() => nodes[0]!.machine.try(read).stdout === PAGE, "the container serves")
-      for (const machine of [nodes[1]!.machine, cluster.outside]) expect(machine.run(read)).toBe(PAGE)
-      one.docker("rm -f web")
-    },
-    TEST_MS,
-  )
+  test("the keys of Docker's own cluster store are free outside ovl's prefix", () => {
+    const put = (path: string) =>
+      one.node.machine.run(`curl -s -X PUT -d {} http://127.0.0.1:8500/v1/kv/${path}docker/network/v1.0/network/1/`)
+    expect([put(""), put("legacy/")].map((answer) => answer.trim())).toEqual(["true", "true"])
+    expect(put("swarm/")).toContain("--cluster-store needs another path")
+  })
 
-  test(
-    "a restarted container keeps name and address, also after both daemons were killed",
-    async () => {
-      const address = nodes[1]!.endpoint("namespace_03").ip
-      two.docker("restart -t 0 namespace_03")
+  test("the first command of a container resolves a name of another host", () => {
+    expect(two.docker("run --rm --network red busybox ping -c1 -W5 namespace_01")).toContain("from 10.65.10.2")
+  })
+
+  test("other names go to the container's --dns, by UDP and TCP, also while the daemon is dead", async () => {
+    await lab.cluster.outside.start([process.execPath, RESOLVER, OUTSIDE, "0", "/dev/null"]).waitForOutput("listening")
+    two.run("asker", `--network red --dns ${OUTSIDE}`)
+    await two.endpoint("asker")
+    const byTcp = (name: string) => {
+      const query = Buffer.from(withLengthPrefix(question(name, "A"))).toString("hex")
+      const script = `import socket; s = socket.create_connection(("127.0.0.11", 53)); s.send(bytes.fromhex("${query}")); print(s.recv(999)[2:].hex())`
+      const answer = two.node.machine.run(["nsenter", "-t", `${two.pidOf("asker")}`, "-n", "python3", "-c", script])
+      return readable(Buffer.from(answer.trim(), "hex"))
+    }
+    expect(two.resolves("asker", "www.example.org")).toEqual(["192.0.2.77"])
+    expect(byTcp("www.example.org")).toContain("192.0.2.77")
+    expect(byTcp("namespace_01")).toContain("10.65.10.2")
+    await two.node.stop("SIGKILL")
+    const without = ["www.example.org", "namespace_03"].flatMap((name) => two.resolves("asker", name))
+    await two.node.resume()
+    expect(without).toEqual(["192.0.2.77", "10.65.10.3"])
+    await until(() => two.resolves("asker", "namespace_01")[0] === "10.65.10.2", "names of other hosts are back")
+  })
+
+  test("docker rename changes the name on other hosts", async () => {
+    two.docker("rename asker renamed")
+    const { ip } = await one.endpoint("renamed")
+    expect(one.resolves("namespace_01", "renamed")).toEqual([bareIp(ip)])
+  })
+
+  test("a published port is reachable from this host, from another node and from outside", async () => {
+    one.docker("run -d --name web --network red -p 8080:80 busybox httpd -f -p 80")
+    // Not wget of busybox: a static build of it crashes when it looks up a host.
+    const read = `curl -sS --max-time 5 http://${one.node.address}:8080/`
+    await until(() => one.node.machine.try(read).stdout === PAGE, "the container serves")
+    for (const machine of [two.node.machine, lab.cluster.outside]) expect(machine.run(read)).toBe(PAGE)
+    expect(one.pings("web", OUTSIDE)).toBe(true)
+  })
+
+  test("--internal, IPv6, --ip, --ip6 and --mac-address; connect and disconnect of a running container", async () => {
+    one.node.ovl("network create dual --internal --subnet 10.66.0.0/24 --subnet fd00:66::/64 --mtu 1400")
+    for (const host of [one, two]) await host.hasNetwork("dual")
+    // By the API: newer command lines refuse --mac-address with an older engine.
+    const MacAddress = "02:11:22:33:44:55"
+    const dual = { MacAddress, IPAMConfig: { IPv4Address: "10.66.0.77", IPv6Address: "fd00:66::77" } }
+    const network = { MacAddress, HostConfig: { NetworkMode: "dual" }, NetworkingConfig: { EndpointsConfig: { dual } } }
+    const body = JSON.stringify({ Image: "busybox", Cmd: ["sleep", "3600"], ...network })
+    two.node.machine.run(
+      `curl -sf --unix-socket /run/docker.sock --json ${body} http://docker/containers/create?name=fixed`,
+    )
+    two.docker("start fixed")
+    const wanted = { ip: "10.66.0.77/24", ip6: "fd00:66::77/64", mac: "02:11:22:33:44:55" }
+    expect(await two.endpoint("fixed")).toMatchObject(wanted)
+    expect(two.inside("fixed", "ip link show eth0").stdout).toMatch(/mtu 1400.*02:11:22:33:44:55/s)
+    expect(two.pings("fixed", OUTSIDE)).toBe(false)
+    expect(one.refusal("network connect --ip 10.66.0.77 dual web")).toContain("in use by fixed")
+    one.docker("network connect dual web")
+    expect(one.pings("web", "fd00:66::77")).toBe(true)
+    expect(one.resolves("web", "fixed", "aaaa")).toEqual(["fd00:66::77"])
+    await two.endpoint("web.dual")
+    expect([two.pings("fixed", "-4 web"), one.pings("web", "namespace_03")]).toEqual([true, true])
+    one.docker("network disconnect dual web")
+    expect(one.node.network("dual").endpoints.map(({ name }) => name)).toEqual(["fixed"])
+    expect(one.pings("web", "namespace_03")).toBe(true)
+  })
+
+  test("ovl network rm names the container that uses the network; --force removes it from Docker too", async () => {
+    expect(one.node.try("network rm dual")).toMatchObject({ status: 4, stderr: expect.stringContaining("fixed") })
+    one.node.ovl("network rm --force dual")
+    await until(() => ![...one.networks(), ...two.networks()].includes("dual"), "dual is gone")
+  })
+
+  test("the printed id works for run and rm; without --subnet the cluster chooses one", async () => {
+    const id = two.docker("network create -d ovl -o mtu=1300 blue")
+    await two.hasNetwork(id)
+    expect(two.docker(`run --rm --network ${id} busybox ip addr show eth0`)).toMatch(/mtu 1300.*inet 10\.0\.1\.2\/24/s)
+    two.docker(`network rm ${id}`)
+    expect(clusterNetworks()).not.toContain("blue")
+  })
+
+  test("with ovl's IPAM named, the network keeps its id", async () => {
+    const id = two.docker(`network create -d ovl --ipam-driver ovl --ipam-opt ovl.network=kept --subnet ${SUBNET} kept`)
+    await one.hasNetwork("kept")
+    expect(two.get("/networks/kept")).toMatchObject({ Id: id })
+  })
+
+  test("what the cluster would refuse fails in docker network create", () => {
+    expect(one.refusal("network create -d ovl -o mtu=9000 big")).toContain("MTU 9000")
+    expect(one.refusal("network create -d ovl -o encrypt typo")).toContain("option encrypt: unknown")
+  })
+
+  test("a bridge network of the same name is reported until it is removed", async () => {
+    two.docker("network create taken")
+    one.node.ovl("network create taken")
+    await until(() => two.node.status().problems.some(({ code }) => code === "docker_network_differs"), "reported")
+    two.docker("network rm taken")
+    await two.hasNetwork("taken")
+  })
+
+  test("after prune, used networks and those of ovl come back, and stopped containers start on them", async () => {
+    two.docker("stop namespace_04")
+    expect(two.docker("network prune -f").split("\n")).toEqual(expect.arrayContaining(["green", "kept", "taken"]))
+    // Also without the networks that stood for printed ids.
+    for (const host of [one, two])
       await until(
-        () => nodes[1]!.get<{ name: string }[]>("endpoints").some(({ name }) => name === "namespace_03"),
-        "named",
+        () => host.networks().join() === "green,red,taken",
+        () => host.networks().join(),
+        60_000,
       )
-      expect(nodes[1]!.endpoint("namespace_03").ip).toBe(address)
-      await nodes[1]!.stop("SIGKILL")
-      await two.kill()
-      await nodes[1]!.resume()
-      await two.start()
-      two.docker("start namespace_03")
-      expect(pings(two, "namespace_03", "10.65.10.2")).toBe(true)
-    },
-    STARTUP_MS,
-  )
+    expect(clusterNetworks().sort()).toEqual(["green", "red", "taken"])
+    await until(() => two.succeeds("start namespace_04"), "the container starts")
+    expect(two.pings("namespace_04", "namespace_02")).toBe(true)
+  })
 
-  test(
-    "a network in use comes back after docker network rm, an unused one goes everywhere",
-    async () => {
-      two.docker("rm -f namespace_03 namespace_04")
-      const names = (host: DockerHost) => host.docker("network ls --format {{.Name}} --filter driver=ovl").split("\n")
-      two.docker("network rm red")
-      await until(() => names(two).includes("red"), "red is back on n2", 5_000)
-      one.docker("rm -f namespace_01 namespace_02")
-      one.docker("network rm red")
-      await until(() => !names(one).includes("red") && !names(two).includes("red"), "red is gone", 5_000)
-      expect(nodes[0]!.get<{ name: string }[]>("networks").map(({ name }) => name)).toEqual(["green"])
-    },
-    TEST_MS,
-  )
-
-  test(
-    "a killed daemon does not delay commands that list plugins",
-    async () => {
-      one.docker("network rm green")
-      await until(() => two.docker("network ls -q --filter driver=ovl") === "", "green is gone", 5_000)
-      await nodes[1]!.stop("SIGKILL")
-      // An engine that has called the driver before does not look for it again.
-      await two.kill()
-      await two.start()
-      const begun = performance.now()
-      two.docker("volume ls")
-      expect(performance.now() - begun).toBeLessThan(10_000)
-    },
-    TEST_MS,
-  )
+  test("a node that leaves takes its networks and its driver out of Docker", async () => {
+    two.node.ovl("leave")
+    await two.node.daemon?.ended
+    expect(two.networks()).toEqual([])
+    expect(two.node.machine.run("ls /run/docker/plugins")).toBe("")
+  })
 })

@@ -37,7 +37,7 @@ export class DockerEngine {
   async call<T>(name: string, params: object | null = null): Promise<T> {
     this.log.push(name)
     const body = params === null ? undefined : JSON.stringify(params)
-    const response = await answer(new Request(`http://plugin/${name}`, { method: "POST", body }), this.calls, silentLog)
+    const response = await answer(new Request(`http://plugin/${name}`, { method: "POST", body }), this, silentLog)
     const said = (await response.json()) as T & { Err?: string }
     // For any status but 200 the client reads `Err`, also from an IPAM driver.
     if (response.status !== 200) throw new Error(`${name}: ${said.Err}`)

@@ -1,10 +1,11 @@
 /** A real dockerd on a test machine, with files of its own and an image of busybox. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
-import { type Background, scratchDirectory, until, words } from "./machine.ts"
+import { type Background, type CommandResult, scratchDirectory, until, words } from "./machine.ts"
 
-const START_TIMEOUT_MS = 60_000
+const START_TIMEOUT_MS = 120_000
 /** Mounts the controllers of control groups, version 1, where /sys/fs/cgroup of the test machine has none. */
 const MOUNT_CONTROLLERS = `cd /sys/fs/cgroup
 [ -e devices ] || [ -e cgroup.controllers ] || {
@@ -19,6 +20,7 @@ const APPLETS = ["sh", "sleep", "ping", "nslookup", "ip", "httpd", "true"]
 
 /** Why there is no Docker for a test here, or null. */
 export function whyNoDocker(): string | null {
+  if (process.getuid?.() !== 0) return "not root"
   const missing = ["dockerd", "docker", "busybox", "iptables"].filter((program) => Bun.which(program) === null)
   if (missing.length > 0)
     return `missing: ${missing.join(", ")} (packages docker.io, docker-cli, busybox-static, iptables)`
@@ -38,15 +40,16 @@ export class DockerHost {
     this.#group = `ovl-test-${process.pid}-${node.name}`
   }
 
-  async start(): Promise<void> {
+  /** `extra`: further options of dockerd. */
+  async start(extra = ""): Promise<void> {
     const { machine } = this.node
     machine.sh("mkdir -p /etc/docker && { mountpoint -q /etc/docker || mount -t tmpfs docker /etc/docker; }")
     machine.sh(MOUNT_CONTROLLERS)
     const own = `--data-root ${this.#files.path}/data --exec-root /run/docker --pidfile /run/docker.pid`
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
-    this.#daemon = machine.start(`dockerd ${own} ${options}`)
+    this.#daemon = machine.start(`dockerd ${own} ${options} ${extra}`)
     await until(
-      () => machine.try("docker version").status === 0,
+      () => machine.try("docker version", { timeoutMs: START_TIMEOUT_MS }).status === 0,
       () => `dockerd answers; it said: ${this.#daemon?.stderr.slice(-2_000)}`,
       START_TIMEOUT_MS,
     )
@@ -71,6 +74,64 @@ export class DockerHost {
     return this.node.machine.try(["docker", ...words(line)]).status === 0
   }
 
+  /** The error message of a command that fails. */
+  refusal(line: string): string {
+    const { status, stderr } = this.node.machine.try(["docker", ...words(line)])
+    if (status === 0) throw new Error(`docker ${line}: succeeded`)
+    return stderr
+  }
+
+  /** Docker's answer to a GET, which costs less than its command line; null for an error. */
+  get<T>(path: string): T | null {
+    const { status, stdout } = this.node.machine.try(`curl -sf --unix-socket /run/docker.sock http://docker${path}`)
+    return status === 0 ? (JSON.parse(stdout) as T) : null
+  }
+
+  /** Sorted names of the networks whose addresses ovl manages. */
+  networks(): string[] {
+    const all = this.get<{ Name: string; IPAM: { Driver: string } }[]>("/networks") ?? []
+    return all.flatMap(({ Name, IPAM }) => (IPAM.Driver === "ovl" ? Name : [])).sort()
+  }
+
+  hasNetwork(name: string): Promise<void> {
+    return until(() => this.networks().includes(name), `${name} is in Docker on ${this.node.name}`)
+  }
+
+  /** Starts a container that waits. */
+  run(name: string, options: string): void {
+    this.docker(`run -d --stop-timeout 0 --name ${name} ${options} busybox sleep 3600`)
+  }
+
+  /** 0 unless the container runs. */
+  pidOf(container: string): number {
+    return this.get<{ State: { Pid: number } }>(`/containers/${container}/json`)?.State.Pid ?? 0
+  }
+
+  /** As `docker exec`, at a fraction of its processor time. */
+  inside(container: string, command: string): CommandResult {
+    return this.node.machine.try(`nsenter -t ${this.pidOf(container)} -m -n /bin/busybox ${command}`)
+  }
+
+  pings(from: string, to: string): boolean {
+    return this.inside(from, `ping -c1 -W5 ${to}`).status === 0
+  }
+
+  /** The sorted addresses that a container gets for a name. */
+  resolves(container: string, name: string, type = "a"): string[] {
+    const { stdout } = this.inside(container, `nslookup -type=${type} ${name}`)
+    return [...stdout.matchAll(/^Name:.*\nAddress: (\S+)/gm)].map((match) => match[1]!).sort()
+  }
+
+  /** Waits until the endpoint of this name is recorded with its container. */
+  async endpoint(name: string): Promise<EndpointView> {
+    const find = () => this.node.get<EndpointView[]>("endpoints").find((each) => each.name === name && each.owner?.id)
+    await until(
+      () => find() !== undefined,
+      () => `endpoint ${name} has its container: ${this.node.ovl("endpoint ls")} ${this.node.daemon?.stderr}`,
+    )
+    return find()!
+  }
+
   /** Kills the engine alone, as a crash does: containerd ends with the machine. */
   async kill(): Promise<void> {
     this.#daemon?.signal("SIGKILL")
@@ -78,8 +139,12 @@ export class DockerHost {
     this.node.machine.sh("rm -f /run/docker.pid")
   }
 
+  removeContainers(): void {
+    this.node.machine.try(["sh", "-c", "docker ps -aq | xargs -r docker rm -f"], { timeoutMs: START_TIMEOUT_MS })
+  }
+
   async close(): Promise<void> {
-    this.node.machine.try(["sh", "-c", "docker ps -aq | xargs -r docker rm -f"])
+    this.removeContainers()
     this.#daemon?.signal("SIGTERM")
     await this.#daemon?.ended
     // Control groups are the kernel's and would outlive the test machine.

@@ -46,6 +46,8 @@ type TcpSocket = Bun.Socket<Connection>
 export interface DnsListenerOptions {
   netns: string
   address: string
+  /** Default: 53. */
+  port?: number
   answer: AnswerQuery
   clock: Clock
 }
@@ -53,22 +55,22 @@ export interface DnsListenerOptions {
 export type OpenDnsListener = (options: DnsListenerOptions) => Promise<{ close: () => void }>
 
 /** Throws the system's error, for example when the address does not exist yet. */
-export const openDnsListener: OpenDnsListener = async ({ netns, address, answer, clock }) => {
+export const openDnsListener: OpenDnsListener = async ({ netns, address, port = DNS_PORT, answer, clock }) => {
   const limit = new RateLimit(clock)
   const connections = new Connections(answer)
   // Bind both sockets before the first await, while this thread is in the namespace; the promise only delivers the
   // handle.
   const opened = withNamespace(netns, () => {
-    const tcp = Bun.listen<Connection>({ hostname: address, port: DNS_PORT, socket: connections.handlers })
+    const tcp = Bun.listen<Connection>({ hostname: address, port, socket: connections.handlers })
     try {
       const udp = Bun.udpSocket({
         hostname: address,
-        port: DNS_PORT,
+        port,
         binaryType: "uint8array",
         socket: {
-          data: (socket, message, port, from) => {
+          data: (socket, message, fromPort, from) => {
             if (!limit.admits(from)) return
-            answer(from, message, "udp", (reply) => void socket.send(reply, port, from))
+            answer(from, message, "udp", (reply) => void socket.send(reply, fromPort, from))
           },
           error: () => {},
         },

@@ -8,6 +8,7 @@ import type { DnsTransport } from "../../dns/answer.ts"
 import type { Upstreams } from "../../dns/forwarder.ts"
 import { withLengthPrefix, TcpMessageReader } from "../../dns/tcp-framing.ts"
 import { parseResolvConf, type ResolvConf } from "../../dns/resolv-conf.ts"
+import { withNamespace } from "../../linux/namespaces.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
 
 /** Shortest time between two checks of resolv.conf for changes. */
@@ -77,46 +78,62 @@ export class HostResolvers implements Upstreams {
    * resolver.
    */
   query(server: string, message: Uint8Array, transport: DnsTransport, onAnswer: OnAnswer): () => void {
-    const resolver = { hostname: server, port: this.#port }
-    return transport === "udp" ? askByUdp(resolver, message, onAnswer) : askByTcp(resolver, message, onAnswer)
+    return askResolver({ hostname: server, port: this.#port }, message, transport, onAnswer)
   }
 }
 
 interface Resolver {
   hostname: string
   port: number
+  /** Namespace and source address of the query. Default: the host's. */
+  from?: { netns: string; address: string }
 }
 
-function askByUdp(resolver: Resolver, message: Uint8Array, onAnswer: OnAnswer): () => void {
+/** Sends one message; see `Upstreams.query`. */
+export function askResolver(resolver: Resolver, message: Uint8Array, transport: DnsTransport, onAnswer: OnAnswer) {
+  return transport === "udp" ? askByUdp(resolver, message, onAnswer) : askByTcp(resolver, message, onAnswer)
+}
+
+/** Bun creates a socket for a numeric address before it returns the promise. */
+function openFrom<T>(from: Resolver["from"], open: () => Promise<T>): Promise<T> {
+  return from ? withNamespace(from.netns, () => ({ opened: open() })).opened : open()
+}
+
+function askByUdp({ from, ...resolver }: Resolver, message: Uint8Array, onAnswer: OnAnswer): () => void {
   return cancellable(onAnswer, async (answer) => {
-    const socket = await Bun.udpSocket({
-      binaryType: "uint8array",
-      // Bun binds to 0.0.0.0 by default, from where an IPv6 address cannot be reached.
-      hostname: resolver.hostname.includes(":") ? "::" : "0.0.0.0",
-      connect: resolver,
-      socket: { data: (_, data) => answer(data), error: () => answer(null) },
-    })
+    const socket = await openFrom(from, () =>
+      Bun.udpSocket({
+        binaryType: "uint8array",
+        // Bun binds to 0.0.0.0 by default, from where an IPv6 address cannot be reached.
+        hostname: from?.address ?? (resolver.hostname.includes(":") ? "::" : "0.0.0.0"),
+        connect: resolver,
+        socket: { data: (_, data) => answer(data), error: () => answer(null) },
+      }),
+    )
     socket.send(message)
     return () => socket.close()
   })
 }
 
-function askByTcp(resolver: Resolver, message: Uint8Array, onAnswer: OnAnswer): () => void {
+function askByTcp({ from, ...resolver }: Resolver, message: Uint8Array, onAnswer: OnAnswer): () => void {
   return cancellable(onAnswer, async (answer) => {
     const unframer = new TcpMessageReader()
-    const socket = await Bun.connect({
-      ...resolver,
-      socket: {
-        data: (_, data) => {
-          const messages = unframer.take(data)
-          if (messages === null) answer(null)
-          for (const each of messages ?? []) answer(each)
+    const socket = await openFrom(from, () =>
+      Bun.connect({
+        ...(from ? { localAddress: from.address } : {}),
+        ...resolver,
+        socket: {
+          data: (_, data) => {
+            const messages = unframer.take(data)
+            if (messages === null) answer(null)
+            for (const each of messages ?? []) answer(each)
+          },
+          error: () => answer(null),
+          close: () => answer(null),
+          end: () => answer(null),
         },
-        error: () => answer(null),
-        close: () => answer(null),
-        end: () => answer(null),
-      },
-    })
+      }),
+    )
     // A new connection accepts a query in one write.
     socket.write(withLengthPrefix(message))
     return () => void socket.terminate()

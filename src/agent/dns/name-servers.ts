@@ -7,7 +7,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import type { Random } from "../../base/random.ts"
-import { answerMessage } from "../../dns/answer.ts"
+import { answerIfKnown, answerMessage, type DnsTransport } from "../../dns/answer.ts"
 import { DnsMetrics } from "../../dns/metrics.ts"
 import { Forwarder, type Upstreams } from "../../dns/forwarder.ts"
 import { SearchListQueries } from "../../dns/search-list.ts"
@@ -92,6 +92,14 @@ export class NameServers {
       ...this.#counts.measures(),
       gauge("ovl_dns_networks", "Networks with a DNS listener on this node", this.#served.size),
     ]
+  }
+
+  /** Null unless the query is for a workload on one of these networks. */
+  answerIfKnown(networkIds: readonly string[], message: Uint8Array, transport: DnsTransport): Uint8Array | null {
+    const networks = networkIds.flatMap((id) => this.#o.catalog.networks.get(id) ?? [])
+    const reply = answerIfKnown(this.#names, networks, message, transport)
+    if (reply) this.#counts.countAnswer(transport, reply, false)
+    return reply
   }
 
   /** Call after the kernel has followed the batch. */

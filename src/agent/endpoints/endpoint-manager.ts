@@ -74,7 +74,6 @@ export interface PlacedEndpoint {
   program: string
   /** Name or id. */
   network: string
-  workload?: string
   ip?: string
   ip6?: string
   mac?: string
@@ -204,8 +203,8 @@ export class EndpointManager {
     const endpoint: EndpointSpec = {
       networkId: network.id,
       nodeId: this.#o.nodeId,
-      workload: spec.workload ?? unnamed,
-      name: spec.workload ?? unnamed,
+      workload: unnamed,
+      name: unnamed,
       ip: requestedOn(network, spec.ip),
       ip6: requestedOn(network, spec.ip6),
       mac: spec.mac ?? null,
@@ -214,6 +213,7 @@ export class EndpointManager {
       netnsId: null,
       origin: "attach",
       egress: null,
+      owner: { program: spec.program, id: "", ifname: "" },
     }
     const [record] = await this.#create([endpoint], null)
     return record!
@@ -360,7 +360,10 @@ export class EndpointManager {
     const { events } = this.#o
     const { presence } = this.#o.dataplane
     const vanished = (each: EndpointRecord) =>
-      (starting || each.origin === "attach") && !presence.isAttaching(each) && !presence.hasNamespace(each)
+      (starting || each.origin === "attach") &&
+      !each.owner?.followed &&
+      !presence.isAttaching(each) &&
+      !presence.hasNamespace(each)
     // A removal may take longer than the time to the next check.
     const gone = this.#own().filter((each) => !this.#withdrawing.has(each.id) && vanished(each))
     if (gone.length === 0) return

@@ -1,4 +1,4 @@
-/** ovl's networks in Docker. */
+/** ovl's networks in Docker, and `attach --container`. */
 import type { CodeTable } from "./row.ts"
 
 export const DOCKER_CODES = {
@@ -34,8 +34,40 @@ export const DOCKER_CODES = {
   },
   docker_names_failed: {
     kinds: ["failed"],
-    means: "The rules that let a container resolve names of other hosts could not be written.",
-    causes: "iptables or nsenter is missing, or the container has ended.",
-    remedy: "Install iptables and util-linux, then start the container again.",
+    problem: "warning",
+    means: "A container of Docker resolves only the names of its own host.",
+    causes: "The kernel is older than 5.12 or lacks nft_nat, or the container uses port 61053.",
+    remedy: "Remove the cause, or start the container with `--dns` and the network's gateway.",
+  },
+  docker_network_differs: {
+    kinds: [],
+    problem: "warning",
+    means: "A network of the cluster is missing in this host's Docker, or one of Docker in the cluster.",
+    causes: "Docker has a network of that name with another driver, or the cluster refused the name or a label.",
+    remedy: "Remove the network that is in the way with `docker network rm`. ovl tries again by itself.",
+  },
+  container_not_found: {
+    kinds: ["not_found"],
+    means: "No container manager of this host has the container of `attach --container`.",
+    causes: "A misspelt name, a container of another host, or a rootless one.",
+    remedy: "Check the name, or attach by `--pid`.",
+  },
+  container_not_running: {
+    kinds: ["conflict"],
+    means: "The container of `attach --container` is stopped.",
+    causes: "It was created but not started, or it has ended.",
+    remedy: "Start it, then attach it.",
+  },
+  container_ambiguous: {
+    kinds: ["usage"],
+    means: "Several programs run a container of this name.",
+    causes: "Docker, Podman, machinectl and LXC each have their own names.",
+    remedy: "Name the program too, as in `--container podman:web`.",
+  },
+  container_manager_failed: {
+    kinds: ["failed"],
+    means: "podman, machinectl or lxc-info could not report on a container.",
+    causes: "The message has the program's own error.",
+    remedy: "Run the program as root, and remove the cause that it names.",
   },
 } as const satisfies CodeTable

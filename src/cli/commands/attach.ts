@@ -1,5 +1,6 @@
 import { resolve } from "node:path"
 import type { AttachSpec } from "../../model/endpoint.ts"
+import { CONTAINER_PATTERN } from "../../model/container-name.ts"
 import { defineCommand } from "../command.ts"
 import type { OptionTable } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
@@ -43,8 +44,8 @@ export const attach = defineCommand({
       line: "ip netns add h1\n  ovl attach --network red --netns /run/netns/h1 --name h1",
     },
     {
-      what: "A running container",
-      line: "ovl attach --network red --pid $(docker inspect -f '{{.State.Pid}}' web) --name web",
+      what: "A running container, also after its restarts",
+      line: "ovl attach --network red --container web",
     },
   ],
   arguments: {},
@@ -58,31 +59,50 @@ export const attach = defineCommand({
       max: PID_MAX,
       description: "The namespace, by the pid of a process in it",
     },
+    container: {
+      kind: "text",
+      value: "NAME",
+      description: "A container of Docker, Podman, machinectl or LXC; it keeps the endpoint over its restarts",
+    },
     name: {
       kind: "text",
       value: "NAME",
-      description: "Name of the endpoint (default: a generated one)",
+      description: "Name of the endpoint (default: the container's, or a generated one)",
       format: "new workload",
     },
     ...INTERFACE_OPTIONS,
   },
   async run(context) {
     const { options } = context
-    const { netns, pid, network } = options
+    const { netns, pid, container, network } = options
     if (network === undefined) throw optionMissing("attach", "--network", "name a network; `ovl network ls` lists them")
-    if (netns === undefined && pid === undefined)
+    if (container !== undefined && !CONTAINER_PATTERN.test(container))
+      throw usageError(
+        "name_invalid",
+        `container ${JSON.stringify(container)}: invalid name`,
+        "such as web or podman:web",
+      )
+    const targets = Object.entries({ netns, pid, container }).flatMap(([name, value]) =>
+      value === undefined ? [] : `--${name}`,
+    )
+    if (targets.length === 0)
       throw optionMissing(
         "attach",
-        "--netns or --pid",
-        "choose the namespace with --netns /run/netns/h1, or with --pid and a process in it",
+        "--netns, --pid or --container",
+        "choose the namespace with --netns /run/netns/h1, with --pid and a process in it, or with --container web",
       )
-    if (netns !== undefined && pid !== undefined)
-      throw usageError("netns_and_pid", "attach: --netns and --pid: only one can be used", "leave one of them out")
+    if (targets.length > 1)
+      throw usageError(
+        "netns_and_pid",
+        `attach: ${targets.join(" and ")}: only one can be used`,
+        "leave one of them out",
+      )
     const spec: AttachSpec = {
       network,
       // Without a slash it is a name of `ip netns`, not a path.
       netns: netns?.includes("/") ? resolve(context.io.cwd(), netns) : netns,
       pid,
+      container,
       name: options.name,
       ifname: options.ifname,
       ip: options.ip,

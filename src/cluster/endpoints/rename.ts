@@ -2,7 +2,7 @@
  * Gives an endpoint the name of its workload afterwards. Docker asks for an address before it says which container the
  * address is for.
  */
-import { type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
+import { type EndpointOwner, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { checkName } from "../../model/name-rule.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -20,6 +20,8 @@ export interface EndpointNames {
   workload: string
   /** Further names of the workload, which replace the former ones. */
   aliases: string[]
+  /** Left out: unchanged. */
+  owner?: EndpointOwner
 }
 
 /** Errors: endpoint_not_found, name_invalid, name_taken (conflict). */
@@ -32,21 +34,23 @@ export async function renameEndpoint(context: ClusterContext, names: EndpointNam
   return { revision }
 }
 
-function decideRename(store: Store, { id, workload, aliases }: EndpointNames): Decision<null> {
+function decideRename(store: Store, { id, workload, aliases, owner }: EndpointNames): Decision<null> {
   const { value: endpoint, modRevision } = readVersioned<EndpointRecord>(store, keys.endpointKey(id))
   if (!endpoint) throw endpointNotFound(id)
   const reservation = reservationOf(store, workload)
   const others = reservation.record.endpointIds.filter((each) => each !== id).map((each) => endpointRecord(store, each))
-  const owner = others.find(({ nodeId, origin }) => nodeId !== endpoint.nodeId || origin !== endpoint.origin)
-  if (owner) throw nameTaken(workload, store, owner.nodeId)
+  const foreign = others.find(({ nodeId, origin }) => nodeId !== endpoint.nodeId || origin !== endpoint.origin)
+  if (foreign) throw nameTaken(workload, store, foreign.nodeId)
   const network = read<NetworkRecord>(store, keys.networkKey(endpoint.networkId))
   const isFirst = !others.some(({ name }) => foldName(name) === foldName(workload))
   const name = endpointName(workload, network?.name ?? "", isFirst)
   if (others.some((other) => foldName(other.name) === foldName(name))) throw nameTaken(name, store, endpoint.nodeId)
   const { aliases: former = [], ...unnamed } = endpoint
-  if (endpoint.workload === workload && endpoint.name === name && former.join() === aliases.join())
+  const isSameOwner = owner === undefined || owner.id === endpoint.owner?.id
+  if (isSameOwner && endpoint.workload === workload && endpoint.name === name && former.join() === aliases.join())
     return { compare: [], operations: [], result: null }
   const renamed: EndpointRecord = { ...unnamed, workload, name, ...(aliases.length > 0 ? { aliases } : {}) }
+  if (owner) renamed.owner = owner
   const decision: Decision<null> = {
     compare: [
       { key: keys.endpointKey(id), modRevision },

@@ -6,7 +6,7 @@
 import { z } from "zod"
 import { PROBE_PEERS_AT_ONCE_MAX, PROBE_ROUND_MS } from "../../base/limits.ts"
 import { MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
-import { endpointRecordSchema } from "../../model/endpoint.ts"
+import { endpointOwnerSchema, endpointRecordSchema } from "../../model/endpoint.ts"
 import { networkRecordSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import {
@@ -111,7 +111,12 @@ export const METHODS = {
    * node knows the feature `placed_endpoints`. Errors: endpoint_not_found, name_invalid, name_taken.
    */
   renameEndpoint: method({
-    params: z.strictObject({ id, workload: text, aliases: z.array(text).max(WORKLOAD_ALIASES_MAX + 1) }),
+    params: z.strictObject({
+      id,
+      workload: text,
+      aliases: z.array(text).max(WORKLOAD_ALIASES_MAX + 1),
+      owner: endpointOwnerSchema.optional(),
+    }),
     answer: revisionAnswer,
     decidedBy: "leader",
     repeatable: true,

@@ -3,7 +3,7 @@
  * as conntrack(8) does. After a deletion the connection's next packet passes the NAT rules again.
  */
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { PublishedPort } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, type PublishedPort } from "../../model/dataplane.ts"
 import {
   type Attribute,
   attributeList,
@@ -70,9 +70,10 @@ export function connectionFilters(ports: readonly PublishedPort[]): ConnectionFi
 export function deleteConnections(
   filters: readonly ConnectionFilter[],
   isStale: (connection: TrackedConnection) => boolean,
+  namespace = HOST_NAMESPACE,
 ): number {
   try {
-    return NetfilterSocket.use("", (socket) => {
+    return NetfilterSocket.use(namespace, (socket) => {
       let deleted = 0
       // Listed completely first: a deletion during a dump may make the kernel skip entries.
       for (const filter of filters)

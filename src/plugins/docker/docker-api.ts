@@ -1,7 +1,8 @@
 /** The calls of Docker's API that the plugin makes, over Docker's Unix socket. */
 import { z } from "zod"
-import { messageOf, OvlError } from "../../base/errors.ts"
+import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 
+export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
 /** One event of Docker is a few hundred bytes; longer lines are not for us. */
 const EVENT_MAX_CHARS = 1_048_576
@@ -14,7 +15,7 @@ const ipamConfigSchema = z.object({
   Gateway: z.string().nullish(),
 })
 
-export const dockerNetworkSchema = z.object({
+const dockerNetworkSchema = z.object({
   Id: z.string(),
   Name: z.string(),
   Driver: z.string(),
@@ -29,22 +30,55 @@ export const dockerNetworkSchema = z.object({
   Labels: labelsSchema,
   /** By container id, or `ep-<endpoint id>` while the container starts. Only in the answer for a single network. */
   Containers: z
-    .record(z.string(), z.object({ Name: z.string(), EndpointID: z.string(), IPv4Address: z.string().nullish() }))
+    .record(
+      z.string(),
+      z.object({ Name: z.string(), EndpointID: z.string(), IPv4Address: z.string(), IPv6Address: z.string() }),
+    )
     .nullish(),
 })
 export type DockerNetwork = z.infer<typeof dockerNetworkSchema>
 
+/** Unknown fields are kept, so that a container can be connected again with the same settings. */
+const attachmentSchema = z.looseObject({
+  NetworkID: z.string(),
+  EndpointID: z.string(),
+  Aliases: z.array(z.string()).nullish(),
+  /** Since Docker 25: name, aliases, short id and host name. */
+  DNSNames: z.array(z.string()).nullish(),
+})
+export type DockerAttachment = z.infer<typeof attachmentSchema>
+
+/** By network name. */
+const attachmentsSchema = z
+  .record(z.string(), attachmentSchema)
+  .nullish()
+  .transform((attachments) => attachments ?? {})
+
 const containerSchema = z.object({
-  Name: z.string(),
-  State: z.object({ Running: z.boolean(), Pid: z.number() }),
-  NetworkSettings: z.object({
-    SandboxKey: z.string(),
-    Networks: z
-      .record(z.string(), z.object({ EndpointID: z.string(), Aliases: z.array(z.string()).nullish() }).nullable())
-      .nullish(),
-  }),
+  Id: z.string(),
+  Name: z.string().transform((name) => name.replace(/^\//, "")),
+  State: z.object({ Running: z.boolean(), Pid: z.number(), Error: z.string() }),
+  HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }) }),
+  NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
 })
 export type DockerContainer = z.infer<typeof containerSchema>
+
+const listedContainerSchema = z.object({
+  Id: z.string(),
+  State: z.string(),
+  NetworkSettings: z.object({ Networks: attachmentsSchema }),
+})
+export type ListedContainer = z.infer<typeof listedContainerSchema>
+
+export function hasRestartPolicy({ HostConfig }: DockerContainer): boolean {
+  return !["", "no"].includes(HostConfig.RestartPolicy.Name)
+}
+
+/** For `catch`: null where Docker has no such object. */
+export function nullIfNotFound(error: unknown): null {
+  if (asOvlError(error).kind !== "not_found") throw error
+  return null
+}
 
 const eventSchema = z.object({
   Type: z.string(),
@@ -53,18 +87,13 @@ const eventSchema = z.object({
 })
 export type DockerEvent = z.infer<typeof eventSchema>
 
-export interface NetworkCreation {
-  Name: string
-  Driver: string
-  Internal: boolean
-  EnableIPv6: boolean
-  IPAM: { Driver: string; Options: Record<string, string>; Config: { Subnet: string; Gateway: string }[] }
-  Options: Record<string, string>
-  Labels: Record<string, string>
-}
+export type NetworkCreation = Partial<Omit<DockerNetwork, "Id" | "Driver" | "Containers">> & { EnableIPv4?: boolean }
 
+/** Errors of all calls: docker_failed (unavailable), docker_refused (not_found, conflict). */
 export class DockerApi {
   readonly #socket: string
+  /** True while `events` is connected: the engine is then known to serve its API. */
+  hasEventStream = false
 
   constructor(socket: string) {
     this.#socket = socket
@@ -72,7 +101,7 @@ export class DockerApi {
 
   /** The networks of the driver `ovl`. */
   async networks(): Promise<DockerNetwork[]> {
-    const filters = encodeURIComponent(JSON.stringify({ driver: ["ovl"] }))
+    const filters = encodeURIComponent(JSON.stringify({ driver: [DRIVER] }))
     return z.array(dockerNetworkSchema).parse(await this.#call("GET", `/networks?filters=${filters}`))
   }
 
@@ -82,7 +111,7 @@ export class DockerApi {
   }
 
   async createNetwork(creation: NetworkCreation): Promise<string> {
-    const answer = await this.#call("POST", "/networks/create", { CheckDuplicate: true, ...creation })
+    const answer = await this.#call("POST", "/networks/create", { CheckDuplicate: true, Driver: DRIVER, ...creation })
     return z.object({ Id: z.string() }).parse(answer).Id
   }
 
@@ -90,40 +119,54 @@ export class DockerApi {
     await this.#call("DELETE", `/networks/${encodeURIComponent(id)}`)
   }
 
-  /** Answers also while the container is being started or stopped. */
-  async hasContainer(name: string): Promise<boolean> {
-    const filters = encodeURIComponent(JSON.stringify({ name: [`^/${RegExp.escape(name)}$`] }))
-    return z.array(z.unknown()).parse(await this.#call("GET", `/containers/json?all=1&filters=${filters}`)).length > 0
+  async connect(network: string, Container: string, EndpointConfig: object): Promise<void> {
+    await this.#call("POST", `/networks/${encodeURIComponent(network)}/connect`, { Container, EndpointConfig })
+  }
+
+  async disconnect(network: string, Container: string): Promise<void> {
+    await this.#call("POST", `/networks/${encodeURIComponent(network)}/disconnect`, { Container, Force: true })
+  }
+
+  /** Resolves when the engine serves its API, which is after it has started the containers of a boot. */
+  async ping(): Promise<void> {
+    await this.#call("GET", "/_ping")
+  }
+
+  /** Stopped ones too. Does not wait for containers that are being started or stopped. */
+  async containers(): Promise<ListedContainer[]> {
+    return z.array(listedContainerSchema).parse(await this.#call("GET", "/containers/json?all=1"))
+  }
+
+  async start(container: string): Promise<void> {
+    await this.#call("POST", `/containers/${encodeURIComponent(container)}/start`)
   }
 
   /** Waits while the container is being started or stopped. */
-  async container(reference: string): Promise<DockerContainer> {
-    return containerSchema.parse(await this.#call("GET", `/containers/${encodeURIComponent(reference)}/json`))
+  async container(reference: string, signal?: AbortSignal): Promise<DockerContainer> {
+    return containerSchema.parse(
+      await this.#call("GET", `/containers/${encodeURIComponent(reference)}/json`, undefined, signal),
+    )
   }
 
-  /** Calls `onEvent` for networks and containers until the connection ends. `onOpen` is called when it is open. */
+  /** Calls `onEvent` for removals and renames until the connection ends. `onOpen` is called when it is open. */
   async events(onOpen: () => void, onEvent: (event: DockerEvent) => void, signal: AbortSignal): Promise<void> {
-    const filters = encodeURIComponent(JSON.stringify({ type: ["network"] }))
+    const filters = encodeURIComponent(JSON.stringify({ type: ["network", "container"], event: ["destroy", "rename"] }))
     const response = await fetch(`http://docker/events?filters=${filters}`, { unix: this.#socket, signal })
     if (!response.ok || response.body === null) throw await refusal(response, "GET /events")
-    onOpen()
-    const decoder = new TextDecoder()
-    let rest = ""
-    for await (const chunk of response.body) {
-      const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n")
-      rest = lines.pop()!.slice(0, EVENT_MAX_CHARS)
-      for (const line of lines) {
-        const event = eventSchema.safeParse(line.trim() === "" ? null : parseJson(line))
-        if (event.success) onEvent(event.data)
-      }
+    this.hasEventStream = true
+    try {
+      onOpen()
+      await readEvents(response.body, onEvent)
+    } finally {
+      this.hasEventStream = false
     }
   }
 
-  async #call(method: string, path: string, body?: object): Promise<unknown> {
+  async #call(method: string, path: string, body?: object, signal?: AbortSignal): Promise<unknown> {
     const response = await fetch(`http://docker${path}`, {
       unix: this.#socket,
       method,
-      signal: AbortSignal.timeout(CALL_TIMEOUT_MS),
+      signal: signal ?? AbortSignal.timeout(CALL_TIMEOUT_MS),
       ...(body ? { body: JSON.stringify(body), headers: { "content-type": "application/json" } } : {}),
     }).catch((cause) => {
       throw new OvlError("docker_failed", `Docker at ${this.#socket}: ${messageOf(cause)}`, {
@@ -132,21 +175,33 @@ export class DockerApi {
       })
     })
     if (!response.ok) throw await refusal(response, `${method} ${path.split("?")[0]}`)
-    const text = await response.text()
-    return text === "" ? null : JSON.parse(text)
+    return parseJsonOrNull(await response.text())
+  }
+}
+
+async function readEvents(body: ReadableStream<Uint8Array>, onEvent: (event: DockerEvent) => void): Promise<void> {
+  const decoder = new TextDecoder()
+  let rest = ""
+  for await (const chunk of body) {
+    const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n")
+    rest = lines.pop()!.slice(0, EVENT_MAX_CHARS)
+    for (const line of lines) {
+      const event = eventSchema.safeParse(parseJsonOrNull(line))
+      if (event.success) onEvent(event.data)
+    }
   }
 }
 
 async function refusal(response: Response, call: string): Promise<OvlError> {
   const text = await response.text()
-  const said = z.object({ message: z.string() }).safeParse(parseJson(text))
+  const said = z.object({ message: z.string() }).safeParse(parseJsonOrNull(text))
   const why = said.success ? said.data.message : `status ${response.status}`
   return new OvlError("docker_refused", `Docker refused ${call}: ${why}`, {
     kind: response.status === 404 ? "not_found" : "conflict",
   })
 }
 
-function parseJson(text: string): unknown {
+export function parseJsonOrNull(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {

@@ -1,16 +1,27 @@
 /** What the plugin uses of its node. */
+import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
+import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { LocalNode } from "../../agent/local-node.ts"
+import type { Log } from "../../base/log.ts"
+import type { DockerApi } from "./docker-api.ts"
+import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
-  node: Pick<
-    LocalNode,
-    "id" | "name" | "catalog" | "cluster" | "completeCatalog" | "waitForRevision" | "detach" | "events"
-  >
+  node: Pick<LocalNode, "id" | "name" | "catalog" | "cluster" | "waitForRevision" | "detach" | "events">
   endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement">
+  dataplane: Pick<DataPlane, "presence">
+  names: Pick<NameServers, "answerIfKnown">
+  /** Resolves when the catalog is as new as the cluster's. */
+  synced: Promise<void>
+  log: Log
 }
 
-/** The option by which a Docker network and its address pools name their network of ovl. */
-export const NETWORK_OPTION = "ovl.network"
-/** Label of networks that `docker network create` made: `docker network rm` removes them everywhere. */
-export const CREATED_BY_LABEL = "ovl.created-by"
+/** What all parts of the plugin share. */
+export interface PluginContext extends PluginHost {
+  api: DockerApi
+  state: SavedState
+}
+
+/** `owner.program` of the endpoints of containers. */
+export const PROGRAM = "docker"

@@ -1,82 +1,79 @@
 /**
- * Docker's IPAM driver. A pool's id is `<network id>/<subnet>`, so identical requests have identical answers and nothing
+ * Docker's IPAM driver. A pool's id is `<network>/<subnet>`, so identical requests have identical answers and nothing
  * has to be remembered. An address is reserved by creating the endpoint itself: no two hosts can give out the same one.
  */
 import { z } from "zod"
 import { OvlError } from "../../base/errors.ts"
-import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
+import { chooseGateway } from "../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import type { ContainerEndpoints } from "./container-endpoints.ts"
-import { NETWORK_OPTION, type PluginHost } from "./host.ts"
+import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
+import type { PluginHost } from "./host.ts"
+import { networkUnknown } from "./networks/network-mirror.ts"
+import { NETWORK_OPTION, PLACEHOLDER_SUBNET } from "./networks/network-spec.ts"
 import type { PluginCalls } from "./plugin-socket.ts"
 
 const GATEWAY_REQUEST = "com.docker.network.gateway"
-/** The pool of a network that was made by hand, without its option: it is replaced at once. */
-const UNASSIGNED = "unassigned"
+/** Since Docker 29. */
+const CONTAINER_NAME_OPTION = "com.docker.network.endpoint.name"
 
-const optionsSchema = z.record(z.string(), z.unknown()).nullish()
+const optionsSchema = z.record(z.string(), z.string()).nullish()
 const poolRequestSchema = z.object({ Pool: z.string().nullish(), Options: optionsSchema, V6: z.boolean().nullish() })
 const addressRequestSchema = z.object({ PoolID: z.string(), Address: z.string().nullish(), Options: optionsSchema })
 const releaseSchema = z.object({ PoolID: z.string(), Address: z.string() })
 
-export function ipamCalls({ node }: PluginHost, endpoints: ContainerEndpoints): PluginCalls {
+export function ipamCalls({ node, synced }: PluginHost, endpoints: ContainerEndpoints): PluginCalls {
+  const networkOf = (reference: string) => (reference === "" ? undefined : node.catalog.findNetwork(reference))
   return {
-    "IpamDriver.GetCapabilities": () => ({ RequiresMACAddress: false, RequiresRequestReplay: false }),
-    "IpamDriver.GetDefaultAddressSpaces": () => ({
-      LocalDefaultAddressSpace: "ovl-local",
-      GlobalDefaultAddressSpace: "ovl-global",
-    }),
     "IpamDriver.RequestPool": (params) => {
       const { Pool, Options, V6 } = poolRequestSchema.parse(params)
-      const id = Options?.[NETWORK_OPTION]
-      const network = typeof id === "string" ? node.catalog.findNetwork(id) : undefined
-      const subnet = Pool || network?.subnets.find((each) => (familyOf(each.subnet) === 6) === (V6 ?? false))?.subnet
-      if (!subnet)
-        throw new OvlError("subnet_invalid", "network without a subnet", {
-          kind: "usage",
-          hint: "leave --ipam-driver out, or name a --subnet",
-        })
-      return {
-        PoolID: `${typeof id === "string" ? (network?.id ?? id) : UNASSIGNED}/${subnet}`,
-        Pool: subnet,
-        Data: {},
-      }
+      const reference = Options?.[NETWORK_OPTION] ?? ""
+      const subnet = Pool || subnetOf(networkOf(reference), V6 ?? false)
+      return { PoolID: `${reference}/${subnet}`, Pool: subnet, Data: {} }
     },
-    "IpamDriver.ReleasePool": () => ({}),
     "IpamDriver.RequestAddress": async (params) => {
       const { PoolID, Address, Options } = addressRequestSchema.parse(params)
-      const { networkId, subnet } = parsePool(PoolID)
-      const network = node.catalog.networks.get(networkId)
+      const { reference, subnet } = parsePool(PoolID)
       if (Options?.RequestAddressType === GATEWAY_REQUEST)
-        return { Address: withPrefix(Address || gatewayOf(network, subnet), subnet), Data: {} }
-      const name = Options?.["com.docker.network.endpoint.name"]
-      const { ip, ip6 } = await endpoints.reserve(networkId, {
+        return { Address: withPrefix(Address || gatewayOf(networkOf(reference), subnet), subnet), Data: {} }
+      await synced
+      const network = networkOf(reference)
+      if (!network) throw networkUnknown(reference || subnet)
+      const address = await endpoints.reserve(network.id, {
         address: Address ? bareIp(Address) : null,
-        family: familyOf(subnet) as 4 | 6,
-        container: typeof name === "string" ? name : null,
+        family: familyOf(subnet),
+        container: Options?.[CONTAINER_NAME_OPTION] ?? null,
       })
-      return { Address: familyOf(subnet) === 6 ? (ip6 ?? ip) : ip, Data: {} }
+      return { Address: withPrefix(address, subnet), Data: {} }
     },
     "IpamDriver.ReleaseAddress": async (params) => {
       const { PoolID, Address } = releaseSchema.parse(params)
-      await endpoints.release(parsePool(PoolID).networkId, canonicalIp(bareIp(Address)) ?? Address)
+      const network = networkOf(parsePool(PoolID).reference)
+      if (network) await endpoints.release(network.id, Address)
       return {}
     },
   }
 }
 
-function parsePool(id: string): { networkId: string; subnet: string } {
+/** For a request without a subnet. Errors: subnet_invalid. */
+function subnetOf(network: NetworkRecord | undefined, isIpv6: boolean): string {
+  if (!network && !isIpv6) return PLACEHOLDER_SUBNET
+  const found = network?.subnets.find(({ subnet }) => (familyOf(subnet) === 6) === isIpv6)
+  if (found) return found.subnet
+  throw new OvlError("subnet_invalid", `the network has no IPv${isIpv6 ? 6 : 4} subnet`, {
+    kind: "usage",
+    hint: isIpv6 ? "name one with --subnet" : "networks with IPv6 only need Docker 28",
+  })
+}
+
+function parsePool(id: string): { reference: string; subnet: string } {
   const slash = id.indexOf("/")
-  return { networkId: id.slice(0, slash), subnet: id.slice(slash + 1) }
+  return { reference: id.slice(0, slash), subnet: id.slice(slash + 1) }
 }
 
 function gatewayOf(network: NetworkRecord | undefined, subnet: string): string {
   const gateway = network?.subnets.find((each) => each.subnet === subnet)?.gateway
-  if (gateway !== undefined) return gateway
-  throw new OvlError("gateway_invalid", `subnet ${subnet}: gateway unknown`, {
-    kind: "usage",
-    hint: "name a --gateway",
-  })
+  return gateway ?? chooseGateway(parseSubnet(subnet), undefined)
 }
 
 function withPrefix(address: string, subnet: string): string {

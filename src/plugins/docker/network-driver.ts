@@ -5,19 +5,38 @@
 import { z } from "zod"
 import { subnetsWithoutAddress } from "../../overlay/port-name.ts"
 import { addressesOf } from "../../model/endpoint.ts"
-import type { ContainerEndpoints } from "./container-endpoints.ts"
-import { NETWORK_OPTION, type PluginHost } from "./host.ts"
-import type { KnownIds } from "./known-ids.ts"
+import { ADDRESS_SPACE } from "./constant-calls.ts"
+import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
+import type { PluginHost } from "./host.ts"
+import type { NewNetwork } from "./networks/network-adoption.ts"
+import type { NetworkMirror } from "./networks/network-mirror.ts"
 import type { PluginCalls } from "./plugin-socket.ts"
 
 /** Route type of libnetwork: the destination is on the link. */
 const CONNECTED_ROUTE = 1
 
-const creationSchema = z.object({
-  NetworkID: z.string(),
-  Options: z.record(z.string(), z.unknown()).nullish(),
+const poolsSchema = z
+  .array(
+    z.object({
+      AddressSpace: z.string(),
+      Pool: z.string(),
+      Gateway: z.string(),
+      AuxAddresses: z.record(z.string(), z.unknown()).nullish(),
+    }),
+  )
+  .nullish()
+const networkSchema = z.object({ NetworkID: z.string() })
+const creationSchema = networkSchema.extend({
+  Options: z
+    .object({
+      "com.docker.network.generic": z.record(z.string(), z.string()).nullish(),
+      "com.docker.network.internal": z.boolean().nullish(),
+    })
+    .nullish(),
+  IPv4Data: poolsSchema,
+  IPv6Data: poolsSchema,
 })
-const endpointSchema = z.object({ NetworkID: z.string(), EndpointID: z.string() })
+const endpointSchema = networkSchema.extend({ EndpointID: z.string() })
 const endpointCreationSchema = endpointSchema.extend({
   Interface: z
     .object({ Address: z.string().nullish(), AddressIPv6: z.string().nullish(), MacAddress: z.string().nullish() })
@@ -25,40 +44,51 @@ const endpointCreationSchema = endpointSchema.extend({
 })
 const joinSchema = endpointSchema.extend({ SandboxKey: z.string() })
 
-export interface NetworkDriverParts {
-  host: PluginHost
-  ids: KnownIds
-  endpoints: ContainerEndpoints
-  /** Called with the id of a network that Docker is creating for a user. */
-  onCreate: (dockerId: string) => void
-}
-
-export function networkCalls({ host, ids, endpoints, onCreate }: NetworkDriverParts): PluginCalls {
-  const { node } = host
-  const nothing = () => ({})
+/** `onCreated` is called when a new network of Docker has been dealt with. */
+export function networkCalls(mirror: NetworkMirror, onCreated: () => void): PluginCalls {
   return {
-    "Plugin.Activate": () => ({ Implements: ["NetworkDriver", "IpamDriver"] }),
-    // Global networks need swarm or, in 20.10, a cluster store. ovl makes the network on each host instead.
-    "NetworkDriver.GetCapabilities": () => ({ Scope: "local", ConnectivityScope: "global" }),
-    "NetworkDriver.CreateNetwork": (params) => {
-      const { NetworkID, Options } = creationSchema.parse(params)
-      const generic = z.record(z.string(), z.unknown()).safeParse(Options?.["com.docker.network.generic"])
-      const id = generic.success ? generic.data[NETWORK_OPTION] : undefined
-      if (typeof id === "string") {
-        ids.networks.set(NetworkID, node.catalog.findNetwork(id)?.id ?? id)
-        ids.save()
-      } else {
-        // Docker tells the name only when this call has been answered.
-        onCreate(NetworkID)
-      }
+    "NetworkDriver.CreateNetwork": async (params) => {
+      const network = newNetwork(creationSchema.parse(params))
+      if (mirror.adoption.takeProbe(network)) return { Err: "ovl only asked for the next default subnet; no fault" }
+      await mirror.adoption.check(network)
+      void mirror.created(network.dockerId).then(onCreated)
       return {}
     },
-    "NetworkDriver.DeleteNetwork": nothing,
+    "NetworkDriver.DeleteNetwork": async (params) => {
+      await mirror.removed(networkSchema.parse(params).NetworkID)
+      return {}
+    },
+  }
+}
+
+function newNetwork({ NetworkID, Options, IPv4Data, IPv6Data }: z.infer<typeof creationSchema>): NewNetwork {
+  return {
+    dockerId: NetworkID,
+    options: Options?.["com.docker.network.generic"] ?? {},
+    internal: Options?.["com.docker.network.internal"] ?? false,
+    pools: [...(IPv4Data ?? []), ...(IPv6Data ?? [])].map(({ AddressSpace, Pool, Gateway, AuxAddresses }) => ({
+      subnet: Pool,
+      gateway: Gateway,
+      hasAuxAddresses: Object.keys(AuxAddresses ?? {}).length > 0,
+      isOfDocker: AddressSpace !== ADDRESS_SPACE,
+    })),
+  }
+}
+
+export function endpointCalls(
+  { node, synced }: PluginHost,
+  mirror: NetworkMirror,
+  endpoints: ContainerEndpoints,
+): PluginCalls {
+  return {
     "NetworkDriver.CreateEndpoint": async (params) => {
       const { NetworkID, EndpointID, Interface } = endpointCreationSchema.parse(params)
-      const { mac } = await endpoints.create(NetworkID, EndpointID, {
-        ip: Interface?.Address || null,
-        ip6: Interface?.AddressIPv6 || null,
+      await synced
+      const { mac } = await endpoints.bind({
+        networkId: await mirror.networkIdOf(NetworkID),
+        dockerNetwork: NetworkID,
+        dockerEndpoint: EndpointID,
+        addresses: [Interface?.Address, Interface?.AddressIPv6].flatMap((address) => address || []),
         mac: Interface?.MacAddress || null,
       })
       // Docker refuses an answer with a field that it has set itself.
@@ -68,10 +98,9 @@ export function networkCalls({ host, ids, endpoints, onCreate }: NetworkDriverPa
       await endpoints.remove(endpointSchema.parse(params).EndpointID)
       return {}
     },
-    "NetworkDriver.EndpointOperInfo": () => ({ Value: {} }),
     "NetworkDriver.Join": (params) => {
-      const { NetworkID, EndpointID, SandboxKey } = joinSchema.parse(params)
-      const endpoint = endpoints.join(NetworkID, EndpointID, SandboxKey)
+      const { EndpointID, SandboxKey } = joinSchema.parse(params)
+      const endpoint = endpoints.join(EndpointID, SandboxKey)
       const subnets = node.catalog.networks.get(endpoint.networkId)?.subnets.map(({ subnet }) => subnet) ?? []
       const others = subnetsWithoutAddress(addressesOf(endpoint), subnets)
       return {
@@ -83,9 +112,5 @@ export function networkCalls({ host, ids, endpoints, onCreate }: NetworkDriverPa
       await endpoints.leave(endpointSchema.parse(params).EndpointID)
       return {}
     },
-    "NetworkDriver.ProgramExternalConnectivity": nothing,
-    "NetworkDriver.RevokeExternalConnectivity": nothing,
-    "NetworkDriver.DiscoverNew": nothing,
-    "NetworkDriver.DiscoverDelete": nothing,
   }
 }

@@ -5,10 +5,13 @@
  */
 import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs"
 import { basename, dirname, join } from "node:path"
+import { ZodError } from "zod"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 
 export const PLUGIN_SOCKET = "/run/docker/plugins/ovl.sock"
+/** Marks refusals that a later try may not get. Docker keeps the text as the container's error. */
+export const TEMPORARY_REFUSAL = "temporarily unavailable"
 
 /** Docker waits for a plugin without limit. */
 const CALL_TIMEOUT_MS = 10_000
@@ -18,8 +21,14 @@ const CONTENT_TYPE = "application/vnd.docker.plugins.v1.2+json"
 /** By `<Driver>.<Call>`. The parameters are those of Docker, not checked. */
 export type PluginCalls = Record<string, (params: unknown) => object | Promise<object>>
 
+export interface PluginHandler {
+  calls: PluginCalls
+  /** Called after each call that has failed. */
+  refused?: () => void
+}
+
 /** Publishes the plugin at `path`, with the socket one folder above. Replaces what a killed daemon left. */
-export function servePlugin(path: string, calls: PluginCalls, log: Log): { close: () => void } {
+export function servePlugin(path: string, handler: PluginHandler, log: Log): { close: () => void } {
   mkdirSync(dirname(path), { recursive: true, mode: 0o755 })
   const socket = join(dirname(path), "..", basename(path))
   rmSync(socket, { force: true })
@@ -32,7 +41,7 @@ export function servePlugin(path: string, calls: PluginCalls, log: Log): { close
       ...neverIdle,
       maxRequestBodySize: BODY_MAX_BYTES,
       development: false,
-      fetch: (request) => answer(request, calls, log),
+      fetch: (request) => answer(request, handler, log),
     })
   } finally {
     process.umask(umask)
@@ -51,14 +60,15 @@ export function servePlugin(path: string, calls: PluginCalls, log: Log): { close
 }
 
 /** Exported for tests: what one HTTP request of Docker gets. */
-export async function answer(request: Request, calls: PluginCalls, log: Log): Promise<Response> {
+export async function answer(request: Request, handler: PluginHandler, log: Log): Promise<Response> {
+  const { calls } = handler
   // Docker's Host header is the path of the socket, so the URL may have no valid host.
   const name = request.url.split("?", 1)[0]!.split("/").at(-1)!
   const call = Object.hasOwn(calls, name) ? calls[name] : undefined
   if (!call) return reply(404, refusalOf(`${name}: not implemented`))
   const { promise: late, reject } = Promise.withResolvers<never>()
   const timer = setTimeout(
-    () => reject(new OvlError("docker_call_late", `${name}: no answer in time`)),
+    () => reject(new OvlError("docker_call_late", `${name}: ${TEMPORARY_REFUSAL}`, { hint: "check `ovl status`" })),
     CALL_TIMEOUT_MS,
   )
   try {
@@ -67,9 +77,11 @@ export async function answer(request: Request, calls: PluginCalls, log: Log): Pr
     log.debug("call of Docker", { call: name })
     return reply(200, result)
   } catch (error) {
-    const { message, hint } = asOvlError(error)
+    const { message, hint, kind } = error instanceof ZodError ? incomplete(name, error) : asOvlError(error)
     log.warn("call of Docker refused", { call: name, why: message })
-    return reply(500, refusalOf(hint ? `${message} (${hint})` : message))
+    handler.refused?.()
+    const why = kind === "unavailable" ? `${TEMPORARY_REFUSAL}: ${message}` : message
+    return reply(500, refusalOf(hint ? `${why} (${hint})` : why))
   } finally {
     clearTimeout(timer)
   }
@@ -80,8 +92,13 @@ function parse(name: string, text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    throw new OvlError("docker_call_invalid", `${name}: the request is no JSON`, { kind: "usage" })
+    throw new OvlError("docker_call_invalid", `${name}: the request is not JSON`, { kind: "usage" })
   }
+}
+
+function incomplete(name: string, { issues }: ZodError): OvlError {
+  const fields = issues.map(({ path }) => path.join(".") || "the request").join(", ")
+  return new OvlError("docker_call_invalid", `${name}: missing or malformed: ${fields}`, { kind: "usage" })
 }
 
 /** Network drivers report errors in `Err`, IPAM drivers in `Error`. */

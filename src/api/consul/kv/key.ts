@@ -28,7 +28,8 @@ export function refuseNotUtf8(key: string): Response | null {
 export function refuseProtected(kvPrefix: string, key: string): Response | null {
   if (!isProtectedKey(kvPrefix, key)) return null
   const keys = `the keys below ${protectedPrefix(kvPrefix)}`
-  return consulText(403, `Permission denied: ${keys} are read-only: networks change through ovl's own API`)
+  const why = "networks change through ovl's own API, and dockerd's --cluster-store needs another path"
+  return consulText(403, `Permission denied: ${keys} are read-only: ${why}`)
 }
 
 /** The key of a store entry below `kv/`, as Consul's clients see it. */

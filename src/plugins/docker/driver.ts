@@ -1,0 +1,114 @@
+/** The driver's parts together: the calls of Docker, and the comparison that repairs what calls have missed. */
+import { messageOf } from "../../base/errors.ts"
+import type { Problem } from "../../model/node.ts"
+import { CONSTANT_CALLS } from "./constant-calls.ts"
+import { DRIVER, type DockerEvent, type DockerNetwork, nullIfNotFound } from "./docker-api.ts"
+import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
+import type { PluginContext } from "./host.ts"
+import { ipamCalls } from "./ipam-driver.ts"
+import { endpointCalls, networkCalls } from "./network-driver.ts"
+import { NetworkMirror } from "./networks/network-mirror.ts"
+import type { PluginCalls } from "./plugin-socket.ts"
+import { StoppedContainers } from "./stopped-containers.ts"
+
+/** Time between two comparisons while something is unfinished, and otherwise. */
+const UNSETTLED_INTERVAL_MS = 2_000
+const SETTLED_INTERVAL_MS = 30_000
+
+export class DockerDriver {
+  readonly calls: PluginCalls
+  readonly #c: PluginContext
+  readonly #mirror: NetworkMirror
+  readonly #endpoints: ContainerEndpoints
+  readonly #stopped: StoppedContainers
+  readonly #timer = setInterval(() => this.#tick(), UNSETTLED_INTERVAL_MS)
+  readonly #unsubscribe: () => void
+  /** On the monotonic clock. */
+  #dueAt = 0
+  #isComparing = false
+  #isRequested = false
+
+  constructor(context: PluginContext) {
+    this.#c = context
+    this.#mirror = new NetworkMirror(context)
+    this.#endpoints = new ContainerEndpoints(context)
+    this.#stopped = new StoppedContainers(context)
+    this.calls = {
+      ...CONSTANT_CALLS,
+      ...ipamCalls(context, this.#endpoints),
+      ...networkCalls(this.#mirror, () => void this.#compare()),
+      ...endpointCalls(context, this.#mirror, this.#endpoints),
+    }
+    this.#endpoints.resolvers.update({ running: true })
+    this.#unsubscribe = context.node.events(({ type }) => {
+      if (type === "endpoint_gone") this.#endpoints.unbindRemoved()
+      if (type === "network_created" || type === "network_removed") void this.#compare()
+    })
+  }
+
+  problems(): Problem[] {
+    return [...this.#mirror.problems(), ...this.#endpoints.resolvers.problems()]
+  }
+
+  /** Call when the event stream has been opened: anything may have happened before. */
+  connected(): void {
+    this.#stopped.mayHaveFailed = true
+    void this.#compare()
+  }
+
+  /** Call when a call of Docker was refused. */
+  refused(): void {
+    // Docker needs a moment to record the failure with the container.
+    setTimeout(() => {
+      this.#stopped.mayHaveFailed = true
+    }, UNSETTLED_INTERVAL_MS)
+  }
+
+  handle({ Type, Action, Actor }: DockerEvent): void {
+    if (Type === "container" && Action === "destroy")
+      this.#endpoints.leases.forget(({ containerId }) => containerId === Actor.ID)
+    else if (Type === "container" || Actor.Attributes?.type === DRIVER || this.#mirror.problems().length > 0)
+      void this.#compare()
+  }
+
+  close(): void {
+    clearInterval(this.#timer)
+    this.#unsubscribe()
+    this.#endpoints.resolvers.close()
+  }
+
+  #tick(): void {
+    const isSettled = this.#mirror.isSettled && this.#endpoints.isSettled && !this.#stopped.mayHaveFailed
+    if (!isSettled || performance.now() >= this.#dueAt) void this.#compare()
+  }
+
+  /** Calls during a comparison lead to one more. */
+  async #compare(): Promise<void> {
+    this.#isRequested = true
+    if (this.#isComparing) return
+    this.#isComparing = true
+    await this.#c.synced
+    while (this.#isRequested && this.#c.api.hasEventStream) {
+      this.#isRequested = false
+      this.#dueAt = performance.now() + SETTLED_INTERVAL_MS
+      await this.#compareOnce().catch((error) => {
+        this.#dueAt = 0
+        this.#c.log.debug("cannot compare with Docker, will retry", { why: messageOf(error) })
+      })
+    }
+    this.#isComparing = false
+  }
+
+  async #compareOnce(): Promise<void> {
+    const { api } = this.#c
+    const networks: DockerNetwork[] = []
+    for (const { Id } of await api.networks()) {
+      const network = await api.network(Id).catch(nullIfNotFound)
+      if (network) networks.push(network)
+    }
+    const containers = await api.containers()
+    await this.#mirror.compare(networks, containers)
+    await this.#endpoints.compare(networks)
+    await this.#stopped.repair(networks, containers)
+  }
+}

@@ -1,0 +1,241 @@
+/**
+ * The endpoints of containers. Docker requests an address, creates its endpoint and joins it to a container; at the end
+ * it calls Leave, deletes the endpoint and releases the address. After a crash any of these calls may be missing.
+ */
+import { asOvlError, OvlError } from "../../../base/errors.ts"
+import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts"
+import { HOST_NAMESPACE } from "../../../model/dataplane.ts"
+import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
+import { type DockerNetwork, nullIfNotFound } from "../docker-api.ts"
+import { type PluginContext, PROGRAM } from "../host.ts"
+import { ContainerResolvers } from "../names/container-resolvers.ts"
+import { AddressLeases } from "./address-leases.ts"
+import { ContainerRecords } from "./container-records.ts"
+
+/** An endpoint that Docker does not show for this long is freed. Docker shows a new one after CreateEndpoint. */
+const ORPHAN_AFTER_MS = 4_000
+
+export interface AddressRequest {
+  /** Null: any. */
+  address: string | null
+  family: Family
+  /** Null: the engine does not name it. */
+  container: string | null
+}
+
+export interface EndpointRequest {
+  networkId: string
+  dockerNetwork: string
+  dockerEndpoint: string
+  /** IPv4 first. */
+  addresses: string[]
+  mac: string | null
+}
+
+export class ContainerEndpoints {
+  readonly leases: AddressLeases
+  readonly resolvers: ContainerResolvers
+  readonly #c: PluginContext
+  readonly #records: ContainerRecords
+  /** Ids of dual-stack endpoints whose IPv6 address Docker requests next, by network. */
+  readonly #awaitingIpv6 = new Map<string, string>()
+  /** Since when Docker has not shown an endpoint, by id, on the monotonic clock. */
+  #missingSince = new Map<string, number>()
+  /** Ids of the endpoints that existed when the daemon started. */
+  #inherited = new Set<string>()
+
+  constructor(context: PluginContext) {
+    this.#c = context
+    this.leases = new AddressLeases(context)
+    this.resolvers = new ContainerResolvers(context)
+    this.#records = new ContainerRecords(context, this.leases)
+    void context.synced.then(() => {
+      this.#inherited = new Set(this.#own().map(({ id }) => id))
+    })
+  }
+
+  /** Creates the endpoint for an address that Docker requests, and returns the address. Errors: of `createPlaced`. */
+  async reserve(networkId: string, { address, family, container }: AddressRequest): Promise<string> {
+    // Docker creates the endpoints of one network one after another.
+    const first = this.#c.node.catalog.endpoints.get(this.#awaitingIpv6.get(networkId) ?? "")
+    this.#awaitingIpv6.delete(networkId)
+    if (family === 6 && first?.ip6) return address ?? first.ip6
+    await this.#freeVanished(networkId)
+    const { id, ip, ip6 } = await (address
+      ? this.#create(networkId, { ip: address })
+      : this.#createLeased(networkId, container))
+    if (family === 4 && ip6) this.#awaitingIpv6.set(networkId, id)
+    return family === 6 ? (ip6 ?? ip) : ip
+  }
+
+  async #createLeased(networkId: string, container: string | null): Promise<EndpointRecord> {
+    const lease = await this.leases.ofRequest(networkId, container)
+    if (!lease) return this.#create(networkId, {})
+    try {
+      const endpoint = await this.#create(networkId, { ip: lease.ip, ip6: lease.ip6 })
+      lease.endpointId = endpoint.id
+      return endpoint
+    } catch (error) {
+      if (asOvlError(error).kind !== "conflict") throw error
+      return this.#create(networkId, {})
+    }
+  }
+
+  /** Frees an address that got no endpoint in Docker. Unknown ones, such as the gateway's, are no error. */
+  async release(networkId: string, address: string): Promise<void> {
+    await this.#detach(this.#unbound(networkId, [address]).filter(({ netns }) => netns === HOST_NAMESPACE))
+  }
+
+  /**
+   * Binds Docker's endpoint to the reserved one. That is created again where it differs, as after `--mac-address`, or
+   * is missing, as where Docker's own IPAM chose the address. Errors: address_taken, and those of `createPlaced`.
+   */
+  async bind({ networkId, dockerNetwork, dockerEndpoint, addresses, mac }: EndpointRequest): Promise<EndpointRecord> {
+    const { state } = this.#c
+    const known = this.#endpointOf(dockerEndpoint)
+    if (known) return known
+    const reserved = this.#unbound(networkId, addresses).filter(({ netns }) => netns === HOST_NAMESPACE)
+    const fits = (each: EndpointRecord) =>
+      addresses.every((address) => hasAddress(each, address)) && (mac === null || mac.toLowerCase() === each.mac)
+    let endpoint = reserved.find(fits)
+    if (!endpoint) {
+      await this.#detach(reserved)
+      const [ip, ip6] = addresses.map(bareIp)
+      endpoint = await this.#create(networkId, { ip, ip6, mac: mac ?? undefined })
+    }
+    this.#missingSince.delete(endpoint.id)
+    state.bindings.set(dockerEndpoint, { id: endpoint.id, dockerNetwork, sandbox: null })
+    state.save()
+    return endpoint
+  }
+
+  /** Errors: endpoint_not_found. */
+  join(dockerEndpoint: string, sandbox: string): EndpointRecord {
+    const endpoint = this.#endpointOf(dockerEndpoint)
+    if (!endpoint)
+      throw new OvlError("endpoint_not_found", `endpoint ${dockerEndpoint.slice(0, 12)} of Docker: not found`, {
+        kind: "not_found",
+        hint: "start the container again",
+      })
+    this.#setSandbox(dockerEndpoint, sandbox)
+    void this.#records.record(dockerEndpoint, null)
+    return endpoint
+  }
+
+  /** Docker takes the interface out of the container next: it must not be repaired there. */
+  async leave(dockerEndpoint: string): Promise<void> {
+    const endpoint = this.#endpointOf(dockerEndpoint)
+    this.#setSandbox(dockerEndpoint, null)
+    if (endpoint) await this.#c.endpoints.recordPlacement(endpoint.id, null)
+  }
+
+  /** Idempotent. */
+  async remove(dockerEndpoint: string): Promise<void> {
+    const endpoint = this.#endpointOf(dockerEndpoint)
+    this.#unbind(dockerEndpoint)
+    if (endpoint) await this.#detach([endpoint])
+  }
+
+  /** Call when endpoints may have been removed without Docker: an open listener would keep the namespace alive. */
+  unbindRemoved(): void {
+    for (const dockerEndpoint of this.#c.state.bindings.keys())
+      if (!this.#endpointOf(dockerEndpoint)) this.#unbind(dockerEndpoint)
+  }
+
+  /** False while an endpoint is on its way to a container, or may be an orphan. */
+  get isSettled(): boolean {
+    return this.#missingSince.size === 0 && this.#own().every(isRecorded)
+  }
+
+  /** Takes all of Docker's networks, with their containers. Completes records, and frees what Docker has forgotten. */
+  async compare(networks: readonly DockerNetwork[]): Promise<void> {
+    this.unbindRemoved()
+    const shown = new Set<string>()
+    for (const { Id, Containers } of networks)
+      for (const { Name, EndpointID, IPv4Address, IPv6Address } of Object.values(Containers ?? {})) {
+        const endpoint = this.#endpointOf(EndpointID) ?? this.#rebind(Id, EndpointID, IPv4Address || IPv6Address)
+        if (!endpoint) continue
+        shown.add(endpoint.id)
+        if (!this.#isComplete(EndpointID, endpoint, Name)) void this.#complete(EndpointID, Name)
+      }
+    const now = performance.now()
+    const missing = this.#own().filter(({ id }) => !shown.has(id))
+    this.#missingSince = new Map(missing.map(({ id }) => [id, this.#missingSince.get(id) ?? now]))
+    await this.#detach(missing.filter(({ id }) => now - this.#missingSince.get(id)! >= ORPHAN_AFTER_MS))
+  }
+
+  #isComplete(dockerEndpoint: string, endpoint: EndpointRecord, name: string): boolean {
+    const hasSandbox = this.#c.state.bindings.get(dockerEndpoint)?.sandbox != null
+    return hasSandbox && isRecorded(endpoint) && endpoint.workload === name
+  }
+
+  /** The saved state lacks the last moments before a crash. */
+  #rebind(dockerNetwork: string, dockerEndpoint: string, address: string): EndpointRecord | undefined {
+    const { state } = this.#c
+    const [endpoint] = this.#unbound(state.networks.get(dockerNetwork) ?? "", [address])
+    // Any other one is reserved for a container that restarts now, and Docker's answer is older than it.
+    if (!endpoint || !this.#inherited.delete(endpoint.id)) return undefined
+    state.bindings.set(dockerEndpoint, { id: endpoint.id, dockerNetwork, sandbox: null })
+    return endpoint
+  }
+
+  async #complete(dockerEndpoint: string, name: string): Promise<void> {
+    if (this.#c.state.bindings.get(dockerEndpoint)?.sandbox === null) {
+      const container = await this.#c.api.container(name).catch(() => null)
+      if (!container?.State.Running) return
+      this.#setSandbox(dockerEndpoint, container.NetworkSettings.SandboxKey)
+    }
+    await this.#records.record(dockerEndpoint, name)
+  }
+
+  #setSandbox(dockerEndpoint: string, sandbox: string | null): void {
+    const binding = this.#c.state.bindings.get(dockerEndpoint)
+    if (!binding) return
+    binding.sandbox = sandbox
+    this.#c.state.save()
+    this.resolvers.update()
+  }
+
+  #unbind(dockerEndpoint: string): void {
+    this.#setSandbox(dockerEndpoint, null)
+    this.#c.state.bindings.delete(dockerEndpoint)
+  }
+
+  #own(): EndpointRecord[] {
+    const { node } = this.#c
+    return node.catalog.endpointsOfNode(node.id).filter(({ owner }) => owner?.program === PROGRAM && !owner.followed)
+  }
+
+  #unbound(networkId: string, addresses: string[]): EndpointRecord[] {
+    const isBound = (id: string) => this.#c.state.bindings.values().some((each) => each.id === id)
+    const isMeant = (each: EndpointRecord) => addresses.some((address) => hasAddress(each, address))
+    return this.#own().filter((each) => each.networkId === networkId && isMeant(each) && !isBound(each.id))
+  }
+
+  #endpointOf(dockerEndpoint: string): EndpointRecord | undefined {
+    const { node, state } = this.#c
+    return node.catalog.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
+  }
+
+  /** After a crash, a container may start again before its former endpoint was noticed to be gone. */
+  #freeVanished(networkId: string): Promise<void> {
+    const { presence } = this.#c.dataplane
+    return this.#detach(this.#own().filter((each) => each.networkId === networkId && !presence.hasNamespace(each)))
+  }
+
+  #create(network: string, wanted: { ip?: string; ip6?: string; mac?: string }): Promise<EndpointRecord> {
+    return this.#c.endpoints.createPlaced({ program: PROGRAM, network, ...wanted })
+  }
+
+  async #detach(endpoints: readonly EndpointRecord[]): Promise<void> {
+    await Promise.all(endpoints.map(({ id }) => this.#c.node.detach(id).catch(nullIfNotFound)))
+  }
+}
+
+function isRecorded({ netns, owner }: EndpointRecord): boolean {
+  return netns !== HOST_NAMESPACE && owner?.id !== ""
+}
+
+function hasAddress(endpoint: EndpointRecord, address: string): boolean {
+  return addressesOf(endpoint).some((each) => bareIp(each) === canonicalIp(bareIp(address)))
+}

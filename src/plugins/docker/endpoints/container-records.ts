@@ -1,0 +1,95 @@
+/** Records which container an endpoint belongs to. No call of the driver says that; Docker's API shows it after Join. */
+import { asOvlError, messageOf } from "../../../base/errors.ts"
+import type { EndpointOwner } from "../../../model/endpoint.ts"
+import { NAME_PATTERN } from "../../../model/name-rule.ts"
+import { WORKLOAD_ALIASES_MAX } from "../../../model/workload.ts"
+import { type PluginContext, PROGRAM } from "../host.ts"
+import type { Binding } from "../saved-state.ts"
+import type { AddressLeases } from "./address-leases.ts"
+
+const SHORT_ID_CHARS = 12
+
+interface ContainerNames {
+  name: string
+  aliases: string[]
+  owner?: EndpointOwner
+}
+
+export class ContainerRecords {
+  readonly #c: PluginContext
+  readonly #leases: AddressLeases
+  /** Ids of Docker's endpoints that are being recorded. */
+  readonly #running = new Set<string>()
+
+  constructor(context: PluginContext, leases: AddressLeases) {
+    this.#c = context
+    this.#leases = leases
+  }
+
+  /** Records names, owner and namespace. Never throws: the next comparison finds what is missing. */
+  async record(dockerEndpoint: string, containerName: string | null): Promise<void> {
+    const binding = this.#c.state.bindings.get(dockerEndpoint)
+    if (!binding || this.#running.has(dockerEndpoint)) return
+    this.#running.add(dockerEndpoint)
+    try {
+      const name = containerName ?? (await this.#recordName(dockerEndpoint, binding))
+      if (name !== null) await this.#recordStarted(dockerEndpoint, binding, name)
+    } catch (error) {
+      this.#c.log.debug("container not recorded yet, will retry", { why: messageOf(error) })
+    } finally {
+      this.#running.delete(dockerEndpoint)
+    }
+  }
+
+  /** The network shows the name while the container is still starting, so other hosts resolve it when it runs. */
+  async #recordName(dockerEndpoint: string, binding: Binding): Promise<string | null> {
+    const { Containers } = await this.#c.api.network(binding.dockerNetwork)
+    const found = Object.values(Containers ?? {}).find(({ EndpointID }) => EndpointID === dockerEndpoint)
+    if (found) await this.#rename(binding, { name: found.Name, aliases: [] })
+    return found?.Name ?? null
+  }
+
+  /** The inspection is answered after the start. A repair of the interface before that would make the start fail. */
+  async #recordStarted(dockerEndpoint: string, binding: Binding, name: string): Promise<void> {
+    const { api, node, endpoints } = this.#c
+    const before = node.catalog.endpoints.get(binding.id)
+    const container = await api.container(name)
+    if (before) this.#leases.record(before, container)
+    const attachments = Object.values(container.NetworkSettings.Networks)
+    const attachment = attachments.find(({ EndpointID }) => EndpointID === dockerEndpoint)
+    if (!attachment || binding.sandbox === null) return
+    await endpoints.recordPlacement(binding.id, binding.sandbox)
+    const endpoint = node.catalog.endpoints.get(binding.id)
+    if (!endpoint) return
+    await this.#rename(binding, {
+      name: container.Name,
+      aliases: [...(attachment.Aliases ?? []), ...(attachment.DNSNames ?? [])],
+      owner: { program: PROGRAM, id: container.Id, ifname: endpoint.ifname },
+    })
+  }
+
+  /** Names are unique in the cluster. Where the container's is taken, it becomes an alias of `<name>.<node>`. */
+  async #rename(binding: Binding, { name, aliases, owner }: ContainerNames): Promise<void> {
+    const { node } = this.#c
+    const isValid = (each: string) => NAME_PATTERN.test(each)
+    const byId = owner ? [`${PROGRAM}-${owner.id.slice(0, SHORT_ID_CHARS)}`] : []
+    for (const workload of [name, `${name}.${node.name}`, ...byId].filter(isValid)) {
+      if (this.#isTaken(workload, binding)) continue
+      const others = [...new Set([name, ...aliases])].filter((each) => isValid(each) && each !== workload)
+      const names = { id: binding.id, workload, aliases: others.slice(0, WORKLOAD_ALIASES_MAX) }
+      try {
+        const { revision } = await node.cluster.renameEndpoint(owner ? { ...names, owner } : names)
+        return await node.waitForRevision(revision)
+      } catch (error) {
+        if (asOvlError(error).code !== "name_taken") throw error
+      }
+    }
+  }
+
+  /** The cluster would merge two workloads of one node that have the same name. */
+  #isTaken(workload: string, { sandbox }: Binding): boolean {
+    const { node, state } = this.#c
+    const isOwn = (id: string) => state.bindings.values().some((each) => each.id === id && each.sandbox === sandbox)
+    return [...node.catalog.endpointsOfWorkload(workload)].some(({ id }) => !isOwn(id))
+  }
+}

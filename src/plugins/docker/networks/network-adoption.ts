@@ -1,0 +1,119 @@
+/**
+ * Makes a network of `docker network create -d ovl` a network of the cluster. The driver's call has no name, and the
+ * API shows the network only after that call. So the call checks what it can, while an error still reaches the user.
+ */
+import { asOvlError, OvlError } from "../../../base/errors.ts"
+import { requireFeature } from "../../../cluster/features.ts"
+import { networkNotFound } from "../../../cluster/networks/errors.ts"
+import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "../../../cluster/networks/validate.ts"
+import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
+import { formatCidr, parseCidr, parseIpv4 } from "../../../model/addresses/ipv4.ts"
+import { nextDefaultSubnet } from "../../../model/addresses/network-subnets.ts"
+import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
+import type { DockerNetwork } from "../docker-api.ts"
+import type { PluginContext } from "../host.ts"
+import { isDefaultSubnet, NETWORK_OPTION, specOf, specOfOptions } from "./network-spec.ts"
+
+/** Driver option of a creation that only asks for Docker's next default subnet; its value is a network's id. */
+const PROBE_OPTION = "ovl.probe"
+const NEW_NETWORKS_MAX = 256
+const NETWORK_ID = /^[0-9a-f]{64}$/
+
+export interface NewNetwork {
+  dockerId: string
+  options: Record<string, string>
+  internal: boolean
+  /** IPv4 first. */
+  pools: { subnet: string; gateway: string; hasAuxAddresses: boolean; isOfDocker: boolean }[]
+}
+
+export class NetworkAdoption {
+  readonly #c: PluginContext
+  /** Docker's next default subnet when a network was created, by the network's id. */
+  readonly #nextDefaults = new Map<string, string>()
+  /** By the id of Docker's network. */
+  readonly #running = new Map<string, Promise<NetworkRecord>>()
+
+  constructor(context: PluginContext) {
+    this.#c = context
+  }
+
+  /** True for the creation that `check` has asked for. The driver must refuse it. */
+  takeProbe({ options, pools }: NewNetwork): boolean {
+    const dockerId = options[PROBE_OPTION]
+    if (dockerId === undefined) return false
+    if (this.#nextDefaults.size >= NEW_NETWORKS_MAX) this.#nextDefaults.delete(this.#nextDefaults.keys().next().value!)
+    if (pools[0]) this.#nextDefaults.set(dockerId, pools[0].subnet)
+    return true
+  }
+
+  /** Errors: container_option_unsupported, nodes_too_old, and those of a network's creation. */
+  async check({ dockerId, options, internal, pools }: NewNetwork): Promise<void> {
+    const { api, node } = this.#c
+    const subnets = pools.map(({ subnet, gateway }) => ({ subnet, gateway: bareIp(gateway) }))
+    const spec = { name: "docker", subnets, internal, ...specOfOptions(options) }
+    // With ovl's IPAM it is mostly the mirror of a network that the cluster has accepted.
+    if (!pools.some(({ isOfDocker }) => isOfDocker)) return
+    if (pools.some(({ hasAuxAddresses }) => hasAuxAddresses)) throw auxAddressesRefused()
+    checkNetworkSpec(spec)
+    await this.#c.synced
+    requireFeature(node.catalog, "placed_endpoints", "network of Docker")
+    checkMtuFits(spec.mtu, node.catalog.nodes.values(), spec.secure ?? false)
+    // Docker does not say whether a subnet was typed. The subnet that it chooses next does.
+    await api.createNetwork({ Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }).catch(() => {})
+    const typed = subnets.filter(({ subnet }) => !isDefaultSubnet(subnet, this.#nextDefaults.get(dockerId) ?? null))
+    checkEgressClash(spec, typed, node.catalog.nodes.values())
+  }
+
+  /** The cluster's network for one of Docker, created if it is new. Errors: network_not_found if it was removed. */
+  async networkOf(network: DockerNetwork): Promise<NetworkRecord> {
+    const { node, state } = this.#c
+    const reference = state.networks.get(network.Id) ?? network.IPAM.Options?.[NETWORK_OPTION] ?? ""
+    const record = NETWORK_ID.test(reference) ? node.catalog.networks.get(reference) : await this.#adoptOnce(network)
+    if (!record) throw networkNotFound(network.Name)
+    state.setNetwork(network.Id, record.id)
+    return record
+  }
+
+  #adoptOnce(network: DockerNetwork): Promise<NetworkRecord> {
+    const running =
+      this.#running.get(network.Id) ?? this.#adopt(network).finally(() => this.#running.delete(network.Id))
+    this.#running.set(network.Id, running)
+    return running
+  }
+
+  async #adopt(network: DockerNetwork): Promise<NetworkRecord> {
+    const { node } = this.#c
+    const name = network.IPAM.Options?.[NETWORK_OPTION] ?? network.Options?.[NETWORK_OPTION] ?? network.Name
+    try {
+      const created = await node.cluster.createNetwork({ ...this.#specOf(network), name })
+      await node.waitForRevision(created.revision)
+      return created.network
+    } catch (error) {
+      // Two hosts have created it at the same time, as with one Compose file.
+      const existing = node.catalog.findNetwork(name)
+      if (asOvlError(error).code === "network_name_taken" && existing?.name === name) return existing
+      throw error
+    }
+  }
+
+  /** The cluster chooses an IPv4 subnet only for a network without any subnet. */
+  #specOf(network: DockerNetwork): NetworkSpec {
+    const spec = specOf(network, this.#nextDefaults.get(network.Id) ?? null)
+    const hasIpv4 = network.IPAM.Config?.some(({ Subnet }) => Subnet && familyOf(Subnet) === 4)
+    if (!hasIpv4 || !spec.subnets || spec.subnets.some(({ subnet }) => familyOf(subnet) === 4)) return spec
+    const { networks, nodes } = this.#c.node.catalog
+    const subnets = [...networks.values()].flatMap((each) => each.subnets)
+    const used = subnets.flatMap(({ subnet }) => (familyOf(subnet) === 4 ? parseCidr(subnet) : []))
+    const underlay = [...nodes.values()].flatMap(({ address }) => parseIpv4(address) ?? [])
+    const { subnet } = nextDefaultSubnet(null, used, underlay)
+    return { ...spec, subnets: [{ subnet: formatCidr(subnet) }, ...spec.subnets] }
+  }
+}
+
+function auxAddressesRefused(): OvlError {
+  return new OvlError("container_option_unsupported", "--aux-address: not supported", {
+    kind: "invalid",
+    hint: "keep addresses free with --ip-range",
+  })
+}

@@ -1,0 +1,37 @@
+/** Takes ovl's networks out of Docker. Without the driver Docker cannot remove them, and waits for it at every start. */
+import { rmSync } from "node:fs"
+import { join } from "node:path"
+import { silentLog } from "../../../base/log.ts"
+import { CONSTANT_CALLS } from "../constant-calls.ts"
+import { DockerApi, type DockerNetwork, nullIfNotFound } from "../docker-api.ts"
+import { PLUGIN_SOCKET, servePlugin } from "../plugin-socket.ts"
+import { DOCKER_STATE_FILE, SavedState } from "../saved-state.ts"
+
+export async function disconnectAll(api: DockerApi, { Id, Containers }: DockerNetwork): Promise<void> {
+  for (const { Name } of Object.values(Containers ?? {})) await api.disconnect(Id, Name).catch(nullIfNotFound)
+}
+
+/**
+ * For a host that leaves its cluster; the daemon's plugin must be closed. Where Docker does not answer, the state file
+ * stays, so that a further call finishes the work.
+ */
+export async function removeDockerNetworks(dataDir: string): Promise<void> {
+  const file = join(dataDir, DOCKER_STATE_FILE)
+  const { socket, networks } = new SavedState(file, () => {})
+  if (socket === null || networks.size === 0 || (await removeAll(new DockerApi(socket)))) rmSync(file, { force: true })
+}
+
+async function removeAll(api: DockerApi): Promise<boolean> {
+  const driver = servePlugin(PLUGIN_SOCKET, { calls: CONSTANT_CALLS }, silentLog)
+  try {
+    for (const { Id } of await api.networks()) {
+      await disconnectAll(api, await api.network(Id))
+      await api.removeNetwork(Id)
+    }
+    return true
+  } catch {
+    return false
+  } finally {
+    driver.close()
+  }
+}

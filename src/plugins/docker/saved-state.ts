@@ -1,0 +1,102 @@
+/**
+ * What the plugin keeps on disk. Docker repeats no call after a restart of ovl, and its API does not answer while it
+ * starts containers at boot.
+ */
+import { z } from "zod"
+import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import { parseJsonOrNull } from "./docker-api.ts"
+
+/** In the data directory. */
+export const DOCKER_STATE_FILE = "docker.json"
+const SAVE_DELAY_MS = 200
+
+const bindingSchema = z.object({
+  /** Of ovl's endpoint. */
+  id: z.string(),
+  dockerNetwork: z.string(),
+  /** Path of the container's network namespace, from Join to Leave. */
+  sandbox: z.string().nullable(),
+})
+export type Binding = z.infer<typeof bindingSchema>
+
+const leaseSchema = z.object({
+  networkId: z.string(),
+  endpointId: z.string(),
+  containerId: z.string(),
+  containerName: z.string(),
+  /** The container has a restart policy, so Docker may start it at boot. */
+  restarts: z.boolean(),
+  ip: z.string(),
+  ip6: z.string().optional(),
+})
+export type Lease = z.infer<typeof leaseSchema>
+
+const fileSchema = z.object({
+  socket: z.string().nullable(),
+  networks: z.record(z.string(), z.string()),
+  bindings: z.record(z.string(), bindingSchema),
+  leases: z.array(leaseSchema),
+})
+
+export class SavedState {
+  readonly #path: string
+  /** The API socket of the engine that has these networks. */
+  socket: string | null
+  /** Ids of ovl's networks, by Docker's. */
+  readonly networks: Map<string, string>
+  /** By the id of Docker's endpoint. */
+  readonly bindings: Map<string, Binding>
+  /** The last addresses of each container on each network, oldest first. */
+  leases: Lease[]
+  readonly #onFailure: (error: unknown) => void
+  #timer: ReturnType<typeof setTimeout> | null = null
+  #closed = false
+
+  /** A missing or damaged file counts as empty: networks and running containers are read from Docker again. */
+  constructor(path: string, onFailure: (error: unknown) => void) {
+    this.#path = path
+    this.#onFailure = onFailure
+    const { data } = fileSchema.safeParse(parseJsonOrNull(readTextIfExists(path) ?? ""))
+    this.socket = data?.socket ?? null
+    this.networks = new Map(Object.entries(data?.networks ?? {}))
+    this.bindings = new Map(Object.entries(data?.bindings ?? {}))
+    this.leases = data?.leases ?? []
+  }
+
+  /** Null forgets the Docker network. */
+  setNetwork(dockerId: string, networkId: string | null): void {
+    if ((this.networks.get(dockerId) ?? null) === networkId) return
+    if (networkId === null) this.networks.delete(dockerId)
+    else this.networks.set(dockerId, networkId)
+    this.save()
+  }
+
+  /** Call after a change. Changes that follow each other are written together, as a write waits for the disk. */
+  save(): void {
+    if (!this.#closed) this.#timer ??= setTimeout(() => this.#write(), SAVE_DELAY_MS)
+  }
+
+  /** Writes unsaved changes, and no later ones. */
+  close(): void {
+    this.#closed = true
+    this.#write()
+  }
+
+  /** A failure is reported, and only matters at the next start. */
+  #write(): void {
+    if (this.#timer === null) return
+    clearTimeout(this.#timer)
+    this.#timer = null
+    const content: z.infer<typeof fileSchema> = {
+      socket: this.socket,
+      networks: Object.fromEntries(this.networks),
+      bindings: Object.fromEntries(this.bindings),
+      leases: this.leases,
+    }
+    try {
+      writeFileAtomic(this.#path, JSON.stringify(content), 0o600)
+    } catch (error) {
+      this.#onFailure(error)
+    }
+  }
+}

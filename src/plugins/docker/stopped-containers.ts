@@ -1,0 +1,65 @@
+/** Repairs stopped containers that Docker would not start again by itself. */
+import { messageOf } from "../../base/errors.ts"
+import { type DockerNetwork, hasRestartPolicy, type ListedContainer } from "./docker-api.ts"
+import type { PluginContext } from "./host.ts"
+import { TEMPORARY_REFUSAL } from "./plugin-socket.ts"
+
+/** Docker's errors for a driver that is missing or does not answer, and ovl's own for a cluster that does not. */
+const DRIVER_WAS_DOWN = new RegExp(`plugin "ovl" not found|ovl\\.sock|ovl: .*${TEMPORARY_REFUSAL}`)
+
+export class StoppedContainers {
+  readonly #c: PluginContext
+  /** True if a start may have failed since the containers were last inspected. */
+  mayHaveFailed = true
+  #isStarting = false
+
+  constructor(context: PluginContext) {
+    this.#c = context
+  }
+
+  /** Takes Docker's networks of this driver, and all containers. */
+  async repair(networks: readonly DockerNetwork[], containers: readonly ListedContainer[]): Promise<void> {
+    const ids = new Map(networks.map(({ Name, Id }) => [Name, Id]))
+    const isOurs = ({ NetworkSettings }: ListedContainer) =>
+      Object.keys(NetworkSettings.Networks).some((name) => ids.has(name))
+    const stopped = containers.filter((each) => each.State === "exited" && isOurs(each))
+    for (const { Id, NetworkSettings } of stopped)
+      for (const [name, { NetworkID }] of Object.entries(NetworkSettings.Networks))
+        if (ids.has(name) && ![ids.get(name), ""].includes(NetworkID))
+          await this.#reconnect(Id, name).catch(this.#warn(Id))
+    if (this.mayHaveFailed && !this.#isStarting) void this.#startFailed(stopped)
+  }
+
+  /** A container refers to a network by its id, and one that came back after `docker network prune` has another. */
+  async #reconnect(id: string, network: string): Promise<void> {
+    const { api } = this.#c
+    const { State, NetworkSettings } = await api.container(id)
+    const attachment = NetworkSettings.Networks[network]
+    if (State.Running || !attachment) return
+    await api.disconnect(network, id)
+    await api.connect(network, id, { ...attachment, NetworkID: "" })
+  }
+
+  /**
+   * A restart policy ends at the first start that fails, as at a boot where Docker comes before ovl
+   * (moby/libnetwork#813). One after another, so that each gets its former address.
+   */
+  async #startFailed(stopped: readonly ListedContainer[]): Promise<void> {
+    this.mayHaveFailed = false
+    this.#isStarting = true
+    for (const { Id } of stopped) await this.#startIfFailed(Id).catch(this.#warn(Id))
+    this.#isStarting = false
+  }
+
+  async #startIfFailed(id: string): Promise<void> {
+    const { api, log } = this.#c
+    const container = await api.container(id)
+    if (container.State.Running || !hasRestartPolicy(container) || !DRIVER_WAS_DOWN.test(container.State.Error)) return
+    await api.start(id)
+    log.info("started a container that Docker could not start without ovl", { container: container.Name })
+  }
+
+  #warn(container: string): (error: unknown) => void {
+    return (error) => this.#c.log.warn("cannot repair a stopped container", { container, why: messageOf(error) })
+  }
+}

@@ -1,0 +1,124 @@
+/** Asks Docker, Podman, systemd-machined and LXC for the first process of a container. */
+import { existsSync } from "node:fs"
+import { messageOf, OvlError } from "../../base/errors.ts"
+import { DockerApi, nullIfNotFound } from "../docker/docker-api.ts"
+
+const COMMAND_TIMEOUT_MS = 10_000
+/** Time to create a container again under its name. */
+const RECREATED_WITHIN_MS = 5_000
+/** systemd-machined does not know stopped machines. */
+const MACHINE_RESTARTED_WITHIN_MS = 600_000
+
+export interface FoundContainer {
+  name: string
+  /** Null while it is stopped. */
+  pid: number | null
+}
+
+export interface ContainerManager {
+  program: string
+  /** A container that the manager does not know for this long is gone. */
+  goneAfterMs: number
+  isPresent: () => boolean
+  /** Null: no such container. Errors: container_manager_failed, docker_failed. */
+  find: (reference: string) => Promise<FoundContainer | null>
+}
+
+export function containerManagers(dockerSocket: string | null): ContainerManager[] {
+  const others = [
+    byCommand({
+      program: "podman",
+      command: ["podman", "container", "inspect", "--format", "Name={{.Name}}\nPID={{.State.Pid}}"],
+      unknown: /no such (container|object)/i,
+    }),
+    byCommand({
+      program: "machinectl",
+      command: ["machinectl", "show", "--property=Name", "--property=Leader"],
+      unknown: /No machine .* known/,
+      goneAfterMs: MACHINE_RESTARTED_WITHIN_MS,
+    }),
+    byCommand({ program: "lxc", command: ["lxc-info", "--state", "--pid", "--name"], unknown: /doesn't exist/ }),
+  ]
+  return dockerSocket === null ? others : [docker(dockerSocket), ...others]
+}
+
+function docker(socket: string): ContainerManager {
+  const api = new DockerApi(socket)
+  return {
+    program: "docker",
+    goneAfterMs: RECREATED_WITHIN_MS,
+    isPresent: () => existsSync(socket),
+    async find(reference) {
+      const found = await api.container(reference).catch(nullIfNotFound)
+      return found && { name: found.Name, pid: found.State.Pid || null }
+    },
+  }
+}
+
+interface ManagerCommand {
+  program: string
+  /** The container's name follows. */
+  command: [string, ...string[]]
+  /** The error for a container that does not exist. */
+  unknown: RegExp
+  goneAfterMs?: number
+}
+
+function byCommand({ program, command, unknown, goneAfterMs = RECREATED_WITHIN_MS }: ManagerCommand): ContainerManager {
+  return {
+    program,
+    goneAfterMs,
+    isPresent: () => Bun.which(command[0]) !== null,
+    async find(reference) {
+      const child = Bun.spawn([...command, reference], { stderr: "pipe", timeout: COMMAND_TIMEOUT_MS })
+      const [status, out, said] = await Promise.all([
+        child.exited,
+        new Response(child.stdout).text(),
+        new Response(child.stderr).text(),
+      ])
+      if (status === 0) {
+        const pid = Number(/^(?:PID|Leader)[=:]\s*(\d+)$/m.exec(out)?.[1])
+        return { name: /^Name=(.+)$/m.exec(out)?.[1] ?? reference, pid: pid || null }
+      }
+      if (unknown.test(said)) return null
+      const why = said.trim().split("\n").at(-1) || `status ${status}`
+      throw new OvlError("container_manager_failed", `${command[0]}: ${why}`)
+    },
+  }
+}
+
+/** Takes `NAME` or `PROGRAM:NAME`. Errors: container_not_found, container_ambiguous, container_not_running. */
+export async function findRunning(
+  managers: readonly ContainerManager[],
+  reference: string,
+): Promise<{ program: string; name: string; pid: number }> {
+  const [name = "", only] = reference.split(":").reverse()
+  const asked = managers.filter((each) => (only === undefined || each.program === only) && each.isPresent())
+  const failures: string[] = []
+  const answers = asked.map(async ({ program, find }) => {
+    const container = await find(name).catch((error) => void failures.push(messageOf(error)))
+    return container ? [{ program, ...container }] : []
+  })
+  const found = (await Promise.all(answers)).flat()
+  const running = found.flatMap(({ pid, ...rest }) => (pid === null ? [] : { ...rest, pid }))
+  if (running.length === 1) return running[0]!
+  if (running.length > 1)
+    throw new OvlError("container_ambiguous", `container ${name}: runs in ${programsOf(running)}`, {
+      kind: "usage",
+      hint: `name the program too: --container ${running[0]!.program}:${name}`,
+    })
+  if (found.length > 0)
+    throw new OvlError("container_not_running", `container ${name} of ${programsOf(found)}: not running`, {
+      kind: "conflict",
+      hint: "start it, then attach it",
+    })
+  const why = asked.length > 0 ? `not found in ${programsOf(asked)}` : `no ${only ?? "container manager"} on this host`
+  throw new OvlError("container_not_found", [`container ${name}: ${why}`, ...failures].join("; "), {
+    kind: "not_found",
+    hint: "root's containers of docker, podman, machinectl and lxc are found by name; use --pid for others",
+  })
+}
+
+function programsOf(list: readonly { program: string }[]): string {
+  return list.map(({ program }) => program).join(", ")
+}

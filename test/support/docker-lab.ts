@@ -1,0 +1,41 @@
+/** Two nodes with a real Docker engine each. */
+import { join } from "node:path"
+import { TestCluster } from "./cluster.ts"
+import { DockerHost } from "./docker-host.ts"
+import { until } from "./machine.ts"
+
+/** Limit of a test or hook that starts engines or several containers. */
+export const DOCKER_TEST_MS = 240_000
+
+export interface DockerLab {
+  cluster: TestCluster
+  /** On the server `n1`. */
+  one: DockerHost
+  /** On the client `n2`. */
+  two: DockerHost
+  close: () => Promise<void>
+}
+
+/** The hosts' resolver is on their loopback, as with dnsmasq; nothing listens there unless a test starts it. */
+export async function startDockerLab(serve: string[] = []): Promise<DockerLab> {
+  const cluster = await TestCluster.start({ nodes: ["n1", "n2"], serve })
+  const [one, two] = [new DockerHost(cluster.node("n1")), new DockerHost(cluster.node("n2"))]
+  const close = async () => {
+    await Promise.allSettled([one.close(), two.close()])
+    await cluster.close()
+  }
+  const resolvConf = join(cluster.scratch, "resolv.conf")
+  await Bun.write(resolvConf, "nameserver 127.0.0.1\n")
+  const prepare = async (host: DockerHost) => {
+    const { machine } = host.node
+    machine.run(`mount --bind ${resolvConf} /etc/resolv.conf`)
+    await host.start()
+    host.importImage()
+    await until(() => machine.try("test -S /run/docker/plugins/ovl.sock").status === 0, "the driver is published")
+  }
+  await Promise.all([prepare(one), prepare(two)]).catch(async (error) => {
+    await close()
+    throw error
+  })
+  return { cluster, one, two, close }
+}
