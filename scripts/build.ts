@@ -1,6 +1,6 @@
 /**
- * Builds `dist/ovl`, and only when something that goes into it has changed: a hash over the sources, the locked
- * packages, the runtime and the commit is kept beside it.
+ * Builds `dist/ovl` if its inputs have changed. A hash of the sources, locked packages, runtime and commit is stored
+ * next to it.
  */
 import { spawnSync } from "node:child_process"
 import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs"
@@ -12,7 +12,7 @@ import { giveToTreeOwner } from "./tree-owner.ts"
 const OUTFILE = join(ROOT, "dist/ovl")
 const STAMP = join(ROOT, "dist/.ovl-inputs")
 
-/** The short commit that the tree stands on, or "" where there is no git or no commit. */
+/** The short hash of HEAD, or "" without git or without a commit. */
 function currentCommit(): string {
   if (!existsSync(join(ROOT, ".git"))) return ""
   const git = spawnSync("git", ["-C", ROOT, "rev-parse", "--short=12", "HEAD"], { encoding: "utf8" })
@@ -56,8 +56,8 @@ async function main(): Promise<void> {
   const started = performance.now()
   mkdirSync(join(ROOT, "dist"), { recursive: true })
   const { version } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as { version: string }
-  // Built beside its place and moved there: a daemon that runs from dist/ovl keeps its file, and an interrupted
-  // build leaves the old one.
+  // Build under a temporary name and rename: a daemon running from dist/ovl keeps its file, and an interrupted build
+  // leaves the old one.
   const fresh = `${OUTFILE}.${process.pid}`
   try {
     await compile({

@@ -1,23 +1,23 @@
 /**
- * Makes the fixtures of the netlink encoders' test: what the real `ip` and `bridge` send to the kernel, byte by byte,
- * for a list of commands. They run under strace in throw-away namespaces; run as root:
- * `bun scripts/capture-netlink.ts`. The result is src/netlink/testdata/iproute2.json.
+ * Generates the fixtures for the netlink encoder tests: what the real `ip` and `bridge` send to the kernel, byte by
+ * byte, for a list of commands. They run under strace in throw-away namespaces; run as root: `bun
+ * scripts/capture-netlink.ts`. The result is src/netlink/testdata/iproute2.json.
  */
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { looseSandbox, run } from "../test/support/netns.ts"
 
-/** RTM_GET* requests end in binary 10: `ip` asks for names and tables before it does what it is told. */
-const isQuestion = (message: Uint8Array) => (new DataView(message.buffer).getUint16(4, true) & 3) === 2
+/** RTM_GET* message types end in binary 10. `ip` sends them to resolve names and tables before the actual request. */
+const isGetRequest = (message: Uint8Array) => (new DataView(message.buffer).getUint16(4, true) & 3) === 2
 
 interface Case {
   name: string
-  /** Commands that make what must be there. */
+  /** Set-up commands. */
   before?: string[]
   command: string
 }
 
-/** The requests that a command made, in hexadecimal, without those that only ask. */
+/** The requests that a command sent, in hexadecimal, without RTM_GET* requests. */
 interface Capture extends Case {
   requests: string[]
 }
@@ -180,7 +180,7 @@ function requestsIn(trace: string): Uint8Array[] {
   let reading = false
   for (const line of trace.split("\n")) {
     if (/^(\[pid +\d+\] )?send(msg|to)\(/.test(line)) {
-      // iproute2 feels its way with a bare sendto first; what it is told to do goes out by sendmsg.
+      // iproute2 first probes the kernel with a bare sendto; the actual request is sent with sendmsg.
       reading = line.includes("sendmsg(")
       if (reading) found.push([])
     }
@@ -188,18 +188,18 @@ function requestsIn(trace: string): Uint8Array[] {
     if (dump === null || !reading) continue
     for (const byte of dump[1]!.trim().split(/ +/)) found.at(-1)!.push(Number.parseInt(byte, 16))
   }
-  return found.map((bytes) => Uint8Array.from(bytes)).filter((bytes) => bytes.length > 0 && !isQuestion(bytes))
+  return found.map((bytes) => Uint8Array.from(bytes)).filter((bytes) => bytes.length > 0 && !isGetRequest(bytes))
 }
 
 function capture(one: Case): Capture {
   const box = looseSandbox()
   try {
-    const here = box.namespace("here")
+    const local = box.namespace("here")
     const peer = box.namespace("peer")
-    for (const command of one.before ?? []) here.run(command)
+    for (const command of one.before ?? []) local.run(command)
     const trace = join(box.directory, "trace")
     const strace = ["strace", "-o", trace, "-e", "trace=sendmsg,sendto", "-e", "write=all", "-s", "16"]
-    here.run([...strace, ...one.command.replaceAll("PEER", peer.path).split(" ")])
+    local.run([...strace, ...one.command.replaceAll("PEER", peer.path).split(" ")])
     const requests = requestsIn(readFileSync(trace, "latin1")).map((bytes) => Buffer.from(bytes).toString("hex"))
     return { ...one, requests }
   } finally {

@@ -112,8 +112,8 @@ function repetition({ servers, clientNodes, clients, seconds, faults, store }: S
 
 /** Whether the run passed. */
 async function run(settings: Settings, seed: number): Promise<boolean> {
-  const say = (line: string) => console.log(`chaos: seed ${seed}: ${line}`)
-  say(`${settings.servers} members of ${settings.store}: starting`)
+  const print = (line: string) => console.log(`chaos: seed ${seed}: ${line}`)
+  print(`${settings.servers} members of ${settings.store}: starting`)
   const { servers, clientNodes } = settings
   const ovl = settings.store === "ovl" ? await OvlCluster.start({ servers, clients: clientNodes }) : null
   const cluster = ovl ?? (await EtcdCluster.start(servers))
@@ -121,17 +121,17 @@ async function run(settings: Settings, seed: number): Promise<boolean> {
     const streams = ovl !== null && clientNodes > 0 ? new StreamFollowers(ovl, new SeededRandom(seed)) : null
     const rounds = planOf(settings, seed)
     const { clients } = settings
-    const result = await runChaos({ cluster, seed, rounds, clients, consul: ovl !== null, streams, say })
-    say(result.summary)
-    for (const [note, count] of result.recorder.notes) say(`  ${count} x ${note}`)
-    for (const violation of result.violations) say(`VIOLATION: ${violation}`)
+    const result = await runChaos({ cluster, seed, rounds, clients, consul: ovl !== null, streams, say: print })
+    print(result.summary)
+    for (const [note, count] of result.recorder.notes) print(`  ${count} x ${note}`)
+    for (const violation of result.violations) print(`VIOLATION: ${violation}`)
     const passed = result.violations.length === 0
     if (!passed || settings.keep !== null) {
       const rounded = rounds.map(roundText)
       const kept = saveRun(settings.keep, { seed, result, logs: cluster.logs(), plan: rounded })
-      say(`history and logs: ${kept}`)
+      print(`history and logs: ${kept}`)
     }
-    say(passed ? "passed" : `FAILED; to repeat the same fault plan: ${repetition(settings, seed)}`)
+    print(passed ? "passed" : `FAILED; to repeat the same fault plan: ${repetition(settings, seed)}`)
     return passed
   } finally {
     await cluster.close()

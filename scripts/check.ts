@@ -61,28 +61,17 @@ function projectFiles(root: string): string[] {
   return paths.filter((path) => !/^(node_modules|dist|\.git|\.cache)\//.test(path) && !path.endsWith(".log")).sort()
 }
 
-const SHARED_PLACES = [
-  "/",
-  "/tmp",
-  "/root",
-  "/home",
-  "/usr",
-  "/usr/src",
-  "/usr/local",
-  "/usr/local/src",
-  "/opt",
-  "/srv",
-]
+const SHARED_PATHS = ["/", "/tmp", "/root", "/home", "/usr", "/usr/src", "/usr/local", "/usr/local/src", "/opt", "/srv"]
 
 /** Paths that exist on this machine only: the checkout, its parent, and the user's home. */
-function placesHere(root: string): string[] {
-  return [root, dirname(root), homedir()].filter((place) => !SHARED_PLACES.includes(place))
+function machinePaths(root: string): string[] {
+  return [root, dirname(root), homedir()].filter((localPath) => !SHARED_PATHS.includes(localPath))
 }
 
-/** Lines of the project's files that contain one of the `places`, which other machines do not have. */
-export function localPaths(root: string, places: string[] = placesHere(root)): string[] {
-  const patterns = places.map(
-    (place) => new RegExp(`(?<![\\w.*-])${place.replaceAll(/[.*+?^$()[\]{}|\\]/g, "\\$&")}(?![\\w-])`),
+/** Lines of the project's files that contain one of the `paths`, which other machines do not have. */
+export function localPaths(root: string, paths: string[] = machinePaths(root)): string[] {
+  const patterns = paths.map(
+    (localPath) => new RegExp(`(?<![\\w.*-])${localPath.replaceAll(/[.*+?^$()[\]{}|\\]/g, "\\$&")}(?![\\w-])`),
   )
   return projectFiles(root)
     .filter((path) => statSync(join(root, path)).size <= TEXT_FILE_MAX_BYTES)

@@ -19,12 +19,12 @@ import { bundlePage } from "./page.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
 
 const PACKAGE = /^ovl[-_].*\.(deb|tar\.gz|tgz)$/
-const HERE = process.arch as PlatformName
+const HOST_PLATFORM = process.arch as PlatformName
 
 /** SOURCE_DATE_EPOCH, or the time of the commit; where there is no git, that of package.json. */
 function sourceEpoch(): number {
-  const given = process.env.SOURCE_DATE_EPOCH
-  if (given !== undefined) return Number(given)
+  const fromEnvironment = process.env.SOURCE_DATE_EPOCH
+  if (fromEnvironment !== undefined) return Number(fromEnvironment)
   try {
     return Number(run("git", ["-c", "safe.directory=*", "log", "-1", "--format=%ct"]))
   } catch {
@@ -37,8 +37,8 @@ function packages(release: Release, directory: string): string[] {
   mkdirSync(directory, { recursive: true })
   for (const name of readdirSync(directory)) if (PACKAGE.test(name)) rmSync(join(directory, name))
   // `npm install -g ./ovl-*.tgz` must find one file, and npm cannot choose by platform within a package.
-  const makers = release.platform === HERE ? [debianPackage, tarball, npmPackage] : [debianPackage, tarball]
-  return makers.map((make) => {
+  const packagers = release.platform === HOST_PLATFORM ? [debianPackage, tarball, npmPackage] : [debianPackage, tarball]
+  return packagers.map((make) => {
     const path = join(directory, make(release, directory))
     console.log(`${relative(ROOT, path)}, ${Math.round(statSync(path).size / 1e6)} MB`)
     return path
@@ -57,24 +57,24 @@ const target = resolve(values.to ?? join(ROOT, "dist"))
 const version = values.version ?? (JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")).version as string)
 const epoch = sourceEpoch()
 const wanted = (Object.keys(PLATFORMS) as PlatformName[]).filter(
-  (name) => (values.only ?? name) === name && (values.program === undefined || name === HERE),
+  (name) => (values.only ?? name) === name && (values.program === undefined || name === HOST_PLATFORM),
 )
 if (wanted.length === 0) throw new Error(`--only: "${values.only}" is not one of: ${Object.keys(PLATFORMS).join(", ")}`)
 
-const made: string[] = []
+const written: string[] = []
 for (const platform of wanted) {
-  const directory = platform === HERE ? target : join(target, platform)
-  const program = values.program ?? join(platform === HERE ? join(ROOT, "dist") : directory, "ovl")
-  if (platform !== HERE) {
+  const directory = platform === HOST_PLATFORM ? target : join(target, platform)
+  const program = values.program ?? join(platform === HOST_PLATFORM ? join(ROOT, "dist") : directory, "ovl")
+  if (platform !== HOST_PLATFORM) {
     mkdirSync(directory, { recursive: true })
     const commit = run(join(ROOT, "dist/ovl"), ["version", "--json"])
     const constants = { OVL_VERSION: version, OVL_COMMIT: JSON.parse(commit).commit, OVL_PAGE: await bundlePage(ROOT) }
     await crossCompile(platform, program, constants)
   }
-  made.push(...packages({ version, platform, program, epoch }, directory))
+  written.push(...packages({ version, platform, program, epoch }, directory))
 }
-const sums = made.map(
+const sums = written.map(
   (path) => `${createHash("sha256").update(readFileSync(path)).digest("hex")}  ${relative(target, path)}\n`,
 )
 writeFileSync(join(target, "SHA256SUMS"), sums.join(""))
-giveToTreeOwner(ROOT, [...made, join(target, "SHA256SUMS")])
+giveToTreeOwner(ROOT, [...written, join(target, "SHA256SUMS")])

@@ -1,6 +1,6 @@
 /**
- * Runs every command of docs/first-day.md and says where its output differs from the page; `--write` renews those
- * outputs on the page, and leaves alone what differs only in what is volatile. It needs root and `dist/ovl`.
+ * Runs every command of docs/first-day.md and reports where its output differs from the page; `--write` updates those
+ * outputs on the page, except where only masked parts differ. It needs root and `dist/ovl`.
  *
  *   bun scripts/first-day.ts [--write]
  */

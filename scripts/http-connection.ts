@@ -42,14 +42,14 @@ interface Waiting {
 }
 
 export class HttpConnection {
-  readonly #place: ServerAddress
+  readonly #address: ServerAddress
   #socket: Bun.Socket<undefined> | null = null
   #received = Buffer.alloc(0)
   #unsent = Buffer.alloc(0)
   #waiting: Waiting | null = null
 
-  constructor(place: ServerAddress) {
-    this.#place = place
+  constructor(address: ServerAddress) {
+    this.#address = address
   }
 
   /** Sends one request at a time; connects first if necessary. Rejects only with NoResponse. */
@@ -111,8 +111,8 @@ export class HttpConnection {
       close: (socket) => this.#lost(socket, "the connection was closed"),
       error: (socket, error) => this.#lost(socket, error.message),
     }
-    if ("unix" in this.#place) return Bun.connect({ unix: this.#place.unix, socket: handlers })
-    const { namespace, port } = this.#place
+    if ("unix" in this.#address) return Bun.connect({ unix: this.#address.unix, socket: handlers })
+    const { namespace, port } = this.#address
     const connect = () => Bun.connect({ hostname: "127.0.0.1", port, socket: handlers })
     // Bun.connect creates the socket before it returns, and a socket stays in its namespace.
     return namespace === null ? connect() : withNamespace(namespace, connect)

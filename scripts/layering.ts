@@ -137,7 +137,7 @@ function whyNotPackage(file: string, specifier: string, packages: string[]): str
   const isBuiltIn = /^(node|bun):/.test(specifier) || specifier === "bun"
   if (isBuiltIn && PURE.includes(folderOf(file))) return `imports ${specifier}: ${folderOf(file)} is pure`
   const rule = PACKAGES.find(({ matches }) => matches.test(specifier))
-  if (rule && !rule.only.some((place) => (place.endsWith("/") ? file.startsWith(place) : file === place))) {
+  if (rule && !rule.only.some((allowed) => (allowed.endsWith("/") ? file.startsWith(allowed) : file === allowed))) {
     const where = rule.only.length > 0 ? `only in src/${rule.only.join(", src/")}` : "nowhere"
     return `imports ${specifier}, which is allowed ${where}: ${rule.reason}`
   }

@@ -1,12 +1,12 @@
 /**
- * Looks after package-lock.json. It must hold for any registry, so it records no download addresses; and it must list
- * every optional package of another platform, or `npm ci` refuses it: npm leaves out those that the registry at hand
- * happened not to have. `bun scripts/lockfile.ts --fix`, after `npm install`, puts both right.
+ * Checks and repairs package-lock.json. It must work with any registry, so it records no download URLs. It must also
+ * list the optional packages of all platforms, or `npm ci` rejects it; npm omits those that the current registry lacks.
+ * Run `bun scripts/lockfile.ts --fix` after `npm install` to correct both.
  */
 import { readFileSync, writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 
-/** What npm writes of one package, as far as it matters here. */
+/** The fields of a lockfile entry that are used here. */
 export interface LockedPackage {
   version?: string
   resolved?: string
@@ -35,7 +35,7 @@ export function readLockfile(root: string): Lockfile {
   return JSON.parse(readFileSync(lockfilePath(root), "utf8"))
 }
 
-/** Optional packages that some package names and the lockfile has no entry for: name, exact version, who wants it. */
+/** Optional dependencies without a lockfile entry: name, exact version and dependent package. */
 function gaps(lockfile: Lockfile): { name: string; version: string; dev: boolean }[] {
   return Object.values(lockfile.packages).flatMap((wanting) =>
     Object.entries(wanting.optionalDependencies ?? {})

@@ -55,16 +55,16 @@ function readArguments(args: string[]): Settings {
 /** Whether the run had the expected result. */
 async function run(name: string, { seed, images, clients, operations }: Settings): Promise<boolean> {
   const { servers, restart, flush, expected, share } = RUNS[name]!
-  const say = (line: string): void => console.log(`powercut: ${name}: ${line}`)
+  const print = (line: string): void => console.log(`powercut: ${name}: ${line}`)
   const recording = await record({ seed, servers, clients, operations, restart, flush })
-  say(`seed ${seed}: ${recording.operations} operations, ${recording.events.length} events recorded`)
+  print(`seed ${seed}: ${recording.operations} operations, ${recording.events.length} events recorded`)
   const summary = await judge(recording, Math.ceil(images * share), seed)
-  say(`${summary.images} images: ${verdictsText(summary)}; of writes not flushed ${lossesText(summary)}`)
-  say(`${summary.logs} different logs, ${summary.states} different states`)
-  for (const example of summary.examples) say(example.slice(0, 400))
+  print(`${summary.images} images: ${verdictsText(summary)}; of writes not flushed ${lossesText(summary)}`)
+  print(`${summary.logs} different logs, ${summary.states} different states`)
+  for (const example of summary.examples) print(example.slice(0, 400))
   const isRight = expected.length > 0 ? isConvicted(summary, expected) : isSound(summary)
   const wanted = expected.length > 0 ? `a lie that must be found out (${expected.join(" or ")})` : "it must be sound"
-  say(isRight ? "as it must be" : `FAILED: ${wanted}`)
+  print(isRight ? "as it must be" : `FAILED: ${wanted}`)
   return isRight
 }
 
@@ -77,8 +77,8 @@ function isConvicted({ verdicts }: Summary, expected: readonly Verdict[]): boole
 }
 
 function verdictsText({ verdicts }: Summary): string {
-  const told = Object.entries(verdicts).filter(([, count]) => count > 0)
-  return told.map(([name, count]) => `${count} ${name}`).join(", ")
+  const occurred = Object.entries(verdicts).filter(([, count]) => count > 0)
+  return occurred.map(([name, count]) => `${count} ${name}`).join(", ")
 }
 
 function lossesText({ losses: { kept, dropped, torn } }: Summary): string {

@@ -25,12 +25,12 @@ export function referencePages(): Map<string, string> {
 export function staleReference(root: string): string[] {
   const folder = join(root, FOLDER)
   const pages = referencePages()
-  const there = existsSync(folder) ? readdirSync(folder) : []
+  const existing = existsSync(folder) ? readdirSync(folder) : []
   const stale = [...pages].flatMap(([name, text]) => {
-    if (!there.includes(name)) return [`${FOLDER}/${name}: missing`]
+    if (!existing.includes(name)) return [`${FOLDER}/${name}: missing`]
     return readFileSync(join(folder, name), "utf8") === text ? [] : [`${FOLDER}/${name}: not up to date`]
   })
-  const foreign = there.filter((name) => !pages.has(name)).map((name) => `${FOLDER}/${name}: no longer generated`)
+  const foreign = existing.filter((name) => !pages.has(name)).map((name) => `${FOLDER}/${name}: no longer generated`)
   const found = [...stale, ...foreign]
   return found.length > 0 ? [...found, "run `make reference` to update these pages"] : []
 }

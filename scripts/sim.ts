@@ -73,24 +73,24 @@ async function one(seed: number): Promise<boolean> {
 /** Switches off faults, then shortens the phase with faults, as long as the same invariant fails. */
 async function shrink(
   first: SimulationResult,
-  given: readonly string[],
+  initiallyOff: readonly string[],
 ): Promise<{ end: SimulationResult; off: string[]; events: number }> {
   const { invariant } = first.failure!
   let end = first
-  let off = [...given]
-  const attempt = async (events: number, without: string[]): Promise<boolean> => {
-    const again = await simulateOnce({ first: first.seed, events, off: without })
-    if (again.failure?.invariant !== invariant) return false
-    end = again
-    off = without
+  let off = [...initiallyOff]
+  const attempt = async (events: number, disabled: string[]): Promise<boolean> => {
+    const rerun = await simulateOnce({ first: first.seed, events, off: disabled })
+    if (rerun.failure?.invariant !== invariant) return false
+    end = rerun
+    off = disabled
     return true
   }
   const { events } = first.failure!
   for (const fault of FAULTS) if (!off.includes(fault)) await attempt(events, [...off, fault])
-  for (let least = 0, most = end.failure!.events; most - least > 1; ) {
-    const middle = (least + most) >> 1
-    if (await attempt(middle, off)) most = Math.min(middle, end.failure!.events)
-    else least = middle
+  for (let low = 0, high = end.failure!.events; high - low > 1; ) {
+    const middle = (low + high) >> 1
+    if (await attempt(middle, off)) high = Math.min(middle, end.failure!.events)
+    else low = middle
   }
   return { end, off, events: end.failure!.events }
 }
@@ -102,12 +102,12 @@ async function many(): Promise<boolean> {
     number,
     number,
   ]
-  const begun = performance.now()
+  const startedAt = performance.now()
   const tally = new SituationCounts()
   const failures: SimulationResult[] = []
   let count = 0
   let steps = 0
-  let reported = begun
+  let reported = startedAt
   const record = (end: SimulationResult): boolean => {
     count++
     steps += end.steps
@@ -118,7 +118,7 @@ async function many(): Promise<boolean> {
       reported = now
       console.log(`${count} simulations, ${steps} steps, ${failures.length} failed`)
     }
-    return failures.length < FAILURES_MAX && (seconds === 0 || now - begun < seconds * 1_000)
+    return failures.length < FAILURES_MAX && (seconds === 0 || now - startedAt < seconds * 1_000)
   }
   const workers = Array.from({ length: jobs }, (_, job) => async () => {
     const count = Math.ceil((seeds - job) / jobs)
@@ -128,7 +128,7 @@ async function many(): Promise<boolean> {
     )
   })
   await inParallel(workers, jobs)
-  const elapsed = (performance.now() - begun) / 1_000
+  const elapsed = (performance.now() - startedAt) / 1_000
   for (const [situation, count] of tally.entries()) console.log(`${String(count).padStart(12)}  ${situation}`)
   for (const end of failures) printFailure(end, end.failure!, [], Number(options.lines))
   const missing = tally.neverMet()

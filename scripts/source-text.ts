@@ -13,7 +13,7 @@ const BEFORE_REGEX = "(,=:[!&|?{};+-*%~^<>\n"
 const WORDS_BEFORE_REGEX = /(?:^|[^\w.$])(?:return|typeof|case|in|of|do|else|void|await|yield)$/
 
 /**
- * The same text with comments, and what stands inside quotes, templates and regular expressions, replaced by blanks.
+ * The same text with comments, and the contents of quotes, templates and regular expressions, replaced by blanks.
  * Positions and lines stay as they were, and so do the quotes, so that a literal can be read from the original.
  */
 export function codeOnly(text: string): string {
@@ -122,7 +122,9 @@ export function lineOf(text: string, position: number): number {
   return text.slice(0, position).split("\n").length
 }
 
-/** What may stand before the literal of an import: `from "x"`, `import "x"`, `import("x")` (of a type, too), `require("x")`. */
+/**
+ * What may precede the literal of an import: `from "x"`, `import "x"`, `import("x")` (of a type, too), `require("x")`.
+ */
 const IMPORT = /(?<![\w.$])(?:from\s*|import\s*\(?\s*|require\s*\(\s*)(["'])/g
 
 /** Every module that the text imports, in any of the forms the language has. */

@@ -27,7 +27,7 @@ export interface TestProcess {
   verbose: boolean
   /** Where the output goes: to this process's own at once, or into the result. */
   output: "inherit" | "collect"
-  /** In network, mount, process and host-name namespaces of its own, with an empty /run; wants root. */
+  /** In network, mount, process and host-name namespaces of its own, with an empty /run; requires root. */
   isolated: boolean
 }
 
@@ -64,7 +64,7 @@ export function addTally(into: Tally, more: Tally): void {
   into.failures.push(...more.failures)
 }
 
-/** The contract's last line. */
+/** The last line of a test run: the numbers of passed, failed and skipped tests. */
 export function totalsLine(tally: Tally): string {
   return `${tally.passed} passed, ${tally.failed} failed, ${tally.skipped} skipped`
 }
@@ -76,18 +76,18 @@ export async function runTestProcess(options: TestProcess): Promise<TestRun> {
   const report = join(scratch, "report.xml")
   mkdirSync(temporary)
   const { ending, ...rest } = await spawnTests(options, temporary, report)
-  const tally = tallyOf(options.files, readIfThere(report), ending)
+  const tally = tallyOf(options.files, readIfExists(report), ending)
   const mounts = "/proc/self/mountinfo"
-  if ([mounts, `${temporary}.mounts`].some((file) => readIfThere(file).includes(` ${temporary}/`))) {
+  if ([mounts, `${temporary}.mounts`].some((file) => readIfExists(file).includes(` ${temporary}/`))) {
     tally.failed += 1
     tally.failures.push(`${options.files.join(" ")}: left a mount below ${temporary}`)
   }
   // Nothing is removed through a mount that a test left inside: it leads out of the directory.
-  if (!readIfThere(mounts).includes(` ${temporary}/`)) rmSync(scratch, { recursive: true, force: true })
+  if (!readIfExists(mounts).includes(` ${temporary}/`)) rmSync(scratch, { recursive: true, force: true })
   return { ...tally, ...rest }
 }
 
-function readIfThere(file: string): string {
+function readIfExists(file: string): string {
   return existsSync(file) ? readFileSync(file, "utf8") : ""
 }
 
@@ -118,7 +118,8 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
         PATH: [process.env.PATH, "/usr/local/sbin", "/usr/sbin", "/sbin"].join(delimiter),
       },
       stdin: "ignore",
-      // A file keeps the order of both, and no process left behind holds it open against this one.
+      // A file keeps stdout and stderr in order, and unlike a pipe it cannot block this process when a leftover child
+      // holds it open.
       stdout: descriptor ?? "inherit",
       stderr: descriptor ?? "inherit",
     },
@@ -133,7 +134,7 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
   if (descriptor !== null) closeSync(descriptor)
   return {
     ending: late ? `took longer than ${options.processTimeoutMs / 1000} s and was killed` : endingOf(child),
-    output: readIfThere(log),
+    output: readIfExists(log),
     processorSeconds: Number(child.resourceUsage()?.cpuTime.total ?? 0) / 1e6,
   }
 }
@@ -144,8 +145,8 @@ function endingOf({ signalCode, exitCode }: Bun.Subprocess): string | null {
 }
 
 /**
- * Counts what the JUnit `report` says of `files`. `ending` is null for a process that ended well; a bad end that
- * the report does not explain is a failure of its own.
+ * Counts the results for `files` in the JUnit `report`. `ending` is null if the process exited with 0; an abnormal exit
+ * that the report does not explain counts as a failure.
  */
 export function tallyOf(files: string[], report: string, ending: string | null): Tally {
   const totals = /<testsuites [^>]*>/.exec(report)?.[0] ?? ""

@@ -40,9 +40,9 @@ export class BlockingQueries {
   constructor(options: { nodes: readonly HttpNode[]; random: SeededRandom }) {
     this.#nodes = options.nodes
     this.#random = options.random.fork("watchers")
-    const staying = options.nodes.map((node) => this.#watch(`watcher at ${node.name}`, () => node))
+    const pinnedWatchers = options.nodes.map((node) => this.#watch(`watcher at ${node.name}`, () => node))
     const roaming = this.#watch("roaming watcher", () => this.#random.pick(this.#nodes))
-    this.#running = [this.#write(), ...staying, roaming]
+    this.#running = [this.#write(), ...pinnedWatchers, roaming]
   }
 
   /** To be called when the cluster has recovered. */
@@ -99,26 +99,26 @@ export class BlockingQueries {
       })
     if (answer === null || (answer.status !== 200 && answer.status !== 404)) return false
     const index = Number(answer.headers.get("x-consul-index"))
-    const complain = (why: string) => this.violations.push(`${name}, answered by ${node.source}: ${why}`)
-    if (!(index > 0)) complain(`invalid index: ${answer.headers.get("x-consul-index")}`)
-    if (index < view.index) complain(`the index went back from ${view.index} to ${index}`)
+    const reportViolation = (why: string) => this.violations.push(`${name}, answered by ${node.source}: ${why}`)
+    if (!(index > 0)) reportViolation(`invalid index: ${answer.headers.get("x-consul-index")}`)
+    if (index < view.index) reportViolation(`the index went back from ${view.index} to ${index}`)
     if (index > view.index) this.answers++
     view.index = index
     const rows = answer.status === 200 ? (JSON.parse(answer.body) as Row[]) : []
-    for (const row of rows) this.#take(row, view, complain)
+    for (const row of rows) this.#take(row, view, reportViolation)
     const first = rows.find((row) => row.Key === `${FOLDER}1`)
     if (first !== undefined) this.#seen.set(name, Buffer.from(first.Value, "base64").toString())
     return true
   }
 
-  #take({ Key, Value, ModifyIndex }: Row, view: View, complain: (why: string) => void): void {
+  #take({ Key, Value, ModifyIndex }: Row, view: View, reportViolation: (why: string) => void): void {
     const before = view.revisions.get(Key) ?? 0
-    if (ModifyIndex < before) complain(`${Key} went back from revision ${before} to ${ModifyIndex}`)
+    if (ModifyIndex < before) reportViolation(`${Key} went back from revision ${before} to ${ModifyIndex}`)
     view.revisions.set(Key, ModifyIndex)
-    const place = `${Key} ${ModifyIndex}`
-    const known = this.#valueAt.get(place)
-    if (known !== undefined && known !== Value) complain(`${Key} has two values at revision ${ModifyIndex}`)
-    this.#valueAt.set(place, Value)
+    const version = `${Key} ${ModifyIndex}`
+    const known = this.#valueAt.get(version)
+    if (known !== undefined && known !== Value) reportViolation(`${Key} has two values at revision ${ModifyIndex}`)
+    this.#valueAt.set(version, Value)
   }
 }
 

@@ -49,8 +49,13 @@ export class EtcdCluster implements ClusterUnderTest {
     const initial = machines.nodes.map(({ name, address }) => `${name}=http://${address}:${PEER_PORT}`).join(",")
     this.members = machines.nodes.map(({ machine, name, address }) => {
       const data = join(machines.scratch, name, "etcd")
-      const place = { namespace: `/proc/${machine.pid}/ns/net`, port: CLIENT_PORT }
-      return new EtcdMember({ machine, address, place, command: etcdCommand({ name, address, data, initial }) })
+      const httpAddress = { namespace: `/proc/${machine.pid}/ns/net`, port: CLIENT_PORT }
+      return new EtcdMember({
+        machine,
+        address,
+        place: httpAddress,
+        command: etcdCommand({ name, address, data, initial }),
+      })
     })
   }
 

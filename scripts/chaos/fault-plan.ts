@@ -46,7 +46,7 @@ const WEIGHTS: Record<FaultKind, number> = {
   flood: 1,
 }
 /** Never together with a second fault: these need a majority, or affect all members. */
-const ALONE: ReadonlySet<FaultKind> = new Set(["kill-all", "replace", "flood"])
+const EXCLUSIVE_FAULTS: ReadonlySet<FaultKind> = new Set(["kill-all", "replace", "flood"])
 const SECOND_SHARE = 0.25
 /** Longer than an election timeout (300 to 600 ms). */
 const HOLD_MIN_MS = 800
@@ -86,9 +86,9 @@ function planSecond(
   weights: Partial<Record<FaultKind, number>>,
   members: number,
 ): Fault[] {
-  if (ALONE.has(first.kind) || random.next() > SECOND_SHARE) return []
+  if (EXCLUSIVE_FAULTS.has(first.kind) || random.next() > SECOND_SHARE) return []
   const kind = random.weighted(weights)
-  return ALONE.has(kind) ? [] : [planFault(random, kind, members)]
+  return EXCLUSIVE_FAULTS.has(kind) ? [] : [planFault(random, kind, members)]
 }
 
 function planFault(random: SeededRandom, kind: FaultKind, members: number): Fault {

@@ -47,8 +47,8 @@ export async function compareMembers(cluster: ClusterUnderTest): Promise<string[
 function difference(one: string, other: string): string {
   const [ours, theirs] = [one.split("\n"), other.split("\n")]
   const at = ours.findIndex((line, index) => line !== theirs[index])
-  const place = at < 0 ? ours.length : at
-  return `line ${place + 1}: ${ours[place] ?? "(nothing)"}\n  ${theirs[place] ?? "(nothing)"}`
+  const lineIndex = at < 0 ? ours.length : at
+  return `line ${lineIndex + 1}: ${ours[lineIndex] ?? "(nothing)"}\n  ${theirs[lineIndex] ?? "(nothing)"}`
 }
 
 function shortened(violations: string[]): string[] {

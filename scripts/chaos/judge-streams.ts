@@ -9,18 +9,18 @@ export interface FollowedBatch {
 }
 
 /**
- * `made`: networks whose creation was acknowledged; `final`: those that exist at the end. A snapshot within a stream is
+ * `created`: networks whose creation was acknowledged; `final`: those that exist at the end. A snapshot within a stream is
  * allowed, as the history of a server is bounded. It must not regress, and replaces the changes before it.
  */
 export function judgeStreams(
   followers: readonly (readonly FollowedBatch[])[],
-  made: readonly string[],
+  created: readonly string[],
   final: readonly string[],
 ): string[] {
   const known = new Map<number, string>()
   const violations = followers.flatMap((batches, number) => {
-    const complain = (why: string) => `follower ${number + 1}: ${why}`
-    return [...order(batches), ...agreement(batches, known), ...completeness(batches, made, final)].map(complain)
+    const violation = (why: string) => `follower ${number + 1}: ${why}`
+    return [...order(batches), ...agreement(batches, known), ...completeness(batches, created, final)].map(violation)
   })
   return [...violations, ...gaps(followers, known)]
 }
@@ -57,7 +57,11 @@ function agreement(batches: readonly FollowedBatch[], known: Map<number, string>
 }
 
 /** Every acknowledged network was received, and the networks left at the end are those of the cluster. */
-function completeness(batches: readonly FollowedBatch[], made: readonly string[], final: readonly string[]): string[] {
+function completeness(
+  batches: readonly FollowedBatch[],
+  created: readonly string[],
+  final: readonly string[],
+): string[] {
   const present = new Set<string>()
   const seen = new Set<string>()
   for (const { snapshot, networks } of batches) {
@@ -70,7 +74,7 @@ function completeness(batches: readonly FollowedBatch[], made: readonly string[]
   }
   const found: string[] = []
   const rebased = batches.slice(1).some(({ snapshot }) => snapshot)
-  const missed = made.filter((id) => !seen.has(id))
+  const missed = created.filter((id) => !seen.has(id))
   if (missed.length > 0 && !rebased) found.push(`${missed.length} created networks were never received: ${missed[0]}`)
   const [ours, theirs] = [[...present].sort().join(" "), [...final].sort().join(" ")]
   if (ours !== theirs) found.push(`at the end it has ${ours}, the cluster ${theirs}`)

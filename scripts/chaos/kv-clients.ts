@@ -14,7 +14,7 @@ import type { HttpNode } from "./cluster-under-test.ts"
 export const REQUEST_TIMEOUT_MS = 5_000
 const CLIENTS_PER_GROUP = 3
 const KEYS_PER_GROUP = 4
-const KEY_LIFE_MS = 5_000
+const KEY_LIFETIME_MS = 5_000
 const PAUSE_MAX_MS = 25
 /** After a failure, so that a stopped node does not get a thousand requests a second. */
 const FAILURE_PAUSE_MS = 50
@@ -36,7 +36,7 @@ export class KvClients {
 
   constructor(options: KvClientsOptions) {
     const started = performance.now()
-    const generation = () => Math.floor((performance.now() - started) / KEY_LIFE_MS)
+    const generation = () => Math.floor((performance.now() - started) / KEY_LIFETIME_MS)
     this.#clients = Array.from({ length: options.count }, (_, number) => new Client(options, number, generation))
     this.#running = this.#clients.map((client) => client.run(() => this.#stopped))
   }

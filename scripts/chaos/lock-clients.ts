@@ -7,7 +7,7 @@ import type { SeededRandom } from "../seeded-random.ts"
 import type { HttpNode } from "./cluster-under-test.ts"
 
 const LOCKS = 2
-const KEY_LIFE_MS = 4_000
+const KEY_LIFETIME_MS = 4_000
 const TURNS_PER_SESSION = 8
 const PAUSE_MAX_MS = 40
 const FAILURE_PAUSE_MS = 60
@@ -69,7 +69,7 @@ export class LockClients {
     random: SeededRandom,
     connections: readonly HttpConnection[],
   ): Promise<void> {
-    const generation = Math.floor((performance.now() - this.#started) / KEY_LIFE_MS)
+    const generation = Math.floor((performance.now() - this.#started) / KEY_LIFETIME_MS)
     const key = `lock/${generation}/${random.whole(1, LOCKS)}`
     const ask = (call: LockCall) => this.#ask(name, call, random.pick(connections))
     const pause = () => Bun.sleep(random.whole(0, PAUSE_MAX_MS))

@@ -71,7 +71,7 @@ async function applyFault(
     }
   }
   const heal = (one: Member) => one.heal()
-  const addresses = (some: readonly Member[]) => some.map((one) => one.address)
+  const addresses = (group: readonly Member[]) => group.map((one) => one.address)
   switch (fault.kind) {
     case "kill":
     case "kill-all": {
@@ -97,8 +97,8 @@ async function applyFault(
       return during([resolve(fault.target)], (one) => one.cut([ALL_ADDRESSES], fault.direction), heal)
     case "split": {
       const ordered = fault.order.map(resolve)
-      const [some, rest] = [ordered.slice(0, fault.size), ordered.slice(fault.size)]
-      return during(some, (one) => one.cut(addresses(rest), "both"), heal)
+      const [group, rest] = [ordered.slice(0, fault.size), ordered.slice(fault.size)]
+      return during(group, (one) => one.cut(addresses(rest), "both"), heal)
     }
     case "transfer":
       await cluster.transfer(resolve(fault.target))

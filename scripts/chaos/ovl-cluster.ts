@@ -36,10 +36,10 @@ export class OvlMember extends MachineMember {
   readonly control: HttpConnection
 
   constructor(node: TestNode) {
-    const place = { namespace: `/proc/${node.machine.pid}/ns/net`, port: HTTP_PORT }
-    super({ machine: node.machine, address: node.address, place, command: [] })
+    const httpAddress = { namespace: `/proc/${node.machine.pid}/ns/net`, port: HTTP_PORT }
+    super({ machine: node.machine, address: node.address, place: httpAddress, command: [] })
     this.node = node
-    this.status = new HttpConnection(place)
+    this.status = new HttpConnection(httpAddress)
     this.control = new HttpConnection({ unix: node.machine.file("/run/ovl/ovl.sock") })
   }
 
@@ -107,9 +107,9 @@ export class OvlCluster implements ClusterUnderTest {
 
   /** Starts a server without data: the first one of the cluster, or a further one. */
   async #startEmpty(member: OvlMember): Promise<void> {
-    const asked = this.members.find((other) => other !== member && other.running)
-    if (asked === undefined) return this.#launch(member, ["serve"])
-    const token = await asked.ovl("token", "create", "--role", "server")
+    const contact = this.members.find((other) => other !== member && other.running)
+    if (contact === undefined) return this.#launch(member, ["serve"])
+    const token = await contact.ovl("token", "create", "--role", "server")
     return this.#launch(member, ["join", this.#servers(member), "--server", "--token", token])
   }
 
@@ -140,13 +140,13 @@ export class OvlCluster implements ClusterUnderTest {
       answers.filter((answer) => typeof answer === "string" && answer !== ""),
       String,
     )
-    const [most] = [...votes].sort((a, b) => b[1].length - a[1].length)
-    return this.members.find((member) => `${member.address}:${PEER_PORT}` === most?.[0]) ?? null
+    const [winner] = [...votes].sort((a, b) => b[1].length - a[1].length)
+    return this.members.find((member) => `${member.address}:${PEER_PORT}` === winner?.[0]) ?? null
   }
 
   async transfer(to: Member): Promise<void> {
-    const asked = this.members.find((member) => member.running && member !== to) ?? this.members[0]!
-    await asked.ovl("raft", "transfer", to.name)
+    const contact = this.members.find((member) => member.running && member !== to) ?? this.members[0]!
+    await contact.ovl("raft", "transfer", to.name)
   }
 
   /**
@@ -175,11 +175,11 @@ export class OvlCluster implements ClusterUnderTest {
 
   /** Removes the node from the cluster unless that was done before. */
   async #removeNode(old: OvlMember): Promise<void> {
-    const asked = this.members.find((one) => one !== old && one.running)
-    const rows = await asked?.nodes()
-    if (asked === undefined || rows === undefined) throw new Error("no other member runs")
-    if (rows === null) throw new Error(`${asked.name} does not answer`)
-    if (rows.some((row) => row.name === old.name)) await asked.ovl("node", "rm", old.name)
+    const contact = this.members.find((one) => one !== old && one.running)
+    const rows = await contact?.nodes()
+    if (contact === undefined || rows === undefined) throw new Error("no other member runs")
+    if (rows === null) throw new Error(`${contact.name} does not answer`)
+    if (rows.some((row) => row.name === old.name)) await contact.ovl("node", "rm", old.name)
   }
 
   async settled(): Promise<void> {

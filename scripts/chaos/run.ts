@@ -96,8 +96,8 @@ function summaryOf(
   nemesis: NemesisCounts,
   others: { watchers: BlockingQueries | null; leases: SessionRenewals | null; streams: StreamFollowers | null },
 ): string {
-  const asked = `${counts.ok} operations on ${keys.size + pairs.size} keys answered, ${counts.info} of unknown outcome, ${counts.fail} failed`
-  const beside = [
+  const operationsText = `${counts.ok} operations on ${keys.size + pairs.size} keys answered, ${counts.info} of unknown outcome, ${counts.fail} failed`
+  const details = [
     `${stale.length} stale reads`,
     `${held.length} of locks`,
     `${others.leases?.renewals ?? 0} renewals of sessions`,
@@ -105,5 +105,5 @@ function summaryOf(
     ...(others.streams === null ? [] : [others.streams.summary]),
   ]
   const faults = `${nemesis.rounds} faults (${nemesis.refused} not done), ${nemesis.leaderChanges} changes of leader`
-  return `${asked}; ${beside.join(", ")}; ${faults}`
+  return `${operationsText}; ${details.join(", ")}; ${faults}`
 }

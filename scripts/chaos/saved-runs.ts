@@ -15,16 +15,16 @@ export interface SavedRun {
 
 /** Writes to `seed-N` in `directory` or `dist/chaos`, replacing an earlier run of that seed. Returns the path. */
 export function saveRun(directory: string | null, { seed, result, logs, plan }: SavedRun): string {
-  const place = join(directory ?? DIRECTORY, `seed-${seed}`)
-  mkdirSync(place, { recursive: true })
-  const write = (name: string, text: string) => writeFileSync(join(place, name), text)
+  const runDirectory = join(directory ?? DIRECTORY, `seed-${seed}`)
+  mkdirSync(runDirectory, { recursive: true })
+  const write = (name: string, text: string) => writeFileSync(join(runDirectory, name), text)
   write("history.jsonl", result.recorder.text())
   write("stale.jsonl", lines(result.recorder.stale))
   write("locks.jsonl", lines(result.locks))
   write("plan.txt", `${plan.join("\n")}\n`)
   write("violations.txt", `${result.violations.join("\n")}\n`)
   for (const [name, log] of logs) write(`${name}.log`, log)
-  return place
+  return runDirectory
 }
 
 function lines(rows: readonly object[]): string {

@@ -34,12 +34,12 @@ export class SessionRenewals {
     let session: string | null = null
     let aliveUntil = 0
     while (!this.#stopped) {
-      const asked = performance.now()
+      const sentAt = performance.now()
       const target: string = session === null ? "/v1/session/create" : `/v1/session/renew/${session}`
       const answer = await put(random.pick(connections), target, session === null ? SESSION : "")
       if (answer?.status === 200) {
         session ??= (JSON.parse(answer.body) as { ID: string }).ID
-        aliveUntil = asked + TTL_MS
+        aliveUntil = sentAt + TTL_MS
         this.renewals++
       } else if (answer?.status === 404) {
         const early = aliveUntil - performance.now()

@@ -21,9 +21,9 @@ export class StreamFollowers {
   readonly #cluster: OvlCluster
   readonly #random: SeededRandom
   readonly #followers: Background[] = []
-  readonly #made: string[] = []
+  readonly #created: string[] = []
   #stopped = false
-  #making = Promise.resolve()
+  #creating = Promise.resolve()
 
   constructor(cluster: OvlCluster, random: SeededRandom) {
     this.#cluster = cluster
@@ -32,7 +32,7 @@ export class StreamFollowers {
 
   get summary(): string {
     const batches = this.#followers.reduce((sum, follower) => sum + linesOf(follower).length, 0)
-    return `${this.#made.length} networks created, ${batches} batches received`
+    return `${this.#created.length} networks created, ${batches} batches received`
   }
 
   /** Requires a client node: the followers use its certificate and run on its machine. */
@@ -43,13 +43,13 @@ export class StreamFollowers {
       this.#followers.push(client!.machine.start(words))
     }
     await Promise.all(this.#followers.map((follower) => follower.waitForOutput("revision")))
-    this.#making = this.#make()
+    this.#creating = this.#make()
   }
 
   /** To be called when the cluster has recovered. Returns the violations. */
   async stop(): Promise<string[]> {
     this.#stopped = true
-    await this.#making
+    await this.#creating
     const connection = new HttpConnection(this.#controls()[0]!)
     try {
       let last: HttpResponse | null = null
@@ -63,7 +63,7 @@ export class StreamFollowers {
       const violations = await this.#waitForLast()
       const listed = JSON.parse((await send(connection, "GET", "/api/v1/networks"))!.body) as { id: string }[]
       const ids = listed.map(({ id }) => id)
-      return [...violations, ...judgeStreams(this.#followers.map(linesOf), this.#made, ids)]
+      return [...violations, ...judgeStreams(this.#followers.map(linesOf), this.#created, ids)]
     } finally {
       connection.close()
       for (const follower of this.#followers) follower.signal("SIGKILL")
@@ -71,8 +71,8 @@ export class StreamFollowers {
   }
 
   async #waitForLast(): Promise<string[]> {
-    const have = async () => this.#followers.every((follower) => follower.stdout.includes(LAST_NAME))
-    return (await becomesTrue(have, RECOVERY_TIMEOUT_MS)) ? [] : ["not every follower received the last network"]
+    const allCaughtUp = async () => this.#followers.every((follower) => follower.stdout.includes(LAST_NAME))
+    return (await becomesTrue(allCaughtUp, RECOVERY_TIMEOUT_MS)) ? [] : ["not every follower received the last network"]
   }
 
   #controls() {
@@ -80,12 +80,14 @@ export class StreamFollowers {
   }
 
   async #make(): Promise<void> {
-    const connections = this.#controls().map((place) => new HttpConnection(place))
+    const connections = this.#controls().map((address) => new HttpConnection(address))
     for (let number = 1; !this.#stopped; number++) {
-      const made = await send(this.#random.pick(connections), "POST", "/api/v1/networks", { name: `chaos-${number}` })
-      if (made?.status === 201) {
-        const { id } = JSON.parse(made.body) as { id: string }
-        this.#made.push(id)
+      const created = await send(this.#random.pick(connections), "POST", "/api/v1/networks", {
+        name: `chaos-${number}`,
+      })
+      if (created?.status === 201) {
+        const { id } = JSON.parse(created.body) as { id: string }
+        this.#created.push(id)
         if (this.#random.next() < 0.7) await send(this.#random.pick(connections), "DELETE", `/api/v1/networks/${id}`)
       }
       await Bun.sleep(PAUSE_MS)

@@ -143,8 +143,8 @@ class Search<Call, Answer, State> {
     const state = this.model.step(before.state, call, answer)
     if (state === undefined || (wasFree && this.model.covers(before.state, state))) return null
     if (before.base !== undefined) {
-      const without = this.model.step(before.base, call, answer)
-      if (without !== undefined && this.model.covers(without, state)) return null
+      const fromBase = this.model.step(before.base, call, answer)
+      if (fromBase !== undefined && this.model.covers(fromBase, state)) return null
     }
     const after: Possibility<State> = {
       state,

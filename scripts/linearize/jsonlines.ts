@@ -51,18 +51,18 @@ type Ok = Extract<z.infer<typeof Ending>, { type: "ok" }>
 export function parseJsonLines(text: string): Operation<KvCall, KvAnswer>[] {
   const recorder = new Recorder<KvCall, KvAnswer>()
   const lines = text.split("\n")
-  let began = false
+  let started = false
   for (const [index, line] of lines.entries()) {
     if (line.trim() === "") continue
     const parsed = parseLine(line)
     const number = index + 1
     if (parsed === undefined && index === lines.length - 1) break
     if (parsed === undefined) throw new HistoryError(number, "invalid JSON")
-    if (began) record(recorder, number, parsed)
+    if (started) record(recorder, number, parsed)
     else if (!Header.safeParse(parsed).success) {
       throw new HistoryError(number, 'the first line must be {"history":"kv","version":1}')
     }
-    began = true
+    started = true
   }
   return recorder.history()
 }

@@ -22,7 +22,7 @@ export interface JudgeOptions {
 
 const GAVE_UP = "gave up: the limit of time or states was reached"
 
-/** Text that is no valid history has the verdict "unknown". */
+/** Text that is not a valid history has the verdict "unknown". */
 export function judge(text: string, options: JudgeOptions): Judgement {
   try {
     return text.trimStart().startsWith("{") ? judgeStore(parseJsonLines(text), options) : judgeJepsen(text, options)

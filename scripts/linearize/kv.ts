@@ -29,7 +29,7 @@ export interface KvAnswer {
 export interface KeyState {
   /** Null if the key does not exist. */
   value: string | null
-  /** The revision of the last change is in `low`..`high` and not in `not`. Both are 0 for a missing key. */
+  /** The revision of the last change is in `low`..`high` and not in `exclusions`. Both are 0 for a missing key. */
   low: number
   high: number
   not: readonly number[]
@@ -59,8 +59,8 @@ function narrowed(state: KeyState): KeyState | undefined {
   while (low <= high && state.not.includes(low)) low += 1
   while (low <= high && state.not.includes(high)) high -= 1
   if (low > high) return undefined
-  const not = state.not.filter((revision) => revision > low && revision < high)
-  return { ...state, low, high, not, reached: Math.max(state.reached, low) }
+  const exclusions = state.not.filter((revision) => revision > low && revision < high)
+  return { ...state, low, high, not: exclusions, reached: Math.max(state.reached, low) }
 }
 
 /** The key has this revision. */
@@ -109,10 +109,10 @@ function step(state: KeyState, call: KvCall, answer: KvAnswer | null): KeyState 
 
 /** An answer with a revision below the current lower bound is impossible from now on. */
 function isTooLate(state: KeyState, call: KvCall, answer: KvAnswer | null): boolean {
-  const least = state.value === null ? state.reached + 1 : state.low
-  if (answer === null) return call.op === "get" || (call.op === "cas" && call.expected > 0 && call.expected < least)
+  const lowest = state.value === null ? state.reached + 1 : state.low
+  if (answer === null) return call.op === "get" || (call.op === "cas" && call.expected > 0 && call.expected < lowest)
   if (answer.revision === undefined) return false
-  return answer.revision < (call.op === "get" ? least : state.reached)
+  return answer.revision < (call.op === "get" ? lowest : state.reached)
 }
 
 function covers(state: KeyState, lesser: KeyState): boolean {
@@ -126,18 +126,18 @@ function covers(state: KeyState, lesser: KeyState): boolean {
 }
 
 /** Gives all puts of unknown outcome whose value was never read the same value: the second one then changes nothing. */
-function alike(operations: readonly Operation<KvCall, KvAnswer>[]): KvCall[] {
-  const met = new Map<string, number>()
-  const meet = (value: string | null | undefined) => {
-    if (typeof value === "string") met.set(value, (met.get(value) ?? 0) + 1)
+function mergeUnreadWrites(operations: readonly Operation<KvCall, KvAnswer>[]): KvCall[] {
+  const occurrences = new Map<string, number>()
+  const countValue = (value: string | null | undefined) => {
+    if (typeof value === "string") occurrences.set(value, (occurrences.get(value) ?? 0) + 1)
   }
   for (const { call, answer } of operations) {
-    if ("value" in call) meet(call.value)
-    meet(answer?.value)
+    if ("value" in call) countValue(call.value)
+    countValue(answer?.value)
   }
   let unread: string | null = null
   return operations.map(({ call, answer }) => {
-    if (answer !== null || call.op !== "put" || met.get(call.value) !== 1) return call
+    if (answer !== null || call.op !== "put" || occurrences.get(call.value) !== 1) return call
     unread ??= call.value
     return { ...call, value: unread }
   })
@@ -160,8 +160,8 @@ function answerText(answer: KvAnswer): string {
 function stateText({ value, low, high, not, reached }: KeyState): string {
   if (value === null) return `no such key, the store at ${reached} or later`
   const range = low === high ? `${low}` : high === Number.POSITIVE_INFINITY ? `${low} or later` : `${low} to ${high}`
-  const but = not.length === 0 ? "" : ` but not ${not.join(", ")}`
-  return `${JSON.stringify(value)}, revision ${range}${but}`
+  const exclusionText = not.length === 0 ? "" : ` but not ${not.join(", ")}`
+  return `${JSON.stringify(value)}, revision ${range}${exclusionText}`
 }
 
 export const kvModel: Model<KvCall, KvAnswer, KeyState> = {
@@ -172,7 +172,7 @@ export const kvModel: Model<KvCall, KvAnswer, KeyState> = {
   isBlind: () => false,
   isRead: (call, answer) => call.op === "get" || answer.swapped === false,
   isTooLate,
-  mergeUnreadWrites: alike,
+  mergeUnreadWrites,
   callText,
   answerText,
   stateText,

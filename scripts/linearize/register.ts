@@ -27,7 +27,7 @@ function step(state: Value, call: RegisterCall, answer: RegisterAnswer | null): 
 /** Replaces all values that are never read; values of a history contain no blank. */
 const UNREAD = "not read"
 
-function alike(operations: readonly Operation<RegisterCall, RegisterAnswer>[]): RegisterCall[] {
+function mergeUnreadWrites(operations: readonly Operation<RegisterCall, RegisterAnswer>[]): RegisterCall[] {
   const seen = new Set<Value>()
   for (const { call, answer } of operations) {
     if (answer !== null && "value" in answer) seen.add(answer.value)
@@ -54,7 +54,7 @@ export const registerModel: Model<RegisterCall, RegisterAnswer, Value> = {
   isBlind: (call) => call.op === "write",
   isRead: (call, answer) => call.op === "read" || ("swapped" in answer && !answer.swapped),
   isTooLate: () => false,
-  mergeUnreadWrites: alike,
+  mergeUnreadWrites,
   callText: (call) => {
     if (call.op === "read") return "read"
     return call.op === "write" ? `write ${text(call.value)}` : `cas ${text(call.expected)} to ${text(call.value)}`

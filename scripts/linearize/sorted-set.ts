@@ -16,13 +16,13 @@ export function minus(set: SortedSet, number: number): SortedSet {
   return set.includes(number) ? set.filter((other) => other !== number) : set
 }
 
-export function isSubsetOf(part: SortedSet, whole: SortedSet): boolean {
-  if (part === whole) return true
-  if (part.length > whole.length) return false
+export function isSubsetOf(part: SortedSet, superset: SortedSet): boolean {
+  if (part === superset) return true
+  if (part.length > superset.length) return false
   let at = 0
   for (const wanted of part) {
-    while (at < whole.length && whole[at]! < wanted) at += 1
-    if (whole[at] !== wanted) return false
+    while (at < superset.length && superset[at]! < wanted) at += 1
+    if (superset[at] !== wanted) return false
     at += 1
   }
   return true

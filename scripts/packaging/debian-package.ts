@@ -42,8 +42,8 @@ export function debianPackage(release: Release, directory: string): string {
     staging.setTimes()
     const file = `ovl_${version}_${PLATFORMS[platform].debian}.deb`
     // zstd takes seconds where xz takes minutes, for a tenth more; every system that ovl runs on can read it.
-    const how = ["--root-owner-group", "-Zzstd", "--build", staging.root, join(directory, file)]
-    run("dpkg-deb", how, { SOURCE_DATE_EPOCH: String(epoch) })
+    const flags = ["--root-owner-group", "-Zzstd", "--build", staging.root, join(directory, file)]
+    run("dpkg-deb", flags, { SOURCE_DATE_EPOCH: String(epoch) })
     return file
   } finally {
     staging.remove()

@@ -4,26 +4,26 @@ import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 
 export class Staging {
-  /** Beside the result: /tmp may be small. */
+  /** Next to the output, because /tmp may be small. */
   readonly root: string
   readonly #epoch: number
 
-  constructor(epoch: number, beside = tmpdir()) {
-    this.root = mkdtempSync(join(beside, ".staging-"))
+  constructor(epoch: number, parent = tmpdir()) {
+    this.root = mkdtempSync(join(parent, ".staging-"))
     chmodSync(this.root, 0o755)
     this.#epoch = epoch
   }
 
   write(path: string, content: string | Uint8Array, mode = 0o644): void {
-    const place = this.#place(path)
-    writeFileSync(place, content)
-    chmodSync(place, mode)
+    const fullPath = this.#preparePath(path)
+    writeFileSync(fullPath, content)
+    chmodSync(fullPath, mode)
   }
 
   copyProgram(path: string, from: string): void {
-    const place = this.#place(path)
-    copyFileSync(from, place, constants.COPYFILE_FICLONE)
-    chmodSync(place, 0o755)
+    const fullPath = this.#preparePath(path)
+    copyFileSync(from, fullPath, constants.COPYFILE_FICLONE)
+    chmodSync(fullPath, 0o755)
   }
 
   /** Call it last: writing into a directory changes its time. */
@@ -37,9 +37,9 @@ export class Staging {
     rmSync(this.root, { recursive: true, force: true })
   }
 
-  #place(path: string): string {
-    const place = join(this.root, path)
-    mkdirSync(dirname(place), { recursive: true, mode: 0o755 })
-    return place
+  #preparePath(path: string): string {
+    const fullPath = join(this.root, path)
+    mkdirSync(dirname(fullPath), { recursive: true, mode: 0o755 })
+    return fullPath
   }
 }

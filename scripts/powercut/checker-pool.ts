@@ -83,8 +83,8 @@ async function ask({ process, lines }: Checker, question: CheckerQuestion): Prom
   clearTimeout(watchdog)
   if (!line.done) return JSON.parse(line.value) as CheckerAnswer
   await process.exited
-  const said = (await new Response(process.stderr).text()).trim().split("\n")[0] ?? ""
-  return { died: `${process.signalCode ?? `exit status ${process.exitCode}`} ${said}`.trim() }
+  const stderr = (await new Response(process.stderr).text()).trim().split("\n")[0] ?? ""
+  return { died: `${process.signalCode ?? `exit status ${process.exitCode}`} ${stderr}`.trim() }
 }
 
 async function* linesOf(stream: ReadableStream<Uint8Array>): AsyncGenerator<string, void, void> {

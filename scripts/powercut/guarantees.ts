@@ -34,19 +34,19 @@ export class Guarantees {
   }
 
   take({ kind, member, connection, text }: HttpEvent): void {
-    const place = `${member} ${connection}`
+    const connectionKey = `${member} ${connection}`
     if (kind === "request") {
       const operation = operationOf(text)
-      if (operation === null) return void this.#open.delete(place)
-      this.#open.set(place, operation)
+      if (operation === null) return void this.#open.delete(connectionKey)
+      this.#open.set(connectionKey, operation)
       const bounds = this.#bounds.get(operation.client)!
       bounds.most = Math.max(bounds.most, operation.number)
       this.requested = Math.max(this.requested, operation.number)
       return
     }
-    const operation = this.#open.get(place)
+    const operation = this.#open.get(connectionKey)
     if (operation === undefined) return
-    this.#open.delete(place)
+    this.#open.delete(connectionKey)
     this.answered++
     this.#markDurable(operation)
     for (const seen of this.#history.get(operation.client)!.saw.get(operation.number) ?? []) this.#markDurable(seen)

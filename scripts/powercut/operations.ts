@@ -81,7 +81,7 @@ export class Client {
     return { method: "DELETE", target: `/v1/kv/${key}`, body: "", done }
   }
 
-  /** Several keys at once, one of which goes: half of that must never be seen. */
+  /** A transaction on several keys that deletes one of them; it must never be partly visible. */
   #transaction(): Operation {
     const [gone, ...keys] = this.#random.shuffled(this.#numbered(KEYS, "key")).slice(0, 4)
     const body = this.#value(SMALL_BYTES)
@@ -139,7 +139,7 @@ export class Client {
     return put(`/v1/kv/${key}?release=${session}`, body, () => this.#set(key, body, 0, null))
   }
 
-  /** At another client's key: what anybody has seen must not be lost either. */
+  /** Reads another client's key: a value that any client has seen must be durable too. */
   #read(saw: (value: string) => void): Operation {
     const client = this.#random.whole(1, this.#clients)
     const target = `/v1/kv/${clientFolder(client)}?recurse`

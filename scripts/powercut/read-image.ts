@@ -113,10 +113,10 @@ function entryOf({ reference, last }: Expected, index: number): Entry | undefine
 function departures(log: readonly Entry[], { hardState, applied }: Numbers, outcome: Expected): string[] {
   const decided = Math.max(hardState.commit, applied.index)
   return log.flatMap(({ index, term, data }) => {
-    const there = entryOf(outcome, index)
-    if (there?.term !== term)
-      return there && index <= decided ? [`entry ${index} was decided, and is not what came of it`] : []
-    return Buffer.compare(there.data, data) === 0 ? [] : [`entry ${index} of term ${term} has other data`]
+    const finalEntry = entryOf(outcome, index)
+    if (finalEntry?.term !== term)
+      return finalEntry && index <= decided ? [`entry ${index} was decided, and is not what came of it`] : []
+    return Buffer.compare(finalEntry.data, data) === 0 ? [] : [`entry ${index} of term ${term} has other data`]
   })
 }
 

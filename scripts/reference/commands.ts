@@ -24,12 +24,12 @@ function commandPage(commands: readonly Command[]): string {
   const { path, task } = commands[0]!
   const noun = path.length > 1
   const title = noun ? `# ovl ${path[0]}` : `# ${task}`
-  const about = noun ? `${capital(summaryOf([path[0]!]))}.` : ""
+  const introduction = noun ? `${capital(summaryOf([path[0]!]))}.` : ""
   const list = commands.map(
     (command) => `- [${invocationOf(command)}](#${anchor(invocationOf(command))}) - ${prose(command.summary)}`,
   )
   const rest = `The options of every command are in [configuration](configuration.md#options-of-every-command).`
-  return page(title, prose(about), list.join("\n"), ...commands.map(section), rest)
+  return page(title, prose(introduction), list.join("\n"), ...commands.map(section), rest)
 }
 
 function section(command: Command): string {
@@ -64,12 +64,12 @@ export const OPTION_HEAD = ["Option", "Description", "Variable", "Configuration 
 
 export function optionRow(command: Command | null, name: string, option: Option): string[] {
   const key = configKeyOf(command, name, option)
-  const given = option.commandLineOnly || option.unavailable ? "" : code(variableOf(name))
+  const sources = option.commandLineOnly || option.unavailable ? "" : code(variableOf(name))
   const notes = optionNotes(option)
   return [
     code(optionText(name, option).trim()),
     `${prose(option.description)}${notes.length > 0 ? ` (${prose(notes.join("; "))})` : ""}`,
-    given,
+    sources,
     key === null || option.unavailable ? "" : code(key),
   ]
 }

@@ -32,7 +32,7 @@ const EXAMPLE = [
   "    mtu: 1400",
 ]
 
-/** With `ofCommands`, options whose key stands below a command's name; else those at the top, once each. */
+/** With `ofCommands`, options whose key is nested under a command's name; else those at the top, once each. */
 function rowsOf(ofCommands: boolean): string[][] {
   const rows = new Map<string, string[]>()
   for (const command of COMMANDS) {

@@ -36,6 +36,6 @@ const LONG_LINE = /^[^|\n].{200,}$/gm
 const SENTENCE_END = /([.:;]) (?=[A-Z`"-])/g
 const CLAUSE_END = /(.{100,198},) /g
 
-function breakLines(text: string, place: RegExp): string {
-  return text.replaceAll(LONG_LINE, (line) => line.replaceAll(place, "$1\n"))
+function breakLines(text: string, breakAt: RegExp): string {
+  return text.replaceAll(LONG_LINE, (line) => line.replaceAll(breakAt, "$1\n"))
 }

@@ -25,7 +25,7 @@ export function errorsPage(): string {
   const subjects = CODE_SUBJECTS.map(({ title, codes }) => {
     const rows = Object.entries(codes).map(([each, row]) => [
       code(each),
-      places(row),
+      describeReporting(row),
       `${prose(row.means)} *${prose(row.causes)}* ${prose(row.remedy)}`,
     ])
     return `## ${title}\n\n${table(["Code", "Kind", "Meaning, *usual causes*, remedy"], rows)}`
@@ -40,7 +40,7 @@ export function errorsPage(): string {
   )
 }
 
-function places({ kinds, problem }: CodeRow): string {
+function describeReporting({ kinds, problem }: CodeRow): string {
   const words = kinds.map((kind) => `${name(kind)} (${statusesOf(kind).exit})`)
   if (problem) words.push(`${problem} of status`)
   return words.join(", ")

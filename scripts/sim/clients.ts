@@ -1,7 +1,8 @@
 /**
- * Simulated clients. Each sends one operation at a time to the server that it believes to lead, with a timeout. Every answer
- * is compared with the reference state machine at once: a write is in the committed log, a read shows everything committed
- * before it was sent, and a refused write never happened.
+ * Simulated clients. Each sends one operation at a time to the server that it believes to lead, with a timeout. Every
+ * answer is compared with the reference state machine at once: a write is in the committed log, a read shows everything
+ * committed before it was sent, and a refused write never happened. The invariants I1 to I20 are listed in
+ * docs/simulation.md.
  */
 import type { Entry } from "../../src/store/store.ts"
 import {
@@ -107,8 +108,8 @@ export class Clients {
   }
 
   /** Delivers a request; a paused server takes it when it continues. */
-  private send(server: SimServer, what: string, about: string | number, work: (driver: RaftDriver) => void): void {
-    server.whenRunning(() => server.do(what, about, work))
+  private send(server: SimServer, what: string, detail: string | number, work: (driver: RaftDriver) => void): void {
+    server.whenRunning(() => server.do(what, detail, work))
   }
 
   private begin(client: Client, call: KvCall): Record {

@@ -17,7 +17,7 @@ export interface ClusterView {
   readonly steps: number
   readonly faultsStopped: boolean
   server(id: NodeId): SimServer | undefined
-  /** A running server that is no member yet. */
+  /** A running server that is not a member yet. */
   spare(): SimServer
   /** Removes a server together with its disk. */
   destroy(server: SimServer, why: string): void

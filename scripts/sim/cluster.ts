@@ -83,7 +83,7 @@ export class SimCluster implements ClusterView, ServerHost {
     return this.servers.find((server) => server.id === id)
   }
 
-  /** A running server that is no member yet; starts one if there is none. */
+  /** A running server that is not a member yet; starts one if there is none. */
   spare(): SimServer {
     const { configurations } = this.oracle.committedLog
     const known = ({ id }: SimServer) =>
@@ -116,9 +116,9 @@ export class SimCluster implements ClusterView, ServerHost {
   }
 
   /** Runs one step of a server, then checks the invariants on it. */
-  step(server: SimServer, what: string, about: Message | string | number | null, work: () => void): void {
+  step(server: SimServer, what: string, detail: Message | string | number | null, work: () => void): void {
     this.steps++
-    this.trace.note(this.events.now, this.steps, server.id, what, about)
+    this.trace.note(this.events.now, this.steps, server.id, what, detail)
     work()
     if (this.fatal !== null) throw this.fatal.cause ?? this.fatal
     this.oracle.checkStep(server)

@@ -4,7 +4,7 @@
  */
 
 export const SITUATIONS = [
-  // Of the network.
+  // Network.
   "message lost",
   "message repeated",
   "message filtered by type",
@@ -14,7 +14,7 @@ export const SITUATIONS = [
   "path stalled",
   "partition both ways",
   "partition one-way",
-  // Of processes, clocks and disks.
+  // Processes, clocks and disks.
   "crash",
   "crash during a write",
   "crash lost written entries",
@@ -28,7 +28,7 @@ export const SITUATIONS = [
   "disk full",
   "write refused by a full disk",
   "fail-stop",
-  // Of the core.
+  // Raft core.
   "leader",
   "leader of a single voter",
   "election without a leader",
@@ -42,7 +42,7 @@ export const SITUATIONS = [
   "leadership transferred",
   "read waited for the first commit of a leader",
   "read answered during a leader change",
-  // Of the members.
+  // Membership.
   "learner joined",
   "learner promoted",
   "member removed",
@@ -50,7 +50,7 @@ export const SITUATIONS = [
   "members changed during a partition",
   "member change refused",
   "disk lost, server replaced",
-  // Of clients.
+  // Clients.
   "write acknowledged",
   "write refused",
   "write of unknown outcome was committed",

@@ -17,9 +17,9 @@ function mutant(name: string, file: string, find: string, replace: string): Muta
 
 /** A message that attests a write is sent to others, or handled by this server itself, before the write. */
 function early(name: string, type: string, to: "self" | "others"): Mutant {
-  const mine = to === "self" ? "===" : "!=="
-  const go = to === "self" ? "this.#node.step(m)" : "this.#environment.send([m])"
-  const loop = `    for (const m of ready.messagesAfterAppend) if (m.type === "${type}" && m.to ${mine} this.self) ${go}\n`
+  const comparison = to === "self" ? "===" : "!=="
+  const delivery = to === "self" ? "this.#node.step(m)" : "this.#environment.send([m])"
+  const loop = `    for (const m of ready.messagesAfterAppend) if (m.type === "${type}" && m.to ${comparison} this.self) ${delivery}\n`
   return mutant(name, "store/replicated/driver.ts", SEND_MESSAGES, SEND_MESSAGES + loop)
 }
 

@@ -16,7 +16,7 @@ const FILTERED: readonly MessageType[] = ["MsgApp", "MsgAppResp", "MsgHeartbeat"
 
 interface RecordedMessage {
   readonly message: Message
-  /** Of the sender when it sent the message. */
+  /** The sender's incarnation when it sent the message. */
   readonly incarnation: number
 }
 

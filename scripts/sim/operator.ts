@@ -26,16 +26,16 @@ export class Operator {
     if (leader === undefined) return
     const { voters, learners } = oracle.committedLog.configurations.last
     const gone = [...voters, ...learners].filter((id) => cluster.server(id) === undefined)
-    const lot = random.below(10)
-    if (gone.length > 0 && lot < 5) return this.remove(leader, random.pick(gone))
+    const roll = random.below(10)
+    if (gone.length > 0 && roll < 5) return this.remove(leader, random.pick(gone))
     const ready = [...learners].filter((id) => cluster.server(id) !== undefined)
-    if (ready.length > 0 && lot < 7) return this.propose(leader, "addNode", random.pick(ready))
+    if (ready.length > 0 && roll < 7) return this.propose(leader, "addNode", random.pick(ready))
     const small = voters.size + learners.size < VOTERS_MAX && cluster.servers.length < SERVERS_MAX
-    if (small && lot < 9) return this.propose(leader, "addLearnerNode", cluster.spare().id)
+    if (small && roll < 9) return this.propose(leader, "addLearnerNode", cluster.spare().id)
     if (voters.size + learners.size > 1) this.remove(leader, random.pick([...voters, ...learners]))
   }
 
-  /** Refuses a removal, as the daemon does, where the live voters that stay are no majority. */
+  /** Refuses a removal, as the daemon does, if the remaining live voters would not form a majority. */
   private remove(leader: SimServer, node: NodeId): void {
     const { servers, oracle, situations } = this.cluster
     const voters = [...oracle.committedLog.configurations.last.voters].filter((id) => id !== node)

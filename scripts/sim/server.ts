@@ -32,7 +32,7 @@ export interface ServerHost {
   /** Ends the simulation with this error. */
   fatal: Error | null
   /** Runs one step of the server, then checks it. */
-  step(server: SimServer, what: string, about: Message | string | number | null, work: () => void): void
+  step(server: SimServer, what: string, detail: Message | string | number | null, work: () => void): void
   send(server: SimServer, message: Message): void
   beforeWrite(server: SimServer, batch: WriteBatch): void
   afterWrite(server: SimServer): void
@@ -172,11 +172,11 @@ export class SimServer {
    * One checked step of this server. The driver processes the result at once, or a moment later together with further
    * events: the daemon does both.
    */
-  do(what: string, about: Message | string | number | null, work: (driver: RaftDriver) => void): void {
+  do(what: string, detail: Message | string | number | null, work: (driver: RaftDriver) => void): void {
     const { driver, cluster } = this
     if (driver === null || this.failed) return
     const later = cluster.random.happens(0.2)
-    cluster.step(this, what, about, () => {
+    cluster.step(this, what, detail, () => {
       work(driver)
       if (!later) driver.process()
     })

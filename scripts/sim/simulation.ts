@@ -1,4 +1,7 @@
-/** One simulation: a phase with faults, then one without, in which all members must converge (I19). */
+/**
+ * One simulation: a phase with faults, then one without, in which all members must converge (invariant I19 in
+ * docs/simulation.md).
+ */
 import { TABLE_NAMES } from "../../src/store/tables/tables.ts"
 import { judgeStore } from "../linearize/judge.ts"
 import { SeededRandom } from "../seeded-random.ts"

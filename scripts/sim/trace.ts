@@ -16,8 +16,8 @@ export class Trace {
   private readonly notes: Note[] = []
   private next = 0
 
-  note(at: number, step: number, id: number, what: string, about: Message | string | number | null): void {
-    this.notes[this.next] = { at, step, id, what, about }
+  note(at: number, step: number, id: number, what: string, detail: Message | string | number | null): void {
+    this.notes[this.next] = { at, step, id, what, about: detail }
     this.next = (this.next + 1) % KEPT
   }
 

@@ -161,12 +161,12 @@ export class Cluster {
   stabilize(ids: readonly number[]): void {
     for (let busy = true; busy; ) {
       busy = false
-      for (const [what, has, go] of this.steps()) {
+      for (const [what, hasWork, run] of this.steps()) {
         for (const id of ids) {
-          if (!has(id)) continue
+          if (!hasWork(id)) continue
           busy = true
           this.output.line(`> ${id} ${what}`)
-          go(id)
+          run(id)
         }
       }
     }

@@ -14,15 +14,15 @@ export function confchangeReplay(): (test: Case) => string {
   let lastIndex = 0
   return (test) => {
     const args = new Arguments(test)
-    const newcomer = { lastIndex: lastIndex++, maxInflightMessages: 10, maxInflightBytes: Infinity }
+    const newMemberDefaults = { lastIndex: lastIndex++, maxInflightMessages: 10, maxInflightBytes: Infinity }
     const changes = parseChanges(test.input)
     if (typeof changes === "string") return changes
     if (test.command === "leave-joint" && changes.length > 0) return "this command takes no input"
     const outcome =
       test.command === "simple"
-        ? simple(now, changes, newcomer)
+        ? simple(now, changes, newMemberDefaults)
         : test.command === "enter-joint"
-          ? enterJoint(now, isAutoLeave(args), changes, newcomer)
+          ? enterJoint(now, isAutoLeave(args), changes, newMemberDefaults)
           : leaveJoint(now)
     if (typeof outcome === "string") return outcome
     now = outcome

@@ -48,8 +48,8 @@ const COMMANDS: Record<string, Command> = {
   },
   "propose-conf-change": proposeConfChange,
   "report-unreachable": (cluster, args) => {
-    const [on, about] = pair(args)
-    cluster.server(on).node.reportUnreachable(about)
+    const [on, subject] = pair(args)
+    cluster.server(on).node.reportUnreachable(subject)
   },
 }
 
@@ -88,15 +88,15 @@ function pair(args: Arguments): [number, number] {
   return [a, b]
 }
 
-function each(what: string, go: (cluster: Cluster, id: number) => void): Command {
+function each(what: string, run: (cluster: Cluster, id: number) => void): Command {
   return (cluster, args) => {
     const ids = args.ids()
     for (const id of ids) {
       if (ids.length === 1) {
-        go(cluster, id)
+        run(cluster, id)
       } else {
         cluster.output.line(`> ${id} ${what}`)
-        cluster.output.indented(() => go(cluster, id))
+        cluster.output.indented(() => run(cluster, id))
       }
     }
   }

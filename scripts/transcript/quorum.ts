@@ -54,7 +54,7 @@ function committed(voters: JointVoters, joint: boolean, acked: Acked): string {
         ...overlays(voters.incoming, acked, index),
       ]
   const wrong = alternatives.filter(([, value]) => value !== index)
-  const lines = wrong.map(([how, value]) => `${number(value)} <-- ${how}\n`)
+  const lines = wrong.map(([method, value]) => `${number(value)} <-- ${method}\n`)
   return `${chart(voterIds(voters), acked)}${lines.join("")}${number(index)}\n`
 }
 

@@ -32,10 +32,10 @@ function replayFor(command: string): (test: Case) => string {
 /** The first different line. Log messages are ignored; `ok` stands for no output. */
 export function compare(expected: string, actual: string): string | undefined {
   const want = withoutLog(expected)
-  const have = withoutLog(actual)
-  for (let i = 0; i < Math.max(want.length, have.length); i++) {
-    if (want[i] === have[i]) continue
-    return `expected ${show(want[i])} but got ${show(have[i])}`
+  const actualLines = withoutLog(actual)
+  for (let i = 0; i < Math.max(want.length, actualLines.length); i++) {
+    if (want[i] === actualLines[i]) continue
+    return `expected ${show(want[i])} but got ${show(actualLines[i])}`
   }
   return undefined
 }

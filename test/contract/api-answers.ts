@@ -2,7 +2,7 @@
 import { expect } from "bun:test"
 import type { OvlError } from "../../src/base/errors.ts"
 
-/** `409 network_name_taken`: what a call that must fail failed with. */
+/** The error of a call that must fail, as `409 network_name_taken`. */
 export async function refusal(call: Promise<unknown>): Promise<string> {
   const error = (await call.then(
     () => expect.unreachable("it was not refused"),

@@ -50,12 +50,12 @@ export interface Fixture {
   client: Client
   tokens: { server: string; client: string }
   dir: string
-  /** How many blocking queries wait at this moment, and how many places they take in the store. */
+  /** The number of waiting blocking queries, and of their waiters in the store. */
   readonly waiters: number
   readonly storeWaits: number
   /** Internal errors logged by the application. */
   internalErrors: LogFields[]
-  /** What the audit had to tell: of the node that is asked and, before it, of the server that it passes requests on to. */
+  /** Audit lines: first those of the server that requests are forwarded to, then those of the node under test. */
   audit: { lines: AuditLine[]; atServer: AuditLine[] }
   /** Cuts a client off from its server. */
   losePeers(): Promise<void>
@@ -63,7 +63,7 @@ export interface Fixture {
 }
 
 export interface FixtureOptions {
-  /** A client passes everything of Consul's on to a server, over a connection as between nodes. */
+  /** A client forwards all Consul requests to a server over a peer connection. */
   role?: "server" | "client"
   store?: Store
   consul?: Partial<ConsulSettings>
@@ -101,14 +101,14 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
   const app = client ? createApp(client, { log, consul, audit: auditTo(audit.lines) }) : server
   const socket = join(dir, "ovl.sock")
   const listeners: ApiListener[] = [await listenUnix(app, socket), listenTcp(app, parseHttpAddress("127.0.0.1:0")!)]
-  const made = await Promise.all((["server", "client"] as const).map((role) => node.cluster.createToken({ role })))
+  const created = await Promise.all((["server", "client"] as const).map((role) => node.cluster.createToken({ role })))
   return {
     node,
     store,
     socket,
     url: `http://${listeners[1]!.address}`,
     client: createClient({ socket }),
-    tokens: { server: made[0]!.token, client: made[1]!.token },
+    tokens: { server: created[0]!.token, client: created[1]!.token },
     dir,
     internalErrors,
     audit,
@@ -170,7 +170,7 @@ async function connectPeers(node: LocalNode, server: Application) {
   return { connection, close: () => listener.close() }
 }
 
-/** The same node as one that keeps no store and asks a server. */
+/** The same node in the client role: it has no store and calls a server. */
 function asClient(node: LocalNode, connection: PeerConnection): LocalNode {
   const client: Partial<LocalNode> = {
     store: null,
@@ -193,23 +193,23 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
   const waiting = new Set<() => void>()
   cluster.follow(
     0,
-    // A little late, as over a network: what was written must be waited for.
+    // Delayed, as over a network, so that callers must wait for their writes.
     (batch) =>
       void setTimeout(() => {
         catalog.apply(batch)
-        for (const look of [...waiting]) look()
+        for (const check of [...waiting]) check()
       }, 3),
     () => {},
   )
   const waitFor = (revision: number) =>
     new Promise<void>((resolve) => {
-      const look = () => {
+      const check = () => {
         if (catalog.revision < revision) return
-        waiting.delete(look)
+        waiting.delete(check)
         resolve()
       }
-      waiting.add(look)
-      look()
+      waiting.add(check)
+      check()
     })
   while (!catalog.nodes.has(SELF)) await Bun.sleep(1)
   const workloads = new Map<string, WorkloadView>()
@@ -312,9 +312,9 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
       if (!first) throw new OvlError("workload_not_found", `no workload ${workload}`, { kind: "not_found" })
       const { nodeId, netns, netnsId, origin } = first
       const name = `${workload}.${network.name}`
-      const place = { nodeId, workload, name, netns, netnsId, origin, ifname: "eth1", egress: null }
-      const wish = { ...place, networkId: network.id, ip: null, mac: null }
-      const { endpoints, revision } = await cluster.createEndpoints([wish])
+      const location = { nodeId, workload, name, netns, netnsId, origin, ifname: "eth1", egress: null }
+      const endpointSpec = { ...location, networkId: network.id, ip: null, mac: null }
+      const { endpoints, revision } = await cluster.createEndpoints([endpointSpec])
       await waitFor(revision)
       return endpoints[0]!
     },
@@ -413,7 +413,10 @@ export interface RawAnswer {
   text: string
 }
 
-/** A request written by hand, byte for byte, as no polite client would; the connection is closed after the answer. */
+/**
+ * Sends raw bytes as a request, including ones that an HTTP client would refuse to send. Closes the connection after
+ * the response.
+ */
 export async function rawRequest(url: string, lines: string[], body = ""): Promise<RawAnswer> {
   const { hostname, port } = new URL(url)
   const chunks: Buffer[] = []

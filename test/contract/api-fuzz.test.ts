@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import * as fc from "fast-check"
 import { ROUTES } from "../../src/api/routes/table.ts"
 import { type Fixture, openFixture, rawRequest } from "./api-fixture.ts"
-import { nobodyWaits } from "./api-kv.ts"
+import { untilNoWaiters } from "./api-kv.ts"
 
 const RUNS = { numRuns: 300 }
 const CONSULS_OWN =
@@ -18,7 +18,7 @@ beforeAll(async () => {
 })
 afterAll(async () => {
   expect((await fixture.client.status()).health).toBe("ok")
-  await nobodyWaits(fixture)
+  await untilNoWaiters(fixture)
   await fixture.close()
   expect(fixture.internalErrors).toEqual([])
 })

@@ -2,7 +2,7 @@
 import { set } from "../../src/api/consul/kv/write.ts"
 import { expect, test } from "bun:test"
 import { openFixture, rawRequest } from "./api-fixture.ts"
-import { nobodyWaits, onBothRoles, waitingFor } from "./api-kv.ts"
+import { untilNoWaiters, onBothRoles, waitingFor } from "./api-kv.ts"
 
 onBothRoles("Consul KV, reading", (kv) => {
   test("one key: index in header and body, exact flags", async () => {
@@ -173,7 +173,7 @@ test("a query is removed when its client disconnects", async () => {
   await waitingFor(fixture)
   stop.abort()
   expect(await waiting).toBe("aborted")
-  await nobodyWaits(fixture)
+  await untilNoWaiters(fixture)
   await fixture.close()
 })
 

@@ -54,8 +54,8 @@ export async function waitingFor(fixture: Fixture, count = 1): Promise<void> {
   while (fixture.waiters < count) await Bun.sleep(1)
 }
 
-/** Until none waits any more, neither here nor in the store. */
-export async function nobodyWaits(fixture: Fixture): Promise<void> {
+/** Resolves when no blocking query is waiting, in the API or in the store. */
+export async function untilNoWaiters(fixture: Fixture): Promise<void> {
   while (fixture.waiters > 0) await Bun.sleep(1)
   expect(fixture.storeWaits).toBe(0)
 }

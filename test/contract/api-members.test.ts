@@ -1,7 +1,7 @@
 /** Consul's paths besides keys: members, catalog, health, status, operator. */
 import { expect, test } from "bun:test"
 import { openFixture, SELF } from "./api-fixture.ts"
-import { nobodyWaits, onBothRoles, waitingFor } from "./api-kv.ts"
+import { untilNoWaiters, onBothRoles, waitingFor } from "./api-kv.ts"
 
 onBothRoles("Consul's members", (kv) => {
   const json = async (path: string) => (await kv.ask("GET", path)).json()
@@ -101,7 +101,7 @@ onBothRoles("Consul's members", (kv) => {
     await kv.ask("PUT", "/v1/kv/other", "x")
     await kv.fixture.node.cluster.updateNode({ id: SELF, facts: { version: `0.${Date.now()}.0` } })
     expect((await waiting).status).toBe(200)
-    await nobodyWaits(kv.fixture)
+    await untilNoWaiters(kv.fixture)
   })
 
   test("service registration is refused with an explanation", async () => {

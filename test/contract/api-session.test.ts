@@ -1,7 +1,7 @@
 /** Sessions by Consul's API, and their locks. */
 import { expect, test } from "bun:test"
 import { openFixture } from "./api-fixture.ts"
-import { type Kv, nobodyWaits, onBothRoles, waitingFor } from "./api-kv.ts"
+import { type Kv, untilNoWaiters, onBothRoles, waitingFor } from "./api-kv.ts"
 
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/
 
@@ -147,7 +147,7 @@ onBothRoles("Consul sessions", (kv) => {
     await kv.ask("PUT", `/v1/session/destroy/${id}`)
     expect(await (await one).json()).toEqual([])
     expect(await (await any).text()).toContain(other)
-    await nobodyWaits(kv.fixture)
+    await untilNoWaiters(kv.fixture)
   })
 })
 

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { gunzipSync } from "node:zlib"
 import { EXPLANATION } from "../../src/api/consul/snapshot-archive.ts"
-import { onBothRoles, nobodyWaits, waitingFor } from "./api-kv.ts"
+import { onBothRoles, untilNoWaiters, waitingFor } from "./api-kv.ts"
 
 onBothRoles("Consul's snapshot", (kv) => {
   const token = () => ({ "X-Consul-Token": kv.fixture.tokens.server })
@@ -54,7 +54,7 @@ onBothRoles("Consul's snapshot", (kv) => {
     const answer = await restore(file)
     expect([answer.status, await answer.text()]).toEqual([200, ""])
     expect((await waiting).status).toBe(404)
-    await nobodyWaits(kv.fixture)
+    await untilNoWaiters(kv.fixture)
     expect(await names()).toEqual(before)
     expect(await kv.text("GET", "/v1/kv/kept?raw")).toBe("200 old")
     expect(await kv.text("GET", "/v1/kv/kept")).toContain('"Flags":18446744073709551615,')

@@ -1,7 +1,7 @@
 /** Many blocking queries: each wakes only for its own changes, they share work, and none is leaked. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { type Fixture, openFixture, openRequest } from "./api-fixture.ts"
-import { nobodyWaits, waitingFor } from "./api-kv.ts"
+import { untilNoWaiters, waitingFor } from "./api-kv.ts"
 
 describe.each(["server", "client"] as const)("blocking queries on a %s", (role) => {
   let fixture: Fixture
@@ -24,7 +24,7 @@ describe.each(["server", "client"] as const)("blocking queries on a %s", (role) 
     const answers = await Promise.all((await Promise.all(waiting)).map((answer) => answer.text()))
     expect(new Set(answers).size).toBe(1)
     expect(answers[0]).toContain(`"Value":"${btoa("2")}"`)
-    await nobodyWaits(fixture)
+    await untilNoWaiters(fixture)
   })
 
   test("responses in different formats are not mixed up", async () => {
@@ -38,7 +38,7 @@ describe.each(["server", "client"] as const)("blocking queries on a %s", (role) 
     const woken = await Promise.all([...waiting, ...single].map(async (answer) => (await answer).text()))
     const now = [...queries.map((query) => `kinds/?${query}`), "kinds/a", "kinds/a?raw", "kinds/a?pretty"]
     expect(woken).toEqual(await Promise.all(now.map(async (path) => (await get(path)).text())))
-    await nobodyWaits(fixture)
+    await untilNoWaiters(fixture)
   })
 
   test("a write wakes only the queries for its key or prefix", async () => {
@@ -57,7 +57,7 @@ describe.each(["server", "client"] as const)("blocking queries on a %s", (role) 
     expect(done.sort()).toEqual(["w/?recurse", "w/a?recurse", "w/ab/?keys"])
     for (const key of ["w/a", "w/b", "w/missing", "x/y"]) await put(key, "2")
     await Promise.all(all)
-    await nobodyWaits(fixture)
+    await untilNoWaiters(fixture)
   })
 
   test("an identical write wakes no query", async () => {
@@ -80,7 +80,7 @@ describe.each(["server", "client"] as const)("blocking queries on a %s", (role) 
     expect([answer.status, answer.headers.get("x-consul-index")]).toEqual([200, index])
     const none = await get(`b1none?index=${fixture.store.lastChange("kv/")}&wait=20ms`)
     expect(none.status).toBe(404)
-    await nobodyWaits(fixture)
+    await untilNoWaiters(fixture)
   })
 
   test("consistent confirms the leader before and after the wait", async () => {
@@ -112,7 +112,7 @@ describe.each(["server", "client"] as const)("blocking queries on a %s", (role) 
     await waitingFor(fixture, 3)
     stop.abort()
     expect(await Promise.all(waiting)).toEqual(["gone", "gone", "gone"])
-    await nobodyWaits(fixture)
+    await untilNoWaiters(fixture)
   })
 
   test("a thousand watchers of other keys do not wake", async () => {
@@ -127,7 +127,7 @@ describe.each(["server", "client"] as const)("blocking queries on a %s", (role) 
     expect(await crowd[500]!.answer).toContain("HTTP/1.1 200 OK")
     expect(fixture.waiters).toBe(999)
     for (const one of crowd) one.close()
-    await nobodyWaits(fixture)
+    await untilNoWaiters(fixture)
   })
 })
 
@@ -138,6 +138,6 @@ test("closing the store ends all waiting queries", async () => {
   await waitingFor(fixture)
   await fixture.store.close()
   expect((await waiting).status).toBe(500)
-  await nobodyWaits(fixture)
+  await untilNoWaiters(fixture)
   await fixture.close()
 })

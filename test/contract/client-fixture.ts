@@ -117,7 +117,7 @@ export class ClientFixture {
   readonly store: Store
   readonly cluster: LocalCluster
   readonly clients: TestClient[] = []
-  readonly #doors = new Map<string, PeerListener>()
+  readonly #listeners = new Map<string, PeerListener>()
 
   private constructor(store: Store, cluster: LocalCluster) {
     this.store = store
@@ -146,12 +146,12 @@ export class ClientFixture {
       handler: clusterHandler(this.cluster),
       credentials: { identity: { nodeId: SERVER_ID, name: "s1", role: "server" }, signedBy: "ours", trusts: "ours" },
     })
-    this.#doors.set(address, listener)
+    this.#listeners.set(address, listener)
   }
 
   async shut(address: string): Promise<void> {
-    await this.#doors.get(address)?.close()
-    this.#doors.delete(address)
+    await this.#listeners.get(address)?.close()
+    this.#listeners.delete(address)
   }
 
   async client(name: string, address: string, named: string[] = []): Promise<TestClient> {
@@ -173,7 +173,7 @@ export class ClientFixture {
 
   async close(): Promise<void> {
     for (const client of this.clients) client.stop()
-    for (const listener of this.#doors.values()) await listener.close()
+    for (const listener of this.#listeners.values()) await listener.close()
     this.cluster.close()
     await this.store.close()
     rmSync(this.dir, { recursive: true })

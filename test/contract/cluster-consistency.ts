@@ -64,8 +64,8 @@ function expectNetwork(
       .map((address) => parseIp(address)!)
       .filter((ip) => subnetContains(pool.subnet, ip))
       .map(({ value }) => Number(value - origin))
-    const inside = (place: number) => place >= interval.first && place <= interval.last
-    const freed = [...new Set(kept.freed?.filter((place) => !own.includes(place) && inside(place)))]
+    const inside = (offset: number) => offset >= interval.first && offset <= interval.last
+    const freed = [...new Set(kept.freed?.filter((offset) => !own.includes(offset) && inside(offset)))]
     cursor = withCursor(cursor, pool, { ...kept, taken: own.filter(inside).length, freed })
   }
   expected.set(key, JSON.stringify(cursor))

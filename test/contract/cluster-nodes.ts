@@ -60,11 +60,11 @@ function streamContract(harness: () => Harness): void {
   test("a subscriber that was disconnected resumes at its revision and is confirmed at once", async () => {
     const { cluster } = harness()
     const { revision } = await cluster.createNetwork(networkSpec("red"))
-    const back = follow(cluster, revision)
+    const resumed = follow(cluster, revision)
     await turn()
     const opening = { head: revision, networks: null }
-    expect(back.batches).toEqual([{ revision, snapshot: false, changes: [], opening }])
-    back.close()
+    expect(resumed.batches).toEqual([{ revision, snapshot: false, changes: [], opening }])
+    resumed.close()
     await cluster.createNetwork(networkSpec("green"))
     const later = follow(cluster, revision)
     await turn()
@@ -126,26 +126,26 @@ function membershipContract(harness: () => Harness): void {
 
   test("a heartbeat's answer has the requested probes, and the reports reach the node that requested them (pain 47)", async () => {
     const { cluster, local, clock, node, otherNode } = harness()
-    const wish = { asker: node, round: "0011223344556677" }
+    const probeOrder = { asker: node, round: "0011223344556677" }
     expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], traces: [] })
-    const asked = cluster.probeRound({ ...wish, others: [otherNode], timeoutMs: 5_000 })
-    let wishes = await local.heartbeat({ nodeId: otherNode })
-    for (let n = 0; n < 100 && wishes.probes.length === 0; n++) {
+    const pendingRound = cluster.probeRound({ ...probeOrder, others: [otherNode], timeoutMs: 5_000 })
+    let orders = await local.heartbeat({ nodeId: otherNode })
+    for (let n = 0; n < 100 && orders.probes.length === 0; n++) {
       await turn()
-      wishes = await local.heartbeat({ nodeId: otherNode })
+      orders = await local.heartbeat({ nodeId: otherNode })
     }
-    expect(wishes).toEqual({ probes: [wish], pings: [], captures: [], traces: [] })
-    const report = { ...wish, nodeId: otherNode, small: true, full: false }
+    expect(orders).toEqual({ probes: [probeOrder], pings: [], captures: [], traces: [] })
+    const report = { ...probeOrder, nodeId: otherNode, small: true, full: false }
     await local.reportProbe(report)
-    expect(await asked).toEqual({ reports: [report] })
+    expect(await pendingRound).toEqual({ reports: [report] })
     expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], traces: [] })
 
-    const mine = local.probeRound({ ...wish, asker: otherNode, others: [node], timeoutMs: 5_000 })
-    expect((await cluster.heartbeat({ nodeId: node })).probes).toEqual([{ ...wish, asker: otherNode }])
-    await cluster.reportProbe({ nodeId: node, asker: otherNode, round: wish.round, small: false, full: false })
-    expect((await mine).reports).toHaveLength(1)
+    const ownRound = local.probeRound({ ...probeOrder, asker: otherNode, others: [node], timeoutMs: 5_000 })
+    expect((await cluster.heartbeat({ nodeId: node })).probes).toEqual([{ ...probeOrder, asker: otherNode }])
+    await cluster.reportProbe({ nodeId: node, asker: otherNode, round: probeOrder.round, small: false, full: false })
+    expect((await ownRound).reports).toHaveLength(1)
 
-    const unanswered = cluster.probeRound({ ...wish, others: [otherNode], timeoutMs: 1_000 })
+    const unanswered = cluster.probeRound({ ...probeOrder, others: [otherNode], timeoutMs: 1_000 })
     await turn()
     await clock.pass(1_000)
     expect(await unanswered).toEqual({ reports: [] })
@@ -155,7 +155,12 @@ function membershipContract(harness: () => Harness): void {
     const { cluster, local, clock, node, otherNode } = harness()
     const task = { task: 3, endpointId: "e".repeat(64), to: "10.0.0.3", onLink: true, count: 2, intervalMs: 100 }
     const round = "0011223344556677"
-    const asked = cluster.pingRound({ asker: node, round, tasks: [{ ...task, nodeId: otherNode }], timeoutMs: 5_000 })
+    const pendingRound = cluster.pingRound({
+      asker: node,
+      round,
+      tasks: [{ ...task, nodeId: otherNode }],
+      timeoutMs: 5_000,
+    })
     let { pings } = await local.heartbeat({ nodeId: otherNode })
     for (let n = 0; n < 100 && pings.length === 0; n++) {
       await turn()
@@ -172,7 +177,7 @@ function membershipContract(harness: () => Harness): void {
     await local.reportPing({ ...report, round: "ffffffffffffffff" })
     await cluster.reportPing({ ...report, nodeId: node })
     await local.reportPing(report)
-    expect(await asked).toEqual({ reports: [report] })
+    expect(await pendingRound).toEqual({ reports: [report] })
     expect((await local.heartbeat({ nodeId: otherNode })).pings).toEqual([])
 
     const silent = cluster.pingRound({ asker: node, round, tasks: [{ ...task, nodeId: otherNode }], timeoutMs: 1_000 })
@@ -198,7 +203,12 @@ function membershipContract(harness: () => Harness): void {
 
     const ends = { endpointId: "e", peerId: null, from: "10.0.0.2", to: "10.0.0.3", sends: true }
     const task = { ...ends, port: null, size: 1450, minMs: 0, maxMs: 800 }
-    const asked = cluster.traceRound({ asker: node, round, tasks: [{ nodeId: otherNode, task }], timeoutMs: 5_000 })
+    const pendingRound = cluster.traceRound({
+      asker: node,
+      round,
+      tasks: [{ nodeId: otherNode, task }],
+      timeoutMs: 5_000,
+    })
     let { traces } = await local.heartbeat({ nodeId: otherNode })
     for (let n = 0; n < 100 && traces.length === 0; n++) {
       await turn()
@@ -207,7 +217,7 @@ function membershipContract(harness: () => Harness): void {
     expect(traces).toEqual([{ asker: node, round, tasks: [task] }])
     const report = { nodeId: otherNode, round, parts: [] }
     await local.reportTrace(report)
-    expect(await asked).toEqual({ reports: [report] })
+    expect(await pendingRound).toEqual({ reports: [report] })
   })
 
   test("a node can change its facts, but not take another node's address", async () => {
@@ -263,8 +273,8 @@ function membershipContract(harness: () => Harness): void {
     expect(await outcome(local.heartbeat({ nodeId: node.id }))).toBe(
       "forbidden not_member: node third: its membership has ended",
     )
-    const back = await local.join(request)
-    expect([back.node.name, back.node.id === node.id]).toEqual(["third", false])
+    const rejoined = await local.join(request)
+    expect([rejoined.node.name, rejoined.node.id === node.id]).toEqual(["third", false])
     expect(store.get(`ovl/nodes/${node.id}`)).toBeUndefined()
   })
 

@@ -17,18 +17,18 @@ export function propertiesContract(harness: () => Harness): void {
     const { cluster, local, store, node, otherNode } = harness()
     const ports = [cluster, local, anotherServer(harness())]
     const names = Array.from({ length: 24 }, (_, n) => `net${n % 16}`)
-    const made = await Promise.allSettled(names.map((name, n) => ports[n % 3]!.createNetwork({ name })))
-    const networks = made.flatMap((result) => (result.status === "fulfilled" ? [result.value.network] : []))
+    const results = await Promise.allSettled(names.map((name, n) => ports[n % 3]!.createNetwork({ name })))
+    const networks = results.flatMap((result) => (result.status === "fulfilled" ? [result.value.network] : []))
     expect(networks.length).toBe(16)
     expect(networks.map((network) => network.vni).sort()).toEqual(Array.from({ length: 16 }, (_, n) => 256 + n))
     expect(new Set(networks.map((network) => network.subnets[0]?.subnet)).size).toBe(16)
     const red = networks[0]!
-    const wishes = Array.from({ length: 48 }, (_, n) => {
-      const wish = endpointSpec(red.id, n % 2 ? node : otherNode, `w${n % 40}`)
-      return n % 8 === 0 ? { ...wish, ip: red.subnets[0]!.gateway.replace(/\.1$/, ".9") } : wish
+    const specs = Array.from({ length: 48 }, (_, n) => {
+      const spec = endpointSpec(red.id, n % 2 ? node : otherNode, `w${n % 40}`)
+      return n % 8 === 0 ? { ...spec, ip: red.subnets[0]!.gateway.replace(/\.1$/, ".9") } : spec
     })
     const created = await Promise.allSettled(
-      wishes.map((wish, n) => ports[wish.nodeId === node ? n % 3 : (n % 2) + 1]!.createEndpoints([wish])),
+      specs.map((spec, n) => ports[spec.nodeId === node ? n % 3 : (n % 2) + 1]!.createEndpoints([spec])),
     )
     const endpoints = created.flatMap((result) => (result.status === "fulfilled" ? result.value.endpoints : []))
     expect(endpoints.filter((endpoint) => endpoint.ip.endsWith(".9/24")).length).toBe(1)
@@ -44,11 +44,11 @@ export function propertiesContract(harness: () => Harness): void {
     const red = (await cluster.createNetwork(networkSpec("red"))).network.id
     const green = (await cluster.createNetwork(networkSpec("green"))).network.id
     for (let n = 0; n < 5; n++) {
-      const said = await Promise.all([
+      const outcomes = await Promise.all([
         outcome(cluster.createEndpoints([endpointSpec(red, node, `web${n}`)])),
         outcome(other.createEndpoints([endpointSpec(green, node, `web${n}`)])),
       ])
-      expect(said.map((words) => words.split(":")[0]).sort()).toEqual(["conflict name_taken", "ok"])
+      expect(outcomes.map((words) => words.split(":")[0]).sort()).toEqual(["conflict name_taken", "ok"])
     }
   })
 

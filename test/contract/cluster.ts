@@ -82,9 +82,9 @@ function networksContract(harness: () => Harness): void {
       "too many": { name: "a", subnets: Array.from({ length: 9 }, (_, n) => ({ subnet: `10.${n}.0.0/24` })) },
       labels: networkSpec("a", "10.0.0.0/8", { labels: { a: "x".repeat(2000) } }),
     }
-    const said: Record<string, string> = {}
-    for (const [what, spec] of Object.entries(attempts)) said[what] = await outcome(cluster.createNetwork(spec))
-    expect(said).toEqual({
+    const outcomes: Record<string, string> = {}
+    for (const [what, spec] of Object.entries(attempts)) outcomes[what] = await outcome(cluster.createNetwork(spec))
+    expect(outcomes).toEqual({
       malformed: 'usage name_invalid: network name "-x": malformed',
       taken: "conflict network_name_taken: network rED: the name is taken",
       "host bits": "usage subnet_invalid: subnet 10.65.10.5/24: host bits are set",
@@ -131,8 +131,8 @@ function networksContract(harness: () => Harness): void {
   test("a default subnet overlaps no network, VTEP or egress bridge", async () => {
     const { cluster, node } = harness()
     await cluster.updateNode({ id: node, facts: { egressSubnet: "10.0.2.0/24" } })
-    const subnet = async (name: string, asked?: string) =>
-      (await cluster.createNetwork(asked ? networkSpec(name, asked) : { name })).network.subnets[0]?.subnet
+    const subnet = async (name: string, requested?: string) =>
+      (await cluster.createNetwork(requested ? networkSpec(name, requested) : { name })).network.subnets[0]?.subnet
     expect(await subnet("a")).toBe("10.0.1.0/24")
     expect(await subnet("b", "10.0.3.0/25")).toBe("10.0.3.0/25")
     expect(await subnet("c")).toBe("10.0.4.0/24")
@@ -152,9 +152,9 @@ function networksContract(harness: () => Harness): void {
 
   test("a freed VNI is not reused at once", async () => {
     const { cluster } = harness()
-    const vni = async (name: string, asked?: number) => (await create(name, asked)).vni
-    const create = async (name: string, asked?: number) =>
-      (await cluster.createNetwork(networkSpec(name, "10.65.10.0/24", { vni: asked }))).network
+    const vni = async (name: string, requested?: number) => (await create(name, requested)).vni
+    const create = async (name: string, requested?: number) =>
+      (await cluster.createNetwork(networkSpec(name, "10.65.10.0/24", { vni: requested }))).network
     const first = await create("a")
     const second = await create("b", 257)
     for (const { id } of [first, second]) await cluster.removeNetwork({ id, force: false })
@@ -165,8 +165,8 @@ function networksContract(harness: () => Harness): void {
 
   test("a VNI that another program uses on a member is only given on request", async () => {
     const { cluster, node, local, otherNode } = harness()
-    const vni = async (name: string, asked?: number) =>
-      (await cluster.createNetwork(networkSpec(name, "10.65.10.0/24", { vni: asked }))).network.vni
+    const vni = async (name: string, requested?: number) =>
+      (await cluster.createNetwork(networkSpec(name, "10.65.10.0/24", { vni: requested }))).network.vni
     await cluster.updateNode({ id: node, facts: { usedVnis: [256, 258] } })
     await local.updateNode({ id: otherNode, facts: { usedVnis: [257] } })
     expect([await vni("a"), await vni("b"), await vni("c", 256)]).toEqual([259, 260, 256])

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test"
 import { type Fixture, openFixture } from "./api-fixture.ts"
-import { nobodyWaits, waitingFor } from "./api-kv.ts"
+import { untilNoWaiters, waitingFor } from "./api-kv.ts"
 
 // What Consul answers with `false`, this client gives as undefined.
 
@@ -183,7 +183,7 @@ describe.each(["server", "client"] as const)("the consul client on a %s", (role)
     await change(() => consul.kv.set("watched", "2"))
     await change(() => consul.kv.del("watched"))
     watch.end()
-    await nobodyWaits(fixture)
+    await untilNoWaiters(fixture)
     expect(seen).toEqual([undefined, "1", "2", undefined])
     expect(errors).toEqual([])
   })

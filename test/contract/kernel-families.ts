@@ -18,11 +18,11 @@ const BOTH = [
   { subnet: "fd00:65:10::/64", gateway: "fd00:65:10::1" },
 ]
 
-function dual(given: Partial<NetworkRecord>, vteps = ["192.168.1.51", "192.168.1.52", "192.168.1.53"]): Catalog {
+function dual(overrides: Partial<NetworkRecord>, vteps = ["192.168.1.51", "192.168.1.52", "192.168.1.53"]): Catalog {
   const [one = "", two = "", three = ""] = vteps
   return catalogOf({
     nodes: [nodeRecord(NODE_1, one), nodeRecord(NODE_2, two), nodeRecord(NODE_3, three)],
-    networks: [networkRecord(RED, 256, { subnets: BOTH, ...given })],
+    networks: [networkRecord(RED, 256, { subnets: BOTH, ...overrides })],
     endpoints: [
       endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { ip6: "fd00:65:10::2/64" }),
       endpointRecord(2, RED, NODE_2, "10.65.10.3/24", { ip6: "fd00:65:10::3/64" }),
@@ -31,7 +31,7 @@ function dual(given: Partial<NetworkRecord>, vteps = ["192.168.1.51", "192.168.1
   })
 }
 
-/** An underlay of IPv6, and nothing else inside either. */
+/** An IPv6-only network on an IPv6 underlay. */
 function onlyIpv6(): Catalog {
   const subnet = [{ subnet: "fd00:65:10::/64", gateway: "fd00:65:10::1" }]
   return catalogOf({
@@ -61,7 +61,7 @@ export function familiesContract(kernelOf: () => Kernel): void {
       ...(seen?.neighbours ?? []).map(({ ip, mac }) => `${ip} ${mac}`),
     ].sort()
   }
-  /** Made, seen to be as wanted, damaged and repaired by difference. */
+  /** Creates the state, verifies it, damages it, and checks the repair. */
   const repairs = (catalog: Catalog, damage: Operation) => {
     const state = wanted(catalog)
     kernelOf().apply(planNetwork(state, null), "all-or-nothing")
@@ -173,8 +173,8 @@ export function familiesContract(kernelOf: () => Kernel): void {
     test("a user's route to such a subnet stays and takes precedence", () => {
       const state = wanted(catalog)
       reconcile(state)
-      const theirs = route("route-replace", "10.65.11.0/24", "10.65.10.9")
-      kernelOf().apply([route("route-del", "10.65.11.0/24"), theirs], "best-effort")
+      const foreignRoute = route("route-replace", "10.65.11.0/24", "10.65.10.9")
+      kernelOf().apply([route("route-del", "10.65.11.0/24"), foreignRoute], "best-effort")
       reconcile(state)
       expect(
         kernelOf()

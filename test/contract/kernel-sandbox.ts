@@ -30,8 +30,8 @@ export function inKernelSandbox(file: string, body: () => void): void {
       stdout: "pipe",
       stderr: "pipe",
     })
-    const said = child.stdout.toString() + child.stderr.toString()
-    if (child.exitCode !== 0) throw new Error(said)
-    process.stderr.write(said)
+    const output = child.stdout.toString() + child.stderr.toString()
+    if (child.exitCode !== 0) throw new Error(output)
+    process.stderr.write(output)
   }, 120_000)
 }

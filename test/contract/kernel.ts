@@ -33,11 +33,11 @@ export interface KernelHarness {
   removeWorkload(path: string): void
   /** Makes a vxlan device in the host's namespace that is not ours. */
   addForeignVxlan(name: string, vni: number): void
-  /** Somebody else carries this out. */
+  /** Applies an operation as another program would. */
   disturb(operation: Operation): void
-  /** Somebody else takes ovl's rules away. */
+  /** Removes ovl's rules as another program would. */
   flushRules(): void
-  /** Everything there is, ours or not, as a text that is equal when the state is. */
+  /** All kernel state, including that of other programs, as comparable text. */
   snapshot(): string
   close(): void
 }
@@ -192,9 +192,9 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
     test("observePort returns the same as observeNetwork", () => {
       reconcile()
       const one = () => kernel.observePort(HIDDEN, "br0", "veth2", "02:42:0a:41:0a:02")
-      const among = () => kernel.observeNetwork(HIDDEN)?.ports.find(({ name }) => name === "veth2")
-      const whole = among()
-      expect(one()).toEqual(whole!)
+      const portInNetwork = () => kernel.observeNetwork(HIDDEN)?.ports.find(({ name }) => name === "veth2")
+      const fromNetwork = portInNetwork()
+      expect(one()).toEqual(fromNetwork!)
       kernel.apply(
         [
           { op: "port-set", ns: HIDDEN, name: "veth2", learning: true, flood: true, isolated: true },
@@ -203,8 +203,8 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         ],
         "best-effort",
       )
-      expect(one()).toEqual(among()!)
-      expect(one()).not.toEqual(whole!)
+      expect(one()).toEqual(portInNetwork()!)
+      expect(one()).not.toEqual(fromNetwork!)
       expect(kernel.observePort(HIDDEN, "br0", "veth9", "02:42:0a:41:0a:09")).toBeNull()
       expect(kernel.observePort("/run/netns/none", "br0", "veth2", "02:42:0a:41:0a:02")).toBeNull()
     })
@@ -447,7 +447,7 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
 
     describe("the watch", () => {
       const W1 = "/run/netns/w1"
-      const nothing = { byOthers: [], byUs: [], rules: null, eventsLost: false }
+      const noChanges = { byOthers: [], byUs: [], rules: null, eventsLost: false }
       const plain = ({ byOthers, byUs, ...rest }: KernelChanges) => ({
         byOthers: [...byOthers].sort(),
         byUs: [...byUs].sort(),
@@ -464,7 +464,7 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         kernel.observeEgress()
         const watch = kernel.watch()
         watch.follow(new Set([HIDDEN, W1]))
-        // Some things the kernel says a moment later, such as that there is a carrier.
+        // The kernel reports some changes, such as the carrier, a moment later.
         for (let quiet = 0; quiet < 3; quiet++) {
           if (watch.read().byOthers.size > 0) quiet = 0
           Bun.sleepSync(20)
@@ -473,11 +473,11 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         return watch
       }
 
-      /** A kernel goes on by itself for a while after links were made: carriers come up, addresses become usable. */
+      /** Waits for the kernel to settle after links were created: carriers come up, addresses become usable. */
       const quiet = async (watch: KernelWatch, silentReads = 5) => {
         for (let tries = 0, silent = 0; tries < 100 && silent < silentReads; tries++) {
           await Bun.sleep(50)
-          silent = Bun.deepEquals(plain(watch.read()), nothing) ? silent + 1 : 0
+          silent = Bun.deepEquals(plain(watch.read()), noChanges) ? silent + 1 : 0
         }
       }
 
@@ -487,7 +487,11 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         await quiet(watch, 30)
         expect(pending()).toBe("")
         expect(kernel.inventory().namespaces).toEqual([HIDDEN])
-        expect([plain(watch.read()), plain(watch.poll()), plain(watch.read())]).toEqual([nothing, nothing, nothing])
+        expect([plain(watch.read()), plain(watch.poll()), plain(watch.read())]).toEqual([
+          noChanges,
+          noChanges,
+          noChanges,
+        ])
       })
 
       const W1_END: Operation = { op: "addr-del", ns: W1, name: "eth0", address: "10.65.10.2/24" }
@@ -543,8 +547,8 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
           changes: [{ type: "endpoint", id: endpoint.id, value: endpoint }],
         })
         reconcile()
-        // Of a new port the bridges' namespaces say nothing: it is looked at by way of its workload.
-        expect(plain(watch.read())).toEqual(nothing)
+        // A new port is not reported for the bridge's namespace; it is checked through its workload.
+        expect(plain(watch.read())).toEqual(noChanges)
         const peer = { ips: ["10.65.10.9"], mac: "02:42:0a:41:0a:09", vtep: "192.168.1.52", pinned: false }
         kernel.apply(changePeer(HIDDEN, null, peer), "best-effort")
         const seen = plain(watch.read())
@@ -574,7 +578,7 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         const watch = begin()
         watch.follow(new Set([HIDDEN]))
         harness.disturb(W1_END)
-        expect(plain(watch.read())).toEqual(nothing)
+        expect(plain(watch.read())).toEqual(noChanges)
         watch.follow(new Set([HIDDEN, W1]))
         harness.disturb({ op: "addr-add", ns: W1, name: "eth0", address: "10.65.10.2/24" })
         expect(plain(watch.read()).byOthers).toEqual([W1])
@@ -603,7 +607,7 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         watch.close()
         watch.close()
         harness.disturb(W1_END)
-        expect(plain(watch.read())).toEqual(nothing)
+        expect(plain(watch.read())).toEqual(noChanges)
       })
     })
 

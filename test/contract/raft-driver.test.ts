@@ -5,7 +5,7 @@ import { MemoryStorage } from "../../src/raft/log/memory-storage.ts"
 import { message } from "../../src/raft/message.ts"
 import { RaftNode } from "../../src/raft/node.ts"
 import { NO_DATA } from "../../src/raft/types.ts"
-import { Alone, confState, entriesOf, freshStorage, Network, type Options, PLAIN } from "./raft-network.ts"
+import { SingleServer, confState, entriesOf, freshStorage, Network, type Options, PLAIN } from "./raft-network.ts"
 
 function node(storage: MemoryStorage, options: Options = {}): RaftNode {
   return new RaftNode(raftConfig({ id: 1, storage, random: () => 0 }, { ...PLAIN, ...options }))
@@ -20,14 +20,14 @@ describe("messages from outside", () => {
     "MsgSnapStatus",
     "MsgStorageAppendResp",
   ] as const)("that only this server may tell itself are refused: %s", (type) => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
     const before = leader.text()
     expect(leader.node.step(message(type, 1, { from: 2 }))).toBe("localMessage")
     expect(leader.text()).toBe(before)
   })
 
   test("that are responses are refused from non-members", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
     for (const type of ["MsgAppResp", "MsgVoteResp", "MsgHeartbeatResp", "MsgPreVoteResp"] as const) {
       expect(leader.node.step(message(type, 1, { from: 9, term: 99 }))).toBe("unknownPeer")
     }
@@ -35,13 +35,13 @@ describe("messages from outside", () => {
   })
 
   test("may be duplicated, delayed and reordered", () => {
-    const follower = new Alone(1, [1, 2, 3])
+    const follower = new SingleServer(1, [1, 2, 3])
     const [a, b, c] = entriesOf(1, 1, 1)
-    follower.hear("MsgApp", 2, 1, { index: 1, logTerm: 1, entries: [b!], commit: 2 })
-    follower.hear("MsgApp", 2, 1, { entries: [a!], commit: 0 })
-    follower.hear("MsgApp", 2, 1, { index: 1, logTerm: 1, entries: [b!, c!], commit: 2 })
-    follower.hear("MsgApp", 2, 1, { index: 1, logTerm: 1, entries: [b!], commit: 1 })
-    follower.hear("MsgApp", 2, 1, { entries: [a!], commit: 0 })
+    follower.receive("MsgApp", 2, 1, { index: 1, logTerm: 1, entries: [b!], commit: 2 })
+    follower.receive("MsgApp", 2, 1, { entries: [a!], commit: 0 })
+    follower.receive("MsgApp", 2, 1, { index: 1, logTerm: 1, entries: [b!, c!], commit: 2 })
+    follower.receive("MsgApp", 2, 1, { index: 1, logTerm: 1, entries: [b!], commit: 1 })
+    follower.receive("MsgApp", 2, 1, { entries: [a!], commit: 0 })
     expect(follower.text()).toBe("follower term=1 log=1,1,1 commit=2")
   })
 })

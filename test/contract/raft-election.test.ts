@@ -4,7 +4,7 @@ import { raftConfig } from "../../src/raft/config.ts"
 import { message } from "../../src/raft/message.ts"
 import { RaftNode } from "../../src/raft/node.ts"
 import { NO_DATA } from "../../src/raft/types.ts"
-import { Alone, entriesOf, freshStorage, Network, PLAIN, Server, short } from "./raft-network.ts"
+import { SingleServer, entriesOf, freshStorage, Network, PLAIN, Server, short } from "./raft-network.ts"
 
 describe.each([false, true])("with pre-vote %j", (preVote) => {
   test.each([
@@ -64,25 +64,25 @@ describe("a vote", () => {
     const storage = freshStorage([1, 2, 3])
     storage.append(entriesOf(2, 2))
     storage.setHardState({ term: 3, vote, commit: 0 })
-    const voter = new Alone(1, [1, 2, 3], {}, storage)
-    const [answer] = voter.hear("MsgVote", 2, 3, { index, logTerm })
+    const voter = new SingleServer(1, [1, 2, 3], {}, storage)
+    const [answer] = voter.receive("MsgVote", 2, 3, { index, logTerm })
     expect(answer).toMatchObject({ type: "MsgVoteResp", to: 2, term: 3, reject: !granted })
     expect(voter.storage.initialState().hardState?.vote).toBe(granted ? 2 : vote)
   })
 
   test("is given once in a term, also over a restart", () => {
-    const voter = new Alone(1, [1, 2, 3])
-    expect(voter.hear("MsgVote", 2, 5)[0]!.reject).toBe(false)
+    const voter = new SingleServer(1, [1, 2, 3])
+    expect(voter.receive("MsgVote", 2, 5)[0]!.reject).toBe(false)
     voter.restart()
-    expect(voter.hear("MsgVote", 3, 5)[0]!.reject).toBe(true)
-    expect(voter.hear("MsgVote", 2, 5)[0]!.reject).toBe(false)
-    expect(voter.hear("MsgVote", 3, 6)[0]!.reject).toBe(false)
+    expect(voter.receive("MsgVote", 3, 5)[0]!.reject).toBe(true)
+    expect(voter.receive("MsgVote", 2, 5)[0]!.reject).toBe(false)
+    expect(voter.receive("MsgVote", 3, 6)[0]!.reject).toBe(false)
   })
 
   test("is not granted when there is a leader in the term", () => {
-    const voter = new Alone(1, [1, 2, 3])
-    voter.hear("MsgHeartbeat", 2, 4)
-    expect(voter.hear("MsgVote", 3, 4)[0]!.reject).toBe(true)
+    const voter = new SingleServer(1, [1, 2, 3])
+    voter.receive("MsgHeartbeat", 2, 4)
+    expect(voter.receive("MsgVote", 3, 4)[0]!.reject).toBe(true)
   })
 
   test("is sent only after it is durable", () => {
@@ -130,44 +130,44 @@ describe("a vote", () => {
   })
 
   test("is granted by a learner, and counted only from voters", () => {
-    const learner = new Alone(2, [1], {}, freshStorage([1], [2]))
-    expect(learner.hear("MsgVote", 1, 2)[0]).toMatchObject({ type: "MsgVoteResp", reject: false })
-    const leader = new Alone(1, [1, 2, 3], {}, freshStorage([1, 2, 3], [4]))
+    const learner = new SingleServer(2, [1], {}, freshStorage([1], [2]))
+    expect(learner.receive("MsgVote", 1, 2)[0]).toMatchObject({ type: "MsgVoteResp", reject: false })
+    const leader = new SingleServer(1, [1, 2, 3], {}, freshStorage([1, 2, 3], [4]))
     leader.node.campaign()
     leader.work()
-    leader.hear("MsgVoteResp", 4, 1)
+    leader.receive("MsgVoteResp", 4, 1)
     expect(leader.raft.role).toBe("candidate")
   })
 })
 
 describe("a candidate", () => {
   test.each(["MsgApp", "MsgHeartbeat", "MsgSnap"] as const)("follows who won in its term: %s", (type) => {
-    const candidate = new Alone(1, [1, 2, 3])
+    const candidate = new SingleServer(1, [1, 2, 3])
     candidate.node.campaign()
     candidate.work()
-    candidate.hear(type, 2, 1)
+    candidate.receive(type, 2, 1)
     expect(candidate.raft).toMatchObject({ role: "follower", term: 1, lead: 2 })
   })
 
   test("gives up when it can no longer win, and counts each vote once", () => {
-    const candidate = new Alone(1, [1, 2, 3, 4, 5])
+    const candidate = new SingleServer(1, [1, 2, 3, 4, 5])
     candidate.node.campaign()
     candidate.work()
-    candidate.hear("MsgVoteResp", 2, 1)
-    candidate.hear("MsgVoteResp", 2, 1)
-    candidate.hear("MsgVoteResp", 3, 1, { reject: true })
-    candidate.hear("MsgVoteResp", 3, 1)
+    candidate.receive("MsgVoteResp", 2, 1)
+    candidate.receive("MsgVoteResp", 2, 1)
+    candidate.receive("MsgVoteResp", 3, 1, { reject: true })
+    candidate.receive("MsgVoteResp", 3, 1)
     expect(candidate.raft.role).toBe("candidate")
-    candidate.hear("MsgVoteResp", 4, 1, { reject: true })
-    candidate.hear("MsgVoteResp", 5, 1, { reject: true })
+    candidate.receive("MsgVoteResp", 4, 1, { reject: true })
+    candidate.receive("MsgVoteResp", 5, 1, { reject: true })
     expect(candidate.raft).toMatchObject({ role: "follower", term: 1 })
   })
 
   test("must be a voter without a pending snapshot or configuration change", () => {
-    const learner = new Alone(2, [1], {}, freshStorage([1], [2]))
+    const learner = new SingleServer(2, [1], {}, freshStorage([1], [2]))
     learner.node.campaign()
     expect(learner.raft.role).toBe("follower")
-    const outsider = new Alone(9, [1, 2])
+    const outsider = new SingleServer(9, [1, 2])
     for (let i = 0; i < 50; i++) outsider.node.tick()
     expect(outsider.raft.role).toBe("follower")
     const changing = new RaftNode(raftConfig({ id: 1, storage: freshStorage([1, 2]), random: () => 0 }, PLAIN))
@@ -195,19 +195,19 @@ describe("a candidate", () => {
 
 describe("terms", () => {
   test.each(["follower", "candidate", "leader"] as const)("a %s enters a later one and follows", (role) => {
-    const server = new Alone(1, [1, 2, 3])
+    const server = new SingleServer(1, [1, 2, 3])
     if (role === "candidate") server.node.campaign()
     if (role === "leader") server.lead()
     server.work()
     expect(server.raft.role).toBe(role)
-    server.hear("MsgApp", 2, 7)
+    server.receive("MsgApp", 2, 7)
     expect(server.raft).toMatchObject({ role: "follower", term: 7, lead: 2, vote: 0 })
   })
 
   test("messages of an earlier one are ignored", () => {
-    const follower = new Alone(1, [1, 2, 3])
-    follower.hear("MsgHeartbeat", 2, 4)
-    expect(follower.hear("MsgApp", 3, 3, { entries: entriesOf(3), commit: 1 })).toEqual([])
+    const follower = new SingleServer(1, [1, 2, 3])
+    follower.receive("MsgHeartbeat", 2, 4)
+    expect(follower.receive("MsgApp", 3, 3, { entries: entriesOf(3), commit: 1 })).toEqual([])
     expect(follower.text()).toBe("follower term=4 log= commit=0")
     expect(follower.raft.lead).toBe(2)
   })
@@ -216,17 +216,17 @@ describe("terms", () => {
     "with check-quorum or pre-vote, a leader of an earlier one is told by an answer to %s",
     (type) => {
       for (const options of [{ checkQuorum: true }, { preVote: true }]) {
-        const ahead = new Alone(1, [1, 2, 3], options)
-        ahead.hear("MsgHeartbeat", 2, 4)
-        expect(ahead.hear(type, 3, 3)).toMatchObject([{ type: "MsgAppResp", to: 3, term: 4, reject: false }])
+        const ahead = new SingleServer(1, [1, 2, 3], options)
+        ahead.receive("MsgHeartbeat", 2, 4)
+        expect(ahead.receive(type, 3, 3)).toMatchObject([{ type: "MsgAppResp", to: 3, term: 4, reject: false }])
       }
     },
   )
 
   test("a pre-vote of an earlier one is rejected with the current term", () => {
-    const ahead = new Alone(1, [1, 2, 3])
-    ahead.hear("MsgHeartbeat", 2, 4)
-    expect(ahead.hear("MsgPreVote", 3, 3)).toMatchObject([{ type: "MsgPreVoteResp", term: 4, reject: true }])
+    const ahead = new SingleServer(1, [1, 2, 3])
+    ahead.receive("MsgHeartbeat", 2, 4)
+    expect(ahead.receive("MsgPreVote", 3, 3)).toMatchObject([{ type: "MsgPreVoteResp", term: 4, reject: true }])
   })
 })
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test"
 import { describeProgress } from "../../src/raft/describe.ts"
 import { NO_DATA } from "../../src/raft/types.ts"
-import { Alone, type Server, text } from "./raft-network.ts"
+import { SingleServer, type Server, text } from "./raft-network.ts"
 
 const NORMAL = { type: "EntryNormal" as const, data: NO_DATA }
 
@@ -12,13 +12,13 @@ function about(server: Server, id: number): string {
 }
 
 describe("unacknowledged appends to a follower", () => {
-  const fill = (server: Alone, count: number) => {
+  const fill = (server: SingleServer, count: number) => {
     for (let i = 0; i < count; i++) server.node.propose([{ ...NORMAL, data: text("12345678") }])
     return server.work().filter((m) => m.to === 2)
   }
   const replicating = (options: object) => {
-    const leader = new Alone(1, [1, 2, 3], options).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2, 3], options).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     return leader
   }
 
@@ -27,7 +27,7 @@ describe("unacknowledged appends to a follower", () => {
     expect(fill(leader, 5)).toHaveLength(3)
     expect(about(leader, 2)).toBe("StateReplicate match=1 next=5 paused inflight=3[full]")
     // An answer makes room for as much as it frees, in as many messages as that takes.
-    const more = leader.hear("MsgAppResp", 2, 1, { index: 3 }).filter((m) => m.to === 2)
+    const more = leader.receive("MsgAppResp", 2, 1, { index: 3 }).filter((m) => m.to === 2)
     expect(more.reduce((sum, m) => sum + m.entries.length, 0)).toBe(2)
   })
 
@@ -40,20 +40,20 @@ describe("unacknowledged appends to a follower", () => {
   test("is probed with an empty append after a heartbeat, if the window was lost", () => {
     const leader = replicating({ maxInflightMessages: 2 })
     fill(leader, 5)
-    const [probe, ...more] = leader.hear("MsgHeartbeatResp", 2, 1)
+    const [probe, ...more] = leader.receive("MsgHeartbeatResp", 2, 1)
     expect(more).toEqual([])
     expect(probe).toMatchObject({ type: "MsgApp", index: 3, entries: [] })
-    leader.hear("MsgAppResp", 2, 1, { index: 3, reject: true, rejectHint: 1, logTerm: 1 })
+    leader.receive("MsgAppResp", 2, 1, { index: 3, reject: true, rejectHint: 1, logTerm: 1 })
     expect(about(leader, 2)).toBe("StateProbe match=1 next=2 paused")
   })
 
   test("is limited to one message while the matching index is unknown", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
     expect(fill(leader, 5)).toEqual([])
     expect(about(leader, 2)).toContain("StateProbe match=0 next=1 paused")
-    expect(leader.hear("MsgHeartbeatResp", 2, 1)).toHaveLength(1)
+    expect(leader.receive("MsgHeartbeatResp", 2, 1)).toHaveLength(1)
     expect(fill(leader, 1)).toEqual([])
-    leader.hear("MsgAppResp", 2, 1, { index: 6 })
+    leader.receive("MsgAppResp", 2, 1, { index: 6 })
     expect(about(leader, 2)).toBe("StateReplicate match=6 next=8 inflight=1")
   })
 
@@ -62,9 +62,9 @@ describe("unacknowledged appends to a follower", () => {
     fill(leader, 2)
     leader.node.reportUnreachable(2)
     expect(about(leader, 2)).toBe("StateProbe match=1 next=2")
-    expect(leader.hear("MsgHeartbeatResp", 2, 1)).toMatchObject([{ type: "MsgApp", index: 1 }])
+    expect(leader.receive("MsgHeartbeatResp", 2, 1)).toMatchObject([{ type: "MsgApp", index: 1 }])
     // A repeated response shows that the follower is reachable.
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     expect(about(leader, 2)).toContain("StateReplicate")
   })
 
@@ -72,20 +72,20 @@ describe("unacknowledged appends to a follower", () => {
     const leader = replicating({ maxBytesPerMessage: 30 })
     leader.node.reportUnreachable(2)
     fill(leader, 4)
-    const sent = leader.hear("MsgAppResp", 2, 1, { index: 1 }).filter((m) => m.to === 2)
+    const sent = leader.receive("MsgAppResp", 2, 1, { index: 1 }).filter((m) => m.to === 2)
     expect(sent.map((m) => m.entries.length)).toEqual([2, 2])
   })
 })
 
 describe("uncommitted payload", () => {
   test("is limited, but never blocks completely", () => {
-    const leader = new Alone(1, [1, 2, 3], { maxUncommittedBytes: 20 }).lead()
+    const leader = new SingleServer(1, [1, 2, 3], { maxUncommittedBytes: 20 }).lead()
     const propose = (size: number) => leader.node.propose([{ ...NORMAL, data: new Uint8Array(size) }])
     expect(propose(100)).toBeUndefined()
     expect(propose(1)).toBe("uncommittedFull")
     expect(propose(0)).toBeUndefined()
     leader.work()
-    leader.hear("MsgAppResp", 2, 1, { index: leader.raft.log.lastIndex() })
+    leader.receive("MsgAppResp", 2, 1, { index: leader.raft.log.lastIndex() })
     leader.work()
     expect(leader.raft.uncommittedBytes).toBe(0)
     expect(propose(15)).toBeUndefined()

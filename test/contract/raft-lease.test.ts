@@ -1,18 +1,18 @@
 /** Pre-vote and the leader lease (thesis 4.2.3, 6.2, 9.6). */
 import { describe, expect, test } from "bun:test"
-import { Alone, Network } from "./raft-network.ts"
+import { SingleServer, Network } from "./raft-network.ts"
 
 const SAFE = { preVote: true, checkQuorum: true }
 
 describe("pre-vote", () => {
   test("changes neither term nor vote, and does not count as contact with a leader", () => {
-    const voter = new Alone(1, [1, 2, 3], { preVote: true })
+    const voter = new SingleServer(1, [1, 2, 3], { preVote: true })
     for (let i = 0; i < 5; i++) voter.node.tick()
-    const [answer] = voter.hear("MsgPreVote", 2, 1)
+    const [answer] = voter.receive("MsgPreVote", 2, 1)
     expect(answer).toMatchObject({ type: "MsgPreVoteResp", term: 1, reject: false })
     expect(voter.raft).toMatchObject({ term: 0, vote: 0, electionElapsed: 5 })
     // Another candidate may receive a pre-vote too.
-    expect(voter.hear("MsgPreVote", 3, 1)[0]!.reject).toBe(false)
+    expect(voter.receive("MsgPreVote", 3, 1)[0]!.reject).toBe(false)
   })
 
   test("lets a partitioned server return without disturbing the others", () => {
@@ -46,12 +46,12 @@ describe("pre-vote", () => {
 
 describe("the lease", () => {
   const heard = (force: boolean, ticks: number) => {
-    const follower = new Alone(1, [1, 2, 3], { checkQuorum: true })
-    follower.hear("MsgHeartbeat", 2, 1)
+    const follower = new SingleServer(1, [1, 2, 3], { checkQuorum: true })
+    follower.receive("MsgHeartbeat", 2, 1)
     // Only heartbeats keep it: its own timeout is longer than the lease.
     follower.raft.randomizedElectionTimeout = 20
     for (let i = 0; i < ticks; i++) follower.node.tick()
-    const answers = follower.hear("MsgVote", 3, 9, { index: 5, logTerm: 1, force })
+    const answers = follower.receive("MsgVote", 3, 9, { index: 5, logTerm: 1, force })
     return [answers.length, follower.raft.term]
   }
 

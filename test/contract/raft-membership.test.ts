@@ -5,7 +5,7 @@ import { describeConfiguration } from "../../src/raft/describe.ts"
 import { message } from "../../src/raft/message.ts"
 import { confStateOf } from "../../src/raft/tracker/tracker.ts"
 import { type Entry, NO_DATA } from "../../src/raft/types.ts"
-import { Alone, confState, entriesOf, freshStorage, Network, Server, text } from "./raft-network.ts"
+import { SingleServer, confState, entriesOf, freshStorage, Network, Server, text } from "./raft-network.ts"
 
 const TYPES = { v: "addNode", l: "addLearnerNode", r: "removeNode" } as const
 
@@ -63,20 +63,20 @@ describe("a change", () => {
   })
 
   test("that is pending replaces the next one by an empty entry", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     expect(leader.node.proposeConfChange(change("v4"))).toBeUndefined()
     expect(leader.node.proposeConfChange(change("v5"))).toBeUndefined()
     expect(types(leader)).toBe("Normal,ConfChangeV2,Normal")
-    leader.hear("MsgAppResp", 2, 1, { index: 3 })
+    leader.receive("MsgAppResp", 2, 1, { index: 3 })
     expect(configuration(leader)).toBe("voters=(1 2 3 4)")
     leader.node.proposeConfChange(change("v5"))
     expect(types(leader)).toBe("Normal,ConfChangeV2,Normal,ConfChangeV2")
   })
 
   test("is limited to one at a time within a proposal", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     leader.node.propose([confChangeProposal(change("v4")), confChangeProposal(change("v5"))])
     expect(types(leader)).toBe("Normal,ConfChangeV2,Normal")
   })
@@ -85,19 +85,19 @@ describe("a change", () => {
     const storage = freshStorage([1, 2, 3])
     storage.append(entriesOf(1, 1))
     storage.setHardState({ term: 1, vote: 0, commit: 1 })
-    const leader = new Alone(1, [1, 2, 3], { confChangeNeedsOwnCommit: false }, storage).lead()
+    const leader = new SingleServer(1, [1, 2, 3], { confChangeNeedsOwnCommit: false }, storage).lead()
     expect(leader.node.whyNotConfChange(change("v4"))).toContain("may be pending at 2")
-    leader.hear("MsgAppResp", 2, 2, { index: 3 })
+    leader.receive("MsgAppResp", 2, 2, { index: 3 })
     expect(leader.node.whyNotConfChange(change("v4"))).toBeUndefined()
   })
 
   test("waits until the leader has committed an entry of its own term (Ongaro 2015)", () => {
     for (const confChangeNeedsOwnCommit of [true, false]) {
-      const leader = new Alone(1, [1, 2, 3], { confChangeNeedsOwnCommit }).lead()
+      const leader = new SingleServer(1, [1, 2, 3], { confChangeNeedsOwnCommit }).lead()
       const why = leader.node.whyNotConfChange(change("v4"))
       if (confChangeNeedsOwnCommit) expect(why).toContain("no entry of this leader's term")
       else expect(why).toBeUndefined()
-      leader.hear("MsgAppResp", 2, 1, { index: 1 })
+      leader.receive("MsgAppResp", 2, 1, { index: 1 })
       expect(leader.node.whyNotConfChange(change("v4"))).toBeUndefined()
     }
   })
@@ -106,37 +106,37 @@ describe("a change", () => {
     ["r1 r2 r3", "auto", "removed all voters"],
     ["v4 v5", "auto", undefined],
   ] as const)("to %s (%s) is tried beforehand: %s", (words, transition, why) => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     expect(leader.node.whyNotConfChange(change(words, transition))).toBe(why)
     leader.node.proposeConfChange(change(words, transition))
     expect(types(leader)).toBe(why === undefined ? "Normal,ConfChangeV2" : "Normal,Normal")
   })
 
   test("that cannot be decoded is refused with the whole proposal", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
     const bad = { type: "EntryConfChangeV2" as const, data: text("nonsense") }
     expect(leader.node.propose([{ type: "EntryNormal", data: NO_DATA }, bad])).toBe("malformed")
     expect(leader.raft.log.lastIndex()).toBe(1)
   })
 
   test("refused for its size does not block the next one", () => {
-    const leader = new Alone(1, [1, 2, 3], { maxUncommittedBytes: 10 }).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2, 3], { maxUncommittedBytes: 10 }).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     leader.node.propose([{ type: "EntryNormal", data: text("0123456789") }])
     expect(leader.node.proposeConfChange(change("v4"))).toBe("uncommittedFull")
     expect(leader.node.whyNotConfChange(change("v4"))).toBeUndefined()
   })
 
   test("that removes a voter may commit waiting entries", () => {
-    const leader = new Alone(1, [1, 2]).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2]).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     leader.node.proposeConfChange(change("r2"))
     leader.node.propose([{ type: "EntryNormal", data: text("a") }])
     leader.work()
     expect(leader.raft.log.committed).toBe(1)
     // The removal itself needs both.
-    leader.hear("MsgAppResp", 2, 1, { index: 2 })
+    leader.receive("MsgAppResp", 2, 1, { index: 2 })
     expect(leader.raft.log.committed).toBe(3)
     expect(configuration(leader)).toBe("voters=(1)")
   })
@@ -243,24 +243,24 @@ describe("a stored configuration", () => {
   })
 
   test("comes with a snapshot, and can promote a learner", () => {
-    const learner = new Alone(3, [1, 2], {}, freshStorage([1, 2], [3]))
+    const learner = new SingleServer(3, [1, 2], {}, freshStorage([1, 2], [3]))
     const snapshot = { index: 5, term: 1, confState: confState([1, 2, 3]), data: NO_DATA }
-    learner.hear("MsgSnap", 1, 1, { snapshot })
+    learner.receive("MsgSnap", 1, 1, { snapshot })
     expect(learner.raft.isLearner).toBe(false)
     expect(confStateOf(learner.raft.tracker.configuration)).toEqual(confState([1, 2, 3]))
   })
 
   test("may be joint", () => {
-    const server = new Alone(1, [1])
+    const server = new SingleServer(1, [1])
     const joint = { ...confState([2, 3]), votersOutgoing: [1, 2], learnersNext: [1], autoLeave: true }
-    server.hear("MsgSnap", 2, 1, { snapshot: { index: 5, term: 1, confState: joint, data: NO_DATA } })
+    server.receive("MsgSnap", 2, 1, { snapshot: { index: 5, term: 1, confState: joint, data: NO_DATA } })
     expect(configuration(server)).toBe("voters=(2 3)&&(1 2) learners_next=(1) autoleave")
   })
 })
 
 test("an impossible committed change fails an assertion", () => {
-  const follower = new Alone(1, [1, 2])
+  const follower = new SingleServer(1, [1, 2])
   const { type, data } = confChangeProposal(change("r1 r2"))
   const entries: Entry[] = [{ term: 1, index: 1, type, data }]
-  expect(() => follower.hear("MsgApp", 2, 1, { entries, commit: 1 })).toThrow("removed all voters")
+  expect(() => follower.receive("MsgApp", 2, 1, { entries, commit: 1 })).toThrow("removed all voters")
 })

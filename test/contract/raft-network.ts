@@ -12,7 +12,7 @@ import { type ConfState, type Entry, NO_DATA, type ReadState, type Snapshot } fr
 
 export type Options = Partial<Omit<RaftConfig, "id" | "storage" | "random">>
 
-/** As the paper has it: none of the safeguards that came later, and a write is done when the call is over. */
+/** Raft as in the paper: none of the later safeguards, and synchronous writes. */
 export const PLAIN: Options = {
   asyncStorageWrites: false,
   electionTicks: 10,
@@ -133,7 +133,7 @@ export class Network {
     return this.get(id).raft
   }
 
-  /** Nothing gets through between these two any more. */
+  /** Drops all further messages between these two servers. */
   cut(a: number, b: number): void {
     this.cuts.add(`${a}-${b}`).add(`${b}-${a}`)
   }
@@ -149,10 +149,10 @@ export class Network {
 
   /** Processes work and messages of all servers until none is left. */
   settle(): this {
-    let flying = [...this.servers.values()].flatMap((server) => server.work())
-    while (flying.length > 0) {
-      for (const m of flying) this.deliver(m)
-      flying = [...this.servers.values()].flatMap((server) => server.work())
+    let inFlight = [...this.servers.values()].flatMap((server) => server.work())
+    while (inFlight.length > 0) {
+      for (const m of inFlight) this.deliver(m)
+      inFlight = [...this.servers.values()].flatMap((server) => server.work())
     }
     return this
   }
@@ -185,13 +185,13 @@ export class Network {
 }
 
 /** A single server with simulated peers; `sent` collects its messages. */
-export class Alone extends Server {
+export class SingleServer extends Server {
   constructor(id: number, voters: number[], options: Options = {}, storage = freshStorage(voters)) {
     super(id, storage, options)
   }
 
   /** Steps a message of `from` in `term`, and returns the responses. */
-  hear(type: MessageType, from: number, term: number, fields: Partial<Message> = {}): Message[] {
+  receive(type: MessageType, from: number, term: number, fields: Partial<Message> = {}): Message[] {
     this.node.step(message(type, this.raft.id, { ...fields, from, term }))
     return this.work()
   }
@@ -199,8 +199,8 @@ export class Alone extends Server {
   /** Makes it leader with the votes of all peers. */
   lead(): this {
     this.node.campaign()
-    const asked = this.work()
-    for (const { to, term } of asked) this.hear("MsgVoteResp", to, term)
+    const requests = this.work()
+    for (const { to, term } of requests) this.receive("MsgVoteResp", to, term)
     return this
   }
 }

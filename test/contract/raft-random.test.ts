@@ -1,6 +1,6 @@
 /** Random runs of a cluster: all servers always agree, and catch up in the end. */
 import { expect, test } from "bun:test"
-import { Life, type Tally } from "./raft-random.ts"
+import { RandomRun, type Tally } from "./raft-random.ts"
 
 const SEEDS = Number(process.env.OVL_RAFT_SEEDS ?? 60)
 const FIRST = Number(process.env.OVL_RAFT_SEED ?? 1)
@@ -11,10 +11,10 @@ test(`${SEEDS} lives from seed ${FIRST} on`, () => {
   const failed: string[] = []
   for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
     try {
-      const life = new Life(seed).run(EVENTS)
-      const wrong = life.calm()
+      const run = new RandomRun(seed).run(EVENTS)
+      const wrong = run.calm()
       if (wrong !== undefined) failed.push(`OVL_RAFT_SEED=${seed} OVL_RAFT_SEEDS=1: ${wrong}`)
-      for (const key of Object.keys(sum) as (keyof Tally)[]) sum[key] += life.tally[key]
+      for (const key of Object.keys(sum) as (keyof Tally)[]) sum[key] += run.tally[key]
     } catch (error) {
       failed.push(`OVL_RAFT_SEED=${seed} OVL_RAFT_SEEDS=1: ${error}`)
     }

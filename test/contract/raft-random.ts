@@ -63,7 +63,7 @@ class Member {
   }
 }
 
-/** What happened in a life: a test wants to see that enough did. */
+/** Event counts of a run, so that a test can check its coverage. */
 export interface Tally {
   leaders: number
   crashes: number
@@ -74,12 +74,12 @@ export interface Tally {
   committed: number
 }
 
-export class Life {
+export class RandomRun {
   readonly tally: Tally = { leaders: 0, crashes: 0, snapshots: 0, conflicts: 0, changes: 0, reads: 0, committed: 1 }
   private readonly draw: (below: number) => number
   private readonly members: Member[]
   private lossPercent: number
-  private flying: Message[] = []
+  private inFlight: Message[] = []
   private cut = new Set<number>()
   private readonly leaderOf = new Map<number, number>()
   private readonly voteOf = new Map<string, number>()
@@ -93,32 +93,32 @@ export class Life {
     this.members = Array.from({ length: SERVERS }, (_, i) => new Member(i + 1, this.draw))
   }
 
-  /** So many things happen, one after the other. */
+  /** Runs this many random events. */
   run(count: number): this {
     for (let i = 0; i < count; i++) this.happen(this.members[this.draw(SERVERS)]!, this.draw(1_000), i)
     return this
   }
 
-  private happen(member: Member, lot: number, at: number): void {
+  private happen(member: Member, roll: number, at: number): void {
     const { node } = member
-    if (lot < 300) node.tick()
-    else if (lot < 650) this.deliverOne()
-    else if (lot < 850) this.take(member)
-    else if (lot < 960) this.write(member)
-    else if (lot < 975) node.propose([{ type: "EntryNormal", data: new TextEncoder().encode(`p${at}`) }])
-    else if (lot < 980) this.read(member, at + 1)
-    else if (lot < 984) this.change(member)
-    else if (lot < 987) node.transferLeader(1 + this.draw(SERVERS))
-    else if (lot < 991) this.crash(member)
-    else if (lot < 994) this.compact(member)
-    else if (lot < 996) this.reportSnapshots(member)
+    if (roll < 300) node.tick()
+    else if (roll < 650) this.deliverOne()
+    else if (roll < 850) this.take(member)
+    else if (roll < 960) this.write(member)
+    else if (roll < 975) node.propose([{ type: "EntryNormal", data: new TextEncoder().encode(`p${at}`) }])
+    else if (roll < 980) this.read(member, at + 1)
+    else if (roll < 984) this.change(member)
+    else if (roll < 987) node.transferLeader(1 + this.draw(SERVERS))
+    else if (roll < 991) this.crash(member)
+    else if (roll < 994) this.compact(member)
+    else if (roll < 996) this.reportSnapshots(member)
     else this.cut = this.cut.size > 0 ? new Set() : new Set([1 + this.draw(SERVERS), 1 + this.draw(SERVERS)])
   }
 
   private deliverOne(): void {
-    if (this.flying.length === 0) return
-    // Out of order, but not without measure.
-    const [m] = this.flying.splice(this.draw(Math.min(this.flying.length, 8)), 1)
+    if (this.inFlight.length === 0) return
+    // Reordered, but only within a bounded window.
+    const [m] = this.inFlight.splice(this.draw(Math.min(this.inFlight.length, 8)), 1)
     if (this.cut.has(m!.from) === this.cut.has(m!.to)) this.step(m!)
   }
 
@@ -131,9 +131,9 @@ export class Life {
 
   private send(m: Message): void {
     if (this.draw(100) < this.lossPercent) return
-    this.flying.push(m)
-    if (this.draw(20) === 0) this.flying.push(m)
-    if (this.flying.length > 400) this.flying.splice(this.draw(this.flying.length), 1)
+    this.inFlight.push(m)
+    if (this.draw(20) === 0) this.inFlight.push(m)
+    if (this.inFlight.length > 400) this.inFlight.splice(this.draw(this.inFlight.length), 1)
   }
 
   private take(member: Member): void {
@@ -147,7 +147,7 @@ export class Life {
     member.writing.push(ready)
   }
 
-  /** The oldest write of a server is done, and with it what was waiting for it. */
+  /** Completes a server's oldest write and the work that waited for it. */
   private write(member: Member): void {
     const ready = member.writing.shift()
     if (ready === undefined) return
@@ -201,7 +201,7 @@ export class Life {
     this.tally.leaders++
   }
 
-  /** Must see whatever anybody has applied by now. */
+  /** Starts a read, which must see everything that any server has applied so far. */
   private read({ node }: Member, context: number): void {
     this.readFloor.set(context, this.tally.committed)
     node.readIndex(context)
@@ -231,7 +231,7 @@ export class Life {
     if (disk.applied.index - keep > disk.firstIndex()) disk.compact(disk.applied.index - keep)
   }
 
-  /** Snapshots that got lost: the core leaves it to the driver to notice. */
+  /** Reports lost snapshots; the core relies on its driver for that. */
   private reportSnapshots({ node }: Member): void {
     for (const [id, progress] of node.raft.tracker.progress) {
       if (progress.state === "snapshot") node.reportSnapshot(id, false)
@@ -249,14 +249,14 @@ export class Life {
         while (member.writing.length > 0) this.write(member)
         if (round % 50 === 0) this.reportSnapshots(member)
       }
-      const flying = this.flying
-      this.flying = []
-      for (const m of flying) this.step(m)
+      const inFlight = this.inFlight
+      this.inFlight = []
+      for (const m of inFlight) this.step(m)
     }
     const leaders = this.members.filter(({ node }) => node.raft.role === "leader")
     const leader = leaders.sort((a, b) => b.node.raft.term - a.node.raft.term)[0]
     if (leader === undefined) {
-      // Changes that were on their way together may still have led there: the known cost.
+      // Concurrent changes may still have reduced two voters to one: the known limit described in `membership.ts`.
       const isAlone = this.members.some(({ disk }) => disk.applied.confState.voters.length === 1)
       return isAlone ? undefined : `no leader: ${this.text()}`
     }

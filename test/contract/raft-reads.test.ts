@@ -1,6 +1,6 @@
 /** Reads without a log entry include every write acknowledged before them (thesis 6.4). */
 import { describe, expect, test } from "bun:test"
-import { Alone, entriesOf, freshStorage, Network, Server } from "./raft-network.ts"
+import { SingleServer, entriesOf, freshStorage, Network, Server } from "./raft-network.ts"
 
 const READ = { index: 2, context: 77 }
 
@@ -39,26 +39,26 @@ describe("a read", () => {
   })
 
   test("is not confirmed by an earlier heartbeat", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     leader.node.readIndex(1)
     const first = leader.work().find((m) => m.type === "MsgHeartbeat")!
     leader.node.readIndex(2)
     const second = leader.work().find((m) => m.type === "MsgHeartbeat")!
-    leader.hear("MsgHeartbeatResp", 2, 1, { context: first.context })
+    leader.receive("MsgHeartbeatResp", 2, 1, { context: first.context })
     expect(leader.reads.map((r) => r.context)).toEqual([1])
-    leader.hear("MsgHeartbeatResp", 2, 1, { context: 0 })
+    leader.receive("MsgHeartbeatResp", 2, 1, { context: 0 })
     expect(leader.reads.map((r) => r.context)).toEqual([1])
-    leader.hear("MsgHeartbeatResp", 3, 1, { context: second.context })
+    leader.receive("MsgHeartbeatResp", 3, 1, { context: second.context })
     expect(leader.reads.map((r) => r.context)).toEqual([1, 2])
   })
 
   test("shares its round with all earlier reads", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     for (const context of [5, 6, 7]) leader.node.readIndex(context)
     const last = leader.work().findLast((m) => m.type === "MsgHeartbeat")!
-    leader.hear("MsgHeartbeatResp", 3, 1, { context: last.context })
+    leader.receive("MsgHeartbeatResp", 3, 1, { context: last.context })
     expect(leader.reads.map((r) => r.context)).toEqual([5, 6, 7])
     // And heartbeats have nothing to confirm any more.
     leader.node.tick()
@@ -66,13 +66,13 @@ describe("a read", () => {
   })
 
   test("is not confirmed by learners", () => {
-    const leader = new Alone(1, [1, 2], {}, freshStorage([1, 2], [3, 4])).lead()
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    const leader = new SingleServer(1, [1, 2], {}, freshStorage([1, 2], [3, 4])).lead()
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     leader.node.readIndex(77)
     const { context } = leader.work().find((m) => m.type === "MsgHeartbeat")!
-    for (const id of [3, 4]) leader.hear("MsgHeartbeatResp", id, 1, { context })
+    for (const id of [3, 4]) leader.receive("MsgHeartbeatResp", id, 1, { context })
     expect(leader.reads).toEqual([])
-    leader.hear("MsgHeartbeatResp", 2, 1, { context })
+    leader.receive("MsgHeartbeatResp", 2, 1, { context })
     expect(leader.reads).toEqual([{ index: 1, context: 77 }])
   })
 
@@ -81,12 +81,12 @@ describe("a read", () => {
     storage.append(entriesOf(1, 1, 1))
     // Its commit index is behind: it does not know that entry 3 was acknowledged.
     storage.setHardState({ term: 1, vote: 0, commit: 1 })
-    const leader = new Alone(1, [1, 2, 3], {}, storage).lead()
+    const leader = new SingleServer(1, [1, 2, 3], {}, storage).lead()
     leader.node.readIndex(77)
     expect(leader.work()).toEqual([])
-    const sent = leader.hear("MsgAppResp", 2, 2, { index: 4 })
+    const sent = leader.receive("MsgAppResp", 2, 2, { index: 4 })
     const { context } = sent.find((m) => m.type === "MsgHeartbeat")!
-    leader.hear("MsgHeartbeatResp", 2, 2, { context })
+    leader.receive("MsgHeartbeatResp", 2, 2, { context })
     expect(leader.reads).toEqual([{ index: 4, context: 77 }])
   })
 
@@ -107,26 +107,26 @@ describe("a read", () => {
   })
 
   test("is dropped with the leadership", () => {
-    const leader = new Alone(1, [1, 2, 3]).lead()
+    const leader = new SingleServer(1, [1, 2, 3]).lead()
     leader.node.readIndex(1)
     expect(leader.raft.pendingReads).toHaveLength(1)
-    leader.hear("MsgHeartbeat", 2, 5)
+    leader.receive("MsgHeartbeat", 2, 5)
     expect(leader.raft.pendingReads).toEqual([])
     leader.lead()
-    leader.hear("MsgAppResp", 2, 6, { index: 2 })
+    leader.receive("MsgAppResp", 2, 6, { index: 2 })
     leader.node.readIndex(2)
     expect(leader.raft.readOnly.count).toBe(1)
-    leader.hear("MsgHeartbeat", 2, 7)
+    leader.receive("MsgHeartbeat", 2, 7)
     expect(leader.raft.readOnly.count).toBe(0)
   })
 
   test("is refused at the limit, and without a leader", () => {
-    const leader = new Alone(1, [1, 2, 3], { maxReads: 2 }).lead()
+    const leader = new SingleServer(1, [1, 2, 3], { maxReads: 2 }).lead()
     leader.node.readIndex(1)
-    leader.hear("MsgAppResp", 2, 1, { index: 1 })
+    leader.receive("MsgAppResp", 2, 1, { index: 1 })
     leader.node.readIndex(2)
     expect(leader.node.readIndex(3)).toBe("readsFull")
-    expect(new Alone(1, [1, 2, 3]).node.readIndex(1)).toBe("noLeader")
+    expect(new SingleServer(1, [1, 2, 3]).node.readIndex(1)).toBe("noLeader")
   })
 
   test("continues when the quorum shrinks", () => {
@@ -146,7 +146,7 @@ test("a lease answers at once, but not before the first commit", () => {
   net.get(1).node.readIndex(77)
   net.settle()
   expect(net.get(1).reads).toEqual([READ])
-  const leader = new Alone(1, [1, 2, 3], options).lead()
+  const leader = new SingleServer(1, [1, 2, 3], options).lead()
   leader.node.readIndex(77)
   leader.work()
   expect(leader.reads).toEqual([])

@@ -4,7 +4,7 @@ import { raftConfig } from "../../src/raft/config.ts"
 import { APPEND_THREAD, NO_DATA, type Entry } from "../../src/raft/types.ts"
 import { message } from "../../src/raft/message.ts"
 import { RaftNode } from "../../src/raft/node.ts"
-import { Alone, entriesOf, freshStorage, Network, PLAIN, Server, short, text } from "./raft-network.ts"
+import { SingleServer, entriesOf, freshStorage, Network, PLAIN, Server, short, text } from "./raft-network.ts"
 
 const NORMAL = { type: "EntryNormal" as const, data: NO_DATA }
 
@@ -51,10 +51,10 @@ describe("an entry", () => {
     const storage = freshStorage([1, 2, 3, 4, 5])
     storage.append(entriesOf(1, 1, 1))
     storage.setHardState({ term: 1, vote: 0, commit: 1 })
-    const leader = new Alone(1, [1, 2, 3, 4, 5], {}, storage).lead()
-    for (const id of [2, 3, 4]) leader.hear("MsgAppResp", id, 2, { index: 3 })
+    const leader = new SingleServer(1, [1, 2, 3, 4, 5], {}, storage).lead()
+    for (const id of [2, 3, 4]) leader.receive("MsgAppResp", id, 2, { index: 3 })
     expect(leader.text()).toBe("leader term=2 log=1,1,1,2 commit=1")
-    for (const id of [2, 3]) leader.hear("MsgAppResp", id, 2, { index: 4 })
+    for (const id of [2, 3]) leader.receive("MsgAppResp", id, 2, { index: 4 })
     expect(leader.text()).toBe("leader term=2 log=1,1,1,2 commit=4")
   })
 
@@ -112,21 +112,21 @@ describe("a follower", () => {
   test("rejects a gap, with a hint where the logs may match", () => {
     const storage = freshStorage([1, 2, 3])
     storage.append(entriesOf(1, 1, 3, 3))
-    const follower = new Alone(1, [1, 2, 3], {}, storage)
-    expect(follower.hear("MsgApp", 2, 5, { index: 9, logTerm: 5 })).toMatchObject([
+    const follower = new SingleServer(1, [1, 2, 3], {}, storage)
+    expect(follower.receive("MsgApp", 2, 5, { index: 9, logTerm: 5 })).toMatchObject([
       { type: "MsgAppResp", reject: true, index: 9, rejectHint: 4, logTerm: 3 },
     ])
     // Everything of term 3 is skipped: a leader with term 2 there cannot have it.
-    expect(follower.hear("MsgApp", 2, 5, { index: 4, logTerm: 2 })).toMatchObject([
+    expect(follower.receive("MsgApp", 2, 5, { index: 4, logTerm: 2 })).toMatchObject([
       { reject: true, index: 4, rejectHint: 2, logTerm: 1 },
     ])
-    expect(follower.hear("MsgApp", 2, 5, { index: 2, logTerm: 1 })).toMatchObject([{ reject: false, index: 2 }])
+    expect(follower.receive("MsgApp", 2, 5, { index: 2, logTerm: 1 })).toMatchObject([{ reject: false, index: 2 }])
   })
 
   test("answers an outdated append with its commit index", () => {
-    const follower = new Alone(1, [1, 2, 3])
-    follower.hear("MsgApp", 2, 1, { entries: entriesOf(1, 1, 1), commit: 3 })
-    expect(follower.hear("MsgApp", 2, 1, { index: 1, logTerm: 1 })).toMatchObject([{ reject: false, index: 3 }])
+    const follower = new SingleServer(1, [1, 2, 3])
+    follower.receive("MsgApp", 2, 1, { entries: entriesOf(1, 1, 1), commit: 3 })
+    expect(follower.receive("MsgApp", 2, 1, { index: 1, logTerm: 1 })).toMatchObject([{ reject: false, index: 3 }])
   })
 
   test("removes entries that the leader does not have", () => {
@@ -136,7 +136,7 @@ describe("a follower", () => {
   })
 
   test("refuses appends that no leader can have sent", () => {
-    const follower = new Alone(1, [1, 2, 3])
+    const follower = new SingleServer(1, [1, 2, 3])
     const gap: Entry[] = [{ ...NORMAL, term: 1, index: 2 }]
     const future: Entry[] = [{ ...NORMAL, term: 9, index: 1 }]
     for (const entries of [gap, future]) {
@@ -147,13 +147,13 @@ describe("a follower", () => {
   })
 
   test("forwards proposals, unless disabled or without a leader", () => {
-    const follower = new Alone(1, [1, 2, 3])
+    const follower = new SingleServer(1, [1, 2, 3])
     expect(follower.node.propose([NORMAL])).toBe("noLeader")
-    follower.hear("MsgHeartbeat", 2, 1)
+    follower.receive("MsgHeartbeat", 2, 1)
     expect(follower.node.propose([NORMAL])).toBeUndefined()
     expect(follower.work()).toMatchObject([{ type: "MsgProp", to: 2, from: 1, term: 0 }])
-    const reluctant = new Alone(1, [1, 2, 3], { disableProposalForwarding: true })
-    reluctant.hear("MsgHeartbeat", 2, 1)
+    const reluctant = new SingleServer(1, [1, 2, 3], { disableProposalForwarding: true })
+    reluctant.receive("MsgHeartbeat", 2, 1)
     expect(reluctant.node.propose([NORMAL])).toBe("notForwarding")
   })
 })

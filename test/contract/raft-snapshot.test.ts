@@ -5,7 +5,7 @@ import { describeProgress } from "../../src/raft/describe.ts"
 import { message } from "../../src/raft/message.ts"
 import { RaftNode } from "../../src/raft/node.ts"
 import { NO_DATA } from "../../src/raft/types.ts"
-import { Alone, confState, entriesOf, freshStorage, Network, PLAIN, type Server } from "./raft-network.ts"
+import { SingleServer, confState, entriesOf, freshStorage, Network, PLAIN, type Server } from "./raft-network.ts"
 
 const NORMAL = { type: "EntryNormal" as const, data: NO_DATA }
 
@@ -88,8 +88,8 @@ describe("a snapshot", () => {
   const snapshot = { index: 7, term: 2, confState: confState([1, 2, 3]), data: NO_DATA }
 
   test("replaces log and configuration", () => {
-    const follower = new Alone(1, [1, 2])
-    expect(follower.hear("MsgSnap", 2, 3, { snapshot })).toMatchObject([{ type: "MsgAppResp", index: 7 }])
+    const follower = new SingleServer(1, [1, 2])
+    expect(follower.receive("MsgSnap", 2, 3, { snapshot })).toMatchObject([{ type: "MsgAppResp", index: 7 }])
     expect(follower.text()).toBe("follower term=3 log= commit=7")
     expect([...follower.raft.tracker.configuration.voters.incoming]).toEqual([1, 2, 3])
     expect(follower.storage.firstIndex()).toBe(8)
@@ -97,23 +97,23 @@ describe("a snapshot", () => {
   })
 
   test("is ignored when it is outdated", () => {
-    const follower = new Alone(1, [1, 2, 3])
-    follower.hear("MsgApp", 2, 1, { entries: entriesOf(1, 1, 1), commit: 3 })
+    const follower = new SingleServer(1, [1, 2, 3])
+    follower.receive("MsgApp", 2, 1, { entries: entriesOf(1, 1, 1), commit: 3 })
     const old = { ...snapshot, index: 2, term: 1 }
-    expect(follower.hear("MsgSnap", 2, 1, { snapshot: old })).toMatchObject([{ type: "MsgAppResp", index: 3 }])
+    expect(follower.receive("MsgSnap", 2, 1, { snapshot: old })).toMatchObject([{ type: "MsgAppResp", index: 3 }])
     expect(follower.text()).toBe("follower term=1 log=1,1,1 commit=3")
   })
 
   test("only commits when the log has all of it already", () => {
-    const follower = new Alone(1, [1, 2, 3])
-    follower.hear("MsgApp", 2, 1, { entries: entriesOf(1, 1, 1) })
-    follower.hear("MsgSnap", 2, 1, { snapshot: { ...snapshot, index: 2, term: 1 } })
+    const follower = new SingleServer(1, [1, 2, 3])
+    follower.receive("MsgApp", 2, 1, { entries: entriesOf(1, 1, 1) })
+    follower.receive("MsgSnap", 2, 1, { snapshot: { ...snapshot, index: 2, term: 1 } })
     expect(follower.text()).toBe("follower term=1 log=1,1,1 commit=2")
   })
 
   test("of a cluster without this server is ignored", () => {
-    const follower = new Alone(9, [9, 2])
-    follower.hear("MsgSnap", 2, 3, { snapshot })
+    const follower = new SingleServer(9, [9, 2])
+    follower.receive("MsgSnap", 2, 3, { snapshot })
     expect(follower.raft.log.committed).toBe(0)
   })
 

@@ -1,7 +1,7 @@
 /** Leadership transfer: thesis 3.10. */
 import { describe, expect, test } from "bun:test"
 import { NO_DATA } from "../../src/raft/types.ts"
-import { Alone, freshStorage, Network, Server } from "./raft-network.ts"
+import { SingleServer, freshStorage, Network, Server } from "./raft-network.ts"
 
 const NORMAL = { type: "EntryNormal" as const, data: NO_DATA }
 const SAFE = { preVote: true, checkQuorum: true }
@@ -104,9 +104,9 @@ describe("leadership", () => {
 })
 
 test("MsgTimeoutNow starts an election with real votes and force", () => {
-  const follower = new Alone(1, [1, 2, 3], SAFE)
-  follower.hear("MsgHeartbeat", 2, 1)
-  const asked = follower.hear("MsgTimeoutNow", 2, 1)
+  const follower = new SingleServer(1, [1, 2, 3], SAFE)
+  follower.receive("MsgHeartbeat", 2, 1)
+  const asked = follower.receive("MsgTimeoutNow", 2, 1)
   expect(asked.map((m) => [m.type, m.to, m.term, m.force])).toEqual([
     ["MsgVote", 2, 2, true],
     ["MsgVote", 3, 2, true],
@@ -114,11 +114,11 @@ test("MsgTimeoutNow starts an election with real votes and force", () => {
 })
 
 test("MsgTimeoutNow to a non-voter has no effect", () => {
-  const stranger = new Alone(9, [1, 2])
-  stranger.hear("MsgTimeoutNow", 1, 1)
+  const stranger = new SingleServer(9, [1, 2])
+  stranger.receive("MsgTimeoutNow", 1, 1)
   expect(stranger.raft.role).toBe("follower")
 })
 
 test("a transfer is refused without a leader", () => {
-  expect(new Alone(1, [1, 2]).node.transferLeader(2)).toBe("noLeader")
+  expect(new SingleServer(1, [1, 2]).node.transferLeader(2)).toBe("noLeader")
 })

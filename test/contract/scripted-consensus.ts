@@ -101,8 +101,8 @@ export class ScriptedMember {
     cluster.log.push(command)
     const applied = this.catchUp().at(-1)!
     for (const member of cluster.members) {
-      const hear = () => !member.behind && member.catchUp()
-      if (member !== this) setImmediate(hear)
+      const deliver = () => !member.behind && member.catchUp()
+      if (member !== this) setImmediate(deliver)
     }
     if (ending === "done_unknown") throw unavailable("outcome_unknown")
     if (ending === "never") return new Promise(() => {})

@@ -77,7 +77,7 @@ export class ScriptedServers {
     const handler: PeerHandler = {
       call: (method, params, context) =>
         calls.has(method) ? calls.call(method, params, context) : server.handler.call(method, params, context),
-      subscribe: (...given) => server.handler.subscribe(...given),
+      subscribe: (...args) => server.handler.subscribe(...args),
     }
     const [host, port] = address.split(":") as [string, string]
     const listener = await this.network.listen({ host, port: Number(port), cluster: this.expect, handler, credentials })

@@ -19,7 +19,7 @@ test("pending writes of a former leader that installs a snapshot end with outcom
   at.driver.snapshotFetched(await at.backend.stage())
   at.driver.process()
   while (at.disk.held) await at.disk.release()
-  expect([at.driver.applied.index, at.told]).toEqual([9, ["put outcome_unknown"]])
+  expect([at.driver.applied.index, at.events]).toEqual([9, ["put outcome_unknown"]])
 })
 
 const entries = (types: Entry["type"][]): Entry[] =>

@@ -8,9 +8,9 @@ test("a single server acknowledges and shows a write only when it is on disk", a
   const at = await bench([1])
   await lead(at)
   at.propose(put("a"))
-  expect([at.keys(), at.told]).toEqual(["", []])
+  expect([at.keys(), at.events]).toEqual(["", []])
   await at.disk.release()
-  expect([at.keys(), at.told]).toEqual(["a", ["applied 1", "put done"]])
+  expect([at.keys(), at.events]).toEqual(["a", ["applied 1", "put done"]])
 })
 
 test("all proposals that arrive during a disk write share the next one", async () => {
@@ -69,13 +69,13 @@ test("a leader sends entries while it writes them, and counts its own disk like 
   expect(at.disk.held).not.toBeNull()
   at.driver.receive(message("MsgAppResp", 1, { from: 2, term: 2, index: 3 }))
   at.driver.process()
-  expect(at.told).toEqual([])
+  expect(at.events).toEqual([])
   at.driver.receive(message("MsgAppResp", 1, { from: 3, term: 2, index: 3 }))
   at.driver.process()
   // Decided by the others, and not durable here: reads would show what this member could forget.
-  expect([at.keys(), at.told]).toEqual(["", []])
+  expect([at.keys(), at.events]).toEqual(["", []])
   await at.disk.release()
-  expect([at.keys(), at.told]).toEqual(["a", ["applied 1", "put done"]])
+  expect([at.keys(), at.events]).toEqual(["a", ["applied 1", "put done"]])
 })
 
 test("after a failed write nothing more is written, sent or confirmed", async () => {
@@ -85,13 +85,13 @@ test("after a failed write nothing more is written, sent or confirmed", async ()
   at.sent()
   at.disk.fail(new OvlError("store_failed", "write: no", { kind: "unavailable" }))
   // It was sent before: the others may yet decide it.
-  expect(at.told).toEqual(["put outcome_unknown", "fatal store_failed"])
+  expect(at.events).toEqual(["put outcome_unknown", "fatal store_failed"])
   at.driver.receive(message("MsgVote", 1, { from: 2, term: 9, index: 9, logTerm: 9 }))
   for (let i = 0; i < 20; i++) at.driver.tick()
   at.driver.process()
   at.propose(put("b"))
   expect([at.sent(), at.disk.held, at.driver.role.isLeader]).toEqual(["", null, false])
-  expect(at.told.slice(2)).toEqual(["put store_failed"])
+  expect(at.events.slice(2)).toEqual(["put store_failed"])
 })
 
 test("on a full disk a single server refuses writes and retries deletions", async () => {
@@ -99,15 +99,15 @@ test("on a full disk a single server refuses writes and retries deletions", asyn
   await lead(at)
   at.propose(put("a"))
   await at.disk.release()
-  at.told.length = 0
+  at.events.length = 0
   at.propose(put("b"))
   at.propose({ op: "delete", key: "a" })
   at.disk.full = new OvlError("store_full", "write: the disk is full")
   at.disk.fail(at.disk.full)
   while (at.disk.held) await at.disk.release()
-  expect([at.keys(), at.told]).toEqual(["", ["put store_full", "applied 2", "delete done"]])
+  expect([at.keys(), at.events]).toEqual(["", ["put store_full", "applied 2", "delete done"]])
   at.propose(put("c"))
-  expect(at.told.at(-1)).toBe("put store_full")
+  expect(at.events.at(-1)).toBe("put store_full")
   at.disk.full = null
   at.propose(put("d"))
   while (at.disk.held) await at.disk.release()

@@ -48,12 +48,12 @@ export interface Bench {
   disk: HeldDisk
   /** Types of the messages that were sent, each once a call. */
   sent: () => string
-  told: string[]
+  events: string[]
   keys: () => string
   propose: (operation: Operation) => void
 }
 
-/** `before`: what the disk has beside the very first round. */
+/** `before`: the disk's contents in addition to the bootstrap batch. */
 export async function bench(voters: number[], before: Partial<WriteBatch> = {}): Promise<Bench> {
   const backend = memoryBackend()
   const disk = new HeldDisk(backend, systemClock)
@@ -62,17 +62,17 @@ export async function bench(voters: number[], before: Partial<WriteBatch> = {}):
   disk.write(writeBatch(before), () => {})
   await disk.release()
   let messages: Message[] = []
-  const told: string[] = []
+  const events: string[] = []
   const driver = new RaftDriver(
     {
       disk,
       send: (more) => void messages.push(...more),
       fetch: () => {},
-      onApplied: (batch) => void told.push(...batch.map(({ revision }) => `applied ${revision}`)),
+      onApplied: (batch) => void events.push(...batch.map(({ revision }) => `applied ${revision}`)),
       onInstalled: () => {},
       onRole: () => {},
       onMembers: () => {},
-      onFatal: ({ code }) => void told.push(`fatal ${code}`),
+      onFatal: ({ code }) => void events.push(`fatal ${code}`),
       random: () => 0,
       monotonic: () => 0,
       log: silentLog,
@@ -86,13 +86,13 @@ export async function bench(voters: number[], before: Partial<WriteBatch> = {}):
   }
   const propose = (operation: Operation): void => {
     const proposal: ValidatedCommand = transactionCommand({ operations: [operation] }, 1)
-    const end = (what: string): void => void told.push(`${operation.op} ${what}`)
-    const error = driver.propose(proposal, (fate) => end("error" in fate ? fate.error.code : "done"))
+    const end = (what: string): void => void events.push(`${operation.op} ${what}`)
+    const error = driver.propose(proposal, (result) => end("error" in result ? result.error.code : "done"))
     if (error) end(error.code)
     driver.process()
   }
   const keys = (): string => driver.state.tables.entries.pageKeys("", null, 99).join(" ")
-  return { driver, backend, disk, sent, told, keys, propose }
+  return { driver, backend, disk, sent, events, keys, propose }
 }
 
 export const conf = (voters: number[]) => ({

@@ -3,7 +3,7 @@ import { OvlError } from "../../src/base/errors.ts"
 import type { Entry, Operation, Store, TransactionResult, Watch, WatchBatch } from "../../src/store/store.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
 
-/** One place where stores are opened; `open` again, after a close, gives what is kept. */
+/** Opens stores in one location; opening again after a close returns the persisted state. */
 export interface StoreHarness {
   open(clock: ManualClock): Promise<Store>
   /** False where a store is gone when it is closed. */
@@ -36,7 +36,7 @@ export async function codeOf(promise: Promise<unknown>): Promise<string> {
   }
 }
 
-/** Lets commits and watches that are under way come to their end. */
+/** Waits for pending commits and watch callbacks. */
 export async function settled(store: Store): Promise<void> {
   await store.transact({ operations: [] })
   await new Promise((resolve) => setTimeout(resolve, 0))
@@ -54,7 +54,7 @@ export class StoreFixture {
   harness!: StoreHarness
   clock!: ManualClock
   store!: Store
-  /** A harness for a store that knows nothing of this one. */
+  /** A harness for a separate, empty store. */
   remake!: () => StoreHarness
 
   async setUp(harness: StoreHarness): Promise<void> {
@@ -81,7 +81,7 @@ export class StoreFixture {
     return this.store.range(start, options).entries.map((entry) => entry.key)
   }
 
-  /** A watch that writes down what it is called with, a line each. */
+  /** A watch that records each callback as a line. */
   watched(start: string, from: number = this.store.revision): { lines: string[]; watch: Watch } {
     const lines: string[] = []
     const watch = this.store.watch(

@@ -33,20 +33,20 @@ async function* flowing(pieces: Uint8Array[]): AsyncGenerator<Uint8Array> {
   yield* pieces
 }
 
-/** Makes the tree and takes it away, with a session and a snapshot of it in between. */
-async function growAndFell(): Promise<never> {
+/** Creates the tree and deletes it, with a session and a snapshot in between. */
+async function createAndDeleteTree(): Promise<never> {
   const value = Buffer.alloc(100, 1)
   const keys = Array.from({ length: 4_000 }, (_, i) => `tree/${i}`)
   for (;;) {
     await store.transact({ operations: keys.map((key) => ({ op: "put", key, value })) })
     const pieces: Uint8Array[] = []
     for await (const piece of store.exportSnapshot({ areas: ["tree/"] }).chunks) pieces.push(piece)
-    const felled = await store.kv([{ verb: "delete-tree", key: "tree/" }])
-    writeSync(1, `${felled.revision} felled\n`)
+    const deleted = await store.kv([{ verb: "delete-tree", key: "tree/" }])
+    writeSync(1, `${deleted.revision} felled\n`)
     await store.importSnapshot(flowing(pieces), { areas: ["tree/"] })
     writeSync(1, `${store.revision} restored\n`)
   }
 }
 
-if (round === "trees") await growAndFell()
+if (round === "trees") await createAndDeleteTree()
 await Promise.all(Array.from({ length: 8 }, write))

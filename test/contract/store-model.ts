@@ -15,7 +15,7 @@ export class StoreModel {
   revision = 0
   readonly entries = new Map<string, ModelEntry>()
   readonly leases = new Set<string>()
-  /** Every change of a key: which, and when. */
+  /** Every change of a key, with its revision. */
   readonly changes: { key: string; revision: number }[] = []
 
   transact(compare: Compare[], operations: Operation[]): TransactionResult | "lease_unknown" {
@@ -35,9 +35,9 @@ export class StoreModel {
   }
 
   end(ids: string[]): void {
-    const there = ids.filter((id) => this.leases.delete(id))
-    for (const [key, entry] of [...this.entries]) if (entry.lease && there.includes(entry.lease)) this.#remove(key)
-    if (there.length > 0) this.revision++
+    const existing = ids.filter((id) => this.leases.delete(id))
+    for (const [key, entry] of [...this.entries]) if (entry.lease && existing.includes(entry.lease)) this.#remove(key)
+    if (existing.length > 0) this.revision++
   }
 
   lastChange(prefix: string): number {
@@ -64,7 +64,7 @@ export class StoreModel {
     const gone = [...this.entries.keys()].filter((key) =>
       operation.op === "delete"
         ? key === operation.key
-        : key.startsWith(operation.prefix) && !(operation.except ?? []).some((spared) => key.startsWith(spared)),
+        : key.startsWith(operation.prefix) && !(operation.except ?? []).some((excluded) => key.startsWith(excluded)),
     )
     for (const key of gone) this.#remove(key)
     return gone.length
@@ -93,7 +93,7 @@ export class StoreModel {
 const LONG = "l".repeat(1_023)
 export const KEYS = ["a", "a/", "a/b", "a/b/", "a/b/c", "a/bc", "ab", "ab/c/d", "b/\xff", "b/\xff/x", `${LONG}/x`]
 KEYS.push(`${LONG}/`, `${LONG}//x`, `${LONG}/${LONG}${LONG}/y`, `${LONG}/${LONG}${LONG}/z`)
-/** Whatever begins one of the keys may be asked for. */
+/** Every prefix of the keys can be queried. */
 export const PREFIXES = ["", "b", "b/", "q", "l", LONG, `${LONG}/${LONG}`, "a/b/c/d/", "ab/", "ab/c/", ...KEYS]
 export const LEASES = ["s", "t"]
 
@@ -119,7 +119,7 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
 )
 
 export type Step =
-  /** Asked for all at once, so that they may share a commit. */
+  /** Submitted together, so that they may share a commit. */
   | { step: "transact"; burst: { compare: Compare[]; operations: Operation[] }[] }
   | { step: "grant" | "revoke"; lease: string }
   | { step: "expire" | "reopen" }

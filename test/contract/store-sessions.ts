@@ -18,7 +18,7 @@ export function sessionContract(at: StoreFixture): void {
   })
   const open = (id: string, more: Partial<SessionSpec> = {}) => at.store.createSession(spec(id, more))
   const ids = () => at.store.sessions().map(({ id }) => id)
-  const did = async (...verbs: Parameters<typeof at.store.kv>[0]): Promise<string> => {
+  const runVerbs = async (...verbs: Parameters<typeof at.store.kv>[0]): Promise<string> => {
     const result = await at.store.kv(verbs)
     return result.ok ? `yes @${result.revision}` : result.problems.map(({ code }) => code).join(" ")
   }
@@ -80,21 +80,21 @@ export function sessionContract(at: StoreFixture): void {
 
     test("with behavior release unlock their keys in one revision", async () => {
       await open("s", { lockDelayMs: 0 })
-      await did(lock("a", "s", "1"), lock("b", "s", "2"), set("c", "3"))
+      await runVerbs(lock("a", "s", "1"), lock("b", "s", "2"), set("c", "3"))
       const { lines } = at.watched("")
       await settled(at.store)
       await at.store.destroySession("s")
       expect(shown()).toEqual(["a=1 @3 locks 1", "b=2 @3 locks 1", "c=3 @2 locks 0"])
       expect(lines).toEqual(["3: a=1 b=2"])
-      expect(await did(unlock("a", "s"))).toBe("not_held")
+      expect(await runVerbs(unlock("a", "s"))).toBe("not_held")
       await open("t")
-      expect(await did(lock("a", "t", "1"))).toBe("yes @5")
+      expect(await runVerbs(lock("a", "t", "1"))).toBe("yes @5")
       expect(at.store.get("a")?.lockIndex).toBe(2)
     })
 
     test("with behavior delete delete their keys", async () => {
       await open("s", { behavior: "delete", lockDelayMs: 0 })
-      await did(lock("d/a", "s"), lock("d/b", "s"), set("d/c"))
+      await runVerbs(lock("d/a", "s"), lock("d/b", "s"), set("d/c"))
       await at.store.destroySession("s")
       expect([at.listed(""), at.store.lastChange("d/a"), at.store.lastChange("d/")]).toEqual([["d/c"], 3, 3])
       await at.reopen()
@@ -103,7 +103,7 @@ export function sessionContract(at: StoreFixture): void {
 
     test("expire between one and two TTLs, and renewing writes nothing", async () => {
       await open("s", { ttlMs: 10_000, ttl: "10s" })
-      await did(lock("a", "s"))
+      await runVerbs(lock("a", "s"))
       for (let i = 0; i < 3; i++) {
         at.clock.advance(9_999)
         await settled(at.store)
@@ -130,7 +130,7 @@ export function sessionContract(at: StoreFixture): void {
       if (!at.harness.keeps) return
       await open("s", { ttlMs: 10_000 })
       await open("t")
-      await did(lock("a", "s"))
+      await runVerbs(lock("a", "s"))
       at.clock.advance(9_000)
       await at.reopen()
       at.clock.advance(9_999)
@@ -146,7 +146,7 @@ export function sessionContract(at: StoreFixture): void {
       await open("s2", { behavior: "delete", lockDelayMs: 0 })
       await open("s3", { checks: [] })
       await open("s4", { node: "n2" })
-      await did(lock("a", "s1"), lock("b", "s2"), lock("c", "s3"), lock("d", "s4"))
+      await runVerbs(lock("a", "s1"), lock("b", "s2"), lock("c", "s3"), lock("d", "s4"))
       expect(await at.store.invalidateNode("n1")).toBe(2)
       expect([ids(), at.store.revision]).toEqual([["s3", "s4"], 6])
       expect(at.store.range("").entries.map(show)).toEqual(["a=v @6", "c=v @5 lease s3", "d=v @5 lease s4"])
@@ -159,9 +159,9 @@ export function sessionContract(at: StoreFixture): void {
     test("refuses locks for a while after a session's end, also concurrent ones", async () => {
       await open("s", { lockDelayMs: 5_000 })
       await open("t")
-      await did(lock("a", "s"), lock("b", "s"), lock("c", "t"))
+      await runVerbs(lock("a", "s"), lock("b", "s"), lock("c", "t"))
       const ended = at.store.destroySession("s")
-      expect(await did(lock("a", "t"))).toBe("delayed")
+      expect(await runVerbs(lock("a", "t"))).toBe("delayed")
       await ended
       expect(at.store.get("a")?.lease).toBeNull()
       const text = await at.store.kv([set("x"), lock("kv/a", "t"), lock("b", "t")], { root: "" })
@@ -169,26 +169,26 @@ export function sessionContract(at: StoreFixture): void {
         `2: failed to lock key "b" due to lock delay`,
       ])
       expect(at.store.get("x")).toBeUndefined()
-      expect(await did(lock("free", "t"))).toBe(`yes @${at.store.revision}`)
-      expect(await did(set("b", "2"))).toBe(`yes @${at.store.revision}`)
+      expect(await runVerbs(lock("free", "t"))).toBe(`yes @${at.store.revision}`)
+      expect(await runVerbs(set("b", "2"))).toBe(`yes @${at.store.revision}`)
       at.clock.advance(4_999)
-      expect(await did(lock("a", "t"))).toBe("delayed")
+      expect(await runVerbs(lock("a", "t"))).toBe("delayed")
       at.clock.advance(1)
-      expect(await did(lock("a", "t"))).toBe(`yes @${at.store.revision}`)
+      expect(await runVerbs(lock("a", "t"))).toBe(`yes @${at.store.revision}`)
     })
 
     test("starts after an expiry, not after an unlock or a deletion", async () => {
       await open("s", { ttlMs: 1_000, lockDelayMs: 60_000 })
       await open("t")
-      await did(lock("a", "s"), lock("b", "s"), lock("c", "s"))
-      await did(unlock("b", "s"), { verb: "delete", key: "c" })
+      await runVerbs(lock("a", "s"), lock("b", "s"), lock("c", "s"))
+      await runVerbs(unlock("b", "s"), { verb: "delete", key: "c" })
       at.clock.advance(2_000)
       await settled(at.store)
-      expect([await did(lock("a", "t")), await did(lock("b", "t", "x")), await did(lock("c", "t"))]).toEqual([
-        "delayed",
-        `yes @${at.store.revision - 1}`,
-        `yes @${at.store.revision}`,
-      ])
+      expect([
+        await runVerbs(lock("a", "t")),
+        await runVerbs(lock("b", "t", "x")),
+        await runVerbs(lock("c", "t")),
+      ]).toEqual(["delayed", `yes @${at.store.revision - 1}`, `yes @${at.store.revision}`])
     })
   })
 }

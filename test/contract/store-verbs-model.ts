@@ -42,7 +42,7 @@ export class VerbsModel {
       else results.push(...outcome.map((entry) => `${i} ${full(entry)}`))
     }
     if (problems.length > 0) return { revision: this.revision, problems }
-    this.#become(next)
+    this.#commitState(next)
     return { revision: this.revision, results }
   }
 
@@ -53,24 +53,24 @@ export class VerbsModel {
 
   end(ids: string[], now: number): void {
     const next: State = new Map(this.state)
-    const there = ids.filter((id) => this.sessions.has(id))
+    const existing = ids.filter((id) => this.sessions.has(id))
     for (const [key, entry] of this.state) {
-      if (entry.lease === null || !there.includes(entry.lease)) continue
+      if (entry.lease === null || !existing.includes(entry.lease)) continue
       const { behavior, lockDelayMs } = this.sessions.get(entry.lease)!
       if (behavior === "delete") next.delete(key)
       else next.set(key, { ...entry, lease: null, modRevision: this.revision + 1 })
       if (lockDelayMs > 0) this.delays.set(key, now + lockDelayMs)
     }
-    for (const id of there) this.sessions.delete(id)
-    if (there.length > 0) this.sessionsRevision = this.revision + 1
-    this.#become(next, there.length > 0)
+    for (const id of existing) this.sessions.delete(id)
+    if (existing.length > 0) this.sessionsRevision = this.revision + 1
+    this.#commitState(next, existing.length > 0)
   }
 
   lastChange(prefix: string): number {
     return Math.max(0, ...this.changes.filter(({ key }) => key.startsWith(prefix)).map(({ revision }) => revision))
   }
 
-  #become(next: State, anyway = false): void {
+  #commitState(next: State, anyway = false): void {
     const keys = new Set([...this.state.keys(), ...next.keys()])
     const changed = [...keys].filter((key) => this.state.get(key) !== next.get(key))
     if (changed.length > 0 || anyway) this.revision++
@@ -117,7 +117,7 @@ export class VerbsModel {
         return []
       case "delete-tree":
         for (const key of [...next.keys()])
-          if (key.startsWith(verb.key) && !verb.except?.some((spared) => key.startsWith(spared))) next.delete(key)
+          if (key.startsWith(verb.key) && !verb.except?.some((excluded) => key.startsWith(excluded))) next.delete(key)
         return []
       case "get":
         return before ? [before] : "key_missing"
@@ -177,7 +177,7 @@ const verb: fc.Arbitrary<KvVerb> = fc.oneof(
 )
 
 export type VerbStep =
-  /** Asked for all at once, so that they may share a commit. */
+  /** Submitted together, so that they may share a commit. */
   | { step: "kv"; burst: KvVerb[][] }
   | { step: "open"; id: string; session: ModelSession }
   | { step: "end"; id: string }

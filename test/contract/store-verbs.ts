@@ -32,7 +32,7 @@ export const held = (key: string, session: string): KvVerb => ({ verb: "check-se
 
 export function verbContract(at: StoreFixture): void {
   /** `yes @rev`, or the codes of the problems. */
-  const did = async (...verbs: KvVerb[]): Promise<string> => {
+  const runVerbs = async (...verbs: KvVerb[]): Promise<string> => {
     const result = await at.store.kv(verbs)
     return result.ok ? `yes @${result.revision}` : result.problems.map(({ code }) => code).join(" ")
   }
@@ -47,45 +47,45 @@ export function verbContract(at: StoreFixture): void {
 
   describe("single verbs", () => {
     test("set creates and changes a key; the same value is no change", async () => {
-      expect(await did(set("a", "1", LOCK_FLAG))).toBe("yes @1")
-      expect(await did(set("a", "1", LOCK_FLAG))).toBe("yes @1")
-      expect(await did(set("a", "1"))).toBe("yes @2")
-      expect(await did(set("a", ""))).toBe("yes @3")
+      expect(await runVerbs(set("a", "1", LOCK_FLAG))).toBe("yes @1")
+      expect(await runVerbs(set("a", "1", LOCK_FLAG))).toBe("yes @1")
+      expect(await runVerbs(set("a", "1"))).toBe("yes @2")
+      expect(await runVerbs(set("a", ""))).toBe("yes @3")
       expect(seen("a")).toBe("a= @3 since 1 locks 0")
     })
 
     test("cas with 0 only creates, with an index only replaces that state", async () => {
-      expect(await did(cas("a", 5))).toBe("stale")
-      expect(await did(cas("a", 0, "1"))).toBe("yes @1")
-      expect(await did(cas("a", 0, "2"))).toBe("stale")
-      expect(await did(cas("a", 1, "1"))).toBe("yes @1")
-      expect(await did(cas("a", 1, "2"))).toBe("yes @2")
-      expect(await did(cas("a", 1, "3"))).toBe("stale")
+      expect(await runVerbs(cas("a", 5))).toBe("stale")
+      expect(await runVerbs(cas("a", 0, "1"))).toBe("yes @1")
+      expect(await runVerbs(cas("a", 0, "2"))).toBe("stale")
+      expect(await runVerbs(cas("a", 1, "1"))).toBe("yes @1")
+      expect(await runVerbs(cas("a", 1, "2"))).toBe("yes @2")
+      expect(await runVerbs(cas("a", 1, "3"))).toBe("stale")
       expect(seen("a")).toBe("a=2 @2 since 1 locks 0")
     })
 
     test("delete always succeeds, and creates a revision only if the key existed", async () => {
-      expect(await did(simple("delete", "a"))).toBe("yes @0")
-      await did(set("a"))
-      expect(await did(simple("delete", "a"))).toBe("yes @2")
+      expect(await runVerbs(simple("delete", "a"))).toBe("yes @0")
+      await runVerbs(set("a"))
+      expect(await runVerbs(simple("delete", "a"))).toBe("yes @2")
       expect(at.store.lastChange("a")).toBe(2)
     })
 
     test("delete-cas succeeds if the key is missing or has the index", async () => {
-      expect(await did(indexed("delete-cas", "a", 7))).toBe("yes @0")
-      await did(set("a"))
-      expect(await did(indexed("delete-cas", "a", 0))).toBe("stale")
-      expect(await did(indexed("delete-cas", "a", 2))).toBe("stale")
-      expect(await did(indexed("delete-cas", "a", 1))).toBe("yes @2")
+      expect(await runVerbs(indexed("delete-cas", "a", 7))).toBe("yes @0")
+      await runVerbs(set("a"))
+      expect(await runVerbs(indexed("delete-cas", "a", 0))).toBe("stale")
+      expect(await runVerbs(indexed("delete-cas", "a", 2))).toBe("stale")
+      expect(await runVerbs(indexed("delete-cas", "a", 1))).toBe("yes @2")
       expect(seen("a")).toBe("none")
     })
 
     test("delete-tree deletes a byte prefix, except its exceptions", async () => {
-      await did(...["f/a", "f/keep/x", "f/keep/y", "f/z", "fa", "g"].map((key) => set(key)))
-      expect(await did(tree("f", ["f/keep/"]))).toBe("yes @2")
+      await runVerbs(...["f/a", "f/keep/x", "f/keep/y", "f/z", "fa", "g"].map((key) => set(key)))
+      expect(await runVerbs(tree("f", ["f/keep/"]))).toBe("yes @2")
       expect(at.listed("")).toEqual(["f/keep/x", "f/keep/y", "g"])
-      expect(await did(tree("none"))).toBe("yes @2")
-      expect(await did(tree(""))).toBe("yes @3")
+      expect(await runVerbs(tree("none"))).toBe("yes @2")
+      expect(await runVerbs(tree(""))).toBe("yes @3")
       expect(at.listed("")).toEqual([])
     })
   })
@@ -106,53 +106,53 @@ export function verbContract(at: StoreFixture): void {
     test("a key can be locked by one session, which can lock it again", async () => {
       await open("s")
       await open("t")
-      expect(await did(lock("a", "s", "1", LOCK_FLAG))).toBe("yes @3")
-      expect(await did(lock("a", "t", "2"))).toBe("held")
+      expect(await runVerbs(lock("a", "s", "1", LOCK_FLAG))).toBe("yes @3")
+      expect(await runVerbs(lock("a", "t", "2"))).toBe("held")
       expect(seen("a")).toBe(`a=1 @3 flags ${LOCK_FLAG} lease s since 3 locks 1`)
-      expect(await did(lock("a", "s", "1", LOCK_FLAG))).toBe("yes @3")
-      expect(await did(lock("a", "s", "3"))).toBe("yes @4")
+      expect(await runVerbs(lock("a", "s", "1", LOCK_FLAG))).toBe("yes @3")
+      expect(await runVerbs(lock("a", "s", "3"))).toBe("yes @4")
       expect(seen("a")).toBe("a=3 @4 lease s since 3 locks 1")
     })
 
     test("a plain write keeps the session and resets the lock index", async () => {
       await open("s")
-      await did(lock("a", "s", "1"))
-      expect(await did(set("a", "1"))).toBe("yes @3")
+      await runVerbs(lock("a", "s", "1"))
+      expect(await runVerbs(set("a", "1"))).toBe("yes @3")
       expect(seen("a")).toBe("a=1 @3 lease s since 2 locks 0")
-      expect(await did(cas("a", 3, "2"))).toBe("yes @4")
+      expect(await runVerbs(cas("a", 3, "2"))).toBe("yes @4")
       expect(seen("a")).toBe("a=2 @4 lease s since 2 locks 0")
-      expect(await did(unlock("a", "s", "2"))).toBe("yes @5")
-      expect(await did(lock("a", "s", "2"))).toBe("yes @6")
+      expect(await runVerbs(unlock("a", "s", "2"))).toBe("yes @5")
+      expect(await runVerbs(lock("a", "s", "2"))).toBe("yes @6")
       expect(seen("a")).toBe("a=2 @6 lease s since 2 locks 1")
     })
 
     test("only the session that holds a key can unlock it, which also writes the value", async () => {
       await open("s")
-      expect(await did(unlock("a", "s"))).toBe("not_held")
-      await did(lock("a", "s", "1"))
-      expect(await did(unlock("a", "t"))).toBe("not_held")
-      expect(await did(unlock("a", "s", "2"))).toBe("yes @3")
+      expect(await runVerbs(unlock("a", "s"))).toBe("not_held")
+      await runVerbs(lock("a", "s", "1"))
+      expect(await runVerbs(unlock("a", "t"))).toBe("not_held")
+      expect(await runVerbs(unlock("a", "s", "2"))).toBe("yes @3")
       expect(seen("a")).toBe("a=2 @3 since 2 locks 1")
-      expect(await did(unlock("a", "s", "2"))).toBe("not_held")
-      expect(await did(lock("a", "s", "2"))).toBe("yes @4")
+      expect(await runVerbs(unlock("a", "s", "2"))).toBe("not_held")
+      expect(await runVerbs(lock("a", "s", "2"))).toBe("yes @4")
       expect(seen("a")).toBe("a=2 @4 lease s since 2 locks 2")
     })
 
     test("a lock requires an existing session", async () => {
       await at.store.grantLease("lease", 1_000)
-      expect(await did(lock("a", ""))).toBe("session_missing")
-      expect(await did(unlock("a", ""))).toBe("session_missing")
-      expect(await did(lock("a", "s"))).toBe("session_unknown")
-      expect(await did(lock("a", "lease"))).toBe("session_unknown")
+      expect(await runVerbs(lock("a", ""))).toBe("session_missing")
+      expect(await runVerbs(unlock("a", ""))).toBe("session_missing")
+      expect(await runVerbs(lock("a", "s"))).toBe("session_unknown")
+      expect(await runVerbs(lock("a", "lease"))).toBe("session_unknown")
       expect(at.store.revision).toBe(1)
     })
 
     test("any client can delete a locked key", async () => {
       await open("s")
       await open("t")
-      await did(lock("a", "s"))
-      expect(await did(simple("delete", "a"))).toBe("yes @4")
-      expect(await did(lock("a", "t"))).toBe("yes @5")
+      await runVerbs(lock("a", "s"))
+      expect(await runVerbs(simple("delete", "a"))).toBe("yes @4")
+      expect(await runVerbs(lock("a", "t"))).toBe("yes @5")
       await at.store.destroySession("s")
       expect(seen("a")).toBe("a=v @5 lease t since 5 locks 1")
     })
@@ -160,7 +160,7 @@ export function verbContract(at: StoreFixture): void {
 
   describe("transactions of verbs", () => {
     test("see the effects of earlier verbs, and have one revision", async () => {
-      await did(set("k/old", "0"))
+      await runVerbs(set("k/old", "0"))
       const result = await at.store.kv([
         set("k/a", "1"),
         simple("get", "k/a"),
@@ -197,7 +197,7 @@ export function verbContract(at: StoreFixture): void {
     })
 
     test("deleting and setting a key in one transaction creates a new key", async () => {
-      await did(set("k/a", "1"), set("k/b", "1"))
+      await runVerbs(set("k/a", "1"), set("k/b", "1"))
       const again = await at.store.kv([
         tree("k/", ["k/b"]),
         simple("get-or-empty", "k/a"),
@@ -219,7 +219,7 @@ export function verbContract(at: StoreFixture): void {
         ttlMs: 0,
         checks: [],
       })
-      await did(lock("kv/held", "s"), set("kv/a", "1"), set('kv/q"u\\o', "1"))
+      await runVerbs(lock("kv/held", "s"), set("kv/a", "1"), set('kv/q"u\\o', "1"))
       const { revision } = at.store
       const found = await problems(
         set("kv/new"),
@@ -271,7 +271,7 @@ export function verbContract(at: StoreFixture): void {
     })
 
     test("can be read without a commit", async () => {
-      await did(set("a", "1"), set("b", "2"))
+      await runVerbs(set("a", "1"), set("b", "2"))
       const read = at.store.read([simple("get", "a"), simple("get-tree", "b"), simple("get-or-empty", "c")])
       expect(read.ok && read.results.map(({ entry }) => show(entry))).toEqual(["a=1 @1", "b=2 @1", "c= @0"])
       expect(at.store.read([simple("get", "c")], { root: "" })).toMatchObject({ ok: false, revision: 1 })
@@ -298,13 +298,13 @@ export function verbContract(at: StoreFixture): void {
       const woken: string[] = []
       at.store.waitFor({ prefix: "kv/1" }, () => woken.push("prefix"))
       const followed = at.watched("kv/")
-      let going = true
+      let running = true
       let turns = 0
-      const deleted = did(tree("kv/")).finally(() => {
-        going = false
+      const deleted = runVerbs(tree("kv/")).finally(() => {
+        running = false
       })
       const probe = () => [at.store.get("kv/00000"), at.store.get("kv/19999")].map((entry) => (entry ? 1 : 0)).join("")
-      while (going) {
+      while (running) {
         counts.add(probe())
         turns++
         await new Promise((resolve) => setImmediate(resolve))
@@ -314,7 +314,7 @@ export function verbContract(at: StoreFixture): void {
       expect([at.listed(""), at.store.lastChange("kv/"), probe()]).toEqual([["other"], before + 1, "00"])
       expect(woken).toEqual(["prefix"])
       expect(followed.lines).toEqual(["compacted"])
-      await did(set("kv/again"))
+      await runVerbs(set("kv/again"))
       expect(at.watched("kv/", before + 1).lines).toEqual([])
     }, 30_000)
   })

@@ -20,7 +20,7 @@ export function waitContract(at: StoreFixture): void {
     })
 
   describe("waits", () => {
-    /** Waits for each target, does, and tells which of them were woken. */
+    /** Waits on each target, runs the action, and returns the targets that were woken. */
     const wokenBy = async (targets: WaitTarget[], act: () => Promise<unknown>): Promise<WaitTarget[]> => {
       const woken: WaitTarget[] = []
       const waits = targets.map((target) => at.store.waitFor(target, () => woken.push(target)))

@@ -18,23 +18,23 @@ export const CLIENT: PeerIdentity = { nodeId: "52", name: "swarm-02", role: "cli
 export const OTHER: PeerIdentity = { nodeId: "53", name: "swarm-03", role: "client" }
 export const SECOND_SERVER: PeerIdentity = { nodeId: "54", name: "swarm-04", role: "server" }
 /** The kind of post that the handler below refuses. */
-export const UNLUCKY = 0xffff_fff0
+export const REFUSED_POST_KIND = 0xffff_fff0
 
-/** Whose word a certificate is: the cluster's authority's, or another one's. The node itself trusts ours. */
+/** The authority that signed a certificate: the cluster's, which the node trusts, or a foreign one. */
 export type SignedBy = "ours" | "theirs"
 
 export interface TransportHarness {
   listen(
     options: ListenOptions & { port?: number },
-    as: PeerIdentity,
+    identity: PeerIdentity,
     signedBy?: SignedBy,
   ): Promise<{ listener: PeerListener; address: string }>
-  connect(options: ConnectOptions, as: PeerIdentity, signedBy?: SignedBy): Promise<PeerConnection>
-  connectStranger(options: Omit<ConnectOptions, "expect">): Promise<PeerConnection>
-  /** A connection on which the test can hold everything back. */
+  connect(options: ConnectOptions, identity: PeerIdentity, signedBy?: SignedBy): Promise<PeerConnection>
+  connectAnonymous(options: Omit<ConnectOptions, "expect">): Promise<PeerConnection>
+  /** A connection whose traffic the test can pause. */
   connectHeld(
     options: ConnectOptions,
-    as: PeerIdentity,
+    identity: PeerIdentity,
   ): Promise<{ connection: PeerConnection; freeze(): void; thaw(): void }>
   dispose(): Promise<void>
 }
@@ -68,7 +68,7 @@ export class Recorder implements PeerHandler {
   }
 
   posted(kind: number, bytes: Uint8Array, { peer }: { peer: PeerIdentity | null }): void {
-    if (kind === UNLUCKY) throw new OvlError("request_invalid", "post: refused", { kind: "invalid" })
+    if (kind === REFUSED_POST_KIND) throw new OvlError("request_invalid", "post: refused", { kind: "invalid" })
     const shown = bytes.length > 10 ? `${bytes.length} bytes` : Buffer.from(bytes).toString("hex")
     this.seen.push(`${peer?.name ?? "stranger"} posts ${kind} ${shown}`)
   }
@@ -82,7 +82,7 @@ export class Recorder implements PeerHandler {
   }
 }
 
-/** The code of what a promise rejects with; the result where it does not. */
+/** The error code of a rejected promise, or its result. */
 export async function codeOf(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
     (value) => ({ resolved: value }),
@@ -113,8 +113,8 @@ export class Stage {
     return this.harness.dispose()
   }
 
-  listen(options: Partial<ListenOptions> & { port?: number } = {}, as = SERVER, signedBy?: SignedBy) {
-    return this.harness.listen({ cluster: CLUSTER, handler: this.handler, ...options }, as, signedBy)
+  listen(options: Partial<ListenOptions> & { port?: number } = {}, identity = SERVER, signedBy?: SignedBy) {
+    return this.harness.listen({ cluster: CLUSTER, handler: this.handler, ...options }, identity, signedBy)
   }
 
   /** A server, and a client that is connected to it. */

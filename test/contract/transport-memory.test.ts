@@ -17,7 +17,7 @@ async function makeHarness(): Promise<TransportHarness> {
     },
     connect: (options, as, signedBy = "ours") =>
       network.connect({ ...options, credentials: { identity: as, signedBy, trusts } }),
-    connectStranger: (options) => network.connectWithoutCertificate({ ...options, trusts }),
+    connectAnonymous: (options) => network.connectWithoutCertificate({ ...options, trusts }),
     connectHeld: async (options, as) => {
       const connection = await network.connect({ ...options, credentials: { identity: as, signedBy: "ours", trusts } })
       return { connection, freeze: () => network.freeze(as.nodeId), thaw: () => network.thaw(as.nodeId) }

@@ -7,7 +7,7 @@ import {
   OTHER,
   Stage,
   type TransportHarness,
-  UNLUCKY,
+  REFUSED_POST_KIND,
   closed,
   codeOf,
   until,
@@ -82,7 +82,7 @@ export function postsContract(transport: string, makeHarness: () => Promise<Tran
     test("an error in a post handler closes only that connection, with the error", async () => {
       const { address, connection } = await stage.pair()
       const other = await stage.harness.connect({ address, expect: CLUSTER }, OTHER)
-      connection.post(UNLUCKY, new Uint8Array(1))
+      connection.post(REFUSED_POST_KIND, new Uint8Array(1))
       expect(await closed(connection)).toBe("request_invalid")
       expect(await other.call("echo", 1)).toBe(1)
     })
@@ -94,9 +94,9 @@ export function postsContract(transport: string, makeHarness: () => Promise<Tran
       connection.post(1, new Uint8Array(1))
       expect(await closed(connection)).toBe("protocol_violation")
       const { address } = await stage.listen()
-      const stranger = await stage.harness.connectStranger({ address })
-      stranger.post(1, new Uint8Array(1))
-      expect(await closed(stranger)).toBe("protocol_violation")
+      const anonymous = await stage.harness.connectAnonymous({ address })
+      anonymous.post(1, new Uint8Array(1))
+      expect(await closed(anonymous)).toBe("protocol_violation")
       expect(stage.handler.seen.filter((line) => line.includes("posts"))).toEqual([])
     })
 

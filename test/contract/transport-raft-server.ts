@@ -98,8 +98,8 @@ export class RaftServer {
     this.transport.setPeers(new Map(peers))
   }
 
-  /** Makes another server a peer by connections on which everything can be held back. */
-  async knowsHeld(server: RaftServer, harness: TransportHarness): Promise<{ freeze(): void; thaw(): void }> {
+  /** Adds a peer over connections that the test can pause. */
+  async addPausablePeer(server: RaftServer, harness: TransportHarness): Promise<{ freeze(): void; thaw(): void }> {
     this.#held = harness
     this.knows([server])
     return {

@@ -9,7 +9,7 @@ import { CLIENT, CLUSTER, type TransportHarness, closed, codeOf, until } from ".
 import { RAFT_QUEUE_MAX_BYTES } from "../../src/transport/raft/send-queue.ts"
 import { RaftServer, serverNamed } from "./transport-raft-server.ts"
 
-const LOUD = new Uint8Array(1_000_000)
+const LARGE_PAYLOAD = new Uint8Array(1_000_000)
 
 export function raftContract(transport: string, makeHarness: () => Promise<TransportHarness>): void {
   describe(`transport of Raft: ${transport}`, () => {
@@ -32,10 +32,10 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
 
     /** Servers that are each other's peers and connected. */
     async function group(count: number): Promise<RaftServer[]> {
-      const made = await Promise.all(Array.from({ length: count }, (_, i) => start(i + 1)))
-      for (const server of made) server.knows(made)
-      await until(() => made.every((server) => server.reached === count - 1))
-      return made
+      const created = await Promise.all(Array.from({ length: count }, (_, i) => start(i + 1)))
+      for (const server of created) server.knows(created)
+      await until(() => created.every((server) => server.reached === count - 1))
+      return created
     }
     const pair = async () => (await group(2)) as [RaftServer, RaftServer]
 
@@ -83,10 +83,10 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
 
     test("undelivered entries are dropped, oldest first, within limits; heartbeats are kept", async () => {
       const [a, b] = [await start(1), await start(2)]
-      const held = await a.knowsHeld(b, harness)
+      const held = await a.addPausablePeer(b, harness)
       await until(() => a.reached === 1)
       held.freeze()
-      for (let i = 1; i <= 60; i++) a.transport.send([append(a, b, i, LOUD), heartbeat(a, b, i)])
+      for (let i = 1; i <= 60; i++) a.transport.send([append(a, b, i, LARGE_PAYLOAD), heartbeat(a, b, i)])
       await until(() => a.unreachable.length > 0)
       const [state] = a.transport.peers()
       expect(state?.droppedMessages).toBeGreaterThan(20)
@@ -182,19 +182,19 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
     test("clients, forged senders and malformed messages are disconnected and ignored", async () => {
       const [a, b] = await pair()
       const vote = (from: number, to: number) => encodeRaftMessage(message("MsgVote", to, { from, term: 9 }))
-      const say = async (as: PeerIdentity, bytes: Uint8Array, kind = RAFT_POST_KIND) => {
-        const connection = await harness.connect({ address: b.address, expect: CLUSTER }, as)
+      const postAs = async (identity: PeerIdentity, bytes: Uint8Array, kind = RAFT_POST_KIND) => {
+        const connection = await harness.connect({ address: b.address, expect: CLUSTER }, identity)
         connection.post(kind, bytes)
         return await closed(connection)
       }
-      expect(await say(CLIENT, vote(a.raftId, b.raftId))).toBe("server_only")
-      expect(await say({ ...a.identity, role: "client" }, vote(a.raftId, b.raftId))).toBe("server_only")
-      expect(await say(serverNamed(3), vote(a.raftId, b.raftId))).toBe("raft_message_forged")
-      expect(await say(b.identity, vote(a.raftId, b.raftId))).toBe("raft_message_forged")
-      expect(await say(a.identity, vote(a.raftId, 99))).toBe("raft_message_forged")
-      expect(await say(a.identity, vote(a.raftId, b.raftId).subarray(0, 30))).toBe("raft_message_malformed")
-      expect(await say(a.identity, new Uint8Array(0))).toBe("raft_message_malformed")
-      expect(await say(a.identity, vote(a.raftId, b.raftId), 2)).toBe("protocol_violation")
+      expect(await postAs(CLIENT, vote(a.raftId, b.raftId))).toBe("server_only")
+      expect(await postAs({ ...a.identity, role: "client" }, vote(a.raftId, b.raftId))).toBe("server_only")
+      expect(await postAs(serverNamed(3), vote(a.raftId, b.raftId))).toBe("raft_message_forged")
+      expect(await postAs(b.identity, vote(a.raftId, b.raftId))).toBe("raft_message_forged")
+      expect(await postAs(a.identity, vote(a.raftId, 99))).toBe("raft_message_forged")
+      expect(await postAs(a.identity, vote(a.raftId, b.raftId).subarray(0, 30))).toBe("raft_message_malformed")
+      expect(await postAs(a.identity, new Uint8Array(0))).toBe("raft_message_malformed")
+      expect(await postAs(a.identity, vote(a.raftId, b.raftId), 2)).toBe("protocol_violation")
       expect(b.got).toEqual([])
       const client = await harness.connect({ address: b.address, expect: CLUSTER }, CLIENT)
       const request = { snapshotIndex: 1, snapshotTerm: 1, cursor: null }

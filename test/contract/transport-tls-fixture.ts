@@ -9,7 +9,7 @@ import {
 import type { NodeCredentials, PeerIdentity } from "../../src/transport/peer.ts"
 
 let authorities: Promise<{ ours: Authority; theirs: Authority }> | undefined
-const made = new Map<string, Promise<NodeCredentials>>()
+const cache = new Map<string, Promise<NodeCredentials>>()
 
 /** Two authorities: the cluster's own, and that of another. */
 export function testAuthorities(): Promise<{ ours: Authority; theirs: Authority }> {
@@ -23,11 +23,11 @@ export function credentialsOf(
   days = 30,
 ): Promise<NodeCredentials> {
   const key = JSON.stringify([identity, signedBy, days])
-  const known = made.get(key)
+  const known = cache.get(key)
   if (known) return known
-  const making = makeCredentials(identity, signedBy, days)
-  made.set(key, making)
-  return making
+  const pending = makeCredentials(identity, signedBy, days)
+  cache.set(key, pending)
+  return pending
 }
 
 async function makeCredentials(

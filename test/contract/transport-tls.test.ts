@@ -30,7 +30,7 @@ async function makeHarness(): Promise<TransportHarness> {
       undo.push(() => connection.close())
       return connection
     },
-    connectStranger: (options) => connectWithoutCertificate({ ...options, ca: ours.certPem }),
+    connectAnonymous: (options) => connectWithoutCertificate({ ...options, ca: ours.certPem }),
     connectHeld: async (options, as) => {
       const proxy = await byteProxy(Number(options.address.split(":")[1]))
       undo.push(() => proxy.close())

@@ -23,24 +23,24 @@ export function trustContract(transport: string, makeHarness: () => Promise<Tran
 
     test("without a certificate only join may be called", async () => {
       const { address } = await stage.listen()
-      const stranger = await stage.harness.connectStranger({ address })
-      expect(await codeOf(stranger.call("echo", 1))).toBe("certificate_required")
-      const end = await new Promise<OvlError | undefined>((r) => stranger.subscribe("join", null, () => {}, r))
+      const anonymous = await stage.harness.connectAnonymous({ address })
+      expect(await codeOf(anonymous.call("echo", 1))).toBe("certificate_required")
+      const end = await new Promise<OvlError | undefined>((r) => anonymous.subscribe("join", null, () => {}, r))
       expect(end).toMatchObject({ code: "certificate_required", kind: "unauthorized" })
-      expect(await stranger.call("join", { csr: "..." })).toEqual({ csr: "..." })
+      expect(await anonymous.call("join", { csr: "..." })).toEqual({ csr: "..." })
       expect(stage.handler.seen).toEqual(["stranger calls join"])
     })
 
     test("unauthenticated connections are limited in size, number and time", async () => {
       const limits = { unauthenticatedFrameMaxBytes: 1_000, unauthenticatedMax: 2, unauthenticatedTimeoutMs: 600 }
       const { address } = await stage.listen({ limits })
-      const wordy = await stage.harness.connectStranger({ address })
-      expect(await codeOf(wordy.call("join", "x".repeat(1_000)))).toBe("frame_too_large")
+      const oversized = await stage.harness.connectAnonymous({ address })
+      expect(await codeOf(oversized.call("join", "x".repeat(1_000)))).toBe("frame_too_large")
       const [first, second] = [
-        await stage.harness.connectStranger({ address }),
-        await stage.harness.connectStranger({ address }),
+        await stage.harness.connectAnonymous({ address }),
+        await stage.harness.connectAnonymous({ address }),
       ]
-      const third = await stage.harness.connectStranger({ address })
+      const third = await stage.harness.connectAnonymous({ address })
       expect(await closed(first)).toBe("peer_busy")
       expect(await codeOf(Promise.all([second.call("join", 2), third.call("join", 3)]))).toEqual({ resolved: [2, 3] })
       const member = await stage.harness.connect({ address, expect: CLUSTER }, CLIENT)
@@ -90,7 +90,7 @@ export function trustContract(transport: string, makeHarness: () => Promise<Tran
       // After a recovery, the next greeting carries the new epoch.
       cluster.recoveryEpoch = 6
       expect((await connect("cluster-a", 6)).remote.cluster.recoveryEpoch).toBe(6)
-      expect((await stage.harness.connectStranger({ address })).remote.cluster).toEqual(cluster)
+      expect((await stage.harness.connectAnonymous({ address })).remote.cluster).toEqual(cluster)
     })
 
     test("an unexpected node receives nothing", async () => {
@@ -98,8 +98,8 @@ export function trustContract(transport: string, makeHarness: () => Promise<Tran
       const options = { address, expect: CLUSTER, nodeId: OTHER.nodeId }
       expect(await codeOf(stage.harness.connect(options, CLIENT))).toBe("peer_wrong_node")
       expect(stage.handler.seen).toEqual([])
-      const meant = await stage.harness.connect({ ...options, nodeId: SERVER.nodeId }, CLIENT)
-      expect(await meant.call("echo", 1)).toBe(1)
+      const intended = await stage.harness.connect({ ...options, nodeId: SERVER.nodeId }, CLIENT)
+      expect(await intended.call("echo", 1)).toBe(1)
     })
 
     test("a server without a store accepts servers, but no clients", async () => {

@@ -159,7 +159,7 @@ describeAsRoot("containers of other runtimes", () => {
       dns_server_ips: ["10.65.40.1"],
     })
     expect(one.endpoint("db").ports).toMatchObject([{ hostPort: 8090, count: 2 }])
-    expect(call("setup /run/netns/pod", container).answer!.error).toContain("already on network new")
+    expect(call("setup /run/netns/pod", container).answer!.error).toContain("on network new already")
     expect(call("teardown /run/netns/pod", container)).toEqual({ status: 0, answer: null })
     expect(call("teardown /run/netns/pod", container)).toEqual({ status: 0, answer: null })
     expect(endpoints()).toEqual([])

@@ -70,7 +70,7 @@ describeAsRoot("attach", () => {
     expect(node.endpoint("web.green")).toMatchObject({ network: "green", ifname: "eth2", egress: null })
     expect(reaches(node, "ovl-web", node.endpoint("h1.green").ip.split("/")[0]!)).toBe(true)
     expect(node.json<{ networks: string[] }[]>("ps")[0]!.networks).toEqual(["red", "green"])
-    expect(refusal(node, "network connect green web")).toBe("4 ovl: workload web: already on network green")
+    expect(refusal(node, "network connect green web")).toBe("4 ovl: workload web: on network green already")
     expect(refusal(node, "network connect green nobody")).toBe("3 ovl: no workload nobody on this node")
     node.ovl("network connect inner h2 --ip 10.65.30.9")
     expect(node.endpoint("h2.inner").ip).toBe("10.65.30.9/24")

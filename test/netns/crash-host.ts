@@ -24,7 +24,7 @@ import {
   RED,
 } from "../../src/overlay/fixture.ts"
 
-export interface Life {
+export interface HostRun {
   /** Endpoints from `LOCAL` in the catalog at the start. */
   endpoints: number[]
   /** The step after the start; without it, only the start runs. */
@@ -111,7 +111,7 @@ LinuxKernel.prototype.applyFirewall = function (state) {
   return wrote
 }
 
-function live({ endpoints, attach, detach, dieAfter }: Life): void {
+function runHost({ endpoints, attach, detach, dieAfter }: HostRun): void {
   const kernel = new LinuxKernel({ stateFile: "/run/ovl/kernel.json" })
   const catalog = catalogWith(endpoints)
   const options = { kernel, catalog, nodeId: NODE_1, clock: systemClock, log: silentLog }
@@ -151,4 +151,4 @@ function live({ endpoints, attach, detach, dieAfter }: Life): void {
   }
 }
 
-if (import.meta.main) live(JSON.parse(process.argv[2] ?? "") as Life)
+if (import.meta.main) runHost(JSON.parse(process.argv[2] ?? "") as HostRun)

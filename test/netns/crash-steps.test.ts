@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { createPinnedNamespace, ensureNamespaceDirectory } from "../../src/linux/namespaces.ts"
 import { inKernelSandbox } from "../contract/kernel-sandbox.ts"
 import { run } from "../support/netns.ts"
-import type { Life } from "./crash-host.ts"
+import type { HostRun } from "./crash-host.ts"
 
 const HOST = join(import.meta.dir, "crash-host.ts")
 /** Tests only every Nth operation, or all of them with OVL_TEST_ALL_STEPS. */
@@ -40,8 +40,8 @@ interface Outcome {
 }
 
 /** Null where it was killed. */
-function live(life: Life): Outcome | null {
-  const child = Bun.spawnSync([process.execPath, HOST, JSON.stringify(life)], { stdout: "pipe", stderr: "pipe" })
+function runHost(hostRun: HostRun): Outcome | null {
+  const child = Bun.spawnSync([process.execPath, HOST, JSON.stringify(hostRun)], { stdout: "pipe", stderr: "pipe" })
   if (child.signalCode === "SIGKILL") return null
   if (child.exitCode !== 0) throw new Error(child.stderr.toString())
   return JSON.parse(child.stdout.toString()) as Outcome
@@ -54,7 +54,7 @@ function addWorkload(name: string): void {
 
 const look = () => run(["bash", "-c", LOOK])
 
-const steps: [string, Omit<Life, "dieAfter">, number[]][] = [
+const steps: [string, Omit<HostRun, "dieAfter">, number[]][] = [
   ["an attach that makes the network and the egress bridge", { endpoints: [], attach: [0] }, [0]],
   ["an attach to a network that is there", { endpoints: [0], attach: [1] }, [0, 1]],
   ["an attach of a workload to two networks", { endpoints: [0], attach: [1, 2] }, [0, 1, 2]],
@@ -67,23 +67,23 @@ const steps: [string, Omit<Life, "dieAfter">, number[]][] = [
 inKernelSandbox(import.meta.path, () => {
   ensureNamespaceDirectory("/run/netns")
   for (const name of ["w1", "w2"]) addWorkload(name)
-  live({ endpoints: [0, 1, 2], dieAfter: null })
-  live({ endpoints: [], dieAfter: null })
+  runHost({ endpoints: [0, 1, 2], dieAfter: null })
+  runHost({ endpoints: [], dieAfter: null })
 
   const begin = (endpoints: number[]): string => {
-    expect(live({ endpoints, dieAfter: null })).toMatchObject({ inSync: true })
+    expect(runHost({ endpoints, dieAfter: null })).toMatchObject({ inSync: true })
     return look()
   }
 
   describe("killed in the middle of (pain 10)", () => {
     test.each(steps)(
       "%s",
-      (_, life, after) => {
-        const isStart = !life.attach && !life.detach
-        const states = [after, isStart ? [] : life.endpoints]
+      (_, hostRun, after) => {
+        const isStart = !hostRun.attach && !hostRun.detach
+        const states = [after, isStart ? [] : hostRun.endpoints]
         const wanted = states.map(begin)
         if (isStart) begin([])
-        const whole = live({ ...life, dieAfter: null })
+        const whole = runHost({ ...hostRun, dieAfter: null })
         expect(whole?.done).toBeGreaterThan(1)
         expect(whole!.done).toBeLessThan(STEPS_MAX)
         for (let step = 1; step <= whole!.done; step += STRIDE) {
@@ -91,8 +91,12 @@ inKernelSandbox(import.meta.path, () => {
             if (STRIDE > 1 && step % states.length !== i) continue
             // The other steps create their own starting state.
             if (isStart) begin([])
-            expect(live({ ...life, dieAfter: step })).toBeNull()
-            expect({ step, ...live({ endpoints, dieAfter: null }) }).toMatchObject({ step, inSync: true, problems: [] })
+            expect(runHost({ ...hostRun, dieAfter: step })).toBeNull()
+            expect({ step, ...runHost({ endpoints, dieAfter: null }) }).toMatchObject({
+              step,
+              inSync: true,
+              problems: [],
+            })
             expect(`after step ${step}:\n${look()}`).toBe(`after step ${step}:\n${wanted[i]}`)
           }
         }

@@ -18,8 +18,8 @@ const FIRST_NODE = 51
 
 /** The command for `ovl`: the build, or OVL_TEST_COMMAND. */
 export function ovlCommand(): string[] {
-  const given = process.env.OVL_TEST_COMMAND
-  if (given) return given.split(" ")
+  const override = process.env.OVL_TEST_COMMAND
+  if (override) return override.split(" ")
   if (!existsSync(EXECUTABLE)) throw new Error(`${EXECUTABLE} is missing: run make build first`)
   return [EXECUTABLE]
 }
@@ -207,8 +207,8 @@ export class TestCluster {
     const port = `p${address.split(".")[3]}`
     // Runs outside of the machines, where the pids of both are valid.
     const veth = `nsenter -t ${this.underlay.pid} -n ip link add ${port} type veth peer name eth0 netns ${machine.pid}`
-    const made = Bun.spawnSync(veth.split(" "))
-    if (made.exitCode !== 0) throw new Error(`${veth}: ${made.stderr.toString()}`)
+    const result = Bun.spawnSync(veth.split(" "))
+    if (result.exitCode !== 0) throw new Error(`${veth}: ${result.stderr.toString()}`)
     this.underlay.run(`ip link set ${port} master sw0 up`)
     machine.run(`ip addr add ${address}/24 dev eth0`)
     machine.run("ip link set eth0 up")

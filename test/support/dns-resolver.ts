@@ -8,11 +8,11 @@ import { withLengthPrefix, TcpMessageReader } from "../../src/dns/tcp-framing.ts
 
 const [address = "", rcode = "0", log = ""] = process.argv.slice(2)
 
-function answer(query: Uint8Array, way: string): Uint8Array | null {
-  const [, asks = ""] = readable(query).split("; ")
-  appendFileSync(log, `${asks.replace("?", "")} ${way}\n`)
+function answer(query: Uint8Array, transport: string): Uint8Array | null {
+  const [, questionText = ""] = readable(query).split("; ")
+  appendFileSync(log, `${questionText.replace("?", "")} ${transport}\n`)
   if (Number(rcode) < 0) return null
-  const reply = rcode === "0" && asks.endsWith(" A?") ? withAddress(query) : new Uint8Array(query)
+  const reply = rcode === "0" && questionText.endsWith(" A?") ? withAddress(query) : new Uint8Array(query)
   reply[2] = 0x81
   reply[3] = 0x80 | Number(rcode)
   return reply

@@ -40,20 +40,25 @@ export async function exchange(
   return answer
 }
 
-type Heard = (message: Uint8Array | null) => void
+type OnResponse = (message: Uint8Array | null) => void
 
-async function sendByUdp(netns: string, server: string, message: Uint8Array, heard: Heard): Promise<() => void> {
+async function sendByUdp(
+  netns: string,
+  server: string,
+  message: Uint8Array,
+  onResponse: OnResponse,
+): Promise<() => void> {
   const socket = await withNamespace(netns, () =>
     Bun.udpSocket({
       connect: { hostname: server, port: 53 },
-      socket: { data: (_, data) => heard(data), error: () => heard(null) },
+      socket: { data: (_, data) => onResponse(data), error: () => onResponse(null) },
     }),
   )
   socket.send(message)
   return () => socket.close()
 }
 
-function sendByTcp(netns: string, server: string, message: Uint8Array, heard: Heard): () => void {
+function sendByTcp(netns: string, server: string, message: Uint8Array, onResponse: OnResponse): () => void {
   const unframer = new TcpMessageReader()
   const connecting = withNamespace(netns, () =>
     Bun.connect({
@@ -62,14 +67,14 @@ function sendByTcp(netns: string, server: string, message: Uint8Array, heard: He
       socket: {
         open: (socket) => void socket.write(withLengthPrefix(message)),
         data: (_, data) => {
-          for (const each of unframer.take(data) ?? []) heard(each)
+          for (const each of unframer.take(data) ?? []) onResponse(each)
         },
-        error: () => heard(null),
-        close: () => heard(null),
+        error: () => onResponse(null),
+        close: () => onResponse(null),
       },
     }),
   )
-  connecting.catch(() => heard(null))
+  connecting.catch(() => onResponse(null))
   return () => void connecting.then((socket) => socket.terminate()).catch(() => {})
 }
 

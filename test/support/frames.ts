@@ -86,6 +86,6 @@ export function routerAdvertisement(from: string, to: string, seconds: number): 
 }
 
 /** An ICMPv6 packet about an address, such as a neighbour advertisement. */
-export function icmpv6(from: string, to: string, type: number, about: string): Buffer {
-  return icmp6(from, to, type, Buffer.concat([Buffer.from("60000000", "hex"), address6(about)]))
+export function icmpv6(from: string, to: string, type: number, target: string): Buffer {
+  return icmp6(from, to, type, Buffer.concat([Buffer.from("60000000", "hex"), address6(target)]))
 }

@@ -90,13 +90,13 @@ export class Background {
   /** Pid of the program for this process, or null after its end. `nsenter` is its parent. */
   get pid(): number | null {
     const own = this.#child.pid
-    const [first = ""] = readIfThere(`/proc/${own}/task/${own}/children`).trim().split(" ")
+    const [first = ""] = readIfExists(`/proc/${own}/task/${own}/children`).trim().split(" ")
     return first === "" ? null : Number(first)
   }
 
   /** Pid of the program on its machine. */
   get innerPid(): number {
-    const seen = /^NSpid:\s+(.*)$/m.exec(readIfThere(`/proc/${this.pid}/status`))?.[1] ?? ""
+    const seen = /^NSpid:\s+(.*)$/m.exec(readIfExists(`/proc/${this.pid}/status`))?.[1] ?? ""
     return Number(seen.split(/\s+/).at(-1))
   }
 
@@ -243,8 +243,8 @@ export class Machine {
   run(command: Words, options: CommandOptions = {}): string {
     const done = this.try(command, options)
     if (done.status === 0) return done.stdout
-    const said = `${done.stderr.trim()} ${done.stdout.trim()}`
-    throw new Error(`${this.name}: ${words(command).join(" ")}: status ${done.status}: ${said}`)
+    const output = `${done.stderr.trim()} ${done.stdout.trim()}`
+    throw new Error(`${this.name}: ${words(command).join(" ")}: status ${done.status}: ${output}`)
   }
 
   sh(script: string, options: CommandOptions = {}): string {
@@ -265,7 +265,7 @@ export class Machine {
   }
 }
 
-function readIfThere(path: string): string {
+function readIfExists(path: string): string {
   try {
     return readFileSync(path, "utf8")
   } catch {
@@ -275,7 +275,7 @@ function readIfThere(path: string): string {
 
 /** False also for a zombie. */
 function isAlive(pid: number): boolean {
-  return /^State:\s+[^ZX]/m.test(readIfThere(`/proc/${pid}/status`))
+  return /^State:\s+[^ZX]/m.test(readIfExists(`/proc/${pid}/status`))
 }
 
 /** A temporary directory that is removed at the end of the process at the latest. */

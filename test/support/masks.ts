@@ -28,7 +28,7 @@ const COLUMN_GAP = / {2,}(?=[^ ^])/g
 
 /** The text with masked parts and without trailing spaces. */
 export function masked(text: string): string {
-  const replaced = MASKS.reduce((said, { name, pattern }) => said.replace(pattern, `<${name}>`), text)
+  const replaced = MASKS.reduce((result, { name, pattern }) => result.replace(pattern, `<${name}>`), text)
   return replaced
     .split("\n")
     .map((line) => line.trimEnd().replace(COLUMN_GAP, "  "))

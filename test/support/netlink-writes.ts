@@ -4,7 +4,7 @@ import type { Machine } from "./machine.ts"
 const TRACE = "strace -f -qq -s 8 -e trace=sendto,sendmsg,pwrite64,mount,umount2 -o"
 const NAMED = /nlmsg_type=\S*(RTM_NEW|RTM_DEL|RTM_SET|NFT_MSG_NEW|NFT_MSG_DEL)\w+|\bu?mount2?\(/
 /** Batched deletions: libc threads first try pwrite on the socket, which fails with ESPIPE. */
-const TOGETHER = /\bpwrite64\(.* = -1 ESPIPE|<\.\.\. pwrite64 resumed>.* = -1 ESPIPE/
+const BATCHED_DELETION = /\bpwrite64\(.* = -1 ESPIPE|<\.\.\. pwrite64 resumed>.* = -1 ESPIPE/
 /** strace cannot name requests on sockets of another namespace. Of four rtnetlink types (new, del, get, set) the third reads. */
 const UNNAMED = /nlmsg_type=0x([0-9a-f]+) /g
 
@@ -21,7 +21,7 @@ export function tracedWrites(machine: Machine, file: string): string[] {
   return machine
     .read(file)
     .split("\n")
-    .filter((line) => NAMED.test(line) || TOGETHER.test(line) || isUnnamedWrite(line))
+    .filter((line) => NAMED.test(line) || BATCHED_DELETION.test(line) || isUnnamedWrite(line))
 }
 
 function isUnnamedWrite(line: string): boolean {

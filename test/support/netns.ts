@@ -75,7 +75,7 @@ export function sandbox(): Sandbox {
 }
 
 /** Waits until its standard input closes at the end of this process, then unmounts and removes the directory. */
-const GUARDIAN = `
+const CLEANUP_SCRIPT = `
 trap "" INT TERM HUP
 read -r _
 mounted() { awk -v d="$1/" 'index($5, d) == 1 { print $5 }' /proc/self/mountinfo; }
@@ -86,8 +86,8 @@ mounted "$1" | sort -r | while read -r target; do umount -l "$target"; done
  * Starts a process that removes the directory after the end of this one. `bun test` fires no `exit` event, calls `afterAll` only
  * in the first file that loads a module, and may be killed.
  */
-function startGuardian(directory: string): () => void {
-  const guardian = Bun.spawn(["sh", "-c", GUARDIAN, "sh", directory], {
+function startCleaner(directory: string): () => void {
+  const cleaner = Bun.spawn(["sh", "-c", CLEANUP_SCRIPT, "sh", directory], {
     stdin: "pipe",
     stdout: "ignore",
     stderr: "ignore",
@@ -95,8 +95,8 @@ function startGuardian(directory: string): () => void {
     // A session of its own, so that signals to the process group do not reach it.
     detached: true,
   })
-  guardian.unref()
-  return () => void guardian.stdin.end()
+  cleaner.unref()
+  return () => void cleaner.stdin.end()
 }
 
 /**
@@ -105,12 +105,12 @@ function startGuardian(directory: string): () => void {
  */
 export function looseSandbox(): Sandbox {
   const undo: (() => void)[] = []
-  let [directory, made] = ["", 0]
+  let [directory, created] = ["", 0]
   let dismissGuardian = () => {}
   const ensureDirectory = () => {
     if (directory === "") {
       directory = mkdtempSync(join(tmpdir(), `ovl-test-${process.pid}-`))
-      dismissGuardian = startGuardian(directory)
+      dismissGuardian = startCleaner(directory)
       process.on("exit", cleanup)
     }
     return directory
@@ -139,7 +139,7 @@ export function looseSandbox(): Sandbox {
       undo.push(step)
     },
     namespace: (label) => {
-      const path = join(ensureDirectory(), `${label}-${++made}`)
+      const path = join(ensureDirectory(), `${label}-${++created}`)
       createPinnedNamespace(path)
       undo.push(() => deleteNamespace(path))
       const fd = openNamespace(path)

@@ -80,17 +80,17 @@ async function runCommand(machine: Machine, shell: Background, command: PageComm
     throw new Error(`line ${command.line}: ${command.text}: ${error.message}: ${machine.read(OUTPUT)}`)
   })
   const status = ended.exec(shell.stdout)![1]!
-  const said = machine.read(OUTPUT).trimEnd()
-  return [...(said === "" ? [] : said.split("\n").map((line) => line.trimEnd())), ...exitLine(status)]
+  const printed = machine.read(OUTPUT).trimEnd()
+  return [...(printed === "" ? [] : printed.split("\n").map((line) => line.trimEnd())), ...exitLine(status)]
 }
 
 function exitLine(status: string): string[] {
   return status === "0" ? [] : [`(exit ${status})`]
 }
 
-function resultOf(command: PageCommand, said: string[]): PageResult {
+function resultOf(command: PageCommand, printed: string[]): PageResult {
   const shown = command.output.join("\n").trimEnd()
-  return { command, actual: said, same: masked(shown) === masked(said.join("\n")) }
+  return { command, actual: printed, same: masked(shown) === masked(printed.join("\n")) }
 }
 
 /** Describes the differences with the line of the page; empty without any. */

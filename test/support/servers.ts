@@ -167,8 +167,8 @@ export class Load {
   async missingAt(node: TestNode): Promise<string[]> {
     const text = (await http(node, "GET", `/v1/kv/${this.#prefix}/?recurse`)) ?? "[]"
     const rows = JSON.parse(text) as { Key: string; Value: string }[]
-    const there = new Map(rows.map(({ Key, Value }) => [Key, Buffer.from(Value, "base64").toString()]))
-    return this.result.acknowledged.filter(([key, value]) => there.get(key) !== value).map(([key]) => key)
+    const stored = new Map(rows.map(({ Key, Value }) => [Key, Buffer.from(Value, "base64").toString()]))
+    return this.result.acknowledged.filter(([key, value]) => stored.get(key) !== value).map(([key]) => key)
   }
 }
 

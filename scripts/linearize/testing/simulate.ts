@@ -25,19 +25,19 @@ export function simulate<Call, Answer>(
 ): Operation<Call, Answer>[] {
   const operations: Operation<Call, Answer>[] = []
   const clients = new Map<number, Client<Call, Answer>>()
-  const adrift: Call[] = []
+  const delayed: Call[] = []
   let nextProcess = 0
   const newClient = (): Client<Call, Answer> => ({ process: nextProcess++, operation: null, answer: null })
   for (const [at, { client: number, call, luck }] of turns.entries()) {
     const client = clients.get(number) ?? newClient()
     clients.set(number, client)
-    if (luck === 0 && adrift.length > 0) apply(adrift.shift()!)
+    if (luck === 0 && delayed.length > 0) apply(delayed.shift()!)
     if (client.operation === null) {
       const unknown = { answer: null, invokedAt: at, returnedAt: Number.POSITIVE_INFINITY }
       client.operation = { process: String(client.process), call, ...unknown }
       operations.push(client.operation)
     } else if (luck >= 8) {
-      if (client.answer === null) adrift.push(client.operation.call)
+      if (client.answer === null) delayed.push(client.operation.call)
       clients.set(number, newClient())
     } else if (client.answer === null) client.answer = apply(client.operation.call)
     else {

@@ -1,4 +1,7 @@
-/** Checks each message as it is sent: it must not attest anything that a crash could undo (I9, I11, I12, I16). */
+/**
+ * Checks each message as it is sent: it must not attest anything that a crash could undo (invariants I9, I11, I12 and
+ * I16 in docs/simulation.md).
+ */
 import { describeMessage } from "../../../src/raft/describe.ts"
 import type { Message } from "../../../src/raft/message.ts"
 import type { Raft } from "../../../src/raft/raft.ts"

@@ -100,12 +100,12 @@ export class Oracle {
     const { raft, id } = server
     const seen = this.observations.get(id)
     if (raft === null || seen === undefined || seen.raft === raft) return seen
-    const anew = new LastObservation(raft, seen.published, this.committedLog.index)
-    anew.applied = Math.max(raft.log.applied, seen.applied)
-    this.observations.set(id, anew)
+    const fresh = new LastObservation(raft, seen.published, this.committedLog.index)
+    fresh.applied = Math.max(raft.log.applied, seen.applied)
+    this.observations.set(id, fresh)
     const stored = server.disk.hardState?.term ?? 0
     if (raft.term < stored) violated("I10", `${id} has a new core in term ${raft.term}, its disk has ${stored}`)
-    return anew
+    return fresh
   }
 
   private checkRoleChange(server: ObservedServer, raft: Raft, seen: LastObservation): void {
@@ -262,8 +262,8 @@ export class Oracle {
     if (raft.log.unstable.snapshot !== undefined || raft.tracker.ids.length === 0) return
     const expected = this.committedLog.configurations.at(appliedIndex)
     if (!sameMembers(expected, confStateOf(configuration))) {
-      const has = JSON.stringify(confStateOf(configuration))
-      violated("I15", `${id} uses ${has}, at ${appliedIndex} it is ${membersText(expected)}`)
+      const actual = JSON.stringify(confStateOf(configuration))
+      violated("I15", `${id} uses ${actual}, at ${appliedIndex} it is ${membersText(expected)}`)
     }
   }
 

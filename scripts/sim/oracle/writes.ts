@@ -1,4 +1,7 @@
-/** Checks each disk write right before and after it is applied (I8, I10, I13 to I16). */
+/**
+ * Checks each disk write right before and after it is applied (invariants I8, I10 and I13 to I16 in
+ * docs/simulation.md).
+ */
 import { StateReader } from "../../../src/store/state/state-reader.ts"
 import type { WriteBatch } from "../../../src/store/replicated/raft-disk.ts"
 import type { ReadTables } from "../../../src/store/tables/tables.ts"
@@ -108,8 +111,8 @@ function checkApplied({ committedLog }: Oracle, { id, disk }: ObservedServer, ba
   }
   const index = applied?.index ?? disk.applied.index
   if (!sameMembers(committedLog.configurations.at(index), confState ?? disk.confState) && index > 0) {
-    const has = JSON.stringify(confState ?? disk.confState)
-    violated("I14", `${id} stores ${has} at ${index}, it is ${membersText(committedLog.configurations.at(index))}`)
+    const actual = JSON.stringify(confState ?? disk.confState)
+    violated("I14", `${id} stores ${actual} at ${index}, it is ${membersText(committedLog.configurations.at(index))}`)
   }
   if (compactTo > index) violated("I10", `${id} drops its log up to ${compactTo}, applied is ${index}`)
 }

@@ -49,17 +49,17 @@ export function findingsByOperation(
   observed: ObservedState,
 ): Map<Operation, Finding> {
   const links = linksOf(observed)
-  const made = madeBy(operations)
+  const created = createdBy(operations)
   const replaced = new Set(
     operations.flatMap((o) => (o.op === "fdb-replace" || o.op === "neigh-replace" ? rowKey(o) : [])),
   )
   const findings = new Map<Operation, Finding>()
   for (const operation of operations) {
-    const own = "name" in operation ? placeOf(operation.ns, operation.name) : null
+    const own = "name" in operation ? linkKey(operation.ns, operation.name) : null
     const isMaking = operation.op.endsWith("-add") && !ADDS_TO.has(operation.op)
-    if (operation.op !== "netns-add" && made.has(operation.ns)) continue
-    if (operation.op === "veth-add" && made.has(operation.peer.ns)) continue
-    if (!isMaking && own !== null && made.has(own)) continue
+    if (operation.op !== "netns-add" && created.has(operation.ns)) continue
+    if (operation.op === "veth-add" && created.has(operation.peer.ns)) continue
+    if (!isMaking && own !== null && created.has(own)) continue
     if ((operation.op === "fdb-del" || operation.op === "neigh-del") && replaced.has(rowKey(operation))) continue
     if (operation.op === "sysctl-restore") continue
     findings.set(operation, findingOf(operation, own === null ? undefined : links.get(own), observed))
@@ -67,24 +67,24 @@ export function findingsByOperation(
   return findings
 }
 
-/** Namespaces and links that the operations create, as paths or keys of `placeOf`. */
-function madeBy(operations: readonly Operation[]): Set<string> {
-  const made = new Set<string>()
+/** Namespaces and links that the operations create, as paths or keys of `linkKey`. */
+function createdBy(operations: readonly Operation[]): Set<string> {
+  const created = new Set<string>()
   for (const operation of operations) {
     switch (operation.op) {
       case "netns-add":
-        made.add(operation.ns)
+        created.add(operation.ns)
         break
       case "veth-add":
-        made.add(placeOf(operation.peer.ns, operation.peer.name))
-        made.add(placeOf(operation.ns, operation.name))
+        created.add(linkKey(operation.peer.ns, operation.peer.name))
+        created.add(linkKey(operation.ns, operation.name))
         break
       case "bridge-add":
       case "vxlan-add":
-        made.add(placeOf(operation.ns, operation.name))
+        created.add(linkKey(operation.ns, operation.name))
     }
   }
-  return made
+  return created
 }
 
 function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed: ObservedState): Finding {
@@ -215,21 +215,21 @@ function neighbourFound(ip: string, { network }: ObservedState): string {
 function linksOf({ network, egress, workloadInterfaces = [] }: ObservedState): Map<string, ObservedLinkDetails> {
   const links = new Map<string, ObservedLinkDetails>()
   for (const link of [network?.bridge, network?.vxlan, ...(network?.ports ?? [])])
-    if (network && link) links.set(placeOf(network.netns, link.name), link)
+    if (network && link) links.set(linkKey(network.netns, link.name), link)
   // If the bridge is gone, only its ports are left.
-  if (egress?.bridge.kind != null) links.set(placeOf(HOST_NAMESPACE, EGRESS_BRIDGE_NAME), egress.bridge)
-  for (const port of egress?.ports ?? []) links.set(placeOf(HOST_NAMESPACE, port.name), port)
+  if (egress?.bridge.kind != null) links.set(linkKey(HOST_NAMESPACE, EGRESS_BRIDGE_NAME), egress.bridge)
+  for (const port of egress?.ports ?? []) links.set(linkKey(HOST_NAMESPACE, port.name), port)
   for (const { netns, ifname, observed } of workloadInterfaces)
-    if (observed) links.set(placeOf(netns, ifname), observed)
+    if (observed) links.set(linkKey(netns, ifname), observed)
   return links
 }
 
 function rowKey(o: Extract<Operation, { op: "fdb-replace" | "fdb-del" | "neigh-replace" | "neigh-del" }>): string {
   const key = o.op.startsWith("fdb") ? o.mac : "ip" in o ? o.ip : ""
-  return `${o.op.slice(0, 3)} ${placeOf(o.ns, o.name)} ${key}`
+  return `${o.op.slice(0, 3)} ${linkKey(o.ns, o.name)} ${key}`
 }
 
-function placeOf(ns: NamespacePath, name: string): string {
+function linkKey(ns: NamespacePath, name: string): string {
   return `${ns} ${name}`
 }
 

@@ -1,6 +1,6 @@
 /**
  * Endpoints of workloads that got a new namespace, as after a reboot: they keep their records, and so their names and
- * addresses. This node accepts the new namespace at once; the cluster is told when a server answers.
+ * addresses. This node accepts the new namespace at once; the cluster's records are updated when a server answers.
  */
 import type { Log } from "../../base/log.ts"
 import { messageOf } from "../../base/errors.ts"
