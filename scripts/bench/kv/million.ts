@@ -4,13 +4,14 @@ import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { median, quantile } from "../statistics.ts"
 import { type Measured, OVL_PORT, runProgram, withStore } from "./store.ts"
 
+const KEYS = 1_000_000
 const SETTLE_MS = 2_000
 const GOAL_LISTING_MS = 5
 const GOAL_MEGABYTES = 200
 
 function run(context: Context): Promise<Row[]> {
   return withStore(context, { etcd: false }, async (measured) => {
-    const fillMs = await runProgram<number>(measured, "fill", OVL_PORT)
+    const fillMs = await runProgram<number>(measured, "fill", OVL_PORT, KEYS)
     await Bun.sleep(SETTLE_MS)
     const filled = memory(measured)
     const [first = 0, ...later] = await runProgram<number[]>(measured, "folders", OVL_PORT)

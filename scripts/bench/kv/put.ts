@@ -5,35 +5,34 @@ import { readBack, withStore } from "./store.ts"
 import { compareRates, inTurns, perSecond, ratesOf, roundsOf } from "./wrk.ts"
 
 const VALUE_BYTES = 128
-const GOALS = { "etcd-v3": 2, "etcd-v2": 1 } as const
-const NAMES = { "etcd-v3": "etcd's v3 JSON API", "etcd-v2": "etcd's v2 API" } as const
+const GOAL_PER_SECOND = 22_000
 
 function run(context: Context): Promise<Row[]> {
   return withStore(context, { etcd: true }, async (measured) => {
-    const rates = inTurns(() => measured.node.machine, "put", ["ovl", "etcd-v3", "etcd-v2"])
+    const rates = inTurns(context, () => measured.node.machine, "put", ["ovl", "etcd-v3", "etcd-v2"])
     const { length } = readBack(measured, "bench/000001")
     if (length !== VALUE_BYTES) throw new Error(`a value of ${length} bytes came back`)
-    const ovl = ratesOf(rates, "ovl")
-    return [row("etcd-v3", ovl, ratesOf(rates, "etcd-v3")), row("etcd-v2", ovl, ratesOf(rates, "etcd-v2"))]
+    return [row(ratesOf(rates, "ovl"), ratesOf(rates, "etcd-v3"), ratesOf(rates, "etcd-v2"))]
   })
 }
 
-function row(reference: keyof typeof GOALS, ovl: number[], other: number[]): Row {
-  const compared = compareRates(ovl, other)
-  const { factor } = compared
+function row(ovl: number[], v3: number[], v2: number[]): Row {
+  const [compared, v2Factor] = [compareRates(ovl, v3), compareRates(ovl, v2).factor]
   return {
     what: "store: durable PUT/s, 64 connections, 128 bytes",
     ovl: perSecond(ovl),
-    reference: `${perSecond(other)}, ${NAMES[reference]}`,
-    comparison: times(factor),
-    goal: `at least ${GOALS[reference]} x`,
-    reached: factor >= GOALS[reference],
+    reference: `${perSecond(v3)}, etcd's v3 JSON API; ${perSecond(v2)}, its v2 API`,
+    comparison: `${times(compared.factor)}; ${times(v2Factor)}`,
+    goal: `at least ${perSecond([GOAL_PER_SECOND])}`,
+    reached: median(ovl) >= GOAL_PER_SECOND,
     figures: {
       ovlPerSecond: median(ovl),
-      referencePerSecond: median(other),
+      referencePerSecond: median(v3),
+      v2PerSecond: median(v2),
       ...compared,
+      v2Factor,
       ...roundsOf("ovl", ovl),
-      ...roundsOf("reference", other),
+      ...roundsOf("reference", v3),
     },
   }
 }

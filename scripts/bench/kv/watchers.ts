@@ -3,11 +3,12 @@ import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { median, medianRatio } from "../statistics.ts"
 import { OVL_PORT, runProgram, withStore } from "./store.ts"
 
+const ROUNDS = { short: 3, long: 7 }
 const GOAL_FACTOR = 1.2
 
 function run(context: Context): Promise<Row[]> {
   return withStore(context, { etcd: false }, async (measured) => [
-    row(await runProgram<[number, number][]>(measured, "watchers", OVL_PORT)),
+    row(await runProgram<[number, number][]>(measured, "watchers", OVL_PORT, context.long ? ROUNDS.long : ROUNDS.short)),
   ])
 }
 

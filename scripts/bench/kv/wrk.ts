@@ -1,14 +1,16 @@
 /** Runs wrk on one of the stores, with equivalent requests for each API: put.lua and get.lua. */
 import { resolve } from "node:path"
 import type { Machine } from "../../../test/support/machine.ts"
+import type { Context } from "../benchmark.ts"
 import { median, medianRatio } from "../statistics.ts"
 import { ETCD_PORT, OVL_PORT } from "./store.ts"
 
 const CONNECTIONS = 64
 /** Many short runs, so that disturbances affect all stores. */
-const ROUNDS = 7
-const SECONDS = 2
-const WARM_UP_SECONDS = 1
+const SHORT = { rounds: 3, seconds: 1 }
+const LONG = { rounds: 7, seconds: 2 }
+/** The JIT compiler of ovl's runtime needs longer than etcd. */
+const WARM_UP_SECONDS = { ovl: 2, etcd: 1 }
 
 /** Additional time for wrk itself. */
 const SPARE_MS = 20_000
@@ -20,16 +22,18 @@ export type Rates = Partial<Record<Target, number[]>>
 
 /** Alternates the targets, each on its own machine over loopback. */
 export function inTurns(
+  { long }: Context,
   machineOf: (target: Target) => Machine,
   script: "put" | "get",
   targets: readonly Target[],
 ): Rates {
   const rates: Rates = {}
+  const { rounds, seconds } = long ? LONG : SHORT
   let runs = 0
-  for (const target of targets) wrk(machineOf(target), script, target, ++runs, WARM_UP_SECONDS)
-  for (let round = 0; round < ROUNDS; round++) {
+  for (const target of targets) wrk(machineOf(target), script, target, ++runs, WARM_UP_SECONDS[target.startsWith("ovl") ? "ovl" : "etcd"])
+  for (let round = 0; round < rounds; round++) {
     for (const target of round % 2 === 0 ? targets : [...targets].reverse()) {
-      const rate = wrk(machineOf(target), script, target, ++runs, SECONDS)
+      const rate = wrk(machineOf(target), script, target, ++runs, seconds)
       rates[target] = [...(rates[target] ?? []), rate]
     }
   }

@@ -7,16 +7,17 @@ import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { median, medianRatio, milliseconds, quantile, timed } from "../statistics.ts"
 import { type Leaders, withBoth } from "./cluster.ts"
 
-const ROUNDS = 10
-/** The JIT compiler needs some thousand writes to reach its final speed. */
-const WARM_UP_ROUNDS = 15
-const WRITES_PER_ROUND = 200
+const ROUNDS = { short: 6, long: 20 }
+/** The JIT compiler of ovl's runtime needs some thousand writes to reach its final speed. */
+const WARM_UP_ROUNDS = { ovl: 25, etcd: 3 }
+const WRITES_PER_ROUND = 100
+const GOAL_FACTOR = 0.8
 const KEYS = 1_000
 const VALUE_BYTES = 128
 const TIMEOUT_MS = 5_000
 
 function run(context: Context): Promise<Row[]> {
-  return withBoth(context, async (leaders) => [row(await measure(leaders))])
+  return withBoth(context, async (leaders) => [row(await measure(leaders, context.long ? ROUNDS.long : ROUNDS.short))])
 }
 
 /** Durations of all writes in ms. */
@@ -25,18 +26,17 @@ interface Taken {
   etcd: number[][]
 }
 
-async function measure(leaders: Leaders): Promise<Taken> {
+async function measure(leaders: Leaders, rounds: number): Promise<Taken> {
   const taken: Taken = { ovl: [], etcd: [] }
   const writers = {
     ovl: new Writer(leaders.ovl, consulApi),
     etcd: new Writer(leaders.etcd, etcdApi),
   }
-  for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) {
+  for (const one of ["etcd", "ovl"] as const)
+    for (let round = 0; round < WARM_UP_ROUNDS[one]; round++) await writers[one].block()
+  for (let round = 0; round < rounds; round++) {
     const order = round % 2 === 0 ? (["ovl", "etcd"] as const) : (["etcd", "ovl"] as const)
-    for (const one of order) {
-      const block = await writers[one].block()
-      if (round >= WARM_UP_ROUNDS) taken[one].push(block)
-    }
+    for (const one of order) taken[one].push(await writers[one].block())
   }
   writers.ovl.connection.close()
   writers.etcd.connection.close()
@@ -71,16 +71,16 @@ class Writer {
 
 function row({ ovl, etcd }: Taken): Row {
   const [ours, theirs] = [median(ovl.flat()), median(etcd.flat())]
-  const byRounds = medianRatio(ovl.map((block, round) => [median(etcd[round]!), median(block)] as const))
-  const factor = Math.min(theirs / ours, byRounds)
+  const byRounds = medianRatio(ovl.map((block, round) => [median(block), median(etcd[round]!)] as const))
+  const factor = Math.max(ours / theirs, byRounds)
   const perSecond = (ms: number) => `${Math.round(1000 / ms)}/s`
   return {
     what: "three servers: one client, PUT after PUT, median, warm",
     ovl: `${milliseconds(ours)} (${perSecond(ours)})`,
     reference: `${milliseconds(theirs)} (${perSecond(theirs)}), three members of etcd, v3 JSON API`,
     comparison: `${factor.toFixed(2)} x`,
-    goal: "no slower",
-    reached: factor >= 1,
+    goal: `at most ${GOAL_FACTOR} x etcd's time`,
+    reached: factor <= GOAL_FACTOR,
     figures: {
       ovlMs: ours,
       ovlP95Ms: quantile(ovl.flat(), 0.95),

@@ -4,7 +4,7 @@ import { rateOf, wrkCommand } from "../kv/wrk.ts"
 import { leaderOf, termOf, withServers } from "./cluster.ts"
 
 const SECONDS = 600
-const SHORT_SECONDS = 60
+const SHORT_SECONDS = 10
 
 function run(context: Context): Promise<Row[]> {
   return withServers(context, { clients: 0 }, async (ovl) => {

@@ -1,6 +1,6 @@
-/** A fourth server joins a cluster with a million keys: time until it has them all, and latency of writes meanwhile. */
+/** A fourth server joins a cluster with many keys: time until it has them all, and latency of writes meanwhile. */
 import { HttpConnection } from "../../http-connection.ts"
-import type { OvlCluster, OvlMember } from "../../chaos/ovl-cluster.ts"
+import type { OvlMember } from "../../chaos/ovl-cluster.ts"
 import { eventually } from "../../chaos/eventually.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { OVL_PORT, runProgramWithin } from "../kv/store.ts"
@@ -10,38 +10,40 @@ import { leaderOf, withServers } from "./cluster.ts"
 const WRITERS = 8
 /** A moderate load, so that latency is measured and not queueing. */
 const WRITE_PAUSE_MS = 10
-const BEFORE_MS = 10_000
-const SETTLE_MS = 3_000
+const SHORT = { keys: 200_000, warmUpMs: 1_500, beforeMs: 2_500 }
+const LONG = { keys: 1_000_000, warmUpMs: 3_000, beforeMs: 10_000 }
 const FILL_TIMEOUT_MS = 600_000
 const CATCH_UP_TIMEOUT_MS = 120_000
 const REQUEST_TIMEOUT_MS = 10_000
-const GOAL_SECONDS = 20
-const GOAL_FACTOR = 2
+const GOAL_KEYS_PER_SECOND = 50_000
+const GOAL_FACTOR = 1.3
 
 function run(context: Context): Promise<Row[]> {
   return withServers(context, { clients: 0 }, async (ovl) => {
+    const { keys, warmUpMs, beforeMs } = context.long ? LONG : SHORT
+    // Creating a machine blocks this process, and with it the writers.
+    const newNode = await ovl.machines.addNode("server-new")
     const leader = await leaderOf(ovl)
     const node = { node: leader.node, scratch: ovl.machines.scratch }
-    const fillMs = await runProgramWithin<number>(FILL_TIMEOUT_MS, node, "fill", OVL_PORT)
+    const fillMs = await runProgramWithin<number>(FILL_TIMEOUT_MS, node, "fill", OVL_PORT, keys)
     context.say(`bench:   filled in ${(fillMs / 1000).toFixed(1)} s`)
-    await Bun.sleep(SETTLE_MS)
     const writers = new Writers(leader)
-    await Bun.sleep(BEFORE_MS)
+    await Bun.sleep(warmUpMs)
+    writers.taken.length = 0
+    await Bun.sleep(beforeMs)
     const before = writers.taken.splice(0)
     const start = performance.now()
-    await catchUp(ovl, leader)
+    await catchUp(await ovl.addServer(newNode), leader, keys)
     const seconds = (performance.now() - start) / 1000
     const meanwhile = writers.taken.splice(0)
     await writers.stop()
-    return [timeRow(seconds), writersRow(before, meanwhile)]
+    return [timeRow(keys, seconds), writersRow(before, meanwhile)]
   })
 }
 
 /** Resolves when the new server has all keys, one written after its start included. */
-async function catchUp(ovl: OvlCluster, leader: OvlMember): Promise<void> {
-  const node = await ovl.machines.addNode("server-new")
+async function catchUp(member: OvlMember, leader: OvlMember, keys: number): Promise<void> {
   const own = new HttpConnection(leader.http)
-  const member = await ovl.addServer(node)
   const place = new HttpConnection(member.http)
   const write = { method: "PUT", target: "/v1/kv/caught-up", body: "yes" }
   if ((await own.request(write, REQUEST_TIMEOUT_MS)).status !== 200) throw new Error("the mark could not be written")
@@ -49,7 +51,7 @@ async function catchUp(ovl: OvlCluster, leader: OvlMember): Promise<void> {
     const answer = await place.request({ method: "GET", target: `/v1/kv/${key}?stale`, body: "" }, REQUEST_TIMEOUT_MS)
     return answer.status === 200
   }
-  const all = async () => (await has("folder9/0999999")) && (await has("caught-up"))
+  const all = async () => (await has(`folder9/${String(keys - 1).padStart(7, "0")}`)) && (await has("caught-up"))
   await eventually("the new server has all keys", all, CATCH_UP_TIMEOUT_MS)
   own.close()
   place.close()
@@ -88,15 +90,16 @@ class Writers {
   }
 }
 
-function timeRow(seconds: number): Row {
+function timeRow(keys: number, seconds: number): Row {
+  const goalSeconds = keys / GOAL_KEYS_PER_SECOND
   return {
-    what: "three servers: a new one catches up with 1,000,000 keys",
+    what: `three servers: a new one catches up with ${keys.toLocaleString("en")} keys`,
     ovl: `${seconds.toFixed(1)} s`,
     reference: "-",
     comparison: "-",
-    goal: `under ${GOAL_SECONDS} s`,
-    reached: seconds < GOAL_SECONDS,
-    figures: { seconds },
+    goal: `under ${goalSeconds} s`,
+    reached: seconds < goalSeconds,
+    figures: { seconds, keys },
   }
 }
 
@@ -124,6 +127,6 @@ function writersRow(before: number[], meanwhile: number[]): Row {
 
 export const replicatedCatchUp: Benchmark = {
   name: "replicated-catch-up",
-  summary: "a new server and a million keys, and the writers meanwhile",
+  summary: "a new server and many keys, and the writers meanwhile",
   run,
 }

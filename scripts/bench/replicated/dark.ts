@@ -5,7 +5,8 @@ import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { withServers } from "./cluster.ts"
 
 const SECONDS = 60
-const SHORT_SECONDS = 15
+/** Longer than the lease of a node. */
+const SHORT_SECONDS = 11
 const PING_INTERVAL_SECONDS = 0.01
 /** Pause before and after. */
 const CALM_MS = 1_000

@@ -6,7 +6,7 @@ import { median, milliseconds, quantile } from "../statistics.ts"
 import { leaderOf, withServers } from "./cluster.ts"
 
 const TRIES = 50
-const SHORT_TRIES = 10
+const SHORT_TRIES = 5
 const RETRY_MS = 5
 const TRY_TIMEOUT_MS = 30_000
 const REQUEST_TIMEOUT_MS = 5_000

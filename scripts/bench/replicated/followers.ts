@@ -13,7 +13,7 @@ const PROCESSES = 2
 const CHANGES = 9
 const CONNECT_TIMEOUT_MS = 120_000
 const CHANGE_TIMEOUT_MS = 30_000
-const PAUSE_MS = 500
+const PAUSE_MS = 250
 const GOAL_MS = 250
 const PROGRAM = resolve(import.meta.dir, "programs/streams.ts")
 

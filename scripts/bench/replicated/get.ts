@@ -12,7 +12,7 @@ function run(context: Context): Promise<Row[]> {
   return withBoth(context, async (leaders) => {
     await writeKey(leaders)
     const machineOf = (target: string) => (target === "etcd-v3" ? leaders.etcd : leaders.ovl).machine
-    const rates = inTurns(machineOf, "get", ["ovl-consistent", "etcd-v3"])
+    const rates = inTurns(context, machineOf, "get", ["ovl-consistent", "etcd-v3"])
     return [
       rateRow("consistent GET/s of one key", ratesOf(rates, "ovl-consistent"), ratesOf(rates, "etcd-v3"), GOAL_FACTOR),
     ]

@@ -4,12 +4,12 @@ import { inTurns, ratesOf } from "../kv/wrk.ts"
 import { withBoth } from "./cluster.ts"
 import { rateRow } from "./rate-row.ts"
 
-const GOAL_FACTOR = 1.5
+const GOAL_FACTOR = 2
 
 function run(context: Context): Promise<Row[]> {
   return withBoth(context, async ({ ovl, etcd }) => {
     const machineOf = (target: string) => (target === "ovl" ? ovl : etcd).machine
-    const rates = inTurns(machineOf, "put", ["ovl", "etcd-v3"])
+    const rates = inTurns(context, machineOf, "put", ["ovl", "etcd-v3"])
     return [rateRow("durable PUT/s", ratesOf(rates, "ovl"), ratesOf(rates, "etcd-v3"), GOAL_FACTOR)]
   })
 }

@@ -1,16 +1,16 @@
 /**
- * `bun fill.ts PORT`: writes a million keys with values of 100 bytes into ten folders, in transactions over a few parallel
+ * `bun fill.ts PORT KEYS`: writes keys with values of 100 bytes into ten folders, in transactions over a few parallel
  * connections. Prints the duration in ms.
  */
 import { HttpConnection } from "../../../http-connection.ts"
 
-const KEYS = 1_000_000
 const FOLDERS = 10
 const VALUE_BYTES = 100
 const KEYS_PER_TRANSACTION = 125
 const CONNECTIONS = 8
 
 const port = Number(process.argv[2])
+const keys = Number(process.argv[3])
 const start = performance.now()
 let next = 0
 
@@ -21,7 +21,7 @@ function set(number: number): object {
 
 async function fill(): Promise<void> {
   const connection = new HttpConnection({ namespace: null, port })
-  while (next < KEYS) {
+  while (next < keys) {
     const sets = Array.from({ length: KEYS_PER_TRANSACTION }, () => set(next++))
     await connection.ask("PUT", "/v1/txn", JSON.stringify(sets))
   }

@@ -1,5 +1,5 @@
 /**
- * `bun watchers.ts PORT`: writes of one client, alternately without watchers and with ten thousand on other keys, each a
+ * `bun watchers.ts PORT ROUNDS`: writes of one client, alternately without watchers and with ten thousand on other keys, each a
  * blocking query on a connection of its own. Prints the median of each round in ms, as pairs of with and without.
  */
 import { raiseOpenFilesLimit } from "../../../../src/linux/open-files-limit.ts"
@@ -7,7 +7,6 @@ import { HttpConnection } from "../../../http-connection.ts"
 import { median, timeEach } from "../../statistics.ts"
 
 const WATCHERS = 10_000
-const ROUNDS = 7
 const WRITES = 400
 /** The server's backlog of connections is bounded. */
 const OPENED_AT_ONCE = 100
@@ -17,6 +16,7 @@ const SETTLE_MS = 500
 const WAIT_MS = 900_000
 
 const port = Number(process.argv[2])
+const rounds = Number(process.argv[3])
 raiseOpenFilesLimit()
 const writer = new HttpConnection({ namespace: null, port })
 
@@ -76,7 +76,7 @@ class Watchers {
 await makeWatchedKeys()
 await timeEach(WRITES, write)
 const pairs: [number, number][] = []
-for (let round = 0; round < ROUNDS; round++) {
+for (let round = 0; round < rounds; round++) {
   const without = median(await timeEach(WRITES, write))
   const watchers = new Watchers()
   await watchers.open()
