@@ -8,7 +8,7 @@ import type { Agent } from "./assemble-agent.ts"
 import type { NodeFactsReporter } from "./node-facts-reporter.ts"
 
 /** Interval of heartbeats, which renew the node's lease. */
-const NODE_HEARTBEAT_MS = 3_000
+export const NODE_HEARTBEAT_MS = 3_000
 /** Time that a starting client waits for a server before it continues with its cached state. */
 const FIRST_SYNC_WAIT_MS = 3_000
 /** Further time for the cluster to refuse a copied machine before the daemon reports that it is ready. */

@@ -48,10 +48,13 @@ export interface EmbeddedStore {
  * Opens or creates the store. Rejects with `data_in_use` (conflict), `data_foreign` (conflict), `data_corrupt`,
  * `data_read_only`, `data_unusable`, `log_too_new` or `store_full`. Existing data is never overwritten.
  */
-export async function openEmbeddedStore(options: EmbeddedStoreOptions): Promise<EmbeddedStore> {
-  const { dir, clock, log, self, joined, random, ...machine } = options
+export async function openEmbeddedStore(
+  options: EmbeddedStoreOptions,
+  backend = openLmdbBackend(options.dir, options.log),
+): Promise<EmbeddedStore> {
+  const { dir: _, clock, log, self, joined, random, ...machine } = options
   const below = (bound: number): number => randomBelow(random, bound)
-  return over(openLmdbBackend(dir, log), clock, log, (backend) =>
+  return over(backend, clock, log, () =>
     openMember({ backend, clock, log, random: below, nodeId: self, machine }, joined),
   )
 }

@@ -8,7 +8,9 @@ const GOAL_FACTOR = 1.2
 
 function run(context: Context): Promise<Row[]> {
   return withStore(context, { etcd: false }, async (measured) => [
-    row(await runProgram<[number, number][]>(measured, "watchers", OVL_PORT, context.long ? ROUNDS.long : ROUNDS.short)),
+    row(
+      await runProgram<[number, number][]>(measured, "watchers", OVL_PORT, context.long ? ROUNDS.long : ROUNDS.short),
+    ),
   ])
 }
 

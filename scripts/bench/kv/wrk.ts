@@ -30,7 +30,8 @@ export function inTurns(
   const rates: Rates = {}
   const { rounds, seconds } = long ? LONG : SHORT
   let runs = 0
-  for (const target of targets) wrk(machineOf(target), script, target, ++runs, WARM_UP_SECONDS[target.startsWith("ovl") ? "ovl" : "etcd"])
+  for (const target of targets)
+    wrk(machineOf(target), script, target, ++runs, WARM_UP_SECONDS[target.startsWith("ovl") ? "ovl" : "etcd"])
   for (let round = 0; round < rounds; round++) {
     for (const target of round % 2 === 0 ? targets : [...targets].reverse()) {
       const rate = wrk(machineOf(target), script, target, ++runs, seconds)

@@ -64,7 +64,7 @@ export class CatalogReplica {
   #follower: CatalogSubscription | null = null
   #cancelRetry: (() => void) | null = null
   #cancelNarrowing: (() => void) | null = null
-  #retryMs = REPLICA_RETRY_MIN_MS
+  #failures = 0
   #closed = false
   #lastError: OvlError | null = null
   /** Networks whose endpoints are all in the catalog; null: every network. */
@@ -217,7 +217,7 @@ export class CatalogReplica {
   #receive(received: ChangeBatch): void {
     if (this.#closed) return
     this.following = true
-    this.#retryMs = REPLICA_RETRY_MIN_MS
+    this.#failures = 0
     this.#lastError = null
     const epochBefore = this.#epoch
     if (received.opening && !this.#isSameEpoch(received)) return this.#restartStream()
@@ -268,8 +268,7 @@ export class CatalogReplica {
     this.following = false
     this.#lastError = error
     this.#follower = null
-    this.#cancelRetry = this.#options.clock.after(this.#retryMs, () => this.#follow())
-    this.#retryMs = Math.min(this.#retryMs * 2, REPLICA_RETRY_MAX_MS)
+    this.#cancelRetry = this.#options.clock.after(retryDelayMs(this.#failures++), () => this.#follow())
     this.#waiters.streamFailed(error)
   }
 
@@ -313,6 +312,11 @@ export class CatalogReplica {
     this.amend(endpoints.map(({ id }): Change => ({ type: "endpoint", id, value: null })))
     if (this.#follower) this.#restartStream()
   }
+}
+
+/** `failures`: earlier ones since the stream last worked. */
+export function retryDelayMs(failures: number): number {
+  return Math.min(REPLICA_RETRY_MIN_MS * 2 ** failures, REPLICA_RETRY_MAX_MS)
 }
 
 function replicaBehind(revision: number, present: number): OvlError {

@@ -1,0 +1,26 @@
+/** Replaces the modules by which a daemon reaches its host, while this process loads them. All other code is the product's. */
+import { join } from "node:path"
+
+const ADAPTERS = {
+  "linux/system-clock.ts": "clock.ts",
+  "transport/tls/connect-tls.ts": "tls.ts",
+  "transport/tls/request-join.ts": "tls.ts",
+  "transport/tls/listen-tls.ts": "tls.ts",
+  "agent/reachability/probe-socket.ts": "agent.ts",
+  "agent/catalog/catalog-cache.ts": "agent.ts",
+  "agent/servers/server-moved-listener.ts": "agent.ts",
+}
+
+/** Must be called before any of these modules is imported. Throws if one of them has moved. */
+export function installAdapters(): void {
+  Bun.plugin({
+    name: "adapters",
+    setup(build) {
+      for (const [module, adapter] of Object.entries(ADAPTERS)) {
+        Bun.resolveSync(`../../../src/${module}`, import.meta.dir)
+        const contents = `export * from ${JSON.stringify(join(import.meta.dir, adapter))}`
+        build.onLoad({ filter: new RegExp(`/src/${module}$`) }, () => ({ contents, loader: "ts" }))
+      }
+    },
+  })
+}
