@@ -5,7 +5,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { endpointRecord, NODE_1, networkRecord } from "../../overlay/fixture.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
-import { CatalogReplica } from "./catalog-replica.ts"
+import { retryDelayMs, CatalogReplica } from "./catalog-replica.ts"
 
 /** A cluster with only `follow`. */
 function stream() {
@@ -44,6 +44,12 @@ test("reopens a broken stream from the last revision, with growing delays", () =
   expect(follows.length).toBe(2)
   clock.advance(50)
   expect(follows.length).toBe(3)
+})
+
+test("clients spread their attempts over a time that grows with the cluster", () => {
+  const delays = (nodes: number) => ["0000", "4000", "8000"].map((id) => retryDelayMs(0, nodes, id))
+  expect(delays(3)).toEqual([50, 50, 50])
+  expect(delays(10_000)).toEqual([50, 1_300, 2_550])
 })
 
 test("a waiter resolves when its revision is reached, not earlier", async () => {

@@ -23,6 +23,7 @@ export const NETWORK_LINGER_MS = 5_000
 /** Delay before the stream is opened again; doubled after each failure. */
 const REPLICA_RETRY_MIN_MS = 50
 const REPLICA_RETRY_MAX_MS = 2_000
+const REPLICA_RETRY_SPREAD_MS_PER_NODE = 0.5
 
 /** Source of a change: the cluster, the cache on disk, or this node itself, which may be ahead of the cluster. */
 export type BatchSource = "cluster" | "disk" | "here"
@@ -268,7 +269,8 @@ export class CatalogReplica {
     this.following = false
     this.#lastError = error
     this.#follower = null
-    this.#cancelRetry = this.#options.clock.after(retryDelayMs(this.#failures++), () => this.#follow())
+    const delayMs = retryDelayMs(this.#failures++, this.catalog.nodes.size, this.#options.nodeId)
+    this.#cancelRetry = this.#options.clock.after(delayMs, () => this.#follow())
     this.#waiters.streamFailed(error)
   }
 
@@ -314,9 +316,14 @@ export class CatalogReplica {
   }
 }
 
-/** `failures`: earlier ones since the stream last worked. */
-export function retryDelayMs(failures: number): number {
-  return Math.min(REPLICA_RETRY_MIN_MS * 2 ** failures, REPLICA_RETRY_MAX_MS)
+/**
+ * `failures`: earlier ones since the stream last worked. The clients of a lost server spread their attempts by their ids,
+ * because the other servers accept only a few handshakes at a time.
+ */
+export function retryDelayMs(failures: number, nodes: number, nodeId = ""): number {
+  const position = (Number.parseInt(nodeId.slice(-4), 16) || 0) / 0x1_0000
+  const spreadMs = Math.floor(position * nodes * REPLICA_RETRY_SPREAD_MS_PER_NODE)
+  return Math.min(REPLICA_RETRY_MIN_MS * 2 ** failures, REPLICA_RETRY_MAX_MS) + spreadMs
 }
 
 function replicaBehind(revision: number, present: number): OvlError {
