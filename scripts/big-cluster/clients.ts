@@ -132,7 +132,9 @@ export class Follower extends Client {
   #follow(cluster: Cluster): void {
     const retry = () => {
       this.isFollowing = false
-      this.host.after(retryDelayMs(this.#failures++, this.layout.clusterNodes, this.identity.nodeId), () => this.#follow(cluster))
+      this.host.after(retryDelayMs(this.#failures++, this.layout.clusterNodes, this.identity.nodeId), () =>
+        this.#follow(cluster),
+      )
     }
     const interest = { networks: this.layout.networkIds, fresh: [] }
     cluster.follow(this.revision, (batch) => this.#receive(cluster, batch), retry, interest)

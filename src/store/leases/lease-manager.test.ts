@@ -2,6 +2,18 @@ import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { LeaseManager } from "./lease-manager.ts"
 
+test("an expiry that could not be written is tried again", () => {
+  const clock = new ManualClock()
+  const expired: string[] = []
+  const leases = new LeaseManager(clock, (gone) => void expired.push(...gone.map(({ id }) => id)))
+  leases.add("lease", { ttlMs: 1_000, grantRevision: 1 }, false)
+  leases.setLeading(true)
+  clock.advance(5_000)
+  leases.retry([{ id: "lease", grantRevision: 1 }])
+  clock.advance(5_000)
+  expect(expired).toEqual(["lease", "lease"])
+})
+
 test("leases expire on the leader only, with their full TTL from when it became the leader", () => {
   const clock = new ManualClock()
   const expired: string[] = []

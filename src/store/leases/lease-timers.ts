@@ -76,7 +76,9 @@ export class LeaseTimers {
     const deadline = this.#clock.monotonic() + LEASE_RETRY_MS
     for (const { id, grantRevision } of leases) {
       const lease = this.#leases.get(id)
-      if (lease?.grantRevision === grantRevision) Object.assign(lease, { ending: false, deadline })
+      if (lease?.grantRevision !== grantRevision) continue
+      lease.isExpiring = false
+      lease.deadline = deadline
     }
     this.#scheduleCheck(deadline)
   }
