@@ -24,6 +24,17 @@ test("an append with entries replaces the delayed one to the same follower", () 
   expect(sent()).toBe("MsgApp+>2 MsgApp+>3")
 })
 
+test("one write after another needs no append without entries", () => {
+  const { clock, queue, sent } = appends()
+  for (let write = 0; write < 20; write++) {
+    queue.send([commit(2)])
+    clock.advance(0.5)
+    queue.send([append(2)])
+    clock.advance(0.4)
+    expect(sent()).toBe("MsgApp+>2")
+  }
+})
+
 test("a delayed append is sent after a moment, and the next ones at once", () => {
   const { clock, queue, sent } = appends()
   queue.send([commit(2), commit(3)])

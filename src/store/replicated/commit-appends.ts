@@ -33,15 +33,21 @@ export class CommitAppends {
 
   /** Drops what is delayed: Raft allows messages to be lost. */
   close(): void {
+    this.#stopTimer()
+    this.#delayed.clear()
+  }
+
+  #stopTimer(): void {
     this.#cancel?.()
     this.#cancel = null
-    this.#delayed.clear()
   }
 
   #delay(message: Message): boolean {
     if (message.type !== "MsgApp") return false
     if (message.entries.length > 0) {
       this.#delayed.delete(message.to)
+      // Otherwise the timer would cut the next delay short, which would then count as one in vain.
+      if (this.#delayed.size === 0) this.#stopTimer()
       return false
     }
     if (this.#undelayed > 0) {
@@ -55,7 +61,6 @@ export class CommitAppends {
 
   #timeout(): void {
     this.#cancel = null
-    if (this.#delayed.size === 0) return
     this.#undelayed = UNDELAYED_AFTER_TIMEOUT
     const messages = [...this.#delayed.values()]
     this.#delayed.clear()
