@@ -7,7 +7,8 @@ import type { Log } from "../../base/log.ts"
 import type { Message } from "../../raft/message.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { Backend, Stage } from "../tables/backend.ts"
-import { exportStateChunk, importStateChunk } from "./state-chunks.ts"
+import type { ReadTables } from "../tables/tables.ts"
+import { exportStateChunkSteps, importStateChunk } from "./state-chunks.ts"
 import type { RaftConsensus } from "./raft-consensus.ts"
 import type { RaftDriver } from "./driver.ts"
 import type { Members } from "./raft-disk.ts"
@@ -51,13 +52,23 @@ export class DriverTransport implements ReplicationTransport {
     this.#fetch = fetch
   }
 
-  snapshotChunk(index: number, cursor: string): SnapshotChunk {
+  /** Pauses between pages of rows, so that the leader's clients wait for one page at most. */
+  async snapshotChunk(index: number, cursor: string): Promise<SnapshotChunk> {
+    const steps = exportStateChunkSteps(() => this.#pinned(index), cursor)
+    for (;;) {
+      const step = steps.next()
+      if (step.done) return step.value
+      await this.#consensus.yieldToClients()
+    }
+  }
+
+  #pinned(index: number): ReadTables {
     const tables = this.#driver.pinnedSnapshot(index)
     if (!tables)
       throw new OvlError("snapshot_expired", `cannot send the state at entry ${index}: it is no longer pinned`, {
         kind: "not_found",
       })
-    return exportStateChunk(tables, cursor)
+    return tables
   }
 
   unreachable(id: NodeId): void {

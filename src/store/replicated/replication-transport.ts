@@ -20,7 +20,7 @@ export interface ReplicationTransport {
   /** Sets the function that requests a chunk of another server's state. `cursor` is "" for the first. */
   setFetch(fetch: (from: NodeId, index: number, cursor: string) => Promise<SnapshotChunk>): void
   /** Answers another server's `fetch`. Throws `snapshot_expired` (not_found) if the state is no longer pinned. */
-  snapshotChunk(index: number, cursor: string): SnapshotChunk
+  snapshotChunk(index: number, cursor: string): Promise<SnapshotChunk>
   /** Messages to this server were lost. */
   unreachable(id: NodeId): void
   /** The leader's host reset its connection: a new election need not wait for the election timeout. */

@@ -11,14 +11,13 @@ import { OvlError } from "../../base/errors.ts"
 import { type ReadTables, TABLE_NAMES, type Tables } from "../tables/tables.ts"
 
 /** Size of a chunk; a single larger row has a chunk of its own. */
-export const STATE_PIECE_MAX_BYTES = 1_048_576
+export const STATE_PIECE_MAX_BYTES = 262_144
 
 const VERSION = 1
 const HEAD_BYTES = 5
 const ROW_HEAD_BYTES = 7
-/** Rows are read in growing pages, because the first values may be large. */
-const PAGE_ROWS_MIN = 16
-const PAGE_ROWS_MAX = 1_024
+/** Rows that are read at once. */
+const PAGE_ROWS_MAX = 256
 
 export interface StateChunk {
   bytes: Uint8Array
@@ -31,10 +30,19 @@ export interface StateChunk {
  * Throws `state_cursor_invalid` (invalid).
  */
 export function exportStateChunk(tables: ReadTables, cursor: string): StateChunk {
+  const steps = exportStateChunkSteps(() => tables, cursor)
+  for (;;) {
+    const step = steps.next()
+    if (step.done) return step.value
+  }
+}
+
+/** Like `exportStateChunk`, but yields after every PAGE_ROWS_MAX rows. `tables` is called before each read. */
+export function* exportStateChunkSteps(tables: () => ReadTables, cursor: string): Generator<void, StateChunk> {
   const chunk = new ChunkWriter()
   let [table, from] = readCursor(cursor)
   for (; table < TABLE_NAMES.length; table++, from = "") {
-    const rest = fillFrom(chunk, tables, table, from)
+    const rest = yield* fillFrom(chunk, tables, table, from)
     if (rest !== null) return { bytes: chunk.finish(), next: String.fromCharCode(table) + rest }
   }
   return { bytes: chunk.finish(), next: null }
@@ -61,15 +69,19 @@ export function importStateChunk(tables: Tables, chunk: Uint8Array): void {
 }
 
 /** Adds rows from `from` on. Returns the key to continue with when the chunk is full, null at the end of the table. */
-function fillFrom(chunk: ChunkWriter, tables: ReadTables, table: number, from: string): string | null {
-  const rows = tables[TABLE_NAMES[table]!]
-  let size = PAGE_ROWS_MIN
-  for (;;) {
-    const page = rows.page(from, null, size)
+function* fillFrom(
+  chunk: ChunkWriter,
+  tables: () => ReadTables,
+  table: number,
+  from: string,
+): Generator<void, string | null> {
+  // The pages grow, because the first values may be large.
+  for (let size = 2; ; size = Math.min(PAGE_ROWS_MAX, 2 * size)) {
+    if (size === PAGE_ROWS_MAX) yield
+    const page = tables()[TABLE_NAMES[table]!].page(from, null, size)
     for (const { key, value } of page) if (!chunk.add(table, key, value)) return key
     if (page.length < size) return null
     from = `${page.at(-1)!.key}\0`
-    size = Math.min(PAGE_ROWS_MAX, 2 * size)
   }
 }
 
