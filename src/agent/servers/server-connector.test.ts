@@ -99,6 +99,13 @@ test("each client starts at its own server and continues with the next after a r
   expect(dialled).toEqual(["b", "c"])
 })
 
+test("the clients of a lost server move to all other servers", async () => {
+  manners = { a: "refuses", b: "accepts", c: "accepts" }
+  const moved: string[] = []
+  for (let start = 0; start < 192; start += 3) moved.push(await address(link(["a", "b", "c"], start).connection()))
+  expect(moved.filter((server) => server === "b").length).toBe(moved.length / 2)
+})
+
 test("a slow server is not waited for alone, and is closed if it answers late", async () => {
   manners = { b: "accepts" }
   const way = link(["a", "b"]).connection()

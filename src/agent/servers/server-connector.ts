@@ -37,6 +37,10 @@ export interface ServerConnectorOptions {
   connect?: Connect
 }
 
+function rotated<T>(items: readonly T[], by: number): T[] {
+  return items.map((_, index) => items[(index + by) % items.length]!)
+}
+
 export class ServerConnector {
   readonly #options: ServerConnectorOptions
   #connection: PeerConnection | null = null
@@ -135,8 +139,10 @@ export class ServerConnector {
   /** Orders the servers from this client's start index, with the last working one first and the abandoned one last. */
   #serversInOrder(): string[] {
     const servers = this.#options.servers().slice(0, SERVERS_PER_ROUND_MAX)
-    const start = servers.length === 0 ? 0 : this.#options.start % servers.length
-    const round = [...servers.slice(start), ...servers.slice(0, start)]
+    const { start } = this.#options
+    const own = rotated(servers, start)
+    // The second choice differs too, so that the clients of a lost server do not all move to the same one.
+    const round = [...own.slice(0, 1), ...rotated(own.slice(1), Math.floor(start / SERVERS_PER_ROUND_MAX))]
     const rank = (address: string) => (address === this.#avoided ? 2 : address === this.#preferred ? 0 : 1)
     return round.sort((a, b) => rank(a) - rank(b))
   }
