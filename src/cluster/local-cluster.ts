@@ -20,7 +20,7 @@ import { restoreNetwork } from "./networks/restoring.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
 import { CaptureRelay } from "./nodes/capture-relay.ts"
 import { DiagnosticRounds } from "./nodes/diagnostic-rounds.ts"
-import { heartbeat } from "./nodes/heartbeat.ts"
+import { Heartbeats } from "./nodes/heartbeat.ts"
 import { admitInstance, NodeInstances } from "./nodes/instances.ts"
 import { join, serverAddresses } from "./nodes/join.ts"
 import { isMember, nodeName, updateNode } from "./nodes/nodes.ts"
@@ -32,6 +32,7 @@ import { read } from "./records.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
+import { StreamPacer } from "./stream/stream-pacer.ts"
 import { OptimisticTransactions } from "./transactions.ts"
 
 /** Ids of removed nodes that a server remembers, to refuse their connections without asking the leader. */
@@ -51,6 +52,8 @@ export interface OpenClusterOptions {
 /** A server's `Cluster`, plus the methods that its peer handler and listener need. */
 export interface LocalCluster extends Cluster {
   readonly record: ClusterRecord
+  /** Shared by the streams to all other nodes. */
+  readonly pacer: StreamPacer
   /** Whether a node is a member, as far as this server's store says. */
   isMember(nodeId: string): boolean
   /**
@@ -105,6 +108,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const record = clusterRecord(store)
   const stream = new CatalogStream(store)
   const convergence = new ConvergenceTracker(clock)
+  const heartbeats = new Heartbeats(context)
   const instances = new NodeInstances(clock)
   const rounds = new DiagnosticRounds(clock)
   const captures = new CaptureRelay(clock)
@@ -122,6 +126,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   )
   const cluster: LocalCluster = {
     record,
+    pacer: new StreamPacer(clock),
     ...storedCalls(context),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker = self }) => {
@@ -130,12 +135,12 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     heartbeat: async ({ nodeId }) => {
-      await heartbeat(context, nodeId)
+      await heartbeats.receive(nodeId)
       return ordersFor(nodeId)
     },
     announceNode: async (params) => {
       await admitInstance(context, instances, params)
-      await heartbeat(context, params.nodeId)
+      await heartbeats.receive(params.nodeId)
       return ordersFor(params.nodeId)
     },
     probeRound: (params) => rounds.probe(params),

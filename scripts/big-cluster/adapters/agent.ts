@@ -9,6 +9,7 @@ export function openProbeSocket(): ProbeSocket {
 export class CatalogCache implements Pick<real.CatalogCache, keyof real.CatalogCache> {
   readonly load = () => null
   readonly changed = () => {}
+  readonly flush = async () => {}
   readonly close = () => {}
 }
 

@@ -25,6 +25,7 @@ import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./cursor.ts"
 import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./errors.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "./validate.ts"
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
 
 /**
  * Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large, and those of checkNetworkSpec.
@@ -53,7 +54,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
     keys.NETWORKS_CURSOR_KEY,
   )
   if (cursor.count >= NETWORKS_MAX) throw networksExhausted()
-  const nodes = [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)]
+  const nodes = [...nodeRecords(store).values()]
   checkMtuFits(spec.mtu, nodes, secure)
   const { addresses, number } = chooseSubnets(store, spec, cursor, nodes)
   checkEgressClash(spec, addresses.subnets, nodes)

@@ -7,15 +7,48 @@ import * as keys from "../keys.ts"
 import { livenessLock } from "../locks.ts"
 import { put } from "../records.ts"
 import type { Decision } from "../transactions.ts"
-import { memberNode } from "./nodes.ts"
+import { memberNode, memberRecord } from "./nodes.ts"
+import { nodeRecords } from "./node-records.ts"
 
-/**
- * Renews the node's lease for NODE_LEASE_TTL_MS, or grants a new one where it had expired.
- * Errors: node_not_found, not_member.
- */
-export async function heartbeat({ store, transactions }: ClusterContext, nodeId: string): Promise<void> {
-  memberNode(store, nodeId)
-  const lease = keys.nodeLease(nodeId)
+/** In a cluster of more nodes, heartbeats wait for each other and share one confirmation of the leadership. */
+const UNGROUPED_NODES_MAX = 200
+const HEARTBEAT_GROUP_MS = 20
+
+export class Heartbeats {
+  readonly #context: ClusterContext
+  #group: Promise<void> | null = null
+
+  constructor(context: ClusterContext) {
+    this.#context = context
+  }
+
+  /**
+   * Renews the node's lease for NODE_LEASE_TTL_MS, or grants a new one where it had expired.
+   * Errors: node_not_found, not_member.
+   */
+  async receive(nodeId: string): Promise<void> {
+    const { store } = this.#context
+    memberRecord(store, nodeId)
+    if (nodeRecords(store).size > UNGROUPED_NODES_MAX) await this.#nextGroup()
+    const lease = keys.nodeLease(nodeId)
+    const isAlive = store.get(keys.aliveKey(nodeId))?.lease === lease
+    const isRenewed = isAlive && (await store.renewLease(lease).then(() => true, ignoreUnknownLease))
+    if (!isRenewed) await markAlive(this.#context, nodeId, lease)
+  }
+
+  #nextGroup(): Promise<void> {
+    this.#group ??= new Promise((resolve) => {
+      this.#context.clock.after(HEARTBEAT_GROUP_MS, () => {
+        this.#group = null
+        resolve()
+      })
+    })
+    return this.#group
+  }
+}
+
+async function markAlive({ store, transactions }: ClusterContext, nodeId: string, lease: string): Promise<void> {
+  memberRecord(store, nodeId)
   await transactions.runExclusive(livenessLock(nodeId), async () => {
     const renewed = await store.renewLease(lease).then(() => true, ignoreUnknownLease)
     if (!renewed) await store.grantLease(lease, NODE_LEASE_TTL_MS)

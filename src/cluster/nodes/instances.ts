@@ -10,7 +10,7 @@ import { NODE_LEASE_TTL_MS } from "../limits.ts"
 import type { ClusterContext } from "../context.ts"
 import { aliveKey } from "../keys.ts"
 import type { Params } from "../rpc/methods.ts"
-import { memberNode } from "./nodes.ts"
+import { memberRecord } from "./nodes.ts"
 
 /** A little more than the interval between two heartbeats: an instance that is alive sends one within this time. */
 export const INSTANCE_WAIT_MS = 3_500
@@ -32,7 +32,7 @@ export async function admitInstance(
   instances: NodeInstances,
   announcement: Announcement,
 ): Promise<void> {
-  const { node } = memberNode(store, announcement.nodeId)
+  const node = memberRecord(store, announcement.nodeId)
   const isAlive = store.get(aliveKey(node.id)) !== undefined
   const { term } = replication.status()
   await instances.admit(announcement, { name: node.name, address: node.address, isAlive, term })

@@ -13,7 +13,7 @@ import { type NodeRecord, raftIdOf } from "../../model/node.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
-import { put, read, recordsWithPrefix, remove } from "../records.ts"
+import { put, read, remove } from "../records.ts"
 import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
 import type { Decision } from "../transactions.ts"
 import * as keys from "../keys.ts"
@@ -23,6 +23,7 @@ import { checkAddressFamily, checkAddressUsable, checkNodeAddress, mayBeBehindNa
 import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, validToken } from "./tokens.ts"
 import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels.ts"
+import { nodeRecords, serverRecords } from "./node-records.ts"
 
 /** Attempts to find a free id for a new node. A conflict has never been seen. */
 export const MEMBER_ID_ATTEMPTS_MAX = 8
@@ -103,7 +104,7 @@ function isBehindNat(store: Store, request: JoinRequest): boolean {
 /** An id whose Raft id (see `raftIdOf`) belongs to no present server and to no node with a record. */
 function newId({ random, store, replication }: ClusterContext): string {
   const members = replication.status().members.map(({ nodeId }) => nodeId)
-  const nodes = [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)].map(({ id }) => id)
+  const nodes = [...nodeRecords(store).values()].map(({ id }) => id)
   const taken = new Set([0, ...[...members, ...nodes].map(raftIdOf)])
   for (let tries = 0; tries < MEMBER_ID_ATTEMPTS_MAX; tries++) {
     const id = randomHex(random, 64)
@@ -184,9 +185,7 @@ export function nodeOperations(node: NodeRecord): Operation[] {
 
 /** `ADDR:PORT` of every server that is a member, voters first: a new learner's store may still be empty. */
 export function serverAddresses(store: Store): string[] {
-  const servers = [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)].filter(
-    (node) => node.role === "server" && node.state === "member",
-  )
+  const servers = serverRecords(store)
   servers.sort((a, b) => Number(b.voter) - Number(a.voter))
   return servers.map((node) => node.peerAddress).filter((address) => address !== null)
 }

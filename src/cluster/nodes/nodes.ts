@@ -7,27 +7,37 @@ import type { Compare, Operation, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../keys.ts"
 import { NODES_LOCK } from "../locks.ts"
-import { put, read, readVersioned, recordsWithPrefix, remove } from "../records.ts"
+import { put, read, readVersioned, remove } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { Decision } from "../transactions.ts"
 import { nodeNotFound, notMember } from "./errors.ts"
+import { nodeRecords } from "./node-records.ts"
 
 /** Whether the node joined and has neither left nor been removed. Its certificate does not show that. */
 export function isMember(store: Store, nodeId: string): boolean {
-  return read<NodeRecord>(store, keys.nodeKey(nodeId))?.state === "member"
+  return nodeRecords(store).get(nodeId)?.state === "member"
 }
 
 /** A member's record. Errors: `node_not_found`; `not_member` (forbidden) for a node that has left. */
 export function memberNode(store: Store, id: string): { node: NodeRecord; modRevision: number } {
-  const { value: node, modRevision } = readVersioned<NodeRecord>(store, keys.nodeKey(id))
+  const { value, modRevision } = readVersioned<NodeRecord>(store, keys.nodeKey(id))
+  return { node: checkMember(value, id), modRevision }
+}
+
+/** As `memberNode`, outside of a transaction. */
+export function memberRecord(store: Store, id: string): NodeRecord {
+  return checkMember(nodeRecords(store).get(id), id)
+}
+
+function checkMember(node: NodeRecord | undefined, id: string): NodeRecord {
   if (!node) throw nodeNotFound(id)
   if (node.state !== "member") throw notMember(node.name)
-  return { node, modRevision }
+  return node
 }
 
 /** The node's name, or its id where it has no record any more. */
 export function nodeName(store: Store, nodeId: string): string {
-  return read<NodeRecord>(store, keys.nodeKey(nodeId))?.name ?? nodeId
+  return nodeRecords(store).get(nodeId)?.name ?? nodeId
 }
 
 /** Errors: node_not_found, not_member, address_invalid, address_taken, address_family (conflict). */
@@ -73,7 +83,7 @@ export function checkNodeAddress(address: string): void {
  */
 export function checkAddressFamily(store: Store, address: string, nodeId: string): void {
   const family = familyOf(address)
-  for (const node of recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)) {
+  for (const node of nodeRecords(store).values()) {
     if (node.state !== "member" || node.id === nodeId || familyOf(node.address) === family) continue
     const expected = familyOf(node.address)
     throw new OvlError("address_family", `address ${address}: IPv${family}, but node ${node.name} has IPv${expected}`, {

@@ -7,12 +7,13 @@ import type { ClusterContext } from "../context.ts"
 import { endpointRecord, removal } from "../endpoints/removal.ts"
 import * as keys from "../keys.ts"
 import { networkLock, NODES_LOCK } from "../locks.ts"
-import { decode, put, read, readVersioned, recordsWithPrefix, remove } from "../records.ts"
+import { decode, put, read, readVersioned, remove } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft } from "../servers/raft-removal.ts"
 import { catalogRevision, type Decision } from "../transactions.ts"
 import { nodeNotFound } from "./errors.ts"
 import { ignoreUnknownLease } from "./heartbeat.ts"
+import { nodeRecords } from "./node-records.ts"
 
 /**
  * In this order, each step its own commit, so that a call that was cut off can be repeated: a server leaves Raft; the
@@ -60,9 +61,7 @@ function checkNotLastServer(store: Store, leaving: NodeRecord): void {
 }
 
 function otherMembers(store: Store, than: NodeRecord): NodeRecord[] {
-  return [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)].filter(
-    (node) => node.id !== than.id && node.state === "member",
-  )
+  return [...nodeRecords(store).values()].filter((node) => node.id !== than.id && node.state === "member")
 }
 
 function hasOtherServer(store: Store, than: NodeRecord): boolean {

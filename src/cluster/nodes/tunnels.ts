@@ -15,11 +15,12 @@ import { put, readVersioned, recordsWithPrefix } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { Decision } from "../transactions.ts"
 import { memberNode } from "./nodes.ts"
+import { nodeRecords } from "./node-records.ts"
 
 const NO_CHANGE: Decision<null> = { compare: [], operations: [], result: null }
 
 export function storedMembers(store: Store): NodeRecord[] {
-  return [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)].filter(({ state }) => state === "member")
+  return [...nodeRecords(store).values()].filter(({ state }) => state === "member")
 }
 
 /** Call under NODES_LOCK, so that no older node joins meanwhile. Errors: `nodes_too_old` (conflict). */

@@ -3,6 +3,7 @@
  * nothing that the peer says about itself counts.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import type { Change } from "../../model/catalog.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import type { LocalCluster } from "../local-cluster.ts"
 import { notMember } from "../nodes/errors.ts"
@@ -30,7 +31,9 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       if (name === "sourceAddress") return { address: sourceOf(context) }
       const parsed = parseParams(name, params)
       await authorise(cluster, name, parsed, peer)
-      return execute(target, name, parsed, peer)
+      // A report acknowledges a batch; answering it with the next one would undo the pacing.
+      if (name === "reportProgrammed") return execute(target, name, parsed, peer)
+      return execute(target, name, parsed, peer).finally(() => cluster.pacer.flush(peer.nodeId))
     },
     subscribe: (method, params, context, publisher) => {
       if (method !== FOLLOW_METHOD) throw unknownMethod(method)
@@ -88,13 +91,16 @@ async function authorise(cluster: LocalCluster, name: MethodName, params: AnyPar
 
 /** The stream of changes to one peer. It ends when the peer's membership does. */
 function publishChanges(cluster: LocalCluster, params: FollowParams, peer: PeerIdentity, publisher: Publisher): void {
+  const endsMembership = (change: Change) =>
+    change.type === "node" && change.id === peer.nodeId && change.value?.state !== "member"
+  const paced = cluster.pacer.open(peer.nodeId, (batch) => {
+    for (const message of batchMessages(batch)) publisher.send(message)
+    if (batch.changes.some(endsMembership)) publisher.end(notMember(peer.name))
+  })
+  publisher.onClose(paced.close)
   const subscription = cluster.follow(
     params.fromRevision,
-    (batch) => {
-      for (const message of batchMessages(batch)) publisher.send(message)
-      const hasPeer = batch.changes.some((change) => change.type === "node" && change.id === peer.nodeId)
-      if (hasPeer && !cluster.isMember(peer.nodeId)) publisher.end(notMember(peer.name))
-    },
+    paced.push,
     (error) => publisher.end(error),
     params.interest,
     peer.nodeId,

@@ -11,10 +11,11 @@ import type { Log } from "../../base/log.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { Replication, ReplicationStatus } from "../../store/replication.ts"
-import { put, readVersioned, recordsWithPrefix } from "../records.ts"
+import { put, readVersioned } from "../records.ts"
 import { NODES_PREFIX, nodeKey } from "../keys.ts"
 import { keepsUp, type MemberStep, nextStep } from "./membership-plan.ts"
 import { nodeName } from "../nodes/nodes.ts"
+import { serverRecords } from "../nodes/node-records.ts"
 
 /**
  * How often the leader compares the Raft configuration with the node records. Doubles after each failure, up to
@@ -48,8 +49,6 @@ class Controller implements MembershipController {
   readonly #keptUpSince = new Map<string, number>()
   /** Since when a server that was removed from Raft still has its record. */
   readonly #leftRaftSince = new Map<string, number>()
-  /** Server records, cached until a node record changes. */
-  #servers: { revision: number; records: NodeRecord[] } = { revision: -1, records: [] }
   #cancel = () => {}
   #busy = false
   #closed = false
@@ -77,7 +76,7 @@ class Controller implements MembershipController {
     const step = this.#next()
     if (step === null) {
       this.#failures = 0
-      this.#schedule(MEMBERS_CHECK_MS)
+      this.#waitForChange()
       return
     }
     this.#busy = true
@@ -95,7 +94,7 @@ class Controller implements MembershipController {
     }
     const now = this.#options.clock.monotonic()
     this.#updateKeptUpSince(status, now)
-    return nextStep(status, this.#records(), (id) => now - (this.#keptUpSince.get(id) ?? now))
+    return nextStep(status, serverRecords(this.#options.store), (id) => now - (this.#keptUpSince.get(id) ?? now))
   }
 
   #updateKeptUpSince({ members }: ReplicationStatus, now: number): void {
@@ -104,15 +103,17 @@ class Controller implements MembershipController {
     for (const id of keepingUp) if (!this.#keptUpSince.has(id)) this.#keptUpSince.set(id, now)
   }
 
-  #records(): NodeRecord[] {
-    const { store } = this.#options
-    const revision = store.lastChange(NODES_PREFIX)
-    if (revision !== this.#servers.revision) {
-      const records = [...recordsWithPrefix<NodeRecord>(store, NODES_PREFIX)]
-      const servers = records.filter(({ role, state }) => role === "server" && state === "member")
-      this.#servers = { revision, records: servers }
+  /** The progress of other servers has to be polled. A single server runs no timer. */
+  #waitForChange(): void {
+    const { store, replication } = this.#options
+    const { members, failure } = replication.status()
+    if (members.length > 1 || failure !== null) return this.#schedule(MEMBERS_CHECK_MS)
+    const wake = () => {
+      watch.close()
+      this.#schedule(0)
     }
-    return this.#servers.records
+    const watch = store.watch(NODES_PREFIX, store.revision, wake, wake)
+    this.#cancel = () => watch.close()
   }
 
   async #execute(step: MemberStep): Promise<void> {

@@ -5,16 +5,17 @@
  */
 import type { NodeRecord } from "../../model/node.ts"
 import type { RecoveryPreview } from "../../model/raft.ts"
-import { put, read, readVersioned, recordsWithPrefix } from "../records.ts"
+import { put, read, readVersioned } from "../records.ts"
 import { type ClusterRecord, clusterRecord, type ClusterContext } from "../context.ts"
 import type { Decision } from "../transactions.ts"
 import * as keys from "../keys.ts"
 import { RECOVERY_LOCK } from "../locks.ts"
 import { removeNode } from "../nodes/removal.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
 
 export function recoveryPreview({ store, replication }: ClusterContext): RecoveryPreview {
   const { self, lastTerm, lastIndex, commit, lastContactMs } = replication.status()
-  const servers = [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)].filter(isServer)
+  const servers = [...nodeRecords(store).values()].filter(isServer)
   return {
     node: read<NodeRecord>(store, keys.nodeKey(self))?.name ?? self,
     lastTerm,
@@ -39,7 +40,7 @@ export async function completeRecovery(context: ClusterContext, epoch: number): 
   const { store, transactions, replication, log } = context
   const { self, members } = replication.status()
   await transactions.run([RECOVERY_LOCK], () => decideEpoch(context, epoch))
-  const others = [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)].filter(
+  const others = [...nodeRecords(store).values()].filter(
     (node) => isServer(node) && node.id !== self && !members.some(({ nodeId }) => nodeId === node.id),
   )
   for (const node of others) await removeNode(context, { id: node.id, leave: false })

@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { RaftView } from "../../model/raft.ts"
-import { read, recordsWithPrefix } from "../records.ts"
+import { read } from "../records.ts"
 import type { ClusterContext } from "../context.ts"
 import { catalogRevision } from "../transactions.ts"
 import * as keys from "../keys.ts"
@@ -12,10 +12,11 @@ import { removeNode } from "../nodes/removal.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft, requireLeader } from "./raft-removal.ts"
 import { raftView } from "./raft-view.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
 
 /** As `raft` of `Cluster`; on a follower, fields that only the leader knows are null. */
 export function localRaftView({ store, replication }: ClusterContext): RaftView {
-  const nodes = [...recordsWithPrefix<NodeRecord>(store, keys.NODES_PREFIX)]
+  const nodes = [...nodeRecords(store).values()]
   return raftView(replication.status(), nodes, (id) => store.get(keys.aliveKey(id)) !== undefined)
 }
 

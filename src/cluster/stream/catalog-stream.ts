@@ -13,6 +13,8 @@ import { endpointsOf, InterestFilter, LocatedBatch, snapshotNetworks, snapshotOf
 
 /** Snapshots that are kept for further subscribers until the next change. Each may be large. */
 export const FOLLOW_SNAPSHOTS_MAX = 16
+/** Latest changes that stay decoded for subscribers that reconnect. */
+const DECODED_CHANGES_MAX = 4_096
 
 const CATALOG_PREFIXES = [NETWORKS_PREFIX, NODES_PREFIX, ALIVE_PREFIX, ENDPOINTS_PREFIX]
 
@@ -37,7 +39,9 @@ interface SubscriberOptions {
 export class CatalogStream {
   readonly store: Store
   readonly #catalog = new Catalog()
-  #latest: LocatedBatch | null = null
+  /** By revision, in the order of decoding. */
+  readonly #decoded = new Map<number, LocatedBatch>()
+  #decodedChanges = 0
   /** Snapshots at `#snapshotsAt`, by their networks. */
   readonly #snapshots = new Map<string, ChangeBatch>()
   #snapshotsAt = 0
@@ -90,13 +94,25 @@ export class CatalogStream {
 
   /** The changes of one revision of the store. */
   decode(raw: WatchBatch): LocatedBatch {
-    if (this.#latest?.batch.revision === raw.revision) return this.#latest
+    const known = this.#decoded.get(raw.revision)
+    if (known) return known
     const changes = raw.events.map(({ key, entry }) => changeOf(key, entry)).filter((change) => change !== null)
     const located = new LocatedBatch({ revision: raw.revision, snapshot: false, changes }, this.#catalog)
     this.#catalog.apply(located.batch)
-    this.#latest = located
+    this.#keepDecoded(located)
     this.#snapshots.clear()
     return located
+  }
+
+  /** A revision without catalog changes counts as one. */
+  #keepDecoded(located: LocatedBatch): void {
+    for (const [revision, { batch }] of this.#decoded) {
+      if (this.#decodedChanges < DECODED_CHANGES_MAX) break
+      this.#decoded.delete(revision)
+      this.#decodedChanges -= batch.changes.length || 1
+    }
+    this.#decoded.set(located.batch.revision, located)
+    this.#decodedChanges += located.batch.changes.length || 1
   }
 
   /** Each decoded revision is applied to the catalog. Without subscribers it falls behind and has to be read again. */

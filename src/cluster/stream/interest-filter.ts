@@ -1,90 +1,78 @@
 /**
  * Selects the changes that a subscriber with an interest receives: the endpoints of its networks, and its own endpoints
- * on any network. Subscribers with the same interest share one batch object, which is then encoded once for all of
+ * on any network. Subscribers with the same selection share one batch object, which is then encoded once for all of
  * them.
  */
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Interest } from "../cluster.ts"
 
-/** Filtered batches of one revision that are shared by subscribers with the same networks. */
-export const INTEREST_VIEWS_MAX = 1_024
+/** Different selections of one revision that are kept for further subscribers. */
+const SHARED_SELECTIONS_MAX = 64
 
-/** Where an endpoint is. The change that removes an endpoint does not contain it. */
-type Location = Pick<EndpointRecord, "networkId" | "nodeId">
+/** A change concerns this node, and the subscribers of this network, if there is one. */
+interface Location {
+  nodeId: string
+  networkId: string | null
+}
 
-/** The changes of one revision, with the location of each endpoint as far as it is known. */
+/** The changes of one revision, with the location of each as far as it is known. */
 export class LocatedBatch {
   readonly batch: ChangeBatch
-  readonly #locations = new Map<string, Location>()
-  /** Filtered batches by `InterestFilter.key`. */
-  readonly #shared = new Map<string, ChangeBatch>()
+  /** One for each change. Undefined: the change goes to all subscribers. */
+  readonly #locations: (Location | undefined)[]
+  /** By a digit for each change: 1 if it is selected. */
+  readonly #selections = new Map<string, ChangeBatch>()
 
   /**
    * `before` is the catalog without these changes. If it already has them, locations of removed endpoints are unknown.
    */
   constructor(batch: ChangeBatch, before: Catalog) {
     this.batch = batch
-    for (const change of batch.changes) {
-      const location = change.type === "endpoint" ? (change.value ?? before.endpoints.get(change.id)) : undefined
-      if (location) this.#locations.set(change.id, location)
-    }
+    this.#locations = batch.changes.map((change) => {
+      if (change.type === "endpoint") return change.value ?? before.endpoints.get(change.id)
+      const isPrivate = before.revision < batch.revision && changesOnlyBootId(change, before)
+      return isPrivate ? { nodeId: change.id, networkId: null } : undefined
+    })
   }
 
   filteredFor(filter: InterestFilter): ChangeBatch {
-    const { batch } = this
-    if (!batch.changes.some((change) => change.type === "endpoint")) return batch
-    if (batch.changes.some((change) => filter.isIndividual(batch.revision, this.#locations.get(change.id))))
-      return this.#filter(filter)
-    const known = this.#shared.get(filter.key)
-    if (known) return known
-    const filtered = this.#filter(filter)
-    if (this.#shared.size < INTEREST_VIEWS_MAX) this.#shared.set(filter.key, filtered)
-    return filtered
-  }
-
-  #filter(filter: InterestFilter): ChangeBatch {
     const { revision, snapshot, changes } = this.batch
-    const isIncluded = (change: Change) =>
-      change.type !== "endpoint" || filter.includes(revision, this.#locations.get(change.id))
-    return { revision, snapshot, changes: changes.filter(isIncluded) }
+    let digits = ""
+    for (const location of this.#locations) digits += filter.includes(revision, location) ? "1" : "0"
+    const known = this.#selections.get(digits)
+    if (known) return known
+    const selection = { revision, snapshot, changes: changes.filter((_, index) => digits[index] === "1") }
+    if (this.#selections.size < SHARED_SELECTIONS_MAX) this.#selections.set(digits, selection)
+    return selection
   }
+}
+
+/** No node reads the boot id of another one, and it changes with every reboot. */
+function changesOnlyBootId(change: Change, before: Catalog): boolean {
+  if (change.type !== "node" || change.value === null) return false
+  return Bun.deepEquals({ ...before.nodes.get(change.id), bootId: change.value.bootId }, change.value)
 }
 
 /** The filter of one subscriber. */
 export class InterestFilter {
-  /** Equal for filters with the same networks. */
-  readonly key: string
-  readonly #networks: ReadonlySet<string>
+  readonly #networks: ReadonlySet<string | null>
   readonly #nodeId: string
   /** Networks whose endpoints the first batch had as of `#freshAt`. Older changes of theirs would undo newer ones. */
-  readonly #fresh: ReadonlySet<string>
+  readonly #fresh: ReadonlySet<string | null>
   readonly #freshAt: number
 
   constructor(interest: Interest, nodeId: string, freshAt: number) {
     this.#networks = new Set(interest.networks)
-    this.key = [...this.#networks].sort().join()
     this.#nodeId = nodeId
     this.#fresh = new Set(interest.fresh)
     this.#freshAt = freshAt
   }
 
-  /** Whether the result for this change may differ from that of other filters with the same key. */
-  isIndividual(revision: number, location: Location | undefined): boolean {
-    if (location === undefined) return false
-    const isOwnElsewhere = location.nodeId === this.#nodeId && !this.#networks.has(location.networkId)
-    return isOwnElsewhere || this.#wasSent(revision, location)
-  }
-
-  /** The removal of an endpoint whose location is unknown goes to all subscribers. */
   includes(revision: number, location: Location | undefined): boolean {
     if (location === undefined) return true
-    if (this.#wasSent(revision, location)) return false
+    if (revision <= this.#freshAt && this.#fresh.has(location.networkId)) return false
     return this.#networks.has(location.networkId) || location.nodeId === this.#nodeId
-  }
-
-  #wasSent(revision: number, location: Location): boolean {
-    return revision <= this.#freshAt && this.#fresh.has(location.networkId)
   }
 }
 

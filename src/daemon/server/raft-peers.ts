@@ -8,9 +8,8 @@ import { ServerConnector } from "../../agent/servers/server-connector.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
-import { type NodeRecord, raftIdOf } from "../../model/node.ts"
+import { raftIdOf } from "../../model/node.ts"
 import type { NodeId } from "../../raft/types.ts"
-import { recordsWithPrefix } from "../../cluster/records.ts"
 import { CLUSTER_KEY, NODES_PREFIX } from "../../cluster/keys.ts"
 import { serverAddress } from "../../cluster/rpc/leader-connection.ts"
 import { remoteCluster } from "../../cluster/rpc/remote-cluster.ts"
@@ -19,6 +18,7 @@ import type { ConnectOptions, PeerConnection } from "../../transport/peer.ts"
 import type { RaftPeer, RaftTransport } from "../../transport/raft/raft-transport.ts"
 import { openRaftTransport } from "../../transport/raft/open-raft-transport.ts"
 import { clusterIdentity, credentialsOf } from "../credentials.ts"
+import { serverRecords } from "../../cluster/nodes/node-records.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -53,8 +53,8 @@ export class RaftPeers {
       onLost: (_, nodeId) => {
         if (replication.status().leader === nodeId) transport.leaderReset()
       },
-      servePiece: ({ snapshotIndex, cursor }) => {
-        const { bytes, next } = transport.snapshotChunk(snapshotIndex, cursor ?? "")
+      servePiece: async ({ snapshotIndex, cursor }) => {
+        const { bytes, next } = await transport.snapshotChunk(snapshotIndex, cursor ?? "")
         return { rows: bytes, next }
       },
       clock: systemClock,
@@ -115,8 +115,7 @@ export class RaftPeers {
     }
     for (const { nodeId } of embedded.replication.status().members) note(nodeId, serverAddress(embedded.store, nodeId))
     // Joined servers are connected before they become Raft members, so that the first message need not wait.
-    for (const { id, role, state, peerAddress } of recordsWithPrefix<NodeRecord>(embedded.store, NODES_PREFIX))
-      if (role === "server" && state === "member") note(id, peerAddress)
+    for (const { id, peerAddress } of serverRecords(embedded.store)) note(id, peerAddress)
     this.transport.setPeers(peers)
   }
 

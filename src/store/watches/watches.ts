@@ -55,12 +55,19 @@ export class Watches {
   /** Delivers the changes of one committed revision. Revisions come in order. */
   publish(batch: WatchBatch): void {
     this.#history.push(batch)
-    const eventsOf = new Map<Watcher, WatchEvent[]>()
+    // Watchers of one prefix share a batch.
+    let eventsOf: Map<Iterable<Watcher>, WatchEvent[]> | undefined
     for (const event of batch.events)
       this.#trie.visit(event.key, (watchers) => {
-        for (const watcher of watchers) collect(eventsOf, watcher, event)
+        eventsOf ??= new Map()
+        const events = eventsOf.get(watchers)
+        if (events) events.push(event)
+        else eventsOf.set(watchers, [event])
       })
-    for (const [watcher, events] of eventsOf) this.#deliver(watcher, { revision: batch.revision, events })
+    for (const [watchers, events] of eventsOf ?? []) {
+      const shared = { revision: batch.revision, events }
+      for (const watcher of [...watchers]) this.#deliver(watcher, shared)
+    }
   }
 
   /** `revision` changed too much to be delivered: all watchers must read again. */
@@ -115,12 +122,6 @@ export class Watches {
   }
 }
 
-function collect(eventsOf: Map<Watcher, WatchEvent[]>, watcher: Watcher, event: WatchEvent): void {
-  const events = eventsOf.get(watcher)
-  if (events) events.push(event)
-  else eventsOf.set(watcher, [event])
-}
-
 function compacted(from: number, floor: number): OvlError {
   return new OvlError("compacted", `cannot watch from revision ${from}: the history starts at revision ${floor}`, {
     kind: "conflict",
@@ -146,7 +147,7 @@ class HistoryRing {
     const last = this.#batches.at(-1)
     assert(batch.revision > (last?.revision ?? this.floor), "revision published out of order", batch.revision)
     const bytes = batch.events.reduce((sum, event) => sum + event.key.length + (event.entry?.value.length ?? 0), 0)
-    this.#batches.push({ ...batch, bytes })
+    this.#batches.push({ revision: batch.revision, events: batch.events, bytes })
     this.#events += batch.events.length
     this.#bytes += bytes
     while (this.#events > WATCH_HISTORY_MAX_EVENTS || this.#bytes > WATCH_HISTORY_MAX_BYTES) this.#dropOldest()
