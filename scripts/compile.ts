@@ -1,6 +1,6 @@
 /**
- * How a program of ours becomes one executable that needs no other file: the bundler's options, and the plugin that
- * embeds the LMDB addon. It stands apart from `build.ts` so that a test can compile a small program the same way.
+ * Compiles a program into a self-contained executable: the bundler options, and the plugin that embeds the LMDB addon.
+ * Separate from `build.ts` so that a test can compile a small program the same way.
  */
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
@@ -19,9 +19,9 @@ export function lmdbAddonPath(root: string): string {
 }
 
 /**
- * Puts three modules right that work only beside a `node_modules`:
- * - lmdb looks for its addon on disk; here it gets it from `addonLoader`, which has it embedded.
- * - msgpackr takes an addon too, if there is one; here there is none, and it goes on in plain JavaScript.
+ * Patches three modules that otherwise need a `node_modules`:
+ * - lmdb looks for its addon on disk; here it gets it from ADDON_LOADER, which has it embedded.
+ * - msgpackr has an optional addon; here it falls back to plain JavaScript.
  * - ordered-binary compiles a function from the source text of another, which the bundler's renaming of top-level
  *   names breaks (`position4 is not defined`, for a key beyond ASCII). Its CommonJS form keeps its names.
  */
@@ -50,8 +50,8 @@ function embedPlugin(addon: string): BunPlugin {
 }
 
 /**
- * The module that unpacks the addon and loads it. Bun's own way reads its directory at the start of the process only, and
- * /tmp may be missing, full or mounted noexec; `src/cli/daemon/unpack-directory.ts` chooses another one.
+ * The module that unpacks the addon and loads it. Bun's own loader reads its directory at the start of the process
+ * only, and /tmp may be missing, full or mounted noexec; `src/cli/daemon/unpack-directory.ts` chooses another one.
  */
 const ADDON_LOADER = `
     import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
@@ -76,7 +76,7 @@ const ADDON_LOADER = `
       }
     }`
 
-/** Another platform than this machine's, with the files that an executable for it consists of. */
+/** A cross-compilation target, with the files that go into its executable. */
 export interface Platform {
   target: "bun-linux-x64" | "bun-linux-arm64"
   /** Path of Bun's executable. */

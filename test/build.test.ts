@@ -1,4 +1,4 @@
-/** The executable: complete in itself, and made anew only when something has changed. */
+/** The executable is self-contained, and rebuilt only when its inputs change. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { copyFileSync, linkSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"

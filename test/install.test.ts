@@ -21,7 +21,7 @@ function command(name: string, body: string): void {
   chmodSync(join(bin, name), 0o755)
 }
 
-/** Runs the script as the user `id`, and says what came of it and what it asked of apt-get. */
+/** Runs the script as the user `id`. Returns its result and its apt-get calls. */
 function install(group: string, id: number): { status: number; out: string; err: string; asked: string[] } {
   const log = join(bin, "asked")
   command("id", `echo ${id}`)

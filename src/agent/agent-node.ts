@@ -1,4 +1,4 @@
-/** Implements `LocalNode` by the agent's parts. */
+/** Implements `LocalNode` by delegating to the agent's components. */
 import type { Clock } from "../base/clock.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { SERVER_CALL_BUDGET_MS } from "../base/limits.ts"
@@ -38,7 +38,7 @@ import type { BackupReport } from "./status/status-facts.ts"
 import type { MtuMonitor } from "./underlay/mtu-monitor.ts"
 import type { WorkloadManager } from "./workload/workload-manager.ts"
 
-/** Different probe requests that a node serves at the same time. */
+/** Maximum number of distinct probe requests that a node serves at the same time. */
 const PROBE_CALLS_MAX = 8
 
 export interface AgentNodeParts {
@@ -215,8 +215,8 @@ export class AgentNode implements LocalNode {
   async probe(reference: string | null): Promise<ProbeView[]> {
     const key = reference ?? ""
     // Concurrent requests for the same nodes share one probe.
-    const underWay = this.#probes.get(key)
-    if (underWay) return underWay
+    const inProgress = this.#probes.get(key)
+    if (inProgress) return inProgress
     const peers = this.#peersFor(reference)
     if (this.#probes.size >= PROBE_CALLS_MAX) throw tooManyProbes()
     const views = this.#p.prober.probe(peers, { largest: true }).finally(() => this.#probes.delete(key))

@@ -68,7 +68,7 @@ test("a backup has the whole cluster, and opens with its passphrase or key only"
   expect(await codeOf(read(withKey, PASSPHRASE))).toBe("passphrase_wrong")
 })
 
-test("the header tells cluster and revision where a recipient seals; the content is not readable", async () => {
+test("with a recipient, the header shows cluster and revision; the content is not readable", async () => {
   const file = await seal({ recipients: [recipient] })
   expect(await readHeader(file)).toMatchObject({ sealedWith: "key", facts: { cluster, revision: 4 } })
   expect(await readHeader(await seal(PASSPHRASE))).toMatchObject({ sealedWith: "passphrase", facts: null })
@@ -97,7 +97,7 @@ test("a damaged or truncated file is refused wherever the damage is", async () =
   expect(await codeOf(readHeader(new Blob(["ovlsnap1"])))).toBe("backup_invalid")
 })
 
-test("a snapshot of keys alone is no backup", async () => {
+test("a snapshot of keys alone is not a backup", async () => {
   const { chunks } = store.exportSnapshot({ areas: ["kv/"] })
   expect(await codeOf(inspectContents(chunks))).toBe("backup_invalid")
 })

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { bytesFromText, foreignByte, textFromBytes } from "./byte-text.ts"
 
-test("any bytes survive the way to text and back", () => {
+test("any bytes survive a round trip through text", () => {
   const samples = [
     "Gr\xfc\xdfe",
     "caf\xe9",

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { nameHint, nearest } from "./nearest.ts"
 
-test("a name that is not there: the one that was meant, or where they all are", () => {
+test("the hint for an unknown name suggests a similar one, or the command that lists all", () => {
   expect(nameHint("bleu", ["red", "blue"], "ovl network ls")).toBe("did you mean blue? ovl network ls shows all")
   expect(nameHint("grey", ["red", "blue"], "ovl network ls")).toBe("see ovl network ls")
   expect(nameHint("red", [], "ovl network ls")).toBe("see ovl network ls")

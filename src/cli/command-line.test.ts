@@ -71,7 +71,7 @@ describe("errors", () => {
     expect((await ovl(["frob"])).stderr).not.toContain("\x1b[")
   })
 
-  test("a closed pipe is no error", async () => {
+  test("a closed pipe is not an error", async () => {
     const client = {
       logs: () => {
         throw new BrokenPipe()

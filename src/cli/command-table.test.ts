@@ -21,7 +21,7 @@ function names(list: string): string[] {
   return list.split(/,\s+/)
 }
 
-test("each command stands in the table under its path", () => {
+test("each command is listed in the table under its path", () => {
   expect(COMMANDS.map(nameOf)).toEqual(Object.keys(COMMAND_TABLE))
 })
 

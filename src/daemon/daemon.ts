@@ -64,7 +64,7 @@ export interface DaemonOptions {
   name: string | null
   /** The VTEP address; null: the source address of the default route. */
   advertise: string | null
-  /** Of the egress bridge; null: the first free one. */
+  /** Subnet of the egress bridge; null: the first free one. */
   egressSubnet: string | null
   dataDir: string
   runDir: string
@@ -314,7 +314,8 @@ async function prepareHost(
 }
 
 function warnAboutHost({ dataDir, log }: DaemonOptions, openFiles: ReturnType<typeof raiseOpenFilesLimit>): void {
-  if (openFiles.short) log.warn("open files are limited, and so are waiting requests", { limit: openFiles.limit })
+  if (openFiles.short)
+    log.warn("the open-files limit is low and restricts the number of blocking requests", { limit: openFiles.limit })
   const type = networkFileSystem(dataDir)
   if (type !== null)
     log.warn("the data directory is on a network file system, where the store may be damaged", { dataDir, type })

@@ -261,7 +261,7 @@ describe("a network named like a domain", () => {
       expect(all.ask(WEB, name)).toBe("forwarded")
   })
 
-  test("has no stranger for a workload that ended: its name is unknown for an hour", () => {
+  test("does not forward the name of an ended workload for an hour", () => {
     const all = inDomain()
     const value = endpoint(RED, "db", "10.65.10.3/24", { aliases: ["mysql"] })
     all.change({ type: "endpoint", id: value.id, value })

@@ -21,7 +21,7 @@ export type Egress = z.infer<typeof egressSchema>
 export const endpointOwnerSchema = z.object({
   /** Such as `docker`, `podman`, `cni` or `oci`. */
   program: z.string().max(32),
-  /** Of the container, as the runtime lists it. */
+  /** The container's id, as the runtime lists it. */
   id: z.string().max(256),
   /** The interface that the runtime asked for. It may have been renamed since. */
   ifname: z.string().max(15),
@@ -55,7 +55,7 @@ export const endpointRecordSchema = z.object({
   egress: egressSchema.nullable(),
   /** Published ports. Old records do not have the field. */
   ports: z.array(portMappingSchema).optional(),
-  /** Further names of the workload. Only written when every node of the cluster knows them. */
+  /** Additional DNS names of the workload. Only written when every node supports aliases. */
   aliases: z.array(nameSchema).optional(),
   /** Left out unless a container runtime asked for it. Only written when every node of the cluster knows it. */
   owner: endpointOwnerSchema.optional(),

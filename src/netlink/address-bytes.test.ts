@@ -33,7 +33,7 @@ describe("addresses", () => {
     ":::",
     "1:2:3",
     "g::",
-  ])("%p is none", (text) => expect(() => roundAddress(text)).toThrow(/not an IPv[46] address/))
+  ])("%p is rejected", (text) => expect(() => roundAddress(text)).toThrow(/not an IPv[46] address/))
 
   test("MAC addresses", () => {
     writeMac("02:42:0A:ff:00:9c", bytes, 3)

@@ -1,4 +1,4 @@
-/** The data of a cluster that the released build wrote is whole in this one, and the cluster goes on. */
+/** This build opens all data that the released build wrote, and the cluster keeps working. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
@@ -69,7 +69,7 @@ describeAsRoot("data of the released build", () => {
     await removed.stop()
   })
 
-  test("old tokens let further nodes join, as often as they say", async () => {
+  test("old tokens still admit new nodes, up to their use limit", async () => {
     const { tokens } = fixture
     const node = cluster.node(NEW)
     const join = ["join", servers[1]!.address, "--advertise", node.address, "--name", NEW]

@@ -26,7 +26,7 @@ const until = async (isSo: () => boolean) => {
   expect(isSo()).toBe(true)
 }
 
-/** `200 index 5 true 0`: status, and what the headers say of the answer's age. */
+/** The status and the freshness headers: `200 index 5 true 0`. */
 async function shown(response: Response | Promise<Response>): Promise<string> {
   const { status, headers } = await response
   const of = (name: string) => headers.get(`x-consul-${name}`)
@@ -34,7 +34,7 @@ async function shown(response: Response | Promise<Response>): Promise<string> {
 }
 
 const READS = ["/v1/kv/k", "/v1/kv/?recurse", "/v1/session/list", "/v1/catalog/nodes", "/v1/health/state/any"]
-/** Another way through the code than the plain one. */
+/** Takes a different code path than a plain request. */
 const and = (path: string, query: string) => `${path}${path.includes("?") ? "&" : "?"}${query}`
 
 describe("on a follower", () => {

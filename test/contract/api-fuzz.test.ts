@@ -91,7 +91,7 @@ test("paths and queries over TCP", async () => {
   await fc.assert(
     fc.asyncProperty(method, prefix, piece, query, piece, async (verb, start, path, parameter, value) => {
       const target = line(`${start}${path}${parameter}${value}`)
-      // A blocking query is no failure, but may take its time.
+      // A blocking query may be slow without having failed.
       if (/index=0*[1-9]/.test(target) && !/wait=[12]0ms/.test(target)) return
       const answer = await rawRequest(fixture.url, [
         `${verb} ${target} HTTP/1.1`,
@@ -252,7 +252,7 @@ test("chunked requests that are interrupted at any byte", async () => {
     ),
     { numRuns: 200 },
   )
-  // A length that is no length, and chunks that are none.
+  // An invalid length, and malformed chunks.
   for (const broken of [
     `${head("PUT", "/v1/kv/cut", inChunks)}zz\r\nabc\r\n`,
     head("PUT", "/v1/kv/cut", "Content-Length: -1"),

@@ -141,7 +141,7 @@ test("recovery is requested over the socket, and done when confirmed", async () 
   expect(await at("POST", "/api/v1/raft/recover", { yes: true })).toMatch(/^400|^422/)
 })
 
-test("a client is no Raft member", async () => {
+test("a client is not a Raft member", async () => {
   const other = await openFixture({ role: "client" })
   expect((await other.client.raft()).leader).toBe("swarm-01")
   expect(await refusal(other.client.recover({ confirm: true }))).toMatch(/not_a_server/)

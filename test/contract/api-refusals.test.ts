@@ -125,7 +125,7 @@ describe("without a daemon", () => {
     expect(await call.catch((error: Error) => error.message)).toBe(message)
   })
 
-  test("a path that is no socket, and a server that is not ovl", async () => {
+  test("a path that is not a socket, and a server that is not ovl", async () => {
     writeFileSync(`${fixture.dir}/file`, "")
     expect(await refusal(createClient({ socket: `${fixture.dir}/file` }).status())).toBe("503 no_daemon")
     const other = Bun.serve({ port: 0, hostname: "127.0.0.1", fetch: () => new Response("nginx", { status: 502 }) })

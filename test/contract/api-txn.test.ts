@@ -174,7 +174,7 @@ onBothRoles("Consul transactions", (kv) => {
     expect(await errors(op("get", "t7none"))).toEqual(['0 key "t7none" doesn\'t exist'])
   })
 
-  test("an identical write is no change; a locked key keeps its session", async () => {
+  test("an identical write is not a change; a locked key keeps its session", async () => {
     await kv.ask("PUT", "/v1/kv/t8?flags=1", "x")
     const at = (await kv.entry("t8")).ModifyIndex
     await txn([op("set", "t8", { Value: b64("x"), Flags: 1 })])

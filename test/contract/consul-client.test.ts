@@ -6,7 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:tes
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { untilNoWaiters, waitingFor } from "./api-kv.ts"
 
-// What Consul answers with `false`, this client gives as undefined.
+// This client returns undefined where Consul answers `false`.
 
 /** The used part of the package, which has no types. */
 interface Item {

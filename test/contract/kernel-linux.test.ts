@@ -16,7 +16,7 @@ import { run } from "../support/netns.ts"
 import { kernelContract } from "./kernel.ts"
 import { inKernelSandbox } from "./kernel-sandbox.ts"
 
-/** Everything a person could look at: names, rules, mounts, and what forwards. */
+/** All observable state: names, rules, mounts and forwarding settings. */
 function snapshot(): string {
   const shell =
     "ip -br link | awk '{print $1}' | sort; ls /run/netns; iptables-save | grep -v '^#'; grep '/run' /proc/self/mounts | sort;" +
@@ -113,7 +113,7 @@ inKernelSandbox(import.meta.path, () => {
   })
 
   kernelContract("linux", () => {
-    // The run directory is the daemon's: it is there before the kernel is touched, and is not the kernel's to remove.
+    // The run directory belongs to the daemon: it exists beforehand, and `Kernel` must not remove it.
     const runDirectory = `/run/ovl-${randomBytes(4).toString("hex")}`
     mkdirSync(runDirectory)
     const kernel = new LinuxKernel({ stateFile: `${runDirectory}/kernel.json` })

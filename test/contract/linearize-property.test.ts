@@ -58,7 +58,7 @@ function agrees<C, A, S>(model: Model<C, A, S>, operations: Operation<C, A>[]): 
   expect(check(model, operations, limits).verdict).toBe(expected)
 }
 
-test("what a register did for clients at the same time is linearizable", () => {
+test("concurrent histories of a correct register are linearizable", () => {
   fc.assert(
     fc.property(turnsOf(registerCall, 5, 300), (turns) => {
       expect(check(registerModel, simulateRegister(turns), limits).verdict).toBe("linearizable")
@@ -93,7 +93,7 @@ test("a read of a value that was never written is always detected", () => {
   )
 })
 
-test("on any operations of a register the checker says the same as trying every order", () => {
+test("on any operations of a register the checker agrees with trying every order", () => {
   const pair = registerCall.chain((call) => {
     const answer: fc.Arbitrary<RegisterAnswer> =
       call.op === "read"
@@ -120,7 +120,7 @@ const kvCall = (key: fc.Arbitrary<string>, maxRevision: number): fc.Arbitrary<Kv
     fc.record({ op: fc.constant("cas" as const), key, expected: fc.nat(maxRevision), value }),
   )
 
-test("on any operations of a key of the store the checker says the same as trying every order", () => {
+test("on any operations of a key of the store the checker agrees with trying every order", () => {
   const pair = kvCall(fc.constant("k"), 5).chain((call) => {
     const answer: fc.Arbitrary<KvAnswer> =
       call.op === "get"
@@ -138,7 +138,7 @@ test("on any operations of a key of the store the checker says the same as tryin
   )
 })
 
-/** A store with one revision for all keys; `tells` says whether a write's answer tells its revision. */
+/** A store with one revision for all keys; `tells` decides whether a write's answer includes its revision. */
 function simulateStore(turns: Turn<KvCall>[], tells: boolean): Operation<KvCall, KvAnswer>[] {
   const entries = new Map<string, { value: string; revision: number }>()
   let now = 0
@@ -159,7 +159,7 @@ function simulateStore(turns: Turn<KvCall>[], tells: boolean): Operation<KvCall,
   })
 }
 
-test("what a store did for clients at the same time is linearizable, and its revisions are in order", () => {
+test("concurrent histories of a correct store are linearizable, with revisions in order", () => {
   const call = kvCall(fc.constantFrom("a", "b"), 30)
   fc.assert(
     fc.property(turnsOf(call, 4, 200), fc.boolean(), (turns, tells) => {

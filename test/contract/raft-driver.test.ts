@@ -19,7 +19,7 @@ describe("messages from outside", () => {
     "MsgUnreachable",
     "MsgSnapStatus",
     "MsgStorageAppendResp",
-  ] as const)("that only this server may tell itself are refused: %s", (type) => {
+  ] as const)("of local-only types are refused: %s", (type) => {
     const leader = new SingleServer(1, [1, 2, 3]).lead()
     const before = leader.text()
     expect(leader.node.step(message(type, 1, { from: 2 }))).toBe("localMessage")

@@ -60,7 +60,7 @@ describe("a vote", () => {
     [0, 3, 1, true],
     [0, 2, 1, false],
     [0, 1, 9, false],
-  ])("of one who voted for %i, asked with (%i, %i): %j", (vote, logTerm, index, granted) => {
+  ])("of a server that voted for %i, asked with (%i, %i): %j", (vote, logTerm, index, granted) => {
     const storage = freshStorage([1, 2, 3])
     storage.append(entriesOf(2, 2))
     storage.setHardState({ term: 3, vote, commit: 0 })
@@ -141,7 +141,7 @@ describe("a vote", () => {
 })
 
 describe("a candidate", () => {
-  test.each(["MsgApp", "MsgHeartbeat", "MsgSnap"] as const)("follows who won in its term: %s", (type) => {
+  test.each(["MsgApp", "MsgHeartbeat", "MsgSnap"] as const)("follows the winner of its term: %s", (type) => {
     const candidate = new SingleServer(1, [1, 2, 3])
     candidate.node.campaign()
     candidate.work()
@@ -213,7 +213,7 @@ describe("terms", () => {
   })
 
   test.each(["MsgApp", "MsgHeartbeat"] as const)(
-    "with check-quorum or pre-vote, a leader of an earlier one is told by an answer to %s",
+    "with check-quorum or pre-vote, a leader of an earlier one learns the term from an answer to %s",
     (type) => {
       for (const options of [{ checkQuorum: true }, { preVote: true }]) {
         const ahead = new SingleServer(1, [1, 2, 3], options)

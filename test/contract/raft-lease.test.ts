@@ -74,7 +74,7 @@ describe("the lease", () => {
     net.isolate(1)
     net.tick(1, 9).settle()
     expect(net.raft(1).role).toBe("leader")
-    // The first look finds those active that voted, the second does not.
+    // The first quorum check counts the servers that voted as active; the second does not.
     net.tick(1, 11).settle()
     expect(net.raft(1)).toMatchObject({ role: "follower", term: 1, lead: 0 })
   })

@@ -186,7 +186,7 @@ describe("an acknowledgement from the disk", () => {
     const second = acknowledged()
     append(2, 3, 1)
     const third = acknowledged()
-    // The first write is done. Its entry is again the one that is meant, but the second write is still to come.
+    // The first write is done. Its entry matches the log again, but the second write is still pending.
     for (const m of first) node.step(m)
     for (const m of second) node.step(m)
     expect(node.raft.log.unstable.entries).toHaveLength(1)

@@ -8,7 +8,7 @@ const root = process.getuid?.() === 0
 if (!root) console.warn("SKIPPED, as only root may mount: the store on a full and on a read-only disk")
 
 test.skipIf(!root)(
-  "a full disk is said, reads and deletions go on, and it recovers",
+  "a full disk is reported, reads and deletions continue, and the store recovers",
   () => {
     const disk = mkdtempSync(join(tmpdir(), "ovl-disk-"))
     try {

@@ -22,7 +22,7 @@ interface Opened {
   reopens: boolean
 }
 
-/** What a watch has been told, folded into the keys that it must believe there are. */
+/** Rebuilds the set of keys from the events of a watch. */
 class Follower {
   readonly keys = new Map<string, number>()
   revisions: number[] = []
@@ -114,7 +114,7 @@ function exactLastChanges(store: Store, model: StoreModel): void {
   expect(shown((prefix) => store.lastChange(prefix))).toEqual(shown((prefix) => model.lastChange(prefix)))
 }
 
-/** With few tombs the answer may be higher than the truth; it is never lower, nor does it ever go back. */
+/** With few tombstones the answer may be too high; it is never too low and never decreases. */
 function safeLastChanges(): (store: Store, model: StoreModel) => void {
   const before = new Map<string, number>()
   return (store, model) => {

@@ -112,7 +112,7 @@ class Play {
     this.store = await this.#open(this.clock)
   }
 
-  /** Of what there is: nothing but the revision changes. */
+  /** Restores a snapshot of the current state: only the revision changes. */
   async #restore(): Promise<void> {
     const pieces: Uint8Array[] = []
     for await (const piece of this.store.exportSnapshot({ areas: [""] }).chunks) pieces.push(piece)

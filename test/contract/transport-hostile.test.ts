@@ -48,7 +48,7 @@ describe("a hostile peer", () => {
     connection.close()
   }
 
-  /** Sends bytes as a member with a good certificate, and gives what the close says, or "closed". */
+  /** Sends bytes as a member with a valid certificate. Returns the reason for the close, or "closed". */
   async function say(...messages: Uint8Array[]): Promise<string> {
     const { cert, key, ca } = await credentialsOf(CLIENT, "ours")
     const socket = tlsConnect({

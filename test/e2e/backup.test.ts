@@ -110,7 +110,7 @@ describeAsRoot("a cluster in one file", () => {
     3 * PASSPHRASE_TIMEOUT_MS,
   )
 
-  test("what came after the backup still talks, and its addresses are not given out again", async () => {
+  test("workloads created after the backup stay connected, and their addresses are not reassigned", async () => {
     const endpoints = () => s9.get<EndpointView[]>("endpoints")
     await until(
       () => endpoints().length === 5,

@@ -96,7 +96,7 @@ test("the page of the first day has commands, and all are run", () => {
 
 describeAsRoot("the first day", () => {
   test(
-    "each command says what the page shows",
+    "each command prints what the page shows",
     async () => {
       expect(differences(await runPage(parsePage(SOURCE)))).toBe("")
     },

@@ -92,7 +92,7 @@ describeAsRoot("network inspect --kernel", () => {
     )
   }, 30_000)
 
-  test("shows a foreign link, which stays and is no fault", () => {
+  test("shows a foreign link, which stays and is not a fault", () => {
     one.machine.run(`ip -n ${hidden} link add mine mtu 1400 type bridge`)
     const done = one.try("network inspect --kernel red")
     expect(done).toMatchObject({ status: 0, stderr: "" })

@@ -91,7 +91,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
         "2 ovl: ip range 10.3.0.0/25: outside the subnets 10.1.0.0/24, 10.2.0.0/24",
         expect.stringMatching(/^4 ovl: subnet 172.18.9.0\/24: overlaps the egress bridge 172.18.0.0\/16 of node n\d$/),
         expect.stringMatching(/^2 ovl: .*address 10.65.12.1: outside the subnets 10.65.10.0\/30, 10.65.11.0\/29$/),
-        expect.stringMatching(/^2 ovl: .*address 10.65.11.6: it is the gateway's$/),
+        expect.stringMatching(/^2 ovl: .*address 10.65.11.6: it is the gateway's address$/),
         expect.stringMatching(/^4 ovl: .*address 10.65.11.1: in use by b on network wide$/),
       ])
       expect(one.ovl("network ls -q").split("\n")).toHaveLength(1)

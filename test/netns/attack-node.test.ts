@@ -11,9 +11,9 @@ import { links } from "../support/kernel-view.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 
-/** Of the egress bridge: 02:42 and its address. */
+/** MAC of the egress bridge: 02:42 and its address. */
 const HOST = "02:42:ac:12:00:01"
-/** Of br0 in the hidden namespace. */
+/** MAC of br0 in the hidden namespace. */
 const GATEWAY = "02:42:0a:41:0a:01"
 const BRIDGE = "172.18.0.1"
 const EVERYBODY = "ff:ff:ff:ff:ff:ff"
@@ -21,11 +21,11 @@ const WAIT_MS = 150
 const [ICMP, TCP, UDP, OSPF] = [1, 6, 17, 89]
 const EXPERIMENT = 0x88b5
 
-/** Where a frame is sent from, and what of it comes back there. */
+/** An interface that sends frames and captures the replies. */
 interface Place {
   mac: string
   ip: string
-  /** MAC of who is asked. */
+  /** Destination MAC. */
   asked: string
   open(): PacketSocket
   /** The first octet of the addresses that can answer; any if left out. */
@@ -36,12 +36,12 @@ describeAsRoot("a workload that looks for a way into its node", () => {
   let cluster: TestCluster
   let one: TestNode
   let two: TestNode
-  /** Of `a` on the egress bridge, and on its network; and the other node, on the underlay. */
+  /** The senders: `a` on the egress bridge, `a` on its network, and the other node on the underlay. */
   let own: Place
   let inside: Place
   let underlay: Place
   let egressOfB: string
-  /** Of `b` here and `c` on the other node. */
+  /** The receivers: `b` on this node and `c` on the other. */
   let macs: Record<string, string>
   let vni: number
   let hidden: string
@@ -88,7 +88,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
 
   type Try = [to: string, protocol: number, payload: Buffer]
   const syn = (to: string, port: number, from = own): Try => [to, TCP, tcpSyn(from.ip, to, port)]
-  /** In the midst of a connection that there is none of: a closed port answers that, too. */
+  /** An ACK without a connection; a closed port answers it too. */
   const ack = (to: string, port: number, from = own): Try => {
     const segment = tcpSyn(from.ip, to, port)
     segment[13] = 0x10
@@ -109,7 +109,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     }
     return seen()
   }
-  /** Sent one after another: an answer does not say to what it is. */
+  /** Sent one at a time, because a reply does not identify its request. */
   const answered = async (tries: Record<string, Try>, place = own): Promise<string[]> => {
     using socket = place.open()
     const names: string[] = []
@@ -162,7 +162,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     one.machine.run("iptables -F OVL-USER")
   }, 20_000)
 
-  /** By way of its network, on which the gateway is the hidden namespace. */
+  /** Sends through the workload's network, whose gateway is in the hidden namespace. */
   const hiddenAnswers = () => {
     const gateway = "10.65.10.1"
     return answered(
@@ -213,7 +213,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     datagram.writeUInt16BE(datagram.length, 4)
     return ethernet({ from: own.mac, to: HOST }, 0x0800, ipv4(own.ip, target.address, UDP, datagram))
   }
-  /** Whether it comes out at the endpoint, on whichever node that is. */
+  /** Whether the frame reaches the endpoint, on whichever node it is. */
   const comesOut = async (target: TestNode, endpoint: string, text: string): Promise<boolean> => {
     using sender = at(one, "a", "eth1")
     using receiver = at(target, endpoint, "eth0")
@@ -232,7 +232,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     for (const chain of ["OVL-INPUT", "OVL-FORWARD"]) one.machine.run(`iptables -I ${chain} -j ACCEPT`)
     expect([await comesOut(one, "b", "third"), await comesOut(two, "c", "fourth")]).toEqual([true, true])
     one.machine.run("iptables -t raw -I OVL-PREROUTING -j RETURN")
-    // An address of lo is no one to ask for a MAC: the node must know it already.
+    // A loopback address cannot be resolved by ARP, so the node needs the neighbour entry beforehand.
     one.machine.run(`ping -c1 -W1 ${own.ip}`)
     expect((await answered(shut())).sort()).toEqual([
       "127.0.0.1 amid a connection",

@@ -52,7 +52,7 @@ describeAsRoot("a workload that means no good", () => {
   const at = (node: TestNode, workload: string, device: string) =>
     PacketSocket.open({ namespace: path(node, workload), device, promiscuous: true })
 
-  /** Which of these frames, sent by one socket, come to the other one unchanged, by name. */
+  /** The names of the frames that arrive unchanged at the other socket. */
   const arriving = async (from: PacketSocket, to: PacketSocket, frames: Record<string, Buffer>): Promise<string[]> => {
     using sender = from
     using receiver = to
@@ -161,7 +161,7 @@ describeAsRoot("a workload that means no good", () => {
       "the node": false,
     }
     expect(await looks()).toEqual({ echo: true, "DNS by UDP": true, "DNS by TCP": true, ...shut })
-    // Without the daemon nobody repairs: and without the guard other ports answer.
+    // With the daemon stopped nothing is repaired, and without the anti-spoofing rules other ports answer.
     await one.stop()
     const hidden = one.machine.run("ip netns ls").match(/1-[0-9a-f]{10}/g)!
     const removed = hidden.filter((name) => removeAntiSpoofTable(one.machine.file(`/run/netns/${name}`)))
@@ -194,7 +194,7 @@ describeAsRoot("a workload that means no good", () => {
       IPv6: ethernet(ends, 0x86dd, ipv6("fe80::1", "fe80::2", 59, Buffer.from("hello"))),
     })
     expect(await neighbour).toEqual([])
-    // In the name of another one, to the outside: what leaves the node is seen there.
+    // To the outside with a spoofed source; whatever leaves the node is captured there.
     const leaves = async (from: string) => {
       using sender = at(one, "red-a", "eth1")
       using wire = PacketSocket.open({ namespace: `/proc/${one.machine.pid}/ns/net`, device: "eth0" })
@@ -206,7 +206,7 @@ describeAsRoot("a workload that means no good", () => {
     expect(await leaves(a!)).toBe(true)
     expect(await leaves(b!)).toBe(false)
     expect(await leaves("10.65.10.2")).toBe(false)
-    // The host believes no one who says that a neighbour's address is his.
+    // The host ignores a workload that claims a neighbour's address.
     using socket = at(one, "red-a", "eth1")
     one.machine.try(`ping -c1 -W1 ${b}`)
     const host = { from: ends.from, to: "02:42:ac:12:00:01" }
@@ -244,7 +244,7 @@ describeAsRoot("a workload that means no good", () => {
     }
     expect(await leaves(a)).toBe(true)
     for (const foreign of [b, gateway, "2001:db8:2::99", "::1"]) expect(await leaves(foreign)).toBe(false)
-    // The host believes no one who says that a neighbour's address is his, and takes no routes from him.
+    // The host ignores a workload that claims a neighbour's address or advertises routes.
     const routes = () => one.machine.run("ip -6 route show dev ovl_gwbridge")
     const before = routes()
     one.machine.try(`ping -c1 -W1 ${b}`)
@@ -258,7 +258,7 @@ describeAsRoot("a workload that means no good", () => {
     await Bun.sleep(WAIT_MS)
     expect(one.machine.run(`ip neigh show ${b} dev ovl_gwbridge`)).toContain(ends.to)
     expect(routes()).toBe(before)
-    // What listens on the node is shut to it, by any address; what the administrator accepts is not.
+    // The node's listeners are blocked on every address, except those that the administrator allows.
     one.machine.start([process.execPath, "-e", 'require("net").createServer((s) => s.end("open")).listen(7777, "::")'])
     await until(() => one.machine.run("ss -Hltn sport = 7777").includes("7777"), "the node listens")
     const ask = (address: string) =>

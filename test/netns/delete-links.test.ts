@@ -13,7 +13,7 @@ describeAsRoot("deleteLinks", () => {
     return place
   }
 
-  test("deletes exactly the given links; missing ones are no error", () => {
+  test("deletes exactly the given links; missing ones are ignored", () => {
     const [one, other] = [make("one"), make("other")]
     const refusals = deleteLinks([
       { socket: one.socket, names: ["a0", "a1", "nothing"] },

@@ -120,7 +120,7 @@ describeAsRoot("egress", () => {
     const captures = [lab.h1.namespacePath("w1"), lab.h1.namespacePath("w2")].map(capture)
     await reconcile([W1, W2])
     await Bun.sleep(2_000)
-    // The first has sent something before, and so may ask again who has its gateway's address.
+    // The first workload has sent before, so it may repeat its ARP request for the gateway.
     const said = captures.map((one) => describeFrames(one.frames()).filter((line) => line !== "arp"))
     expect(said).toEqual([[], []])
     for (const one of captures) one.close()
@@ -140,7 +140,7 @@ describeAsRoot("egress", () => {
     expect(await ping("w1", "203.0.113.1")).toContain(PASSED)
     expect(await lab.h1.purge()).toContain("link ovl_gwbridge")
     await lab.h1.shell("ip route del 172.18.4.0/24")
-    // The workloads' namespaces are still there, and with them the mount that was remembered to be ours.
+    // The workloads' namespaces still exist, and so does the mount that ovl recorded as its own.
     expect(await state()).toBe(before.replace("/run/ovl/kernel.json\n", ""))
   })
 

@@ -163,7 +163,7 @@ const BREAKAGES = [
     fails: ["swarm-02: rows of red"],
   },
   {
-    // The guard of the ports would drop what comes by a port that is nobody's; the daemon puts it back.
+    // The anti-spoofing rules would drop frames from an unknown port; the daemon restores them.
     name: "a leak between the networks, and no guard",
     on: "swarm-01",
     harm: `for network in red green; do ip netns exec $(ns $network) ${FLUSH_RULESET}; done

@@ -114,7 +114,7 @@ describeAsRoot("entering a workload", () => {
   const box = sandbox()
   const source = (name: string) => JSON.stringify(join(import.meta.dir, "..", "..", "src", "linux", name))
 
-  /** Runs a script in a Bun of its own: entering is for good. */
+  /** Runs a script in a separate Bun process, because entering a namespace is permanent. */
   function script(body: string): Bun.Subprocess<"ignore", "pipe", "pipe"> {
     const imports = `
       import { enterNetwork, enterProcess, execProgram, newNamespaces } from ${source("process.ts")}

@@ -43,7 +43,7 @@ function refusal(body: () => void): NetlinkError {
   throw new Error("the kernel did not refuse")
 }
 
-/** The overlay's shape, made by us: a host, the hidden namespace, a workload. */
+/** Builds the overlay's topology with this library: a host, the hidden namespace, a workload. */
 describeAsRoot("objects made by the library, as ip and bridge show them", () => {
   const box = sandbox()
   let host: TestNamespace
@@ -189,7 +189,7 @@ describeAsRoot("objects made by the library, as ip and bridge show them", () => 
   })
 
   test("neighbours and FDB rows", () => {
-    // Else the bridge learns eth0's MAC anew from the IPv6 frames that the kernel sends by itself.
+    // Otherwise the bridge relearns eth0's MAC from the IPv6 frames that the kernel sends by itself.
     link.setPort(hidden.socket, veth0, { learning: false })
     neigh.replace(hidden.socket, { index: vxlan1, ip: "10.65.10.3", mac: "02:42:0a:41:0a:99" })
     neigh.replace(hidden.socket, { index: vxlan1, ip: "10.65.10.3", mac: "02:42:0a:41:0a:03" })
@@ -399,7 +399,7 @@ describeAsRoot("batches and refusals", () => {
     expect(missing).toMatchObject({ errnoName: "ENODEV", kind: "not_found", request: "link del nobody" })
     const long = refusal(() => link.add(here.socket, { kind: "bridge", name: "a-name-of-more-than-15" }))
     expect(long).toMatchObject({ errnoName: "ERANGE", kind: "invalid" })
-    // The socket is none the worse for it.
+    // The socket still works.
     expect(link.list(here.socket).map((one) => one.name)).toEqual(["lo", "vx"])
   })
 

@@ -45,7 +45,7 @@ describeAsRoot("the overlay between two hosts", () => {
 
   afterAll(() => lab.stop())
 
-  /** What a person would look at on the first host. */
+  /** The observable state of the first host. */
   const state = (): Promise<string> =>
     lab.h1.shell(
       "ip -br link | awk '{print $1}' | grep -v '^w'; ls /run/netns 2>/dev/null; iptables-save | grep -v '^#'; find /run/ovl;" +
@@ -180,7 +180,8 @@ describeAsRoot("the overlay between two hosts", () => {
     )
     expect(await lab.h1.shell(`bridge -n ${GREEN_NS} fdb show dev vxlan1 | grep -c self`)).toBe("10001\n")
     expect(await lab.h1.shell(`ip -n ${GREEN_NS} neigh show dev vxlan1 | grep -c PERMANENT`)).toBe("10001\n")
-    // What is permanent does not count to the limit that all namespaces share: others still learn their neighbours.
+    // Permanent entries do not count towards the limit that all namespaces share, so others still learn their
+    // neighbours.
     await lab.h1.shell("ip neigh flush dev eth1; ip -n w1 neigh flush dev eth0; ip -n w2 neigh flush dev eth0")
     expect(await lab.h1.shell("ping -n -c1 -W2 203.0.113.1")).toContain(" 0% packet loss")
     expect(await ping("h1", "w1", "10.65.10.3")).toContain(" 0% packet loss")

@@ -128,17 +128,17 @@ export class CatalogCache {
   async #replace(text: string): Promise<void> {
     const { path } = this.#options
     // Always the same name, so that killed daemons do not leave a file each.
-    const beside = `${path}.next`
+    const temporaryPath = `${path}.next`
     try {
-      await withFile(beside, "w", async (file) => {
+      await withFile(temporaryPath, "w", async (file) => {
         await file.writeFile(text)
         await file.sync()
       })
       // The file written by `close` is newer.
-      if (this.#closed) return await rm(beside, { force: true })
-      await rename(beside, path)
+      if (this.#closed) return await rm(temporaryPath, { force: true })
+      await rename(temporaryPath, path)
     } catch (error) {
-      rmSync(beside, { force: true })
+      rmSync(temporaryPath, { force: true })
       throw error
     }
     await withFile(dirname(path), "r", (dir) => dir.sync())

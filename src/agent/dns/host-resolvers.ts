@@ -28,7 +28,7 @@ export class HostResolvConf {
   readonly #path: string
   #known: ResolvConf = { servers: [], search: [] }
   #stamp = ""
-  #lookAgainAt = Number.NEGATIVE_INFINITY
+  #nextCheckAt = Number.NEGATIVE_INFINITY
 
   constructor(clock: Clock, path: string = RESOLV_CONF) {
     this.#clock = clock
@@ -37,8 +37,8 @@ export class HostResolvConf {
 
   current(): ResolvConf {
     const now = this.#clock.monotonic()
-    if (now >= this.#lookAgainAt) {
-      this.#lookAgainAt = now + RESOLV_CONF_CHECK_MS
+    if (now >= this.#nextCheckAt) {
+      this.#nextCheckAt = now + RESOLV_CONF_CHECK_MS
       this.#readIfChanged()
     }
     return this.#known

@@ -64,13 +64,13 @@ export interface ContainerAttach extends AttachSpec {
   owner?: EndpointOwner
   /** Published ports. They need an egress interface, so the network must not be internal. */
   ports?: PortMapping[]
-  /** Further names of the workload. */
+  /** Additional DNS names of the workload. */
   aliases?: string[]
 }
 
-/** An endpoint whose interface another program places. What is left out is chosen by the cluster. */
+/** An endpoint whose interface another program moves into its container. The cluster chooses omitted fields. */
 export interface PlacedEndpoint {
-  /** Of the program, in messages and in the name of an endpoint that has none yet: `docker`. */
+  /** The program's name, such as `docker`; used in messages and in the endpoint's provisional name. */
   program: string
   /** Name or id. */
   network: string
@@ -79,7 +79,7 @@ export interface PlacedEndpoint {
   mac?: string
 }
 
-/** Of interfaces that wait in the host's namespace; 11 random digits follow. */
+/** Name prefix of interfaces that wait in the host's namespace; 11 random digits follow. */
 const PLACED_IFNAME_PREFIX = "ovlc"
 
 export interface WorkloadEndpoints {
@@ -90,7 +90,7 @@ export interface WorkloadEndpoints {
   ip6: string | null
   mac: string | null
   ports: PortMapping[]
-  /** Further names of the workload. */
+  /** Additional DNS names of the workload. */
   aliases: string[]
 }
 
@@ -247,8 +247,8 @@ export class EndpointManager {
   }
 
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */
-  async connect(place: AttachTarget, spec: Omit<AttachSpec, "netns" | "pid" | "name">): Promise<EndpointRecord> {
-    return this.#attachIn(resolveNamespace({ ...spec, netns: place.netns }, this.#o.kernel), place, spec)
+  async connect(target: AttachTarget, spec: Omit<AttachSpec, "netns" | "pid" | "name">): Promise<EndpointRecord> {
+    return this.#attachIn(resolveNamespace({ ...spec, netns: target.netns }, this.#o.kernel), target, spec)
   }
 
   #attachIn(
@@ -307,20 +307,24 @@ export class EndpointManager {
     const ofWorkload = [...this.#catalog.endpoints.values()].filter((each) => foldName(each.workload) === folded)
     const endpoints = ofWorkload.length > 0 && named?.id !== reference ? ofWorkload : named ? [named] : []
     const own = endpoints.filter((each) => each.nodeId === this.#o.nodeId)
-    const elsewhere = endpoints[0] ?? (await this.#findElsewhere(reference))
-    if (!elsewhere) throw endpointNotFound(reference, this.#catalog.namesOf("endpoints"))
+    const remote = endpoints[0] ?? (await this.#findElsewhere(reference))
+    if (!remote) throw endpointNotFound(reference, this.#catalog.namesOf("endpoints"))
     if (own.length === 0) {
-      const node = this.#catalog.nodes.get(elsewhere.nodeId)?.name ?? elsewhere.nodeId
+      const node = this.#catalog.nodes.get(remote.nodeId)?.name ?? remote.nodeId
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {
         kind: "conflict",
         hint: "run the command on that node",
       })
     }
     if (own.some((each) => each.origin === "run"))
-      throw new OvlError("endpoint_of_workload", `cannot detach ${reference}: it belongs to a workload that run made`, {
-        kind: "conflict",
-        hint: `\`ovl rm --force ${reference}\` ends the workload`,
-      })
+      throw new OvlError(
+        "endpoint_of_workload",
+        `cannot detach ${reference}: it belongs to a workload started by \`ovl run\``,
+        {
+          kind: "conflict",
+          hint: `\`ovl rm --force ${reference}\` ends the workload`,
+        },
+      )
     await this.#records.remove(own)
   }
 
@@ -332,12 +336,12 @@ export class EndpointManager {
     await this.#records.remove([endpoint])
     if (endpoint.egress === null) return
     const others = this.#own().filter((each) => isOfWorkload(each, endpoint.workload))
-    const heir = others.find((each) => this.#catalog.networks.get(each.networkId)?.internal === false)
-    if (!heir || others.some((each) => each.egress !== null)) return
+    const successor = others.find((each) => this.#catalog.networks.get(each.networkId)?.internal === false)
+    if (!successor || others.some((each) => each.egress !== null)) return
     const networks = others.flatMap((each) => this.#catalog.networks.get(each.networkId) ?? [])
     const ipv6 = this.#egress.getsIpv6(networks, endpoint.workload)
-    await this.#egress.reassign([{ id: heir.id, ifname: endpoint.egress.ifname, ipv6 }])
-    const changed = this.#catalog.endpoints.get(heir.id)
+    await this.#egress.reassign([{ id: successor.id, ifname: endpoint.egress.ifname, ipv6 }])
+    const changed = this.#catalog.endpoints.get(successor.id)
     try {
       if (changed) this.#o.dataplane.attach([changed])
     } catch (error) {
@@ -430,8 +434,8 @@ export class EndpointManager {
    * rejects.
    */
   #requireNotConnected(workload: string, netnsId: string, network: NetworkRecord): void {
-    const isThere = (each: EndpointRecord) => isOfWorkload(each, workload) && each.netnsId === netnsId
-    if (!this.#own().some((each) => isThere(each) && each.networkId === network.id)) return
+    const isSameWorkload = (each: EndpointRecord) => isOfWorkload(each, workload) && each.netnsId === netnsId
+    if (!this.#own().some((each) => isSameWorkload(each) && each.networkId === network.id)) return
     throw new OvlError("already_connected", `workload ${workload}: on network ${network.name} already`, {
       kind: "conflict",
       hint: "`ovl endpoint ls` lists the endpoints of each network",
@@ -444,7 +448,7 @@ export class EndpointManager {
     return this.#own().some((each) => foldName(each.name) === folded && each.netnsId === netnsId)
   }
 
-  /** A further endpoint has the aliases of the workload's others. */
+  /** An additional endpoint inherits the aliases of the workload's other endpoints. */
   #aliasesOf(workload: string, netnsId: string): string[] {
     const others = this.#own().filter((each) => isOfWorkload(each, workload) && each.netnsId === netnsId)
     return others.find(({ aliases }) => aliases)?.aliases ?? []

@@ -94,7 +94,7 @@ test.each([
   [{ WATCHDOG_USEC: "0" }],
   [{ WATCHDOG_USEC: "soon" }],
   [{ WATCHDOG_USEC: "3000000", WATCHDOG_PID: "1" }],
-])("no sign of life where none is waited for: %j", (env: Record<string, string>) => {
+])("sends no watchdog notification unless the manager expects one: %j", (env: Record<string, string>) => {
   const clock = new ManualClock()
   serviceManager({ NOTIFY_SOCKET: path, ...env }, PID).watch(clock)()
   expect([heard(), clock.timers]).toEqual([[], 0])

@@ -53,7 +53,7 @@ test("a damaged file is left alone and does not prevent the others", () => {
   expect(readdirSync(join(dir, "workloads")).sort()).toEqual(["bad.json", "web.json"])
 })
 
-test("after a reboot, running workloads start anew and stopped ones are listed", () => {
+test("after a reboot, running workloads start again and stopped ones are listed", () => {
   const mine = { supervisor: { pid: 4, startTime: 5 }, cgroups: ["/sys/fs/cgroup/ovl/web"], restartCount: 7 }
   saved.save(workload("web", "unless-stopped", mine), null)
   saved.save(workload("db", "unless-stopped", { exitCode: 143 }), "stopped")

@@ -1,6 +1,6 @@
 /**
- * Workloads with a restart policy, in the data directory: `<data-dir>/workloads/<name>.json`. The run directory does not
- * survive a reboot, and these workloads come back after it.
+ * Workloads with a restart policy, in the data directory: `<data-dir>/workloads/<name>.json`. The run directory does
+ * not survive a reboot, and these workloads are restored after one.
  */
 import { mkdirSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
@@ -54,7 +54,7 @@ export class SavedWorkloads {
     if (count >= SAVED_WORKLOADS_MAX && readTextIfExists(path) === null)
       throw new OvlError(
         "workloads_saved_full",
-        `cannot keep workload ${record.name}: the node keeps ${count} already`,
+        `cannot save workload ${record.name}: this node already has ${count} workloads with a restart policy`,
         {
           kind: "conflict",
           hint: "`ovl ps` lists them; remove ended ones with `ovl rm`",

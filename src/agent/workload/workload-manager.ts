@@ -82,8 +82,8 @@ export class WorkloadManager {
   }
 
   /**
-   * Call after a start, before endpoints without a namespace are withdrawn: gives the workloads that come back their
-   * namespaces, and so keeps their endpoints. `resume` then starts their commands.
+   * Call after a start, before endpoints without a namespace are withdrawn: recreates the namespaces of the workloads
+   * to restore, so that their endpoints are kept. `resume` then starts their commands.
    */
   restoreNamespaces(): void {
     const { runDir, kernel, log } = this.#options
@@ -311,8 +311,8 @@ export class WorkloadManager {
   }
 
   /**
-   * Starts the command of a workload that has its namespace back. What is missing, such as a server, a network or a
-   * file system, may come later: it is tried again with growing pauses until the workload is stopped or removed.
+   * Starts the command of a restored workload. A missing server, network or file system may appear later, so failures
+   * are retried with backoff until the workload is stopped or removed.
    */
   async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
     const { runDir, kernel, restoredEndpoints, events, log, clock } = this.#options
@@ -348,8 +348,8 @@ export class WorkloadManager {
 
   async #end(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
     const folded = foldName(record.name)
-    const already = this.#ending.get(folded)
-    if (already) return already
+    const inProgress = this.#ending.get(folded)
+    if (inProgress) return inProgress
     if (record.status === "exited") return
     const ending = this.#endOnce(record, exit).finally(() => this.#ending.delete(folded))
     this.#ending.set(folded, ending)
@@ -372,8 +372,11 @@ export class WorkloadManager {
       saveRecord(this.#options.runDir, record)
       this.#saved.save(record, this.#stopping.has(foldName(record.name)) ? "stopped" : "exited")
     }
-    const how = exit === null ? "" : ` with status ${exit.exitCode}${exit.reason === "oom" ? ": out of memory" : ""}`
-    this.#options.events.emit("workload_exited", `workload ${record.name} ended${how}`, { workload: record.name })
+    const statusText =
+      exit === null ? "" : ` with status ${exit.exitCode}${exit.reason === "oom" ? ": out of memory" : ""}`
+    this.#options.events.emit("workload_exited", `workload ${record.name} ended${statusText}`, {
+      workload: record.name,
+    })
   }
 
   /** Killed processes take a moment to leave their groups. */

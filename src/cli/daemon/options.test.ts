@@ -26,7 +26,10 @@ const value = (option: Option, text: string) => {
   return option.kind === "duration" ? Number.parseInt(text, 10) * 1_000 : text
 }
 
-/** Without options that have no key, `--config`, which cannot stand in the file, and `--socket`, which the daemon does not accept. */
+/**
+ * Without options that have no key, `--config`, which cannot be set in the file, and `--socket`, which the daemon does
+ * not accept.
+ */
 const options = [serve, join].flatMap((command) =>
   Object.entries({ ...GLOBAL_OPTIONS, ...command.options } as Record<string, Option>)
     .filter(

@@ -66,7 +66,7 @@ test("arguments in the unit are quoted by systemd's rules", () => {
   ])
 })
 
-test("the unit is skipped where its program is missing; the path is not quoted, as it is no command line", () => {
+test("the unit is skipped where its program is missing; the path is not quoted, as it is not a command line", () => {
   expect(lineOf(unitText("/opt/my 50% $x/ovl", ["serve"]), "ConditionFileIsExecutable")).toEqual([
     "ConditionFileIsExecutable=/opt/my 50%% $x/ovl",
   ])

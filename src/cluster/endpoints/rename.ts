@@ -1,6 +1,6 @@
 /**
- * Gives an endpoint the name of its workload afterwards. Docker asks for an address before it says which container the
- * address is for.
+ * Renames an endpoint after its workload. Needed for Docker, which requests an address before it identifies the
+ * container.
  */
 import { type EndpointOwner, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { checkName } from "../../model/name-rule.ts"
@@ -18,7 +18,7 @@ import { endpointRecord, type WorkloadName } from "./removal.ts"
 export interface EndpointNames {
   id: string
   workload: string
-  /** Further names of the workload, which replace the former ones. */
+  /** The workload's aliases; they replace the previous ones. */
   aliases: string[]
   /** Left out: unchanged. */
   owner?: EndpointOwner

@@ -122,7 +122,7 @@ export const METHODS = {
     repeatable: true,
     endpoints: (params) => [params.id],
   }),
-  /** Idempotent: endpoints that do not exist are no error. */
+  /** Idempotent: missing endpoints are ignored. */
   removeEndpoints: method({
     params: z.array(id),
     answer: revisionAnswer,

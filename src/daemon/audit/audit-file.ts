@@ -51,8 +51,8 @@ export class AuditFile implements AuditSink {
     this.#write({ ...line })
   }
 
-  omitted(count: number, of: string): void {
-    this.#write({ leftOut: count, of })
+  omitted(count: number, limitClass: string): void {
+    this.#write({ leftOut: count, of: limitClass })
   }
 
   close(): void {
@@ -85,7 +85,7 @@ export class AuditFile implements AuditSink {
   #rotate(): void {
     rmSync(`${this.#path}.${AUDIT_FILES_KEPT - 1}`, { force: true })
     for (let age = AUDIT_FILES_KEPT - 2; age >= 0; age--)
-      moveIfThere(nameOf(this.#path, age), nameOf(this.#path, age + 1))
+      renameIfExists(nameOf(this.#path, age), nameOf(this.#path, age + 1))
     this.#reopen()
   }
 
@@ -100,7 +100,7 @@ function nameOf(path: string, age: number): string {
   return age === 0 ? path : `${path}.${age}`
 }
 
-function moveIfThere(from: string, to: string): void {
+function renameIfExists(from: string, to: string): void {
   try {
     renameSync(from, to)
   } catch (error) {

@@ -73,7 +73,7 @@ test("a failed recovery restores the node's epoch", async () => {
 test("an interrupted recovery is completed by the next start or by repeating it", async () => {
   identity.recoveryEpoch = 1
   saveIdentity(dataDir, identity)
-  // Others are members still: it has not come that far, and nothing may be settled.
+  // Other servers are still members: the recovery has not reached that step and must not be completed.
   await finishRecovery({ identity, cluster, replication })
   expect(epochs()).toEqual([1, 0])
   replication.members.delete("b".repeat(64))

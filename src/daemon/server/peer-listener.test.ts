@@ -2,7 +2,7 @@ import { expect, test } from "bun:test"
 import type { LocalCluster } from "../../cluster/local-cluster.ts"
 import { isMember } from "./peer-listener.ts"
 
-test("a server without a store does not tell clients that they are no members", () => {
+test("a server without a store does not tell clients that they are not members", () => {
   expect([isMember({ cluster: null }, "a", "server"), isMember({ cluster: null }, "a", "client")]).toEqual([
     true,
     "unknown",

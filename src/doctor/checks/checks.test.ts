@@ -199,7 +199,7 @@ test("the egress test needs a destination outside of the workload's networks", (
       endpoint,
     )
   expect(to("10.65.10.0/24")).toBe("192.168.1.52")
-  // The subnet of the hosts: a packet to them stays on the network, which is no fault of a firewall.
+  // The subnet of the hosts: a packet to them stays on the network, which is not a firewall fault.
   expect(to("192.168.1.0/24")).toBeUndefined()
   expect(to("192.168.1.0/25")).toBe("192.168.1.254")
 })

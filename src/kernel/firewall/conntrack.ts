@@ -129,15 +129,15 @@ function decode(attributes: Map<number, Buffer>): TrackedConnection | null {
   const original = attributes.get(TUPLE_ORIGINAL)
   const reply = attributes.get(TUPLE_REPLY)
   if (original === undefined || reply === undefined) return null
-  const [forth, back] = [tupleOf(original), tupleOf(reply)]
+  const [originalTuple, replyTuple] = [tupleOf(original), tupleOf(reply)]
   return {
-    protocol: PROTOCOLS.get(forth.protocol) ?? "other",
-    originalSource: forth.source,
-    originalAddress: forth.destination,
-    originalPort: forth.destinationPort,
-    replyAddress: back.source,
-    replyPort: back.sourcePort,
-    replyDestination: back.destination,
+    protocol: PROTOCOLS.get(originalTuple.protocol) ?? "other",
+    originalSource: originalTuple.source,
+    originalAddress: originalTuple.destination,
+    originalPort: originalTuple.destinationPort,
+    replyAddress: replyTuple.source,
+    replyPort: replyTuple.sourcePort,
+    replyDestination: replyTuple.destination,
   }
 }
 

@@ -34,7 +34,7 @@ test.each([
   }
 })
 
-test("consecutive VNIs are one range, and no VNI is no rule", () => {
+test("consecutive VNIs form one range, and an empty list yields no rule", () => {
   expect(
     vniMatches(
       Array.from({ length: 500 }, (_, i) => 256 + i),

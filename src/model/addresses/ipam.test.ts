@@ -27,7 +27,7 @@ function poolOf(subnet: string, options: { gateway?: string; ipRange?: string } 
   return addressPools({ name: "red", subnets: [{ subnet, gateway }], ipRange: options.ipRange ?? null })[0]!
 }
 
-/** A network's addresses as a person would use them; every step says what came out. */
+/** Wraps a network's address pool; each method returns its result as text. */
 class Pool {
   cursor: AddressCursor = NEW_CURSOR
   readonly taken = new Set<string>()
@@ -212,7 +212,7 @@ test("several subnets are used one after the other, each with its own order and 
   expect([next(4), next(4), next(4)]).toEqual(["10.1.0.2", "10.2.0.2", "10.2.0.3"])
   free("10.2.0.2")
   expect(next(4)).toBe("10.2.0.4")
-  // A place in the first is taken again before the next subnet goes on.
+  // A free address in the first subnet is reused before the next subnet continues.
   free("10.1.0.2")
   expect([next(4), next(4)]).toEqual(["10.1.0.2", "10.2.0.5"])
   expect([next(6), next(6), next(6)]).toEqual(["fd00::2", "fd00::3", "fd01::2"])

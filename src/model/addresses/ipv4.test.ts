@@ -17,7 +17,7 @@ import {
   parseIpv4,
 } from "./ipv4.ts"
 
-/** What an attempt says, as a person would read it. */
+/** The result or error of an attempt, as text. */
 function said(attempt: () => unknown): string {
   try {
     return JSON.stringify(attempt())
@@ -33,7 +33,7 @@ describe("IPv4", () => {
   })
 
   test.each(["", "1.2.3", "1.2.3.4.5", "256.1.1.1", "01.2.3.4", "1.2.3.4 ", "1.2.3.-4", "a.b.c.d", "1.2.3.0x4", "10"])(
-    "%p is no address",
+    "%p is not an address",
     (text) => expect(parseIpv4(text)).toBeNull(),
   )
 })

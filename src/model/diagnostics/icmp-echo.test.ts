@@ -4,7 +4,7 @@ import { checksum, decodeEcho, encodeEcho } from "./icmp-echo.ts"
 const token = new Uint8Array([1, 2, 3, 4, 5, 6, 7, 8])
 const ours = { identifier: 0xabcd, token }
 
-/** An IPv4 header in front, with options where a length is said. */
+/** Prepends an IPv4 header, with options if a length is given. */
 function withIp(message: Uint8Array, headerBytes = 20): Uint8Array {
   const packet = new Uint8Array(headerBytes + message.length)
   packet[0] = 0x40 | (headerBytes / 4)
@@ -12,7 +12,7 @@ function withIp(message: Uint8Array, headerBytes = 20): Uint8Array {
   return packet
 }
 
-/** What a host that was asked sends back. */
+/** The echo reply to a request. */
 function reply(request: Uint8Array, type: number): Uint8Array {
   const message = request.slice()
   message[0] = type

@@ -41,6 +41,6 @@ test("a node that does not answer is not reported as a blocked path", () => {
   expect(probeFaults("n1", { ...view, there: unknown, back: unknown }).map(({ code }) => code)).toEqual([
     "probe_unanswered",
   ])
-  // It was not asked over the control plane, but what it sent was heard.
+  // The node was not contacted over the control plane, but its probes were received.
   expect(messages({ there: unknown })).toEqual([])
 })

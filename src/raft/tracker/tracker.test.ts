@@ -104,7 +104,7 @@ describe("progress", () => {
     expect(made.canBumpCommit(5)).toBe(false)
     expect(made.canBumpCommit(6)).toBe(true)
     made.sentCommit(7)
-    // What the follower has not got it cannot commit.
+    // A follower cannot commit entries that it does not have.
     expect(made.canBumpCommit(9)).toBe(false)
     made.maybeDecrease(7, 5)
     expect(made.canBumpCommit(9)).toBe(false)

@@ -43,7 +43,7 @@ const COMMANDS: Command[] = [
     verbs: [
       { verb: "set", key: "a", value, flags: 7n },
       { verb: "cas", key: "a", value, flags: 0n, index: 3 },
-      // What Consul's API lets through need not be a revision.
+      // Consul's API accepts indexes that are not valid revisions.
       { verb: "cas", key: "a", value, flags: 0n, index: -1.5 },
       { verb: "lock", key: "a", value, flags: 1n, session: "s" },
       { verb: "unlock", key: "a", value, flags: 1n, session: "" },

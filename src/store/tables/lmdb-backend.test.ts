@@ -184,7 +184,7 @@ test("rows of all tables survive a restart in either generation", async () => {
   }
 })
 
-/** As the version before generations made it, of which the source is not here any more. */
+/** Creates a store in the format that preceded generations. */
 function makeFormerStore(): void {
   const script = `
     const { open } = require("lmdb")

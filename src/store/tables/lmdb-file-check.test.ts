@@ -24,7 +24,7 @@ afterEach(() => rmSync(dir, { recursive: true }))
 
 const open = () => openStandaloneStore({ dir, clock: systemClock, log: silentLog })
 
-/** Writes many pages behind all that there are, and gives them up, so that it is not the roots that a cut takes first. */
+/** Appends many pages and frees them, so that truncating the file does not remove the tree roots first. */
 async function freeTheEnd(): Promise<void> {
   const backend = openLmdbBackend(dir, silentLog)
   const stage = await backend.stage()

@@ -3,7 +3,7 @@ import type { PinnableTables } from "./backend.ts"
 import { Memtables } from "./memtables.ts"
 import { eachTable, MemoryTable, memoryTables, type ReadTable, type Tables } from "./tables.ts"
 
-/** Numbers that look random and are the same each time. */
+/** Deterministic pseudo-random numbers. */
 function numbers(seed: number): (below: number) => number {
   let state = seed
   return (below) => {
@@ -131,7 +131,7 @@ test("reads show direct writes to the tables below", () => {
   expect(show(graves, "", null, 1)).toBe("b=again")
 })
 
-/** One run: the memtables and a plain table are changed alike, and must look alike all the time. */
+/** One run: applies the same changes to the memtables and to a plain table, and compares them throughout. */
 function agree(seed: number): void {
   const random = numbers(seed)
   const below = keeper()

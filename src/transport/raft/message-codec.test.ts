@@ -46,7 +46,7 @@ const messages: fc.Arbitrary<Message> = fc.record({
   ),
 })
 
-/** What decoding says, in a word. */
+/** The result of decoding, as one word. */
 function verdict(bytes: Uint8Array): string {
   try {
     decodeRaftMessage(bytes)
