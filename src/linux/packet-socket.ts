@@ -1,4 +1,5 @@
 /** Sends and receives raw Ethernet frames on one interface of any namespace. */
+import { close as closeInThread } from "node:fs"
 import { MTU_MAX_BYTES } from "../base/limits.ts"
 import { LinuxError } from "./errno.ts"
 import { interfaceIndex, interfaceName } from "./interface-index.ts"
@@ -144,11 +145,11 @@ export class PacketSocket {
     sendto(this.fd, frame, this.address)
   }
 
-  /** Closing twice is allowed. */
+  /** Closing twice is allowed. Another thread does it: `packet_release` waits for an RCU grace period, 10 to 20 ms. */
   close(): void {
     if (!this.open) return
     this.open = false
-    close(this.fd)
+    closeInThread(this.fd, () => {})
   }
 
   [Symbol.dispose](): void {

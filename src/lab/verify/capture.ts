@@ -47,14 +47,20 @@ export function hasMarker(bytes: Uint8Array, marker: string): boolean {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).includes(marker)
 }
 
-/** Captures that are read and closed together. */
+/** Checks that run at the same time share the capture of an interface, because a packet socket is slow to close. */
+const shared = new Map<string, { capture: Capture; users: number }>()
+
+/** Captures that are read and released together. */
 export class CaptureSet {
-  readonly #all: Capture[] = []
+  readonly #keys: string[] = []
 
   open(namespace: string, device: string): Capture {
-    const capture = new Capture(namespace, device)
-    this.#all.push(capture)
-    return capture
+    const key = `${namespace} ${device}`
+    const entry = shared.get(key) ?? { capture: new Capture(namespace, device), users: 0 }
+    entry.users++
+    shared.set(key, entry)
+    this.#keys.push(key)
+    return entry.capture
   }
 
   /**
@@ -79,11 +85,16 @@ export class CaptureSet {
   }
 
   #read(): void {
-    for (const capture of this.#all) capture.read()
+    for (const key of this.#keys) shared.get(key)!.capture.read()
   }
 
   [Symbol.dispose](): void {
-    for (const capture of this.#all) capture[Symbol.dispose]()
+    for (const key of this.#keys.splice(0)) {
+      const entry = shared.get(key)!
+      if (--entry.users > 0) continue
+      shared.delete(key)
+      entry.capture[Symbol.dispose]()
+    }
   }
 }
 
