@@ -113,14 +113,16 @@ function serveOptions(app: Application, listener: Listener, user?: () => string 
  * Bun normalises `..` in `request.url`, so that `PUT /v1/kv/a/../b` would write `b`. Its router matches the original path:
  * these routes match the segment at each depth and in each possible encoding.
  */
-function dotSegmentRoutes(): Record<string, () => Response> {
+function dotSegmentRoutes() {
   const refuse = () => consulText(400, "Invalid key: '..' is not allowed as a path segment")
-  const routes: Record<string, () => Response> = {}
+  // Only the methods of /v1/kv: Bun takes three times as long to register a route for all.
+  const methods = { GET: refuse, PUT: refuse, DELETE: refuse }
+  const routes: Record<string, typeof methods> = {}
   for (let depth = 0; depth < KV_DOT_SEGMENTS_MAX; depth++) {
     const before = Array.from({ length: depth }, (_, i) => `:part${i}/`).join("")
     for (const dots of ["..", "%2e%2e", "%2E%2E", ".%2e", ".%2E", "%2e.", "%2E."]) {
-      routes[`/v1/kv/${before}${dots}`] = refuse
-      routes[`/v1/kv/${before}${dots}/*`] = refuse
+      routes[`/v1/kv/${before}${dots}`] = methods
+      routes[`/v1/kv/${before}${dots}/*`] = methods
     }
   }
   return routes

@@ -3,7 +3,6 @@
  * since netlink messages contain error numbers too.
  */
 import { constants } from "node:os"
-import { getSystemErrorMap } from "node:util"
 import type { ErrorKind } from "../base/error-kind.ts"
 import type { OvlErrorOptions } from "../base/errors.ts"
 import { OvlError } from "../base/errors.ts"
@@ -23,7 +22,8 @@ export function errnoName(errno: number): string {
 
 /** `file already exists` for 17; empty if the C library has no text. */
 export function errnoText(errno: number): string {
-  return getSystemErrorMap().get(-errno)?.[1] ?? ""
+  // Loaded at the first error: the module adds 4 ms to the start of a command.
+  return process.getBuiltinModule("node:util").getSystemErrorMap().get(-errno)?.[1] ?? ""
 }
 
 const KINDS: Record<string, ErrorKind> = {

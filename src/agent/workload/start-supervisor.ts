@@ -1,7 +1,5 @@
 /** Starts the supervisor of a detached workload. */
 import { closeSync, openSync } from "node:fs"
-import { spawn } from "node:child_process"
-import { createInterface } from "node:readline"
 import { OvlError } from "../../base/errors.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
@@ -51,10 +49,12 @@ export async function startSupervisor(
   const [file = "", ...args] = selfCommand(["__supervise", paths.dir])
   // The supervisor's own errors go to the workload's log.
   const log = openSync(paths.log, "a", 0o600)
-  const child = spawn(file, args, { detached: true, stdio: ["ignore", "pipe", log], cwd: "/" })
+  const child = process
+    .getBuiltinModule("node:child_process")
+    .spawn(file, args, { detached: true, stdio: ["ignore", "pipe", log], cwd: "/" })
   closeSync(log)
   child.unref()
-  const lines = createInterface({ input: child.stdout! })
+  const lines = process.getBuiltinModule("node:readline").createInterface({ input: child.stdout! })
   const first = await new Promise<string | null>((resolve) => {
     lines.once("line", resolve)
     lines.once("close", () => resolve(null))

@@ -3,7 +3,6 @@
  * names in the archive and reports the first unexpected one: that name tells the user what to do instead. The Go library
  * does not verify, so that programs can save and restore such an archive.
  */
-import { createGunzip, gzipSync } from "node:zlib"
 import { messageOf, OvlError } from "../../base/errors.ts"
 
 /** At most 100 characters, the length of a name in a tar header. */
@@ -16,9 +15,9 @@ const GZIP_MAGIC = [0x1f, 0x8b]
 export async function* packSnapshot(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
   for await (const chunk of chunks) {
     const padding = new Uint8Array(-chunk.length & (BLOCK_BYTES - 1))
-    yield gzipSync(Buffer.concat([tarHeader(chunk.length), chunk, padding]), { level: 1 })
+    yield Bun.gzipSync(Buffer.concat([tarHeader(chunk.length), chunk, padding]), { level: 1 })
   }
-  yield gzipSync(new Uint8Array(2 * BLOCK_BYTES))
+  yield Bun.gzipSync(new Uint8Array(2 * BLOCK_BYTES))
 }
 
 /** Returns the snapshot in an archive of `packSnapshot`; any other input unchanged. */
@@ -63,6 +62,7 @@ function tarHeader(length: number): Uint8Array {
 }
 
 async function* gunzip(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+  const { createGunzip } = await import("node:zlib")
   const stream = createGunzip()
   const feed = async () => {
     for await (const chunk of input)

@@ -7,7 +7,6 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { type BackupInfo, BACKUP_SCOPE, inspectContents } from "../../backup/contents.ts"
 import type { Secret } from "../../backup/keys.ts"
-import { openBackup } from "../../backup/open-backup.ts"
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
@@ -67,6 +66,8 @@ export function requireEmptyDataDir(dataDir: string): void {
 export async function restoreBackup(options: RestoreOptions): Promise<void> {
   const { dataDir, file, secret, clock, log } = options
   requireEmptyDataDir(dataDir)
+  // Loaded only here: the ciphers would slow down every start of the daemon.
+  const { openBackup } = await import("../../backup/open-backup.ts")
   const content = await openBackup(file, secret)
   const info = await inspectContents(content())
   const self = chooseServer(info.servers, options)

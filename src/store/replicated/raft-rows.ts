@@ -3,7 +3,6 @@
  * commit, and a row of members). Every row has a checksum over its key and content, because LMDB pages have none and a
  * damaged entry must never be applied.
  */
-import { crc32 } from "node:zlib"
 import { ByteReader, ByteWriter, setUint32, setUint48 } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { ConfState, Entry, EntryId, HardState, NodeId } from "../../raft/types.ts"
@@ -131,7 +130,7 @@ function withChecksum(to: ByteWriter, seed: number): Uint8Array {
  * wrong place fails the check.
  */
 function checksum(row: Uint8Array, seed: number): number {
-  return crc32(row, seed % 2 ** 32)
+  return Bun.hash.crc32(row, seed % 2 ** 32)
 }
 
 function verified(row: Uint8Array, seed: number, what: string): ByteReader {
