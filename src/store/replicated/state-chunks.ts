@@ -5,7 +5,6 @@
  * A chunk: u8 version, u32 CRC-32 of the rest, then rows: u8 table number, u16 key length, u32 value length, key,
  * value.
  */
-import { crc32 } from "node:zlib"
 import { getUint32, setUint32 } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type ReadTables, TABLE_NAMES, type Tables } from "../tables/tables.ts"
@@ -54,7 +53,7 @@ export function* exportStateChunkSteps(tables: () => ReadTables, cursor: string)
  */
 export function importStateChunk(tables: Tables, chunk: Uint8Array): void {
   if (chunk[0] !== VERSION && chunk.length >= HEAD_BYTES) throw tooNew(`chunk format ${chunk[0]}`)
-  if (chunk.length < HEAD_BYTES || getUint32(chunk, 1) !== crc32(chunk.subarray(HEAD_BYTES))) throw damaged()
+  if (chunk.length < HEAD_BYTES || getUint32(chunk, 1) !== Bun.hash.crc32(chunk.subarray(HEAD_BYTES))) throw damaged()
   for (let at = HEAD_BYTES; at < chunk.length; ) {
     if (at + ROW_HEAD_BYTES > chunk.length) throw damaged()
     const name = TABLE_NAMES[chunk[at]!]
@@ -120,7 +119,7 @@ class ChunkWriter {
   finish(): Uint8Array {
     const bytes = this.#bytes.subarray(0, this.#length)
     bytes[0] = VERSION
-    setUint32(bytes, 1, crc32(bytes.subarray(HEAD_BYTES)))
+    setUint32(bytes, 1, Bun.hash.crc32(bytes.subarray(HEAD_BYTES)))
     return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)
   }
 }
