@@ -10,7 +10,7 @@ import { stripElf } from "./strip-elf.ts"
 export const ROOT = resolve(import.meta.dir, "..")
 
 /** The prebuilt LMDB addon of this machine's architecture and C library. */
-export function lmdbAddonPath(root: string): string {
+function lmdbAddonPath(root: string): string {
   const packageName = `@lmdb/lmdb-linux-${process.arch}`
   const musl = existsSync(`/lib/ld-musl-${process.arch === "arm64" ? "aarch64" : "x86_64"}.so.1`)
   const path = join(root, "node_modules", packageName, `node.napi.${musl ? "musl" : "glibc"}.node`)

@@ -27,7 +27,7 @@ const SYSTEMS = ["linux", "darwin", "win32", "android", "freebsd"]
 const PROCESSORS = ["x64", "arm64", "arm", "ia32", "ppc64", "riscv64", "s390x"]
 const C_LIBRARIES = ["musl"]
 
-export function lockfilePath(root: string): string {
+function lockfilePath(root: string): string {
   return join(root, "package-lock.json")
 }
 

@@ -148,7 +148,7 @@ function endingOf({ signalCode, exitCode }: Bun.Subprocess): string | null {
  * Counts the results for `files` in the JUnit `report`. `ending` is null if the process exited with 0; an abnormal exit
  * that the report does not explain counts as a failure.
  */
-export function tallyOf(files: string[], report: string, ending: string | null): Tally {
+function tallyOf(files: string[], report: string, ending: string | null): Tally {
   const totals = /<testsuites [^>]*>/.exec(report)?.[0] ?? ""
   const count = (name: string): number => Number(new RegExp(` ${name}="(\\d+)"`).exec(totals)?.[1] ?? 0)
   const failed = count("failures")

@@ -17,7 +17,7 @@ function limits() {
 }
 
 /** The history of the keys must be linearizable. With the final reads this includes that no acknowledged write was lost. */
-export function judgeKeys(recorder: HistoryRecorder): string[] {
+function judgeKeys(recorder: HistoryRecorder): string[] {
   const { verdict, reason } = judge(recorder.text(), { limits: limits(), explain: true })
   if (verdict === "linearizable") return []
   return [`the history of the keys is ${verdict === "not" ? "not linearizable" : "undecided"}: ${reason.join("\n  ")}`]

@@ -6,7 +6,7 @@ import { KV_PREFIX } from "../../src/cluster/keys.ts"
 import type { Entry, Session } from "../../src/store/store.ts"
 import type { StateReader } from "../../src/store/state/state-reader.ts"
 
-export const LOAD_PREFIX = "powercut/"
+const LOAD_PREFIX = "powercut/"
 
 export interface KeyState {
   value: Uint8Array

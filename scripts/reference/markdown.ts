@@ -1,8 +1,7 @@
 /** Markdown for the reference pages. */
 
 /** The first line of each page. */
-export const GENERATED =
-  "<!-- Written by scripts/reference.ts from the sources: change them, then `make reference`. -->"
+const GENERATED = "<!-- Written by scripts/reference.ts from the sources: change them, then `make reference`. -->"
 
 /** Escapes Markdown and HTML outside of backticks: `<workload>` must not become a tag. */
 export function prose(text: string): string {

@@ -2,8 +2,9 @@
  * The HTTP listeners: the Unix socket, protected by its file permissions, and TCP. Both refuse KV paths with `..` segments
  * before Bun normalises them into another key.
  */
-import { chownSync, lstatSync, readFileSync, rmSync } from "node:fs"
+import { chownSync, lstatSync, rmSync } from "node:fs"
 import { messageOf, OvlError } from "../base/errors.ts"
+import { groupId } from "../linux/group-id.ts"
 import { userOfSocket } from "../linux/socket-user.ts"
 import { formatAddress } from "../transport/address.ts"
 import type { HttpAddress } from "./http-address.ts"
@@ -166,19 +167,6 @@ async function hasListener(path: string): Promise<boolean> {
 function giveToGroup(path: string): void {
   const group = process.getuid?.() === 0 ? groupId(SOCKET_GROUP) : null
   if (group !== null) chownSync(path, 0, group)
-}
-
-/** The id of a group in /etc/group (group(5)), or null. */
-function groupId(name: string): number | null {
-  try {
-    const line = readFileSync("/etc/group", "utf8")
-      .split("\n")
-      .find((one) => one.startsWith(`${name}:`))
-    const number = Number(line?.split(":")[2])
-    return Number.isInteger(number) ? number : null
-  } catch {
-    return null
-  }
 }
 
 function listenError(address: string, error: unknown): OvlError {

@@ -3,10 +3,11 @@
  * prompt, because scripts call them.
  */
 import type { Context } from "./context.ts"
+import { NO_CONFIG_KEY } from "./option.ts"
 
 export const DRY_RUN_OPTION = {
   kind: "flag",
-  config: "",
+  config: NO_CONFIG_KEY,
   description: "List what would be stopped or removed, and change nothing",
 } as const
 

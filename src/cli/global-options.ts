@@ -1,6 +1,6 @@
 /** The options of every command. They can appear before or after the command's name. */
 import { join } from "node:path"
-import type { OptionTable, OptionValues } from "./option.ts"
+import { type OptionTable, type OptionValues, NO_CONFIG_KEY } from "./option.ts"
 
 export const DEFAULT_RUN_DIR = "/run/ovl"
 export const DEFAULT_DATA_DIR = "/var/lib/ovl"
@@ -23,7 +23,7 @@ export const GLOBAL_OPTIONS = {
   config: {
     kind: "text",
     value: "FILE",
-    config: "",
+    config: NO_CONFIG_KEY,
     default: DEFAULT_CONFIG,
     description: "Configuration file",
   },

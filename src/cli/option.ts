@@ -3,6 +3,9 @@
  * Parsing, help, completion, configuration keys and the reference pages all use these declarations.
  */
 
+/** As an option's `config`: the option cannot be set in the configuration file. */
+export const NO_CONFIG_KEY = ""
+
 /**
  * What a value must look like (`check-values.ts`), and which names completion offers for it. `new network` is the name
  * of a network to create; `network` refers to an existing one by name, id or the beginning of an id.
@@ -17,10 +20,7 @@ interface OptionCommon {
   /** One letter: `d` for `-d`. */
   short?: string
   description: string
-  /**
-   * Key in the configuration file. Default: the command's path plus the option's name. "" means that the option cannot
-   * be set in the file.
-   */
+  /** Key in the configuration file, or NO_CONFIG_KEY. Default: the command's path plus the option's name. */
   config?: string
   /** Documented, but not implemented yet: an error if given. */
   unavailable?: boolean
@@ -131,6 +131,6 @@ export function variableOf(optionName: string): string {
 /** The dotted configuration key of an option, or null if it has none. `command` is null for a global option. */
 export function configKeyOf(command: { path: readonly string[] } | null, name: string, option: Option): string | null {
   if (option.commandLineOnly) return null
-  if (option.config !== undefined) return option.config === "" ? null : option.config
+  if (option.config !== undefined) return option.config === NO_CONFIG_KEY ? null : option.config
   return [...(command?.path ?? []), name].join(".")
 }

@@ -35,7 +35,7 @@ export const addressesPrefix = (networkId: string): string => `ovl/addresses/${n
 /** `address` is canonical text, without a prefix length. */
 export const addressKey = (networkId: string, address: string): string => `${addressesPrefix(networkId)}${address}`
 /** Only for MACs that are not derived from an IPv4 address: the others are as unique as the address. */
-export const macsPrefix = (networkId: string): string => `ovl/macs/${networkId}/`
+const macsPrefix = (networkId: string): string => `ovl/macs/${networkId}/`
 export const macKey = (networkId: string, mac: string): string => `${macsPrefix(networkId)}${mac}`
 
 export const endpointKey = (id: string): string => `${ENDPOINTS_PREFIX}${id}`

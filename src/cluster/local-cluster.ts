@@ -36,7 +36,7 @@ import { StreamPacer } from "./stream/stream-pacer.ts"
 import { OptimisticTransactions } from "./transactions.ts"
 
 /** Ids of removed nodes that a server remembers, to refuse their connections without asking the leader. */
-export const REMOVED_NODES_MAX = 1_024
+const REMOVED_NODES_MAX = 1_024
 
 export interface OpenClusterOptions {
   store: Store

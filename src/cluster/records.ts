@@ -5,7 +5,7 @@
 import type { Entry, Operation, Store } from "../store/store.ts"
 
 /** Entries that are read from the store at once. */
-export const STORE_PAGE_MAX_ENTRIES = 1_024
+const STORE_PAGE_MAX_ENTRIES = 1_024
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()

@@ -18,7 +18,7 @@ import type { SearchListQueries } from "./search-list.ts"
 import type { DnsClient, LookupResult, WorkloadNames } from "./workload-names.ts"
 
 /** TTL of answers about workloads. Short, as an address may be reassigned. */
-export const DNS_TTL_SECONDS = 1
+const DNS_TTL_SECONDS = 1
 
 export type DnsTransport = "udp" | "tcp"
 

@@ -9,15 +9,15 @@ import { responseCode, relayAnswer, type Query, RCODE, writeUpstreamQuery } from
 
 /** Timeout for the host's resolvers, and the shorter one used if none of them answered last time. */
 export const DNS_FORWARD_TIMEOUT_MS = 1_500
-export const DNS_FORWARD_SILENT_MS = 200
+const DNS_FORWARD_SILENT_MS = 200
 /** How long late answers are still accepted, to learn that a resolver is slow rather than dead. */
-export const DNS_FORWARD_LISTEN_MS = 4_000
+const DNS_FORWARD_LISTEN_MS = 4_000
 /** How long a client's failed query is cached as a failure, and the size of that cache. */
-export const DNS_FAILURE_KEPT_MS = 1_000
-export const DNS_FAILURES_MAX = 1_024
+const DNS_FAILURE_KEPT_MS = 1_000
+const DNS_FAILURES_MAX = 1_024
 /** Time after which the next resolver is queried too, and the number of queries for one question. */
-export const DNS_FORWARD_NEXT_MS = 400
-export const DNS_FORWARD_ASKS_MAX = 4
+const DNS_FORWARD_NEXT_MS = 400
+const DNS_FORWARD_ASKS_MAX = 4
 /** Pending queries to the host's resolvers, in total and for each workload and network. */
 export const DNS_FORWARDS_MAX = 512
 export const DNS_FORWARDS_PER_CLIENT_MAX = 128

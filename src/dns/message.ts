@@ -30,9 +30,9 @@ export const CLASS_IN = 1
 
 export const HEADER_BYTES = 12
 /** The UDP limit of a client without EDNS (RFC 1035 4.2.1). */
-export const PLAIN_UDP_BYTES = 512
+const PLAIN_UDP_BYTES = 512
 /** Avoids fragmentation on any path: 1,280 less the IPv6 and UDP headers (DNS flag day 2020). */
-export const EDNS_UDP_BYTES = 1_232
+const EDNS_UDP_BYTES = 1_232
 /** Longest encoded name, with length bytes and terminator (RFC 1035 2.3.4). */
 const NAME_MAX_BYTES = 255
 /** Additional records that a query may have: OPT, and a signature. */

@@ -2,12 +2,12 @@
 import { isAddress } from "../model/addresses/ipv4.ts"
 
 /** Nameservers that the C library uses (MAXNS, resolv.h). */
-export const DNS_RESOLVERS_MAX = 3
+const DNS_RESOLVERS_MAX = 3
 /**
  * `timeout` in a workload's resolv.conf. Longer than DNS_FORWARD_TIMEOUT_MS, so that ovl's failure answer arrives
  * first.
  */
-export const DNS_CLIENT_TIMEOUT_S = 2
+const DNS_CLIENT_TIMEOUT_S = 2
 
 export interface ResolvConf {
   /** At most DNS_RESOLVERS_MAX. An IPv6 address may have a zone: `fe80::1%eth0`. */

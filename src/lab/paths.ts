@@ -14,7 +14,7 @@ import { type LabState, labStateSchema } from "./saved-state.ts"
 import type { Topology } from "./topology.ts"
 
 export const LAB_RUN_ROOT = "/run/ovl-lab"
-export const LAB_DATA_ROOT = "/var/lib/ovl-lab"
+const LAB_DATA_ROOT = "/var/lib/ovl-lab"
 /** Inside every host. The default of --run-dir, so that `ovl` on a host uses that host's daemon. */
 export const HOST_RUN_DIR = "/run/ovl"
 /** Exists inside every lab host and nowhere else. Its content is `hostMarker`. */

@@ -22,7 +22,7 @@ export const FLOOD_MAC = "00:00:00:00:00:00"
  * Every link that ovl creates has an alias with this prefix, on both ends of a pair. Links without it are never
  * removed.
  */
-export const MARK_PREFIX = "ovl:"
+const MARK_PREFIX = "ovl:"
 /** The alias of the egress bridge. Bridge ports have their endpoint's id, a network's own links the network's id. */
 export const EGRESS_MARK = "ovl:egress"
 

@@ -9,7 +9,7 @@ import { KERNEL_OBJECTS, KERNEL_STATES, type KernelView } from "./kernel-view.ts
 import { nameSchema } from "./names.ts"
 import { problemSchema } from "./node.ts"
 
-export const subnetSchema = z.object({ subnet: z.string(), gateway: z.string() })
+const subnetSchema = z.object({ subnet: z.string(), gateway: z.string() })
 export const labelsSchema = z
   .record(z.string().min(1).max(LABEL_MAX_CHARS), z.string().max(LABEL_MAX_CHARS))
   .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`)

@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../base/errors.ts"
 
-export const RESTART_MODES = ["no", "on-failure", "always", "unless-stopped"] as const
+const RESTART_MODES = ["no", "on-failure", "always", "unless-stopped"] as const
 
 export interface RestartPolicy {
   mode: (typeof RESTART_MODES)[number]

@@ -80,7 +80,7 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
 }
 
 /** Repairs a workload's interface. Addresses and routes that the workload added are kept. */
-export function planInterface(endpointId: string, wanted: InterfaceState, observed: ObservedInterface): Operation[] {
+function planInterface(endpointId: string, wanted: InterfaceState, observed: ObservedInterface): Operation[] {
   const { netns: ns, ifname: name } = wanted
   const operations: Operation[] = []
   const change: LinkChange = {}

@@ -1,6 +1,7 @@
 /** The run directory: socket, lock, workloads and the host's saved state. It does not survive a reboot. */
 import { chmodSync, chownSync, mkdirSync, readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
+import { groupId } from "../../linux/group-id.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
 import { ensurePrivateDir } from "./identity.ts"
 
@@ -40,11 +41,4 @@ export function prepareRunDir(runDir: string): void {
     chmodSync(runDir, 0o710)
   }
   mkdirSync(join(runDir, "workloads"), { recursive: true, mode: 0o700 })
-}
-
-function groupId(name: string): number | null {
-  const line = readFileSync("/etc/group", "utf8")
-    .split("\n")
-    .find((each) => each.startsWith(`${name}:`))
-  return line ? Number(line.split(":")[2]) : null
 }

@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { ETHERNET_MTU_BYTES, MTU_MAX_BYTES } from "../../base/limits.ts"
-import { canonicalIp } from "../../model/addresses/ip.ts"
+import { canonicalIp, bareIp } from "../../model/addresses/ip.ts"
 import { isAddress } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME, type HostFacts } from "../../model/dataplane.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
@@ -25,7 +25,7 @@ export function chooseVtep(facts: HostFacts, advertise: string | null, known: st
   if (known === null && deviceWithAddress(facts, address) === null)
     throw new OvlError("address_unknown", `cannot advertise ${address}: no interface of this host has it`, {
       kind: "invalid",
-      hint: `addresses of this host: ${facts.addresses.map((each) => bare(each.address)).join(", ") || "none"}`,
+      hint: `addresses of this host: ${facts.addresses.map((each) => bareIp(each.address)).join(", ") || "none"}`,
     })
   return { address, mtu: Math.min(underlayMtu(facts, address) ?? ETHERNET_MTU_BYTES, MTU_MAX_BYTES) }
 }
@@ -42,7 +42,7 @@ function checked(advertise: string): string {
 
 /** Null where no device has the address. */
 export function deviceWithAddress(facts: Pick<HostFacts, "addresses">, address: string): string | null {
-  return facts.addresses.find((each) => bare(each.address) === address)?.device ?? null
+  return facts.addresses.find((each) => bareIp(each.address) === address)?.device ?? null
 }
 
 /**
@@ -68,7 +68,7 @@ export function replacementAddress(
   const route = facts.routes.find((each) => each.dst === "default" && each.device !== null)
   const devices = [device, route?.device].filter((each) => each != null)
   const found = devices.flatMap((deviceName) => candidates.filter((each) => each.device === deviceName))[0]
-  return found ? bare(found.address) : null
+  return found ? bareIp(found.address) : null
 }
 
 function usable(facts: Pick<HostFacts, "addresses">): HostFacts["addresses"] {
@@ -80,13 +80,9 @@ function defaultAddress(facts: HostFacts): string {
   const route = facts.routes.find((each) => each.dst === "default" && each.device !== null)
   const candidates = usable(facts).filter((each) => !each.address.includes(":"))
   const chosen = candidates.find((each) => each.device === route?.device) ?? (route ? undefined : candidates[0])
-  if (chosen) return bare(chosen.address)
+  if (chosen) return bareIp(chosen.address)
   throw new OvlError("address_missing", "cannot choose this node's address: no interface has a usable address", {
     kind: "usage",
     hint: "set one with --advertise ADDR",
   })
-}
-
-function bare(address: string): string {
-  return address.split("/")[0] ?? address
 }

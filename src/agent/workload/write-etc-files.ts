@@ -31,7 +31,7 @@ function update(path: string, next: string, merge: Merge): void {
 }
 
 /** The new text, and after it the lines that were added or edited. */
-export const mergeHosts: Merge = (current, written, next) => {
+const mergeHosts: Merge = (current, written, next) => {
   const own = new Set([...linesOf(written), ...linesOf(next)])
   const added = linesOf(current).filter((line) => !own.has(line))
   return next + added.map((line) => `${line}\n`).join("")

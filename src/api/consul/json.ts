@@ -62,3 +62,10 @@ export function indentJson(json: string, depth = 0): string {
     }
   })
 }
+
+/** A string field; "" if it is missing. Throws SyntaxError for another type. */
+export function stringField(object: JsonObject, name: string): string {
+  const value = field(object, name) ?? ""
+  if (typeof value !== "string") throw new SyntaxError(`${name} is not a string`)
+  return value
+}

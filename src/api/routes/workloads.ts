@@ -9,7 +9,7 @@ import { logStream } from "../log-stream.ts"
 import { type Route, route, flagSchema } from "../route.ts"
 
 /** The response to `run`: the workload, and what a program needs to enter its namespaces. */
-export const runAnswerSchema = z.object({ workload: workloadViewSchema, enter: enterSpecSchema })
+const runAnswerSchema = z.object({ workload: workloadViewSchema, enter: enterSpecSchema })
 
 const stopSchema = z.strictObject({ graceMs: z.int().min(0).max(STOP_GRACE_MAX_MS).default(STOP_GRACE_MS) })
 const startedSchema = z.strictObject({ pid: z.int().positive() })

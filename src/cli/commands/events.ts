@@ -6,6 +6,7 @@ import { EVENT_TYPES } from "../../base/event-types.ts"
 import { defineCommand } from "../command.ts"
 import type { Context } from "../context.ts"
 import { untilInterrupted } from "../io/interrupt.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import type { Style } from "../render/style.ts"
 import { escapeControls } from "../render/text.ts"
 import { nearest, usageError } from "../usage-error.ts"
@@ -33,13 +34,13 @@ export const events = defineCommand({
     since: {
       kind: "text",
       value: "TIME",
-      config: "",
+      config: NO_CONFIG_KEY,
       description: "Start at a time: 10m (ago), or 2026-03-01T12:00:00Z",
     },
     type: {
       kind: "list",
       value: "TYPE",
-      config: "",
+      config: NO_CONFIG_KEY,
       suggests: EVENT_TYPES,
       description: "Only events of this type (see above)",
     },
@@ -98,7 +99,7 @@ async function followEvents(
   }
 }
 
-export function eventLine({ time, node, type, message }: EventView, style: Style): string {
+function eventLine({ time, node, type, message }: EventView, style: Style): string {
   return `${style.dim(time)} ${node} ${style.bold(type.padEnd(TYPE_WIDTH))} ${escapeControls(message)}\n`
 }
 

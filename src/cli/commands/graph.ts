@@ -1,5 +1,6 @@
 import type { NetworkView } from "../../model/network.ts"
 import { defineCommand } from "../command.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 
 export const graph = defineCommand({
   path: ["graph"],
@@ -22,7 +23,7 @@ export const graph = defineCommand({
     network: {
       kind: "text",
       value: "NET",
-      config: "",
+      config: NO_CONFIG_KEY,
       format: "network",
       description: "Only this network and its workloads",
     },

@@ -11,14 +11,14 @@ import {
   JOIN_OPTIONS,
   KV_PREFIX_OPTION,
 } from "../daemon/options.ts"
-import type { OptionTable, OptionValues } from "../option.ts"
+import { type OptionTable, type OptionValues, NO_CONFIG_KEY } from "../option.ts"
 import { requireRoot } from "../preconditions.ts"
 import { fileLines, rootOf } from "../service/file-lines.ts"
 import type { Installed, InstallOptions, ServiceState } from "../service/install.ts"
 import { usageError } from "../usage-error.ts"
 
 const OPTIONS = {
-  "dry-run": { kind: "flag", config: "", description: "Show what would be done, and change nothing" },
+  "dry-run": { kind: "flag", config: NO_CONFIG_KEY, description: "Show what would be done, and change nothing" },
   prefix: {
     kind: "text",
     value: "DIR",
@@ -28,14 +28,14 @@ const OPTIONS = {
   root: {
     kind: "text",
     value: "DIR",
-    config: "",
+    config: NO_CONFIG_KEY,
     description: "Install below this directory and start nothing, for building images",
   },
   "no-start": { kind: "flag", description: "Start the service at the next boot, not now" },
   force: {
     kind: "flag",
     short: "f",
-    config: "",
+    config: NO_CONFIG_KEY,
     description: "Replace existing files that `ovl install` did not write",
   },
   ...JOIN_OPTIONS,

@@ -12,6 +12,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { PingReply, PingView } from "../../model/diagnostics/ping.ts"
 import { defineCommand } from "../command.ts"
 import type { Context } from "../context.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
 import { usageError } from "../usage-error.ts"
 
@@ -49,7 +50,7 @@ export const ping = defineCommand({
     "all-pairs": {
       kind: "text",
       value: "NETWORK",
-      config: "",
+      config: NO_CONFIG_KEY,
       format: "network",
       description: "Ping between all workloads of a network, instead of FROM and TO",
     },
@@ -73,7 +74,7 @@ export const ping = defineCommand({
     network: {
       kind: "text",
       value: "NET",
-      config: "",
+      config: NO_CONFIG_KEY,
       format: "network",
       description: "Network to use if the workloads share several (default: the first)",
     },

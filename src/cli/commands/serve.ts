@@ -1,6 +1,7 @@
 import { backupFile, PASSPHRASE_FILE_OPTION, readSecret } from "../backup-secret.ts"
 import { defineCommand } from "../command.ts"
 import type { Io } from "../io/io.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import { usageError } from "../usage-error.ts"
 import { runDaemon } from "../daemon/start.ts"
 import { checkKvPrefix, DAEMON_OPTIONS, KV_PREFIX_OPTION } from "../daemon/options.ts"
@@ -29,10 +30,10 @@ export const serve = defineCommand({
     restore: {
       kind: "text",
       value: "FILE",
-      config: "",
+      config: NO_CONFIG_KEY,
       description: "Restore the cluster from this backup; the data directory must be empty",
     },
-    "passphrase-file": { ...PASSPHRASE_FILE_OPTION, config: "" },
+    "passphrase-file": { ...PASSPHRASE_FILE_OPTION, config: NO_CONFIG_KEY },
   },
   async run(context) {
     const { options } = context

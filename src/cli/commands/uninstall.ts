@@ -1,6 +1,7 @@
 import { resolve } from "node:path"
 import { defineCommand } from "../command.ts"
 import { DATA_DIR_OPTION } from "../daemon/options.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import { progressOf } from "../render/progress.ts"
 import { requireRoot } from "../preconditions.ts"
 import { fileLines, rootOf } from "../service/file-lines.ts"
@@ -26,9 +27,14 @@ export const uninstall = defineCommand({
     },
   },
   options: {
-    purge: { kind: "flag", config: "", description: "Remove the data directory too" },
-    "dry-run": { kind: "flag", config: "", description: "Show what would be removed, and change nothing" },
-    root: { kind: "text", value: "DIR", config: "", description: "The --root that was given to `ovl install`" },
+    purge: { kind: "flag", config: NO_CONFIG_KEY, description: "Remove the data directory too" },
+    "dry-run": { kind: "flag", config: NO_CONFIG_KEY, description: "Show what would be removed, and change nothing" },
+    root: {
+      kind: "text",
+      value: "DIR",
+      config: NO_CONFIG_KEY,
+      description: "The --root that was given to `ovl install`",
+    },
     "data-dir": DATA_DIR_OPTION,
   },
   async run(context) {

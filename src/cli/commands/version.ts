@@ -1,6 +1,7 @@
 import { COMMIT, VERSION } from "../../base/version.ts"
 import type { NodeView } from "../../model/node.ts"
 import { defineCommand } from "../command.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import { type Column, table } from "../render/text.ts"
 
 const COLUMNS: readonly Column<NodeView>[] = [
@@ -21,7 +22,7 @@ export const version = defineCommand({
     { what: "The version of each node", line: "ovl version --cluster" },
   ],
   options: {
-    cluster: { kind: "flag", config: "", description: "Also show the version of each node of the cluster" },
+    cluster: { kind: "flag", config: NO_CONFIG_KEY, description: "Also show the version of each node of the cluster" },
   },
   arguments: {},
   async run(context) {

@@ -2,6 +2,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { defineCommand } from "../command.ts"
 import type { Context } from "../context.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import { optionMissing } from "../usage-error.ts"
 import { durationText } from "../parse/convert.ts"
 import { CONDITIONS, type Condition, parseCondition, type Seen } from "../wait/conditions.ts"
@@ -25,7 +26,7 @@ export const wait = defineCommand({
     for: {
       kind: "list",
       value: "CONDITION",
-      config: "",
+      config: NO_CONFIG_KEY,
       suggests: CONDITIONS.map((each) => each.replace(/=.*/, "=")),
       description: "Condition to wait for",
     },

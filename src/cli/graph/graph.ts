@@ -1,4 +1,5 @@
 /** Nodes, workloads and networks of the cluster as a graph, the input of every output format. */
+import { bareIp } from "../../model/addresses/ip.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView } from "../../model/node.ts"
@@ -62,11 +63,7 @@ function workloadsOf(endpoints: readonly EndpointView[]): GraphWorkload[] {
     const known = workloads.get(workload) ?? { name: workload, interfaces: [] }
     workloads.set(workload, known)
     const addresses = ip6 === null || ip6 === ip ? [ip] : [ip, ip6]
-    known.interfaces.push({ network, address: addresses.map(withoutPrefix).join(" "), state })
+    known.interfaces.push({ network, address: addresses.map(bareIp).join(" "), state })
   }
   return [...workloads.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
-}
-
-function withoutPrefix(address: string): string {
-  return address.split("/", 1)[0]!
 }

@@ -7,7 +7,7 @@ import { STORE_VALUE_MAX_BYTES } from "../../base/limits.ts"
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { KvEntry, KvWrite } from "../../client/kv.ts"
 import { exactNumber, parseExact } from "../../client/kv-json.ts"
-import type { Option } from "../option.ts"
+import { type Option, NO_CONFIG_KEY } from "../option.ts"
 import { checkKey, prefixOf } from "./key.ts"
 import { UINT64_MAX } from "./numbers.ts"
 import { base64 } from "./format-entry.ts"
@@ -24,7 +24,7 @@ export async function* exportItems(
 export const EXCLUDE_OPTION = {
   kind: "list",
   value: "PREFIX",
-  config: "",
+  config: NO_CONFIG_KEY,
   description: "Leave out keys with this prefix",
   format: "key",
 } as const satisfies Option

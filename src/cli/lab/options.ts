@@ -1,7 +1,7 @@
 /** Shared by the lab commands: the choice of the lab, its file, and the suggested next commands. */
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { Topology } from "../../lab/topology.ts"
-import type { OptionTable } from "../option.ts"
+import { type OptionTable, NO_CONFIG_KEY } from "../option.ts"
 import { readInput, sourceName } from "../io/read-input.ts"
 import type { Io } from "../io/io.ts"
 import { requireRoot } from "../preconditions.ts"
@@ -10,7 +10,7 @@ export const LAB_OPTIONS = {
   name: {
     kind: "text",
     value: "LAB",
-    config: "",
+    config: NO_CONFIG_KEY,
     description: "Name of the lab, if several are running",
     format: "lab",
   },

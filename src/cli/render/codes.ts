@@ -63,7 +63,7 @@ function describeReporting({ kinds, problem }: CodeRow): string {
 }
 
 /** Also for the reference pages. */
-export function kindText(kind: ErrorKind): string {
+function kindText(kind: ErrorKind): string {
   const { http, exit } = statusesOf(kind)
   return `${kind.replace("_", " ")}: exit status ${exit}, HTTP ${http}`
 }

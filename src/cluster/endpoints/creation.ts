@@ -36,7 +36,7 @@ import { checkMayJoinNetwork } from "../nodes/tunnels.ts"
 /**
  * Attempts to find a free MAC for an endpoint without an IPv4 address. The chance of a collision is one in millions.
  */
-export const MAC_ATTEMPTS_MAX = 16
+const MAC_ATTEMPTS_MAX = 16
 
 /** A validated request for an endpoint. */
 export interface EndpointRequest {

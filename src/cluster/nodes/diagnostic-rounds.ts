@@ -13,14 +13,14 @@ import type { Params } from "../rpc/methods.ts"
 import type { NodeOrders } from "../rpc/schemas.ts"
 
 /** Rounds of probes at the same time, at most one for each node. */
-export const PROBE_ROUNDS_MAX = 1_024
+const PROBE_ROUNDS_MAX = 1_024
 /** Rounds of pings at the same time, in total and for each node that starts them. */
 export const PING_ROUNDS_MAX = 128
 export const PING_ROUNDS_PER_ASKER_MAX = 32
 
 /** Rounds of traces at the same time, in total and for each node that starts them. */
-export const TRACE_ROUNDS_MAX = 64
-export const TRACE_ROUNDS_PER_ASKER_MAX = 8
+const TRACE_ROUNDS_MAX = 64
+const TRACE_ROUNDS_PER_ASKER_MAX = 8
 
 export class DiagnosticRounds {
   readonly #traces: Rounds<TraceOrder, TraceReport>

@@ -26,7 +26,7 @@ import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels
 import { nodeRecords, serverRecords } from "./node-records.ts"
 
 /** Attempts to find a free id for a new node. A conflict has never been seen. */
-export const MEMBER_ID_ATTEMPTS_MAX = 8
+const MEMBER_ID_ATTEMPTS_MAX = 8
 
 /**
  * Errors: token_malformed, token_unknown, token_expired, token_role (all forbidden), name_invalid, name_taken,

@@ -15,9 +15,9 @@ import type { Decision } from "../transactions.ts"
 import * as keys from "../keys.ts"
 
 /** Valid tokens of one cluster. */
-export const TOKENS_MAX = 10_000
+const TOKENS_MAX = 10_000
 /** Expired tokens that are deleted when a new one is created. */
-export const TOKENS_EXPIRED_PER_CALL_MAX = 1_024
+const TOKENS_EXPIRED_PER_CALL_MAX = 1_024
 
 /**
  * The cluster's certificate authority. Its private key never leaves the servers. Errors: `no_cluster` (unavailable).

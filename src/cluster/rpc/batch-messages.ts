@@ -5,7 +5,7 @@ import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { type FollowMessage, followMessageSchema } from "./schemas.ts"
 
 /** Changes in one message: about 2 MB, far below FRAME_MAX_BYTES. */
-export const FOLLOW_MESSAGE_MAX_CHANGES = 4_096
+const FOLLOW_MESSAGE_MAX_CHANGES = 4_096
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()

@@ -16,7 +16,7 @@ import { read } from "../records.ts"
 import { nodeKey } from "../keys.ts"
 
 /** Time to connect to the leader. */
-export const LEADER_CONNECT_TIMEOUT_MS = 1_000
+const LEADER_CONNECT_TIMEOUT_MS = 1_000
 
 export interface LeaderLinkOptions {
   replication: Replication

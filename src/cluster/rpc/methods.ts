@@ -25,7 +25,7 @@ import { JOIN_METHOD } from "../../transport/session/server-session.ts"
 import * as schemas from "./schemas.ts"
 
 /** The longest wait for other nodes to program a change. */
-export const PROGRAMMED_WAIT_MAX_MS = 60_000
+const PROGRAMMED_WAIT_MAX_MS = 60_000
 
 interface Method<P extends z.ZodType, A extends z.ZodType> {
   params: P

@@ -153,7 +153,7 @@ export type NodeOrders = z.infer<typeof nodeOrdersSchema>
  * The networks whose endpoints a subscriber receives, beside its own endpoints. Networks, nodes and their liveness are
  * sent to every subscriber.
  */
-export const interestSchema = z.strictObject({
+const interestSchema = z.strictObject({
   networks: z.array(idSchema).max(INTEREST_MAX_NETWORKS),
   /** The networks that are new to the subscriber; their endpoints are sent in the first batch. */
   fresh: z.array(idSchema).max(INTEREST_MAX_NETWORKS),

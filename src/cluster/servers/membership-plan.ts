@@ -8,10 +8,10 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { ReplicationMember, ReplicationStatus } from "../../store/replication.ts"
 
 /** A learner that keeps up has answered the leader within this time. */
-export const MEMBER_CONTACT_MAX_MS = 200
+const MEMBER_CONTACT_MAX_MS = 200
 /** Where there are this many voters, a learner has to keep up for this time before it is promoted. */
-export const MEMBER_STABLE_MS = 10_000
-export const MEMBER_STABLE_FROM_VOTERS = 3
+const MEMBER_STABLE_MS = 10_000
+const MEMBER_STABLE_FROM_VOTERS = 3
 
 export type MemberStep =
   | { type: "add"; nodeId: string }

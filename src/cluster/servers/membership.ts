@@ -21,8 +21,8 @@ import { serverRecords } from "../nodes/node-records.ts"
  * How often the leader compares the Raft configuration with the node records. Doubles after each failure, up to
  * MEMBERS_RETRY_MAX_MS.
  */
-export const MEMBERS_CHECK_MS = 250
-export const MEMBERS_RETRY_MAX_MS = 1_000
+const MEMBERS_CHECK_MS = 250
+const MEMBERS_RETRY_MAX_MS = 1_000
 
 export interface MembershipControllerOptions {
   store: Store

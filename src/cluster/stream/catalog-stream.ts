@@ -12,7 +12,7 @@ import { decode, entriesWithPrefix } from "../records.ts"
 import { endpointsOf, InterestFilter, LocatedBatch, snapshotNetworks, snapshotOf } from "./interest-filter.ts"
 
 /** Snapshots that are kept for further subscribers until the next change. Each may be large. */
-export const FOLLOW_SNAPSHOTS_MAX = 16
+const FOLLOW_SNAPSHOTS_MAX = 16
 /** Latest changes that stay decoded for subscribers that reconnect. */
 const DECODED_CHANGES_MAX = 4_096
 

@@ -121,7 +121,7 @@ export function containsAddress(cidr: Cidr, address: number): boolean {
   return address >= cidr.address && address <= broadcastOf(cidr)
 }
 
-export function containsCidr(outer: Cidr, inner: Cidr): boolean {
+function containsCidr(outer: Cidr, inner: Cidr): boolean {
   return inner.prefix >= outer.prefix && containsAddress(outer, inner.address)
 }
 

@@ -2,10 +2,10 @@
 import { z } from "zod"
 
 /** `skipped`: the check could not run; `detail` has the reason. */
-export const checkLevelSchema = z.enum(["ok", "warning", "failed", "skipped"])
+const checkLevelSchema = z.enum(["ok", "warning", "failed", "skipped"])
 export type CheckLevel = z.infer<typeof checkLevelSchema>
 
-export const doctorCheckSchema = z.object({
+const doctorCheckSchema = z.object({
   name: z.string(),
   /** False only for the level `failed`. */
   ok: z.boolean(),
@@ -16,7 +16,7 @@ export const doctorCheckSchema = z.object({
 })
 export type DoctorCheck = z.infer<typeof doctorCheckSchema>
 
-export const doctorViewSchema = z.object({
+const doctorViewSchema = z.object({
   checks: z.array(doctorCheckSchema),
   passed: z.int(),
   warnings: z.int(),

@@ -46,7 +46,7 @@ export const pingNetworkRequestSchema = z.strictObject({
 export type PingNetworkRequest = z.infer<typeof pingNetworkRequestSchema>
 export type PingNetworkOptions = z.input<typeof pingNetworkRequestSchema>
 
-export const pingReplySchema = z.object({
+const pingReplySchema = z.object({
   /** From 1. */
   seq: z.int(),
   /** Round-trip time; null: no reply. */
@@ -95,7 +95,7 @@ const nodeId = z.string().min(1).max(64)
 const round = z.string().regex(/^[0-9a-f]{16}$/)
 
 /** Echo requests from one endpoint of the node that receives the task. */
-export const pingTaskSchema = z.strictObject({
+const pingTaskSchema = z.strictObject({
   /** Index of the task in its round. */
   task: z.int().min(0).max(PING_PAIRS_MAX),
   endpointId: z.string().min(1).max(64),
@@ -108,7 +108,7 @@ export const pingTaskSchema = z.strictObject({
 })
 export type PingTask = z.infer<typeof pingTaskSchema>
 
-export const pingResultSchema = z.strictObject({
+const pingResultSchema = z.strictObject({
   task: z.int(),
   replies: z.array(pingReplySchema).max(PING_COUNT_MAX),
   problem: z.string().max(1_024).nullable(),

@@ -13,7 +13,7 @@ const ETHERNET_BYTES = 14
 const PAYLOAD_AT = VXLAN_BYTES + ETHERNET_BYTES
 const ETHERTYPE = 0x88b5
 /** "ovlp" */
-export const PROBE_MAGIC = 0x6f766c70
+const PROBE_MAGIC = 0x6f766c70
 const VERSION = 1
 /** Locally administered, with ovl's prefix 06 (see `addresses/mac.ts`). */
 const TO_MAC = [0x06, 0x6f, 0x76, 0x6c, 0x70, 0x01]

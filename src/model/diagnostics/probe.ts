@@ -7,7 +7,7 @@ import { z } from "zod"
 /** Null: unknown, as the other node's daemon did not take part. */
 const passedSchema = z.boolean().nullable()
 
-export const probeDirectionSchema = z.object({ small: passedSchema, full: passedSchema })
+const probeDirectionSchema = z.object({ small: passedSchema, full: passedSchema })
 export type ProbeDirection = z.infer<typeof probeDirectionSchema>
 
 export const probeViewSchema = z.object({

@@ -23,7 +23,7 @@ interface Gap {
 /** Keys that an iteration reads at first after it met a deleted row. */
 const SKIP_FIRST_KEYS = 4
 
-export class LayeredReadTable implements ReadTable {
+class LayeredReadTable implements ReadTable {
   protected readonly below: ReadTable
   protected fresh: MemtableLayer
   protected frozen: MemtableLayer

@@ -36,7 +36,7 @@ export function pipePair(address: string, from: string, schedule: Schedule): [Pi
   ]
 }
 
-export class PipeEnd implements Wire {
+class PipeEnd implements Wire {
   readonly address: string
   readonly #schedule: Schedule
   #other: PipeEnd = this

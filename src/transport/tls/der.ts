@@ -65,7 +65,7 @@ export interface Element {
 }
 
 /** Reads consecutive elements. Throws RangeError if they do not fill `bytes` exactly. */
-export function readElements(bytes: Uint8Array): Element[] {
+function readElements(bytes: Uint8Array): Element[] {
   const elements: Element[] = []
   for (let at = 0; at < bytes.length; ) {
     const [tag = 0, first = 0, ...more] = bytes.subarray(at, at + 4)

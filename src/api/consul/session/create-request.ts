@@ -5,7 +5,7 @@ import type { SessionSpec } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { LocalCall } from "../endpoint.ts"
 import { formatDuration, parseDuration } from "../decode.ts"
-import { field, isObject, JsonNumber, type JsonObject, parseJson } from "../json.ts"
+import { field, isObject, JsonNumber, type JsonObject, parseJson, stringField } from "../json.ts"
 
 /** The check that every node has. */
 export const SERF_HEALTH = "serfHealth"
@@ -31,9 +31,9 @@ function readSpec(call: LocalCall, body: unknown): Fields | Response {
   const fields: JsonObject = body ?? {}
   const checks = checksOf(fields)
   const lockDelayMs = lockDelay(field(fields, "LockDelay"))
-  const ttl = text(fields, "TTL")
-  const behavior = text(fields, "Behavior") || "release"
-  const node = nodeOf(call, text(fields, "Node"))
+  const ttl = stringField(fields, "TTL")
+  const behavior = stringField(fields, "Behavior") || "release"
+  const node = nodeOf(call, stringField(fields, "Node"))
   if (node === null) return consulText(500, "Missing node registration")
   const unknown = checks.find((check) => check !== SERF_HEALTH)
   if (unknown !== undefined) return consulText(500, `Missing check '${unknown}' registration`)
@@ -42,13 +42,7 @@ function readSpec(call: LocalCall, body: unknown): Fields | Response {
   }
   const ttlMs = ttlOf(ttl, call.settings.sessionTtlMinMs)
   if (ttlMs instanceof Response) return ttlMs
-  return { name: text(fields, "Name"), node, behavior, lockDelayMs, ttl, ttlMs, checks: [...new Set(checks)] }
-}
-
-function text(fields: JsonObject, name: string): string {
-  const value = field(fields, name) ?? ""
-  if (typeof value !== "string") throw new SyntaxError(`${name} is not a string`)
-  return value
+  return { name: stringField(fields, "Name"), node, behavior, lockDelayMs, ttl, ttlMs, checks: [...new Set(checks)] }
 }
 
 function lockDelay(value: unknown): number {
@@ -77,7 +71,7 @@ function checksOf(fields: JsonObject): string[] {
   const requested = [...strings(fields, "Checks"), ...strings(fields, "NodeChecks")]
   const serviceChecks = field(fields, "ServiceChecks") ?? []
   if (!Array.isArray(serviceChecks)) throw new SyntaxError("ServiceChecks is not a list")
-  const ofServices = serviceChecks.map((check) => (isObject(check) ? text(check, "ID") : ""))
+  const ofServices = serviceChecks.map((check) => (isObject(check) ? stringField(check, "ID") : ""))
   const isDefault = field(fields, "Checks") === undefined && field(fields, "NodeChecks") === undefined
   return [...(isDefault ? [SERF_HEALTH] : requested), ...ofServices]
 }

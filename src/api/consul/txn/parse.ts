@@ -3,7 +3,7 @@ import { isProtectedKey, kvKey, protectedPrefix } from "../../../cluster/keys.ts
 import type { KvVerb } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import { parseUint64, toByteString } from "../decode.ts"
-import { field, isObject, JsonNumber, type JsonObject } from "../json.ts"
+import { field, isObject, JsonNumber, type JsonObject, stringField } from "../json.ts"
 import { refuseProtected } from "../kv/key.ts"
 
 export interface TxnError {
@@ -59,15 +59,15 @@ function parseOperation(operation: JsonObject, limits: TxnLimits): KvVerb | stri
   if (!isObject(kv)) throw new SyntaxError("KV is not an object")
   checkFields(kv, FIELDS)
   for (const name of ["Namespace", "Partition"])
-    if (!["", "default"].includes(text(kv, name))) return `${name}s are a Consul Enterprise feature`
-  const keyText = text(kv, "Key")
+    if (!["", "default"].includes(stringField(kv, name))) return `${name}s are a Consul Enterprise feature`
+  const keyText = stringField(kv, "Key")
   const value = bytes(kv)
   if (value.length > limits.valueMaxBytes) {
     const size = `(${value.length} > ${limits.valueMaxBytes} bytes)`
     return consulText(413, `Value for key ${JSON.stringify(keyText)} is too large ${size}`)
   }
   const key = toByteString(keyText).replace(/^\/+/, "")
-  const verb = makeVerb(text(kv, "Verb"), kv, { key: kvKey(key), value }, limits.kvPrefix)
+  const verb = makeVerb(stringField(kv, "Verb"), kv, { key: kvKey(key), value }, limits.kvPrefix)
   const writes = typeof verb !== "string" && !READING.has(verb.verb)
   // Deleting a tree that contains the protected keys skips them; one inside them is refused like a single key.
   return (writes && isProtectedKey(limits.kvPrefix, key) && refuseProtected(limits.kvPrefix, key)) || verb
@@ -82,7 +82,7 @@ function makeVerb(
   const flags = uint64(kv, "Flags")
   // Indexes above 2^53 do not exist, so rounding them does no harm.
   const index = Number(uint64(kv, "Index"))
-  const session = text(kv, "Session")
+  const session = stringField(kv, "Session")
   switch (verb) {
     case "set":
       return { verb, key, value, flags }
@@ -115,12 +115,6 @@ function checkFields(object: JsonObject, known: string[]): void {
       throw new SyntaxError(`unknown field ${JSON.stringify(name)}`)
 }
 
-function text(object: JsonObject, name: string): string {
-  const value = field(object, name) ?? ""
-  if (typeof value !== "string") throw new SyntaxError(`${name} is not a string`)
-  return value
-}
-
 function uint64(object: JsonObject, name: string): bigint {
   const value = field(object, name)
   if (value === undefined) return 0n
@@ -137,7 +131,7 @@ const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/
 
 /** Go's `base64.StdEncoding`, which ignores line ends. */
 function bytes(kv: JsonObject): Uint8Array {
-  const base64 = text(kv, "Value").replace(/[\r\n]/g, "")
+  const base64 = stringField(kv, "Value").replace(/[\r\n]/g, "")
   if (base64.length % 4 !== 0 || !BASE64.test(base64)) throw new SyntaxError("Value is not base64")
   return Buffer.from(base64, "base64")
 }

@@ -1,6 +1,7 @@
 import { defineCommand } from "../../command.ts"
 import { keyOf, prefixOf } from "../../kv/key.ts"
 import { casIndex } from "../../kv/numbers.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
 import { casFailed } from "./put.ts"
 
@@ -24,9 +25,19 @@ export const kvDel = defineCommand({
     },
   },
   options: {
-    recurse: { kind: "flag", short: "r", config: "", description: "Delete all keys with this prefix" },
-    cas: { kind: "flag", config: "", description: "Delete only if the key's ModifyIndex equals --modify-index" },
-    "modify-index": { kind: "text", value: "N", config: "", description: "The key's ModifyIndex", format: "uint64" },
+    recurse: { kind: "flag", short: "r", config: NO_CONFIG_KEY, description: "Delete all keys with this prefix" },
+    cas: {
+      kind: "flag",
+      config: NO_CONFIG_KEY,
+      description: "Delete only if the key's ModifyIndex equals --modify-index",
+    },
+    "modify-index": {
+      kind: "text",
+      value: "N",
+      config: NO_CONFIG_KEY,
+      description: "The key's ModifyIndex",
+      format: "uint64",
+    },
   },
   async run(context) {
     const { recurse } = context.options

@@ -2,6 +2,7 @@ import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { TXN_OPERATIONS_MAX } from "../../../base/limits.ts"
 import type { KvClient, KvWrite } from "../../../client/kv.ts"
 import { defineCommand } from "../../command.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import { readInput, sourceName } from "../../io/read-input.ts"
 import { prefixOf } from "../../kv/key.ts"
@@ -34,7 +35,7 @@ export const kvImport = defineCommand({
     prefix: {
       kind: "text",
       value: "PREFIX",
-      config: "",
+      config: NO_CONFIG_KEY,
       description: "Prepended to every key, before --exclude applies",
       format: "key",
     },

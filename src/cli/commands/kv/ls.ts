@@ -1,5 +1,6 @@
 import { defineCommand } from "../../command.ts"
 import { prefixOf } from "../../kv/key.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { escapeControls } from "../../render/text.ts"
 
 export const kvLs = defineCommand({
@@ -26,7 +27,7 @@ export const kvLs = defineCommand({
   options: {
     recurse: { kind: "flag", short: "r", description: "List all keys, not only one level" },
     limit: { kind: "integer", value: "N", min: 1, description: "Maximum number of names" },
-    after: { kind: "text", value: "NAME", config: "", description: "Start after this name", format: "key" },
+    after: { kind: "text", value: "NAME", config: NO_CONFIG_KEY, description: "Start after this name", format: "key" },
   },
   async run(context) {
     const { recurse, limit, after } = context.options

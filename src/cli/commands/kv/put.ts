@@ -7,6 +7,7 @@ import { readInput } from "../../io/read-input.ts"
 import type { Io } from "../../io/io.ts"
 import { keyOf } from "../../kv/key.ts"
 import { casIndex } from "../../kv/numbers.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { plural } from "../../render/text.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
 
@@ -44,13 +45,18 @@ export const kvPut = defineCommand({
     "modify-index": {
       kind: "text",
       value: "N",
-      config: "",
+      config: NO_CONFIG_KEY,
       description: "The key's ModifyIndex; 0 for a key that does not exist",
       format: "uint64",
     },
     acquire: { kind: "flag", description: "Lock the key for --session" },
     release: { kind: "flag", description: "Release the lock of --session" },
-    session: { kind: "text", value: "ID", config: "", description: "Id of a session from PUT /v1/session/create" },
+    session: {
+      kind: "text",
+      value: "ID",
+      config: NO_CONFIG_KEY,
+      description: "Id of a session from PUT /v1/session/create",
+    },
   },
   async run(context) {
     const { options } = context

@@ -1,6 +1,7 @@
 import { defineCommand } from "../../command.ts"
 import { noticeOnInterrupt } from "../../io/interrupt.ts"
 import { LAB_OPTIONS, labOfFile, requireRootForLab, tryNext } from "../../lab/options.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { progressOf } from "../../render/progress.ts"
 
 export const labUp = defineCommand({
@@ -29,7 +30,7 @@ export const labUp = defineCommand({
     name: { ...LAB_OPTIONS.name, description: "The lab's name (default: the one in the file)" },
     "dry-run": {
       kind: "flag",
-      config: "",
+      config: NO_CONFIG_KEY,
       description: "Print what would be done as ip, bridge and iptables lines, and change nothing",
     },
   },

@@ -1,5 +1,6 @@
 import { defineCommand } from "../../command.ts"
 import { labOfFile } from "../../lab/options.ts"
+import { plural } from "../../render/text.ts"
 
 export const labValidate = defineCommand({
   path: ["lab", "validate"],
@@ -21,17 +22,13 @@ export const labValidate = defineCommand({
     const { name, hosts, networks, workloads, expect } = topology
     context.writeResult(topology, () => {
       const parts = [
-        count(hosts.length, "node"),
-        count(networks.length, "network"),
-        count(workloads.length, "workload"),
-        count(expect.length, "expectation"),
+        plural(hosts.length, "node"),
+        plural(networks.length, "network"),
+        plural(workloads.length, "workload"),
+        plural(expect.length, "expectation"),
       ]
       return `${file}: lab ${name}: ${parts.join(", ")}\n`
     })
     return 0
   },
 })
-
-function count(number: number, what: string): string {
-  return `${number} ${what}${number === 1 ? "" : "s"}`
-}

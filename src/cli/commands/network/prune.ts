@@ -3,6 +3,7 @@ import type { NetworkView } from "../../../model/network.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
 import type { Io } from "../../io/io.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { plural } from "../../render/text.ts"
 import { usageError } from "../../usage-error.ts"
 
@@ -18,9 +19,14 @@ export const networkPrune = defineCommand({
   ],
   arguments: {},
   options: {
-    yes: { kind: "flag", short: "y", config: "", description: "Do not ask" },
-    force: { kind: "flag", short: "f", config: "", description: "Same as --yes (docker's name)" },
-    label: { kind: "list", value: "KEY[=VALUE]", config: "", description: "Only networks with all of these labels" },
+    yes: { kind: "flag", short: "y", config: NO_CONFIG_KEY, description: "Do not ask" },
+    force: { kind: "flag", short: "f", config: NO_CONFIG_KEY, description: "Same as --yes (docker's name)" },
+    label: {
+      kind: "list",
+      value: "KEY[=VALUE]",
+      config: NO_CONFIG_KEY,
+      description: "Only networks with all of these labels",
+    },
   },
   async run(context) {
     const { yes, force, label } = context.options

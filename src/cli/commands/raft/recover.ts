@@ -1,6 +1,7 @@
 import { OvlError } from "../../../base/errors.ts"
 import type { RecoveryPreview } from "../../../model/raft.ts"
 import { defineCommand } from "../../command.ts"
+import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import type { Context } from "../../context.ts"
 import { DATA_DIR_OPTION } from "../../daemon/options.ts"
@@ -22,7 +23,12 @@ export const raftRecover = defineCommand({
   ],
   arguments: {},
   options: {
-    yes: { kind: "flag", short: "y", config: "", description: "Recover, instead of only showing the effect" },
+    yes: {
+      kind: "flag",
+      short: "y",
+      config: NO_CONFIG_KEY,
+      description: "Recover, instead of only showing the effect",
+    },
     "data-dir": DATA_DIR_OPTION,
   },
   async run(context) {

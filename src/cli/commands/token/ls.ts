@@ -23,7 +23,7 @@ export const tokenLs = defineCommand({
   },
 })
 
-export function tokenTable(tokens: readonly TokenView[], nowMs: number): string {
+function tokenTable(tokens: readonly TokenView[], nowMs: number): string {
   return table(
     [
       { title: "ID", text: (token) => token.id },
