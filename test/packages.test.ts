@@ -85,8 +85,8 @@ describe.skipIf(!Bun.which("dpkg-deb"))("the Debian package", () => {
 test("npm install -g of the packed file leaves a working ovl and no other package", () => {
   const prefix = join(scratch, "prefix")
   const options = ["--prefix", prefix, "--offline", "--no-audit", "--no-fund", "--cache", join(scratch, "cache")]
-  const said = run(["npm", "install", "-g", ...options, join(made, `ovl-${VERSION}.tgz`)])
-  expect(said).toContain("added 1 package")
+  const output = run(["npm", "install", "-g", ...options, join(made, `ovl-${VERSION}.tgz`)])
+  expect(output).toContain("added 1 package")
   expect(run([join(prefix, "bin/ovl"), "version"])).toBe("small version\n")
 })
 

@@ -10,16 +10,16 @@ import {
 const ASKER = { who: "nobody", from: "127.0.0.1:1" }
 
 function made() {
-  const told: string[] = []
+  const recorded: string[] = []
   const clock = new ManualClock()
   const sink = {
-    write: ({ object }: { object: string }) => void told.push(object),
-    omitted: (count: number, of: RateLimitedClass) => void told.push(`left out ${count} ${of}`),
+    write: ({ object }: { object: string }) => void recorded.push(object),
+    omitted: (count: number, of: RateLimitedClass) => void recorded.push(`left out ${count} ${of}`),
   }
   const audit = new Audit({ scope: "all", node: "n", clock, sinks: [sink] })
   const write = (object: string, limitClass: RateLimitedClass | null = "everyday") =>
     audit.write(ASKER, { what: "kv put", object }, {}, limitClass)
-  return { told, clock, audit, write }
+  return { told: recorded, clock, audit, write }
 }
 
 test("lines beyond the limit per second are counted, and the count is recorded", () => {

@@ -10,13 +10,13 @@ test("the hint for an unknown name suggests a similar one, or the command that l
 const WORDS = ["network", "node", "serve", "status", "stop", "token", "run", "rm"]
 
 test("finds the nearest word", () => {
-  const meant = (word: string) => nearest(word, WORDS)
-  expect(meant("netwrk")).toBe("network")
-  expect(meant("netwokr")).toBe("network")
-  expect(meant("stauts")).toBe("status")
-  expect(meant("sevre")).toBe("serve")
-  expect(meant("net")).toBe("network")
-  expect(meant("rn")).toBe("run")
+  const suggest = (word: string) => nearest(word, WORDS)
+  expect(suggest("netwrk")).toBe("network")
+  expect(suggest("netwokr")).toBe("network")
+  expect(suggest("stauts")).toBe("status")
+  expect(suggest("sevre")).toBe("serve")
+  expect(suggest("net")).toBe("network")
+  expect(suggest("rn")).toBe("run")
 })
 
 test("finds nothing if no word is similar", () => {

@@ -62,13 +62,13 @@ describe("optimistic transactions", () => {
         return typeof value === "function" ? value.bind(target) : value
       },
     })
-    let looks = 0
+    let attempts = 0
     const late = await new OptimisticTransactions(behind).run(["n"], () => {
-      looks++
+      attempts++
       if (store.get("ovl/x")) return { compare: [], operations: [], result: "now it is there" }
       throw new OvlError("network_not_found", "x: not there", { kind: "not_found" })
     })
-    expect([late.result, looks]).toEqual(["now it is there", 2])
+    expect([late.result, attempts]).toEqual(["now it is there", 2])
     const decisions = new OptimisticTransactions(store)
     const refused = decisions.run(["n"], () => {
       throw new OvlError("conflict", "no", { kind: "conflict" })

@@ -29,7 +29,8 @@ export async function firstSync(
   const resumed = agent.restore() ? resume(agent) : null
   agent.replica.start()
   const sync = agent.synced.then(async () => {
-    // A server that starts before the others has no leader yet. Heartbeats and reports are repeated; its workloads come back.
+    // A server that starts before the others has no leader yet. Heartbeats and reports are repeated; its workloads are
+    // restored anyway.
     await announcement
       .heartbeat(node.cluster)
       .then(() => facts.report())
@@ -51,8 +52,8 @@ function after(ms: number): Promise<void> {
 }
 
 /**
- * Brings back workloads with a restart policy. Withdraws endpoints whose namespace vanished, and ends workloads whose command
- * exited, while no daemon was running.
+ * Restores workloads with a restart policy. Withdraws endpoints whose namespace vanished, and ends workloads whose
+ * command exited, while no daemon was running.
  */
 async function resume(agent: Agent): Promise<void> {
   agent.workloads.restoreNamespaces()

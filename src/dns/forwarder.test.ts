@@ -17,7 +17,7 @@ interface Ask {
 let clock: ManualClock
 let asks: Ask[]
 let servers: string[]
-let said: string[]
+let replies: string[]
 let ids: number
 let forwarder: Forwarder
 
@@ -25,13 +25,13 @@ beforeEach(() => {
   clock = new ManualClock()
   asks = []
   servers = ["one", "two"]
-  said = []
+  replies = []
   ids = 0
   const upstreams: Upstreams = {
     servers: () => servers,
     searchDomains: () => [],
-    query: (server, message, way, heard) => {
-      const ask = { server, message, way, heard, open: true }
+    query: (server, message, transport, onMessage) => {
+      const ask = { server, message, way: transport, heard: onMessage, open: true }
       asks.push(ask)
       return () => {
         ask.open = false
@@ -55,10 +55,10 @@ function answer(ask: Ask, rcode = 0): void {
   ask.heard(bytes)
 }
 
-function forward(client = "c", name?: string, way: DnsTransport = "udp"): void {
-  forwarder.forward(query(name), client, way, (message) => {
+function forward(client = "c", name?: string, transport: DnsTransport = "udp"): void {
+  forwarder.forward(query(name), client, transport, (message) => {
     expect(message.subarray(0, 2)).toEqual(Uint8Array.of(0, 99))
-    said.push(readable(message).split(";")[0]!)
+    replies.push(readable(message).split(";")[0]!)
   })
 }
 
@@ -73,7 +73,7 @@ describe("one question", () => {
   test("the first resolver's answer is returned, and all sockets are closed", () => {
     forward()
     answer(asks[0]!)
-    expect(said).toEqual(["NOERROR qr rd ra"])
+    expect(replies).toEqual(["NOERROR qr rd ra"])
     expect(asked()).toBe("one")
     nothingIsOpen()
   })
@@ -81,7 +81,7 @@ describe("one question", () => {
   test("NXDOMAIN is an answer", () => {
     forward()
     answer(asks[0]!, 3)
-    expect(said).toEqual(["NXDOMAIN qr rd ra"])
+    expect(replies).toEqual(["NXDOMAIN qr rd ra"])
     nothingIsOpen()
   })
 
@@ -93,7 +93,7 @@ describe("one question", () => {
     answer(asks[0]!, rcode)
     expect(asked()).toBe("one two")
     answer(asks[1]!)
-    expect(said).toEqual(["NOERROR qr rd ra"])
+    expect(replies).toEqual(["NOERROR qr rd ra"])
     nothingIsOpen()
   })
 
@@ -110,7 +110,7 @@ describe("one question", () => {
     answer(asks[0]!, 5)
     asks[1]!.heard(null)
     expect(asked()).toBe("one two")
-    expect(said).toEqual(["SERVFAIL qr rd ra"])
+    expect(replies).toEqual(["SERVFAIL qr rd ra"])
     nothingIsOpen()
   })
 
@@ -121,7 +121,7 @@ describe("one question", () => {
     clock.advance(1)
     expect(asked()).toBe("one two")
     answer(asks[0]!)
-    expect(said).toEqual(["NOERROR qr rd ra"])
+    expect(replies).toEqual(["NOERROR qr rd ra"])
     nothingIsOpen()
   })
 
@@ -132,7 +132,7 @@ describe("one question", () => {
     expect(asked()).toBe("one one one")
     expect(new Set(asks.map(({ message }) => message[1])).size).toBe(3)
     answer(asks[1]!)
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
     nothingIsOpen()
   })
 
@@ -144,9 +144,9 @@ describe("one question", () => {
     asks[0]!.heard(wrong)
     asks[0]!.heard(new Uint8Array(3))
     asks[0]!.heard(asks[0]!.message)
-    expect(said).toEqual([])
+    expect(replies).toEqual([])
     answer(asks[0]!)
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
   })
 
   test("a query by TCP is forwarded by TCP", () => {
@@ -159,14 +159,14 @@ describe("no answer", () => {
   test("a query fails within two seconds, and sooner the next time", () => {
     forward()
     clock.advance(1_499)
-    expect(said).toEqual([])
+    expect(replies).toEqual([])
     clock.advance(1)
-    expect(said).toEqual(["SERVFAIL qr rd ra"])
+    expect(replies).toEqual(["SERVFAIL qr rd ra"])
     forward("c", "other.example")
     clock.advance(199)
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
     clock.advance(1)
-    expect(said).toHaveLength(2)
+    expect(replies).toHaveLength(2)
     clock.advance(4_000)
     nothingIsOpen()
   })
@@ -175,28 +175,28 @@ describe("no answer", () => {
     forward()
     clock.advance(1_500)
     forward()
-    expect(said).toHaveLength(2)
+    expect(replies).toHaveLength(2)
     forward("other client")
     forward("c", "www.example.org")
-    expect(said).toHaveLength(2)
+    expect(replies).toHaveLength(2)
     clock.advance(1_000)
-    expect(said).toHaveLength(4)
+    expect(replies).toHaveLength(4)
     forward()
-    expect(said).toHaveLength(4)
+    expect(replies).toHaveLength(4)
   })
 
   test("a late answer shows that a resolver is slow, not dead", () => {
     forward()
     clock.advance(2_000)
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
     answer(asks[0]!)
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
     nothingIsOpen()
     asks = []
     forward()
     clock.advance(1_000)
     answer(asks[0]!)
-    expect(said).toEqual(["SERVFAIL qr rd ra", "NOERROR qr rd ra"])
+    expect(replies).toEqual(["SERVFAIL qr rd ra", "NOERROR qr rd ra"])
   })
 
   test("one slow name does not mark a resolver as dead while it answers others", () => {
@@ -206,10 +206,10 @@ describe("no answer", () => {
     forward("c", "quick.example")
     answer(asks.at(-1)!)
     clock.advance(1_000)
-    expect(said).toEqual(["NOERROR qr rd ra", "SERVFAIL qr rd ra"])
+    expect(replies).toEqual(["NOERROR qr rd ra", "SERVFAIL qr rd ra"])
     forward("c", "next.example")
     clock.advance(1_000)
-    expect(said).toHaveLength(2)
+    expect(replies).toHaveLength(2)
   })
 
   test("the resolver that answered last is queried first", () => {
@@ -224,7 +224,7 @@ describe("no answer", () => {
   test("without resolvers a query fails at once", () => {
     servers = []
     forward()
-    expect(said).toEqual(["SERVFAIL qr rd ra"])
+    expect(replies).toEqual(["SERVFAIL qr rd ra"])
     nothingIsOpen()
   })
 })
@@ -232,23 +232,23 @@ describe("no answer", () => {
 describe("limits", () => {
   test("each client has its own limit", () => {
     for (let n = 0; n < DNS_FORWARDS_PER_CLIENT_MAX; n++) forward("greedy")
-    expect(said).toEqual([])
+    expect(replies).toEqual([])
     forward("greedy")
-    expect(said).toEqual(["SERVFAIL qr rd ra"])
+    expect(replies).toEqual(["SERVFAIL qr rd ra"])
     forward("other")
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
     answer(asks[0]!)
     forward("greedy")
-    expect(said).toHaveLength(2)
+    expect(replies).toHaveLength(2)
   })
 
   test("there is a limit for all clients; close ends queries without an answer", () => {
     for (let n = 0; n < DNS_FORWARDS_MAX; n++) forward(`client ${n}`)
-    expect(said).toEqual([])
+    expect(replies).toEqual([])
     forward("one more")
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
     forwarder.close()
-    expect(said).toHaveLength(1)
+    expect(replies).toHaveLength(1)
     nothingIsOpen()
   })
 })

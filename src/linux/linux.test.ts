@@ -110,7 +110,7 @@ describe("processes", () => {
 
 describe("execProgram", () => {
   /** Runs `execProgram(argv, env)` in another Bun process. */
-  function become(argv: string[], env: Record<string, string> = { PATH: "/usr/bin:/bin" }) {
+  function runExec(argv: string[], env: Record<string, string> = { PATH: "/usr/bin:/bin" }) {
     const script = `
       import { execProgram } from ${JSON.stringify(join(import.meta.dir, "process.ts"))}
       try { execProgram(${JSON.stringify(argv)}, ${JSON.stringify(env)}) }
@@ -121,7 +121,7 @@ describe("execProgram", () => {
 
   test("keeps arguments, environment and exit status", () => {
     expect(
-      become(["sh", "-c", 'echo "$0 $1 $WORD"; exit 7', "zero", "one two"], { WORD: "w=1", PATH: "/bin" }),
+      runExec(["sh", "-c", 'echo "$0 $1 $WORD"; exit 7', "zero", "one two"], { WORD: "w=1", PATH: "/bin" }),
     ).toEqual({
       status: 7,
       stdout: "zero one two w=1\n",
@@ -130,7 +130,7 @@ describe("execProgram", () => {
   })
 
   test("restores ignored signals and closes all descriptors but 0, 1 and 2", () => {
-    const { stdout } = become([
+    const { stdout } = runExec([
       "sh",
       "-c",
       "grep SigIgn /proc/self/status; grep SigBlk /proc/self/status; ls /proc/$$/fd",
@@ -145,14 +145,17 @@ describe("execProgram", () => {
   })
 
   test("exits with 127 for a missing program and 126 for one that cannot be executed", () => {
-    expect(become(["no-such-program-anywhere"])).toMatchObject({
+    expect(runExec(["no-such-program-anywhere"])).toMatchObject({
       status: 127,
       stderr: "no-such-program-anywhere: command not found",
     })
-    expect(become(["/nowhere/program"])).toMatchObject({ status: 127, stderr: expect.stringContaining("no such file") })
-    expect(become(["/etc"])).toMatchObject({ status: 126 })
-    expect(become(["/etc/passwd"])).toMatchObject({ status: 126, stderr: "/etc/passwd: permission denied" })
-    expect(become([""])).toMatchObject({ status: 127 })
+    expect(runExec(["/nowhere/program"])).toMatchObject({
+      status: 127,
+      stderr: expect.stringContaining("no such file"),
+    })
+    expect(runExec(["/etc"])).toMatchObject({ status: 126 })
+    expect(runExec(["/etc/passwd"])).toMatchObject({ status: 126, stderr: "/etc/passwd: permission denied" })
+    expect(runExec([""])).toMatchObject({ status: 127 })
   })
 })
 

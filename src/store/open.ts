@@ -54,20 +54,20 @@ export async function openEmbeddedStore(
 ): Promise<EmbeddedStore> {
   const { dir: _, clock, log, self, joined, random, ...machine } = options
   const below = (bound: number): number => randomBelow(random, bound)
-  return over(backend, clock, log, () =>
+  return openOnBackend(backend, clock, log, () =>
     openMember({ backend, clock, log, random: below, nodeId: self, machine }, joined),
   )
 }
 
 /** Opens the store of a server without others, for tests and for tools that read a data directory. */
 export async function openStandaloneStore({ dir, clock, log, ...machine }: StandaloneStoreOptions): Promise<Store> {
-  const { store } = await over(openLmdbBackend(dir, log), clock, log, (backend) =>
+  const { store } = await openOnBackend(openLmdbBackend(dir, log), clock, log, (backend) =>
     openStandalone({ backend, clock, log, machine }),
   )
   return store
 }
 
-async function over(
+async function openOnBackend(
   backend: Backend,
   clock: Clock,
   log: Log,

@@ -31,14 +31,14 @@ async function runFaults(
   { seed, faultsMs, kinds }: Short,
 ): Promise<void> {
   const rounds = planFaults(new SeededRandom(seed).fork("plan"), MEMBERS, faultsMs, kinds)
-  const said: string[] = []
-  const say = (line: string) => void said.push(line)
+  const logged: string[] = []
+  const log = (line: string) => void logged.push(line)
   const consul = cluster.api.name === "consul"
-  const result = await runChaos({ cluster, seed, rounds, clients: CLIENTS, consul, streams, say })
+  const result = await runChaos({ cluster, seed, rounds, clients: CLIENTS, consul, streams, say: log })
   expect(result.recorder.counts.ok).toBeGreaterThan(100)
   if (result.violations.length === 0) return
-  const kept = saveRun(null, { seed, result, logs: cluster.logs(), plan: said })
-  throw new Error(`${result.violations.join("\n")}\n${said.join("\n")}\nhistory and logs: ${kept}`)
+  const kept = saveRun(null, { seed, result, logs: cluster.logs(), plan: logged })
+  throw new Error(`${result.violations.join("\n")}\n${logged.join("\n")}\nhistory and logs: ${kept}`)
 }
 
 describeAsRoot("three members", () => {

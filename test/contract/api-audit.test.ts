@@ -17,7 +17,7 @@ function text({ who, what, object, revision, error }: AuditLine): string {
 }
 
 /** The lines since the last call. */
-function told(lines = fixture.audit.lines): string[] {
+function newLines(lines = fixture.audit.lines): string[] {
   return lines.splice(0).map(text)
 }
 
@@ -49,16 +49,16 @@ describe("audit of ovl's own API", () => {
   })
 
   test("every change is audited once, and so is a backup, which has all secrets", async () => {
-    const looks = ["/api/v1/networks/:ref/ping", "/api/v1/ping", "/api/v1/probe", "/api/v1/trace"]
+    const readOnlyRoutes = ["/api/v1/networks/:ref/ping", "/api/v1/ping", "/api/v1/probe", "/api/v1/trace"]
     for (const { method, path, change } of ROUTES) {
-      const changes = path === "/api/v1/backup" || (method !== "GET" && !looks.includes(path))
+      const changes = path === "/api/v1/backup" || (method !== "GET" && !readOnlyRoutes.includes(path))
       expect([method, path, change !== undefined]).toEqual([method, path, changes])
       if (path === "/api/v1/events" || path === "/api/v1/raft/recover") continue
       const target = path.replace(/:\w+/, "none")
       await overSocket(method, target, method === "POST" ? {} : undefined)
-      expect([method, path, told().length]).toEqual([method, path, changes ? 1 : 0])
+      expect([method, path, newLines().length]).toEqual([method, path, changes ? 1 : 0])
       await overTcp(method, target)
-      expect([method, path, told().length]).toEqual([method, path, changes ? 1 : 0])
+      expect([method, path, newLines().length]).toEqual([method, path, changes ? 1 : 0])
     }
   })
 
@@ -73,7 +73,7 @@ describe("audit of ovl's own API", () => {
     await client.detach("ns")
     await client.removeNetwork("red")
     await client.removeNetwork("red").catch(() => {})
-    expect(told()).toEqual([
+    expect(newLines()).toEqual([
       "socket network create red @",
       "socket network create RED !network_name_taken",
       "socket attach ns @",
@@ -82,16 +82,16 @@ describe("audit of ovl's own API", () => {
       "socket network rm red !network_not_found",
     ])
     await overSocket("POST", "/api/v1/raft/recover", {})
-    expect(told()).toEqual([])
+    expect(newLines()).toEqual([])
   })
 
   test("a recovery preview is not audited, even when it fails", async () => {
     await fixture.close()
     fixture = await openFixture({ role: "client" })
     expect(await overSocket("POST", "/api/v1/raft/recover", {})).toContain("not_a_server")
-    expect(told()).toEqual([])
+    expect(newLines()).toEqual([])
     await overSocket("POST", "/api/v1/raft/recover", { confirm: true })
-    expect(told()).toEqual(["socket raft recover !not_a_server"])
+    expect(newLines()).toEqual(["socket raft recover !not_a_server"])
   })
 
   test("no line contains a token that was created, used or refused", async () => {
@@ -109,7 +109,7 @@ describe("audit of ovl's own API", () => {
     expect(fixture.audit.lines.slice(1).map(({ from }) => from)).toEqual(
       Array.from({ length: 5 }, () => expect.stringMatching(/^127\.0\.0\.1:\d+$/)),
     )
-    expect(told()).toEqual([
+    expect(newLines()).toEqual([
       `socket token create ${id} @`,
       `token/${id} network create a @`,
       `token/${id} network rm a @`,
@@ -139,10 +139,10 @@ describe("audit of ovl's own API", () => {
     await overSocket("PUT", "/v1/kv/a")
     await overSocket("PUT", "/v1/session/create")
     await overSocket("PUT", "/v1/txn", [])
-    expect(told()).toEqual([])
+    expect(newLines()).toEqual([])
     await overTcp("PUT", "/v1/snapshot")
     await overSocket("DELETE", "/v1/operator/raft/peer?id=abc&token=secret")
-    expect(told()).toEqual([
+    expect(newLines()).toEqual([
       "nobody snapshot restore !http_403",
       expect.stringMatching(/^socket raft rm abc !http_\d+$/),
     ])
@@ -161,7 +161,7 @@ describe("audit of keys and sessions with scope all", () => {
     await put("/v1/kv/swarm/docker/network/x")
     await overTcp("DELETE", "/v1/kv/config?recurse")
     expect(JSON.stringify(fixture.audit.lines)).not.toContain(value)
-    expect(told()).toEqual([
+    expect(newLines()).toEqual([
       "nobody kv put config/port",
       "nobody kv put config/port !condition_failed",
       "nobody kv put config/b%20c",
@@ -172,7 +172,7 @@ describe("audit of keys and sessions with scope all", () => {
     const id = (JSON.parse(created.slice(4)) as { ID: string }).ID
     await overSocket("PUT", `/v1/session/renew/${id}`)
     await overSocket("PUT", `/v1/session/destroy/${id}`)
-    expect(told()).toEqual(["socket session create", `socket session destroy ${id}`])
+    expect(newLines()).toEqual(["socket session create", `socket session destroy ${id}`])
   })
 
   test("a valid token names the caller where none is required; an invalid one does no harm", async () => {
@@ -185,7 +185,7 @@ describe("audit of keys and sessions with scope all", () => {
       await put("a%2Fb", { Authorization: `Bearer ${token}` })
       await put(`c?token=${token}`, {})
       expect((await put("d", { "X-Consul-Token": "unknown" })).status).toBe(200)
-      expect(told()).toEqual([
+      expect(newLines()).toEqual([
         `token/${id} kv put a`,
         `token/${id} kv put a%2Fb`,
         `token/${id} kv put c`,
@@ -202,7 +202,7 @@ describe("audit of keys and sessions with scope all", () => {
     await txn("get")
     await txn("get", { Key: "none" })
     await txn("cas", { Value: "eA==", Index: 1 })
-    expect(told()).toEqual(["socket kv txn", "socket kv txn !http_409"])
+    expect(newLines()).toEqual(["socket kv txn", "socket kv txn !http_409"])
   })
 
   test("a client records the caller, its server the forwarding node", async () => {
@@ -211,7 +211,7 @@ describe("audit of keys and sessions with scope all", () => {
     await overTcp("PUT", "/v1/kv/a", { body: "1" })
     await overTcp("GET", "/v1/kv/a")
     await overSocket("PUT", "/v1/txn", [{ KV: { Verb: "get", Key: "a" } }])
-    expect([told(), told(audit.atServer)]).toEqual([["nobody kv put a"], ["node/swarm-01 kv put a"]])
+    expect([newLines(), newLines(audit.atServer)]).toEqual([["nobody kv put a"], ["node/swarm-01 kv put a"]])
   })
 
   test("each writing path has its own audit name", async () => {

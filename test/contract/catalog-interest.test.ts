@@ -50,16 +50,16 @@ beforeEach(async () => {
   const identity = { nodeId: SERVER_ID, name: "swarm-01", role: "server" as const }
   const handler = clusterHandler(server.local)
   await wire.listen({ host: "192.168.1.51", port: 8300, cluster, handler, credentials: { identity, ...trust } })
-  let standing: PeerConnection | null = null
+  let current: PeerConnection | null = null
   const connection = async () => {
     const client = { nodeId: server.otherNode, name: "swarm-02", role: "client" as const }
     const credentials = { identity: client, ...trust }
-    standing ??= await wire.connect({ address: ADDRESS, expect: cluster, credentials })
+    current ??= await wire.connect({ address: ADDRESS, expect: cluster, credentials })
     onConnect()
-    standing.onClose(() => {
-      standing = null
+    current.onClose(() => {
+      current = null
     })
-    return standing
+    return current
   }
   replica = new CatalogReplica({
     cluster: remoteCluster({ connection, clock }),
@@ -190,8 +190,8 @@ describe("a client's interest", () => {
     await turn()
     expect(known()).toEqual(["0: ", `1: ${c.name}`])
     // Older changes are not repeated: the removal of the first owner would take the address from the last.
-    const told = batches.flatMap((batch) => batch.changes).filter((change) => change.value !== null)
-    expect(told.map((change) => change.id)).toEqual([c.id])
+    const received = batches.flatMap((batch) => batch.changes).filter((change) => change.value !== null)
+    expect(received.map((change) => change.id)).toEqual([c.id])
   })
 
   test("subscribers with the same networks share a batch, without each other's endpoints on other networks", async () => {

@@ -111,11 +111,11 @@ describe("when the leader changes", () => {
       await turn()
       all.cluster.lead(all.servers[leader]!.member.nodeId)
     }
-    const said = await Promise.all(making)
+    const outcomes = await Promise.all(making)
     await eventually(() => new Set(all.servers.map(({ store }) => store.revision)).size === 1)
     const made = seen.flatMap(({ changes }) => changes.filter((change) => change.type === "network"))
-    const done = said.filter((each) => each === "ok").length
-    expect(said.every((each) => each === "ok" || each.includes("outcome_unknown"))).toBe(true)
+    const done = outcomes.filter((each) => each === "ok").length
+    expect(outcomes.every((each) => each === "ok" || each.includes("outcome_unknown"))).toBe(true)
     expect(made.length).toBeGreaterThanOrEqual(done)
     expect(new Set(made.map(({ id }) => id)).size).toBe(made.length)
     const revisions = seen.map(({ revision }) => revision)

@@ -72,9 +72,9 @@ describe("rights of a client", () => {
     expect(await outcome(cluster.removeEndpoints([id]))).toBe(refused("removeEndpoints"))
     expect(await outcome(cluster.updateNode({ id: otherNode, facts: { version: "9" } }))).toBe(refused("updateNode"))
     expect(await outcome(cluster.heartbeat({ nodeId: otherNode }))).toBe(refused("heartbeat"))
-    const wish = { asker: otherNode, round: "0".repeat(16) }
-    expect(await outcome(cluster.probeRound({ ...wish, others: [node], timeoutMs: 10 }))).toBe(refused("probeRound"))
-    const report = { ...wish, asker: node, nodeId: otherNode, small: true, full: true }
+    const order = { asker: otherNode, round: "0".repeat(16) }
+    expect(await outcome(cluster.probeRound({ ...order, others: [node], timeoutMs: 10 }))).toBe(refused("probeRound"))
+    const report = { ...order, asker: node, nodeId: otherNode, small: true, full: true }
     expect(await outcome(cluster.reportProbe(report))).toBe(refused("reportProbe"))
     expect(await outcome(cluster.removeNode({ id: otherNode, leave: true }))).toBe(refused("removeNode"))
     expect(h.store.revision).toBe(before)

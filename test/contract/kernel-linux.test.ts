@@ -91,19 +91,23 @@ inKernelSandbox(import.meta.path, () => {
 
   test("the path MTU is the route's, else the device's", () => {
     const kernel = new LinuxKernel({ stateFile: "/run/ways.json" })
-    const way = (to: string, from = "192.168.1.51") => kernel.pathMtu(from, to)
+    const mtuTo = (to: string, from = "192.168.1.51") => kernel.pathMtu(from, to)
     run("ip link set up0 mtu 9000")
-    expect(way("192.168.1.52")).toEqual({ mtu: 9000, refused: null })
+    expect(mtuTo("192.168.1.52")).toEqual({ mtu: 9000, refused: null })
     run("ip link set up0 mtu 1500")
     run("ip route add 192.168.1.53/32 dev up0 mtu 1400")
-    expect([way("192.168.1.52"), way("192.168.1.53")]).toEqual([
+    expect([mtuTo("192.168.1.52"), mtuTo("192.168.1.53")]).toEqual([
       { mtu: 1500, refused: null },
       { mtu: 1400, refused: null },
     ])
-    expect([way("203.0.113.1"), way("192.168.1.51"), way("192.168.1.52", "192.168.1.99")]).toEqual([null, null, null])
+    expect([mtuTo("203.0.113.1"), mtuTo("192.168.1.51"), mtuTo("192.168.1.52", "192.168.1.99")]).toEqual([
+      null,
+      null,
+      null,
+    ])
     run("ip -6 addr add fd00:1::51/64 dev up0 nodad")
     run("ip -6 route add fd00:1::53/128 dev up0 mtu 1380")
-    expect([way("fd00:1::52", "fd00:1::51"), way("fd00:1::53", "fd00:1::51")]).toEqual([
+    expect([mtuTo("fd00:1::52", "fd00:1::51"), mtuTo("fd00:1::53", "fd00:1::51")]).toEqual([
       { mtu: 1500, refused: null },
       { mtu: 1380, refused: null },
     ])

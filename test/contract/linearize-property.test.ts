@@ -142,13 +142,13 @@ test("on any operations of a key of the store the checker agrees with trying eve
 function simulateStore(turns: Turn<KvCall>[], tells: boolean): Operation<KvCall, KvAnswer>[] {
   const entries = new Map<string, { value: string; revision: number }>()
   let now = 0
-  const told = (): KvAnswer => (tells ? { revision: now } : {})
+  const writeAnswer = (): KvAnswer => (tells ? { revision: now } : {})
   const write = (key: string, text: string | null): KvAnswer => {
-    if ((entries.get(key)?.value ?? null) === text) return told()
+    if ((entries.get(key)?.value ?? null) === text) return writeAnswer()
     now += 1
     if (text === null) entries.delete(key)
     else entries.set(key, { value: text, revision: now })
-    return told()
+    return writeAnswer()
   }
   return simulate<KvCall, KvAnswer>(turns, (call) => {
     const entry = entries.get(call.key)

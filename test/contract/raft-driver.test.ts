@@ -116,12 +116,12 @@ describe("ready", () => {
   })
 
   test("logs events as text if configured", () => {
-    const said: string[] = []
-    const server = node(freshStorage([1]), { log: (level, words) => said.push(`${level} ${words}`) })
+    const logged: string[] = []
+    const server = node(freshStorage([1]), { log: (level, words) => logged.push(`${level} ${words}`) })
     server.campaign()
     server.ready()
     server.advance()
-    expect(said).toContain("info 1 is the leader in term 1")
+    expect(logged).toContain("info 1 is the leader in term 1")
   })
 })
 

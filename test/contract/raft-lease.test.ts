@@ -45,7 +45,7 @@ describe("pre-vote", () => {
 })
 
 describe("the lease", () => {
-  const heard = (force: boolean, ticks: number) => {
+  const voteAfter = (force: boolean, ticks: number) => {
     const follower = new SingleServer(1, [1, 2, 3], { checkQuorum: true })
     follower.receive("MsgHeartbeat", 2, 1)
     // Only heartbeats keep it: its own timeout is longer than the lease.
@@ -55,9 +55,9 @@ describe("the lease", () => {
     return [answers.length, follower.raft.term]
   }
 
-  test("of a recent leader prevents an election", () => expect(heard(false, 9)).toEqual([0, 1]))
-  test("is over after an election timeout", () => expect(heard(false, 10)).toEqual([1, 9]))
-  test("does not prevent an election requested by the leader", () => expect(heard(true, 0)).toEqual([1, 9]))
+  test("of a recent leader prevents an election", () => expect(voteAfter(false, 9)).toEqual([0, 1]))
+  test("is over after an election timeout", () => expect(voteAfter(false, 10)).toEqual([1, 9]))
+  test("does not prevent an election requested by the leader", () => expect(voteAfter(true, 0)).toEqual([1, 9]))
 
   test("is over when the leader is known to be gone", () => {
     const net = Network.of(3, SAFE).campaign(1)

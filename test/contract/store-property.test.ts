@@ -68,8 +68,8 @@ async function play(sequence: Step[], opened: Opened, check: (store: Store, mode
       ).toEqual([...model.leases].sort())
       check(store, model)
       const believed = [...follower.keys].map(([key, revision]) => `${key} ${revision}`)
-      const there = [...model.entries].map(([key, entry]) => `${key} ${entry.modRevision}`)
-      expect(believed.sort()).toEqual(there.sort())
+      const expected = [...model.entries].map(([key, entry]) => `${key} ${entry.modRevision}`)
+      expect(believed.sort()).toEqual(expected.sort())
     }
     for (const prefix of PREFIXES) expect(listing(store, prefix)).toEqual(model.show(prefix))
     expect(follower.revisions).toEqual([...new Set(model.changes.map(({ revision }) => revision))])

@@ -33,10 +33,10 @@ test("killed at any moment, it has the old state or the new one, never a mix", a
     }
     await child.exited
     expect(child.signalCode).toBe("SIGKILL")
-    const told = Number(text.split("\n").at(-2))
+    const lastReported = Number(text.split("\n").at(-2))
     const backend = openLmdbBackend(dir, silentLog)
     const number = Number(Buffer.from(backend.tables.raft.get("number")!))
-    expect(number).toBeGreaterThanOrEqual(Math.max(told, last))
+    expect(number).toBeGreaterThanOrEqual(Math.max(lastReported, last))
     const values = valuesIn(backend.tables)
     expect(values.length).toBe(300 * TABLE_NAMES.length + 1)
     expect(values.filter((value) => value !== `${number}`)).toEqual([])

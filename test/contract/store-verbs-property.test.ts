@@ -58,11 +58,11 @@ class Play {
         return false
       }
       case "open": {
-        const there = model.sessions.has(step.id)
+        const exists = model.sessions.has(step.id)
         const opened = store.createSession({ id: step.id, name: "", ttl: "", ...step.session })
-        if (there) await expect(opened).rejects.toThrow("exists already")
+        if (exists) await expect(opened).rejects.toThrow("exists already")
         else model.open(step.id, step.session)
-        if (!there) expect((await opened).createRevision).toBe(model.revision)
+        if (!exists) expect((await opened).createRevision).toBe(model.revision)
         return false
       }
       case "end":

@@ -49,7 +49,7 @@ describe("a hostile peer", () => {
   }
 
   /** Sends bytes as a member with a valid certificate. Returns the reason for the close, or "closed". */
-  async function say(...messages: Uint8Array[]): Promise<string> {
+  async function sendRaw(...messages: Uint8Array[]): Promise<string> {
     const { cert, key, ca } = await credentialsOf(CLIENT, "ours")
     const socket = tlsConnect({
       host: "127.0.0.1",
@@ -94,40 +94,40 @@ describe("a hostile peer", () => {
   })
 
   test("a missing or malformed greeting", async () => {
-    expect(await say(frame(FrameType.call, 1, { method: "echo" }))).toBe("protocol_violation")
-    expect(await say(frame(FrameType.hello, 0, null))).toBe("protocol_violation")
-    expect(await say(frame(FrameType.hello, 0, { protocol: 1, ...CLUSTER }))).toBe("wrong_protocol")
+    expect(await sendRaw(frame(FrameType.call, 1, { method: "echo" }))).toBe("protocol_violation")
+    expect(await sendRaw(frame(FrameType.hello, 0, null))).toBe("protocol_violation")
+    expect(await sendRaw(frame(FrameType.hello, 0, { protocol: 1, ...CLUSTER }))).toBe("wrong_protocol")
     const newer = { protocol: PROTOCOL_VERSION + 2, protocolMin: PROTOCOL_VERSION + 1 }
-    expect(await say(frame(FrameType.hello, 0, { ...newer, ...CLUSTER }))).toBe("wrong_protocol")
+    expect(await sendRaw(frame(FrameType.hello, 0, { ...newer, ...CLUSTER }))).toBe("wrong_protocol")
     const nobody = { protocol: PROTOCOL_VERSION, clusterId: null, recoveryEpoch: null }
-    expect(await say(frame(FrameType.hello, 0, nobody))).toBe("wrong_cluster")
+    expect(await sendRaw(frame(FrameType.hello, 0, nobody))).toBe("wrong_cluster")
   })
 
   test("silence after the handshake", async () => {
-    expect(await say()).toBe("peer_closed")
+    expect(await sendRaw()).toBe("peer_closed")
   })
 
   test("malformed frames", async () => {
-    expect(await say(HELLO, Buffer.from("ffffffff", "hex"))).toBe("frame_too_large")
-    expect(await say(HELLO, Buffer.from("0000000163", "hex"))).toBe("frame_malformed")
-    expect(await say(HELLO, Buffer.from("000000060500000001", "hex"), Buffer.from("{"))).toBe("frame_malformed")
-    expect(await say(HELLO, crypto.getRandomValues(new Uint8Array(50_000)))).toMatch(/^frame_/)
+    expect(await sendRaw(HELLO, Buffer.from("ffffffff", "hex"))).toBe("frame_too_large")
+    expect(await sendRaw(HELLO, Buffer.from("0000000163", "hex"))).toBe("frame_malformed")
+    expect(await sendRaw(HELLO, Buffer.from("000000060500000001", "hex"), Buffer.from("{"))).toBe("frame_malformed")
+    expect(await sendRaw(HELLO, crypto.getRandomValues(new Uint8Array(50_000)))).toMatch(/^frame_/)
   })
 
   test("unexpected frame types and duplicate call ids", async () => {
-    expect(await say(HELLO, HELLO)).toBe("protocol_violation")
-    expect(await say(HELLO, frame(FrameType.answer, 1, 1))).toBe("protocol_violation")
+    expect(await sendRaw(HELLO, HELLO)).toBe("protocol_violation")
+    expect(await sendRaw(HELLO, frame(FrameType.answer, 1, 1))).toBe("protocol_violation")
     const held = frame(FrameType.call, 1, { method: "echo", params: "hold" })
-    expect(await say(HELLO, held, held)).toBe("protocol_violation")
+    expect(await sendRaw(HELLO, held, held)).toBe("protocol_violation")
     const subscribe = frame(FrameType.subscribe, 1, { method: "events" })
-    expect(await say(HELLO, subscribe, subscribe)).toBe("protocol_violation")
+    expect(await sendRaw(HELLO, subscribe, subscribe)).toBe("protocol_violation")
   })
 
   test("posts before the greeting, and too large ones", async () => {
     const post = (bytes: Uint8Array) => encodeFrame(FrameType.post, 1, bytes, 1_000_000)
-    expect(await say(post(new Uint8Array(1)))).toBe("protocol_violation")
-    expect(await say(HELLO, post(new Uint8Array(20_000)))).toBe("frame_too_large")
-    expect(await say(HELLO, post(new Uint8Array(20_000)).subarray(0, 9))).toBe("frame_too_large")
+    expect(await sendRaw(post(new Uint8Array(1)))).toBe("protocol_violation")
+    expect(await sendRaw(HELLO, post(new Uint8Array(20_000)))).toBe("frame_too_large")
+    expect(await sendRaw(HELLO, post(new Uint8Array(20_000)).subarray(0, 9))).toBe("frame_too_large")
     expect(posted).toEqual([])
   })
 

@@ -128,14 +128,14 @@ describeAsRoot("the API over TCP", () => {
   test("curl -v of a network's key on both nodes, by localhost", () => {
     for (const node of [one, two]) {
       const url = `http://localhost:8500/v1/kv/swarm/docker/network/v1.0/overlay/network/${red}/`
-      const said = node.machine.try(["curl", "-v", "-s", url])
-      expect(said.status).toBe(0)
-      expect(said.stderr).toMatch(/< HTTP\/1\.1 200 OK/)
-      expect(said.stderr).toMatch(/< Content-Type: application\/json/i)
-      expect(said.stderr).toMatch(/< X-Consul-Index: \d+/i)
-      expect(said.stderr).toMatch(/< X-Consul-Knownleader: true/i)
-      expect(said.stderr).toMatch(/< X-Consul-Lastcontact: \d+/i)
-      const rows = JSON.parse(said.stdout.replace(/("Flags":)(\d+)/, '$1"$2"')) as Record<string, unknown>[]
+      const result = node.machine.try(["curl", "-v", "-s", url])
+      expect(result.status).toBe(0)
+      expect(result.stderr).toMatch(/< HTTP\/1\.1 200 OK/)
+      expect(result.stderr).toMatch(/< Content-Type: application\/json/i)
+      expect(result.stderr).toMatch(/< X-Consul-Index: \d+/i)
+      expect(result.stderr).toMatch(/< X-Consul-Knownleader: true/i)
+      expect(result.stderr).toMatch(/< X-Consul-Lastcontact: \d+/i)
+      const rows = JSON.parse(result.stdout.replace(/("Flags":)(\d+)/, '$1"$2"')) as Record<string, unknown>[]
       expect(rows).toHaveLength(1)
       expect(rows[0]).toMatchObject({
         Key: `swarm/docker/network/v1.0/overlay/network/${red}/`,

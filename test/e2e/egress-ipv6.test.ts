@@ -184,9 +184,9 @@ describeAsRoot("egress by IPv6", () => {
       "ip -n ovl-a -6 route del default",
       "ip -n ovl-a addr flush dev eth1 scope global",
     ]) {
-      const told = repairs()
+      const reported = repairs()
       one.machine.run(harm)
-      await until(() => repairs() > told, `${harm} is told`)
+      await until(() => repairs() > reported, `${harm} is told`)
       await until(outside, `the way is open again after ${harm}`)
     }
     one.machine.run("sysctl -qw net.ipv6.conf.ovl_gwbridge.accept_ra=1")

@@ -136,8 +136,8 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     const four = await cluster.addNode("n4")
     four.machine.run("ip addr add fd00:1::54/64 dev eth0 nodad")
     const token = one.ovl("token create")
-    const said = four.try(`join ${one.address} --token ${token} --name n4 --advertise fd00:1::54`)
-    expect([said.status, said.stderr]).toEqual([4, expect.stringContaining("IPv6, but node n")])
+    const result = four.try(`join ${one.address} --token ${token} --name n4 --advertise fd00:1::54`)
+    expect([result.status, result.stderr]).toEqual([4, expect.stringContaining("IPv6, but node n")])
   }, 20_000)
 
   test("a multicast network replicates to its own nodes only", () => {

@@ -52,7 +52,7 @@ describe("a page of commands", () => {
 
 describe("masks", () => {
   test("hide only volatile parts", () => {
-    const said = [
+    const output = [
       "2026-11-23T12:38:36.480Z n1 repaired link vxlan1 in 1-2c3be94175",
       "leader      n1, term 2, index 14",
       "kernel      in sync, checked just now, 0 repairs",
@@ -66,7 +66,7 @@ describe("masks", () => {
       "      client: { nod: n2 }",
       "                ^^^",
     ]
-    expect(masked(said.join("\n")).split("\n")).toEqual([
+    expect(masked(output.join("\n")).split("\n")).toEqual([
       "<time> n1 repaired link vxlan1 in 1-<id>",
       "leader  n1, term <raft>, index <raft>",
       "kernel  in sync, checked <duration>, 0 repairs",

@@ -27,9 +27,9 @@ describeAsRoot("network inspect --kernel", () => {
   }, 60_000)
   afterAll(() => cluster.close())
 
-  const look = (name: string) => one.json<NetworkView[]>(`network inspect --kernel ${name}`)[0]!.kernel
+  const inspect = (name: string) => one.json<NetworkView[]>(`network inspect --kernel ${name}`)[0]!.kernel
   const wrong = () =>
-    (look("red")?.rows ?? [])
+    (inspect("red")?.rows ?? [])
       .filter(({ state }: KernelRow) => state !== "ok")
       .map(
         ({ state, object, device, endpoint, expected, found }) =>
@@ -58,9 +58,9 @@ describeAsRoot("network inspect --kernel", () => {
       `ok  fdb  vxlan1  red_n2  ${ROW} dst 192.168.1.52 self permanent`,
       `ok  neigh  vxlan1  red_n2  10.65.10.3 lladdr ${ROW} PERMANENT`,
     ])
-    expect(look("both")).toMatchObject({ inSync: true })
-    expect(look("both")?.rows.filter(({ object }) => object === "neigh")).toHaveLength(2)
-    expect(look("away")).toBeNull()
+    expect(inspect("both")).toMatchObject({ inSync: true })
+    expect(inspect("both")?.rows.filter(({ object }) => object === "neigh")).toHaveLength(2)
+    expect(inspect("away")).toBeNull()
     expect(one.ovl("network inspect --kernel away")).toBe("away: not used on this node")
     expect(one.network("red")).not.toHaveProperty("kernel")
     expect(kernelText(one)).toBe(before)

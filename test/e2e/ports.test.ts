@@ -198,16 +198,16 @@ describeAsRoot("published ports", () => {
     for (const name of ["first", "second"]) {
       serve(one, name, "-p 5301:53/udp")
       one.machine.start(["ip", "netns", "exec", `ovl-${name}`, process.execPath, "-e", SERVER, "53", name])
-      const said = `${name} to ${OUTSIDE_UNDERLAY}`
+      const payload = `${name} to ${OUTSIDE_UNDERLAY}`
       await until(
-        () => answers() === said,
+        () => answers() === payload,
         () => `${name} is asked: ${answers()} ${asker.stderr}`,
       )
       one.machine.run(FLUSH_RULESET)
       await Bun.sleep(100)
       const before = asker.stdout.length
       await until(
-        () => asker.stdout.slice(before).includes(said),
+        () => asker.stdout.slice(before).includes(payload),
         () => `${name} is asked again after nft flush ruleset`,
       )
       // No conntrack entry remains, as the address may be assigned to another workload.

@@ -190,9 +190,9 @@ describeAsRoot("a killed daemon", () => {
       await one.stop("SIGKILL")
       await attaching
       await one.resume()
-      const there = one.json<{ name: string; state: string }[]>("endpoint ls").filter((each) => each.name === "guest")
-      if (there.length > 0) {
-        expect(there[0]?.state).toBe("up")
+      const listed = one.json<{ name: string; state: string }[]>("endpoint ls").filter((each) => each.name === "guest")
+      if (listed.length > 0) {
+        expect(listed[0]?.state).toBe("up")
         // The other node may have missed it, and receives it when it reconnects.
         const reaches = () => one.machine.try("ip netns exec guest ping -c1 -W1 10.65.10.3").status === 0
         await until(reaches, "guest reaches the other node")

@@ -83,8 +83,8 @@ describeAsRoot("servers without contact", () => {
     expect(new Set(crowd.map(({ mac }) => mac)).size).toBe(crowd.length)
     // Every acknowledged address is in the store and in the kernel.
     expect(given.size).toBe(ALLOCATORS * ENDPOINTS_EACH)
-    const told = [...given.values()].map(({ name, ip, node }) => `${name} ${ip} ${node}`)
-    expect(crowd.map(({ name, ip, node }) => `${name} ${ip} ${node}`)).toEqual(expect.arrayContaining(told))
+    const acknowledged = [...given.values()].map(({ name, ip, node }) => `${name} ${ip} ${node}`)
+    expect(crowd.map(({ name, ip, node }) => `${name} ${ip} ${node}`)).toEqual(expect.arrayContaining(acknowledged))
     const inKernel = ([netns, { node }]: [string, EndpointView]) =>
       cluster.node(node).machine.run(`ip -n ${netns} -br -4 addr show eth0`).trim().split(/\s+/)[2]
     expect([...given].map(inKernel)).toEqual([...given.values()].map(({ ip }) => ip))

@@ -115,13 +115,13 @@ describeAsRoot("the service", () => {
     expect(line).toMatchObject({ who: "socket", from: "local", node: "n2", what: "network create", object: "red" })
     expect(node.machine.read("/run/unit.log")).toMatch(/ info {2}audit who=socket from=local node=n2 .*object=red/)
     expect(statSync(audit).mode & 0o777).toBe(0o600)
-    for (const said of [
+    for (const expected of [
       /audit who=node\/n2 from=n2 node=n1 what="network create" object=red revision=/,
       /audit who=token\/[0-9a-f]{12} from=unknown node=n1 what=join object=n2/,
     ])
       await until(
-        () => said.test(server.daemon!.stderr),
-        () => `the server says ${said}: ${server.daemon!.stderr}`,
+        () => expected.test(server.daemon!.stderr),
+        () => `the server says ${expected}: ${server.daemon!.stderr}`,
       )
   })
 

@@ -46,8 +46,8 @@ describeAsRoot("stale state", () => {
       const node = round % 2 === 0 ? two : three
       await api(node, "POST", "endpoints", guest)
       if (!pinged(one, REUSED)) lost.push(`round ${round} on ${node.name}`)
-      const heard = pinging.stdout.length
-      await until(() => pinging.stdout.length > heard, `the long ping is answered in round ${round}`, 2_000)
+      const outputLength = pinging.stdout.length
+      await until(() => pinging.stdout.length > outputLength, `the long ping is answered in round ${round}`, 2_000)
       await api(node, "DELETE", "endpoints/guest")
     }
     pinging.signal("SIGINT")

@@ -68,7 +68,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
     })
 
     test("invalid subnets are rejected, and nothing is created", () => {
-      const said = (line: string) => {
+      const outcome = (line: string) => {
         const done = one.try(line)
         return `${done.status} ${done.stderr.split("\n")[0]}`
       }
@@ -83,7 +83,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
           "run -d --network wide --name x --ip 10.65.12.1",
           "run -d --network wide --name x --ip 10.65.11.6",
           "run -d --network wide --name x --ip 10.65.11.1",
-        ].map(said),
+        ].map(outcome),
       ).toEqual([
         "4 ovl: subnet 10.1.2.0/24: overlaps 10.1.0.0/16 of the same network",
         "2 ovl: 9 subnets: a network can have at most 8",

@@ -97,8 +97,8 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
   /** The outer and inner checksum of a datagram as the second host sees them. */
   const datagram = async () => {
     const send = () => one.exec("w_n1", "bash -c echo>/dev/udp/10.65.10.3/9")
-    const said = await seen("udp port 4789 and udp[12:4] = 65536 and src host 10.255.0.1", send)
-    const verdicts = [...said.matchAll(/\[(bad udp cksum|udp sum ok|no cksum)/g)].map(([, verdict]) => verdict)
+    const captured = await seen("udp port 4789 and udp[12:4] = 65536 and src host 10.255.0.1", send)
+    const verdicts = [...captured.matchAll(/\[(bad udp cksum|udp sum ok|no cksum)/g)].map(([, verdict]) => verdict)
     return verdicts.join(", ")
   }
 

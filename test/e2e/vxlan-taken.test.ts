@@ -28,10 +28,10 @@ describeAsRoot("a VXLAN device that cannot be created", () => {
     return { status, ...error }
   }
   /** The attach fails with the owner's name and leaves nothing; it works after `remove`. */
-  const refusedUntilRemoved = (whose: string, remove: string) => {
+  const refusedUntilRemoved = (owner: string, remove: string) => {
     const { status, code, message } = refusal()
     expect([status, code]).toEqual([4, "vni_taken_on_host"])
-    expect(message).toContain(`VNI 256, UDP port 4789: in use by ${whose}`)
+    expect(message).toContain(`VNI 256, UDP port 4789: in use by ${owner}`)
     expect(hiddenNamespaces(one)).toEqual([])
     expect(links(one, "guest").map(({ ifname }) => ifname)).toEqual(["lo"])
     expect(one.json<unknown[]>("endpoint ls")).toEqual([])

@@ -55,18 +55,18 @@ describeAsRoot("workloads", () => {
   })
 
   test("a misspelt name has a suggestion", () => {
-    const said = (words: string) => one.try(words).stderr
-    expect(said("exec hoem true")).toBe(
+    const stderrOf = (words: string) => one.try(words).stderr
+    expect(stderrOf("exec hoem true")).toBe(
       "ovl: no workload hoem on this node\nhint: did you mean home? `ovl ps` lists this node's workloads\n",
     )
-    expect(said("network inspect rde")).toBe(
+    expect(stderrOf("network inspect rde")).toBe(
       "ovl: network rde: not found\nhint: did you mean red? ovl network ls shows all\n",
     )
-    expect(said("run -d --network rde")).toContain("hint: did you mean red?")
+    expect(stderrOf("run -d --network rde")).toContain("hint: did you mean red?")
     expect(two.try("exec home true").stderr).toBe(
       "ovl: no workload home on this node: it runs on n1\nhint: run the same command on n1\n",
     )
-    expect(said("detach hoem")).toContain("hint: did you mean home?")
+    expect(stderrOf("detach hoem")).toContain("hint: did you mean home?")
   })
 
   test("signals to `ovl run` are forwarded to the command", async () => {

@@ -141,7 +141,7 @@ describeAsRoot("a workload that means no good", () => {
     const query = Buffer.from("000101000001000000000000037265640000010001", "hex").toString("latin1")
     const dns = Buffer.from(udp(53, query))
     dns.write(query, 8, "latin1")
-    const looks = async () => ({
+    const observe = async () => ({
       echo: await answers("10.65.10.1", 1, echoRequest("hello!")),
       "DNS by UDP": await answers("10.65.10.1", 17, dns),
       "DNS by TCP": await answers("10.65.10.1", 6, tcpSyn(ip, "10.65.10.1", 53)),
@@ -160,16 +160,16 @@ describeAsRoot("a workload that means no good", () => {
       "its own 127.0.0.1": false,
       "the node": false,
     }
-    expect(await looks()).toEqual({ echo: true, "DNS by UDP": true, "DNS by TCP": true, ...shut })
+    expect(await observe()).toEqual({ echo: true, "DNS by UDP": true, "DNS by TCP": true, ...shut })
     // With the daemon stopped nothing is repaired, and without the anti-spoofing rules other ports answer.
     await one.stop()
     const hidden = one.machine.run("ip netns ls").match(/1-[0-9a-f]{10}/g)!
     const removed = hidden.filter((name) => removeAntiSpoofTable(one.machine.file(`/run/netns/${name}`)))
     expect(removed.length).toBe(3)
-    expect((await looks())["another TCP port"]).toBe(true)
+    expect((await observe())["another TCP port"]).toBe(true)
     await one.resume()
     await until(() => one.status().kernel.inSync, "the node is in sync")
-    expect(await looks()).toMatchObject({ ...shut, echo: true })
+    expect(await observe()).toMatchObject({ ...shut, echo: true })
     expect(await spoofing()).toEqual([])
   })
 

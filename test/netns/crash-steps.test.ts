@@ -52,7 +52,7 @@ function addWorkload(name: string): void {
   run(`ip -n ${name} link set lo up`)
 }
 
-const look = () => run(["bash", "-c", LOOK])
+const observe = () => run(["bash", "-c", LOOK])
 
 const steps: [string, Omit<HostRun, "dieAfter">, number[]][] = [
   ["an attach that makes the network and the egress bridge", { endpoints: [], attach: [0] }, [0]],
@@ -72,7 +72,7 @@ inKernelSandbox(import.meta.path, () => {
 
   const begin = (endpoints: number[]): string => {
     expect(runHost({ endpoints, dieAfter: null })).toMatchObject({ inSync: true })
-    return look()
+    return observe()
   }
 
   describe("killed in the middle of (pain 10)", () => {
@@ -97,7 +97,7 @@ inKernelSandbox(import.meta.path, () => {
               inSync: true,
               problems: [],
             })
-            expect(`after step ${step}:\n${look()}`).toBe(`after step ${step}:\n${wanted[i]}`)
+            expect(`after step ${step}:\n${observe()}`).toBe(`after step ${step}:\n${wanted[i]}`)
           }
         }
       },

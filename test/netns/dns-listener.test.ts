@@ -21,27 +21,29 @@ describeAsRoot("DNS listener in a namespace", () => {
     const space = box.namespace(label)
     for (const command of ["link set lo up", `addr add ${GATEWAY}/24 dev lo`, "addr add 10.65.10.2/24 dev lo"])
       space.run(`ip ${command}`)
-    const heard: string[] = []
+    const received: string[] = []
     const listener = await openDnsListener({
       netns: space.path,
       address: GATEWAY,
       clock: options.clock ?? systemClock,
-      answer: (address, message, way, reply) => {
-        heard.push(`${address} ${way} ${Buffer.from(message).toString()}`)
+      answer: (address, message, transport, reply) => {
+        received.push(`${address} ${transport} ${Buffer.from(message).toString()}`)
         if (!options.silent) reply(message)
       },
     })
     close = listener.close
-    return { space, heard }
+    return { space, heard: received }
   }
 
   const text = (bytes: Uint8Array | null) => (bytes === null ? null : Buffer.from(bytes).toString())
 
   test("answers by UDP and TCP, only on the gateway's address, until closed", async () => {
     const { space, heard } = await echo("both")
-    for (const way of ["udp", "tcp"] as const) {
-      expect(text(await exchange(space.path, GATEWAY, Buffer.from("hello"), { way }))).toBe("hello")
-      expect(await exchange(space.path, "127.0.0.1", Buffer.from("hello"), { way, timeoutMs: 300 })).toBeNull()
+    for (const transport of ["udp", "tcp"] as const) {
+      expect(text(await exchange(space.path, GATEWAY, Buffer.from("hello"), { way: transport }))).toBe("hello")
+      expect(
+        await exchange(space.path, "127.0.0.1", Buffer.from("hello"), { way: transport, timeoutMs: 300 }),
+      ).toBeNull()
     }
     expect(heard).toEqual([`${GATEWAY} udp hello`, `${GATEWAY} tcp hello`])
     close()

@@ -85,20 +85,22 @@ describeAsRoot("names", () => {
   })
 
   test("by UDP and TCP: addresses and NODATA, none of it forwarded (pain 45)", async () => {
-    for (const way of ["udp", "tcp"] as const) {
+    for (const transport of ["udp", "tcp"] as const) {
       const before = resolver.queries().length
-      expect(await from("web", "far", "A", { way })).toBe(`NOERROR qr aa rd ra; far A?; far 1 A ${address(two, "far")}`)
-      expect(await from("web", "far.red", "AAAA", { way })).toBe("NOERROR qr aa rd ra; far.red AAAA?")
-      expect(await from("web", "nobody", "A", { way })).toBe("NXDOMAIN qr aa rd ra; nobody A?")
+      expect(await from("web", "far", "A", { way: transport })).toBe(
+        `NOERROR qr aa rd ra; far A?; far 1 A ${address(two, "far")}`,
+      )
+      expect(await from("web", "far.red", "AAAA", { way: transport })).toBe("NOERROR qr aa rd ra; far.red AAAA?")
+      expect(await from("web", "nobody", "A", { way: transport })).toBe("NXDOMAIN qr aa rd ra; nobody A?")
       const reverse = `${address(two, "far").split(".").reverse().join(".")}.in-addr.arpa`
-      expect(await from("web", reverse, "PTR", { way })).toBe(
+      expect(await from("web", reverse, "PTR", { way: transport })).toBe(
         `NOERROR qr aa rd ra; ${reverse} PTR?; ${reverse} 1 PTR far; ${reverse} 1 PTR far.red`,
       )
       expect(resolver.queries().slice(before)).toEqual([])
-      expect(await from("web", "a.example", "A", { way, edns: 4096 })).toBe(
+      expect(await from("web", "a.example", "A", { way: transport, edns: 4096 })).toBe(
         `NOERROR qr rd ra; a.example A?; a.example 60 A ${UPSTREAM}`,
       )
-      expect(resolver.queries().at(-1)).toBe(`a.example A ${way}`)
+      expect(resolver.queries().at(-1)).toBe(`a.example A ${transport}`)
     }
   })
 

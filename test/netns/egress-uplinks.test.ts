@@ -39,7 +39,7 @@ describeAsRoot("a second uplink", () => {
     const before = await state()
     await lab.h1.reconcile(NODE_1, parts())
     expect(await lab.h1.reconcile(NODE_1, parts())).toBe("")
-    const heard: string[] = []
+    const received: string[] = []
     const server = await withNamespace(lab.h1.namespacePath("w1"), () =>
       Bun.udpSocket({
         hostname: "172.18.0.2",
@@ -50,12 +50,12 @@ describeAsRoot("a second uplink", () => {
     const client = await withNamespace(lab.outside.path, () =>
       Bun.udpSocket({
         hostname: CLIENT,
-        socket: { data: (_, text, port, address) => void heard.push(`${address}:${port} ${text.toString()}`) },
+        socket: { data: (_, text, port, address) => void received.push(`${address}:${port} ${text.toString()}`) },
       }),
     )
     client.send("hello", 8080, UPLINK)
     await Bun.sleep(200)
-    expect(heard).toEqual([`${UPLINK}:8080 hello ${CLIENT}`])
+    expect(received).toEqual([`${UPLINK}:8080 hello ${CLIENT}`])
     for (const socket of [client, server]) socket.close()
     await lab.h1.reconcile(NODE_1, parts([]))
     expect(await state()).toBe(before)

@@ -121,8 +121,8 @@ describeAsRoot("egress", () => {
     await reconcile([W1, W2])
     await Bun.sleep(2_000)
     // The first workload has sent before, so it may repeat its ARP request for the gateway.
-    const said = captures.map((one) => describeFrames(one.frames()).filter((line) => line !== "arp"))
-    expect(said).toEqual([[], []])
+    const captured = captures.map((one) => describeFrames(one.frames()).filter((line) => line !== "arp"))
+    expect(captured).toEqual([[], []])
     for (const one of captures) one.close()
   }, 20_000)
 

@@ -82,13 +82,13 @@ describeAsRoot("the first packet", () => {
       // The first packets are sent in the same turn in which the answer arrives.
       const come = async (node: TestNode, name: string) => {
         const view = await attach(node, { network: "red", name, netns: `/run/netns/${name}` })
-        const comer = new Pinger(node.machine.file(`/run/netns/${name}`))
+        const newPinger = new Pinger(node.machine.file(`/run/netns/${name}`))
         for (const other of keepers.filter((each) => each.node !== node)) {
           other.pinger.ping(bare(view.ip))
-          comer.ping(other.address)
+          newPinger.ping(other.address)
           pings += 2
         }
-        pingers.push(comer)
+        pingers.push(newPinger)
         attached.push(view)
       }
       await Promise.all(nodes.map((node) => onAll(node, names(node), come)))

@@ -25,7 +25,7 @@ describeAsRoot("a steady state", () => {
     await one.stop("SIGKILL")
     one.daemon = one.machine.start([...withTrace(TRACE), ...ovlCommand(), "join", "--advertise", one.address])
     await one.daemon.waitForOutput("is ready")
-    for (let look = 0; look < 2; look++) {
+    for (let round = 0; round < 2; round++) {
       const before = lastReconcile()
       await until(() => lastReconcile() !== before, "a look at everything", 2 * RECONCILE_INTERVAL_MS)
       one.machine.sh("ip link add theirs0 type bridge; ip link set theirs0 up; ip link del theirs0")

@@ -130,8 +130,8 @@ describeAsRoot("the samples", () => {
 
   test("the rules, rows and addresses of the preview are those that the daemons created", async () => {
     for (const lab of ["published-ports", "same-subnet", "multicast"]) {
-      const told = previewKernelCommands(readLabFile(lab, readFileSync(fileOf(lab), "utf8")))
-      const [[host, lines]] = [...told] as [[string, string[]]]
+      const predicted = previewKernelCommands(readLabFile(lab, readFileSync(fileOf(lab), "utf8")))
+      const [[host, lines]] = [...predicted] as [[string, string[]]]
       const { stdout } = await machine.ovl("lab", "exec", "--name", lab, host, "--", "sh", "-c", REALITY)
       expect([lab, stdout.trim().split("\n").map(tidy).sort()]).toEqual([
         lab,

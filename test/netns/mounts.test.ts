@@ -23,17 +23,17 @@ ${script}`
 
 describeAsRoot("mount points", () => {
   test("finds directories and files that are mount points", () => {
-    const said = inMountNamespace(`
+    const output = inMountNamespace(`
 mkdirSync(dir + "/a"); mkdirSync(dir + "/b"); writeFileSync(dir + "/f", ""); writeFileSync(dir + "/g", "")
 mountTmpfs(dir + "/a"); bindMount(dir + "/g", dir + "/f")
 console.log(isMountPoint(dir + "/a"), isMountPoint(dir + "/b"), isMountPoint(dir + "/f"), isMountPoint(dir + "/g"), isMountPoint(dir + "/none"))`)
-    expect(said).toBe("true false true false false")
+    expect(output).toBe("true false true false false")
   })
 
   test("a covered mount is not usable", () => {
-    const said = inMountNamespace(`
+    const output = inMountNamespace(`
 mkdirSync(dir + "/a"); mkdirSync(dir + "/a/b"); mountTmpfs(dir + "/a/b"); mountTmpfs(dir + "/a"); mkdirSync(dir + "/a/b")
 console.log(isMountPoint(dir + "/a"), isMountPoint(dir + "/a/b"))`)
-    expect(said).toBe("true false")
+    expect(output).toBe("true false")
   })
 })

@@ -117,8 +117,8 @@ describeAsRoot("IPv6 in a network", () => {
   test("a neighbour stays reachable over a long time", async () => {
     await row.hosts[0]!.shell("ip netns exec w1 sysctl -w net.ipv6.neigh.eth0.base_reachable_time_ms=200")
     await row.hosts[0]!.shell("ip netns exec w1 sysctl -w net.ipv6.neigh.eth0.delay_first_probe_time=1")
-    const said = await row.hosts[0]!.shell("ip netns exec w1 ping -n -q -i 0.2 -c 25 -W1 fd00:65:10::4")
-    expect(said).toContain("25 received")
+    const output = await row.hosts[0]!.shell("ip netns exec w1 ping -n -q -i 0.2 -c 25 -W1 fd00:65:10::4")
+    expect(output).toContain("25 received")
     expect(await row.hosts[0]!.shell("ip -n w1 -6 neigh show fd00:65:10::4")).not.toContain("FAILED")
   }, 20_000)
 
@@ -136,8 +136,8 @@ describeAsRoot("IPv6 in a network", () => {
 
   test("over an underlay of IPv6: VTEPs, rows and filter are IPv6, and full-size packets pass (pain 37)", async () => {
     const over6 = parts(ENDPOINTS, (host) => `fd00:1::${host}`)
-    const said = await row.reconcile(over6)
-    expect(said).toContain("type vxlan id 256 local fd00:1::51")
+    const output = await row.reconcile(over6)
+    expect(output).toContain("type vxlan id 256 local fd00:1::51")
     expect(await row.reconcile(over6)).toBe("")
     expect(await ping(0, "w1", "10.65.10.4")).toContain(" 0% packet loss")
     expect(await ping(0, "w1", "fd00:65:10::4", "-M do -s 1382")).toContain(" 0% packet loss")

@@ -60,7 +60,7 @@ describeAsRoot("a network that carries multicast", () => {
 
   /** How often each of `listeners` receives the frame. */
   const receivers = async (listeners: number[], text: string, act: () => void): Promise<string[]> => {
-    const ears = listeners.map((number) => {
+    const sockets = listeners.map((number) => {
       return PacketSocket.open({
         namespace: pathOf(number),
         device: "eth0",
@@ -70,15 +70,15 @@ describeAsRoot("a network that carries multicast", () => {
     })
     act()
     await Bun.sleep(150)
-    const heard = ears.map((ear, at) => {
+    const received = sockets.map((socket, at) => {
       let count = 0
-      for (let got = ear.receive(); got !== null; got = ear.receive()) {
+      for (let got = socket.receive(); got !== null; got = socket.receive()) {
         if (!got.outgoing && Buffer.from(got.bytes).includes(text)) count++
       }
-      ear.close()
+      socket.close()
       return count === 0 ? [] : [`w${listeners[at]} ${count}`]
     })
-    return heard.flat()
+    return received.flat()
   }
 
   beforeAll(async () => {
@@ -124,8 +124,8 @@ describeAsRoot("a network that carries multicast", () => {
 
   test("a frame for one endpoint reaches no other", async () => {
     const mac = { 2: "02:42:0a:41:0a:02", 4: "02:42:0a:41:0a:04" }
-    const there = await receivers([3, 4, 5], "for w4 only", () => send(2, frame(mac[4], mac[2], "for w4 only")))
-    expect(there).toEqual(["w4 1"])
+    const reached = await receivers([3, 4, 5], "for w4 only", () => send(2, frame(mac[4], mac[2], "for w4 only")))
+    expect(reached).toEqual(["w4 1"])
     const back = await receivers([2, 3, 5], "for w2 only", () => send(4, frame(mac[2], mac[4], "for w2 only")))
     expect(back).toEqual(["w2 1"])
   })

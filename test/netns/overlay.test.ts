@@ -134,8 +134,8 @@ describeAsRoot("the overlay between two hosts", () => {
     await lab.h1.shell("ip -n w1 neigh replace 10.65.10.88 lladdr 02:42:0a:41:0a:58 dev eth0 nud permanent")
     const captures = [lab.h1.path, lab.h1.namespacePath("w5")].map(capture)
     expect(await ping("h1", "w1", "10.65.10.88", 1)).toContain("100% packet loss")
-    const said = captures.map((one) => describeFrames(one.frames()).filter((line) => line.includes("10.65.10.88")))
-    expect(said).toEqual([[], []])
+    const captured = captures.map((one) => describeFrames(one.frames()).filter((line) => line.includes("10.65.10.88")))
+    expect(captured).toEqual([[], []])
     for (const one of captures) one.close()
   })
 

@@ -20,7 +20,7 @@ describeAsRoot("changes by others in the kernel", () => {
   let cluster: TestCluster
   let one: TestNode
   let two: TestNode
-  let told: Background
+  let eventStream: Background
   let hidden: string
   let port: string
   beforeAll(async () => {
@@ -31,13 +31,13 @@ describeAsRoot("changes by others in the kernel", () => {
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name w_${node.name}`)
     hidden = one.hidden("red")
     port = `ovl${one.endpoint("w_n1").id.slice(0, 12)}`
-    told = one.machine.start(["curl", "-sN", "--unix-socket", "/run/ovl/ovl.sock", "http://ovl/api/v1/events"])
+    eventStream = one.machine.start(["curl", "-sN", "--unix-socket", "/run/ovl/ovl.sock", "http://ovl/api/v1/events"])
     await Bun.sleep(2_500)
   }, 60_000)
   afterAll(() => cluster.close())
 
   const events = (): EventView[] =>
-    told.stdout
+    eventStream.stdout
       .split("\n")
       .filter((line) => line.startsWith("data: "))
       .map((line) => JSON.parse(line.slice("data: ".length)) as EventView)
@@ -47,17 +47,17 @@ describeAsRoot("changes by others in the kernel", () => {
   async function harm(script: string): Promise<string[]> {
     const before = kernelText(one)
     const { repairs } = one.status().kernel
-    const heard = events().length
+    const eventCount = events().length
     one.machine.sh(script)
     await until(
       () => one.status().kernel.repairs > repairs && kernelText(one) === before,
-      () => `all is as before\n${before}\n${kernelText(one)}\n${told.stdout}`,
+      () => `all is as before\n${before}\n${kernelText(one)}\n${eventStream.stdout}`,
       REPAIRED_WITHIN_MS,
     )
-    await until(() => events().length > heard, "an event tells of it")
+    await until(() => events().length > eventCount, "an event tells of it")
     expect(one.status()).toMatchObject({ health: "ok", kernel: { inSync: true } })
     return events()
-      .slice(heard)
+      .slice(eventCount)
       .map(({ message }) => message.replaceAll(hidden, "RED").replaceAll(port, "PORT"))
   }
 
@@ -196,10 +196,10 @@ describeAsRoot("changes by others in the kernel", () => {
       [`/proc/${one.machine.pid}/ns/net`, { device: "foreign0", mac, addresses: ["10.9.9.9"] }, "the host"],
     ] as const
     for (const [path, own, where] of places) {
-      const heard = events().length
+      const eventCount = events().length
       const isOurs = where !== "the host"
       changeAntiSpoofPorts(path, isOurs ? [own] : [], isOurs ? [] : [own])
-      await until(() => events().length > heard, `the guard of ${where} is put right`, REPAIRED_WITHIN_MS)
+      await until(() => events().length > eventCount, `the guard of ${where} is put right`, REPAIRED_WITHIN_MS)
       expect(events().at(-1)?.message).toContain(`nf_tables table bridge ovl in ${where}: expected as ovl made it`)
       // The state is fully restored: the same change can be repeated and is repaired again.
       changeAntiSpoofPorts(path, isOurs ? [own] : [], isOurs ? [] : [own])

@@ -15,18 +15,18 @@ test("a failed removal of anti-spoofing rules is reported and retried, and does 
   const guards = new AntiSpoofSync({ kernel, catalog, repairs, clock: new ManualClock() })
   const bridge = { address: "172.18.0.1/16", mtu: 1500, mac: "02:00:00:00:00:01", loopback: false, forwarding: [] }
   const egress: EgressState = { ...bridge, ports: new Map(), ipv6: null }
-  const stands = () => kernel.antiSpoofMatches(HOST_NAMESPACE, egressAntiSpoof(egress))
+  const rulesMatch = () => kernel.antiSpoofMatches(HOST_NAMESPACE, egressAntiSpoof(egress))
   guards.checkEgress(egress)
-  expect(stands()).toBe(true)
+  expect(rulesMatch()).toBe(true)
   const { applyAntiSpoof: applyGuard } = kernel
   kernel.applyAntiSpoof = () => {
     throw new Error("no memory")
   }
   guards.checkEgress(null)
   expect(repairs.problems).toHaveLength(1)
-  expect(stands()).toBe(true)
+  expect(rulesMatch()).toBe(true)
   kernel.applyAntiSpoof = applyGuard
   guards.checkEgress(null)
   expect(repairs.problems).toEqual([])
-  expect(stands()).toBe(false)
+  expect(rulesMatch()).toBe(false)
 })

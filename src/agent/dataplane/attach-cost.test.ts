@@ -39,7 +39,7 @@ function attachBeside(local: number, remote: number) {
     ...each,
     netns: `/run/netns/${each.name}`,
   }))
-  const there = manyEndpoints(remote, RED, NODE_2, "10.65.64.0").map((each) => ({
+  const remoteEndpoints = manyEndpoints(remote, RED, NODE_2, "10.65.64.0").map((each) => ({
     ...each,
     id: `f${each.id.slice(1)}`,
   }))
@@ -50,7 +50,7 @@ function attachBeside(local: number, remote: number) {
   }
   const one = endpointRecord(1, RED, NODE_1, "10.65.0.2/16", { netns: "/run/netns/w1" })
   fake.host.addNamespace("/run/netns/w1")
-  const catalog = catalogOf({ ...parts, endpoints: [...here, ...there] })
+  const catalog = catalogOf({ ...parts, endpoints: [...here, ...remoteEndpoints] })
   const dataplane = new DataPlane({
     kernel: counted(fake, calls),
     catalog,

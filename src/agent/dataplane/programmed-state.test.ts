@@ -164,17 +164,17 @@ describe("a changed MTU", () => {
 
   test("of a node with an endpoint on the network: senders shrink first and grow last", () => {
     const resized = (operations: string) => operations.split("\n").filter((line) => line.includes("mtu"))
-    const there = endpoint(7, "c".repeat(64))
+    const remote = endpoint(7, "c".repeat(64))
     expect(projection.needsReconcile([narrow])).toBe(false)
     expect(step(narrow)).toBe("")
-    expect(resized(step({ type: "endpoint", id: there.id, value: there }))).toEqual([
+    expect(resized(step({ type: "endpoint", id: remote.id, value: remote }))).toEqual([
       "ip -n w2 link set eth0 mtu 1350",
       "ip -n 1-1234567890 link set br0 mtu 1350",
       "ip -n 1-1234567890 link set vxlan1 mtu 1350",
       "ip -n 1-1234567890 link set veth2 mtu 1350",
     ])
     expect(step(narrow)).toBe("")
-    expect(resized(step({ type: "endpoint", id: there.id, value: null }))).toEqual([
+    expect(resized(step({ type: "endpoint", id: remote.id, value: null }))).toEqual([
       "ip -n 1-1234567890 link set br0 mtu 1450",
       "ip -n 1-1234567890 link set vxlan1 mtu 1450",
       "ip -n 1-1234567890 link set veth2 mtu 1450",

@@ -190,8 +190,8 @@ test("a listener closed while it opens does not stay open", async () => {
 
 test("answers from the catalog; SERVFAIL without an upstream resolver", async () => {
   await serve(RED)
-  const said: string[] = []
+  const logged: string[] = []
   for (const name of ["web", "www.example.com"])
-    listeners[0]!.answer("10.65.10.2", question(name), "udp", (reply) => said.push(readable(reply)))
-  expect(said).toEqual(["NOERROR qr aa rd ra; web A?; web 1 A 10.65.10.2", "SERVFAIL qr rd ra; www.example.com A?"])
+    listeners[0]!.answer("10.65.10.2", question(name), "udp", (reply) => logged.push(readable(reply)))
+  expect(logged).toEqual(["NOERROR qr aa rd ra; web A?; web 1 A 10.65.10.2", "SERVFAIL qr rd ra; www.example.com A?"])
 })

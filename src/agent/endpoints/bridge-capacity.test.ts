@@ -8,7 +8,7 @@ import { BridgeCapacity, type NewEndpoint } from "./bridge-capacity.ts"
 const RED = "a".repeat(64)
 const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
 
-function comer(id: string, egress = false, networkId = RED): NewEndpoint {
+function newEndpoint(id: string, egress = false, networkId = RED): NewEndpoint {
   return { id, networkId, name: id, egress: egress ? EGRESS : null }
 }
 
@@ -32,33 +32,33 @@ function refusal(take: () => unknown): string {
 
 test("rejects an endpoint beyond the limit of a network's bridge", () => {
   const { door } = room(BRIDGE_ENDPOINTS_MAX - 1, false)
-  const first = door.reserve([comer("a")])
-  expect(refusal(() => door.reserve([comer("b")]))).toBe("conflict bridge_full")
-  expect(refusal(() => door.reserve([comer("b", false, "b".repeat(64))]))).toBe("taken")
+  const first = door.reserve([newEndpoint("a")])
+  expect(refusal(() => door.reserve([newEndpoint("b")]))).toBe("conflict bridge_full")
+  expect(refusal(() => door.reserve([newEndpoint("b", false, "b".repeat(64))]))).toBe("taken")
   first.release()
-  expect(refusal(() => door.reserve([comer("b")]))).toBe("taken")
+  expect(refusal(() => door.reserve([newEndpoint("b")]))).toBe("taken")
 })
 
 test("reserves all endpoints of a call or none", () => {
   const { door } = room(BRIDGE_ENDPOINTS_MAX - 1, false)
-  expect(refusal(() => door.reserve([comer("a"), comer("b")]))).toBe("conflict bridge_full")
-  expect(refusal(() => door.reserve([comer("c")]))).toBe("taken")
+  expect(refusal(() => door.reserve([newEndpoint("a"), newEndpoint("b")]))).toBe("conflict bridge_full")
+  expect(refusal(() => door.reserve([newEndpoint("c")]))).toBe("taken")
 })
 
 test("an endpoint without egress does not need the egress bridge", () => {
   const { door } = room(BRIDGE_ENDPOINTS_MAX - 2, true)
-  door.reserve([comer("a"), comer("b", true)])
+  door.reserve([newEndpoint("a"), newEndpoint("b", true)])
   const { door: full } = room(BRIDGE_ENDPOINTS_MAX, true)
-  expect(refusal(() => full.reserve([comer("c", true, "c".repeat(64))]))).toBe("conflict egress_bridge_full")
-  expect(refusal(() => full.reserve([comer("c", false, "c".repeat(64))]))).toBe("taken")
+  expect(refusal(() => full.reserve([newEndpoint("c", true, "c".repeat(64))]))).toBe("conflict egress_bridge_full")
+  expect(refusal(() => full.reserve([newEndpoint("c", false, "c".repeat(64))]))).toBe("taken")
 })
 
 test("an endpoint in the catalog and in progress counts once", () => {
   const { door, own, endpoints } = room(BRIDGE_ENDPOINTS_MAX - 2, false)
-  door.reserve([comer("a")])
+  door.reserve([newEndpoint("a")])
   const here = { ...endpointRecord(1, RED, "n1", "10.65.10.2/24"), id: "a" }
   own.push(here)
   endpoints.set("a", here)
-  expect(refusal(() => door.reserve([comer("b")]))).toBe("taken")
-  expect(refusal(() => door.reserve([comer("c")]))).toBe("conflict bridge_full")
+  expect(refusal(() => door.reserve([newEndpoint("b")]))).toBe("taken")
+  expect(refusal(() => door.reserve([newEndpoint("c")]))).toBe("conflict bridge_full")
 })

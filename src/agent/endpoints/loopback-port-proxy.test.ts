@@ -48,13 +48,13 @@ function portOf(address: unknown): number {
 
 function ask(port: number, text: string): Promise<string> {
   return new Promise((answer) => {
-    let heard = ""
+    let received = ""
     const socket = connect({ host: HOST, port, allowHalfOpen: true }, () => socket.end(text))
     socket.on("data", (part) => {
-      heard += part.toString()
+      received += part.toString()
     })
     socket.on("error", (error) => answer(`${(error as NodeJS.ErrnoException).code}`))
-    socket.on("end", () => answer(heard))
+    socket.on("end", () => answer(received))
   })
 }
 
@@ -103,9 +103,9 @@ test("a port in use is left to its owner and tried again", async () => {
 })
 
 test("a failure is logged once, however often it is retried", async () => {
-  const told: string[] = []
+  const logged: string[] = []
   const log = lineLog(
-    (line) => told.push(line),
+    (line) => logged.push(line),
     "warn",
     () => "",
   )
@@ -119,14 +119,14 @@ test("a failure is logged once, however often it is retried", async () => {
     ports.update(taken)
     await new Promise((done) => setImmediate(done))
   }
-  expect(told.map((line) => line.includes("cannot listen on ::1"))).toEqual([true])
+  expect(logged.map((line) => line.includes("cannot listen on ::1"))).toEqual([true])
   // A port that was withdrawn and published again logs a new failure.
   ports.update([])
   ports.update(taken)
   await new Promise((done) => setImmediate(done))
-  expect(told.length).toBe(2)
+  expect(logged.length).toBe(2)
   for (let n = 0; n < 2; n++) ports.update(many)
-  expect(told.filter((line) => line.includes("too many published ports")).length).toBe(1)
+  expect(logged.filter((line) => line.includes("too many published ports")).length).toBe(1)
 })
 
 test("forwards datagrams; each client gets its own answers", async () => {
@@ -140,7 +140,7 @@ test("forwards datagrams; each client gets its own answers", async () => {
     new Promise<string>((answer) => {
       const socket = createSocket("udp6")
       open.push(socket)
-      socket.on("message", (said) => answer(said.toString()))
+      socket.on("message", (data) => answer(data.toString()))
       socket.send(text, port, HOST)
     })
   expect(await Promise.all([hears("one"), hears("two")])).toEqual(["one!", "two!"])
@@ -158,9 +158,9 @@ test("only the workload's answers are forwarded", async () => {
   loopback().update(published("udp", port, server.address().port))
   const asker = createSocket("udp6")
   open.push(asker)
-  const heard = new Promise<string>((answer) => asker.on("message", (said) => answer(said.toString())))
+  const received = new Promise<string>((answer) => asker.on("message", (data) => answer(data.toString())))
   asker.send("question", port, HOST)
-  expect(await heard).toBe("answer")
+  expect(await received).toBe("answer")
 })
 
 test("a long range, as TURN has, gets no sockets and takes no place from others", async () => {

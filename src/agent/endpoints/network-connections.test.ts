@@ -6,7 +6,7 @@ import { NetworkConnections } from "./network-connections.ts"
 test("the workload's networks are updated even if its egress could not be moved", async () => {
   const red = networkRecord(RED, 256)
   const own = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
-  const told: string[] = []
+  const calls: string[] = []
   const connections = new NetworkConnections({
     catalog: catalogOf({ nodes: [nodeRecord(NODE_1, "192.168.1.51")], networks: [red], endpoints: [own] }),
     nodeId: NODE_1,
@@ -16,9 +16,9 @@ test("the workload's networks are updated even if its egress could not be moved"
       connect: () => Promise.reject(new Error("not asked for")),
       disconnect: () => Promise.reject(new OvlError("no_server", "no server answers", { kind: "unavailable" })),
     },
-    workloads: { attachTarget: () => null, updateNetworks: (workload) => void told.push(workload) },
+    workloads: { attachTarget: () => null, updateNetworks: (workload) => void calls.push(workload) },
   })
   const outcome = await connections.disconnect(red.name, own.workload).catch((error: OvlError) => error.code)
   expect(outcome).toBe("no_server")
-  expect(told).toEqual([own.workload])
+  expect(calls).toEqual([own.workload])
 })

@@ -9,12 +9,12 @@ const START = 1_000_000
 function setUp() {
   const clock = new ManualClock(START)
   const bus = new EventBus(clock, log, "h1")
-  const heard = (since?: number) => {
+  const received = (since?: number) => {
     const messages: string[] = []
     const stop = bus.subscribe(({ node, message }) => messages.push(`${node} ${message}`), { since })
     return { messages, stop }
   }
-  return { clock, bus, heard }
+  return { clock, bus, heard: received }
 }
 
 test("delivers new events, and with a time also the remembered ones, in order", () => {

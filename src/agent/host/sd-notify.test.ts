@@ -33,7 +33,7 @@ function listen(name: string): number {
 }
 
 /** The datagrams received. */
-function heard(from = fd): string[] {
+function received(from = fd): string[] {
   const buffer = new Uint8Array(4_096)
   const found: string[] = []
   for (let n = recv(from, buffer, MSG_DONTWAIT); n > 0; n = recv(from, buffer, MSG_DONTWAIT))
@@ -45,7 +45,7 @@ test("sends ready with a status line, and stopping", () => {
   const manager = serviceManager({ NOTIFY_SOCKET: path }, PID)
   manager.ready("server swarm-01\nMAINPID=1")
   manager.stopping()
-  expect(heard()).toEqual([
+  expect(received()).toEqual([
     "READY=1\nSTATUS=server swarm-01 MAINPID=1\n",
     "STOPPING=1\nSTATUS=stopping; existing traffic continues\n",
   ])
@@ -62,7 +62,7 @@ test("a name that begins with @ is an abstract socket", () => {
   const abstract = listen(`\0${name}`)
   try {
     serviceManager({ NOTIFY_SOCKET: `@${name}` }, PID).ready("up")
-    expect(heard(abstract)).toEqual(["READY=1\nSTATUS=up\n"])
+    expect(received(abstract)).toEqual(["READY=1\nSTATUS=up\n"])
   } finally {
     close(abstract)
   }
@@ -74,10 +74,10 @@ test("sends watchdog notifications at half of the interval, until stopped", () =
     clock,
   )
   clock.advance(4_500)
-  expect(heard()).toEqual(Array.from({ length: 4 }, () => "WATCHDOG=1\n"))
+  expect(received()).toEqual(Array.from({ length: 4 }, () => "WATCHDOG=1\n"))
   stop()
   clock.advance(10_000)
-  expect([heard(), clock.timers]).toEqual([[], 0])
+  expect([received(), clock.timers]).toEqual([[], 0])
 })
 
 test("a manager that does not read blocks nothing", () => {
@@ -86,7 +86,7 @@ test("a manager that does not read blocks nothing", () => {
   manager.watch(clock)
   clock.advance(2_000)
   manager.stopping()
-  expect(heard().length).toBeLessThan(1_000)
+  expect(received().length).toBeLessThan(1_000)
 })
 
 test.each([
@@ -97,7 +97,7 @@ test.each([
 ])("sends no watchdog notification unless the manager expects one: %j", (env: Record<string, string>) => {
   const clock = new ManualClock()
   serviceManager({ NOTIFY_SOCKET: path, ...env }, PID).watch(clock)()
-  expect([heard(), clock.timers]).toEqual([[], 0])
+  expect([received(), clock.timers]).toEqual([[], 0])
 })
 
 test("does nothing without a manager, or after it has gone", () => {
@@ -108,5 +108,5 @@ test("does nothing without a manager, or after it has gone", () => {
     manager.watch(clock)()
     manager.stopping()
   }
-  expect(heard()).toEqual([])
+  expect(received()).toEqual([])
 })

@@ -23,7 +23,7 @@ function setUp(more: Partial<EchoOptions> = {}) {
       close: () => void world.closed++,
     }
   }
-  const told: number[] = []
+  const reported: number[] = []
   const stop = new AbortController()
   const run = (count: number) =>
     sendEchoRequests(
@@ -37,7 +37,7 @@ function setUp(more: Partial<EchoOptions> = {}) {
         clock,
         random: { bytes: (length) => new Uint8Array(length).fill(9) },
         signal: stop.signal,
-        onReply: ({ seq }) => told.push(seq),
+        onReply: ({ seq }) => reported.push(seq),
         ...more,
       },
       open,
@@ -53,7 +53,7 @@ function setUp(more: Partial<EchoOptions> = {}) {
     clock.advance(ms)
     await turn()
   }
-  return { pass, world, run, answer, told, stop }
+  return { pass, world, run, answer, told: reported, stop }
 }
 
 /** Lets pending promises settle. */

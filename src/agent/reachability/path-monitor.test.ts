@@ -14,8 +14,8 @@ const EATEN = { small: true, full: false }
 let clock: ManualClock
 let catalog: Catalog
 let probed: string[]
-let told: string[]
-let there: ProbeView["there"]
+let emitted: string[]
+let outbound: ProbeView["there"]
 let back: ProbeView["back"]
 let watch: PathMonitor
 
@@ -42,16 +42,16 @@ beforeEach(() => {
   })
   change({ type: "alive", id: NODE_2, value: true })
   probed = []
-  told = []
-  there = OPEN
+  emitted = []
+  outbound = OPEN
   back = OPEN
   const events = new EventBus(clock, silentLog, "h1")
-  events.subscribe(({ type }) => void told.push(type))
+  events.subscribe(({ type }) => void emitted.push(type))
   const view = { ms: 1, clockAheadMs: 0, refused: null, largest: 1300 }
   const prober = {
     probe: async ([node]: readonly { name: string; address: string }[], { full = 0 } = {}) => {
       probed.push(`${node!.name} ${full}`)
-      return [{ ...view, node: node!.name, address: node!.address, there, back, mtu: full }]
+      return [{ ...view, node: node!.name, address: node!.address, there: outbound, back, mtu: full }]
     },
   }
   watch = new PathMonitor({ catalog, nodeId: NODE_1, prober, events, clock })
@@ -79,37 +79,37 @@ test("a changed address or MTU is checked at once, a failed node is not", async 
 })
 
 test("a path that drops full-size frames is a warning until it carries them again (pain 20)", async () => {
-  there = EATEN
+  outbound = EATEN
   share()
   await pass(PATH_TURN_MS)
   expect(watch.problems().map(({ code, level, message }) => `${level} ${code}: ${message}`)).toEqual([
     "warning path_mtu: full-size frames (MTU 1450) from node-1 to node-2 are lost, small ones pass; the largest that passes is 1300",
   ])
   await pass(PATH_RECHECK_MS)
-  there = OPEN
+  outbound = OPEN
   await pass(PATH_RECHECK_MS + PATH_TURN_MS)
   expect(watch.problems()).toEqual([])
-  expect(told).toEqual(["path_mtu", "path_open"])
+  expect(emitted).toEqual(["path_mtu", "path_open"])
 })
 
 test("a single missing answer does not clear a fault", async () => {
-  there = EATEN
+  outbound = EATEN
   share()
   await pass(PATH_TURN_MS)
-  there = { small: null, full: null }
+  outbound = { small: null, full: null }
   back = { small: null, full: null }
   await pass(PATH_RECHECK_MS + PATH_TURN_MS)
   expect(watch.problems().map(({ code }) => code)).toEqual(["path_mtu"])
-  expect(told).toEqual(["path_mtu"])
-  there = OPEN
+  expect(emitted).toEqual(["path_mtu"])
+  outbound = OPEN
   back = OPEN
   await pass(PATH_RECHECK_MS + PATH_TURN_MS)
   expect(watch.problems()).toEqual([])
-  expect(told).toEqual(["path_mtu", "path_open"])
+  expect(emitted).toEqual(["path_mtu", "path_open"])
 })
 
 test("the fault of a node that is gone, or shares no network any more, is forgotten", async () => {
-  there = { small: false, full: false }
+  outbound = { small: false, full: false }
   share()
   await pass(PATH_TURN_MS)
   expect(watch.problems().map(({ code }) => code)).toEqual(["path_blocked"])

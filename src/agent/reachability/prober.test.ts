@@ -49,12 +49,12 @@ type Packet = { from: string; to: string; size: number; probe: Probe }
 let clock: QuickClock
 let rounds: DiagnosticRounds
 let probers: Map<string, Prober>
-let ears: Map<string, (payload: Uint8Array, source: string | null) => void>
+let receivers: Map<string, (payload: Uint8Array, source: string | null) => void>
 let sent: Packet[]
 /** Nodes that cannot receive probes. */
 let deaf: Set<string>
 /** Null passes the packet, "lost" drops it, anything else is an error of the sender's kernel. */
-let way: (packet: Packet) => string | null
+let route: (packet: Packet) => string | null
 
 function start(nodeId: string, catalog: Catalog): Prober {
   const prober = new Prober({
@@ -71,14 +71,14 @@ function start(nodeId: string, catalog: Catalog): Prober {
       reportProbe: async (report) => rounds.reportProbe(report),
     },
     openWire: (onPacket) => {
-      ears.set(ADDRESS[nodeId]!, onPacket)
+      receivers.set(ADDRESS[nodeId]!, onPacket)
       return {
         send: (from, to, payload) => {
           const packet = { from, to, size: payload.length, probe: decodeProbe(payload)! }
           sent.push(packet)
-          const fate = way(packet)
-          if (fate === null) queueMicrotask(() => ears.get(to)?.(payload, from))
-          return fate === "lost" ? null : fate
+          const outcome = route(packet)
+          if (outcome === null) queueMicrotask(() => receivers.get(to)?.(payload, from))
+          return outcome === "lost" ? null : outcome
         },
         canReceive: () => !deaf.has(nodeId),
         close: () => {},
@@ -99,9 +99,9 @@ beforeEach(() => {
   clock = new QuickClock()
   rounds = new DiagnosticRounds(clock)
   probers = new Map()
-  ears = new Map()
+  receivers = new Map()
   sent = []
-  way = () => null
+  route = () => null
   deaf = new Set()
   const catalog = new Catalog()
   catalog.apply({
@@ -142,16 +142,16 @@ test("a healthy path needs three packets and their answers", async () => {
 })
 
 test("the report of the other node shows which direction is blocked", async () => {
-  way = ({ to }) => (to === ADDRESS[B] ? "lost" : null)
+  route = ({ to }) => (to === ADDRESS[B] ? "lost" : null)
   expect((await a.probe([b]))[0]).toMatchObject({ there: SHUT, back: OPEN })
-  way = ({ from }) => (from === ADDRESS[B] ? "lost" : null)
+  route = ({ from }) => (from === ADDRESS[B] ? "lost" : null)
   expect((await a.probe([b]))[0]).toMatchObject({ there: OPEN, back: SHUT })
-  way = ({ from }) => (from === ADDRESS[A] ? "EPERM" : null)
+  route = ({ from }) => (from === ADDRESS[A] ? "EPERM" : null)
   expect((await a.probe([b]))[0]).toMatchObject({ there: SHUT, back: OPEN, refused: "EPERM" })
 })
 
 test("a node that does not take part is not blamed", async () => {
-  way = () => "lost"
+  route = () => "lost"
   probers.delete(B)
   expect((await a.probe([b]))[0]).toMatchObject({
     there: { small: null, full: null },
@@ -161,16 +161,16 @@ test("a node that does not take part is not blamed", async () => {
 
 test("a node that cannot receive probes draws no conclusion from silence", async () => {
   const unknown = { small: null, full: null }
-  way = ({ to }) => (to === ADDRESS[A] ? "lost" : null)
+  route = ({ to }) => (to === ADDRESS[A] ? "lost" : null)
   deaf.add(A)
   expect((await a.probe([b]))[0]).toMatchObject({ there: OPEN, back: unknown })
-  way = () => "lost"
+  route = () => "lost"
   deaf.add(B)
   expect((await a.probe([b]))[0]).toMatchObject({ there: unknown, back: unknown })
 })
 
 test("finds the largest frame that passes, whichever direction is the narrower one", async () => {
-  way = ({ to, size }) => (to === ADDRESS[A] && size > 22 + 1337 ? "lost" : null)
+  route = ({ to, size }) => (to === ADDRESS[A] && size > 22 + 1337 ? "lost" : null)
   expect((await a.probe([b], { largest: true }))[0]).toMatchObject({
     there: OPEN,
     back: { small: true, full: false },
@@ -179,7 +179,7 @@ test("finds the largest frame that passes, whichever direction is the narrower o
 })
 
 test("answers only members, and only packets from their own address", async () => {
-  const ear = ears.get(ADDRESS[B]!)!
+  const receiver = receivers.get(ADDRESS[B]!)!
   const ask = (given: Partial<Probe>, source: string | null) => {
     sent.length = 0
     const probe: Probe = {
@@ -193,7 +193,7 @@ test("answers only members, and only packets from their own address", async () =
       time: 0,
       ...given,
     }
-    ear(encodeProbe(probe), source)
+    receiver(encodeProbe(probe), source)
     return sent.map(({ to }) => to)
   }
   expect(ask({}, ADDRESS[A]!)).toEqual([ADDRESS[A]!])
@@ -204,7 +204,7 @@ test("answers only members, and only packets from their own address", async () =
   expect(ask({ cluster: "d".repeat(64) }, ADDRESS[A]!)).toEqual([])
   expect(ask({ from: B }, ADDRESS[B]!)).toEqual([])
   expect(ask({ kind: "answer" }, ADDRESS[A]!)).toEqual([])
-  ear(new Uint8Array(9_000).fill(0xff), ADDRESS[A]!)
+  receiver(new Uint8Array(9_000).fill(0xff), ADDRESS[A]!)
   expect(sent).toEqual([])
 })
 
@@ -218,12 +218,12 @@ test("limits the answers per second", () => {
 })
 
 test("keeps what was received by round and sender, only the latest", () => {
-  const heard = new ReceivedProbes(2)
+  const received = new ReceivedProbes(2)
   const tag = probeNodeTag(A)
-  heard.record("r1", tag, { small: true })
-  heard.record("r1", tag, { full: true })
-  expect(heard.get("r1", tag)).toEqual({ small: true, full: true })
-  heard.record("r2", tag, { small: true })
-  heard.record("r3", tag, { small: true })
-  expect(heard.get("r1", tag)).toEqual({ small: false, full: false })
+  received.record("r1", tag, { small: true })
+  received.record("r1", tag, { full: true })
+  expect(received.get("r1", tag)).toEqual({ small: true, full: true })
+  received.record("r2", tag, { small: true })
+  received.record("r3", tag, { small: true })
+  expect(received.get("r1", tag)).toEqual({ small: false, full: false })
 })

@@ -53,7 +53,7 @@ function link(servers: string[], start = 0): ServerConnector {
     servers: () => servers,
     credentials: { cert: "", key: "", ca: "" },
     expect: () => ({ clusterId: "c", recoveryEpoch: epochs.at(-1) ?? 0 }),
-    onEpoch: (told) => epochs.push(told),
+    onEpoch: (epoch) => epochs.push(epoch),
     start,
     clock,
     log: silentLog,
@@ -108,59 +108,59 @@ test("the clients of a lost server move to all other servers", async () => {
 
 test("a slow server is not waited for alone, and is closed if it answers late", async () => {
   manners = { b: "accepts" }
-  const way = link(["a", "b"]).connection()
+  const connector = link(["a", "b"]).connection()
   await turn(249)
   expect(dialled).toEqual(["a"])
   await turn(1)
-  expect(await address(way)).toBe("b")
+  expect(await address(connector)).toBe("b")
 })
 
 test("without an answer every caller is refused in time, and at once for a moment afterwards", async () => {
-  const way = link(["a", "b"])
-  const first = way.connection().catch((error: OvlError) => error.code)
+  const connector = link(["a", "b"])
+  const first = connector.connection().catch((error: OvlError) => error.code)
   await turn(2_000)
   expect(await first).toBe("no_server")
-  expect(await way.connection().catch((error: OvlError) => error.code)).toBe("no_server")
+  expect(await connector.connection().catch((error: OvlError) => error.code)).toBe("no_server")
   expect(dialled).toEqual(["a", "b"])
   await turn(200)
   manners = { a: "accepts" }
-  expect(await address(way.connection())).toBe("a")
+  expect(await address(connector.connection())).toBe("a")
 })
 
 test("a refusal is reported only if no other server accepts the client", async () => {
   manners = { a: "forbids", b: "refuses" }
-  const way = link(["a", "b"])
-  expect(await way.connection().catch((error: OvlError) => error.code)).toBe("not_member")
+  const connector = link(["a", "b"])
+  expect(await connector.connection().catch((error: OvlError) => error.code)).toBe("not_member")
   await turn(200)
   manners = { a: "forbids", b: "accepts" }
-  expect(await address(way.connection())).toBe("b")
+  expect(await address(connector.connection())).toBe("b")
 })
 
 test("a broken connection is replaced, by another server if needed", async () => {
   manners = { a: "accepts", b: "accepts" }
-  const way = link(["a", "b"])
-  expect(await address(way.connection())).toBe("a")
+  const connector = link(["a", "b"])
+  expect(await address(connector.connection())).toBe("a")
   manners.a = "refuses"
   ends.get("a")?.()
-  expect(way.connected).toBe(false)
-  expect(await address(way.connection())).toBe("b")
+  expect(connector.connected).toBe(false)
+  expect(await address(connector.connection())).toBe("b")
 })
 
 test("a server without a leader is replaced if another one answers, but not repeatedly", async () => {
   manners = { a: "accepts", b: "refuses" }
-  const way = link(["a", "b"])
-  const first = await way.connection()
-  way.switchServer(first)
+  const connector = link(["a", "b"])
+  const first = await connector.connection()
+  connector.switchServer(first)
   await settle()
-  expect([await address(way.connection()), closed]).toEqual(["a", []])
+  expect([await address(connector.connection()), closed]).toEqual(["a", []])
   manners.b = "accepts"
-  way.switchServer(first)
+  connector.switchServer(first)
   await settle()
-  expect(await address(way.connection())).toBe("a")
+  expect(await address(connector.connection())).toBe("a")
   await turn(2_000)
-  way.switchServer(first)
+  connector.switchServer(first)
   await settle()
-  expect([await address(way.connection()), closed]).toEqual(["b", ["a"]])
+  expect([await address(connector.connection()), closed]).toEqual(["b", ["a"]])
 })
 
 test("reports a later recovery epoch", async () => {

@@ -41,14 +41,14 @@ test("looks at the source address, on the ports of the known servers", () => {
 })
 
 test("a connection is reported and closed; a port in use does no harm", async () => {
-  const heard: string[] = []
+  const received: string[] = []
   const taken = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => {} } })
   const bind = { host: "127.0.0.1", port: taken.port }
   const options = {
     bind,
     authority: AUTHORITY,
     servers: () => ["10.0.0.1:8300"],
-    onCandidates: (all: string[]) => heard.push(...all),
+    onCandidates: (all: string[]) => received.push(...all),
     clock: systemClock,
   }
   listenForMovedServers({ ...options, log: silentLog }).close()
@@ -58,5 +58,5 @@ test("a connection is reported and closed; a port in use does no harm", async ()
   await Bun.connect({ hostname: "127.0.0.1", port: bind.port, socket: { data: () => {}, close: () => resolve() } })
   await closed
   listener.close()
-  expect(heard).toEqual(["127.0.0.1:8300"])
+  expect(received).toEqual(["127.0.0.1:8300"])
 })

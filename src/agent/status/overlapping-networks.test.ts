@@ -12,7 +12,7 @@ const SUBNETS: Record<string, string[]> = {
 }
 
 /** `w:red` is an endpoint of workload w on red, in a namespace named after it; `@n2` puts it on another node. */
-function told(...endpoints: string[]): string[] {
+function warningsFor(...endpoints: string[]): string[] {
   const networks = new Map(
     Object.entries(SUBNETS).map(([name, subnets]) => {
       const network = { id: name, name, subnets: subnets.map((subnet) => ({ subnet, gateway: "" })) }
@@ -31,17 +31,17 @@ function told(...endpoints: string[]): string[] {
 }
 
 test("reports the same subnet twice in one namespace, and any overlap", () => {
-  expect(told("w:red", "w:six", "w:green")).toEqual([
+  expect(warningsFor("w:red", "w:six", "w:green")).toEqual([
     "workload w is on red and green, whose subnets overlap (both are 10.65.10.0/24)",
   ])
-  expect(told("w:red", "w:wide")).toEqual([
+  expect(warningsFor("w:red", "w:wide")).toEqual([
     "workload w is on red and wide, whose subnets overlap (10.65.10.0/24 and 10.65.0.0/16)",
   ])
 })
 
 test("ignores separate networks, one network twice, separate namespaces and other nodes", () => {
-  expect(told("w:red", "w:six", "w:blue")).toEqual([])
-  expect(told("w:red", "w:red")).toEqual([])
-  expect(told("w:red", "v:green")).toEqual([])
-  expect(told("w:red@n2", "w:green@n2")).toEqual([])
+  expect(warningsFor("w:red", "w:six", "w:blue")).toEqual([])
+  expect(warningsFor("w:red", "w:red")).toEqual([])
+  expect(warningsFor("w:red", "v:green")).toEqual([])
+  expect(warningsFor("w:red@n2", "w:green@n2")).toEqual([])
 })

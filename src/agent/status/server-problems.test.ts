@@ -33,7 +33,7 @@ const info: ClusterInfo = { id: "c", kvPrefix: "ovl", leader: "s1", term: 1, ind
 const here = { self: "s1", lastContactMs: 9_000, failure: null } as ReplicationStatus
 const nothing = { info, here, refusal: null, catalog: new Catalog() }
 
-function told(facts: Partial<Parameters<typeof serverProblems>[0]>): string[] {
+function problemLines(facts: Partial<Parameters<typeof serverProblems>[0]>): string[] {
   return serverProblems({ ...nothing, servers: null, ...facts }).flatMap(({ level, code, message, hint }) => [
     `${level} ${code}: ${message}`,
     `hint: ${hint}`,
@@ -41,16 +41,16 @@ function told(facts: Partial<Parameters<typeof serverProblems>[0]>): string[] {
 }
 
 test("three healthy servers: no problem", () => {
-  expect(told({ servers: view("s1* s2 s3") })).toEqual([])
+  expect(problemLines({ servers: view("s1* s2 s3") })).toEqual([])
 })
 
 describe("a lost voter", () => {
   test("is named, with the time since contact, the remaining tolerance and a hint", () => {
-    expect(told({ servers: view("s1* s2 s3!") })).toEqual([
+    expect(problemLines({ servers: view("s1* s2 s3!") })).toEqual([
       "error voter_lost: server s3 (10.0.0.3:8300) has not responded for 12 s; the cluster stops if another one fails",
       "hint: start its daemon; if it is permanently lost, `ovl raft rm s3` and add another with `ovl join --server`",
     ])
-    expect(told({ servers: view("s1* s2 s3! s4 s5") })[0]).toEndWith(
+    expect(problemLines({ servers: view("s1* s2 s3! s4 s5") })[0]).toEndWith(
       "for 12 s; the cluster tolerates the loss of 1 more",
     )
   })
@@ -58,37 +58,39 @@ describe("a lost voter", () => {
 
 describe("warnings", () => {
   test("a single server", () => {
-    expect(told({ servers: view("s1*") })[0]).toBe(
+    expect(problemLines({ servers: view("s1*") })[0]).toBe(
       "warning single_server: there is only one server: if its disk is lost, so is the cluster",
     )
   })
 
   test("an even number of voters, unless one more is joining", () => {
-    expect(told({ servers: view("s1* s2") })[0]).toBe(
+    expect(problemLines({ servers: view("s1* s2") })[0]).toBe(
       "warning even_voters: 2 voting servers tolerate no more failures than 1",
     )
-    expect(told({ servers: view("s1* s2 (s3)") })).toEqual([])
+    expect(problemLines({ servers: view("s1* s2 (s3)") })).toEqual([])
   })
 
   test("a learner that lags", () => {
-    expect(told({ servers: view("s1* (s2)", { lag: 5_000, progress: "snapshot" }) })).toEqual([
+    expect(problemLines({ servers: view("s1* (s2)", { lag: 5_000, progress: "snapshot" }) })).toEqual([
       "warning learner_lagging: server s2 has no vote yet: it is 5000 entries behind and is loading a snapshot",
       "hint: it becomes a voter automatically when it has caught up",
     ])
-    expect(told({ servers: view("s1* (s2!)") })[1]).toBe("hint: start its daemon, or remove it: `ovl raft rm s2`")
+    expect(problemLines({ servers: view("s1* (s2!)") })[1]).toBe(
+      "hint: start its daemon, or remove it: `ovl raft rm s2`",
+    )
   })
 })
 
 describe("no leader", () => {
   test("on a server: how many are needed, since when, which are missing, and the remedy", () => {
-    expect(told({ info: { ...info, leader: null }, servers: view("s1 s2 s3") })).toEqual([
+    expect(problemLines({ info: { ...info, leader: null }, servers: view("s1 s2 s3") })).toEqual([
       "error no_leader: no leader: 2 of 3 servers must run and reach each other; last contact with a leader 9 s ago",
       "hint: existing traffic continues; start s2, s3, or check the connection; if they are permanently lost: `ovl raft recover`",
     ])
   })
 
   test("reachable servers are not called missing", () => {
-    const [, hint] = told({ info: { ...info, leader: null }, servers: view("s1 s2 s3! s4! s5!") })
+    const [, hint] = problemLines({ info: { ...info, leader: null }, servers: view("s1 s2 s3! s4! s5!") })
     expect(hint).toContain("; start s3, s4, s5, or check")
   })
 
@@ -96,7 +98,7 @@ describe("no leader", () => {
     const refusal = new OvlError("not_member", "node s1: it is its membership has ended", {
       kind: "forbidden",
     })
-    const lines = told({ info: { ...info, leader: null }, servers: view("s1 s2 s3"), refusal })
+    const lines = problemLines({ info: { ...info, leader: null }, servers: view("s1 s2 s3"), refusal })
     expect(lines[0]).toBe("error not_member: the cluster rejects this node: node s1: it is its membership has ended")
     expect(lines.join()).not.toContain("raft recover")
   })
@@ -107,7 +109,7 @@ describe("no leader", () => {
       kind: "forbidden",
       hint,
     })
-    expect(told({ info: null, here: null, refusal })).toEqual([
+    expect(problemLines({ info: null, here: null, refusal })).toEqual([
       "error peer_certificate_expired: the cluster rejects this node: its certificate is not valid yet",
       "hint: check the clocks",
     ])
@@ -115,7 +117,7 @@ describe("no leader", () => {
 
   test("on a client: the error of the call", () => {
     const refusal = new OvlError("no_server", "the cluster: no server answers", { kind: "unavailable" })
-    expect(told({ info: null, here: null, refusal })[0]).toBe("error no_leader: the cluster: no server answers")
+    expect(problemLines({ info: null, here: null, refusal })[0]).toBe("error no_leader: the cluster: no server answers")
   })
 
   test("a stopped store is reported before everything else", () => {
@@ -123,7 +125,7 @@ describe("no leader", () => {
       kind: "unavailable",
       hint: "check the disk",
     })
-    expect(told({ here: { ...here, failure } })).toEqual([
+    expect(problemLines({ here: { ...here, failure } })).toEqual([
       "error store_failed: cannot write: Input/output error",
       "hint: check the disk",
     ])

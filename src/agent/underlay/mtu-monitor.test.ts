@@ -18,8 +18,8 @@ const FACTS: HostFacts = {
 }
 
 let catalog: Catalog
-let ways: Map<string, PathMtu>
-let told: number[]
+let pathMtus: Map<string, PathMtu>
+let reported: number[]
 let failing: boolean
 let turn: () => void
 let underlay: MtuMonitor
@@ -33,17 +33,17 @@ const node = (n: number, given: Partial<NodeRecord> = {}) =>
   nodeRecord(String(n).repeat(64), `192.168.1.${50 + n}`, given)
 
 /** Runs the next check and returns what was reported. */
-async function look(): Promise<number[]> {
-  told.length = 0
+async function runCheck(): Promise<number[]> {
+  reported.length = 0
   turn()
   await Bun.sleep(1)
-  return [...told]
+  return [...reported]
 }
 
 beforeEach(() => {
   catalog = new Catalog()
-  ways = new Map()
-  told = []
+  pathMtus = new Map()
+  reported = []
   failing = false
   const after = (_: number, then: () => void) => {
     turn = then
@@ -51,13 +51,13 @@ beforeEach(() => {
   }
   const clock = { after } as unknown as Clock
   underlay = new MtuMonitor({
-    kernel: { hostFacts: () => FACTS, pathMtu: (_, to) => ways.get(to) ?? null },
+    kernel: { hostFacts: () => FACTS, pathMtu: (_, to) => pathMtus.get(to) ?? null },
     catalog,
     nodeId: HERE,
     cluster: {
       updateNode: async ({ id, facts: { underlayMtu } }) => {
         if (failing) throw new Error("no server")
-        told.push(underlayMtu!)
+        reported.push(underlayMtu!)
         put({ ...catalog.nodes.get(id)!, underlayMtu: underlayMtu! })
         return { revision: catalog.revision }
       },
@@ -69,47 +69,47 @@ beforeEach(() => {
 })
 
 test("a single node uses its own device, jumbo frames included", async () => {
-  expect(await look()).toEqual([])
+  expect(await runCheck()).toEqual([])
   put(node(1))
-  expect(await look()).toEqual([9000])
-  expect(await look()).toEqual([])
+  expect(await runCheck()).toEqual([9000])
+  expect(await runCheck()).toEqual([])
 })
 
 test("uses the smallest MTU of the paths to all members, and follows changes", async () => {
   put(node(1), node(2), node(3), node(4, { state: "left" }))
-  ways.set("192.168.1.52", { mtu: 9000, refused: null })
-  ways.set("192.168.1.53", { mtu: 1400, refused: null })
-  ways.set("192.168.1.54", { mtu: 576, refused: null })
-  expect(await look()).toEqual([1400])
-  ways.set("192.168.1.53", { mtu: 9000, refused: null })
-  expect(await look()).toEqual([9000])
+  pathMtus.set("192.168.1.52", { mtu: 9000, refused: null })
+  pathMtus.set("192.168.1.53", { mtu: 1400, refused: null })
+  pathMtus.set("192.168.1.54", { mtu: 576, refused: null })
+  expect(await runCheck()).toEqual([1400])
+  pathMtus.set("192.168.1.53", { mtu: 9000, refused: null })
+  expect(await runCheck()).toEqual([9000])
   put(node(3, { state: "left" }))
-  ways.set("192.168.1.53", { mtu: 600, refused: null })
-  expect(await look()).toEqual([])
+  pathMtus.set("192.168.1.53", { mtu: 600, refused: null })
+  expect(await runCheck()).toEqual([])
 })
 
 test("a path without a route keeps its last MTU", async () => {
   put(node(1, { underlayMtu: 1350 }), node(2))
-  expect(await look()).toEqual([])
-  ways.set("192.168.1.52", { mtu: 1450, refused: null })
-  expect(await look()).toEqual([1450])
-  ways.clear()
-  expect(await look()).toEqual([])
+  expect(await runCheck()).toEqual([])
+  pathMtus.set("192.168.1.52", { mtu: 1450, refused: null })
+  expect(await runCheck()).toEqual([1450])
+  pathMtus.clear()
+  expect(await runCheck()).toEqual([])
 })
 
 test("a failed report is repeated by the next check", async () => {
   put(node(1), node(2))
-  ways.set("192.168.1.52", { mtu: 1400, refused: null })
+  pathMtus.set("192.168.1.52", { mtu: 1400, refused: null })
   failing = true
-  expect(await look()).toEqual([])
+  expect(await runCheck()).toEqual([])
   failing = false
-  expect(await look()).toEqual([1400])
+  expect(await runCheck()).toEqual([1400])
 })
 
 test("a router that refuses full-size packets is a warning and does not change the MTU", async () => {
   put(node(1), node(2))
-  ways.set("192.168.1.52", { mtu: 1500, refused: 1400 })
-  expect(await look()).toEqual([])
+  pathMtus.set("192.168.1.52", { mtu: 1500, refused: 1400 })
+  expect(await runCheck()).toEqual([])
   expect(underlay.problems().map(({ code, message, level }) => `${level} ${code}: ${message}`)).toEqual([
     "warning path_too_narrow: the path to node node-2 (192.168.1.52) has an MTU of 1400, this host uses 1500",
   ])
@@ -120,8 +120,8 @@ test("checks many members in turns", async () => {
     return nodeRecord(`${n}`.padStart(64, "f"), `10.0.${n >> 8}.${n & 255}`)
   })
   put(node(1), ...many)
-  for (const { address } of many) ways.set(address, { mtu: 1500, refused: null })
-  ways.set(many[299]!.address, { mtu: 1300, refused: null })
-  expect(await look()).toEqual([])
-  expect(await look()).toEqual([1300])
+  for (const { address } of many) pathMtus.set(address, { mtu: 1500, refused: null })
+  pathMtus.set(many[299]!.address, { mtu: 1300, refused: null })
+  expect(await runCheck()).toEqual([])
+  expect(await runCheck()).toEqual([1300])
 })

@@ -8,7 +8,7 @@ import { VtepMonitor } from "./vtep-monitor.ts"
 let clock: ManualClock
 let addresses: HostFacts["addresses"]
 let routes: HostFacts["routes"]
-let told: string[]
+let reported: string[]
 let refuse: boolean
 
 beforeEach(() => {
@@ -20,7 +20,7 @@ beforeEach(() => {
     { device: "eth0", address: "fe80::1/64" },
   ]
   routes = []
-  told = []
+  reported = []
   refuse = false
 })
 
@@ -28,7 +28,7 @@ function watch(advertise: string | null, address = "192.168.1.51"): VtepMonitor 
   const facts = () => ({ links: [], addresses, routes, forwarding: false, forwardingDevices: [], switchedDevices: [] })
   const report = async (now: string) => {
     if (refuse) throw new Error("no server")
-    told.push(now)
+    reported.push(now)
   }
   const made = new VtepMonitor({
     kernel: { hostFacts: facts },
@@ -53,7 +53,7 @@ describe("this node's address", () => {
   test("exists: no problem", async () => {
     const one = watch(null)
     await settle(10_000)
-    expect([one.problems(), told, clock.timers]).toEqual([[], [], 0])
+    expect([one.problems(), reported, clock.timers]).toEqual([[], [], 0])
   })
 
   test("is missing at the start: waits for it and takes no other (pain 8)", async () => {
@@ -65,7 +65,7 @@ describe("this node's address", () => {
       const before = addresses
       addresses = [...addresses, { device: "eth0", address: "192.168.1.51/24" }]
       await settle(VTEP_RETRY_MS)
-      expect([one.problems(), told]).toEqual([[], []])
+      expect([one.problems(), reported]).toEqual([[], []])
       addresses = before
       one.close()
     }
@@ -81,7 +81,7 @@ describe("this node's address", () => {
       addresses = [...addresses, { device: "eth0", address: "192.168.1.61/24" }]
       one.check()
       await settle(VTEP_SETTLE_MS)
-      expect([one.problems(), told]).toEqual([[], ["192.168.1.61"]])
+      expect([one.problems(), reported]).toEqual([[], ["192.168.1.61"]])
     },
   )
 
@@ -92,7 +92,7 @@ describe("this node's address", () => {
     one.check()
     addresses = before
     await settle(VTEP_SETTLE_MS)
-    expect([one.problems(), told]).toEqual([[], []])
+    expect([one.problems(), reported]).toEqual([[], []])
   })
 
   test("loses its device: takes the default route's address", async () => {
@@ -100,10 +100,10 @@ describe("this node's address", () => {
     addresses = [...without("eth0"), { device: "eth1", address: "10.0.0.7/24" }]
     one.check()
     await settle(VTEP_SETTLE_MS)
-    expect(told).toEqual([])
+    expect(reported).toEqual([])
     routes = [{ dst: "default", via: "10.0.0.1", device: "eth1" }]
     await settle(VTEP_RETRY_MS)
-    expect(told).toEqual(["10.0.0.7"])
+    expect(reported).toEqual(["10.0.0.7"])
   })
 
   test("was requested and appears late: takes it then", async () => {
@@ -112,7 +112,7 @@ describe("this node's address", () => {
     addresses = [...addresses, { device: "eth0", address: "192.168.1.71/24" }]
     one.check()
     await settle(0)
-    expect(told).toEqual(["192.168.1.71"])
+    expect(reported).toEqual(["192.168.1.71"])
   })
 
   test("is reported to the cluster until that succeeds", async () => {
@@ -126,8 +126,8 @@ describe("this node's address", () => {
     refuse = false
     await settle(VTEP_RETRY_MS)
     await Bun.sleep(1)
-    expect(told).toEqual(["192.168.1.71"])
+    expect(reported).toEqual(["192.168.1.71"])
     await settle(10 * VTEP_RETRY_MS)
-    expect(told).toEqual(["192.168.1.71"])
+    expect(reported).toEqual(["192.168.1.71"])
   })
 })

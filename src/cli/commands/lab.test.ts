@@ -81,7 +81,7 @@ test("validate prints totals, or with --json the completed file; without root", 
 
 test("mistakes in a file: place and exit status 2, for validate, up and --dry-run", async () => {
   const files = { "mine.yaml": FILE.replace("node: n2", "node: n3") }
-  const told = [
+  const expected = [
     "ovl: mine.yaml:4:56: workloads.b.node: unknown node n3: did you mean n1?",
     "    workloads: { a: { node: n1, network: red }, b: { node: n3, network: red } }",
     "                                                           ^^",
@@ -91,7 +91,7 @@ test("mistakes in a file: place and exit status 2, for validate, up and --dry-ru
   for (const verb of ["validate", "up", "up --dry-run"])
     expect([verb, await ovl([...line(`lab ${verb}`), "mine.yaml"], { files })]).toEqual([
       verb,
-      { status: 2, stdout: "", stderr: told },
+      { status: 2, stdout: "", stderr: expected },
     ])
   const { status, stderr } = await ovl(line("lab validate mine.yaml --json"), { files })
   expect([status, JSON.parse(stderr)]).toEqual([

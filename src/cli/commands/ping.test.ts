@@ -34,8 +34,8 @@ async function* linesOf(whole: PingView): AsyncGenerator<PingLine> {
 test("a line per reply, the summary, exit 0", async () => {
   let asked: unknown
   const client = {
-    pingLines: (wish: unknown) => {
-      asked = wish
+    pingLines: (request: unknown) => {
+      asked = request
       return linesOf(view(replies(0.4123, 12.34)))
     },
   }

@@ -72,16 +72,16 @@ test("timeout: exit 1 with the present state", async () => {
 
 test("each event causes a new check", async () => {
   let leader: string | null = null
-  let looks = 0
+  let polls = 0
   const client = {
     status: async (): Promise<StatusView> => {
-      looks++
+      polls++
       return { ...STATUS, cluster: { ...STATUS.cluster, leader } }
     },
     events: async function* ({ signal }: { signal: AbortSignal }) {
-      while (looks === 0) await Bun.sleep(1)
+      while (polls === 0) await Bun.sleep(1)
       yield {}
-      while (looks === 1) await Bun.sleep(1)
+      while (polls === 1) await Bun.sleep(1)
       leader = "swarm-02"
       yield {}
       await new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve()))
@@ -93,7 +93,7 @@ test("each event causes a new check", async () => {
     stdout: "",
     stderr: "swarm-02 is the leader\n",
   })
-  expect(looks).toBe(3)
+  expect(polls).toBe(3)
 })
 
 test("no daemon until the timeout: exit 6", async () => {

@@ -12,9 +12,9 @@ async function interrupted(work: string): Promise<{ said: string; ended: string 
     writeSync(1, "done")
     process.exit(0)`
   const child = Bun.spawn([process.execPath, "-e", script], { stdout: "pipe", stderr: "inherit" })
-  const said = await new Response(child.stdout).text()
+  const output = await new Response(child.stdout).text()
   await child.exited
-  return { said, ended: String(child.signalCode ?? child.exitCode) }
+  return { said: output, ended: String(child.signalCode ?? child.exitCode) }
 }
 
 const INTERRUPT = "process.kill(process.pid, 'SIGINT');"

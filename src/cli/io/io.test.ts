@@ -37,8 +37,8 @@ test("a full disk behind standard output is an ovl error", async () => {
   const program = `const { systemIo } = await import(${path})
     try { systemIo.stdout("x") } catch (error) { console.error(error.code + ": " + error.message) }`
   const child = Bun.spawn(["sh", "-c", '"$0" -e "$1" >/dev/full', process.execPath, program], { stderr: "pipe" })
-  const said = (await new Response(child.stderr).text()).trim()
-  expect(said).toBe("output_unwritable: cannot write to standard output: no space left on device")
+  const stderr = (await new Response(child.stderr).text()).trim()
+  expect(stderr).toBe("output_unwritable: cannot write to standard output: no space left on device")
 })
 
 test("reads standard input and files as bytes, up to the limit", async () => {

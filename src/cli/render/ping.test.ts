@@ -6,7 +6,7 @@ import { styleFor } from "./style.ts"
 const plain = styleFor(false, false, {})
 
 test("texts from other nodes are escaped", () => {
-  const said = "gone\u001b[2J"
-  expect(replyText({ seq: 1, ms: null, why: said }, plain)).toBe("seq=1 gone\\x1b[2J")
-  expect(pingSum({ problem: said } as PingView, plain)).toBe("nothing was sent: gone\\x1b[2J")
+  const reason = "gone\u001b[2J"
+  expect(replyText({ seq: 1, ms: null, why: reason }, plain)).toBe("seq=1 gone\\x1b[2J")
+  expect(pingSum({ problem: reason } as PingView, plain)).toBe("nothing was sent: gone\\x1b[2J")
 })

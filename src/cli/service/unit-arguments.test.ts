@@ -28,12 +28,12 @@ function start(text: string, { line = {}, variable = {}, file = {}, resumes = fa
 }
 
 test("options from the line and the environment go into the unit, those from the file do not", () => {
-  const said = {
+  const options = {
     line: { advertise: "192.168.1.51", "data-dir": "data", "session-ttl-min": 90_000 },
     variable: { http: "off", "run-dir": "/run/o" },
     file: { bind: "0.0.0.0:9" },
   }
-  expect(start("serve", said)).toBe(
+  expect(start("serve", options)).toBe(
     "serve --run-dir=/run/o --advertise=192.168.1.51 --data-dir=/root/data --http=off --session-ttl-min=90s",
   )
 })

@@ -17,7 +17,7 @@ import { portFinding } from "./ports.ts"
 import { rightsFinding } from "./rights.ts"
 import { egressClashes, networkClashes } from "./routes.ts"
 
-const said = (findings: Finding[]) => findings.map(({ level, detail }) => `${level}: ${detail}`)
+const summarize = (findings: Finding[]) => findings.map(({ level, detail }) => `${level}: ${detail}`)
 
 test("an error in a check becomes a finding", async () => {
   const context = {} as DoctorContext
@@ -28,7 +28,7 @@ test("an error in a check becomes a finding", async () => {
 })
 
 test("missing capabilities of root", () => {
-  const of = (bits: string) => said([rightsFinding(`CapEff:\t${bits}\n`)])[0]
+  const of = (bits: string) => summarize([rightsFinding(`CapEff:\t${bits}\n`)])[0]
   expect(of("000001ffffffffff")).toStartWith("ok")
   expect(of("0000000000002000")).toBe("failed: root without CAP_NET_ADMIN and CAP_SYS_ADMIN: a node cannot run")
   expect(of("000001ffffffdfff")).toBe("warning: root without CAP_NET_RAW: the node cannot answer probes of other nodes")
@@ -46,7 +46,7 @@ test("parses a kernel configuration", () => {
 test("a port is free, or held by the kernel, the daemon, or another program", () => {
   const wanted = { protocol: "udp", port: 4789, what: "VXLAN" } as const
   const finding = (holders: Parameters<typeof portFinding>[1], daemon: number | null = 7) =>
-    said([portFinding(wanted, holders, daemon, "or not")])[0]
+    summarize([portFinding(wanted, holders, daemon, "or not")])[0]
   expect(finding([])).toBe("ok: free, for VXLAN")
   expect(finding([{ pid: null, program: null, kernel: true }])).toBe("ok: in use by the kernel for VXLAN devices")
   expect(finding([{ pid: 7, program: "ovl", kernel: false }])).toBe("ok: in use by the daemon (pid 7) for VXLAN")
@@ -65,7 +65,7 @@ const filter = (...rules: string[]) =>
   )
 
 test("finds iptables rules that drop VXLAN, also in port lists and ranges; ignores ovl's own (pain 15)", () => {
-  const of = (rule: string) => said(vxlanFindings(filter(rule), null))
+  const of = (rule: string) => summarize(vxlanFindings(filter(rule), null))
   const dropped = (level: string, rule: string) =>
     expect(of(rule)).toEqual([`${level}: a rule drops VXLAN: iptables -t filter ${rule}`])
   dropped("failed", "-A INPUT -p udp -m udp --dport 4789 -j DROP")
@@ -94,16 +94,16 @@ test("INPUT policy DROP is a warning unless a rule may accept VXLAN", () => {
 
 test("FORWARD: policy DROP is fine, a DROP rule before ovl's chain is not", () => {
   const jump = '-A FORWARD -m comment --comment "ovl: overlay networks" -j OVL-FORWARD'
-  expect(said(forwardFindings(filter(jump)))[0]).toStartWith("ok: the policy is DROP; ovl's chain")
-  expect(said(forwardFindings(filter("-A FORWARD -j DROP", jump)))[0]).toStartWith("failed: a rule before ovl's")
-  expect(said(forwardFindings(filter(jump, "-A FORWARD -j DROP")))[0]).toStartWith("ok")
+  expect(summarize(forwardFindings(filter(jump)))[0]).toStartWith("ok: the policy is DROP; ovl's chain")
+  expect(summarize(forwardFindings(filter("-A FORWARD -j DROP", jump)))[0]).toStartWith("failed: a rule before ovl's")
+  expect(summarize(forwardFindings(filter(jump, "-A FORWARD -j DROP")))[0]).toStartWith("ok")
 })
 
 test("foreign rules in the iptables backend that ovl does not use are a warning", () => {
   const foreign = "*filter\n:INPUT DROP [0:0]\n-A INPUT -p udp -j DROP\nCOMMIT\n"
   const ours = "*filter\n-A INPUT -p udp -j OVL-INPUT\nCOMMIT\n"
   const of = (legacy: string | null, modern: string | null, version = "iptables v1.8.9 (nf_tables)\n") =>
-    said([iptablesVariantFinding(version, legacy, modern)])[0]
+    summarize([iptablesVariantFinding(version, legacy, modern)])[0]
   const expected = "warning: rules of other programs in the legacy backend; ovl's rules are in nf_tables"
   expect(of(foreign, foreign)).toBe(expected)
   expect(of(foreign, ours)).toBe(expected)
@@ -124,7 +124,7 @@ table inet firewalld {
 \t\tudp dport 4789 accept
 \t}
 }`
-  expect(said(nftRuleFindings(ruleset))).toEqual([
+  expect(summarize(nftRuleFindings(ruleset))).toEqual([
     "warning: an nf_tables rule drops VXLAN: table inet firewalld: udp dport { 53, 4789 } drop",
   ])
 })
@@ -138,11 +138,11 @@ test("network and egress subnets that overlap routes of the host", () => {
   ]
   const network = (name: string, subnet: string, internal = false) =>
     ({ name, internal, subnets: [{ subnet, gateway: "" }] }) as unknown as NetworkView
-  expect(said(networkClashes({ routes }, [network("red", "10.0.0.128/25"), network("blue", "10.9.0.0/24")]))).toEqual([
-    "warning: network red (10.0.0.128/25) overlaps this host's route 10.0.0.0/24 dev eth0",
-  ])
+  expect(
+    summarize(networkClashes({ routes }, [network("red", "10.0.0.128/25"), network("blue", "10.9.0.0/24")])),
+  ).toEqual(["warning: network red (10.0.0.128/25) overlaps this host's route 10.0.0.0/24 dev eth0"])
   expect(networkClashes({ routes }, [network("red", "10.0.0.0/24", true), network("six", "fd00::/64")])).toEqual([])
-  expect(said(egressClashes({ routes, addresses: [] }, "172.18.0.1/16"))).toEqual([
+  expect(summarize(egressClashes({ routes, addresses: [] }, "172.18.0.1/16"))).toEqual([
     "failed: the egress bridge's subnet 172.18.0.0/16 overlaps 172.18.9.0/24 dev vpn0",
   ])
   expect(egressClashes({ routes, addresses: [] }, null)).toEqual([])
@@ -162,7 +162,7 @@ const view: ProbeView = {
 }
 
 test("each direction of a path is a finding", () => {
-  expect(said(pathFindings("n1", view, true))[0]).toBe(
+  expect(summarize(pathFindings("n1", view, true))[0]).toBe(
     "ok: VXLAN passes, including full-size frames (MTU 1450), round trip 0.3 ms",
   )
   const blocked = pathFindings("n1", { ...view, back: { small: false, full: false } }, true)
@@ -177,7 +177,7 @@ test("each direction of a path is a finding", () => {
 
 test("the largest clock difference counts", () => {
   const of = (...ahead: (number | null)[]) =>
-    said([clockFinding(ahead.map((clockAheadMs) => ({ ...view, clockAheadMs })))])[0]
+    summarize([clockFinding(ahead.map((clockAheadMs) => ({ ...view, clockAheadMs })))])[0]
   expect(of(12, -30)).toBe("ok: within 30 ms of the other nodes")
   expect(of(12, -2_500)).toBe("warning: 2.5 s ahead of n2's")
   expect(of(90_000)).toBe("failed: 90 s behind n2's")
@@ -205,7 +205,7 @@ test("the egress test needs a destination outside of the workload's networks", (
 })
 
 test("kernel and C library are old enough or not", () => {
-  const of = (kernel: string, glibc: string | null) => said(versionFindings(kernel, glibc))
+  const of = (kernel: string, glibc: string | null) => summarize(versionFindings(kernel, glibc))
   expect(of("6.1.0-18-amd64", "2.36")).toEqual(["ok: Linux 6.1.0-18-amd64, glibc 2.36"])
   expect(of("5.11.0", "2.34")).toEqual(["ok: Linux 5.11.0, glibc 2.34"])
   expect(of("5.4.0-26-generic", "2.31")).toEqual([
@@ -240,15 +240,15 @@ test("recognises the test packet of a workload, with and without source NAT", ()
     outgoing,
   })
   const of = (given: ReturnType<typeof frame>) => seenIn(given, "172.18.0.2", "192.168.1.52")
-  const [host, workload, there] = [
+  const [host, workload, remote] = [
     [192, 168, 1, 51],
     [172, 18, 0, 2],
     [192, 168, 1, 52],
   ]
-  expect(of(frame(host, there, 33_434))).toBe("translated")
-  expect(of(frame(workload, there, 33_434))).toBe("bare")
-  expect(of(frame(host, there, 53))).toBeNull()
+  expect(of(frame(host, remote, 33_434))).toBe("translated")
+  expect(of(frame(workload, remote, 33_434))).toBe("bare")
+  expect(of(frame(host, remote, 53))).toBeNull()
   expect(of(frame(host, host, 33_434))).toBeNull()
-  expect(of(frame(host, there, 33_434, false))).toBeNull()
+  expect(of(frame(host, remote, 33_434, false))).toBeNull()
   expect(of({ bytes: new Uint8Array(20), outgoing: true })).toBeNull()
 })

@@ -32,8 +32,8 @@ test("waits until a node that was down has reached the leader's first index", as
 
 test("the error names the node that is behind, and why", async () => {
   const late = (answers: Record<string, string[]>) => waitForNodes("mine", nodes(answers).clients, AT_ONCE)
-  const said = async (answers: Record<string, string[]>) => late(answers).catch((error) => error.message)
-  expect(await said({ n1: ["9*"], n2: ["8"] })).toBe("lab mine: node n2 is not ready: at index 8 of 9")
-  expect(await said({ n1: ["9-"], n2: ["8-"] })).toBe("lab mine: node n1 is not ready: no leader known")
-  expect(await said({ n1: ["9*"], n2: ["down"] })).toBe("lab mine: node n2 is not ready: no daemon")
+  const outcome = async (answers: Record<string, string[]>) => late(answers).catch((error) => error.message)
+  expect(await outcome({ n1: ["9*"], n2: ["8"] })).toBe("lab mine: node n2 is not ready: at index 8 of 9")
+  expect(await outcome({ n1: ["9-"], n2: ["8-"] })).toBe("lab mine: node n1 is not ready: no leader known")
+  expect(await outcome({ n1: ["9*"], n2: ["down"] })).toBe("lab mine: node n2 is not ready: no daemon")
 })

@@ -133,12 +133,12 @@ describe("allocated addresses", () => {
   test("are found without a search, however many are taken (pain 24)", () => {
     const pool = poolOf("10.0.0.0/8")
     let cursor = NEW_CURSOR
-    let looks = 0
+    let lookups = 0
     for (let n = 0; n < 20_000; n++) {
-      const given = allocate(pool, cursor, () => ++looks < 0)
+      const given = allocate(pool, cursor, () => ++lookups < 0)
       cursor = n % 2 === 0 ? release(pool, given.cursor, given.address) : given.cursor
     }
-    expect(looks).toBe(20_000)
+    expect(lookups).toBe(20_000)
     expect(cursor.freed.length).toBe(FREED_ADDRESSES_MAX)
     expect(cursor.taken).toBe(10_000)
   })

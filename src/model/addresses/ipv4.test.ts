@@ -18,7 +18,7 @@ import {
 } from "./ipv4.ts"
 
 /** The result or error of an attempt, as text. */
-function said(attempt: () => unknown): string {
+function outcome(attempt: () => unknown): string {
   try {
     return JSON.stringify(attempt())
   } catch (error) {
@@ -50,7 +50,7 @@ describe("isIpv6", () => {
 
 describe("subnets", () => {
   test("are parsed strictly, with the reason of a refusal", () => {
-    const read = (text: string) => said(() => formatCidr(parseCidr(text)))
+    const read = (text: string) => outcome(() => formatCidr(parseCidr(text)))
     expect(
       ["10.65.10.0/24", "10.65.10.5/24", "10.65.10.0", "10.65.10.0/33", "10.65.10.0/024", "red/24", "fd00::/64"].map(
         read,

@@ -14,7 +14,7 @@ import { checkVni, nextVni } from "./vni.ts"
 
 const subnet = parseSubnet("10.65.10.0/24")
 
-function said(attempt: () => unknown): string {
+function outcome(attempt: () => unknown): string {
   try {
     return `ok ${attempt()}`
   } catch (error) {
@@ -24,7 +24,7 @@ function said(attempt: () => unknown): string {
 }
 
 test("gateways", () => {
-  const gateway = (asked?: string) => said(() => chooseGateway(subnet, asked))
+  const gateway = (asked?: string) => outcome(() => chooseGateway(subnet, asked))
   expect([undefined, "10.65.10.254", "10.65.11.1", "10.65.10.0", "10.65.10.255", "x"].map(gateway)).toEqual([
     "ok 10.65.10.1",
     "ok 10.65.10.254",
@@ -36,7 +36,8 @@ test("gateways", () => {
 })
 
 test("address ranges", () => {
-  const range = (asked: string) => said(() => checkIpRange([{ subnet: "10.65.10.0/24", gateway: "10.65.10.1" }], asked))
+  const range = (asked: string) =>
+    outcome(() => checkIpRange([{ subnet: "10.65.10.0/24", gateway: "10.65.10.1" }], asked))
   expect(
     ["10.65.10.128/25", "10.65.0.0/16", "10.66.0.0/24", "10.65.10.1/32", "10.65.10.0/32", "10.65.10.9/25"].map(range),
   ).toEqual([
@@ -50,7 +51,7 @@ test("address ranges", () => {
 })
 
 test("invalid subnets", () => {
-  const check = (text: string) => said(() => checkSubnet(parseSubnet(text)))
+  const check = (text: string) => outcome(() => checkSubnet(parseSubnet(text)))
   expect(["10.0.0.0/30", "10.0.0.0/31", "0.0.0.0/0", "127.1.0.0/16", "224.0.0.0/24"].map(check)).toEqual([
     "ok undefined",
     "usage subnet_invalid: subnet 10.0.0.0/31: too small for a gateway and an endpoint",
@@ -62,7 +63,7 @@ test("invalid subnets", () => {
 
 test("subnets of both families: IPv4 first, a range applies to its family", () => {
   const both = (subnets: string[], ipRange?: string) =>
-    said(() => JSON.stringify(validateSubnets({ subnets: subnets.map((text) => ({ subnet: text })), ipRange })))
+    outcome(() => JSON.stringify(validateSubnets({ subnets: subnets.map((text) => ({ subnet: text })), ipRange })))
   expect(both(["FD00:0:0:1::/64", "10.1.0.0/24"], "fd00:0:0:1:8000::/65")).toBe(
     'ok {"subnets":[{"subnet":"10.1.0.0/24","gateway":"10.1.0.1"},{"subnet":"fd00:0:0:1::/64","gateway":"fd00:0:0:1::1"}],"ipRange":"fd00:0:0:1:8000::/65"}',
   )
@@ -80,7 +81,7 @@ test("subnets of both families: IPv4 first, a range applies to its family", () =
 
 test("at most eight subnets, which must not overlap, in the given order", () => {
   const asked = (subnets: string[], ipRange?: string) =>
-    said(() => {
+    outcome(() => {
       const found = validateSubnets({ subnets: subnets.map((text) => ({ subnet: text })), ipRange })
       return `${found?.subnets.map((each) => `${each.subnet} by ${each.gateway}`).join(", ")} range ${found?.ipRange}`
     })
@@ -112,7 +113,7 @@ test("at most eight subnets, which must not overlap, in the given order", () => 
 
 test("a gateway belongs to the subnet that contains it, or to the only one of its family", () => {
   const of = (subnets: string[], ...gateways: string[]) =>
-    said(() =>
+    outcome(() =>
       assignGateways(subnets, gateways)
         .map((each) => `${each.subnet} by ${each.gateway ?? "the first"}`)
         .join(", "),

@@ -5,17 +5,17 @@ import { PendingProposals } from "./pending-proposals.ts"
 
 const effect = { revision: 7 } as AppliedCommand
 
-/** Adds proposals for these entries (`index/term`); `told` lists their results. */
+/** Adds proposals for these entries (`index/term`); `results` lists their results. */
 function waiting(...places: string[]): { pending: PendingProposals; told: () => string } {
   const pending = new PendingProposals()
-  const told: string[] = []
+  const results: string[] = []
   for (const [since, place] of places.entries()) {
     const [index, term] = place.split("/").map(Number) as [number, number]
     pending.add({ index, term }, since, (result) => {
-      told.push(`${place} ${"error" in result ? result.error.code : `revision ${result.applied?.revision}`}`)
+      results.push(`${place} ${"error" in result ? result.error.code : `revision ${result.applied?.revision}`}`)
     })
   }
-  return { pending, told: () => told.splice(0).join(", ") }
+  return { pending, told: () => results.splice(0).join(", ") }
 }
 
 test("a proposal succeeds when its entry is applied, and fails when an entry of another term is applied at its index", () => {

@@ -79,9 +79,9 @@ test("valid and empty files open", async () => {
   expect(store.range("").entries).toHaveLength(18 * 201 + 1)
   await store.close()
   truncateSync(file, 0)
-  const anew = await open()
-  expect(anew.revision).toBe(0)
-  await anew.close()
+  const reopened = await open()
+  expect(reopened.revision).toBe(0)
+  await reopened.close()
 })
 
 test("a file of another program is refused as foreign", async () => {

@@ -5,13 +5,13 @@ import { message } from "../../raft/message.ts"
 import { openRaftTransport } from "./open-raft-transport.ts"
 
 test("a snapshot for a non-member is reported as lost asynchronously, other messages are not", async () => {
-  const told: number[] = []
+  const reported: number[] = []
   const transport = openRaftTransport({
     self: { raftId: 1, nodeId: "one" },
     cluster: { clusterId: "c", recoveryEpoch: 0 },
     connect: () => Promise.reject(new Error("nobody is dialled")),
     onMessage: () => {},
-    onUnreachable: (raftId) => void told.push(raftId),
+    onUnreachable: (raftId) => void reported.push(raftId),
     onLost: () => {},
     servePiece: () => ({ rows: new Uint8Array(), next: null }),
     clock: systemClock,
@@ -24,8 +24,8 @@ test("a snapshot for a non-member is reported as lost asynchronously, other mess
     { ...message("MsgApp", 3), from: 1 },
     { ...message("MsgSnap", 2, { snapshot }), from: 1 },
   ])
-  expect(told).toEqual([])
+  expect(reported).toEqual([])
   await Promise.resolve()
-  expect(told).toEqual([2])
+  expect(reported).toEqual([2])
   transport.close()
 })

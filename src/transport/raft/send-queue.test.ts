@@ -154,11 +154,11 @@ test("reconnects quickly after a lasting connection, slowly after short ones", a
 })
 
 test("closing ends the connection, the timer, waiting callers and an attempt in progress", async () => {
-  const standing = new Fixture()
-  await standing.accept()
-  standing.queue.close()
-  standing.queue.push(vote(1))
-  expect([standing.seen, standing.timers, standing.posted]).toEqual([["up", "closed"], 0, []])
+  const fixture = new Fixture()
+  await fixture.accept()
+  fixture.queue.close()
+  fixture.queue.push(vote(1))
+  expect([fixture.seen, fixture.timers, fixture.posted]).toEqual([["up", "closed"], 0, []])
   const trying = new Fixture()
   const waiting = trying.queue.whenConnected().catch((error: OvlError) => error.code)
   trying.queue.close()
