@@ -173,7 +173,7 @@ export class LinuxKernel implements Kernel {
     for (const { op, ns } of operations) if (op === "netns-del") this.antiSpoofCache.forget(ns)
     this.facts = null
     if (this.watching === null) run()
-    else this.watching.duringNewPorts(newPorts(operations), run)
+    else this.watching.duringNewPorts(operations, run)
   }
 
   prepareSpareNamespace(): void {
@@ -262,18 +262,6 @@ export class LinuxKernel implements Kernel {
     this.spare.close()
     this.sockets.close()
   }
-}
-
-/** The interface indexes of new ports, by the namespace of their bridge. */
-function newPorts(operations: readonly Operation[]): Map<NamespacePath, Set<number>> {
-  const ports = new Map<NamespacePath, Set<number>>()
-  for (const operation of operations) {
-    if (operation.op !== "veth-add") continue
-    const known = ports.get(operation.ns)
-    if (known) known.add(operation.index)
-    else ports.set(operation.ns, new Set([operation.index]))
-  }
-  return ports
 }
 
 function idText({ dev, ino }: NamespaceId): string {

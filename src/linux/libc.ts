@@ -46,6 +46,8 @@ const SYMBOLS = {
   poll: { args: ["ptr", "u64", "i32"], returns: "i32" },
   epoll_create1: { args: ["i32"], returns: "i32" },
   epoll_ctl: { args: ["i32", "i32", "i32", "ptr"], returns: "i32" },
+  inotify_init1: { args: ["i32"], returns: "i32" },
+  inotify_add_watch: { args: ["i32", "ptr", "u32"], returns: "i32" },
   mmap: { args: ["ptr", "u64", "i32", "i32", "i32", "i64"], returns: "ptr" },
   munmap: { args: ["ptr", "u64"], returns: "i32" },
 } as const
@@ -262,12 +264,14 @@ export function setSocketFilter(fd: number, program: Uint8Array): void {
   check(libc().calls.setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, described, 16), "attach a filter to a socket")
 }
 
+/** `struct ucred` and its length; reused, as a caller may try a thousand descriptors. */
+const credentials = new Int32Array(3)
+const credentialsBytes = new Uint32Array([credentials.byteLength])
+
 /** SO_PEERCRED (socket(7)) of a Unix socket; null for other descriptors. */
 export function peerCredentials(fd: number): { pid: number; uid: number } | null {
   const SO_PEERCRED = 17
-  const credentials = new Int32Array(3)
-  const length = new Uint32Array([credentials.byteLength])
-  if (libc().calls.getsockopt(fd, SOL_SOCKET, SO_PEERCRED, credentials, length) !== 0) return null
+  if (libc().calls.getsockopt(fd, SOL_SOCKET, SO_PEERCRED, credentials, credentialsBytes) !== 0) return null
   const [pid, uid] = credentials
   return pid! > 0 ? { pid: pid!, uid: uid! >>> 0 } : null
 }
@@ -377,6 +381,16 @@ export function tryIoctl(fd: number, request: number, argument: Uint8Array): boo
 export function ioctl(fd: number, request: number, argument: number | Uint8Array, what: string): number {
   const value = typeof argument === "number" ? argument : ptr(argument)
   return check(libc().calls.ioctl(fd, request, value), `ioctl ${what}`)
+}
+
+/** The caller closes the descriptor. */
+export function inotifyCreate(): number {
+  return check(libc().calls.inotify_init1(O_CLOEXEC), "inotify_init1")
+}
+
+/** Watching a path again changes nothing. Returns false if the kernel refuses. */
+export function tryInotifyWatch(fd: number, path: string, events: number): boolean {
+  return libc().calls.inotify_add_watch(fd, cstring(path), events) >= 0
 }
 
 const LOCK_EX = 2

@@ -146,7 +146,8 @@ function returnHome(home: number): void {
 export function ensureNamespaceDirectory(directory: string): boolean {
   mkdirSync(directory, { recursive: true, mode: 0o755 })
   try {
-    mount("", directory, "none", MS_SHARED | MS_REC)
+    // Without MS_REC, which would visit every pinned namespace. New mounts are shared as their parent is.
+    mount("", directory, "none", MS_SHARED)
     return false
   } catch (error) {
     if (!isErrno(error, "EINVAL")) throw error // EINVAL: not yet a mount point

@@ -1,5 +1,5 @@
 /** The user that is connected to a Unix socket of this process. Bun does not expose the connection of a request. */
-import { readdirSync, readFileSync, readlinkSync } from "node:fs"
+import { readdirSync, readFileSync } from "node:fs"
 import { getsockname, peerCredentials } from "./libc.ts"
 
 /** Beyond this number of descriptors the search would delay requests. */
@@ -9,12 +9,11 @@ const ADDRESS_BYTES = 110
 
 /** Undefined while several users are connected, or none from another process. */
 export function userOfSocket(path: string): string | undefined {
-  const descriptors = readdirSync("/proc/self/fd")
+  const descriptors = possibleDescriptors()
   if (descriptors.length > DESCRIPTORS_MAX) return undefined
   const uids = new Set<number>()
-  for (const name of descriptors) {
-    const fd = Number(name)
-    const peer = isSocket(fd) ? peerCredentials(fd) : null
+  for (const fd of descriptors) {
+    const peer = peerCredentials(fd)
     // The listening socket has the credentials of this process.
     if (peer && peer.pid !== process.pid && pathOfSocket(fd) === path) uids.add(peer.uid)
   }
@@ -22,13 +21,10 @@ export function userOfSocket(path: string): string | undefined {
   return uid !== undefined && uids.size === 1 ? userName(uid) : undefined
 }
 
-function isSocket(fd: number): boolean {
-  try {
-    return readlinkSync(`/proc/self/fd/${fd}`).startsWith("socket:")
-  } catch {
-    // Closed since the directory was read.
-    return false
-  }
+/** Trying every slot of a small descriptor table is faster than listing the used ones. The table never shrinks. */
+function possibleDescriptors(): number[] {
+  const slots = Number(/^FDSize:\s*(\d+)/m.exec(readFileSync("/proc/self/status", "latin1"))?.[1])
+  return slots <= DESCRIPTORS_MAX ? [...Array(slots).keys()] : readdirSync("/proc/self/fd").map(Number)
 }
 
 function pathOfSocket(fd: number): string {
@@ -40,10 +36,7 @@ function pathOfSocket(fd: number): string {
 /** The name in /etc/passwd (passwd(5)), else the number. */
 function userName(uid: number): string {
   try {
-    const fields = readFileSync("/etc/passwd", "utf8")
-      .split("\n")
-      .map((line) => line.split(":"))
-    return fields.find((each) => each[2] === String(uid))?.[0] ?? String(uid)
+    return new RegExp(`^([^:\\n]+):[^:\\n]*:${uid}:`, "m").exec(readFileSync("/etc/passwd", "utf8"))?.[1] ?? String(uid)
   } catch {
     return String(uid)
   }

@@ -43,10 +43,13 @@ export class Catalog {
   readonly alive = new Set<string>()
   /** Changes whenever a node record does. */
   nodesVersion = 0
+  /** Changes whenever a network record does. */
+  networksVersion = 0
   readonly #endpointsOfNetwork: Index = new Map()
   /** By network: the number of endpoints of each node. */
   readonly #nodesOfNetwork = new Map<string, Map<string, number>>()
   readonly #endpointsOfNode: Index = new Map()
+  readonly #publishersOfNode: Index = new Map()
   readonly #endpointsOfWorkload: Index = new Map()
   readonly #endpointsOfAlias: Index = new Map()
   readonly #networkByName = new Map<string, string>()
@@ -124,6 +127,11 @@ export class Catalog {
     return [...groupOf(this.#endpointsOfNode, nodeId)]
   }
 
+  /** Those of a node's endpoints that publish ports. */
+  publishersOfNode(nodeId: string): Iterable<EndpointRecord> {
+    return groupOf(this.#publishersOfNode, nodeId)
+  }
+
   /** `<workload>.<network>`. Both parts may contain dots, so every split is tried. */
   #findQualified(reference: string): EndpointRecord | undefined {
     for (let dot = reference.indexOf("."); dot > 0; dot = reference.indexOf(".", dot + 1)) {
@@ -138,6 +146,7 @@ export class Catalog {
 
   #clear(): void {
     this.nodesVersion++
+    this.networksVersion++
     this.networks.clear()
     this.endpoints.clear()
     this.nodes.clear()
@@ -145,6 +154,7 @@ export class Catalog {
     this.#endpointsOfNetwork.clear()
     this.#nodesOfNetwork.clear()
     this.#endpointsOfNode.clear()
+    this.#publishersOfNode.clear()
     this.#endpointsOfWorkload.clear()
     this.#endpointsOfAlias.clear()
     this.#networkByName.clear()
@@ -173,6 +183,7 @@ export class Catalog {
   }
 
   #applyNetwork(id: string, value: NetworkRecord | null): void {
+    this.networksVersion++
     const before = this.networks.get(id)
     if (before) this.#networkByName.delete(`${before.tenant}/${foldName(before.name)}`)
     if (!value) {
@@ -189,6 +200,7 @@ export class Catalog {
       removeFrom(this.#endpointsOfNetwork, before.networkId, id)
       this.#countNode(before, -1)
       removeFrom(this.#endpointsOfNode, before.nodeId, id)
+      removeFrom(this.#publishersOfNode, before.nodeId, id)
       removeFrom(this.#endpointsOfWorkload, foldName(before.workload), id)
       for (const alias of before.aliases ?? []) removeFrom(this.#endpointsOfAlias, foldName(alias), id)
     }
@@ -200,6 +212,7 @@ export class Catalog {
     addTo(this.#endpointsOfNetwork, value.networkId, value)
     this.#countNode(value, 1)
     addTo(this.#endpointsOfNode, value.nodeId, value)
+    if (value.ports) addTo(this.#publishersOfNode, value.nodeId, value)
     addTo(this.#endpointsOfWorkload, foldName(value.workload), value)
     for (const alias of value.aliases ?? []) addTo(this.#endpointsOfAlias, foldName(alias), value)
   }

@@ -242,17 +242,6 @@ export function addEgressPort(port: PortState): Operation[] {
   return [...addPair(HOST_NAMESPACE, EGRESS_BRIDGE_NAME, port), ...configureInterface(port)]
 }
 
-/** Creates both ports of an endpoint together, so that the workload's namespace is entered once. */
-export function addEndpoint(ns: NamespacePath, port: PortState, egress: PortState | null): Operation[] {
-  if (egress === null) return addPort(ns, port)
-  return [
-    ...addPair(ns, BRIDGE_NAME, port),
-    ...addPair(HOST_NAMESPACE, EGRESS_BRIDGE_NAME, egress),
-    ...configureInterface(port),
-    ...configureInterface(egress),
-  ]
-}
-
 function addPair(ns: NamespacePath, master: string, port: PortState): Operation[] {
   const { workload, device: name, index, flags } = port
   const alias = mark(port.endpointId)

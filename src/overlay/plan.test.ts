@@ -6,7 +6,7 @@ import { desiredNetwork } from "./desired-network.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "./fixture.ts"
 import { planEgress } from "./plan-egress.ts"
 import { planNetwork } from "./plan-network.ts"
-import { addEndpoint, changePeer } from "./operations.ts"
+import { changePeer } from "./operations.ts"
 
 const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: EGRESS })
@@ -96,12 +96,6 @@ describe("one endpoint", () => {
       "ip -n 1-249690033b neigh del 10.65.10.3 dev vxlan1",
       "bridge -n 1-249690033b fdb del 02:42:0a:41:0a:03 dev vxlan1 dst 192.168.1.52 self permanent",
     ])
-  })
-
-  test("with egress: both pairs are created before the workload's namespace is entered", () => {
-    const operations = addEndpoint(NS, NETWORK.ports.get(LOCAL.id)!, STATE.ports.get(LOCAL.id)!)
-    const visits = operations.map(({ ns }) => ns).filter((ns, i, all) => ns !== all[i - 1])
-    expect(visits).toEqual([NS, "", "/run/netns/w1"])
   })
 })
 

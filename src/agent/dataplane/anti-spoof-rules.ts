@@ -66,13 +66,15 @@ export class AntiSpoofRules {
     return this.#bridges.has(ns)
   }
 
-  allowPort(ns: NamespacePath, port: AntiSpoofPort): void {
+  allowPorts(ns: NamespacePath, ports: readonly AntiSpoofPort[]): void {
     const guarded = this.#bridges.get(ns)
     if (!guarded) return
-    const before = guarded.removed.get(port.device) ?? guarded.ports.get(port.device)
-    this.#o.kernel.changeAntiSpoofPorts(ns, before ? [before] : [], [port])
-    guarded.removed.delete(port.device)
-    guarded.ports.set(port.device, port)
+    const before = ports.flatMap(({ device }) => guarded.removed.get(device) ?? guarded.ports.get(device) ?? [])
+    this.#o.kernel.changeAntiSpoofPorts(ns, before, ports)
+    for (const port of ports) {
+      guarded.removed.delete(port.device)
+      guarded.ports.set(port.device, port)
+    }
   }
 
   /** Marks the rules of a removed port for deletion. */

@@ -34,7 +34,11 @@ export class AntiSpoofSync {
   applyAttach({ operations, guards, ports }: AttachPlan): void {
     const added = ports.filter(([ns]) => !guards.has(ns))
     try {
-      for (const [ns, port] of added) this.#rules.allowPort(ns, port)
+      for (const [ns, ofBridge] of Map.groupBy(added, ([place]) => place))
+        this.#rules.allowPorts(
+          ns,
+          ofBridge.map(([, port]) => port),
+        )
       this.#o.kernel.apply(operations, "all-or-nothing")
     } catch (error) {
       for (const [ns, { device }] of added) this.#rules.removePort(ns, device)

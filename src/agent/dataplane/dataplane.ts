@@ -274,6 +274,7 @@ export class DataPlane {
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch): void {
     if (batch.changes.length > 0) this.#namespacesMayDiffer = true
+    if (batch.snapshot && !this.#additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
     try {
@@ -290,6 +291,11 @@ export class DataPlane {
     }
   }
 
+  /** Remote endpoints that came or went before a snapshot are changes; a reconcile would report them as repairs. */
+  #followRemoteEndpoints(): void {
+    this.#attempt("remote endpoints", () => this.#o.kernel.apply(this.#programmed.rowOperations(), "best-effort"))
+  }
+
   /** True for a changed record of a local network or endpoint, for which `applyBatch` has no operations. */
   #isLeftToReconcile({ type, id, value }: Change): boolean {
     if (type === "network") return this.#programmed.networks.has(id)
@@ -297,7 +303,7 @@ export class DataPlane {
   }
 
   /**
-   * Adds new endpoints of one workload to the kernel, in order, with the egress port of each record and the networks
+   * Adds new endpoints to the kernel, in order, with the egress port of each record and the networks
    * and egress bridge that do not exist yet. All are added or none.
    */
   attach(endpoints: readonly EndpointRecord[]): void {

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, mock, spyOn, test } from "bun:
 import { ManualClock } from "../../base/manual-clock.ts"
 import { RECONCILE_INTERVAL_MS } from "./reconcile-timer.ts"
 import { silentLog } from "../../base/log.ts"
+import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
@@ -319,6 +320,15 @@ test("a hundred changes of this node are one check, a second later", () => {
   expect(looks).toBe(1)
 })
 
+test("remote endpoints that came and went before a snapshot are no repairs", () => {
+  catalog.applyUnversioned([{ type: "endpoint", id: catalog.endpointsOfNode(NODE_2)[0]!.id, value: null }])
+  const value = endpointRecord(3, RED, NODE_2, "10.65.10.4/24")
+  catalog.applyUnversioned([{ type: "endpoint", id: value.id, value }])
+  dataplane.applyBatch(snapshotOf(catalog, null))
+  expect(kernel.observeNetwork(NS)?.neighbours.map(({ ip }) => ip)).toEqual(["10.65.10.4"])
+  expect(events).toEqual([])
+})
+
 describe("an attach by this node", () => {
   const W9 = "/run/netns/w9"
   const ninth = endpointRecord(9, RED, NODE_1, "10.65.10.9/24", { netns: W9 })
@@ -339,6 +349,19 @@ describe("an attach by this node", () => {
     expect(ports.mock.calls).toEqual([[NS, "br0", "veth9", ninth.mac]])
     expect([asked, events]).toEqual([[], []])
     mock.restore()
+  })
+
+  test("of several workloads with egress enters each namespace once", () => {
+    const endpoints = [7, 8].map((n) =>
+      endpointRecord(n, RED, NODE_1, `10.65.10.${n}/24`, { egress: { ...EGRESS, ip: `172.18.0.${n}/16` } }),
+    )
+    for (const { netns } of endpoints) kernel.host.addNamespace(netns!)
+    catalog.applyUnversioned(endpoints.map((value) => ({ type: "endpoint", id: value.id, value })))
+    dataplane.attach(endpoints)
+    const visits = kernel.performed.map(({ ns }) => ns).filter((ns, at, all) => ns !== all[at - 1])
+    expect(visits).toEqual([NS, HOST_NAMESPACE, "/run/netns/w7", "/run/netns/w8"])
+    dataplane.reconcile()
+    expect(events).toEqual([])
   })
 
   test("does not hide changes by others", () => {

@@ -29,12 +29,21 @@ export interface HostFirewallOptions {
   onPublished: (ports: readonly PublishedPort[]) => void
 }
 
+/** What the rules take from the cluster's nodes and networks. */
+interface ClusterInputs {
+  version: number
+  text: string
+  generation: number
+  usesTunnel: boolean
+}
+
 export class HostFirewall {
   readonly #o: HostFirewallOptions
   /** Inputs of the rules that are in the kernel; null: unknown. */
   #key: string | null = null
   /** Ports published when the rules were last written; null: unknown. */
   #published: readonly PublishedPort[] | null = null
+  #cluster: ClusterInputs | null = null
 
   constructor(options: HostFirewallOptions) {
     this.#o = options
@@ -70,14 +79,25 @@ export class HostFirewall {
   }
 
   #keyOf(networks: boolean, egress: boolean): string {
-    const { catalog } = this.#o
-    const members = networks ? [...catalog.nodes.values()].map(addressingOf).join() : ""
-    const vnis = networks ? [...catalog.networks.values()].map(({ vni }) => vni).join() : ""
+    const { generation, usesTunnel } = this.#clusterInputs()
     const published = egress
       ? this.#wantedPorts().map((each) => `${formatPortMapping(each)} ${each.to} ${each.to6}`)
       : []
     const ipv6 = egress ? this.#o.egressIpv6() : null
-    return `${networks} ${egress} ${members} ${vnis} ${published.join()} ${ipv6} ${clusterUsesTunnel(catalog)}`
+    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6}`
+  }
+
+  /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` does. */
+  #clusterInputs(): ClusterInputs {
+    const { catalog } = this.#o
+    const version = catalog.nodesVersion + catalog.networksVersion
+    if (version === this.#cluster?.version) return this.#cluster
+    const members = [...catalog.nodes.values()].map(addressingOf)
+    const usesTunnel = clusterUsesTunnel(catalog)
+    const text = `${members} ${[...catalog.networks.values()].map(({ vni }) => vni)} ${usesTunnel}`
+    const generation = text === this.#cluster?.text ? this.#cluster.generation : version
+    this.#cluster = { version, text, generation, usesTunnel }
+    return this.#cluster
   }
 
   #wantedPorts(): PublishedPort[] {

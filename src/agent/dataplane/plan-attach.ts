@@ -1,5 +1,5 @@
 /**
- * Kernel operations for attaching endpoints of one workload: their ports, and the networks and egress bridge that do
+ * Kernel operations for attaching endpoints: their ports, and the networks and egress bridge that do
  * not exist yet.
  */
 import { assert } from "../../base/assert.ts"
@@ -24,7 +24,7 @@ import { egressAntiSpoof, antiSpoofPort, networkAntiSpoof } from "../../overlay/
 import { addEgressIpv6, egressIpv6, enableIpv6Forwarding } from "../../overlay/egress-ipv6.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
-import { addEgressPort, addEndpoint, setRouteLocalnet } from "../../overlay/operations.ts"
+import { addEgressPort, addPort, setRouteLocalnet } from "../../overlay/operations.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 
 export interface AttachTask {
@@ -55,32 +55,50 @@ export interface AttachPlan {
  * its egress port.
  */
 export function planAttach(task: AttachTask): AttachPlan {
-  const plan: PlanInProgress = { operations: [], guards: new Map(), ports: [], records: [] }
+  const plan: PlanInProgress = { operations: [], guards: new Map(), ports: [], portOperations: [], records: [] }
   for (const networkId of new Set(task.endpoints.map((endpoint) => endpoint.networkId)))
     if (!task.programmed.networks.has(networkId)) planNewNetwork(task, networkId, plan)
   const egressMtu = task.catalog.nodes.get(task.nodeId)?.underlayMtu ?? 0
   if (task.programmed.egressAddress !== null) planEgressChanges(task, egressMtu, plan)
   else if (task.endpoints.some((endpoint) => endpoint.egress !== null)) planNewEgressBridge(task, egressMtu, plan)
   for (const endpoint of task.endpoints) planPorts(task, endpoint, egressMtu, plan)
-  const [first] = task.endpoints
+  const { operations, guards, ports, portOperations, records } = plan
   // A workload of `run` starts with an empty namespace, where `lo` is down.
-  if (first?.origin === "run" && first.netns !== null)
-    plan.operations.push({ op: "link-set", ns: first.netns, name: "lo", up: true })
-  const { records, ...parts } = plan
+  for (const ns of new Set(task.endpoints.map(({ origin, netns }) => (origin === "run" ? netns : null))))
+    if (ns !== null) portOperations.push({ op: "link-set", ns, name: "lo", up: true })
+  operations.push(
+    ...byNamespace(
+      portOperations,
+      ports.map(([ns]) => ns),
+    ),
+  )
   const recordProgrammed = () => {
     for (const record of records) record()
   }
-  return { ...parts, recordProgrammed }
+  return { operations, guards, ports, recordProgrammed }
+}
+
+/**
+ * One netlink batch for each namespace. A pair is created from its bridge's side, so networks come first. The host is
+ * next: it has the egress bridge, but also the far ends that wait for a container.
+ */
+function byNamespace(operations: readonly Operation[], bridges: readonly NamespacePath[]): Operation[] {
+  const groups = Map.groupBy(operations, ({ ns }) => ns)
+  const order = new Set([...bridges.filter((ns) => ns !== HOST_NAMESPACE), HOST_NAMESPACE, ...groups.keys()])
+  return [...order].flatMap((ns) => groups.get(ns) ?? [])
 }
 
 interface PlanInProgress extends Omit<AttachPlan, "recordProgrammed"> {
+  /** They follow `operations`. */
+  portOperations: Operation[]
   /** Steps of `recordProgrammed`. */
   records: (() => void)[]
 }
 
 function planNewNetwork(task: AttachTask, networkId: string, { operations, guards, records }: PlanInProgress): void {
   const state = beginNetwork(task, networkId)
-  operations.push(...planNetwork(state, task.kernel.observeNetwork(state.netns)))
+  // Too many for the arguments of one call.
+  for (const operation of planNetwork(state, task.kernel.observeNetwork(state.netns))) operations.push(operation)
   guards.set(state.netns, networkAntiSpoof(task.catalog, state))
   records.push(() => task.programmed.recordNetwork(state))
 }
@@ -119,8 +137,8 @@ function planPorts(task: AttachTask, endpoint: EndpointRecord, egressMtu: number
   const hasOverlayPort = task.programmed.networks.get(endpoint.networkId)?.ports.has(endpoint.id)
   if (!hasOverlayPort) plan.ports.push([netns, antiSpoofPort(port)])
   if (egress) plan.ports.push([HOST_NAMESPACE, antiSpoofPort(egress)])
-  if (!hasOverlayPort) plan.operations.push(...addEndpoint(netns, port, egress))
-  else if (egress !== null) plan.operations.push(...addEgressPort(egress))
+  if (!hasOverlayPort) plan.portOperations.push(...addPort(netns, port))
+  if (egress) plan.portOperations.push(...addEgressPort(egress))
   plan.records.push(() => task.programmed.recordPorts(endpoint, port.device, egress?.device ?? null))
 }
 

@@ -161,6 +161,17 @@ export class ProgrammedState {
     return isNodeChange ? [...operations, ...this.#followEgressMtu()] : operations
   }
 
+  /** As `operationsFor`, after a snapshot has replaced the catalog; only for the rows of remote endpoints. */
+  rowOperations(): Operation[] {
+    return [...this.networks].flatMap(([networkId, { peers }]) => {
+      const gone = [...peers.keys()].filter((id) => !this.#catalog.endpoints.has(id))
+      return [
+        ...gone.flatMap((id) => this.#endpointGone(id, new Set())),
+        ...[...this.#catalog.endpointsOf(networkId)].flatMap((endpoint) => this.#endpointChanged(endpoint)),
+      ]
+    })
+  }
+
   #endpointChanged(endpoint: EndpointRecord): Operation[] {
     const network = this.networks.get(endpoint.networkId)
     if (!network) return []

@@ -34,18 +34,23 @@ export class BridgeCapacity {
    * reserved.
    */
   reserve(added: readonly NewEndpoint[]): { release: () => void } {
-    const present = [this.#own(), this.#pendingEndpoints(), added]
-    for (const { networkId, name, egress } of added) {
-      const onNetwork = count(present, (each) => each.networkId === networkId)
-      if (onNetwork > BRIDGE_ENDPOINTS_MAX) throw this.#networkFull(name, networkId)
-      if (egress !== null && count(present, (each) => each.egress !== null) > BRIDGE_ENDPOINTS_MAX)
-        throw egressFull(name)
-    }
+    const own = this.#own()
+    if (own.length + this.#pending.size + added.length > BRIDGE_ENDPOINTS_MAX) this.#requireRoom(own, added)
     for (const endpoint of added) this.#pending.set(endpoint.id, endpoint)
     return {
       release: () => {
         for (const { id } of added) this.#pending.delete(id)
       },
+    }
+  }
+
+  #requireRoom(own: readonly EndpointRecord[], added: readonly NewEndpoint[]): void {
+    const present = [own, this.#pendingEndpoints(), added]
+    for (const { networkId, name, egress } of added) {
+      const onNetwork = count(present, (each) => each.networkId === networkId)
+      if (onNetwork > BRIDGE_ENDPOINTS_MAX) throw this.#networkFull(name, networkId)
+      if (egress !== null && count(present, (each) => each.egress !== null) > BRIDGE_ENDPOINTS_MAX)
+        throw egressFull(name)
     }
   }
 

@@ -1,6 +1,7 @@
 /**
  * Creates and removes endpoints in the cluster and in this kernel. A creation that fails half-way is undone; a removal
- * works without a server too and reaches the cluster later.
+ * works without a server too and reaches the cluster later. Creations that arrive together share a commit, a plan for
+ * the kernel, and the wait for the other nodes; each still fails by itself.
  */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
@@ -10,6 +11,7 @@ import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EventBus } from "../events/event-bus.ts"
+import { CallBatcher } from "./call-batcher.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
 import { RemovalQueue } from "./removal-queue.ts"
 
@@ -37,12 +39,27 @@ export interface EndpointRecordsOptions {
 export class EndpointRecords {
   readonly #o: EndpointRecordsOptions
   readonly #removals: RemovalQueue
+  readonly #commits: CallBatcher<EndpointSpec, { endpoints: EndpointRecord[]; revision: number }>
+  readonly #attaches: CallBatcher<EndpointRecord, void>
+  /** Running waits for the other nodes, by revision and networks. */
+  readonly #waits = new Map<string, Promise<{ lagging: string[] }>>()
   /** Ids of endpoints that are being created. */
   readonly #creating = new Set<string>()
 
   constructor(options: EndpointRecordsOptions) {
     this.#o = options
     this.#removals = new RemovalQueue(options.clock, (endpoints) => this.#removeTogether(endpoints))
+    this.#commits = new CallBatcher({
+      defer: (run) => setImmediate(run),
+      call: (specs) => options.cluster.createEndpoints(specs),
+      isIndividual: (error) => asOvlError(error).kind !== "unavailable" && !mayHaveSucceeded(error),
+    })
+    // The creations of one commit continue in the same turn.
+    this.#attaches = new CallBatcher({
+      defer: (run) => queueMicrotask(run),
+      call: (endpoints) => options.dataplane.attach(endpoints),
+      isIndividual: () => true,
+    })
   }
 
   isCreating(id: string): boolean {
@@ -63,7 +80,7 @@ export class EndpointRecords {
       const { endpoints, revision } = await this.#createRecords(wanted)
       created = true
       await replica.waitForRevision(revision)
-      dataplane.attach(endpoints)
+      await this.#attaches.add(endpoints)
       await Promise.all([this.#awaitOtherNodes(endpoints, revision), alongside()])
       for (const { name, ip } of endpoints)
         events.emit("endpoint_up", `endpoint ${name} is up at ${ip}`, { endpoint: name, ip })
@@ -84,10 +101,11 @@ export class EndpointRecords {
    * removed, and the creation tried again.
    */
   async #createRecords(wanted: (EndpointSpec & { id: string })[]) {
-    const { cluster, pendingRemovals, clock } = this.#o
+    const { pendingRemovals, clock } = this.#o
     for (let tries = 1; ; tries++) {
       try {
-        return await cluster.createEndpoints(wanted)
+        const { endpoints, revision } = await this.#commits.add(wanted)
+        return { endpoints: endpoints.filter(({ id }) => wanted.some((spec) => spec.id === id)), revision }
       } catch (error) {
         if (tries === CREATE_TRIES_MAX || !isTaken(error) || !pendingRemovals.unsettled) throw error
         await new Promise<void>((resolve) => clock.after(CREATE_RETRY_MS, resolve))
@@ -100,13 +118,25 @@ export class EndpointRecords {
   async #awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<void> {
     const networkIds = [...new Set(endpoints.map((each) => each.networkId))]
     try {
-      const { lagging } = await this.#o.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS })
+      const { lagging } = await this.#sharedWait(networkIds, revision)
       this.#reportLagging(endpoints[0]!.name, lagging)
     } catch (error) {
       this.#o.log.warn("cannot check whether the other nodes have programmed the endpoint", {
         why: asOvlError(error).message,
       })
     }
+  }
+
+  /** Not shared between networks: a node that lags delays only those that it is on. */
+  #sharedWait(networkIds: string[], revision: number): Promise<{ lagging: string[] }> {
+    const key = `${revision} ${networkIds}`
+    const running = this.#waits.get(key)
+    if (running) return running
+    const wait = this.#o.cluster
+      .awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS })
+      .finally(() => this.#waits.delete(key))
+    this.#waits.set(key, wait)
+    return wait
   }
 
   /** Removes the endpoints again, later if the cluster is unreachable now. */

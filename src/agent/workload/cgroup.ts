@@ -75,6 +75,8 @@ export function findHierarchy(
  */
 export function createCgroups(workload: { name: string; id: string }, limits: WorkloadLimits): string[] {
   const wanted = Object.entries({ memory: limits.memoryBytes, cpu: limits.cpus, pids: limits.pids })
+  // The mount table has a line for every workload.
+  if (wanted.every(([, limit]) => limit == null)) return []
   const created = new Set<string>()
   const mountinfo = readFileSync("/proc/self/mountinfo", "utf8")
   try {

@@ -1,17 +1,21 @@
 /**
  * Restores the mounts over files in /etc of running workloads after the host has replaced such a file. There is no
- * notification for a mount that is lost in another mount namespace, so the host's files are checked at short intervals.
+ * notification for a mount that is lost in another mount namespace, so the directories of the host's files are watched.
  */
 import { lstatSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs"
 import type { Clock } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { FileReplacements } from "../../linux/file-replacements.ts"
 import { listMounts } from "../../linux/mounts.ts"
 import { restoreCommand, type RestoreTask } from "./enter.ts"
 import { COVERED_FILES, type EtcSources } from "./etc-mounts.ts"
 
-/** Time between two checks, which cost some microseconds. */
-const CHECK_INTERVAL_MS = 100
+/** Time from a change in a directory to the check, and between two checks where directories cannot be watched. */
+const CHECK_DELAY_MS = 50
+const UNWATCHED_INTERVAL_MS = 100
+/** Time between two checks without a notification, which a new mount over a directory does not cause. */
+const CHECK_INTERVAL_MS = 10_000
 /** Mount namespaces restored by one process; its task has to fit into an environment variable of 128 kB. */
 const NAMESPACES_PER_PROCESS = 100
 
@@ -28,6 +32,7 @@ export class EtcMountKeeper {
   readonly #o: EtcMountKeeperOptions
   #seen = stateOfHostFiles()
   #cancelTimer: () => void = () => {}
+  readonly #files = new FileReplacements(COVERED_FILES)
   #closed = false
 
   constructor(options: EtcMountKeeperOptions) {
@@ -42,16 +47,23 @@ export class EtcMountKeeper {
   close(): void {
     this.#closed = true
     this.#cancelTimer()
+    this.#files.close()
   }
 
-  #scheduleCheck(): void {
+  #check(): void {
     if (this.#closed) return
-    this.#cancelTimer = this.#o.clock.after(CHECK_INTERVAL_MS, () => {
-      const state = stateOfHostFiles()
-      if (state === this.#seen) return this.#scheduleCheck()
-      this.#seen = state
-      void this.#restore()
-    })
+    // Watch first: a replacement after the comparison must not be missed.
+    const isWatched = this.#files.whenReplaced(() => this.#checkAfter(CHECK_DELAY_MS))
+    const state = stateOfHostFiles()
+    if (state === this.#seen) return this.#checkAfter(isWatched ? CHECK_INTERVAL_MS : UNWATCHED_INTERVAL_MS)
+    this.#seen = state
+    this.#files.cancel()
+    void this.#restore()
+  }
+
+  #checkAfter(ms: number): void {
+    this.#cancelTimer()
+    this.#cancelTimer = this.#o.clock.after(ms, () => this.#check())
   }
 
   /** Never rejects; a failure is logged, and `ovl exec` restores the mounts too. */
@@ -65,7 +77,7 @@ export class EtcMountKeeper {
     } catch (error) {
       this.#o.log.warn("cannot restore the mounts over /etc/resolv.conf in workloads", { why: messageOf(error) })
     }
-    this.#scheduleCheck()
+    this.#check()
   }
 }
 

@@ -10,16 +10,15 @@ import { openNamespace } from "../../linux/namespaces.ts"
 import { whenReadable } from "../../linux/readable.ts"
 import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
-import { link, type Notification, type NotificationKind, NotificationSocket, nsid } from "../../netlink/index.ts"
+import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
 import { hasBridgeFilters } from "../bridge-filters.ts"
 import { usesOnlyNfTables } from "../firewall/iptables.ts"
 import { isHiddenPath, type NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
 import { HIDDEN_SYSCTLS, HOST_SYSCTLS, inodeOf, isPinnedByMount, OpenSysctls, readRulesText } from "./polled-state.ts"
+import { type IsEcho, portEchoes } from "./port-echoes.ts"
 
-/** Notifications that name a device. */
-const DEVICE_KINDS: ReadonlySet<NotificationKind> = new Set(["link", "addr", "fdb", "sysctl"])
 const isNoEcho = () => false
 
 interface FollowedNamespace {
@@ -130,14 +129,11 @@ export class LinuxKernelWatch implements KernelWatch {
   }
 
   /**
-   * Runs `run`, which adds ports to existing bridges. Notifications about these ports are ignored, so that their
-   * bridges are not compared again. `ports`: interface indexes by the namespace of the bridge.
+   * Runs `run`, which applies the operations. Notifications about the ports that they add are ignored, so that their
+   * bridges are not compared again.
    */
-  duringNewPorts<T>(ports: ReadonlyMap<NamespacePath, ReadonlySet<number>>, run: () => T): T {
-    return this.ignoringEchoes(
-      (path, { index, kind }) => DEVICE_KINDS.has(kind) && ports.get(path)?.has(index) === true,
-      run,
-    )
+  duringNewPorts<T>(operations: readonly Operation[], run: () => T): T {
+    return this.ignoringEchoes(portEchoes(operations, this.sockets), run)
   }
 
   /** As `duringNewPorts`, for changes of set elements in the anti-spoof table of a namespace. */
@@ -145,7 +141,7 @@ export class LinuxKernelWatch implements KernelWatch {
     return this.ignoringEchoes((path, { kind }) => path === ns && kind === "elements", run)
   }
 
-  private ignoringEchoes<T>(isEcho: (path: NamespacePath, notice: Notification) => boolean, run: () => T): T {
+  private ignoringEchoes<T>(isEcho: IsEcho, run: () => T): T {
     this.readNotifications(isNoEcho)
     try {
       return run()
@@ -156,7 +152,7 @@ export class LinuxKernelWatch implements KernelWatch {
   }
 
   /** Collects the waiting notifications except those for which `isEcho` is true. */
-  private readNotifications(isEcho: (path: NamespacePath, notice: Notification) => boolean): void {
+  private readNotifications(isEcho: IsEcho): void {
     const { pending: taken } = this
     const note = (path: NamespacePath, notice: Notification) => {
       if (isEcho(path, notice)) return
