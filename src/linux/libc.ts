@@ -414,13 +414,24 @@ export function statfs(path: string): { type: number; flags: number } {
 
 // Namespaces and mounts ----------------------------------------------------------------------------------------------
 
-export const CLONE_FS = 0x200
+const CLONE_FS = 0x200
 export const CLONE_NEWNS = 0x20000
 export const CLONE_NEWUTS = 0x4000000
 export const CLONE_NEWNET = 0x40000000
 
+const MOUNT_SETNS_ATTEMPTS_MAX = 8
+
+/**
+ * A thread that shares its root and working directory with others cannot enter a mount namespace (setns(2)), so they are
+ * unshared first. The runtime may start a compiler or collector thread between the two calls, which shares them again.
+ */
 export function setns(fd: number, types: number, what = `descriptor ${fd}`): void {
-  check(libc().calls.setns(fd, types), `setns ${what}`)
+  const { calls } = libc()
+  for (let attempt = 0; types & CLONE_NEWNS && attempt < MOUNT_SETNS_ATTEMPTS_MAX; attempt++) {
+    unshare(CLONE_FS)
+    if (calls.setns(fd, types) === 0) return
+  }
+  check(calls.setns(fd, types), `setns ${what}`)
 }
 
 export function unshare(flags: number): void {

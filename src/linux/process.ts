@@ -7,7 +7,6 @@ import type { OvlErrorOptions } from "../base/errors.ts"
 import { OvlError } from "../base/errors.ts"
 import { errnoName, errnoText, isErrno } from "./errno.ts"
 import {
-  CLONE_FS,
   CLONE_NEWNET,
   CLONE_NEWNS,
   CLONE_NEWUTS,
@@ -87,11 +86,6 @@ function flagsOf(kinds: readonly NamespaceKind[]): number {
   return kinds.reduce((flags, kind) => flags | CLONE_FLAGS[kind], 0)
 }
 
-/** A thread that shares its root and working directory with others cannot enter a mount namespace (setns(2)). */
-function unshareForMounts(kinds: readonly NamespaceKind[]): void {
-  if (kinds.includes("mount")) unshare(CLONE_FS)
-}
-
 /**
  * Enters namespaces of a process permanently, for a program that then calls `execProgram`. With `mount`, that process's
  * root becomes the root and working directory. Throws `not_found` (ESRCH) if it is gone.
@@ -99,7 +93,6 @@ function unshareForMounts(kinds: readonly NamespaceKind[]): void {
 export function enterProcess(pid: number, kinds: readonly NamespaceKind[]): void {
   const fd = pidfdOpen(pid)
   try {
-    unshareForMounts(kinds)
     setns(fd, flagsOf(kinds), `process ${pid}`)
   } finally {
     close(fd)
@@ -121,7 +114,6 @@ export function enterNetwork(namespace: NamespaceRef): void {
  * propagate in, so that a namespace deleted outside does not stay pinned here.
  */
 export function newNamespaces(kinds: readonly NamespaceKind[]): void {
-  unshareForMounts(kinds)
   unshare(flagsOf(kinds))
   if (kinds.includes("mount")) setPropagation("/", "slave")
 }

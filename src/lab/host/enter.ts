@@ -1,19 +1,8 @@
 /**
  * Enters the namespaces of a lab host with this thread. The other threads of the process stay outside, but none of them
- * runs JavaScript. `unshare(CLONE_FS)` comes first: a thread that shares its root and working directory with others cannot
- * enter a mount namespace (setns(2)).
+ * runs JavaScript.
  */
-import {
-  CLONE_FS,
-  CLONE_NEWNET,
-  CLONE_NEWNS,
-  CLONE_NEWUTS,
-  close,
-  O_RDONLY,
-  open,
-  setns,
-  unshare,
-} from "../../linux/libc.ts"
+import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, close, O_RDONLY, open, setns } from "../../linux/libc.ts"
 import type { LabPaths, NamespaceKind } from "../paths.ts"
 
 const FLAGS: Record<NamespaceKind, number> = { net: CLONE_NEWNET, uts: CLONE_NEWUTS, mnt: CLONE_NEWNS }
@@ -24,7 +13,6 @@ export const HOST_NAMESPACES: readonly NamespaceKind[] = ["net", "uts", "mnt"]
 export function enterHost(paths: LabPaths, host: string): void {
   const directory = process.cwd()
   const namespaces = openNamespaces(HOST_NAMESPACES, (kind) => paths.namespaceFile(host, kind))
-  unshare(CLONE_FS)
   switchTo(namespaces)
   restoreDirectory(directory)
 }
@@ -55,13 +43,10 @@ export function withHost<T>(paths: LabPaths, host: string, kinds: readonly Names
 export function runAndReturn<T>(inside: () => T): T {
   const directory = process.cwd()
   const home = openNamespaces(HOST_NAMESPACES, (kind) => `/proc/thread-self/ns/${kind}`)
-  unshare(CLONE_FS)
   try {
     return inside()
   } finally {
     try {
-      // The runtime may have started a thread meanwhile, which shares them again.
-      unshare(CLONE_FS)
       switchTo(home)
       restoreDirectory(directory)
     } catch (error) {
