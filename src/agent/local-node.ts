@@ -19,6 +19,7 @@ import type { EnterSpec, RunSpec, WorkloadView } from "../model/workload.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Store } from "../store/store.ts"
 import type { ReplicationStatus } from "../store/replication.ts"
+import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
 
 export interface HttpResponseMessage {
   status: number
@@ -74,6 +75,8 @@ export interface LocalNode {
   readonly store: Store | null
   /** Null on a client. */
   readonly server: LocalServer | null
+  /** Left out with a fake kernel. */
+  readonly tunnel?: Pick<TunnelManager, "view" | "requireWireguard">
   /** Resolves when the catalog has reached `revision`. Call it to read your own write. */
   waitForRevision(revision: number): Promise<void>
   /** Names of this node's kernel objects of a network; null where it has none. */

@@ -126,7 +126,7 @@ describe("invalid command lines", () => {
 })
 
 test("planned options are errors, from every source", async () => {
-  for (const line of ["network create red --secure", "network create red --tenant blue"]) {
+  for (const line of ["network create red --tenant blue"]) {
     const outcome = await ovl(line.split(" "))
     expect([line, outcome.status, outcome.stderr]).toEqual([
       line,
@@ -134,7 +134,7 @@ test("planned options are errors, from every source", async () => {
       expect.stringMatching(/: not available in this version\n$/),
     ])
   }
-  expect((await ovl(["network", "create", "red"], { env: { OVL_SECURE: "1" } })).status).toBe(1)
+  expect((await ovl(["network", "create", "red"], { env: { OVL_TENANT: "blue" } })).status).toBe(1)
 })
 
 test("--socket before and after the command, and the default from the run directory", async () => {

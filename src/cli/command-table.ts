@@ -63,6 +63,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   "node ls": async () => (await import("./commands/node/ls.ts")).nodeLs,
   "node inspect": async () => (await import("./commands/node/inspect.ts")).nodeInspect,
   "node rm": async () => (await import("./commands/node/rm.ts")).nodeRm,
+  "node rotate-key": async () => (await import("./commands/node/rotate-key.ts")).nodeRotateKey,
   "raft ls": async () => (await import("./commands/raft/ls.ts")).raftLs,
   "raft transfer": async () => (await import("./commands/raft/transfer.ts")).raftTransfer,
   "raft rm": async () => (await import("./commands/raft/rm.ts")).raftRm,

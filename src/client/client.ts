@@ -12,6 +12,7 @@ import { bodyChunks, type DaemonAddress, type HttpRequest, request, splitStream,
 import type { EventView } from "../model/event.ts"
 import { parseEvents } from "./event-stream.ts"
 import { KvClient } from "./kv.ts"
+import type { KeyRotationView } from "../model/tunnel/schemas.ts"
 
 export type { DaemonAddress } from "./http.ts"
 
@@ -79,6 +80,11 @@ export class Client {
 
   node(reference: string): Promise<NodeView> {
     return this.#get(`/api/v1/nodes/${encode(reference)}`)
+  }
+
+  /** Resolves when the node's old key is out of use. */
+  rotateKey(reference: string): Promise<KeyRotationView> {
+    return this.#post(`/api/v1/nodes/${encode(reference)}/rotate-key`, {})
   }
 
   removeNode(reference: string): Promise<void> {

@@ -27,6 +27,7 @@ import { Tracer } from "../agent/trace/tracer.ts"
 import { Pinger } from "../agent/reachability/pinger.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
 import { Prober } from "../agent/reachability/prober.ts"
+import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
 import { messageOf } from "../base/errors.ts"
@@ -56,6 +57,8 @@ export interface Agent {
   replica: CatalogReplica
   dataplane: DataPlane
   underlay: MtuMonitor
+  /** Undefined with a fake kernel. Close it before the agent. */
+  tunnel: TunnelManager | undefined
   prober: Prober
   pinger: Pinger
   capturer: Capturer
@@ -106,7 +109,8 @@ export function assembleAgent(options: AgentOptions): Agent {
     onAttached: () => names.networksChanged(),
     onPublished: (ports) => loopbackPorts?.update(ports),
   })
-  const endpoints = new EndpointManager({ ...common, replica, dataplane, pendingRemovals: withdrawals })
+  const tunnel = listenForNames ? new TunnelManager({ ...options, ...common, catalog }) : undefined
+  const endpoints = new EndpointManager({ ...common, tunnel, replica, dataplane, pendingRemovals: withdrawals })
 
   const resolvConf = new HostResolvConf(clock)
   const names = new NameServers({
@@ -151,11 +155,26 @@ export function assembleAgent(options: AgentOptions): Agent {
   const watch = new DriftWatch({
     ...common,
     namespaces: () => dataplane.watchedNamespaces(),
-    check: (namespaces, rules) => dataplane.checkNamespaces(namespaces, rules),
+    check: (namespaces, rules) => {
+      if (rules) tunnel?.hostChanged()
+      return dataplane.checkNamespaces(namespaces, rules)
+    },
     checkAll: () => dataplane.checkAll(),
   })
 
-  const updates = new CatalogUpdates({ ...options, catalog, dataplane, names, workloads, withdrawals, cache, events })
+  watch.onHostChange(() => tunnel?.hostChanged())
+
+  const updates = new CatalogUpdates({
+    ...options,
+    tunnel,
+    catalog,
+    dataplane,
+    names,
+    workloads,
+    withdrawals,
+    cache,
+    events,
+  })
 
   function withdrawVanished(): void {
     endpoints
@@ -169,6 +188,7 @@ export function assembleAgent(options: AgentOptions): Agent {
   void replica.synced.then(() => {
     dataplane.catalogSynced()
     if (closed) return
+    tunnel?.catalogSynced()
     underlay.start()
     paths.start()
   })
@@ -176,6 +196,7 @@ export function assembleAgent(options: AgentOptions): Agent {
   return {
     replica,
     dataplane,
+    tunnel,
     underlay,
     prober,
     pinger,

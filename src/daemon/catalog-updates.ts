@@ -13,6 +13,7 @@ import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
+import type { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 
 export interface CatalogUpdatesOptions {
   identity: Identity
@@ -20,6 +21,7 @@ export interface CatalogUpdatesOptions {
   cluster: Pick<Cluster, "reportProgrammed">
   catalog: Catalog
   dataplane: DataPlane
+  tunnel: TunnelManager | undefined
   names: NameServers
   workloads: WorkloadManager
   withdrawals: PendingRemovals
@@ -38,6 +40,7 @@ export class CatalogUpdates {
 
   apply(batch: ChangeBatch, source: BatchSource): void {
     const { dataplane, names, cache } = this.#o
+    this.#o.tunnel?.applyBatch(batch)
     if (source === "disk") dataplane.restoreFromCache()
     else dataplane.applyBatch(batch)
     names.applyBatch(batch)

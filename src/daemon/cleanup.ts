@@ -4,7 +4,7 @@
  */
 import { rmdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
+import { CATALOG_CACHE_FILE, TUNNEL_KEY_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
 import { runningDaemon } from "../agent/host/daemon-lock.ts"
 import { dataDirFile, kernelStateFile, socketPath } from "../agent/host/run-dir.ts"
 import { processesIn } from "../linux/namespace-processes.ts"
@@ -86,7 +86,15 @@ export function removeHostState(runDir: string, kernel: Kernel): string[] {
 
 /** Removes ovl's own files only; a directory with other files is kept. */
 function removeNodeData(dataDir: string): void {
-  for (const name of ["node.json", "store", "tmp", CATALOG_CACHE_FILE, WITHDRAWALS_FILE, SAVED_WORKLOADS_DIRECTORY])
+  for (const name of [
+    "node.json",
+    TUNNEL_KEY_FILE,
+    "store",
+    "tmp",
+    CATALOG_CACHE_FILE,
+    WITHDRAWALS_FILE,
+    SAVED_WORKLOADS_DIRECTORY,
+  ])
     rmSync(join(dataDir, name), { recursive: true, force: true })
   removeIfEmpty(dataDir)
 }

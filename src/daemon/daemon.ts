@@ -57,6 +57,7 @@ import { saveInChild } from "./backup/save-in-child.ts"
 import { finishRestore, type RestoreRequest, requireEmptyDataDir, restoreBackup } from "./restore/restore-backup.ts"
 import { UndoStack } from "./undo-stack.ts"
 import { warnBlockedPaths } from "./warn-blocked-paths.ts"
+import { storeSecureDefault } from "./secure-default.ts"
 
 export interface DaemonOptions {
   mode: "serve" | "join"
@@ -76,6 +77,10 @@ export interface DaemonOptions {
   /** Whether a new node joins as server. */
   server: boolean
   token: string | null
+  /** Whether this node is behind NAT; left out: detected. */
+  nat?: boolean
+  /** Left out: the cluster keeps its setting. */
+  secureByDefault?: boolean
   /** A backup to restore into the empty data directory first. */
   restore?: RestoreRequest | null
   /** Scheduled backups; null: none. */
@@ -187,6 +192,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     log,
   })
   undo.add(() => agent.close())
+  undo.add(() => agent.tunnel?.close())
   let vtepMonitor: VtepMonitor | null = null
   let backups: BackupScheduler | null = null
   const node: AgentNode = new AgentNode({
@@ -234,7 +240,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   undo.add(() => followed.close())
 
   const foreignVnis = () => kernel.foreignVnis()
-  const facts = new NodeFactsReporter({ node, identity, dataDir, peerPort: bind.port, address, foreignVnis })
+  const facts = new NodeFactsReporter({ ...options, node, identity, peerPort: bind.port, address, foreignVnis })
   vtepMonitor = startVtepMonitor(
     { options, kernel, agent, access, facts, announcement, address, peerPort: bind.port },
     undo,
@@ -246,6 +252,8 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     log.error("another machine runs as this node", { why: error.message, hint: error.hint })
     stop.request(error.exitStatus)
   })
+  if (options.secureByDefault !== undefined)
+    await storeSecureDefault(options.secureByDefault, { node, clock: systemClock, log }, undo)
   await openApiListeners(app, { http, identity, runDir }, undo)
   backups = startBackups(options, { identity, server }, undo)
   return { node, identity, address }

@@ -12,6 +12,10 @@ import type { NodeFacts } from "../cluster/cluster.ts"
 import { USED_VNIS_MAX } from "../cluster/rpc/schemas.ts"
 import { nodesWithout } from "../model/features.ts"
 import { formatAddress } from "../transport/address.ts"
+import { localAddresses } from "../agent/underlay/local-addresses.ts"
+import { mayBeBehindNat } from "../cluster/nodes/nodes.ts"
+import type { NodeRecord } from "../model/node.ts"
+import { isTranslated } from "../model/tunnel/nat.ts"
 
 /**
  * Used VNIs change without notice. To find them, all namespaces of the host are read, which may take a thousandth of
@@ -28,6 +32,8 @@ export interface NodeFactsReporterOptions {
   peerPort: number
   /** This node's current address. */
   address: string
+  /** As given by the user; left out: detected when the address changes. */
+  nat?: boolean
   /** VNIs that devices of other programs have on this host. */
   foreignVnis: () => number[]
 }
@@ -77,6 +83,15 @@ export class NodeFactsReporter {
     return report
   }
 
+  async #isBehindNat(self: NodeRecord, hasMoved: boolean): Promise<boolean> {
+    const { node, nat } = this.#o
+    const before = self.nat ?? false
+    if (!mayBeBehindNat(self) || nodesWithout(node.catalog.nodes.values(), "tunnel").length > 0) return before
+    if (nat !== undefined) return nat
+    const local = hasMoved ? localAddresses() : null
+    return local === null ? before : isTranslated((await node.cluster.sourceAddress()).address, local)
+  }
+
   async #reportNow(): Promise<void> {
     const { node, identity, dataDir, peerPort } = this.#o
     const known = node.catalog.nodes.get(node.id)
@@ -89,6 +104,8 @@ export class NodeFactsReporter {
     const isReported = nodesWithout(node.catalog.nodes.values(), "reported_vnis").length === 0
     const usedVnis = isReported ? { usedVnis: this.#usedVnis() } : {}
     const facts: NodeFacts = { address, peerAddress, version: VERSION, bootId: bootId(), ...usedVnis }
+    const nat = await this.#isBehindNat({ ...known, address }, address !== known.address)
+    if (nat !== (known.nat ?? false)) facts.nat = nat
     const changed = (Object.keys(facts) as (keyof NodeFacts)[]).some((key) => !Bun.deepEquals(known[key], facts[key]))
     if (changed) await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts })).revision)
     if (identity.address === address) return

@@ -18,6 +18,7 @@ import { ports } from "./checks/ports.ts"
 import { rights } from "./checks/rights.ts"
 import { routes } from "./checks/routes.ts"
 import { versions } from "./checks/versions.ts"
+import { tunnel } from "./checks/tunnel.ts"
 
 /** In the order of the output. */
 const CHECKS: readonly Check[] = [
@@ -38,6 +39,7 @@ const CHECKS: readonly Check[] = [
   clock,
   egress,
   paths,
+  tunnel,
   containerRuntimes,
 ]
 

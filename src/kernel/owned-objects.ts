@@ -20,6 +20,9 @@ import { isHiddenName, type NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
 import type { SavedHostState } from "./saved-host-state.ts"
 import { restoreSysctls } from "./sysctl.ts"
+import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../model/tunnel/addresses.ts"
+import { removeTunnel } from "./tunnel/containment.ts"
+import { findOwnLink } from "./tunnel/wireguard.ts"
 
 export class OwnedObjects {
   constructor(
@@ -58,6 +61,7 @@ export class OwnedObjects {
       this.removeHidden(netns)
       removed.push(`namespace ${netns}`)
     }
+    removed.push(...removeTunnel(this.sockets.host))
     const links = this.hostLinks().map((one) => one.name)
     apply(links.map((name) => ({ op: "link-del", ns: HOST_NAMESPACE, name })))
     removed.push(...links.map((name) => `link ${name}`), ...this.hostRules.remove())
@@ -99,9 +103,10 @@ export class OwnedObjects {
           link.list(socket).flatMap((one) => (one.name === "lo" ? [] : [`${netns} ${one.name}`])),
         ) ?? [],
     )
+    const tunnels = [TUNNEL_DEVICE, STANDBY_DEVICE].filter((name) => findOwnLink(this.sockets.host, name))
     return {
       namespaces: hidden.sort(),
-      links: [...this.hostLinks().map((one) => one.name), ...inside].sort(),
+      links: [...this.hostLinks().map((one) => one.name), ...tunnels, ...inside].sort(),
       firewall: listRules(),
       sysctls: Object.keys(this.saved.read().sysctls).sort(),
     }

@@ -28,7 +28,7 @@ export interface UdpCaptureOptions {
   words: readonly { offset: number; value: number }[]
   bufferBytes: number
   /** `source` is the sender's address of four bytes; null for IPv6, where raw sockets do not return the IP header. */
-  onPacket: (payload: Uint8Array, source: Uint8Array | null) => void
+  onPacket: (payload: Uint8Array, source: Uint8Array | null, sourcePort: number) => void
   /** The socket has failed and receives nothing more. */
   onFailed: (error: unknown) => void
 }
@@ -75,9 +75,9 @@ export function openUdpCapture(options: UdpCaptureOptions): UdpCapture {
 }
 
 function deliver({ family, onPacket }: UdpCaptureOptions, bytes: Uint8Array): void {
-  if (family === 6) return onPacket(bytes.slice(UDP_HEADER_BYTES), null)
-  const headerBytes = (bytes[0]! & 0xf) * 4
-  onPacket(bytes.slice(headerBytes + UDP_HEADER_BYTES), bytes.slice(12, 16))
+  const headerBytes = family === 6 ? 0 : (bytes[0]! & 0xf) * 4
+  const sourcePort = (bytes[headerBytes]! << 8) | bytes[headerBytes + 1]!
+  onPacket(bytes.slice(headerBytes + UDP_HEADER_BYTES), family === 6 ? null : bytes.slice(12, 16), sourcePort)
 }
 
 /** `struct sock_filter` of include/uapi/linux/filter.h: code, jump if true, jump if false, value. */

@@ -1,5 +1,4 @@
 /** The state that this node's kernel should have for a network, as a function of the catalog. */
-import { VXLAN_PORT } from "../base/limits.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { parseIpv4 } from "../model/addresses/ipv4.ts"
@@ -16,6 +15,7 @@ import type { NetworkRecord } from "../model/network.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
 import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS } from "./operations.ts"
+import { vtepOf, vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /**
  * The node that a state is computed for. `absent` names its endpoints whose workload namespace is gone: they get no
@@ -61,7 +61,10 @@ export function networkWithoutPorts(catalog: Catalog, nodeId: string, networkId:
   return { ...base, ports: new Map(), peers, flood }
 }
 
-/** A network's own objects, whether or not it has endpoints here; null if the network or the node is unknown. */
+/**
+ * A network's own objects, whether or not it has endpoints here. Null if the network or the node is unknown, or the node
+ * lacks the tunnel that the network needs.
+ */
 export function networkBase(
   catalog: Catalog,
   nodeId: string,
@@ -72,13 +75,14 @@ export function networkBase(
   if (!network || !node) return null
   const gateways = gatewayAddresses(network)
   const first = gateways[0]
-  if (first === undefined) return null
+  const vtep = vtepOf(network, node, node)
+  if (first === undefined || vtep === null) return null
   return {
     networkId,
     netns: hiddenNamespace(networkId),
     vni: network.vni,
-    vtep: node.address,
-    port: VXLAN_PORT,
+    vtep,
+    port: vxlanPortOf(network),
     mtu: networkMtu(catalog, network, nodeId),
     // The same MAC on every node, so that a workload that moves keeps its gateway.
     bridge: { mac: gatewayMac(bareIp(first)), addresses: gateways },
@@ -101,14 +105,17 @@ export function isLocalPort(endpoint: EndpointRecord, view: NodeView): boolean {
   return endpoint.nodeId === view.nodeId && endpoint.netns !== null && !(view.absent ?? NONE).has(endpoint.id)
 }
 
-/** The rows that represent an endpoint on this node; null for a local endpoint, and if its node is not a member. */
+/** The rows that represent an endpoint on this node; null for a local endpoint, and if its node is no member or has no VTEP. */
 export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecord): PeerState | null {
   if (endpoint.nodeId === nodeId) return null
   const node = catalog.nodes.get(endpoint.nodeId)
-  if (node?.state !== "member") return null
-  const pinned = catalog.networks.get(endpoint.networkId)?.multicast ?? false
+  const self = catalog.nodes.get(nodeId)
+  const network = catalog.networks.get(endpoint.networkId)
+  if (node?.state !== "member" || !self || !network) return null
+  const vtep = vtepOf(network, self, node)
+  if (vtep === null) return null
   const { ip, ip6, mac } = endpoint
-  return { ips: ip6 ? [bareIp(ip), bareIp(ip6)] : [bareIp(ip)], mac, vtep: node.address, pinned }
+  return { ips: ip6 ? [bareIp(ip), bareIp(ip6)] : [bareIp(ip)], mac, vtep, pinned: network.multicast }
 }
 
 /** The subnets of a network; empty if it is unknown. */

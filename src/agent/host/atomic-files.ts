@@ -15,6 +15,8 @@ import { dirname } from "node:path"
 /** Files in the data directory: a client's catalog, and removals that the cluster does not know of yet. */
 export const CATALOG_CACHE_FILE = "catalog.json"
 export const WITHDRAWALS_FILE = "withdrawn.json"
+/** In the data directory: the private WireGuard keys. */
+export const TUNNEL_KEY_FILE = "wireguard.json"
 
 /**
  * Writes a temporary file, syncs and renames it, and syncs the directory, without which the rename is not durable.

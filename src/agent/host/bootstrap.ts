@@ -23,6 +23,7 @@ import { fingerprint } from "../../transport/tls/certificates.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { requestJoin } from "../../transport/tls/request-join.ts"
 import { type Identity, loadIdentity, saveIdentity } from "./identity.ts"
+import { localAddresses } from "../underlay/local-addresses.ts"
 
 export interface BootstrapOptions {
   mode: "serve" | "join"
@@ -37,6 +38,8 @@ export interface BootstrapOptions {
   /** A new node joins as a server. */
   server: boolean
   token: string | null
+  /** Whether a new node is behind NAT; left out: the server detects it. */
+  nat?: boolean
   version: string
   underlayMtu: number
   bootId: string
@@ -144,6 +147,8 @@ async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> 
     name,
     address: options.address,
     role: options.server ? "server" : "client",
+    nat: options.nat,
+    localAddresses: localAddresses(),
     peerPort: options.server ? options.peerPort : undefined,
     version: options.version,
     underlayMtu: options.underlayMtu,

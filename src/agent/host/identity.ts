@@ -12,7 +12,8 @@ import { writeFileAtomic } from "./atomic-files.ts"
 const IDENTITY_FILE = "node.json"
 
 const identitySchema = z.object({
-  format: z.literal(1),
+  /** 2 while the cluster uses the tunnel. Version 0.1 refuses to start then: it would send secure networks in plain. */
+  format: z.literal([1, 2]),
   nodeId: z.string(),
   name: z.string(),
   role: roleSchema,
@@ -51,6 +52,12 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
   } catch (error) {
     throw dataDirError(dataDir, error)
   }
+}
+
+export function setIdentityFormat(dataDir: string, identity: Identity, format: Identity["format"]): void {
+  if (identity.format === format) return
+  saveIdentity(dataDir, { ...identity, format })
+  identity.format = format
 }
 
 /** Creates the directory with mode 0700. Throws `dir_unusable`. */

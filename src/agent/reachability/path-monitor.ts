@@ -77,7 +77,7 @@ export class PathMonitor {
   #dueNow(id: string, full: number): { node: NodeRecord; full: number }[] {
     const { catalog, clock } = this.#o
     const node = catalog.nodes.get(id)
-    if (node?.state !== "member" || !catalog.alive.has(id)) return []
+    if (node?.state !== "member" || node.nat || !catalog.alive.has(id)) return []
     const known = this.#paths.get(id)
     if (known?.subject === checkedSubject(node, full) && known.dueAt > clock.monotonic()) return []
     return [{ node, full }]
@@ -114,7 +114,7 @@ export class PathMonitor {
     const peers = new Map<string, number>()
     for (const networkId of new Set(catalog.endpointsOfNode(nodeId).map((endpoint) => endpoint.networkId))) {
       const network = catalog.networks.get(networkId)
-      if (!network) continue
+      if (!network || network.secure) continue
       const mtu = networkMtu(catalog, network, nodeId)
       for (const endpoint of catalog.endpointsOf(networkId))
         if (endpoint.nodeId !== nodeId) peers.set(endpoint.nodeId, Math.max(mtu, peers.get(endpoint.nodeId) ?? 0))

@@ -87,7 +87,9 @@ export class Prober {
   }
 
   /** Takes milliseconds if all is well, seconds if not. Never rejects. Views are in the order of the nodes. */
-  async probe(nodes: readonly NodeRecord[], options: ProbeOptions = {}): Promise<ProbeView[]> {
+  async probe(all: readonly NodeRecord[], options: ProbeOptions = {}): Promise<ProbeView[]> {
+    // With NAT at either end no VXLAN crosses the underlay. The tunnel checks its own paths.
+    const nodes = this.#o.catalog.nodes.get(this.#o.nodeId)?.nat ? [] : all.filter(({ nat }) => !nat)
     const views: ProbeView[] = []
     for (let at = 0; at < nodes.length && !this.#closed; at += PROBE_PEERS_AT_ONCE_MAX)
       views.push(...(await this.#probeSome(nodes.slice(at, at + PROBE_PEERS_AT_ONCE_MAX), options)))

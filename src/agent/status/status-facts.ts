@@ -5,6 +5,7 @@ import type { NodeView, Problem } from "../../model/node.ts"
 import type { RaftView } from "../../model/raft.ts"
 import type { ClusterInfo } from "../../cluster/cluster.ts"
 import type { ReplicationStatus } from "../../store/replication.ts"
+import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
 export interface KernelHealth {
   inSync: boolean
@@ -40,6 +41,8 @@ export interface StatusFacts {
   kernel: KernelHealth
   /** Problems of the paths to other nodes. */
   underlay: Problem[]
+  /** `view` is null while this node has no tunnel. */
+  tunnel?: { view: TunnelView | null; problems: Problem[] }
   /** Networks whose DNS listener is down. */
   names: Problem[]
   /** Disk space and certificates. */

@@ -6,6 +6,7 @@ import { overlapProblems } from "./overlapping-networks.ts"
 import type { StatusFacts } from "./status-facts.ts"
 import { serverProblems, isReportedAsServer } from "./server-problems.ts"
 import { versionProblems } from "./version-problems.ts"
+import type { NetworkRecord } from "../../model/network.ts"
 
 /**
  * The `status` document. `degraded` means no leader, a kernel that is not in sync, or a lost voter; each of these has a
@@ -17,6 +18,7 @@ export function statusView(facts: StatusFacts): StatusView {
     ...serverProblems(facts),
     ...kernelProblems(facts),
     ...mtuProblems(facts),
+    ...(facts.tunnel?.problems ?? []),
     ...facts.names,
     ...(facts.host ?? []),
     ...overlapProblems(catalog, facts.nodeId),
@@ -48,6 +50,7 @@ export function statusView(facts: StatusFacts): StatusView {
       repairs: facts.kernel.repairs,
     },
     ...(facts.backup ? { backup: { newest: facts.backup.newest } } : {}),
+    ...(facts.tunnel?.view && { tunnel: facts.tunnel.view }),
     health:
       leader === null || !facts.kernel.inSync || problems.some(({ level }) => level === "error") ? "degraded" : "ok",
     problems,
@@ -69,14 +72,16 @@ export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
 /** Paths that drop full-size frames, and networks whose MTU has become too large for the underlay. */
 function mtuProblems({ catalog, underlay }: StatusFacts): Problem[] {
   const narrowest = narrowestMember(catalog.nodes.values())
-  const fits = narrowest ? overlayMtu(narrowest) : MTU_MAX_BYTES
-  const tooWide = [...catalog.networks.values()].filter(({ mtu }) => mtu > fits)
+  const isTunnelled = ({ id, secure }: NetworkRecord) =>
+    secure || [...catalog.nodesOf(id)].some((nodeId) => catalog.nodes.get(nodeId)?.nat)
+  const fits = (network: NetworkRecord) => (narrowest ? overlayMtu(narrowest, isTunnelled(network)) : MTU_MAX_BYTES)
+  const tooWide = [...catalog.networks.values()].filter((network) => network.mtu > 0 && network.mtu > fits(network))
   return [
     ...underlay,
     ...tooWide.map(
-      ({ name, mtu }): Problem => ({
+      (network): Problem => ({
         code: "network_too_wide",
-        message: `network ${name} has an MTU of ${mtu}, but node ${narrowest?.name} only supports ${fits}`,
+        message: `network ${network.name} has an MTU of ${network.mtu}, but node ${narrowest?.name} only supports ${fits(network)}`,
         hint: "full-size frames are lost: raise that node's underlay MTU, or create the network again without --mtu",
         level: "warning",
       }),

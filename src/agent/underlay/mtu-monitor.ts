@@ -79,7 +79,9 @@ export class MtuMonitor {
     const { catalog, nodeId } = this.#o
     const self = catalog.nodes.get(nodeId)
     if (self?.state !== "member") return
-    const others = [...catalog.nodes.values()].filter((node) => node.id !== nodeId && node.state === "member")
+    const others = [...catalog.nodes.values()].filter(
+      (node) => node.id !== nodeId && node.state === "member" && !node.nat,
+    )
     this.#checkPaths(self, others)
     const mtu = this.#smallestMtu(self, others.length)
     if (mtu !== null && mtu !== self.underlayMtu) this.#report(mtu)

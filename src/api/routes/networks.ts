@@ -9,6 +9,7 @@ import { networkProblems } from "../../model/network-problems.ts"
 import { endpointView, networkView } from "../../model/views.ts"
 import { findNetwork } from "./find.ts"
 import { type Route, route, flagSchema } from "../route.ts"
+import { requireFeature } from "../../cluster/features.ts"
 
 export const networkRoutes: Route[] = [
   route({
@@ -34,6 +35,11 @@ export const networkRoutes: Route[] = [
     change: "network create",
     object: ({ body }) => body.name,
     async handle({ node, body, waitFor }) {
+      if (body.secure) {
+        // The leader checks too, but an older one would not name the nodes.
+        requireFeature(node.catalog, "tunnel", "--secure")
+        node.tunnel?.requireWireguard("--secure")
+      }
       const { network, revision } = await node.cluster.createNetwork(body)
       await waitFor(revision)
       const problems = networkProblems(node.catalog, network)

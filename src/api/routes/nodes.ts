@@ -2,11 +2,12 @@
 import { z } from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { OvlError } from "../../base/errors.ts"
-import { nodeViewSchema } from "../../model/node.ts"
+import { type NodeRecord, type NodeView, nodeViewSchema } from "../../model/node.ts"
 import { nodeView } from "../../model/views.ts"
 import { reachableClusterInfo } from "../cluster-info.ts"
 import { findNode } from "./find.ts"
 import { type Route, route } from "../route.ts"
+import { keyRotationRoute } from "./key-rotation.ts"
 
 export const nodeRoutes: Route[] = [
   route({
@@ -16,8 +17,7 @@ export const nodeRoutes: Route[] = [
     requirement: "read",
     answer: { status: 200, schema: z.array(nodeViewSchema) },
     async handle({ node }) {
-      const leader = await knownLeader(node)
-      const views = [...node.catalog.nodes.values()].map((record) => nodeView(node.catalog, record, leader))
+      const views = await nodeViews(node, node.catalog.nodes.values())
       return views.sort((a, b) => (a.name < b.name ? -1 : 1))
     },
   }),
@@ -28,7 +28,7 @@ export const nodeRoutes: Route[] = [
     requirement: "read",
     answer: { status: 200, schema: nodeViewSchema },
     async handle({ node, params }) {
-      return nodeView(node.catalog, findNode(node, params.ref!), await knownLeader(node))
+      return (await nodeViews(node, [findNode(node, params.ref!)]))[0]
     },
   }),
   route({
@@ -45,6 +45,7 @@ export const nodeRoutes: Route[] = [
       await waitFor(revision)
     },
   }),
+  keyRotationRoute,
   route({
     method: "POST",
     path: "/api/v1/leave",
@@ -57,6 +58,17 @@ export const nodeRoutes: Route[] = [
     },
   }),
 ]
+
+/** With the path of the tunnel from this node. */
+async function nodeViews(node: LocalNode, records: Iterable<NodeRecord>): Promise<NodeView[]> {
+  const leader = await knownLeader(node)
+  const peers = new Map(node.tunnel?.view()?.peers.map((peer) => [peer.node, peer]))
+  return [...records].map((record) => {
+    const view = nodeView(node.catalog, record, leader)
+    const peer = peers.get(record.name)
+    return view.tunnel && peer ? { ...view, tunnel: { ...view.tunnel, path: peer.path, relay: peer.relay } } : view
+  })
+}
 
 export function nodeIsSelf(name: string): OvlError {
   return new OvlError("node_is_self", `cannot remove node ${name}: it is this node`, {

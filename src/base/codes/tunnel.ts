@@ -2,6 +2,34 @@
 import type { CodeTable } from "./row.ts"
 
 export const TUNNEL_CODES = {
+  wireguard_missing: {
+    kinds: ["failed"],
+    problem: "warning",
+    means: "This host has no WireGuard, which secure networks and nodes behind NAT need.",
+    causes: "The kernel lacks the module wireguard, and wireguard-go is not in the daemon's PATH.",
+    remedy: "Install the package wireguard-go. The daemon needs no restart.",
+  },
+  tunnel_failed: {
+    kinds: ["failed"],
+    problem: "error",
+    means: "The WireGuard device of this node is not up. Frames that need it are dropped.",
+    causes: "UDP port 4794 or the name ovl-wg is taken, /dev/net/tun is missing, or no leader recorded the key.",
+    remedy: "Remove the cause that the message names. ovl retries automatically.",
+  },
+  handshake_failed: {
+    kinds: [],
+    problem: "warning",
+    means: "No packets pass through the tunnel to another node.",
+    causes: "A firewall drops UDP port 4794, or the relay does not reach a node behind NAT.",
+    remedy: "Allow the port in the direction that the message names.",
+  },
+  tunnel_mtu: {
+    kinds: [],
+    problem: "warning",
+    means: "Full-size frames are lost in the tunnel to another node, while small ones pass.",
+    causes: "The network between the hosts has a smaller MTU than their devices.",
+    remedy: "Lower the MTU of the underlay devices. The networks follow.",
+  },
   tunnel_missing: {
     kinds: ["conflict"],
     problem: "warning",
@@ -20,6 +48,12 @@ export const TUNNEL_CODES = {
     means: "A node's key cannot be changed now.",
     causes: "The node is down, or another node is changing its key.",
     remedy: "Try again in a moment. Start the daemon of a node that is down, or remove the node.",
+  },
+  rotation_unfinished: {
+    kinds: ["unavailable"],
+    means: "A node has not finished changing its key in time.",
+    causes: "Its daemon has stopped, or the cluster has no leader.",
+    remedy: "The rotation continues automatically. `ovl node inspect` shows the node's key.",
   },
   nat_unsupported: {
     kinds: ["conflict"],

@@ -3,6 +3,8 @@ import { defineCommand } from "../command.ts"
 import { DEGRADED } from "../exit-status.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
+import { pathText } from "../../model/tunnel/path-text.ts"
+import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
 export const status = defineCommand({
   path: ["status"],
@@ -46,9 +48,23 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
     ["endpoints", String(view.endpoints)],
     ["kernel", `${inSync}, ${reconciled}, ${plural(kernel.repairs, "repair")}`],
   )
+  if (view.tunnel) lines.push(...tunnelLines(view.tunnel, node.nat === true))
   if (view.backup) {
     const { newest } = view.backup
     lines.push(["backup", newest === null ? "none yet" : `saved ${relativeTime(newest, nowMs)}`])
   }
   return alignedFacts(lines)
+}
+
+/** `ovl node ls` has the paths to further nodes. */
+const LISTED_PEERS_MAX = 10
+
+function tunnelLines({ device, implementation, address, port, peers }: TunnelView, nat: boolean): [string, string][] {
+  const active = peers.filter(({ path }) => path !== "idle")
+  const paths = active.slice(0, LISTED_PEERS_MAX).map((peer) => `${peer.node}: ${pathText(peer)}`)
+  if (active.length > paths.length) paths.push(`and ${active.length - paths.length} more: ovl node ls`)
+  return [
+    ["tunnel", `${device} (${implementation}) at ${address}, UDP port ${port}${nat ? ", behind NAT" : ""}`],
+    ...paths.map((text): [string, string] => ["", text]),
+  ]
 }

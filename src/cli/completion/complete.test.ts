@@ -30,8 +30,8 @@ describe("words", () => {
     expect(await offered("help token create ")).toBe("")
   })
 
-  test("planned options are not offered", async () => {
-    expect(await offered("network create --sec")).toBe("")
+  test("an option is completed from its beginning", async () => {
+    expect(await offered("network create --sec")).toBe("--secure")
   })
 
   test("options of the command and global ones; a given option only again if it is repeatable", async () => {

@@ -63,6 +63,16 @@ export const DAEMON_OPTIONS = {
     default: "0.0.0.0:8300",
     description: "Listening address for other nodes",
   },
+  nat: {
+    kind: "flag",
+    config: "nat",
+    description: "Other nodes cannot reach this client, so its networks use WireGuard (default: detected; or --no-nat)",
+  },
+  "secure-by-default": {
+    kind: "flag",
+    config: "secure-by-default",
+    description: "Make new networks of the cluster secure; holds until a start with --no-secure-by-default",
+  },
   docker: {
     kind: "text",
     value: "PATH",

@@ -36,6 +36,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     checkJoin({ servers: request.servers, hasToken: request.token !== null }, "join")
     if (request.token?.isText) await checkToken(request.token.read(context.io))
   }
+  if (options.nat) requireClient(loadIdentity(options["data-dir"])?.role ?? (request.server ? "server" : "client"))
   const { ensureUnpackDirectory } = await import("./unpack-directory.ts")
   await ensureUnpackDirectory(context.settings.runDir, options["data-dir"])
   const { startDaemon } = await importDaemon()
@@ -51,6 +52,8 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     kvPrefix: request.kvPrefix,
     servers: request.servers,
     server: request.server,
+    nat: givenFlag(context, options, "nat"),
+    secureByDefault: givenFlag(context, options, "secure-by-default"),
     restore: request.restore,
     backups: backupSchedule(options),
     token: isFirstJoin ? (request.token?.read(context.io) ?? null) : readOptionalToken(request, context),
@@ -68,6 +71,19 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   // The identity is deleted by `ovl leave` only.
   if (loadIdentity(options["data-dir"]) === null) await disableService(context)
   return status
+}
+
+/** Undefined where the flag is neither switched on nor off. */
+function givenFlag({ origins }: DaemonContext, options: DaemonValues, name: "nat" | "secure-by-default") {
+  return origins[name] === "default" ? undefined : options[name]
+}
+
+function requireClient(role: string): void {
+  if (role === "client") return
+  throw new OvlError("nat_unsupported", "--nat: every node must reach a server", {
+    kind: "conflict",
+    hint: "leave --nat out, or join as a client",
+  })
 }
 
 async function disableService({ io }: DaemonContext): Promise<void> {

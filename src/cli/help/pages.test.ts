@@ -110,12 +110,6 @@ test("--help after the command to run belongs to that command", async () => {
   expect(asked).toEqual(["ping", "--help"])
 })
 
-test("planned options are marked", async () => {
-  expect((await ovl(["network", "create", "--help"])).stdout).toContain(
-    "--secure            Encrypt between nodes (not available in this version)\n",
-  )
-})
-
 test("no line is longer than 80 characters, except examples", async () => {
   for (const command of COMMANDS) {
     const { stdout } = await ovl([...command.path, "--help"])

@@ -29,7 +29,6 @@ export function checkNetworkSpec(spec: NetworkSpec): void {
 
 /** Errors: `not_available` for options that this version lacks; `driver_unknown` (usage). */
 function checkAvailable(spec: NetworkSpec): void {
-  if (spec.secure) throw notAvailable("--secure")
   if (spec.tenant !== undefined && spec.tenant !== DEFAULT_TENANT) throw notAvailable(`--tenant ${spec.tenant}`)
   if (spec.driver === undefined || spec.driver === "overlay") return
   throw new OvlError("driver_unknown", `driver ${JSON.stringify(spec.driver)}: unknown`, {

@@ -1,9 +1,10 @@
 /** Checks that a daemon runs and answers, and reports the problems of its status. */
 import { OvlError } from "../../base/errors.ts"
 import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
+import { TUNNEL_PROBLEMS } from "./tunnel.ts"
 
-/** Problems of the status that the check of the paths reports itself. */
-const PATH_PROBLEMS = new Set(["path_mtu", "path_blocked"])
+/** Problems of the status that the checks of the paths and of the tunnel report. */
+const PATH_PROBLEMS = new Set(["path_mtu", "path_blocked", ...TUNNEL_PROBLEMS])
 
 export const daemon: Check = {
   name: "daemon",

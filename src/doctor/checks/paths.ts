@@ -10,7 +10,7 @@ export const paths: Check = {
     if (answers instanceof OvlError) return []
     const { paths: views } = answers
     if (views instanceof OvlError) return [warning(`not probed: ${views.message}`, views.hint)]
-    if (views.length === 0) return [ok("no other node yet")]
+    if (views.length === 0) return answers.nodes.some(({ nat }) => nat) ? [] : [ok("no other node yet")]
     const alive = new Set(answers.nodes.filter(({ state }) => state === "alive").map(({ name }) => name))
     const firewalld = context.blockedByFirewalld
     const remedy = firewalld?.vxlan ? firewalld.remedy : null

@@ -5,27 +5,8 @@
  */
 import { parseSubnet, type Subnet } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, type FirewallState } from "../../model/dataplane.ts"
-import {
-  attributesOf,
-  DELETE_TABLE,
-  FAMILY_INET,
-  GET_CHAIN,
-  GET_RULE,
-  isUnsupported,
-  NetfilterSocket,
-  type NftChange,
-  text,
-  textOf,
-} from "../../netlink/nfnetlink.ts"
-import {
-  commentText,
-  deviceNameBytes,
-  newChain,
-  newTable,
-  type NftChain,
-  type NftField,
-  type NftRule,
-} from "../../netlink/nft-rules.ts"
+import { deviceNameBytes, type NftChain, type NftField, type NftRule } from "../../netlink/nft-rules.ts"
+import { applyInetTable, inetTableMatches } from "./inet-table.ts"
 
 const TABLE = "ovl"
 /** After source NAT, NF_IP_PRI_NAT_SRC = 100 (include/uapi/linux/netfilter_ipv4.h). */
@@ -48,37 +29,12 @@ const REPLIES: NftRule = {
 
 /** Returns false if the table was as wanted. A null `egress` removes it. */
 export function applySourceFilter(egress: FirewallState["egress"]): boolean {
-  return withTables(false, (socket) => {
-    const exists = socket.dump(GET_CHAIN, [], FAMILY_INET).some((chain) => textOf(attributesOf(chain).get(1)) === TABLE)
-    if (matches(socket, egress) && exists === (egress !== null)) return false
-    const changes: NftChange[] = exists ? [{ type: DELETE_TABLE, attributes: [text(1, TABLE)] }] : []
-    if (egress !== null) changes.push(newTable(TABLE), ...newChain(TABLE, chainOf(egress)))
-    socket.commit(changes, FAMILY_INET)
-    return true
-  })
+  return applyInetTable(TABLE, egress ? [chainOf(egress)] : []) ?? false
 }
 
+/** True on a kernel whose nf_tables lack the family `inet`. The rules of iptables remain there. */
 export function sourceFilterMatches(egress: FirewallState["egress"]): boolean {
-  return withTables(true, (socket) => matches(socket, egress))
-}
-
-function matches(socket: NetfilterSocket, egress: FirewallState["egress"]): boolean {
-  const found = socket.dump(GET_RULE, [text(1, TABLE)], FAMILY_INET).flatMap((object) => {
-    const rule = attributesOf(object)
-    return textOf(rule.get(1)) === TABLE ? [commentText(rule.get(7))] : []
-  })
-  const wanted = egress === null ? [] : chainOf(egress).rules.map(({ line }) => line)
-  return found.join("\n") === wanted.join("\n")
-}
-
-/** `fallback` is the result on a kernel whose nf_tables lack the family `inet`. The rules of iptables remain there. */
-function withTables(fallback: boolean, run: (socket: NetfilterSocket) => boolean): boolean {
-  try {
-    return NetfilterSocket.use("", run)
-  } catch (error) {
-    if (isUnsupported(error)) return fallback
-    throw error
-  }
+  return inetTableMatches(TABLE, egress ? [chainOf(egress)] : []) ?? true
 }
 
 function chainOf({ subnet, ipv6 }: NonNullable<FirewallState["egress"]>): NftChain {

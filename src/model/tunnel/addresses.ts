@@ -17,6 +17,8 @@ export const WIREGUARD_OVERHEAD_BYTES = { 4: 60, 6: 80 } as const
 
 /** Part of the reserved 240.0.0.0/4 (RFC 1112, section 4): Linux routes it, and no LAN or provider assigns it. */
 export const TUNNEL_RANGE = "247.110.0.0/15"
+/** The lower half of the range: one address for each node. */
+export const DIRECT_RANGE = "247.110.0.0/16"
 /** The upper half of the range. Packets to these addresses pass through the relay. */
 export const RELAYED_RANGE = "247.111.0.0/16"
 const TUNNEL_PREFIX = "247.110."

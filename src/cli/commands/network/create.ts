@@ -18,6 +18,7 @@ export const networkCreate = defineCommand({
       what: "Without egress, and with addresses from the upper half of the subnet",
       line: "ovl network create vault --subnet 10.9.0.0/24 --ip-range 10.9.0.128/25 --internal",
     },
+    { what: "Encrypted between nodes", line: "ovl network create payments --secure" },
     {
       what: "IPv4 and IPv6",
       line: "ovl network create both --subnet 10.65.11.0/24 --subnet fd00:65:11::/64",
@@ -55,7 +56,7 @@ export const networkCreate = defineCommand({
       value: "BYTES",
       min: MTU_MIN_BYTES,
       max: MTU_MAX_BYTES,
-      description: "MTU of the network (default: that of the underlay, less 50, or 70 over IPv6)",
+      description: "MTU of the network (default: that of the underlay, less 50, or 70 over IPv6; 60 less if secure)",
     },
     internal: { kind: "flag", description: "No egress: endpoints reach only each other" },
     label: { kind: "pair", value: "KEY=VALUE", description: "Label" },
@@ -68,7 +69,10 @@ export const networkCreate = defineCommand({
       description: "Network driver",
     },
     tenant: { kind: "text", value: "NAME", description: "Tenant; only default in this version" },
-    secure: { kind: "flag", description: "Encrypt between nodes", unavailable: true },
+    secure: {
+      kind: "flag",
+      description: "Encrypt between nodes with WireGuard; --no-secure overrides --secure-by-default",
+    },
     multicast: { kind: "flag", description: "Forward multicast and broadcast between nodes" },
     "allow-spoof": {
       kind: "flag",
@@ -87,6 +91,7 @@ export const networkCreate = defineCommand({
       vni: options.vni,
       mtu: options.mtu,
       internal: options.internal,
+      secure: context.origins.secure === "default" ? undefined : options.secure,
       multicast: options.multicast,
       allowSpoof: options["allow-spoof"] || undefined,
       driver: options.driver,

@@ -1,14 +1,21 @@
 import type { NodeView } from "../../../model/node.ts"
 import { defineCommand } from "../../command.ts"
 import { type Column, table } from "../../render/text.ts"
+import { pathText } from "../../../model/tunnel/path-text.ts"
 
 const COLUMNS: readonly Column<NodeView>[] = [
   { title: "NAME", text: (node) => node.name },
-  { title: "ADDRESS", text: (node) => node.address },
+  { title: "ADDRESS", text: (node) => (node.nat ? `${node.address} (NAT)` : node.address) },
   { title: "ROLE", text: roleOf },
   { title: "STATE", text: (node) => node.state },
   { title: "VERSION", text: (node) => node.version },
 ]
+
+/** The path from this node. */
+const TUNNEL_COLUMN: Column<NodeView> = {
+  title: "TUNNEL",
+  text: ({ tunnel }) => (tunnel ? pathText(tunnel) || "-" : "none"),
+}
 
 /** A server that has no vote yet is a learner. */
 function roleOf({ role, leader, voter, state }: NodeView): string {
@@ -34,7 +41,7 @@ export const nodeLs = defineCommand({
     const nodes = await (await context.client()).nodes()
     context.writeResult(nodes, () => {
       if (context.settings.quiet) return nodes.map((node) => `${node.name}\n`).join("")
-      return table(COLUMNS, nodes)
+      return table(nodes.some(({ tunnel }) => tunnel) ? [...COLUMNS, TUNNEL_COLUMN] : COLUMNS, nodes)
     })
     return 0
   },

@@ -1,0 +1,101 @@
+/** Keeps one WireGuard device as desired, by difference. */
+import type { Clock } from "../../base/clock.ts"
+import { OvlError } from "../../base/errors.ts"
+import { ensureLinkSettings } from "../../kernel/tunnel/link-settings.ts"
+import { ensureDevice, removeDevice, type WireguardDevice } from "../../kernel/tunnel/wireguard.ts"
+import { isErrno } from "../../linux/errno.ts"
+import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../../model/tunnel/wireguard.ts"
+import type { NetlinkSocket } from "../../netlink/index.ts"
+import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
+import { planPeers } from "../../overlay/tunnel/plan-peers.ts"
+import { HandshakeTurns } from "./handshake-turns.ts"
+
+export interface DeviceSyncOptions {
+  name: string
+  port: number
+  host: NetlinkSocket
+  clock: Clock
+  /** Called with the names of objects that another program had changed. */
+  onRepair: (objects: readonly string[]) => void
+}
+
+export class DeviceSync {
+  readonly #o: DeviceSyncOptions
+  readonly #turns = new HandshakeTurns()
+  device: WireguardDevice | null = null
+  /** By public key, as last read. */
+  peers: ReadonlyMap<string, ObservedPeer> = new Map()
+  /** Times of the handshakes that the device's previous key made, by peer. */
+  #staleHandshakes = new Map<string, number>()
+  #observed: ObservedDevice = { privateKey: null, port: 0, peers: [] }
+  #settings: LinkSettings | null = null
+
+  constructor(options: DeviceSyncOptions) {
+    this.#o = options
+  }
+
+  /** Whether the device's present key has completed a handshake with this one. */
+  hasSession(publicKey: string): boolean {
+    const time = this.peers.get(publicKey)?.lastHandshake ?? 0
+    return time > 0 && time !== this.#staleHandshakes.get(publicKey)
+  }
+
+  /** Creates the device if it is missing. Reads the kernel only if the settings are new, or with `recheck`. */
+  async syncLink(settings: LinkSettings, recheck: boolean): Promise<WireguardDevice> {
+    const { host, name, onRepair } = this.#o
+    const isSame = Bun.deepEquals(settings, this.#settings)
+    if (this.device && isSame && !recheck) return this.device
+    const device = await ensureDevice(host, name)
+    if (device.index !== this.device?.index) this.peers = new Map()
+    this.device = device
+    const changed = await this.#namingPort(async () => ensureLinkSettings(host, device, settings))
+    this.#settings = settings
+    if (isSame && changed.length > 0) onRepair(changed)
+    return device
+  }
+
+  /** Call after `syncLink`. */
+  async read(): Promise<void> {
+    this.#observed = await this.device!.read()
+    this.peers = new Map(this.#observed.peers.map((peer) => [peer.publicKey, peer]))
+  }
+
+  /** Call after `read`. */
+  async syncPeers(privateKey: string, desired: readonly DesiredPeer[], rewriteEndpoints = false): Promise<void> {
+    const { port, clock } = this.#o
+    const observed = this.#observed
+    const { peers, restart } = this.#turns.apply(desired, this.peers, clock.monotonic())
+    const change: DeviceChange = { peers: planPeers(peers, observed.peers, { restart, rewriteEndpoints }) }
+    if (observed.port !== port) change.port = port
+    if (observed.privateKey !== privateKey) {
+      change.privateKey = privateKey
+      this.#staleHandshakes = new Map(observed.peers.map((peer) => [peer.publicKey, peer.lastHandshake]))
+    }
+    if (change.peers.length === 0 && !change.port && !change.privateKey) return
+    await this.#namingPort(() => this.device!.configure(change))
+    await this.read()
+  }
+
+  remove(): void {
+    const { host, name } = this.#o
+    // Routes first: a device that is being deleted drops what they still lead to it.
+    if (this.device && this.#settings) {
+      const [device, settings] = [this.device, { ...this.#settings, routes: [] }]
+      this.device = this.#settings = null
+      this.peers = new Map()
+      ensureLinkSettings(host, device, settings)
+    }
+    removeDevice(host, name)
+  }
+
+  async #namingPort<T>(step: () => Promise<T>): Promise<T> {
+    const { name, port } = this.#o
+    return step().catch((cause) => {
+      if (!isErrno(cause, "EADDRINUSE")) throw cause
+      throw new OvlError("tunnel_failed", `${name}: UDP port ${port} is in use`, {
+        hint: `stop the program that has it: ss -ulpn 'sport = ${port}'`,
+        cause,
+      })
+    })
+  }
+}

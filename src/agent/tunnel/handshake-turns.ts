@@ -1,0 +1,47 @@
+/**
+ * Decides when this node begins a handshake. WireGuard repeats a failed one only after 5 s, and the first often fails:
+ * the peer learns this node's key a moment later. So one node of a pair begins at once, and the other after a delay.
+ */
+import type { ObservedPeer, PeerConfig } from "../../model/tunnel/wireguard.ts"
+import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
+
+export const SECOND_TURN_MS = 400
+/** A node behind NAT has all turns: these times after its first. */
+export const RESTARTS_AFTER_MS = [400, 1_200, 3_000]
+
+interface Attempt {
+  since: number
+  restarts: number
+  instance: string
+}
+
+export class HandshakeTurns {
+  #attempts = new Map<string, Attempt>()
+
+  /** The peers as they are to be configured now, and the keys of those to create again. `now` is monotonic. */
+  apply(desired: readonly DesiredPeer[], observed: ReadonlyMap<string, ObservedPeer>, now: number) {
+    const before = this.#attempts
+    this.#attempts = new Map()
+    const restart = new Set<string>()
+    const peers = desired.map((peer): PeerConfig => {
+      if (peer.keepaliveSeconds === 0) return peer
+      const present = observed.get(peer.publicKey)
+      const known = present && before.get(peer.publicKey)
+      const attempt = known?.instance === peer.instance ? known : { since: now, restarts: 0, instance: peer.instance }
+      this.#attempts.set(peer.publicKey, attempt)
+      // A new device of the peer knows neither the session nor this node's endpoint.
+      if (peer.turn === "only" && known && (known !== attempt || takeRestart(attempt, present, now)))
+        restart.add(peer.publicKey)
+      const waits = peer.turn === "second" && !present?.keepaliveSeconds && now - attempt.since < SECOND_TURN_MS
+      return waits ? { ...peer, keepaliveSeconds: 0 } : peer
+    })
+    return { peers, restart }
+  }
+}
+
+function takeRestart(attempt: Attempt, present: ObservedPeer, now: number): boolean {
+  const due = RESTARTS_AFTER_MS.filter((after) => now - attempt.since >= after).length
+  if (present.lastHandshake > 0 || due === attempt.restarts) return false
+  attempt.restarts = due
+  return true
+}

@@ -1,0 +1,112 @@
+/**
+ * Exchanges hellos with active peers inside the tunnel. They show whether small and full-size packets pass, make
+ * WireGuard replace a session that the peer has lost, and carry what NAT traversal needs.
+ */
+import type { Clock } from "../../base/clock.ts"
+import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import type { DeviceSync } from "./device-sync.ts"
+import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts"
+import type { NatTraversal } from "./nat-traversal.ts"
+
+const HELLO_INTERVAL_MS = 9_000
+/** After a hello without an answer, and during NAT traversal. */
+const HELLO_RETRY_MS = 900
+/** Hellos in a row without an answer from which a path counts as broken. */
+const HELLOS_LOST_MAX = 4
+/** VXLAN and Ethernet headers: with them a hello is as large as a frame of the network's MTU. */
+const FRAME_HEADER_BYTES = 22
+
+export interface HelloExchangeOptions {
+  main: Pick<DeviceSync, "peers" | "hasSession">
+  traversal: NatTraversal
+  /** Sends to a tunnel address. Never throws. */
+  send: (address: string, payload: Uint8Array) => void
+  clock: Clock
+}
+
+interface Series {
+  sentAt: number
+  lost: number
+}
+
+export class HelloExchange {
+  readonly #o: HelloExchangeOptions
+  #topology: Topology | null = null
+  #byAddress = new Map<string, TunnelPeer>()
+  /** By node id, for the peers that are being asked. */
+  #series = new Map<string, { mtu: number; small: Series; full: Series }>()
+
+  constructor(options: HelloExchangeOptions) {
+    this.#o = options
+  }
+
+  /** Which packets to or from the peer are lost. */
+  loss(nodeId: string): "all" | "full-size" | null {
+    const series = this.#series.get(nodeId)
+    if (!series) return null
+    if (series.small.lost > HELLOS_LOST_MAX) return "all"
+    return series.full.lost > HELLOS_LOST_MAX ? "full-size" : null
+  }
+
+  /** True if a hello was repeated, so that the next tick should come soon. */
+  get isRetrying(): boolean {
+    return this.#series.values().some(({ small, full }) => small.lost > 1 || full.lost > 1)
+  }
+
+  tick(topology: Topology): void {
+    const { main, traversal } = this.#o
+    if (topology !== this.#topology)
+      this.#byAddress = new Map(topology.peers.map((peer) => [peer.tunnel.address, peer]))
+    this.#topology = topology
+    const before = this.#series
+    this.#series = new Map()
+    for (const peer of topology.peers) {
+      if (!peer.active || !peer.alive || !main.hasSession(peer.tunnel.publicKey)) continue
+      const known = before.get(peer.id)
+      const series = known?.mtu === peer.mtu ? known : { mtu: peer.mtu, small: newSeries(), full: newSeries() }
+      this.#series.set(peer.id, series)
+      const isUrgent = traversal.isSearching(peer.id) || (traversal.hasPairs && peer.id === topology.relayId)
+      this.#ask(peer, series, isUrgent)
+    }
+  }
+
+  /** A lost full-size hello counts only while small ones pass. */
+  #ask(peer: TunnelPeer, { small, full }: Record<"small" | "full", Series>, isUrgent: boolean): void {
+    if (peer.mtu > 0 && small.lost === 0 && this.#takeTurn(full, false))
+      this.#send(peer, { kind: "ask", full: true }, peer.mtu + FRAME_HEADER_BYTES)
+    if (this.#takeTurn(small, isUrgent || full.lost > 1)) this.#send(peer, { kind: "ask", full: false })
+  }
+
+  #takeTurn(series: Series, isUrgent: boolean): boolean {
+    const now = this.#o.clock.monotonic()
+    if (now - series.sentAt < (isUrgent || series.lost > 0 ? HELLO_RETRY_MS : HELLO_INTERVAL_MS)) return false
+    series.sentAt = now
+    series.lost++
+    return true
+  }
+
+  receive(bytes: Uint8Array, source: string): void {
+    const { traversal } = this.#o
+    const peer = this.#byAddress.get(source)
+    const hello = peer && decodeHello(bytes)
+    if (!peer || !hello) return
+    if (hello.seen && peer.id === this.#topology?.relayId) traversal.setPublicEndpoint(hello.seen)
+    if (hello.offer) traversal.takeOffer(peer.id, hello.offer)
+    if (hello.kind === "ask")
+      return this.#send(peer, { kind: "answer", full: hello.full }, hello.full ? bytes.length : 0)
+    const series = this.#series.get(peer.id)?.[hello.full ? "full" : "small"]
+    if (series) series.lost = 0
+  }
+
+  #send(peer: TunnelPeer, hello: Hello, bytes = 0): void {
+    const { main, traversal, send } = this.#o
+    const endpoint = peer.nat ? main.peers.get(peer.tunnel.publicKey)?.endpoint : null
+    const seen = endpoint && isCandidate(endpoint) ? endpoint : undefined
+    const message = hello.full ? hello : { ...hello, seen, offer: traversal.makeOffer(peer.id) }
+    send(peer.tunnel.address, encodeHello(message, bytes))
+  }
+}
+
+function newSeries(): Series {
+  return { sentAt: Number.NEGATIVE_INFINITY, lost: 0 }
+}

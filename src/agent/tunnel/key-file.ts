@@ -1,0 +1,80 @@
+/** The node's private WireGuard keys: `wireguard.json` in its data directory, readable by root only. */
+import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto"
+import { join } from "node:path"
+import { z } from "zod"
+import type { Log } from "../../base/log.ts"
+import { keySchema } from "../../model/tunnel/schemas.ts"
+import { readTextIfExists, TUNNEL_KEY_FILE, writeFileAtomic } from "../host/atomic-files.ts"
+
+const KEY_BYTES = 32
+/** What precedes an X25519 private key in PKCS #8 (RFC 8410). */
+const PKCS8_PREFIX = "302e020100300506032b656e04220420"
+
+const fileSchema = z.object({ privateKey: keySchema, nextKey: keySchema.nullable() })
+
+export interface KeyPair {
+  privateKey: string
+  publicKey: string
+}
+
+/** Every key is on disk before it is returned, so a crash never loses one that peers have. */
+export class KeyFile {
+  readonly #path: string
+  #keys: { current: KeyPair; next: KeyPair | null }
+
+  /** Creates the file if it is missing. A damaged one is replaced: peers learn the new key from the cluster. */
+  constructor(dataDir: string, log: Log) {
+    this.#path = join(dataDir, TUNNEL_KEY_FILE)
+    const text = readTextIfExists(this.#path)
+    const saved = text === null ? null : parse(text)
+    if (text !== null && saved === null) log.warn("replacing a damaged key file", { path: this.#path })
+    this.#keys = saved ?? this.#save(newKeyPair(), null)
+  }
+
+  get current(): KeyPair {
+    return this.#keys.current
+  }
+
+  /** The key that will replace the current one; the same until `promote`. */
+  next(): KeyPair {
+    const next = this.#keys.next ?? newKeyPair()
+    if (this.#keys.next === null) this.#keys = this.#save(this.current, next)
+    return next
+  }
+
+  promote(): void {
+    this.#keys = this.#save(this.next(), null)
+  }
+
+  #save(current: KeyPair, next: KeyPair | null) {
+    const saved = { privateKey: current.privateKey, nextKey: next?.privateKey ?? null }
+    writeFileAtomic(this.#path, `${JSON.stringify(saved)}\n`, 0o600)
+    return { current, next }
+  }
+}
+
+function parse(text: string) {
+  try {
+    const { privateKey, nextKey } = fileSchema.parse(JSON.parse(text))
+    return { current: keyPairOf(privateKey), next: nextKey === null ? null : keyPairOf(nextKey) }
+  } catch {
+    return null
+  }
+}
+
+export function newKeyPair(): KeyPair {
+  return keyPairOf(randomBytes(KEY_BYTES).toString("base64"))
+}
+
+/** Clamps the key (RFC 7748, section 5) as WireGuard does, so that the one read from a device compares equal. */
+export function keyPairOf(privateKey: string): KeyPair {
+  const bytes = Buffer.from(privateKey, "base64")
+  bytes[0] = bytes[0]! & 248
+  bytes[31] = (bytes[31]! & 127) | 64
+  const key = Buffer.concat([Buffer.from(PKCS8_PREFIX, "hex"), bytes])
+  const spki = createPublicKey(createPrivateKey({ key, format: "der", type: "pkcs8" })).export({
+    format: "der",
+    type: "spki",
+  })
+  return { privateKey: bytes.toString("base64"), publicKey: spki.subarray(-KEY_BYTES).toString("base64") }
+}

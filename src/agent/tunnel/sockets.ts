@@ -1,0 +1,72 @@
+/** The sockets of hellos and of probes for direct paths. */
+import { messageOf } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import { openUdpCapture, type UdpCapture } from "../../linux/udp-capture.ts"
+import { sendFromPort, sendUnfragmented } from "../../linux/udp-send.ts"
+import { ipBytes } from "../../model/addresses/ip.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import { HELLO_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { formatEndpoint, splitEndpoint } from "../../model/tunnel/wireguard.ts"
+import { PROBE_MAGIC } from "./messages.ts"
+
+const PROBE_BUFFER_BYTES = 131_072
+
+export interface TunnelSocketsOptions {
+  onHello: (bytes: Uint8Array, address: string) => void
+  onProbe: (bytes: Uint8Array, endpoint: string) => void
+  log: Log
+}
+
+export class TunnelSockets {
+  readonly #o: TunnelSocketsOptions
+  #hellos: { address: string; socket: { close(): void } } | null = null
+  #probes: UdpCapture | null = null
+
+  constructor(options: TunnelSocketsOptions) {
+    this.#o = options
+  }
+
+  /** Opens what the node needs now. Call when its tunnel address is on the device. */
+  async ensure({ tunnel, nat }: NodeRecord): Promise<void> {
+    if (nat) this.#probes ??= this.#openProbes()
+    if (!tunnel || tunnel.address === this.#hellos?.address) return
+    const socket = await Bun.udpSocket({
+      hostname: tunnel.address,
+      port: HELLO_PORT,
+      socket: { data: (_socket, bytes, _port, address) => this.#o.onHello(bytes, address) },
+    })
+    this.#hellos?.socket.close()
+    this.#hellos = { address: tunnel.address, socket }
+  }
+
+  #openProbes(): UdpCapture {
+    return openUdpCapture({
+      family: 4,
+      port: TUNNEL_PORT,
+      words: [{ offset: 0, value: PROBE_MAGIC }],
+      bufferBytes: PROBE_BUFFER_BYTES,
+      onPacket: (payload, source, port) => this.#o.onProbe(payload, formatEndpoint(source!.join("."), port)),
+      onFailed: (error) => {
+        this.#probes = null
+        this.#o.log.warn("cannot receive probes for direct paths, will retry", { why: messageOf(error) })
+      },
+    })
+  }
+
+  /** A packet that the kernel refuses counts as lost. */
+  sendHello(address: string, payload: Uint8Array): void {
+    if (!this.#hellos) return
+    sendUnfragmented({ from: ipBytes(this.#hellos.address), to: ipBytes(address), port: HELLO_PORT, payload })
+  }
+
+  sendProbe(endpoint: string, payload: Uint8Array, ttl?: number): void {
+    const { address, port } = splitEndpoint(endpoint)
+    sendFromPort(TUNNEL_PORT, { to: ipBytes(address), port, payload, ttl })
+  }
+
+  close(): void {
+    this.#hellos?.socket.close()
+    this.#probes?.close()
+    this.#hellos = this.#probes = null
+  }
+}

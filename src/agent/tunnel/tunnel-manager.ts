@@ -1,0 +1,243 @@
+/**
+ * Runs the node's tunnel while the cluster has a secure network or a node behind NAT, and reports its keys to the
+ * cluster. Otherwise it has no timer, socket or kernel object.
+ */
+import type { Clock } from "../../base/clock.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import type { Measure } from "../../base/measures.ts"
+import type { Random } from "../../base/random.ts"
+import type { Cluster } from "../../cluster/cluster.ts"
+import { ensureContainment, removeTunnel } from "../../kernel/tunnel/containment.ts"
+import { availableImplementation, wireguardMissing } from "../../kernel/tunnel/wireguard.ts"
+import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { Problem } from "../../model/node.ts"
+import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
+import { clusterUsesTunnel } from "../../model/tunnel/usage.ts"
+import { NetlinkSocket } from "../../netlink/index.ts"
+import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
+import type { EventBus } from "../events/event-bus.ts"
+import { emitRepairEvents } from "../events/repair-events.ts"
+import { type Identity, setIdentityFormat } from "../host/identity.ts"
+import { PassLoop } from "./pass-loop.ts"
+import { pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
+import { Tunnel } from "./tunnel.ts"
+
+/** Time to the next pass after one that failed; it doubles up to the maximum. */
+const RETRY_MIN_MS = 200
+const RETRY_MAX_MS = 10_000
+/** For changes that the kernel does not report, such as sysctls. */
+const RECHECK_INTERVAL_MS = 30_000
+/** An attach waits this long for the node's tunnel, and then for the handshakes with the network's nodes. */
+const READY_WAIT_MS = 10_000
+const HANDSHAKE_WAIT_MS = 3_000
+const WAIT_STEP_MS = 20
+
+export interface TunnelManagerOptions {
+  catalog: Catalog
+  identity: Identity
+  dataDir: string
+  cluster: Pick<Cluster, "updateTunnel">
+  events: EventBus
+  clock: Clock
+  random: Random
+  log: Log
+}
+
+export class TunnelManager {
+  readonly #o: TunnelManagerOptions
+  readonly #loop: PassLoop
+  #tunnel: Tunnel | null = null
+  #isUsed = false
+  #isSynced = false
+  #isContained = false
+  /** That of the catalog, null while no tunnel is used; and that of the last complete pass. */
+  #topology: Topology | null = null
+  #applied: Topology | null = null
+  #recheckAt = 0
+  #retryMs = RETRY_MIN_MS
+  #failure: OvlError | null = null
+  /** The cluster's answer to the last report, if it failed. */
+  #refusal: OvlError | null = null
+  #isReporting = false
+
+  constructor(options: TunnelManagerOptions) {
+    this.#o = options
+    this.#loop = new PassLoop(options.clock, () => this.#pass().catch((error) => this.#failed(error)))
+  }
+
+  /** Leaves the devices as they are. */
+  async close(): Promise<void> {
+    await this.#loop.close()
+    this.#tunnel?.close()
+  }
+
+  /** Call with each batch before the data plane has it: containment precedes the first secure vxlan device. */
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    const { catalog, identity } = this.#o
+    if (!snapshot && changes.length === 0) return
+    if (snapshot || changes.some(({ type }) => type === "network" || type === "node"))
+      this.#isUsed = clusterUsesTunnel(catalog)
+    const topology = this.#isUsed ? topologyOf(catalog, identity.nodeId) : null
+    if (Bun.deepEquals(topology, this.#topology)) return
+    this.#topology = topology
+    try {
+      if (topology && !this.#isContained) this.#contain()
+    } catch (error) {
+      this.#failed(error)
+    }
+    void this.#loop.run()
+  }
+
+  /** Call when the catalog is as new as the cluster's. */
+  catalogSynced(): void {
+    this.#isSynced = true
+    void this.#loop.run()
+  }
+
+  /** Call when other programs may have changed the host's links, routes or firewall. */
+  hostChanged(): void {
+    this.#recheckAt = 0
+    if (this.#topology) void this.#loop.run()
+  }
+
+  /** Errors: wireguard_missing. */
+  requireWireguard(what: string): void {
+    if (this.#applied === null && availableImplementation() === null) throw wireguardMissing(what)
+  }
+
+  /** Resolves when this node can have endpoints on the networks. Errors: wireguard_missing, tunnel_failed. */
+  async prepare(networkIds: readonly string[]): Promise<void> {
+    const isBehindNat = this.#topology?.self.nat
+    const network = networkIds.map((id) => this.#o.catalog.networks.get(id)).find((each) => each?.secure || isBehindNat)
+    const isReady = () => this.#failure === null && this.#applied?.self.tunnel != null
+    if (!network || isReady()) return
+    const what = `cannot join ${network.secure ? `secure network ${network.name}` : `${network.name} from behind NAT`}`
+    this.requireWireguard(what)
+    await this.#loop.run()
+    await this.#runUntil(() => isReady() || this.#failure !== null, READY_WAIT_MS)
+    if (isReady()) return
+    const cause = this.#failure ?? this.#refusal
+    throw new OvlError("tunnel_failed", `${what}: ${cause?.message ?? "the tunnel is not up yet"}`, {
+      hint: cause?.hint || "see `ovl status`",
+    })
+  }
+
+  /** Gives new sessions with the nodes of these networks time, so that the first packet arrives. Never rejects. */
+  async awaitHandshakes(networkIds: readonly string[]): Promise<void> {
+    if (this.#topology === null) return
+    const nodes = new Set(networkIds.flatMap((id) => [...this.#o.catalog.nodesOf(id)]))
+    const isConnecting = () =>
+      this.#applied !== this.#topology ||
+      this.#statuses().some((each) => nodes.has(each.peer.id) && each.peer.alive && pathOf(each) === "connecting")
+    await this.#runUntil(() => this.#failure !== null || !isConnecting(), HANDSHAKE_WAIT_MS)
+  }
+
+  async #runUntil(holds: () => boolean, timeoutMs: number): Promise<void> {
+    const { clock } = this.#o
+    const end = clock.monotonic() + timeoutMs
+    while (!holds() && clock.monotonic() < end) {
+      void this.#loop.run()
+      await new Promise<void>((resolve) => clock.after(WAIT_STEP_MS, resolve))
+    }
+  }
+
+  view(): TunnelView | null {
+    return this.#applied && (this.#tunnel?.view(this.#applied) ?? null)
+  }
+
+  measures(): Measure[] {
+    return this.#applied ? peerMeasures(this.#statuses()) : []
+  }
+
+  problems(): Problem[] {
+    if (this.#topology === null) return []
+    const failure = this.#failure ?? (this.#refusal?.kind === "unavailable" ? null : this.#refusal)
+    if (failure === null) return this.#applied ? peerProblems(this.#applied, this.#statuses()) : []
+    const code = failure.code === "wireguard_missing" ? failure.code : "tunnel_failed"
+    const level = this.#topology.peers.some(({ mtu }) => mtu > 0) ? "error" : "warning"
+    return [{ code, message: failure.message, hint: failure.hint || "ovl retries automatically", level }]
+  }
+
+  #statuses() {
+    return this.#applied && this.#tunnel ? this.#tunnel.statuses(this.#applied) : []
+  }
+
+  async #pass(): Promise<number | null> {
+    const { clock, identity } = this.#o
+    const [topology, isSynced] = [this.#topology, this.#isSynced]
+    if (topology === null) return isSynced && !this.#isUsed ? this.#remove() : null
+    const recheck = clock.monotonic() >= this.#recheckAt
+    if (recheck) {
+      this.#recheckAt = clock.monotonic() + RECHECK_INTERVAL_MS
+      this.#contain()
+    }
+    const callbacks = { onRepair: this.#repaired.bind(this), wake: () => void this.#loop.run() }
+    this.#tunnel ??= new Tunnel({ ...this.#o, ...callbacks, nodeId: identity.nodeId })
+    const facts = await this.#tunnel.pass(topology, { recheck, isSynced })
+    this.#applied = topology
+    this.#failure = null
+    this.#retryMs = RETRY_MIN_MS
+    // Facts that follow from an older record could end a rotation that was requested since.
+    if (isSynced && Bun.deepEquals(topology.self, this.#topology?.self)) this.#report(facts)
+    return this.#tunnel.nextPassMs(topology)
+  }
+
+  #contain(): void {
+    setIdentityFormat(this.#o.dataDir, this.#o.identity, 2)
+    using host = NetlinkSocket.open()
+    const written = ensureContainment(host)
+    if (this.#isContained) this.#repaired(written)
+    this.#isContained = true
+  }
+
+  /** The identity's format goes back last: it also marks that something may be left to remove. */
+  #remove(): number | null {
+    const { identity, dataDir, catalog } = this.#o
+    const isRecorded = catalog.nodes.get(identity.nodeId)?.tunnel != null
+    if (identity.format === 1 && !isRecorded) return null
+    this.#tunnel?.close()
+    this.#tunnel = this.#applied = this.#failure = null
+    this.#isContained = false
+    using host = NetlinkSocket.open()
+    removeTunnel(host)
+    if (isRecorded) this.#report(null)
+    else setIdentityFormat(dataDir, identity, 1)
+    return isRecorded ? this.#backOff() : null
+  }
+
+  /** In the background, so that passes continue without a leader. The next pass repeats a report that failed. */
+  #report(facts: TunnelFacts | null): void {
+    const { catalog, cluster, identity } = this.#o
+    const record = catalog.nodes.get(identity.nodeId)?.tunnel
+    if (this.#isReporting || (facts && Bun.deepEquals(record, { ...record, ...facts }))) return
+    this.#isReporting = true
+    void cluster
+      .updateTunnel({ id: identity.nodeId, facts })
+      .then(() => null, asOvlError)
+      .then((refusal) => {
+        this.#refusal = refusal
+        this.#isReporting = false
+      })
+  }
+
+  #failed(thrown: unknown): number {
+    const error = asOvlError(thrown)
+    if (error.message !== this.#failure?.message)
+      this.#o.log.warn("tunnel is not up, will retry", { why: error.message })
+    this.#failure = error
+    this.#recheckAt = 0
+    return this.#backOff()
+  }
+
+  #backOff(): number {
+    const ms = this.#retryMs
+    this.#retryMs = Math.min(2 * ms, RETRY_MAX_MS)
+    return ms
+  }
+
+  #repaired(objects: readonly string[]): void {
+    const findings = objects.map((object) => ({ object, expected: "as ovl made it", found: "missing or changed" }))
+    emitRepairEvents({ findings, plan: "" }, this.#o.events)
+  }
+}

@@ -1,0 +1,159 @@
+/** The running tunnel of a node: each pass brings its devices in step with the topology and checks the paths. */
+import type { Clock } from "../../base/clock.ts"
+import type { Log } from "../../base/log.ts"
+import type { Random } from "../../base/random.ts"
+import { bootId } from "../../linux/process.ts"
+import { STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
+import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
+import { NetlinkSocket } from "../../netlink/index.ts"
+import { mainPeer, mainSettings } from "../../overlay/tunnel/desired.ts"
+import { standbyPeers, type Topology } from "../../overlay/tunnel/topology.ts"
+import { DeviceSync } from "./device-sync.ts"
+import { HelloExchange } from "./hello-exchange.ts"
+import { KeyFile } from "./key-file.ts"
+import { KeyRotation } from "./key-rotation.ts"
+import { NatTraversal } from "./nat-traversal.ts"
+import { pathOf, type PeerStatus, peerView } from "./peer-status.ts"
+import { TunnelSockets } from "./sockets.ts"
+
+/** WireGuard reports no events. Time between two passes during a handshake, while paths are watched, and otherwise. */
+const PASS_INTERVAL_MS = { handshake: 100, watch: 1_000, idle: 5_000 }
+/** REJECT_AFTER_TIME of the protocol: a session that was not renewed ends. */
+const SESSION_MAX_MS = 180_000
+
+export interface TunnelOptions {
+  nodeId: string
+  dataDir: string
+  onRepair: (objects: readonly string[]) => void
+  /** Requests a pass. */
+  wake: () => void
+  clock: Clock
+  random: Random
+  log: Log
+}
+
+export interface PassOptions {
+  /** Other programs may have changed links, addresses or routes. */
+  recheck: boolean
+  /** The catalog is as new as the cluster's. An older one must not undo what the devices have. */
+  isSynced: boolean
+}
+
+/** Times are monotonic, but for `lastHandshake`. */
+interface SessionHistory {
+  lastHandshake: number
+  handshakes: number
+  renewedAt: number
+  waitingSince: number | null
+}
+
+export class Tunnel {
+  readonly #o: TunnelOptions
+  readonly #keys: KeyFile
+  readonly #host: NetlinkSocket
+  readonly #main: DeviceSync
+  readonly #rotation: KeyRotation
+  readonly #traversal: NatTraversal
+  readonly #hellos: HelloExchange
+  readonly #sockets: TunnelSockets
+  readonly #bootId = bootId()
+  /** By node id. */
+  #history = new Map<string, SessionHistory>()
+
+  constructor(options: TunnelOptions) {
+    this.#o = options
+    this.#keys = new KeyFile(options.dataDir, options.log)
+    this.#host = NetlinkSocket.open()
+    const main = new DeviceSync({ ...options, host: this.#host, name: TUNNEL_DEVICE, port: TUNNEL_PORT })
+    const standby = new DeviceSync({ ...options, host: this.#host, name: STANDBY_DEVICE, port: STANDBY_PORT })
+    const sockets = new TunnelSockets({
+      onHello: (bytes, address) => this.#hellos.receive(bytes, address),
+      onProbe: (bytes, endpoint) => this.#traversal.receive(bytes, endpoint),
+      log: options.log,
+    })
+    const traversal = new NatTraversal({ ...options, send: sockets.sendProbe.bind(sockets), onFound: options.wake })
+    this.#hellos = new HelloExchange({ ...options, main, traversal, send: sockets.sendHello.bind(sockets) })
+    this.#rotation = new KeyRotation({ ...options, keys: this.#keys, main, standby })
+    this.#main = main
+    this.#sockets = sockets
+    this.#traversal = traversal
+  }
+
+  /** Leaves the devices as they are. */
+  close(): void {
+    this.#sockets.close()
+    this.#host.close()
+  }
+
+  /** One at a time. Returns what the node's record should say; the device has that key by then. */
+  async pass(topology: Topology, { recheck, isSynced }: PassOptions): Promise<TunnelFacts> {
+    const main = this.#main
+    const { index } = await main.syncLink(mainSettings(topology), recheck)
+    await this.#sockets.ensure(topology.self)
+    if (isSynced) await this.#rotation.syncStandby(topology)
+    const nextKey = isSynced ? this.#rotation.advance(topology) : null
+    await main.read()
+    this.#traversal.tick(topology, ({ tunnel }) => main.peers.get(tunnel.publicKey)?.endpoint ?? null)
+    const { privateKey, publicKey } = this.#keys.current
+    const hasMoved = recheck && topology.self.nat === true
+    if (isSynced || main.peers.size === 0) await main.syncPeers(privateKey, this.#desiredPeers(topology), hasMoved)
+    this.#recordSessions(topology)
+    this.#hellos.tick(topology)
+    return { publicKey, nextKey, instance: `${this.#bootId}/${index}` }
+  }
+
+  #desiredPeers(topology: Topology) {
+    const relay = topology.peers.find(({ id }) => id === topology.relayId)
+    const paths = {
+      directEndpoint: (id: string) => this.#traversal.directEndpoint(id),
+      isRelayUp: relay !== undefined && this.#main.hasSession(relay.tunnel.publicKey),
+    }
+    return topology.peers.map((peer) => mainPeer(topology, peer, paths))
+  }
+
+  #recordSessions({ peers }: Topology): void {
+    const now = this.#o.clock.monotonic()
+    const before = this.#history
+    this.#history = new Map()
+    for (const { id, active, tunnel } of peers) {
+      const history = before.get(id) ?? { lastHandshake: 0, handshakes: 0, renewedAt: now, waitingSince: null }
+      const lastHandshake = this.#main.peers.get(tunnel.publicKey)?.lastHandshake ?? 0
+      if (lastHandshake > 0 && lastHandshake !== history.lastHandshake)
+        Object.assign(history, { lastHandshake, handshakes: history.handshakes + 1, renewedAt: now })
+      const hasSession = this.#main.hasSession(tunnel.publicKey) && now - history.renewedAt < SESSION_MAX_MS
+      history.waitingSince = hasSession || !active ? null : (history.waitingSince ?? now)
+      this.#history.set(id, history)
+    }
+  }
+
+  /** Of the topology of the last pass, as all that follow. */
+  statuses({ peers }: Topology): PeerStatus[] {
+    const now = this.#o.clock.monotonic()
+    return peers.map((peer) => {
+      const { waitingSince = now, handshakes = 0 } = this.#history.get(peer.id) ?? {}
+      const observed = this.#main.peers.get(peer.tunnel.publicKey) ?? newObservedPeer(peer.tunnel.publicKey)
+      const waitedMs = waitingSince === null ? null : now - waitingSince
+      return { peer, observed, waitedMs, handshakes, loss: this.#hellos.loss(peer.id) }
+    })
+  }
+
+  nextPassMs(topology: Topology): number {
+    const { self, hasNat, relayId } = topology
+    const isRotating = self.tunnel?.rotating || standbyPeers(topology).some(({ alive }) => alive)
+    if (isRotating || this.statuses(topology).some((status) => pathOf(status) === "connecting"))
+      return PASS_INTERVAL_MS.handshake
+    const isWatching = this.#traversal.hasPairs || this.#hellos.isRetrying || (hasNat && relayId === self.id)
+    return isWatching ? PASS_INTERVAL_MS.watch : PASS_INTERVAL_MS.idle
+  }
+
+  /** Null until the node has its tunnel address. */
+  view(topology: Topology): TunnelView | null {
+    const { device } = this.#main
+    if (!device || !topology.self.tunnel) return null
+    const { address, publicKey } = topology.self.tunnel
+    const peers = this.statuses(topology).map((status) => peerView(topology, status))
+    peers.sort((a, b) => (a.node < b.node ? -1 : 1))
+    return { device: device.name, implementation: device.implementation, address, port: TUNNEL_PORT, publicKey, peers }
+  }
+}

@@ -1,0 +1,31 @@
+/** Reports which WireGuard this node uses, and the path to each node that it talks to through the tunnel. */
+import { OvlError } from "../../base/errors.ts"
+import type { StatusView } from "../../model/node.ts"
+import { pathText } from "../../model/tunnel/path-text.ts"
+import { type Check, type Finding, failed, ok, skipped } from "../check.ts"
+
+/** Problems of the status that this check reports, as failures. */
+export const TUNNEL_PROBLEMS: readonly string[] = ["handshake_failed", "tunnel_mtu"]
+
+export const tunnel: Check = {
+  name: "tunnel",
+  async run(context): Promise<Finding[]> {
+    const answers = await context.daemonAnswers()
+    return answers instanceof OvlError ? [] : tunnelFindings(answers.status)
+  },
+}
+
+function tunnelFindings({ node, tunnel: view, problems }: StatusView): Finding[] {
+  if (!view) return []
+  const paths = view.peers.flatMap((peer) => {
+    const name = `tunnel ${node.name} - ${peer.node}`
+    if (peer.path === "connecting") return [skipped("the handshake is in progress", "", name)]
+    return peer.path === "direct" || peer.path === "relay" ? [ok(pathText(peer), name)] : []
+  })
+  const faults = problems.filter(({ code }) => TUNNEL_PROBLEMS.includes(code))
+  return [
+    ok(`${view.device} (${view.implementation}) on UDP port ${view.port}${node.nat ? ", behind NAT" : ""}`),
+    ...paths,
+    ...faults.map(({ message, hint }) => failed(message, hint)),
+  ]
+}

@@ -1,0 +1,100 @@
+/** Creates, reads and configures WireGuard devices: the kernel's where it has them, else those of wireguard-go. */
+import { OvlError } from "../../base/errors.ts"
+import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
+import type { WireguardImplementation } from "../../model/tunnel/schemas.ts"
+import type { DeviceChange, ObservedDevice } from "../../model/tunnel/wireguard.ts"
+import { type Link, link, type NetlinkSocket } from "../../netlink/index.ts"
+import { familyId, getDevice, openGenericSocket, setDevice } from "../../netlink/wireguard.ts"
+import * as userspace from "./wireguard-go.ts"
+
+export interface WireguardDevice {
+  readonly name: string
+  readonly index: number
+  readonly implementation: WireguardImplementation
+  read(): Promise<ObservedDevice>
+  configure(change: DeviceChange): Promise<void>
+}
+
+export const INSTALL_HINT =
+  "install the package wireguard-go (apt install wireguard-go), or use a kernel with the module wireguard"
+
+/** What a new device would use; null if this host has neither. */
+export function availableImplementation(): WireguardImplementation | null {
+  if (kernelFamily() !== null) return "kernel"
+  return userspace.findProgram() === null ? null : "wireguard-go"
+}
+
+export function wireguardMissing(what: string): OvlError {
+  const why = "this host has no WireGuard, neither in its kernel nor as wireguard-go"
+  return new OvlError("wireguard_missing", `${what}: ${why}`, { hint: INSTALL_HINT })
+}
+
+function kernelFamily(): number | null {
+  using socket = openGenericSocket()
+  return familyId(socket, "wireguard")
+}
+
+/** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */
+export async function ensureDevice(host: NetlinkSocket, name: string): Promise<WireguardDevice> {
+  if (link.get(host, name) === null) await createLink(host, name)
+  const found = link.get(host, name)
+  if (found === null) throw new OvlError("tunnel_failed", `${name}: deleted while it was created`)
+  if (!isOwn(found))
+    throw new OvlError("tunnel_failed", `${name}: a device of another program has this name`, {
+      hint: "rename or delete that device",
+    })
+  if (found.alias === null) link.set(host, found.index, { alias: TUNNEL_MARK })
+  const family = found.kind === "wireguard" ? kernelFamily() : null
+  return family === null ? userspaceDevice(found) : kernelDevice(found, family)
+}
+
+async function createLink(host: NetlinkSocket, name: string): Promise<void> {
+  if (kernelFamily() !== null) return link.add(host, { kind: "wireguard", name })
+  const program = userspace.findProgram()
+  if (program === null) throw wireguardMissing(`cannot create ${name}`)
+  await userspace.create(program, name)
+}
+
+/** A link cannot be created with its mark: one that is unmarked and down is left from a crash between the two steps. */
+function isOwn({ kind, alias, up }: Link): boolean {
+  return (kind === "wireguard" || kind === "tun") && (alias === TUNNEL_MARK || (alias === null && !up))
+}
+
+export function findOwnLink(host: NetlinkSocket, name: string): Link | null {
+  const found = link.get(host, name)
+  return found && isOwn(found) ? found : null
+}
+
+/** Its addresses and routes go with it. False if there was none. */
+export function removeDevice(host: NetlinkSocket, name: string): boolean {
+  const found = findOwnLink(host, name)
+  if (found) link.del(host, found.index)
+  if (found?.kind === "tun") userspace.removeSocket(name)
+  return found !== null
+}
+
+function userspaceDevice({ name, index }: Link): WireguardDevice {
+  return {
+    name,
+    index,
+    implementation: "wireguard-go",
+    read: () => userspace.read(name),
+    configure: (change) => userspace.configure(name, change),
+  }
+}
+
+function kernelDevice({ name, index }: Link, family: number): WireguardDevice {
+  return {
+    name,
+    index,
+    implementation: "kernel",
+    read: async () => {
+      using socket = openGenericSocket()
+      return getDevice(socket, family, name)
+    },
+    configure: async (change) => {
+      using socket = openGenericSocket()
+      setDevice(socket, family, name, change)
+    },
+  }
+}

@@ -1,0 +1,58 @@
+/** The state of a WireGuard device and changes to it. Keys are in base64 and endpoints `ADDR:PORT`, as in wg(8). */
+
+export interface PeerConfig {
+  publicKey: string
+  /** Prefixes. In a change they replace the present ones. */
+  allowedIps: readonly string[]
+  /** Null: unknown. In a change: keep the present one. */
+  endpoint: string | null
+  /** 0: off. Switching it on starts a handshake. */
+  keepaliveSeconds: number
+}
+
+export interface ObservedPeer extends PeerConfig {
+  /** Milliseconds since the epoch; 0: never. */
+  lastHandshake: number
+  receivedBytes: number
+  sentBytes: number
+}
+
+export interface ObservedDevice {
+  privateKey: string | null
+  port: number
+  peers: ObservedPeer[]
+}
+
+/** What is left out stays as it is. An unknown peer is created. */
+export type PeerChange = Pick<PeerConfig, "publicKey"> & Partial<PeerConfig> & { remove?: true }
+
+export interface DeviceChange {
+  privateKey?: string
+  port?: number
+  /** Applied in order. */
+  peers: readonly PeerChange[]
+}
+
+export function newObservedPeer(publicKey: string): ObservedPeer {
+  const counters = { lastHandshake: 0, receivedBytes: 0, sentBytes: 0 }
+  return { publicKey, allowedIps: [], endpoint: null, keepaliveSeconds: 0, ...counters }
+}
+
+export function formatEndpoint(address: string, port: number): string {
+  return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`
+}
+
+export function splitEndpoint(endpoint: string): { address: string; port: number } {
+  const colon = endpoint.lastIndexOf(":")
+  return { address: endpoint.slice(0, colon).replace(/^\[|\]$/g, ""), port: Number(endpoint.slice(colon + 1)) }
+}
+
+/** The part of a device that `ip` shows. */
+export interface LinkSettings {
+  mtu: number
+  /** The node relays. */
+  forwarding: boolean
+  /** With prefix length. */
+  addresses: readonly string[]
+  routes: readonly { dst: string; source: string; metric: number }[]
+}

@@ -1,0 +1,101 @@
+/** The state that a node's WireGuard devices should have, as a function of its topology. */
+import { familyOf } from "../../model/addresses/ip.ts"
+import {
+  DIRECT_RANGE,
+  isInTunnelRange,
+  isRelayed,
+  RELAYED_RANGE,
+  relayedAddress,
+  STANDBY_PORT,
+  TUNNEL_PORT,
+  WIREGUARD_OVERHEAD_BYTES,
+} from "../../model/tunnel/addresses.ts"
+import { formatEndpoint, type LinkSettings, type PeerConfig } from "../../model/tunnel/wireguard.ts"
+import { initiates, needsTraversal, type Topology, type TunnelPeer } from "./topology.ts"
+
+/** Below the 30 s after which Linux forgets a UDP flow. */
+const KEEPALIVE_SECONDS = 25
+/** From behind NAT: each keepalive shows the peer this node's present public address. */
+const ROAMING_KEEPALIVE_SECONDS = 2
+/** The standby device's routes win. */
+const MAIN_METRIC = 20
+const STANDBY_METRIC = 10
+
+export interface DesiredPeer extends PeerConfig {
+  /** This node's turn to begin the handshake. `only`: the peer cannot reach this node before that. */
+  turn: "first" | "second" | "only"
+  /** Of the peer's device. */
+  instance: string
+}
+
+/** What the catalog does not know. */
+export interface PathFacts {
+  /** The verified direct endpoint of a peer behind NAT. */
+  directEndpoint(nodeId: string): string | null
+  /** There is a session with the relay. */
+  isRelayUp: boolean
+}
+
+export function mainPeer(topology: Topology, peer: TunnelPeer, paths: PathFacts): DesiredPeer {
+  const desired = desiredPeer(topology, peer, TUNNEL_PORT)
+  if (!needsTraversal(topology, peer)) return desired
+  const direct = paths.directEndpoint(peer.id)
+  if (direct !== null) return { ...desired, endpoint: direct }
+  return paths.isRelayUp ? desired : { ...desired, keepaliveSeconds: 0 }
+}
+
+/** Nodes behind NAT use the relay for the seconds of a rotation. */
+export function standbyPeer(topology: Topology, peer: TunnelPeer): DesiredPeer {
+  const publicKey = peer.tunnel.nextKey ?? peer.tunnel.publicKey
+  return { ...desiredPeer(topology, peer, STANDBY_PORT), publicKey, keepaliveSeconds: KEEPALIVE_SECONDS }
+}
+
+function desiredPeer(topology: Topology, peer: TunnelPeer, port: number): DesiredPeer {
+  const { publicKey, instance, address } = peer.tunnel
+  const common = { publicKey, instance, allowedIps: allowedIps(topology, peer) }
+  const endpoint = peer.nat ? null : formatEndpoint(peer.address, port)
+  if (topology.self.nat && !peer.nat) {
+    const keepaliveSeconds = peer.active ? ROAMING_KEEPALIVE_SECONDS : KEEPALIVE_SECONDS
+    return { ...common, endpoint, keepaliveSeconds, turn: "only" }
+  }
+  return {
+    ...common,
+    endpoint: needsTraversal(topology, peer) ? formatEndpoint(relayedAddress(address), port) : endpoint,
+    keepaliveSeconds: peer.active ? KEEPALIVE_SECONDS : 0,
+    turn: initiates(topology, peer) ? "first" : "second",
+  }
+}
+
+/** The peer's tunnel address comes first, and without NAT it is the only one. */
+function allowedIps({ self, relayId }: Topology, peer: TunnelPeer): string[] {
+  const prefixes = [`${peer.tunnel.address}/32`]
+  if (peer.nat && self.role === "server") prefixes.push(`${relayedAddress(peer.tunnel.address)}/32`)
+  // A public node's vxlan device of a plain network has the underlay address as its source, also in the tunnel.
+  if (self.nat && !peer.nat && !isInTunnelRange(peer.address)) prefixes.push(`${peer.address}/32`)
+  if (self.nat && peer.id === relayId) prefixes.push(RELAYED_RANGE)
+  return prefixes
+}
+
+export function mainSettings(topology: Topology): LinkSettings {
+  return settings(topology, topology.hasNat ? [DIRECT_RANGE, RELAYED_RANGE] : [DIRECT_RANGE], MAIN_METRIC)
+}
+
+/** `routed`: the peers whose traffic the device carries now. */
+export function standbySettings(topology: Topology, routed: readonly TunnelPeer[]): LinkSettings {
+  const prefixes = routed.flatMap((peer) => allowedIps(topology, peer).filter(isInTunnelRange))
+  return settings(topology, prefixes, STANDBY_METRIC)
+}
+
+function settings({ self, hasNat }: Topology, prefixes: readonly string[], metric: number): LinkSettings {
+  const mtu = self.underlayMtu - WIREGUARD_OVERHEAD_BYTES[familyOf(self.address)]
+  const forwarding = hasNat && self.role === "server"
+  if (!self.tunnel) return { mtu, forwarding, addresses: [], routes: [] }
+  const own = self.tunnel.address
+  const relayed = self.nat ? relayedAddress(own) : own
+  return {
+    mtu,
+    forwarding,
+    addresses: [...new Set([own, relayed])].map((address) => `${address}/32`),
+    routes: prefixes.map((dst) => ({ dst, source: isRelayed(dst) ? relayed : own, metric })),
+  }
+}
