@@ -59,6 +59,7 @@ export interface AgentNodeParts {
   paths: PathMonitor
   /** Problems of this node's own underlay address. */
   vtepProblems: () => Problem[]
+  hostProblems: () => Problem[]
   /** Of the plugins for container runtimes, which start after the node. */
   containers: {
     problems: () => Problem[]
@@ -207,6 +208,7 @@ export class AgentNode implements LocalNode {
       kernel: this.#p.dataplane.health(),
       underlay: [...this.#p.underlay.problems(), ...this.#p.paths.problems(), ...this.#p.vtepProblems()],
       names: [...this.#p.names.problems(), ...this.#p.containers.problems()],
+      host: this.#p.hostProblems(),
       backup: this.#p.backupReport?.() ?? null,
       refusal: refusal ?? server?.refusal() ?? null,
     })

@@ -1,0 +1,46 @@
+/** A node whose disk fills up while it runs. Its /run is mounted noexec, as Debian's initramfs does. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/netns.ts"
+
+const RUN = "run -d --network red --restart unless-stopped --name"
+
+describeAsRoot("a full disk", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"], start: false })
+    node = cluster.node("n1")
+    node.machine.sh("mount -o remount,noexec /run; mount --mkdir -t tmpfs -o size=32m data $OVL_DATA_DIR")
+    await node.serve()
+    node.ovl("network create red")
+    node.ovl(`${RUN} early`)
+    node.machine.sh("! cat /dev/zero > $OVL_DATA_DIR/filler")
+  }, 60_000)
+  afterAll(() => cluster.close())
+
+  const problems = () => node.status().problems.map(({ code }) => code)
+
+  test("status names it, and so does the refusal of a workload", () => {
+    expect(problems()).toContain("disk_full")
+    expect(JSON.parse(node.try(`${RUN} late --json`).stderr).error.code).toBe("disk_full")
+  })
+
+  test("a workload can be removed", () => {
+    node.ovl("rm --force early")
+    expect(node.get<unknown[]>("workloads")).toEqual([])
+  })
+
+  test("the daemon starts on it", async () => {
+    await node.stop()
+    node.machine.sh("! cat /dev/zero >> $OVL_DATA_DIR/filler")
+    await node.resume()
+    expect(node.network("red").name).toBe("red")
+  })
+
+  test("with space again, the same daemon accepts changes", () => {
+    node.machine.sh("rm $OVL_DATA_DIR/filler")
+    expect(problems()).not.toContain("disk_full")
+    node.ovl(`${RUN} late`)
+  })
+})
