@@ -135,9 +135,9 @@ export class Guest {
     const boot = "console=ttyS0 quiet mitigations=off tsc=reliable no_timer_check net.ifnames=0 panic=-1"
     return [
       ["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", "-M", "q35", "-m", "1024"],
-      ["-accel", "tcg,thread=multi,tb-size=512", "-cpu", "max", "-smp", "2", "-device", "virtio-rng-pci"],
+      ["-accel", "tcg,tb-size=512", "-cpu", "max,la57=off", "-device", "virtio-rng-pci"],
       ["-kernel", image.kernel, "-initrd", image.initramfs],
-      ["-append", `${boot} systemd.default_timeout_start_sec=600 machine=${this.name} address=${this.address}`],
+      ["-append", `${boot} machine=${this.name} address=${this.address}`],
       ["-drive", `file=${this.#file("qcow2")},if=virtio,cache=unsafe`],
       ["-drive", `file=${media},if=virtio,format=raw,readonly=on`],
       ["-netdev", `stream,id=link,server=off,addr.type=unix,addr.path=${link.path}`],

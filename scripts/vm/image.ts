@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { run } from "../packaging/platforms.ts"
-import { cachedDirectory } from "./cache.ts"
+import { cachedDirectory, dropOutdated } from "./cache.ts"
 import { writeInitramfs } from "./initramfs.ts"
 import { guestKernel } from "./kernel.ts"
 
@@ -38,6 +38,7 @@ exec switch_root /root /sbin/init`
 export function debianImage(): Image {
   const kernel = guestKernel()
   const id = Bun.hash([kernel.release, PACKAGES, INIT, readFileSync(MAKE_DISK)].join()).toString(16)
+  dropOutdated("image", id)
   const directory = cachedDirectory(`image-${id}`, (into) => {
     run("sh", [MAKE_DISK, rootArchive(), kernel.root, into])
     writeInitramfs(join(into, "initramfs"), kernel, { modules: ["virtio_pci", "virtio_blk", "ext4"], script: INIT })

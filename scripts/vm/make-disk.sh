@@ -13,6 +13,9 @@ echo 'nameserver 192.168.1.1' >"$root/etc/resolv.conf"
 echo '/dev/vda / ext4 errors=remount-ro 0 0' >"$root/etc/fstab"
 chroot "$root" systemctl --root=/ --quiet disable NetworkManager NetworkManager-wait-online
 chroot "$root" systemctl --root=/ --quiet enable systemd-networkd
+chroot "$root" systemctl --root=/ --quiet mask getty.target ldconfig e2scrub_reap
+# On a busy host, the guest agent's device appears after the default of 90 s.
+printf 'DefaultTimeoutStartSec=600\nDefaultDeviceTimeoutSec=600\n' >>"$root/etc/systemd/system.conf"
 # Timers would fire at every jump of the clock.
 rm -rf "$root/etc/systemd/system/timers.target.wants"
 

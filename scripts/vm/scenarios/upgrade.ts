@@ -5,7 +5,7 @@ import { pageCommand } from "../../../test/support/page-commands.ts"
 import type { Guest } from "../guest.ts"
 import type { Scenario } from "../scenario.ts"
 import type { Site } from "../site.ts"
-import { API, apt, copyFile, healthy, IN_MEDIA, installPackage, withoutLoss } from "./steps.ts"
+import { API, apt, copyFile, DAEMON_PID, healthy, IN_MEDIA, installPackage, withoutLoss } from "./steps.ts"
 
 const typed = (start: string) => pageCommand("upgrade.md", start)
 
@@ -43,6 +43,12 @@ export const upgrade: Scenario = {
       changeTo("released", site, server, () => apt(server, "upgrade.md", "apt install --allow", "released")),
     "./ovl install upgrades the client, and no packet is lost": () =>
       changeTo("this", site, client, () => client.sh(`${IN_MEDIA}; ${typed("./ovl install")}`)),
+    "the client changes to the package as its hint says, and no packet is lost": () =>
+      changeTo("this", site, client, async () => {
+        const command = typed("/usr/bin/ovl install")
+        assert((await installPackage(client)).includes(`hint: ${command}`))
+        assert.equal(await client.sh(`${command} &> /dev/null; readlink /proc/$(${DAEMON_PID})/exe`), "/usr/bin/ovl")
+      }),
     "an upgrade of the server that stopped after unpacking is run again": () =>
       changeTo("this", site, server, async () => {
         await server.sh(`${IN_MEDIA}; dpkg --unpack ovl_*.deb`)
