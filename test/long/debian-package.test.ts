@@ -9,17 +9,11 @@ import { releasedProgram } from "../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
+import { OWN_SYSTEM } from "../support/own-system.ts"
 import { replaceSystemctl } from "../support/systemctl.ts"
 
 const PACK_TIMEOUT_MS = 300_000
-/** Directories whose changes stay on the test machine. */
-const OWN_DIRECTORIES = ["/usr", "/etc", "/var"]
-const OVERLAYS = `
-mkdir -p /run/own && mount -t tmpfs -o size=2g own /run/own
-for dir in ${OWN_DIRECTORIES.join(" ")}; do
-  mkdir -p /run/own$dir /run/own/work$dir
-  mount -t overlay -o lowerdir=$dir,upperdir=/run/own$dir,workdir=/run/own/work$dir overlay $dir
-done
+const OVERLAYS = `${OWN_SYSTEM}
 rm -f /usr/sbin/policy-rc.d
 mkdir -p /run/systemd/system /var/lib/dpkg`
 
