@@ -9,6 +9,9 @@ import { stripElf } from "./strip-elf.ts"
 
 export const ROOT = resolve(import.meta.dir, "..")
 
+/** Code that runs only during the start is not worth compiling. The daemon returns to 1 when it is ready. */
+const JIT_THRESHOLD_FACTOR = 8
+
 /** The prebuilt LMDB addon of this machine's architecture and C library. */
 function lmdbAddonPath(root: string): string {
   const packageName = `@lmdb/lmdb-linux-${process.arch}`
@@ -132,6 +135,7 @@ async function bundle({ entry, outfile, platform, constants = {} }: CompileOptio
     compile: {
       outfile,
       ...(platform && { target: platform.target, executablePath: platform.runtime }),
+      jitPolicy: JIT_THRESHOLD_FACTOR,
       autoloadDotenv: false,
       autoloadBunfig: false,
       autoloadTsconfig: false,

@@ -67,6 +67,8 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
       () => new Date(context.now()).toISOString(),
     ),
   })
+  // The executable starts with raised thresholds of the JIT compiler (scripts/compile.ts).
+  Bun.unsafe.setJITPolicy(1)
   const status = await daemon.done
   // The identity is deleted by `ovl leave` only.
   if (loadIdentity(options["data-dir"]) === null) await disableService(context)
