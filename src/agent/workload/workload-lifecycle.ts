@@ -1,0 +1,339 @@
+/** Starts, watches, restores and ends workloads: their namespaces, control groups, endpoints and processes. */
+import type { Clock } from "../../base/clock.ts"
+import { asOvlError } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import type { Random } from "../../base/random.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
+import { watchExit } from "../../linux/process.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { foldName } from "../../model/names.ts"
+import type { RunSpec } from "../../model/workload.ts"
+import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
+import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
+import type { EventBus } from "../events/event-bus.ts"
+import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
+import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
+import type { EtcFiles } from "./etc-files.ts"
+import { processesIn } from "../../linux/namespace-processes.ts"
+import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
+import { restorable } from "./restorable.ts"
+import type { SavedWorkloads } from "./saved-workloads.ts"
+import { startSupervisor } from "./start-supervisor.ts"
+import { enterSpec } from "./workload-view.ts"
+
+/** Delay before the end of a workload is processed again, after a failure such as no server. */
+const WORKLOAD_RETRY_MS = 2_000
+/** Delay after a workload was created, before a namespace is prepared for the next one. */
+const NAMESPACE_PREPARE_DELAY_MS = 1
+/** Pause before a workload that could not be restored is tried again; doubled after each failure. */
+const RESTORE_RETRY_MIN_MS = 500
+const RESTORE_RETRY_MAX_MS = 60_000
+/** Tries to remove the control groups of killed processes, and the pause between two. */
+const CGROUP_TRIES_MAX = 100
+const CGROUP_RETRY_MS = 10
+
+export interface WorkloadOptions {
+  runDir: string
+  dataDir: string
+  nodeName: string
+  kernel: Kernel
+  endpoints: EndpointManager
+  restoredEndpoints: RestoredEndpoints
+  catalog: Catalog
+  /** Resolves when this node's copy of the catalog is on disk. */
+  saveCatalog: () => Promise<void>
+  /** The host's search domains. */
+  searchDomains: () => readonly string[]
+  events: EventBus
+  clock: Clock
+  random: Random
+  log: Log
+}
+
+export class WorkloadLifecycle {
+  readonly #options: WorkloadOptions
+  /** By folded name; shared with the `WorkloadManager`. */
+  readonly #records: Map<string, WorkloadRecord>
+  readonly #saved: SavedWorkloads
+  readonly #etcFiles: EtcFiles
+  /** Workloads that are being ended, so that each ends once. */
+  readonly #ending = new Map<string, Promise<void>>()
+  readonly #cancels = new Set<() => void>()
+  readonly #processes: CommandProcesses
+  /** Workloads that `stop` ends, by folded name. */
+  readonly #stopping = new Set<string>()
+
+  constructor(
+    options: WorkloadOptions,
+    records: Map<string, WorkloadRecord>,
+    saved: SavedWorkloads,
+    etcFiles: EtcFiles,
+  ) {
+    this.#options = options
+    this.#records = records
+    this.#saved = saved
+    this.#etcFiles = etcFiles
+    this.#processes = new CommandProcesses(options.runDir, options.clock)
+  }
+
+  /** Registers and starts a new workload. A failed call leaves nothing behind. */
+  async start(record: WorkloadRecord, spec: RunSpec): Promise<void> {
+    const folded = foldName(record.name)
+    this.#records.set(folded, record)
+    try {
+      await this.#create(record, spec)
+    } catch (error) {
+      this.#records.delete(folded)
+      this.#deleteNamespace(record)
+      removeCgroups(record.cgroups)
+      this.#saved.delete(record.name)
+      deleteRecord(this.#options.runDir, record.name)
+      throw error
+    }
+    this.watch(record)
+    this.#prepareNext()
+    this.#options.events.emit("workload_started", `workload ${record.name} started`, { workload: record.name })
+  }
+
+  async stop(record: WorkloadRecord, options: { graceMs: number }): Promise<void> {
+    if (record.status === "exited") return
+    const folded = foldName(record.name)
+    // Saved first: a power cut from here on does not bring it back.
+    this.#saved.save(record, "stopped")
+    this.#stopping.add(folded)
+    try {
+      await this.#processes.stop(record, options.graceMs)
+      await this.end(record, readExit(this.#options.runDir, record.name))
+    } finally {
+      this.#stopping.delete(folded)
+    }
+  }
+
+  restoreNamespaces(): void {
+    const { runDir, kernel, log } = this.#options
+    for (const record of restorable(this.#saved.load(), (name) => this.#records.get(foldName(name)))) {
+      this.#records.set(foldName(record.name), record)
+      try {
+        saveRecord(runDir, record)
+        if (record.status === "running" && !this.hasNamespace(record))
+          kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
+      } catch (error) {
+        log.warn("cannot restore the namespace of a workload", {
+          workload: record.name,
+          why: asOvlError(error).message,
+        })
+      }
+    }
+    this.restoreEndpoints()
+  }
+
+  restoreEndpoints(): void {
+    this.#options.restoredEndpoints.rebind([...this.#records.values()].filter(({ status }) => status === "running"))
+  }
+
+  async resume(): Promise<void> {
+    this.#etcFiles.keepMounted()
+    for (const record of [...this.#records.values()]) {
+      if (record.status === "exited") continue
+      if (record.restart !== "no" && record.supervisor === null) {
+        void this.#restore(record, RESTORE_RETRY_MIN_MS)
+        continue
+      }
+      // The daemon ended after creating the workload and before starting its command.
+      const neverStarted = lastProcess(record) === null && record.command.length > 0
+      const hasEnded = neverStarted || !this.hasNamespace(record) || (lastProcess(record) !== null && !isAlive(record))
+      if (hasEnded) await this.#endAfterExit(record)
+      else this.watch(record)
+    }
+  }
+
+  close(): void {
+    for (const cancel of this.#cancels) cancel()
+  }
+
+  /** Prepares a namespace for the next `run`, after this call's answer was sent. */
+  #prepareNext(): void {
+    const { clock, kernel, log } = this.#options
+    const cancel = clock.after(NAMESPACE_PREPARE_DELAY_MS, () => {
+      this.#cancels.delete(cancel)
+      try {
+        kernel.prepareSpareNamespace()
+      } catch (error) {
+        log.warn("cannot prepare a namespace", { why: asOvlError(error).message })
+      }
+    })
+    this.#cancels.add(cancel)
+  }
+
+  async #create(record: WorkloadRecord, spec: RunSpec): Promise<void> {
+    const { runDir, kernel, endpoints } = this.#options
+    // Save the records first: after a crash they name the namespace to remove or to restore.
+    saveRecord(runDir, record)
+    this.#saved.save(record, null)
+    record.cgroups = createCgroups(record, record.limits)
+    if (record.cgroups.length > 0) saveRecord(runDir, record)
+    kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
+    await this.#createEndpoints(record)
+    // After a power cut, the workload must find its endpoints without a server.
+    if (record.restart !== "no") await this.#options.saveCatalog()
+    try {
+      // Without a process inside, the files are not read yet; `exec` writes them.
+      if (!spec.detach || record.command.length > 0) this.#etcFiles.write(record)
+      if (spec.detach && record.command.length > 0) await this.#startCommand(record, { restored: false })
+    } catch (error) {
+      await endpoints.withdrawWorkload(record.name)
+      throw error
+    }
+  }
+
+  #createEndpoints(record: WorkloadRecord): Promise<unknown> {
+    const { endpoints } = this.#options
+    return endpoints.createForWorkload({
+      workload: record.name,
+      networks: endpoints.resolveNetworks(record.networks.map((network) => network.id)),
+      netns: record.netns,
+      ...record.requested,
+      ports: record.ports,
+      aliases: record.aliases,
+    })
+  }
+
+  async #startCommand(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
+    const { runDir } = this.#options
+    const { process, supervisor } = await startSupervisor(runDir, record, enterSpec(record, runDir), options)
+    record.process = process
+    // Without a restart policy the workload ends with its command, also if the supervisor was killed.
+    record.supervisor = record.restart === "no" ? null : supervisor
+    // It may have been removed meanwhile.
+    if (this.#records.get(foldName(record.name)) === record) saveRecord(runDir, record)
+  }
+
+  /**
+   * Starts the command of a restored workload. A missing server, network or file system may appear later, so failures
+   * are retried with backoff until the workload is stopped or removed.
+   */
+  async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
+    const { runDir, kernel, restoredEndpoints, events, log, clock } = this.#options
+    const isWanted = () => this.#records.get(foldName(record.name)) === record && record.status === "running"
+    if (!isWanted()) return
+    try {
+      if (!this.hasNamespace(record)) kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
+      this.restoreEndpoints()
+      if (restoredEndpoints.of(record.name).length === 0) await this.#createEndpoints(record)
+      else void restoredEndpoints.record(record.name)
+      if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits)
+      record.reason = null
+      saveRecord(runDir, record)
+      this.#etcFiles.write(record)
+      if (record.command.length === 0) return
+      await this.#startCommand(record, { restored: true })
+      if (!isWanted()) return killAll(record, processesIn(record.netns))
+      this.watch(record)
+      events.emit("workload_started", `workload ${record.name} started again`, { workload: record.name })
+    } catch (error) {
+      const { message } = asOvlError(error)
+      if (record.reason !== message)
+        log.warn("cannot restore a workload, will retry", { workload: record.name, why: message })
+      record.reason = message
+      const next = Math.min(retryMs * 2, RESTORE_RETRY_MAX_MS)
+      const cancel = clock.after(retryMs, () => {
+        this.#cancels.delete(cancel)
+        void this.#restore(record, next)
+      })
+      this.#cancels.add(cancel)
+    }
+  }
+
+  async end(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
+    const folded = foldName(record.name)
+    const inProgress = this.#ending.get(folded)
+    if (inProgress) return inProgress
+    if (record.status === "exited") return
+    const ending = this.#endOnce(record, exit).finally(() => this.#ending.delete(folded))
+    this.#ending.set(folded, ending)
+    return ending
+  }
+
+  async #endOnce(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
+    // As in a container, background processes of the command end with it.
+    killProcesses([...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
+    await this.#options.endpoints.withdrawWorkload(record.name)
+    this.#deleteNamespace(record)
+    await this.#removeCgroups(record)
+    record.status = "exited"
+    record.exitCode = exit?.exitCode ?? null
+    record.reason = exit?.reason ?? null
+    record.process = null
+    record.supervisor = null
+    if (record.foreground) this.forget(record)
+    else {
+      saveRecord(this.#options.runDir, record)
+      this.#saved.save(record, this.#stopping.has(foldName(record.name)) ? "stopped" : "exited")
+    }
+    const statusText =
+      exit === null ? "" : ` with status ${exit.exitCode}${exit.reason === "oom" ? ": out of memory" : ""}`
+    this.#options.events.emit("workload_exited", `workload ${record.name} ended${statusText}`, {
+      workload: record.name,
+    })
+  }
+
+  /** Killed processes take a moment to leave their groups. */
+  async #removeCgroups(record: WorkloadRecord): Promise<void> {
+    for (let tries = 1; !removeCgroups(record.cgroups) && tries < CGROUP_TRIES_MAX; tries++)
+      await new Promise<void>((resolve) => this.#options.clock.after(CGROUP_RETRY_MS, resolve))
+    record.cgroups = []
+  }
+
+  hasNamespace(record: WorkloadRecord): boolean {
+    return this.#options.kernel.identify(record.netns) !== null
+  }
+
+  #deleteNamespace(record: WorkloadRecord): void {
+    this.#options.kernel.apply([{ op: "netns-del", ns: record.netns }], "best-effort")
+  }
+
+  forget(record: WorkloadRecord): void {
+    this.#records.delete(foldName(record.name))
+    this.#saved.delete(record.name)
+    deleteRecord(this.#options.runDir, record.name)
+  }
+
+  /** Ends the workload when its process ends, also if another process is its parent. */
+  watch(record: WorkloadRecord): void {
+    const watched = lastProcess(record)
+    if (!watched) return
+    const cancel = watchExit(watched.pid, () => {
+      this.#cancels.delete(cancel)
+      // The pid changes when a foreground `run` hands over to the command.
+      if (lastProcess(record) === watched) void this.#endAfterExit(record)
+    })
+    this.#cancels.add(cancel)
+  }
+
+  /** Ends a workload whose process is gone. The supervisor or caller may report the same end. */
+  async #endAfterExit(record: WorkloadRecord): Promise<void> {
+    try {
+      const exit = record.foreground ? readExit(this.#options.runDir, record.name) : await this.#processes.exit(record)
+      if (exit === null && record.supervisor !== null && !this.#stopping.has(foldName(record.name)))
+        return this.#replaceSupervisor(record)
+      await this.end(record, exit)
+    } catch (error) {
+      this.#options.log.warn("cannot end a workload, will retry", {
+        workload: record.name,
+        why: asOvlError(error).message,
+      })
+      this.#cancels.add(this.#options.clock.after(WORKLOAD_RETRY_MS, () => void this.#endAfterExit(record)))
+    }
+  }
+
+  /** The supervisor was killed: its command is not restarted and its output is lost, so both are started again. */
+  #replaceSupervisor(record: WorkloadRecord): void {
+    if (record.status === "exited") return
+    const { runDir, clock, log } = this.#options
+    log.warn("the supervisor of a workload was killed; starting its command again", { workload: record.name })
+    killAll(record, processesIn(record.netns))
+    refreshCommand(runDir, record)
+    Object.assign(record, { process: null, supervisor: null, restartCount: record.restartCount + 1 })
+    this.#cancels.add(clock.after(WORKLOAD_RETRY_MS, () => void this.#restore(record, RESTORE_RETRY_MIN_MS)))
+  }
+}
