@@ -32,7 +32,7 @@ const COMPILED_IN = ["age-encryption", "cac", "hono", "lmdb", "netlink", "yaml",
 
 /** Packages that only one folder or file may import. The first entry that matches applies. */
 const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
-  { matches: /^bun:ffi$/, only: ["linux/libc.ts"], reason: "foreign functions are called in one place" },
+  { matches: /^bun:ffi$/, only: ["linux/ffi.ts"], reason: "foreign functions are called in one place" },
   {
     matches: /^lmdb(\/|$)/,
     only: ["store/tables/lmdb-backend.ts"],

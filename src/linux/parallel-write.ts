@@ -3,7 +3,8 @@
  * library (aio(7), lio_listio(3)), run no JavaScript and end when idle.
  */
 import { LinuxError } from "./errno.ts"
-import { aioCalls, addressOf, send } from "./libc.ts"
+import { addressOf, aioCalls } from "./ffi.ts"
+import { send } from "./libc.ts"
 
 export interface PendingWrite {
   readonly fd: number

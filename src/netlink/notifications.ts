@@ -8,10 +8,7 @@ import {
   AF_NETLINK,
   bind,
   close,
-  type MmsgHeaders,
   MSG_DONTWAIT,
-  mmsgHeaders,
-  recvmmsg,
   SO_RCVBUF,
   SO_RCVBUFFORCE,
   SOCK_CLOEXEC,
@@ -21,6 +18,7 @@ import {
   socket,
   trySetsockopt,
 } from "../linux/libc.ts"
+import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
 import {
   AF_BRIDGE,
   NETLINK_ADD_MEMBERSHIP,

@@ -7,18 +7,8 @@ import { assert } from "../base/assert.ts"
 import { NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
 import { NETLINK_SEND_MAX_REQUESTS } from "./batch.ts"
 import { LinuxError } from "../linux/errno.ts"
-import {
-  close,
-  getsockname,
-  MSG_DONTWAIT,
-  MSG_TRUNC,
-  type MmsgHeaders,
-  mmsgHeaders,
-  recv,
-  recvmmsg,
-  send,
-  setsockopt,
-} from "../linux/libc.ts"
+import { close, getsockname, MSG_DONTWAIT, MSG_TRUNC, recv, send, setsockopt } from "../linux/libc.ts"
+import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import { Batch, type BatchSocket, type SendChunk, WRITER_START } from "./batch.ts"
 import {

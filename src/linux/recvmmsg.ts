@@ -1,0 +1,82 @@
+/** recvmmsg(2): receives many datagrams with one system call, into buffers that are allocated once. */
+import { addressOf, lastErrno, libc } from "./ffi.ts"
+import { MSG_TRUNC } from "./libc.ts"
+
+/**
+ * Receives up to `count` datagrams in one call; longer ones are cut to the slot. Returns their number, or a negative
+ * error number.
+ */
+export function recvmmsg(fd: number, headers: MmsgHeaders, flags = 0): number {
+  const count = libc().calls.recvmmsg(fd, headers.bytes, headers.count, flags, null)
+  return count < 0 ? -lastErrno() : count
+}
+
+/** The scatter list of `recvmmsg`: `count` slots of `slotBytes` each, in one arena. */
+export interface MmsgHeaders {
+  readonly bytes: Uint8Array
+  readonly count: number
+  readonly slotBytes: number
+  readonly arena: Uint8Array
+  /** Received bytes in slot `index`. */
+  length(index: number): number
+  /** True if the datagram was longer than its slot. */
+  truncated(index: number): boolean
+  /** The `int` control message of this level and type that came with a datagram; null if there is none. */
+  controlInt(index: number, level: number, type: number): number | null
+  /** Call it before each receive with control messages, since the kernel overwrites the length of their buffer. */
+  rearm(): void
+  /** Referenced so that the garbage collector keeps what `bytes` points to. */
+  readonly vectors: Uint8Array
+  readonly controls: Uint8Array
+}
+
+/**
+ * `struct mmsghdr` is 64 bytes: a 56-byte msghdr (iov at 16, its count at 24, control at 32, its length at 40, flags at
+ * 48) and the length at 56.
+ */
+const MMSGHDR_BYTES = 64
+/** One control message with an `int`: `struct cmsghdr` (length, level, type: 16 bytes), the value, padding. */
+const CONTROL_INT_BYTES = 24
+
+/** `control` reserves space for one `int` control message with each datagram. */
+export function mmsgHeaders(count: number, slotBytes: number, control = false): MmsgHeaders {
+  // Explicit ArrayBuffers, because the engine may move the bytes of small typed arrays, and the kernel gets pointers to
+  // them.
+  const arena = new Uint8Array(new ArrayBuffer(count * slotBytes))
+  const vectors = new Uint8Array(new ArrayBuffer(count * 16))
+  const bytes = new Uint8Array(new ArrayBuffer(count * MMSGHDR_BYTES))
+  const controlBytes = control ? CONTROL_INT_BYTES : 0
+  const controls = new Uint8Array(new ArrayBuffer(count * CONTROL_INT_BYTES))
+  const controlView = new DataView(controls.buffer)
+  const vectorView = new DataView(vectors.buffer)
+  const view = new DataView(bytes.buffer)
+  for (let i = 0; i < count; i++) {
+    vectorView.setBigUint64(i * 16, addressOf(arena) + BigInt(i * slotBytes), true)
+    vectorView.setBigUint64(i * 16 + 8, BigInt(slotBytes), true)
+    view.setBigUint64(i * MMSGHDR_BYTES + 16, addressOf(vectors) + BigInt(i * 16), true)
+    view.setBigUint64(i * MMSGHDR_BYTES + 24, 1n, true)
+    if (control) view.setBigUint64(i * MMSGHDR_BYTES + 32, addressOf(controls) + BigInt(i * CONTROL_INT_BYTES), true)
+  }
+  const rearm = () => {
+    // The upper half of the length stays zero.
+    for (let i = 0; i < count; i++) view.setUint32(i * MMSGHDR_BYTES + 40, controlBytes, true)
+  }
+  rearm()
+  return {
+    bytes,
+    count,
+    slotBytes,
+    arena,
+    vectors,
+    controls,
+    rearm,
+    controlInt: (index, level, type) => {
+      const at = index * CONTROL_INT_BYTES
+      if (view.getUint32(index * MMSGHDR_BYTES + 40, true) < CONTROL_INT_BYTES - 4) return null
+      if (controlView.getInt32(at + 8, true) !== level || controlView.getInt32(at + 12, true) !== type) return null
+      return controlView.getInt32(at + 16, true)
+    },
+    length: (index) => view.getUint32(index * MMSGHDR_BYTES + 56, true),
+    truncated: (index) => (view.getInt32(index * MMSGHDR_BYTES + 48, true) & MSG_TRUNC) !== 0,
+  }
+}
