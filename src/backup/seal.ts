@@ -38,7 +38,7 @@ export async function sealBackup(
   const writer = writable.getWriter()
   const sealed = await encrypter.encrypt(readable)
   const written = writeAll(sealed, put)
-  const info = inspectContents(passing(all, (chunk) => writer.write(chunk))).then(
+  const info = inspectContents(teeChunks(all, (chunk) => writer.write(chunk))).then(
     async (found) => {
       await writer.close()
       return found
@@ -69,7 +69,7 @@ async function writeAll(sealed: ReadableStream<Uint8Array>, put: SealOptions["pu
 }
 
 /** Yields each chunk once it has been consumed. */
-async function* passing(
+async function* teeChunks(
   chunks: AsyncIterable<Uint8Array>,
   take: (chunk: Uint8Array) => Promise<void>,
 ): AsyncGenerator<Uint8Array> {

@@ -54,7 +54,7 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   if (isOn(found.before, "help") || hasFlag(found.rest, HELP, positionalsBeforeCommand(command))) return showHelp()
   if (command.unavailable) throw notAvailable(nameOf(command))
   const line = splitLine(found.rest, optionTablesOf(command), positionalsBeforeCommand(command), invocationOf(command))
-  const options = merged(found.before, line.options)
+  const options = mergeOptions(found.before, line.options)
   if (isOn(options, "help")) return showHelp()
   if (isOn(options, "version"))
     return runCommand(await COMMAND_TABLE.version!(), { options, positionals: [], command: null }, runtime)
@@ -152,7 +152,10 @@ async function checkFormats(command: Command, options: ResolvedOptions, args: Bo
 }
 
 /** Merges the options before and after the command name. If an option appears in both, the later one wins. */
-function merged(before: ReadonlyMap<string, GivenOption>, after: Map<string, GivenOption>): Map<string, GivenOption> {
+function mergeOptions(
+  before: ReadonlyMap<string, GivenOption>,
+  after: Map<string, GivenOption>,
+): Map<string, GivenOption> {
   return new Map([...before, ...after])
 }
 

@@ -23,16 +23,16 @@ export function announceEnd(
   objects: readonly string[],
   { restarts }: { restarts?: readonly string[] } = {},
 ): boolean {
-  const text = `${context.commandName} ${dryRun ? "would end" : "ends"}: ${listed(objects) || "nothing"}`
+  const text = `${context.commandName} ${dryRun ? "would end" : "ends"}: ${formatList(objects) || "nothing"}`
   if (dryRun && context.settings.json) context.writeJson({ dryRun, ends: objects, ...(restarts && { restarts }) })
   else {
     if (dryRun || objects.length > 0) context.notice(text)
-    if (restarts?.length) context.notice(`${context.commandName}: the next start brings back: ${listed(restarts)}`)
+    if (restarts?.length) context.notice(`${context.commandName}: the next start brings back: ${formatList(restarts)}`)
   }
   return !dryRun
 }
 
-function listed(objects: readonly string[]): string {
+function formatList(objects: readonly string[]): string {
   const more = objects.length - SHOWN_MAX
   return `${objects.slice(0, SHOWN_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`
 }

@@ -28,14 +28,14 @@ export async function inspect(chunks: AsyncIterable<Uint8Array>, file: string): 
   try {
     return await inspectSnapshot(chunks)
   } catch (thrown) {
-    if (thrown instanceof OvlError) throw named(thrown, file)
+    if (thrown instanceof OvlError) throw withFileName(thrown, file)
     // Only errors of the file system have a code.
     throw (thrown as NodeJS.ErrnoException).code === undefined ? thrown : fileError(file, WHAT, thrown)
   }
 }
 
 /** Adds the name of the file to the store's error. */
-function named(error: OvlError, file: string): OvlError {
+function withFileName(error: OvlError, file: string): OvlError {
   if (error.code !== "snapshot_invalid") return error
   const why = error.message.replace(/^read snapshot: /, "")
   return new OvlError("snapshot_invalid", `cannot use snapshot ${file}: ${why}`, { kind: "invalid", hint: error.hint })

@@ -29,7 +29,7 @@ export interface BootstrapResult {
 
 /** Errors: name_invalid, kv_prefix_invalid, address_invalid (all usage), and the store's. */
 export async function createClusterIfNew(store: Store, options: BootstrapOptions): Promise<BootstrapResult> {
-  if (store.get(CLUSTER_KEY)) return existing(store)
+  if (store.get(CLUSTER_KEY)) return existingCluster(store)
   const { clock, random, self } = options
   checkName(self.name, "node")
   checkNodeAddress(self.address)
@@ -46,9 +46,9 @@ export async function createClusterIfNew(store: Store, options: BootstrapOptions
     compare: [{ key: CLUSTER_KEY, exists: false }],
     operations: [put(CLUSTER_KEY, cluster), put(AUTHORITY_KEY, authority), ...nodeOperations(node)],
   })
-  return succeeded ? { cluster, authority, created: true } : existing(store)
+  return succeeded ? { cluster, authority, created: true } : existingCluster(store)
 }
 
-function existing(store: Store): BootstrapResult {
+function existingCluster(store: Store): BootstrapResult {
   return { cluster: clusterRecord(store), authority: clusterAuthority(store), created: false }
 }

@@ -49,7 +49,7 @@ export function openClientAccess(options: ClientAccessOptions, undo: UndoStack):
   const cluster = remoteCluster({
     connection: async () => {
       const connection = await link.connection()
-      await announcement.over(connection)
+      await announcement.announceOver(connection)
       return connection
     },
     switchServer: (connection) => link.switchServer(connection),

@@ -342,7 +342,7 @@ export interface ObservedEgress {
   /** IPv6 is off on the bridge. */
   ipv6Off: boolean
   /** The bridge would accept router advertisements. */
-  takesRouters?: boolean
+  acceptsRouterAdvertisements?: boolean
   /** As `loopback` of EgressState. */
   loopback: boolean
   ports: ObservedPort[]

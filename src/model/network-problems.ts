@@ -25,7 +25,7 @@ function hostsInSubnet(members: readonly NodeRecord[], { name, subnets, internal
       return ip !== null && subnetContains(subnet, ip)
     })
     if (inside.length === 0) return []
-    const hosts = listed(inside.map((node) => `${node.name} (${node.address})`))
+    const hosts = formatList(inside.map((node) => `${node.name} (${node.address})`))
     return [
       {
         code: "subnet_of_hosts",
@@ -43,14 +43,14 @@ function vniInUse(members: readonly NodeRecord[], { name, vni }: NetworkRecord):
   return [
     {
       code: "vni_used_on_node",
-      message: `network ${name}: another program uses VNI ${vni} on ${listed(nodes.map((node) => node.name))}`,
+      message: `network ${name}: another program uses VNI ${vni} on ${formatList(nodes.map((node) => node.name))}`,
       hint: "create the network again without --vni, or it cannot be used there",
       level: "warning",
     },
   ]
 }
 
-function listed(names: readonly string[]): string {
+function formatList(names: readonly string[]): string {
   const others = names.length - NAMED_MAX
   return others > 0 ? `${names.slice(0, NAMED_MAX).join(", ")} and ${others} more` : names.join(", ")
 }

@@ -7,7 +7,7 @@ import { AssertionError, assert } from "../base/assert.ts"
 const HEX: string[] = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"))
 
 /** A separate function, so that the message is only built for invalid addresses. */
-function bad(what: string, text: string): never {
+function failInvalid(what: string, text: string): never {
   throw new AssertionError(`not ${what}: ${text}`)
 }
 
@@ -19,12 +19,12 @@ function hexDigit(code: number): number {
 
 /** Writes the six bytes of `02:42:0a:41:0a:02` at `offset`. */
 export function writeMac(text: string, into: Uint8Array, offset: number): void {
-  if (text.length !== 17) bad("a MAC address", text)
+  if (text.length !== 17) failInvalid("a MAC address", text)
   for (let i = 0; i < 6; i++) {
     const high = hexDigit(text.charCodeAt(i * 3))
     const low = hexDigit(text.charCodeAt(i * 3 + 1))
     const separated = i === 5 || text.charCodeAt(i * 3 + 2) === 58
-    if (high < 0 || low < 0 || !separated) bad("a MAC address", text)
+    if (high < 0 || low < 0 || !separated) failInvalid("a MAC address", text)
     into[offset + i] = (high << 4) | low
   }
 }
@@ -51,15 +51,15 @@ export function writeAddress(text: string, into: Uint8Array, offset: number): 4 
   for (let i = 0; i <= text.length; i++) {
     const code = i === text.length ? 46 : text.charCodeAt(i)
     if (code === 46) {
-      if (byte < 0 || index > 3) bad("an IPv4 address", text)
+      if (byte < 0 || index > 3) failInvalid("an IPv4 address", text)
       into[offset + index++] = byte
       byte = -1
     } else {
       byte = (byte < 0 ? 0 : byte * 10) + code - 48
-      if (code < 48 || code > 57 || byte > 255) bad("an IPv4 address", text)
+      if (code < 48 || code > 57 || byte > 255) failInvalid("an IPv4 address", text)
     }
   }
-  if (index !== 4) bad("an IPv4 address", text)
+  if (index !== 4) failInvalid("an IPv4 address", text)
   return 4
 }
 
@@ -102,6 +102,6 @@ export function splitPrefix(text: string): { address: string; length: number } {
   const digits = text.slice(slash + 1)
   const length = Number(digits)
   const address = text.slice(0, slash)
-  if (!/^\d{1,3}$/.test(digits) || length > addressBytes(address) * 8) bad("a prefix", text)
+  if (!/^\d{1,3}$/.test(digits) || length > addressBytes(address) * 8) failInvalid("a prefix", text)
   return { address, length }
 }

@@ -163,7 +163,7 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
       answers = { slots, view: new DataView(slots.arena.buffer) }
     }
     const { slots, view } = answers
-    for (let through = false; !through; ) {
+    for (let lastAcked = false; !lastAcked; ) {
       const received = recvmmsg(this.fd, slots, MSG_DONTWAIT)
       if (received < 0) throw new LinuxError("netlink: missing acknowledgement", -received)
       for (let slot = 0; slot < received; slot++) {
@@ -173,7 +173,7 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
         const requestIndex = (view.getUint32(at + 8, true) - firstSeq) >>> 0
         // An answer to an earlier request that was abandoned.
         if (requestIndex >= count || view.getUint16(at + 4, true) !== NLMSG_ERROR) continue
-        if (requestIndex === count - 1) through = true
+        if (requestIndex === count - 1) lastAcked = true
         const error = view.getInt32(at + NLMSG_HEADER_BYTES, true)
         if (error === 0) continue
         const text = extendedText(slots.arena, view, at, length)

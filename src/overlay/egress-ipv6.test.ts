@@ -124,7 +124,9 @@ describe("the plan", () => {
       "ip addr del fd00::9/64 dev ovl_gwbridge",
       "ip addr add fd6f:766c:6777:12::1/64 dev ovl_gwbridge",
     ])
-    expect(repair(done, { takesRouters: true }, both)).toContain("sysctl -w net.ipv6.conf.ovl_gwbridge.accept_ra=0")
+    expect(repair(done, { acceptsRouterAdvertisements: true }, both)).toContain(
+      "sysctl -w net.ipv6.conf.ovl_gwbridge.accept_ra=0",
+    )
     expect(repair(done, { ipv6Off: true }, [])).toContain("sysctl -w net.ipv6.conf.ovl_gwbridge.disable_ipv6=0")
     expect(repair({ ...done, switches: true }, {}, both)).toEqual(["sysctl -w net.ipv6.conf.all.forwarding=1"])
   })

@@ -137,7 +137,7 @@ export function egressIpv6Addresses({ mac, ipv6 }: Pick<EgressState, "mac" | "ip
 /** Repairs the settings of an existing bridge; `planAddresses` repairs its addresses. */
 export function repairEgressIpv6({ ipv6 }: Pick<EgressState, "ipv6">, observed: ObservedEgress): Operation[] {
   if (ipv6 === null) return observed.ipv6Off ? [] : [disableEgressIpv6()]
-  return observed.ipv6Off || observed.takesRouters ? enableIpv6(HOST_NAMESPACE, EGRESS_BRIDGE_NAME) : []
+  return observed.ipv6Off || observed.acceptsRouterAdvertisements ? enableIpv6(HOST_NAMESPACE, EGRESS_BRIDGE_NAME) : []
 }
 
 /**

@@ -141,7 +141,7 @@ export class StoreEngine extends StateQueries implements Store {
       case "lease_unknown":
         throw leaseUnknown(outcome.lease)
       default:
-        throw unexpected(outcome)
+        throw unexpectedOutcome(outcome)
     }
   }
 
@@ -161,7 +161,7 @@ export class StoreEngine extends StateQueries implements Store {
       if (delayed.length > 0) return refusedResult(delayed, this.revision, root)
     }
     const { revision, outcome } = await this.#consensus.propose(proposal)
-    if (outcome.type !== "kv") throw unexpected(outcome)
+    if (outcome.type !== "kv") throw unexpectedOutcome(outcome)
     if (outcome.problems.length > 0) return refusedResult(outcome.problems, revision, root)
     return { ok: true, revision, results: outcome.results }
   }
@@ -353,7 +353,7 @@ function leaseUnknown(id: string): OvlError {
 }
 
 /** Each type of command has its own types of outcome. */
-function unexpected(outcome: AppliedCommand["outcome"]): Error {
+function unexpectedOutcome(outcome: AppliedCommand["outcome"]): Error {
   assert(false, `unexpected outcome of a command: ${outcome.type}`)
   return new Error(outcome.type)
 }

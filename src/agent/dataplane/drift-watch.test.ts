@@ -31,7 +31,7 @@ let catalog: Catalog
 let dataplane: DataPlane
 let watch: DriftWatch
 let events: string[]
-let looks: number
+let readCount: number
 
 beforeEach(() => {
   clock = new ManualClock()
@@ -46,7 +46,7 @@ beforeEach(() => {
     ],
   })
   events = []
-  looks = 0
+  readCount = 0
   const bus = new EventBus(clock, silentLog, "h1")
   bus.subscribe(({ type, message }) => events.push(`${type}: ${message.replaceAll(/1-[0-9a-f]{10}/g, "RED")}`))
   dataplane = new DataPlane({
@@ -66,7 +66,7 @@ beforeEach(() => {
     log: silentLog,
     namespaces: () => dataplane.watchedNamespaces(),
     check: (namespaces, rules) => {
-      looks++
+      readCount++
       dataplane.checkNamespaces(namespaces, rules)
     },
     checkAll: () => dataplane.checkAll(),
@@ -84,7 +84,7 @@ afterEach(() => {
 function settle(): void {
   clock.advance(3_000)
   events = []
-  looks = 0
+  readCount = 0
   kernel.performed.length = 0
 }
 
@@ -249,7 +249,7 @@ describe("changes by others to objects of ovl", () => {
 test("without changes nothing is written, and only the timer reads the kernel (pain 6)", () => {
   clock.advance(5 * RECONCILE_INTERVAL_MS)
   expect(renderPlan(kernel.performed)).toBe("")
-  expect([looks, events]).toEqual([0, []])
+  expect([readCount, events]).toEqual([0, []])
 })
 
 test("without changes the watch wakes only to poll, and a notification wakes it at once", () => {
@@ -258,7 +258,7 @@ test("without changes the watch wakes only to poll, and a notification wakes it 
   expect(reads).toHaveBeenCalledTimes(5)
   kernel.disturb({ op: "link-del", ...VXLAN })
   clock.advance(100)
-  expect(looks).toBe(1)
+  expect(readCount).toBe(1)
 })
 
 describe("the timer", () => {
@@ -301,7 +301,7 @@ test("objects of others are left alone", () => {
   kernel.disturb({ op: "link-set", ns: NS, name: "foreign0", up: true })
   const before = world()
   clock.advance(REPAIRED_WITHIN_MS)
-  expect(looks).toBeGreaterThan(0)
+  expect(readCount).toBeGreaterThan(0)
   clock.advance(RECONCILE_INTERVAL_MS)
   expect(world()).toEqual(before)
   expect(events).toEqual([])
@@ -315,9 +315,9 @@ test("a hundred changes of this node are one check, a second later", () => {
     dataplane.applyBatch(batch)
   }
   clock.advance(900)
-  expect(looks).toBe(0)
+  expect(readCount).toBe(0)
   clock.advance(1_100)
-  expect(looks).toBe(1)
+  expect(readCount).toBe(1)
 })
 
 test("remote endpoints that came and went before a snapshot are no repairs", () => {
@@ -401,7 +401,7 @@ test("a check of many workloads lets other work run after every few of them", ()
   expect(slices).toEqual([8, 0, 8, 0, 8, 0, 7, 0])
 })
 
-test("a stopped container is no fault, whichever end of its interfaces is noticed first", () => {
+test("a stopped container is not a fault, whichever end of its interfaces is noticed first", () => {
   kernel.host.deleteNamespace(W1)
   dataplane.checkNamespaces(new Set([HOST_NAMESPACE]), false)
   expect(dataplane.health()).toMatchObject({ inSync: true, problems: [] })
@@ -443,5 +443,5 @@ test("close ends the watch", () => {
   watch.close()
   kernel.disturb({ op: "link-del", ...VXLAN })
   clock.advance(REPAIRED_WITHIN_MS)
-  expect(looks).toBe(0)
+  expect(readCount).toBe(0)
 })

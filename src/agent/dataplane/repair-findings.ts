@@ -90,7 +90,7 @@ function createdBy(operations: readonly Operation[]): Set<string> {
 function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed: ObservedState): Finding {
   switch (o.op) {
     case "netns-add":
-      return { object: `namespace ${where(o.ns)}`, expected: "a namespace with its links", found: NOTHING }
+      return { object: `namespace ${namespaceText(o.ns)}`, expected: "a namespace with its links", found: NOTHING }
     case "bridge-add":
     case "vxlan-add":
     case "veth-add":
@@ -103,7 +103,7 @@ function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed
       const { learning, flood, isolated, hairpin } = o
       const found = link?.flags ? flagsText({ ...link.flags }) : "other flags"
       return {
-        object: `port ${o.name} in ${where(o.ns)}`,
+        object: `port ${o.name} in ${namespaceText(o.ns)}`,
         expected: flagsText({ learning, flood, isolated, ...(hairpin ? { hairpin } : {}) }),
         found,
       }
@@ -120,29 +120,33 @@ function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed
         ?.filter((route) => route.dst === o.dst && isIpv6Route(route) === isIpv6Route(o))
         .map(routeText)
         .join(", ")
-      return { object: `route ${o.dst} of ${o.name} in ${where(o.ns)}`, expected, found: found || NOTHING }
+      return { object: `route ${o.dst} of ${o.name} in ${namespaceText(o.ns)}`, expected, found: found || NOTHING }
     }
     case "fdb-replace":
     case "fdb-del": {
       const expected = o.op === "fdb-del" ? NOTHING : rowText(o.dst)
-      return { object: `FDB row ${o.mac} of ${o.name} in ${where(o.ns)}`, expected, found: fdbFound(o, observed) }
+      return {
+        object: `FDB row ${o.mac} of ${o.name} in ${namespaceText(o.ns)}`,
+        expected,
+        found: fdbFound(o, observed),
+      }
     }
     case "flood-add":
     case "flood-del": {
       const [expected, found] = o.op === "flood-add" ? ["flooded", "left out"] : ["left out", "flooded"]
-      return { object: `VTEP ${o.dst} of ${o.name} in ${where(o.ns)}`, expected, found }
+      return { object: `VTEP ${o.dst} of ${o.name} in ${namespaceText(o.ns)}`, expected, found }
     }
     case "neigh-replace":
     case "neigh-del": {
       const expected = o.op === "neigh-del" ? NOTHING : o.mac
       return {
-        object: `neighbour ${o.ip} of ${o.name} in ${where(o.ns)}`,
+        object: `neighbour ${o.ip} of ${o.name} in ${namespaceText(o.ns)}`,
         expected,
         found: neighbourFound(o.ip, observed),
       }
     }
     case "sysctl":
-      return { object: `sysctl ${o.key} in ${where(o.ns)}`, expected: o.value, found: "another value" }
+      return { object: `sysctl ${o.key} in ${namespaceText(o.ns)}`, expected: o.value, found: "another value" }
     default:
       return { object: renderOperation(o), expected: "done", found: "not done" }
   }
@@ -164,7 +168,7 @@ function changeOf(o: LinkSet, link: ObservedLinkDetails | undefined): Pick<Findi
 
 function kindOf(o: Extract<Operation, { op: "bridge-add" | "vxlan-add" | "veth-add" }>): string {
   if (o.op === "bridge-add") return "a bridge"
-  if (o.op === "veth-add") return `a pair with ${o.peer.name} in ${where(o.peer.ns)}`
+  if (o.op === "veth-add") return `a pair with ${o.peer.name} in ${namespaceText(o.peer.ns)}`
   return vxlanText(o)
 }
 
@@ -234,10 +238,10 @@ function linkKey(ns: NamespacePath, name: string): string {
 }
 
 function linkIn(ns: NamespacePath, name: string): string {
-  return `link ${name} in ${where(ns)}`
+  return `link ${name} in ${namespaceText(ns)}`
 }
 
-function where(ns: NamespacePath): string {
+function namespaceText(ns: NamespacePath): string {
   if (ns === HOST_NAMESPACE) return "the host"
   return ns.startsWith(`${NETNS_DIRECTORY}/`) ? ns.slice(NETNS_DIRECTORY.length + 1) : ns
 }

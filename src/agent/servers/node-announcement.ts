@@ -50,7 +50,7 @@ export class NodeAnnouncement {
    * Announces over a new connection, unless the instance is accepted already. Errors: node_running_elsewhere
    * (conflict).
    */
-  over(connection: PeerConnection): Promise<void> {
+  announceOver(connection: PeerConnection): Promise<void> {
     if (this.#isAccepted) return Promise.resolve()
     const known = this.#byConnection.get(connection)
     if (known) return known

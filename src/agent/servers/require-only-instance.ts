@@ -51,7 +51,7 @@ async function askServer(server: string, options: OnlyInstanceOptions): Promise<
   try {
     if (connection.remote.identity.nodeId === identity.nodeId)
       throw runningElsewhere(identity.name, { address: parseAddress(server).host }, { address })
-    await announcement.over(connection)
+    await announcement.announceOver(connection)
   } catch (error) {
     if (asOvlError(error).code === "node_running_elsewhere") throw error
   } finally {

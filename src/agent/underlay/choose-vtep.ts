@@ -20,8 +20,8 @@ export interface Vtep {
  * address.
  */
 export function chooseVtep(facts: HostFacts, advertise: string | null, known: string | null): Vtep {
-  const requested = advertise === null ? null : checked(advertise)
-  const address = known === null ? (requested ?? defaultAddress(facts)) : resumed(facts, requested, known)
+  const requested = advertise === null ? null : parseAdvertised(advertise)
+  const address = known === null ? (requested ?? defaultAddress(facts)) : addressAfterRestart(facts, requested, known)
   if (known === null && deviceWithAddress(facts, address) === null)
     throw new OvlError("address_unknown", `cannot advertise ${address}: no interface of this host has it`, {
       kind: "invalid",
@@ -31,7 +31,7 @@ export function chooseVtep(facts: HostFacts, advertise: string | null, known: st
 }
 
 /** Validates the address and returns it in the kernel's notation. */
-function checked(advertise: string): string {
+function parseAdvertised(advertise: string): string {
   const address = canonicalIp(advertise) ?? advertise
   if (isAddress(address)) return address
   throw new OvlError("address_invalid", `cannot advertise ${address}: not an IP address`, {
@@ -48,7 +48,7 @@ export function deviceWithAddress(facts: Pick<HostFacts, "addresses">, address: 
 /**
  * At boot the daemon may start before the network, so another address is taken only if it clearly replaces the old one.
  */
-function resumed(facts: HostFacts, advertise: string | null, known: string): string {
+function addressAfterRestart(facts: HostFacts, advertise: string | null, known: string): string {
   const present = [advertise, known].find((each) => each !== null && deviceWithAddress(facts, each) !== null)
   if (present) return present
   return advertise ?? replacementAddress(facts, known, null) ?? known

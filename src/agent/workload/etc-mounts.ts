@@ -34,7 +34,7 @@ export function openEtcMounts({ hosts, hostnameFile, resolvConf }: EtcSources): 
 export function attachEtcMounts(mounts: readonly EtcMount[]): void {
   for (const { tree, target } of mounts) {
     try {
-      if (!isSameFile(tree, target)) cover(tree, target)
+      if (!isSameFile(tree, target)) mountOver(tree, target)
     } finally {
       close(tree)
     }
@@ -50,7 +50,7 @@ function isSameFile(tree: number, target: string): boolean {
  * Follows symbolic links to the file that is read. A dangling link, like systemd-resolved's where /run is a different
  * mount, is covered itself. A file that the host does not have needs no cover.
  */
-function cover(tree: number, target: string): void {
+function mountOver(tree: number, target: string): void {
   const exists = existsSync(target)
   if (!exists && !lstatSync(target, { throwIfNoEntry: false })?.isSymbolicLink()) return
   const at = open(target, O_PATH | O_CLOEXEC | (exists ? 0 : constants.O_NOFOLLOW))

@@ -32,7 +32,7 @@ export const eventRoutes: Route[] = [
     async handle({ node, query, signal, disableIdleTimeout }) {
       const since = query.since === undefined ? undefined : Date.parse(query.since)
       if (query.follow) disableIdleTimeout()
-      return new Response(query.follow ? eventStream(node, signal, since) : remembered(node, since), {
+      return new Response(query.follow ? eventStream(node, signal, since) : pastEventsText(node, since), {
         headers: { "Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store" },
       })
     },
@@ -44,7 +44,7 @@ function textOf(event: EventView): string {
 }
 
 /** The remembered events since `since`; without it, all of them. */
-function remembered(node: LocalNode, since = 0): string {
+function pastEventsText(node: LocalNode, since = 0): string {
   const texts: string[] = []
   node.events((event) => void texts.push(textOf(event)), { since })()
   return texts.join("")

@@ -21,7 +21,7 @@ export const pingRoutes: Route[] = [
     query: z.strictObject({ follow: flagSchema }),
     body: pingRequestSchema,
     answer: { status: 200, schema: pingViewSchema },
-    handle: ({ node, body, query }) => (query.follow ? followed(node, body) : node.ping(body)),
+    handle: ({ node, body, query }) => (query.follow ? streamPing(node, body) : node.ping(body)),
   }),
   route({
     method: "POST",
@@ -35,7 +35,7 @@ export const pingRoutes: Route[] = [
 ]
 
 /** Rejects with an error before the first line; later errors abort the stream. */
-async function followed(node: LocalNode, request: PingRequest): Promise<Response> {
+async function streamPing(node: LocalNode, request: PingRequest): Promise<Response> {
   const encoder = new TextEncoder()
   const lines = new TransformStream<PingLine, Uint8Array>({
     transform: (line, controller) => controller.enqueue(encoder.encode(`${JSON.stringify(line)}\n`)),

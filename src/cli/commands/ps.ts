@@ -38,7 +38,7 @@ function workloadTable(workloads: readonly WorkloadView[], nowMs: number, showPo
       { title: "STATUS", text: statusText },
       { title: "PID", text: (workload) => (workload.pid === null ? "-" : String(workload.pid)) },
       { title: "CREATED", text: (workload) => relativeTime(workload.created, nowMs) },
-      { title: "COMMAND", text: (workload) => shortened(workload.command.join(" ")) },
+      { title: "COMMAND", text: (workload) => shortenCommand(workload.command.join(" ")) },
     ],
     workloads,
   )
@@ -53,7 +53,7 @@ function statusText({ status, exitCode, restarting, reason }: WorkloadView): str
 
 const COMMAND_CHARS = 40
 
-function shortened(command: string): string {
+function shortenCommand(command: string): string {
   if (command === "") return "-"
   return command.length > COMMAND_CHARS ? `${command.slice(0, COMMAND_CHARS - 3)}...` : command
 }

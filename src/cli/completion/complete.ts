@@ -139,9 +139,9 @@ type Parameter = (Option & { name?: string }) | Argument
 async function valuesFor(parameter: Parameter, typed: string, before: string, names: NameLookup): Promise<Completion> {
   if ("kind" in parameter && parameter.kind === "list") {
     const comma = typed.lastIndexOf(",") + 1
-    const [had, last] = [typed.slice(0, comma), typed.slice(comma)]
-    const { candidates, shell } = await oneValue(parameter, last, before + had, names)
-    const alreadyListed = new Set(had.split(",").map((each) => before + had + each))
+    const [earlierItems, last] = [typed.slice(0, comma), typed.slice(comma)]
+    const { candidates, shell } = await oneValue(parameter, last, before + earlierItems, names)
+    const alreadyListed = new Set(earlierItems.split(",").map((each) => before + earlierItems + each))
     return { candidates: candidates.filter(({ word }) => !alreadyListed.has(word)), shell }
   }
   return oneValue(parameter, typed, before, names)

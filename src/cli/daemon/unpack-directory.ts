@@ -41,7 +41,7 @@ export function firstUsable(candidates: readonly string[], factsOf: (path: strin
     try {
       if (mkdirSync(dir, { recursive: true, mode: 0o700 }) !== undefined) created.push(dir)
       removeUnpacked(dir)
-      const why = whyNot(factsOf(dir), existsSync(join(dir, "lmdb.node")))
+      const why = whyUnusable(factsOf(dir), existsSync(join(dir, "lmdb.node")))
       if (why === null) return dir
       noexec ||= why === NOEXEC
       reasons.push(`${dir} is ${why}`)
@@ -61,7 +61,7 @@ export function firstUsable(candidates: readonly string[], factsOf: (path: strin
 
 const NOEXEC = "mounted noexec"
 
-function whyNot({ flags, freeBytes }: FileSystemFacts, isUnpacked: boolean): string | null {
+function whyUnusable({ flags, freeBytes }: FileSystemFacts, isUnpacked: boolean): string | null {
   if ((flags & ST_NOEXEC) !== 0) return NOEXEC
   if ((flags & ST_RDONLY) !== 0) return "mounted read-only"
   return !isUnpacked && freeBytes < UNPACK_MIN_BYTES ? "full" : null

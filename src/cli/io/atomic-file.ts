@@ -21,7 +21,7 @@ export async function writeAtomically(
   const stop = () => interrupted.abort()
   for (const signal of SIGNALS) process.once(signal, stop)
   try {
-    await fill(draft, path, (put) => write(put, interrupted.signal))
+    await writeDraft(draft, path, (put) => write(put, interrupted.signal))
     await rename(draft, target).catch((thrown) => {
       throw unwritable(path, thrown)
     })
@@ -52,7 +52,7 @@ async function resolveTarget(path: string): Promise<string> {
   })
 }
 
-async function fill(draft: string, path: string, write: (put: Put) => Promise<void>): Promise<void> {
+async function writeDraft(draft: string, path: string, write: (put: Put) => Promise<void>): Promise<void> {
   const file = await open(draft, "wx", PRIVATE).catch((thrown) => {
     throw unwritable(path, thrown)
   })

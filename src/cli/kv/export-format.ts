@@ -40,7 +40,7 @@ export function parseImport(bytes: Uint8Array, source: string, prefix: string): 
   if (!Array.isArray(list)) throw invalid(source, "it is not an array", "`ovl kv export` writes the expected format")
   const keys = new Set<string>()
   return list.map((item: unknown, at) => {
-    const entry = checked(item, prefix, (why) => invalid(`entry ${at + 1} of ${source}`, why, "nothing was written"))
+    const entry = parseEntry(item, prefix, (why) => invalid(`entry ${at + 1} of ${source}`, why, "nothing was written"))
     if (keys.has(entry.key))
       throw invalid(`entry ${at + 1} of ${source}`, `the key ${entry.key} appears twice`, "nothing was written")
     keys.add(entry.key)
@@ -61,7 +61,7 @@ const FIELDS = ["key", "flags", "value", "namespace", "partition"]
 /** Consul Enterprise adds these fields. Ovl has no namespaces and partitions, so only the default ones can be imported. */
 const DEFAULT_ONLY = ["namespace", "partition"]
 
-function checked(item: unknown, prefix: string, refuse: (why: string) => OvlError): KvWrite {
+function parseEntry(item: unknown, prefix: string, refuse: (why: string) => OvlError): KvWrite {
   if (typeof item !== "object" || item === null || Array.isArray(item)) throw refuse("it is not an object")
   const unknown = Object.keys(item).find((name) => !FIELDS.includes(name))
   if (unknown !== undefined) throw refuse(`it has an unknown field ${JSON.stringify(unknown)}`)

@@ -7,11 +7,11 @@ const UNPRINTABLE = /[\p{C}\p{Zl}\p{Zp}]|(?! )\p{Zs}/u
 
 /** Errors: key_invalid (usage). */
 export function checkKey(key: string): void {
-  const why = whyNot(key)
+  const why = whyInvalid(key)
   if (why !== null) throw keyInvalid(key, why)
 }
 
-function whyNot(key: string): string | null {
+function whyInvalid(key: string): string | null {
   if (UNPRINTABLE.test(key) || !key.isWellFormed()) return "it contains a character that is not printable"
   if (key.split("/").includes("..")) return "'..' is not allowed between slashes"
   return Buffer.byteLength(key) > STORE_KEY_MAX_BYTES ? `it is longer than ${STORE_KEY_MAX_BYTES} bytes` : null

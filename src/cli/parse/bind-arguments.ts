@@ -92,7 +92,7 @@ function unmark(bound: string | string[] | undefined): string | string[] | undef
 function withCommand(command: Command, values: BoundArguments, words: string[] | null): BoundArguments {
   for (const [key, argument] of Object.entries(command.arguments)) {
     if (argument.takes !== "command") continue
-    if (argument.required && !words?.length) throw missing(command, argument)
+    if (argument.required && !words?.length) throw missingArgumentError(command, argument)
     values[key] = words ?? []
   }
   return values
@@ -100,7 +100,7 @@ function withCommand(command: Command, values: BoundArguments, words: string[] |
 
 function wrongCount(command: Command, wanted: Argument[], words: readonly string[]): Error {
   const firstMissing = wanted.find((argument, index) => argument.required && index >= words.length)
-  if (firstMissing) return missing(command, firstMissing)
+  if (firstMissing) return missingArgumentError(command, firstMissing)
   const extra = words[wanted.length] ?? words.at(-1)
   return usageError(
     "argument_unexpected",
@@ -109,7 +109,7 @@ function wrongCount(command: Command, wanted: Argument[], words: readonly string
   )
 }
 
-function missing(command: Command, { name, description }: Argument): Error {
+function missingArgumentError(command: Command, { name, description }: Argument): Error {
   const what = description.charAt(0).toLowerCase() + description.slice(1)
   return usageError(
     "argument_missing",

@@ -15,9 +15,9 @@ export function convert(option: Option, { given, texts }: GivenTexts, env: Recor
     case "text":
       return parseChoice(option, given, texts.at(-1)!)
     case "integer":
-      return bounded(option, given, integer(given, texts.at(-1)!))
+      return checkBounds(option, given, integer(given, texts.at(-1)!))
     case "duration":
-      return bounded(option, given, duration(given, texts.at(-1)!))
+      return checkBounds(option, given, duration(given, texts.at(-1)!))
     case "list":
       return texts.flatMap((text) => items(given, text))
     case "pair":
@@ -85,7 +85,7 @@ function duration(source: string, text: string): number {
   return Math.round(total)
 }
 
-function bounded(option: NumberOption, source: string, value: number): number {
+function checkBounds(option: NumberOption, source: string, value: number): number {
   const show = (bound: number) => (option.kind === "duration" ? durationText(bound) : String(bound))
   const { min, max } = option
   if (min !== undefined && value < min)

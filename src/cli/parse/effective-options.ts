@@ -40,7 +40,7 @@ export function effectiveOptions(
       if (key === null || declared.unavailable || settings.has(key)) continue
       const origin = origins[option] ?? "default"
       const source = given[option] === undefined ? null : sourceOf(given[option], key)
-      const value = shown(declared, values[option])
+      const value = displayValue(declared, values[option])
       settings.set(key, { key, option, variable: variableOf(option), value, origin, source })
     }
   }
@@ -55,6 +55,6 @@ function sourceOf(source: string, key: string): string {
   return source.endsWith(end) ? source.slice(0, -end.length) : source
 }
 
-function shown(option: Option, value: unknown): unknown {
+function displayValue(option: Option, value: unknown): unknown {
   return option.secret && value !== undefined ? HIDDEN : (value ?? null)
 }

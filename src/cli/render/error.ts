@@ -6,7 +6,7 @@ import { escapeLines } from "./text.ts"
 
 /** `ovl: <what failed>: <why>` and `hint: <what to do>`. With `verbose`, also the code and the causes. */
 export function errorText(thrown: unknown, json: boolean, verbose: boolean, style: Style): string {
-  const error = explained(thrown)
+  const error = withBugHint(thrown)
   if (json) return `${JSON.stringify(error)}\n`
   const lines = [`${style.bad("ovl:")} ${escapeLines(error.message)}`]
   if (error.hint !== "") lines.push(`${style.dim("hint:")} ${escapeLines(error.hint)}`)
@@ -19,7 +19,7 @@ export function errorText(thrown: unknown, json: boolean, verbose: boolean, styl
 }
 
 /** Adds a hint to unexpected errors. */
-function explained(thrown: unknown): OvlError {
+function withBugHint(thrown: unknown): OvlError {
   const error = asOvlError(thrown, thrown instanceof AssertionError ? "assertion failed" : "internal error")
   if (error.code !== "internal" || error.hint !== "") return error
   return new OvlError(error.code, error.message, { cause: error.cause, hint: "this is a bug in ovl; -v shows details" })

@@ -92,7 +92,7 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
   for (const [id, changes] of Map.groupBy(updates, (update) => update.id)) {
     const { value: endpoint, modRevision } = readVersioned<EndpointRecord>(store, keys.endpointKey(id))
     if (!endpoint) throw endpointNotFound(id)
-    const changed = changes.reduce(updated, endpoint)
+    const changed = changes.reduce(applyUpdate, endpoint)
     if (JSON.stringify(changed) === JSON.stringify(endpoint)) continue
     compare.push({ key: keys.endpointKey(id), modRevision })
     operations.push(put(keys.endpointKey(id), changed))
@@ -100,7 +100,7 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
   return { compare, operations, result: null }
 }
 
-function updated(endpoint: EndpointRecord, update: EndpointUpdate): EndpointRecord {
+function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): EndpointRecord {
   const {
     state = endpoint.state,
     egress = endpoint.egress,

@@ -39,7 +39,7 @@ export async function admitInstance(
 }
 interface Known {
   current: Announcement
-  heardAt: number
+  lastHeartbeatAt: number
   /**
    * The instance that `current` replaced as its restarted daemon. If it sends another heartbeat, it was not a restart.
    */
@@ -70,7 +70,8 @@ export class NodeInstances {
     if (record.term !== this.#term) this.#known.clear()
     this.#term = record.term
     const known = this.#known.get(announcement.nodeId)
-    const hasRecentHeartbeat = known !== undefined && this.#clock.monotonic() - known.heardAt < NODE_LEASE_TTL_MS
+    const hasRecentHeartbeat =
+      known !== undefined && this.#clock.monotonic() - known.lastHeartbeatAt < NODE_LEASE_TTL_MS
     if (known?.current.instance === announcement.instance) return this.#accept(announcement, known)
     if (known?.replaced === announcement.instance)
       return this.#accept(announcement, { replaced: null, isContested: true })
@@ -85,7 +86,7 @@ export class NodeInstances {
 
   #accept(current: Announcement, state: Partial<Known> = {}): void {
     const { replaced = null, isContested = false } = state
-    this.#known.set(current.nodeId, { current, heardAt: this.#clock.monotonic(), replaced, isContested })
+    this.#known.set(current.nodeId, { current, lastHeartbeatAt: this.#clock.monotonic(), replaced, isContested })
     for (const notify of [...(this.#waiters.get(current.nodeId) ?? [])]) notify()
   }
 

@@ -19,7 +19,7 @@ let dataDir: string
 let cluster: LocalCluster
 let replication: FakeReplication
 let identity: Identity
-let told: number[]
+let reportedEpochs: number[]
 
 beforeEach(async () => {
   dataDir = mkdtempSync(join(tmpdir(), `ovl-recover-${process.pid}-`))
@@ -34,7 +34,7 @@ beforeEach(async () => {
   const known = { nodeId: SELF, name: "s1", role: "server", address: self.address, servers: [] } as const
   identity = { format: 1, ...known, servers: [], clusterId: "c", recoveryEpoch: 0, kvPrefix: "ovl", ...pem }
   saveIdentity(dataDir, identity)
-  told = []
+  reportedEpochs = []
   replication.members.set("b".repeat(64), {
     voter: true,
     progress: { match: 0, lag: 0, state: "probe", lastContactMs: null },
@@ -45,18 +45,19 @@ afterEach(() => {
   rmSync(dataDir, { recursive: true })
 })
 
-const recover = () => recoverAlone({ identity, dataDir, cluster, replication, onEpoch: (to) => void told.push(to) })
+const recover = () =>
+  recoverAlone({ identity, dataDir, cluster, replication, onEpoch: (to) => void reportedEpochs.push(to) })
 const epochs = () => [loadIdentity(dataDir)?.recoveryEpoch, cluster.recoveryPreview().recoveryEpoch]
 
 test("recovery increments both epochs and leaves a single member", async () => {
   replication.leader = null
   expect(await recover()).toMatchObject({ recovered: true, recoveryEpoch: 0 })
-  expect([epochs(), told, [...replication.members.keys()]]).toEqual([[1, 1], [1], [SELF]])
+  expect([epochs(), reportedEpochs, [...replication.members.keys()]]).toEqual([[1, 1], [1], [SELF]])
 })
 
 test("recovery is refused while a leader is known", async () => {
   await expect(recover()).rejects.toMatchObject({ code: "quorum_not_lost", kind: "conflict" })
-  expect([epochs(), told, replication.asked]).toEqual([[0, 0], [], []])
+  expect([epochs(), reportedEpochs, replication.asked]).toEqual([[0, 0], [], []])
 })
 
 test("a failed recovery restores the node's epoch", async () => {
@@ -64,7 +65,7 @@ test("a failed recovery restores the node's epoch", async () => {
   replication.recoverAlone = () =>
     Promise.reject(new OvlError("store_failed", "cannot write: no", { kind: "unavailable" }))
   await expect(recover()).rejects.toMatchObject({ code: "store_failed" })
-  expect([epochs(), told]).toEqual([
+  expect([epochs(), reportedEpochs]).toEqual([
     [0, 0],
     [1, 0],
   ])

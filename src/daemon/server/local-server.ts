@@ -34,7 +34,7 @@ export function openLocalServer(options: LocalServerOptions): LocalServer & { cl
     recoveryPreview: () => cluster.recoveryPreview(),
     recover: async () => {
       const refusal = refusalOf(options.peers())
-      if (refusal && !isUnfinished(options)) throw superseded(refusal)
+      if (refusal && !isUnfinished(options)) throw supersededError(refusal)
       return recoverAlone(options)
     },
     close: unlisten,
@@ -58,7 +58,7 @@ function refusalOf(peers: readonly RaftPeerState[]): OvlError | null {
   return peers.find(({ lastError }) => lastError && MEMBERSHIP_ENDED.has(lastError.code))?.lastError ?? null
 }
 
-function superseded(refusal: OvlError): OvlError {
+function supersededError(refusal: OvlError): OvlError {
   return new OvlError("superseded", `cannot recover: the cluster continues without this server: ${refusal.message}`, {
     kind: "conflict",
     hint: "run `ovl down --all`, then `ovl join --server` with a new token",

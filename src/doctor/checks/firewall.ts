@@ -61,7 +61,7 @@ export function vxlanFindings(tables: SavedTables, manager: string | null): Find
     found.push(
       warning(
         `INPUT drops what no rule accepts, and no rule accepts UDP port ${VXLAN_PORT}`,
-        opening(manager),
+        openPortsHint(manager),
         "firewall: VXLAN",
       ),
     )
@@ -110,7 +110,7 @@ function mayMatchVxlan(rule: string): boolean {
   return !isNarrow
 }
 
-function opening(manager: string | null): string {
+function openPortsHint(manager: string | null): string {
   if (manager === "firewalld")
     return `firewall-cmd --permanent --add-port=${VXLAN_PORT}/udp --add-port=8300/tcp && firewall-cmd --reload`
   if (manager === "ufw") return `ufw allow ${VXLAN_PORT}/udp && ufw allow 8300/tcp`

@@ -16,7 +16,7 @@ import { readKernelConfig } from "./kernel-config.ts"
 interface KernelOption {
   name: string
   /** What does not work without it, for the hint. */
-  costs: string
+  consequence: string
   /** Missing: failed if true, else a warning. */
   required: boolean
   /** Names in the kernel configuration without CONFIG_; the first one that is found counts. */
@@ -40,35 +40,35 @@ const rule = (family: 4 | 6, table: string, text: string) => () =>
 const NEEDED: readonly KernelOption[] = [
   {
     name: "network namespaces",
-    costs: "nothing works",
+    consequence: "nothing works",
     required: true,
     config: ["NET_NS"],
     attempt: () => {},
   },
   {
     name: "vxlan",
-    costs: "no network can span two hosts",
+    consequence: "no network can span two hosts",
     required: true,
     config: ["VXLAN"],
     attempt: addLink({ kind: "vxlan", name: "x", vni: 1, port: VXLAN_PORT, learning: false, proxy: true }),
   },
   {
     name: "bridge",
-    costs: "no network can be created on this host",
+    consequence: "no network can be created on this host",
     required: true,
     config: ["BRIDGE"],
     attempt: addLink({ kind: "bridge", name: "b" }),
   },
   {
     name: "veth",
-    costs: "no workload can be attached",
+    consequence: "no workload can be attached",
     required: true,
     config: ["VETH"],
     attempt: addLink({ kind: "veth", name: "v0", peer: { name: "v1" } }),
   },
   {
     name: "nf_tables for bridges",
-    costs: "workloads can spoof addresses, and networks need --allow-spoof",
+    consequence: "workloads can spoof addresses, and networks need --allow-spoof",
     required: true,
     config: ["NF_TABLES_BRIDGE"],
     attempt: () =>
@@ -79,49 +79,49 @@ const NEEDED: readonly KernelOption[] = [
 const NETFILTER: readonly KernelOption[] = [
   {
     name: "iptables filter",
-    costs: "VXLAN from hosts outside the cluster is not dropped, and only --internal networks can be used",
+    consequence: "VXLAN from hosts outside the cluster is not dropped, and only --internal networks can be used",
     required: true,
     config: ["IP_NF_FILTER", "NFT_COMPAT"],
     attempt: rule(4, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} -j DROP`),
   },
   {
     name: "iptables comments",
-    costs: "ovl cannot add rules: it marks each of them with a comment",
+    consequence: "ovl cannot add rules: it marks each of them with a comment",
     required: true,
     config: ["NETFILTER_XT_MATCH_COMMENT"],
     attempt: rule(4, "filter", "INPUT -m comment --comment ovl -j ACCEPT"),
   },
   {
     name: "iptables conntrack",
-    costs: "replies from the outside do not reach workloads: networks must be --internal",
+    consequence: "replies from the outside do not reach workloads: networks must be --internal",
     required: true,
     config: ["NETFILTER_XT_MATCH_CONNTRACK"],
     attempt: rule(4, "filter", "INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT"),
   },
   {
     name: "iptables nat",
-    costs: "workloads cannot reach the outside: networks must be --internal",
+    consequence: "workloads cannot reach the outside: networks must be --internal",
     required: true,
     config: ["NETFILTER_XT_TARGET_MASQUERADE", "IP_NF_TARGET_MASQUERADE"],
     attempt: rule(4, "nat", "POSTROUTING -s 172.18.0.0/16 -j MASQUERADE"),
   },
   {
     name: "iptables raw",
-    costs: "workloads cannot reach the outside, because this host's 127.0.0.1 could not be protected",
+    consequence: "workloads cannot reach the outside, because this host's 127.0.0.1 could not be protected",
     required: true,
     config: ["IP_NF_RAW"],
     attempt: rule(4, "raw", "PREROUTING -d 127.0.0.0/8 ! -i lo -j DROP"),
   },
   {
     name: "iptables bpf",
-    costs: `VXLAN of other programs on UDP port ${VXLAN_PORT} is dropped unless a member sends it`,
+    consequence: `VXLAN of other programs on UDP port ${VXLAN_PORT} is dropped unless a member sends it`,
     required: false,
     config: ["NETFILTER_XT_MATCH_BPF"],
     attempt: rule(4, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} ${vniMatches([1], 4).join("")} -j DROP`),
   },
   {
     name: "iptables addrtype and DNAT",
-    costs: "no port can be published with -p",
+    consequence: "no port can be published with -p",
     required: false,
     config: ["NETFILTER_XT_MATCH_ADDRTYPE"],
     attempt: rule(
@@ -132,14 +132,14 @@ const NETFILTER: readonly KernelOption[] = [
   },
   {
     name: "ip6tables filter",
-    costs: "nodes cannot have IPv6 addresses on the underlay",
+    consequence: "nodes cannot have IPv6 addresses on the underlay",
     required: false,
     config: ["IP6_NF_FILTER", "NFT_COMPAT"],
     attempt: rule(6, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} -j DROP`),
   },
   {
     name: "ip6tables nat",
-    costs: "workloads cannot reach the outside by IPv6",
+    consequence: "workloads cannot reach the outside by IPv6",
     required: false,
     config: ["IP6_NF_NAT", "NFT_COMPAT"],
     attempt: rule(6, "nat", "POSTROUTING -s fd00::/64 -j MASQUERADE"),
@@ -163,12 +163,12 @@ function tryOne(option: KernelOption): Finding {
     return ok("works", name)
   } catch (thrown) {
     const why = asOvlError(thrown).message
-    return missing(option, why)
+    return missingOptionFinding(option, why)
   }
 }
 
-function missing({ name, costs, required, config }: KernelOption, why: string): Finding {
-  const hint = `without it ${costs}; load the module, or use a kernel with CONFIG_${config[0]}`
+function missingOptionFinding({ name, consequence, required, config }: KernelOption, why: string): Finding {
+  const hint = `without it ${consequence}; load the module, or use a kernel with CONFIG_${config[0]}`
   return (required ? failed : warning)(`missing: ${why}`, hint, `kernel: ${name}`)
 }
 
@@ -188,7 +188,7 @@ function byConfig(): Finding[] {
     const builtAs = option.config.map((key) => built?.get(key)).find((value) => value !== undefined)
     if (builtAs === undefined) return skipped("not checked: root is required", "run `ovl doctor` as root", name)
     return builtAs === "n"
-      ? missing(option, "the kernel was built without it")
+      ? missingOptionFinding(option, "the kernel was built without it")
       : ok("the kernel was built with it", name)
   })
 }

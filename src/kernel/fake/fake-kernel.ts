@@ -111,9 +111,9 @@ export class FakeKernel implements Kernel {
     const ports = links.filter((port) => port.master === EGRESS_BRIDGE_NAME)
     const ipv6 = `net.ipv6.conf.${EGRESS_BRIDGE_NAME}`
     const ipv6Off = host.sysctls.get(`${ipv6}.disable_ipv6`) === "1"
-    const takesRouters = !ipv6Off && host.sysctls.get(`${ipv6}.accept_ra`) !== "0"
+    const acceptsRouterAdvertisements = !ipv6Off && host.sysctls.get(`${ipv6}.accept_ra`) !== "0"
     const loopback = host.sysctls.get(ROUTE_LOCALNET_KEY) === "1"
-    return { bridge: observedBridge(bridge, !ipv6Off), ipv6Off, takesRouters, loopback, ports }
+    return { bridge: observedBridge(bridge, !ipv6Off), ipv6Off, acceptsRouterAdvertisements, loopback, ports }
   }
 
   observePort(ns: NamespacePath, bridge: string, name: string, mac: string): ObservedPort | null {

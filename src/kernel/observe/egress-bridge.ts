@@ -41,7 +41,7 @@ export function readEgress(socket: NetlinkSocket, scope: BridgeScope): ObservedE
   return {
     bridge: observedBridge(bridge, nameOf, { addresses: addressesOf(socket, bridge.index), ipv6 }),
     ipv6Off: !ipv6,
-    takesRouters: ipv6 && readSysctl(EGRESS_ACCEPT_RA_KEY) !== "0",
+    acceptsRouterAdvertisements: ipv6 && readSysctl(EGRESS_ACCEPT_RA_KEY) !== "0",
     loopback: readSysctl(ROUTE_LOCALNET_KEY) === "1",
     ports: observedPorts(ports, staticRows(rows), nameOf),
   }

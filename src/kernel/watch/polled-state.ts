@@ -78,7 +78,7 @@ export class OpenSysctls {
     this.#expired = true
   }
 
-  /** True if a key that was missing exists by now. Call it inside the namespace. */
+  /** True if a key that was missing now exists. Call it inside the namespace. */
   haveAppeared(): boolean {
     return this.#missing.some((path) => existsSync(path))
   }

@@ -54,18 +54,21 @@ function noServerStays(nodes: readonly SavedNode[], { name, hosts }: Topology): 
   const demoted = servers.find((own) => hosts.some((host) => host.name === own.name && host.role === "client"))
   const why = `none of its servers would remain: ${changes.join(", ")}`
   const rule = "the first node is a server only if no node has that role"
-  return differs(name, why, demoted && `give ${demoted.name} \`role: server\` too (${rule})`)
+  return labDiffersError(name, why, demoted && `give ${demoted.name} \`role: server\` too (${rule})`)
 }
 
 function refuseOtherCluster(before: Topology, wanted: Topology): void {
   if (before.kvPrefix !== wanted.kvPrefix)
-    throw differs(wanted.name, `its kv-prefix is ${before.kvPrefix}, and cannot become ${wanted.kvPrefix}`)
+    throw labDiffersError(wanted.name, `its kv-prefix is ${before.kvPrefix}, and cannot become ${wanted.kvPrefix}`)
   if (before.underlay.subnet !== wanted.underlay.subnet)
-    throw differs(wanted.name, `its underlay is ${before.underlay.subnet}, and cannot become ${wanted.underlay.subnet}`)
+    throw labDiffersError(
+      wanted.name,
+      `its underlay is ${before.underlay.subnet}, and cannot become ${wanted.underlay.subnet}`,
+    )
 }
 
 /** `remedy`: a hint for this case, printed before the general one. */
-function differs(lab: string, why: string, remedy?: string): OvlError {
+function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
   const generalHint = `run \`ovl lab down --name ${lab}\` first, or choose another name with --name`
   return new OvlError("lab_differs", `lab ${lab} is up and cannot be changed to this file: ${why}`, {
     kind: "conflict",

@@ -67,7 +67,7 @@ export class YamlSource {
     const before = text.slice(0, start).trimEnd().length
     const { line, col } = this.#counter.linePos(isBlank ? before : start)
     const length = isBlank ? 1 : Math.max(1, end - start)
-    this.mistakes.push({ line, column: col, length, what: "", why: plain(message) })
+    this.mistakes.push({ line, column: col, length, what: "", why: bareMessage(message) })
   }
 
   #value(node: unknown, path: Path): unknown {
@@ -153,7 +153,7 @@ export function pathText(path: Path): string {
 }
 
 /** The parser's message without position and excerpt. */
-function plain(message: string): string {
+function bareMessage(message: string): string {
   const first = (message.split("\n")[0] ?? "").replace(/ at line \d+, column \d+:?$/, "").replace(/:$/, "")
   // The parser is recursive and reports a stack overflow for a deeply nested file.
   if (/call stack/.test(first)) return TOO_DEEP

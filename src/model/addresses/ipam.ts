@@ -142,7 +142,7 @@ export function poolWithFreeAddress(pools: readonly AddressPool[], cursors: Netw
     const { taken, freed } = cursorOf(cursors, pool)
     return freed.length > 0 || taken < poolCapacity(pool)
   })
-  if (found === undefined) throw exhausted(pools)
+  if (found === undefined) throw exhaustedError(pools)
   return found
 }
 
@@ -168,7 +168,7 @@ export function allocate(
     }
   }
   const [oldest, ...freed] = cursor.freed
-  if (oldest === undefined) throw exhausted([pool])
+  if (oldest === undefined) throw exhaustedError([pool])
   return { address: addressAt(pool, oldest), cursor: { last: oldest, taken: cursor.taken + 1, freed } }
 }
 
@@ -225,7 +225,7 @@ function ipOf(address: string): Ip {
   return ip
 }
 
-function exhausted(pools: readonly AddressPool[]): OvlError {
+function exhaustedError(pools: readonly AddressPool[]): OvlError {
   const ranges = pools.map((pool) => {
     const [first, last] = [pool.interval.first, pool.interval.last].map((offset) => addressAt(pool, offset))
     return `${first} to ${last}`

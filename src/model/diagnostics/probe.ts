@@ -58,7 +58,7 @@ export interface ProbeFault {
 /** The faults of the path between the node `self` and the other one, for each direction. */
 export function probeFaults(self: string, view: ProbeView): ProbeFault[] {
   const { node, there, back } = view
-  if (there.small === null && back.small === null) return [unanswered(view)]
+  if (there.small === null && back.small === null) return [unansweredFault(view)]
   return [...directionFaults(self, node, there, view, view.refused), ...directionFaults(node, self, back, view, null)]
 }
 
@@ -96,7 +96,7 @@ function pathHint({ largest, address }: ProbeView): string {
   return `the path carries packets of ${underlay} bytes: set this MTU on the underlay device of both hosts, and ovl follows`
 }
 
-function unanswered({ node, address }: ProbeView): ProbeFault {
+function unansweredFault({ node, address }: ProbeView): ProbeFault {
   return {
     code: "probe_unanswered",
     message: `node ${node} (${address}) answers no probe, and its daemon is not reachable either`,

@@ -1,5 +1,5 @@
 /**
- * `ovl attach --container`: endpoints that follow their container into each new namespace. While the container is
+ * `ovl attach --container NAME`: endpoints that follow their container into each new namespace. While the container is
  * stopped, the endpoint is `pending` and keeps its name and address. The record says whom to follow, so nothing else
  * has to survive a restart of the daemon or the host.
  */

@@ -45,7 +45,7 @@ export function encodeLogRow(entry: Entry): Uint8Array {
 export function decodeLogRow(index: number, row: Uint8Array | undefined): Entry {
   const what = `entry ${index} of the log`
   if (row === undefined) throw dataCorrupt(what)
-  const from = verified(row, index, what)
+  const from = verifyRow(row, index, what)
   const type = ENTRY_TYPES[from.uint8()]
   if (type === undefined) throw tooNew(what)
   const term = from.uint48()
@@ -78,7 +78,7 @@ export function encodeNumbers({ hardState, applied, base, lastIndex, logBytes }:
 }
 
 export function decodeNumbers(row: Uint8Array): Numbers {
-  const from = verified(row, NUMBERS_CHECKSUM_SEED, "the state of the log")
+  const from = verifyRow(row, NUMBERS_CHECKSUM_SEED, "the state of the log")
   const hardState = { term: from.uint48(), vote: from.uint48(), commit: from.uint48() }
   const applied = { index: from.uint48(), term: from.uint48() }
   const base = { index: from.uint48(), term: from.uint48() }
@@ -98,7 +98,7 @@ export function encodeMembers(confState: ConfState, members: Members): Uint8Arra
 }
 
 export function decodeMembers(row: Uint8Array): { confState: ConfState; members: Members } {
-  return membersOfText(verified(row, MEMBERS_CHECKSUM_SEED, "the list of servers").text())
+  return membersOfText(verifyRow(row, MEMBERS_CHECKSUM_SEED, "the list of servers").text())
 }
 
 /** The JSON form, which is also sent with a snapshot. */
@@ -133,7 +133,7 @@ function checksum(row: Uint8Array, seed: number): number {
   return Bun.hash.crc32(row, seed % 2 ** 32)
 }
 
-function verified(row: Uint8Array, seed: number, what: string): ByteReader {
+function verifyRow(row: Uint8Array, seed: number, what: string): ByteReader {
   const from = new ByteReader(row, () => dataCorrupt(what))
   const unchecked = Uint8Array.from(row).fill(0, 0, CHECKSUM_BYTES)
   if (from.uint32() !== checksum(unchecked, seed)) throw dataCorrupt(what)

@@ -84,7 +84,7 @@ async function* pieces(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8A
 }
 
 /** Whether a snapshot with the scope `held` contains everything below `area`, except prefixes in `excluded`. */
-function covered(held: SnapshotScope, area: string, excluded: string[]): boolean {
+function scopeCovers(held: SnapshotScope, area: string, excluded: string[]): boolean {
   if (!held.areas.some((outer) => area.startsWith(outer))) return false
   const gaps = (held.except ?? []).filter((gap) => gap.startsWith(area) || area.startsWith(gap))
   return gaps.every((gap) => excluded.some((prefix) => gap.startsWith(prefix)))
@@ -132,7 +132,7 @@ class SnapshotCheck {
     if (!this.#header || !digest) throw snapshotInvalid("the file is truncated")
     if (Buffer.compare(digest, this.#digest.digest()) !== 0) throw snapshotInvalid("its checksum does not match")
     const { revision, time, scope } = this.#header
-    const missingArea = wanted?.areas.find((area) => !covered(scope, area, wanted.except ?? []))
+    const missingArea = wanted?.areas.find((area) => !scopeCovers(scope, area, wanted.except ?? []))
     if (missingArea !== undefined)
       throw snapshotInvalid(`it does not contain all keys below ${JSON.stringify(missingArea)}`)
     return { revision, time, scope, keys: this.#keys, sessions: this.#sessions.size, bytes: this.#bytes }

@@ -23,7 +23,7 @@ export async function snapshotHeader(
     if (done) throw snapshotInvalid("the file is truncated")
     read.push(value)
     const header = headerIn(Buffer.concat(read))
-    if (header) return { header: header.value, all: resumed(read, source) }
+    if (header) return { header: header.value, all: prependChunks(read, source) }
   }
 }
 
@@ -59,7 +59,7 @@ export async function* withHigherRevision(
   yield digest.digest()
 }
 
-async function* resumed(read: Uint8Array[], source: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* prependChunks(read: Uint8Array[], source: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
   try {
     yield* read
     for (let next = await source.next(); !next.done; next = await source.next()) yield next.value

@@ -110,11 +110,11 @@ export function grantCommand(lease: string, ttlMs: number, at: number): Validate
 
 export function revokeCommand(lease: string, at: number): ValidatedCommand {
   checkLease(lease)
-  return ending({ type: "revoke", at, lease })
+  return deletionCommand({ type: "revoke", at, lease })
 }
 
 export function expireCommand(leases: { id: string; grantRevision: number }[], at: number): ValidatedCommand {
-  return { ...ending({ type: "expire", at, leases }), bytes: COMMAND_BYTES * (1 + leases.length) }
+  return { ...deletionCommand({ type: "expire", at, leases }), bytes: COMMAND_BYTES * (1 + leases.length) }
 }
 
 /** Validates a session. Throws `session_invalid` (invalid). */
@@ -138,11 +138,11 @@ export function openCommand(spec: SessionSpec, at: number): ValidatedCommand {
 }
 
 export function endCommand(session: string, at: number): ValidatedCommand {
-  return ending({ type: "end", at, session })
+  return deletionCommand({ type: "end", at, session })
 }
 
 export function invalidateCommand(node: string, at: number): ValidatedCommand {
-  return ending({ type: "invalidate", at, node })
+  return deletionCommand({ type: "invalidate", at, node })
 }
 
 /** At most RESTORE_PIECE_MAX_BYTES. */
@@ -158,10 +158,10 @@ export function restoreCommand(id: string, info: SnapshotInfo, scope: SnapshotSc
 }
 
 export function discardCommand(id: string, at: number): ValidatedCommand {
-  return ending({ type: "discard", at, id })
+  return deletionCommand({ type: "discard", at, id })
 }
 
-function ending(command: Command): ValidatedCommand {
+function deletionCommand(command: Command): ValidatedCommand {
   return { command, bytes: COMMAND_BYTES + LEASE_ID_MAX_BYTES, needsSpace: false }
 }
 

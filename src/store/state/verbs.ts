@@ -97,7 +97,7 @@ class Evaluation implements Evaluated {
         else fail("key_missing")
         return
       case "get-or-empty":
-        this.#read(before ?? missing(verb.key), index, fail)
+        this.#read(before ?? emptyEntry(verb.key), index, fail)
         return
       case "get-tree":
         for (const entry of this.staged.entries(verb.key)) if (!this.#read(entry, index, fail)) return
@@ -149,7 +149,7 @@ class Evaluation implements Evaluated {
   }
 }
 
-function missing(key: string): Entry {
+function emptyEntry(key: string): Entry {
   return { key, value: NO_BYTES, flags: 0n, createRevision: 0, modRevision: 0, lockIndex: 0, lease: null }
 }
 

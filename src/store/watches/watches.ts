@@ -72,7 +72,7 @@ export class Watches {
 
   /** `revision` changed too much to be delivered: all watchers must read again. */
   endAllCompacted(revision: number): void {
-    const error = compacted(this.#history.floor, revision)
+    const error = compactedError(this.#history.floor, revision)
     this.#history.restart(revision)
     for (const watcher of [...this.#trie.values()]) this.#end(watcher, error)
   }
@@ -86,7 +86,7 @@ export class Watches {
   #catchUp(watcher: Watcher): void {
     if (watcher.closed) return
     if (this.#closed) return this.#end(watcher, this.#closed)
-    if (watcher.seen < this.#history.floor) return this.#end(watcher, compacted(watcher.seen, this.#history.floor))
+    if (watcher.seen < this.#history.floor) return this.#end(watcher, compactedError(watcher.seen, this.#history.floor))
     // Callbacks cannot commit anything at once, so the history does not change during the loop.
     const missed = this.#history.after(watcher.seen)
     watcher.behind = false
@@ -122,7 +122,7 @@ export class Watches {
   }
 }
 
-function compacted(from: number, floor: number): OvlError {
+function compactedError(from: number, floor: number): OvlError {
   return new OvlError("compacted", `cannot watch from revision ${from}: the history starts at revision ${floor}`, {
     kind: "conflict",
     hint: "read the range again and watch from its revision",

@@ -22,7 +22,7 @@ export const txnEndpoint: ConsulEndpoint = {
   async handle(call) {
     const parsed = parse(call)
     if ("refusal" in parsed) return parsed.refusal
-    if ("errors" in parsed) return failed(parsed.errors, call.pretty)
+    if ("errors" in parsed) return errorResponse(parsed.errors, call.pretty)
     return onlyReads(parsed.verbs) ? read(call, parsed.verbs) : write(call, parsed.verbs)
   },
 }
@@ -39,7 +39,9 @@ function parse({ body, node, settings }: ConsulCall): Parsed {
 
 async function write({ store, pretty }: ConsulCall, verbs: KvVerb[]): Promise<Response> {
   const result = await store.kv(verbs, KV_OPTIONS)
-  return result.ok ? jsonText(`{"Results":${results(result)},"Errors":null}`, pretty) : failed(problems(result), pretty)
+  return result.ok
+    ? jsonText(`{"Results":${results(result)},"Errors":null}`, pretty)
+    : errorResponse(problems(result), pretty)
 }
 
 /** A read-only transaction creates no log entry and has freshness headers. */
@@ -49,7 +51,7 @@ async function read(call: ConsulCall, verbs: KvVerb[]): Promise<Response> {
   const result = store.read(verbs, KV_OPTIONS)
   const fresh = freshness(call)
   const headers = freshnessHeaders(fresh)
-  if (!result.ok) return failed(problems(result), pretty, headers)
+  if (!result.ok) return errorResponse(problems(result), pretty, headers)
   const level = options.consistent ? "consistent" : options.stale ? "stale" : "leader"
   const meta = `"Index":${Math.max(1, result.revision)},"LastContact":${Math.round(fresh.lastContactMs)},"KnownLeader":${fresh.knownLeader},"ConsistencyLevel":"${level}"`
   return jsonText(`{"Results":${results(result)},"Errors":null,${meta}}`, pretty, headers)
@@ -64,6 +66,6 @@ function problems(result: KvResult & { ok: false }): TxnError[] {
   return result.problems.map(({ index, what }) => ({ OpIndex: index, What: toText(what) }))
 }
 
-function failed(errors: TxnError[], pretty: boolean, headers: Record<string, string> = {}): Response {
+function errorResponse(errors: TxnError[], pretty: boolean, headers: Record<string, string> = {}): Response {
   return jsonText(JSON.stringify({ Results: null, Errors: errors }), pretty, headers, 409)
 }

@@ -51,7 +51,8 @@ export const kvImport = defineCommand({
     const { written, skipped } = await withProgress(context, writing, `writing ${plural(writes.length, "key")}`)
     if (context.settings.json) context.writeJson({ imported: written, skipped })
     else {
-      if (skipped.length > 0) context.notice(`skipped ${plural(skipped.length, "read-only key")}: ${listed(skipped)}`)
+      if (skipped.length > 0)
+        context.notice(`skipped ${plural(skipped.length, "read-only key")}: ${formatList(skipped)}`)
       context.notice(`imported ${plural(written, "key")}`)
     }
     return 0
@@ -60,7 +61,7 @@ export const kvImport = defineCommand({
 
 const SKIPPED_SHOWN_MAX = 10
 
-function listed(keys: readonly string[]): string {
+function formatList(keys: readonly string[]): string {
   const more = keys.length - SKIPPED_SHOWN_MAX
   return `${keys.slice(0, SKIPPED_SHOWN_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`
 }

@@ -32,7 +32,7 @@ export const networkPrune = defineCommand({
     const { yes, force, label } = context.options
     const client = await context.client()
     const unused = (await client.networks()).filter((network) => isUnused(network) && hasLabels(network, label))
-    if (unused.length > 0 && !yes && !force && !confirmed(context, unused)) {
+    if (unused.length > 0 && !yes && !force && !askConfirmation(context, unused)) {
       context.notice("nothing was removed")
       return 1
     }
@@ -71,7 +71,7 @@ function hasLabels({ labels }: NetworkView, wanted: readonly string[]): boolean 
 }
 
 /** Asks on the terminal. Errors: confirmation_missing (usage) if standard input is not a terminal. */
-function confirmed({ io }: Pick<Context, "io">, networks: readonly NetworkView[]): boolean {
+function askConfirmation({ io }: Pick<Context, "io">, networks: readonly NetworkView[]): boolean {
   const names = networks.map(({ name }) => name).join(", ")
   if (!io.stdinIsTerminal)
     throw usageError(

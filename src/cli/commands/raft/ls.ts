@@ -7,9 +7,9 @@ const COLUMNS: readonly Column<RaftServerView>[] = [
   { title: "ADDRESS", text: (server) => server.address },
   { title: "ROLE", text: (server) => server.role },
   { title: "STATE", text: (server) => (server.progress === "snapshot" ? "loading" : server.state) },
-  { title: "MATCH", text: (server) => known(server.match) },
-  { title: "LAG", text: (server) => known(server.lag) },
-  { title: "CONTACT", text: (server) => contact(server.lastContactMs) },
+  { title: "MATCH", text: (server) => formatOptional(server.match) },
+  { title: "LAG", text: (server) => formatOptional(server.lag) },
+  { title: "CONTACT", text: (server) => formatContact(server.lastContactMs) },
 ]
 
 export const raftLs = defineCommand({
@@ -36,11 +36,11 @@ export const raftLs = defineCommand({
   },
 })
 
-function known(value: number | null): string {
+function formatOptional(value: number | null): string {
   return value === null ? "-" : String(value)
 }
 
-function contact(ms: number | null): string {
+function formatContact(ms: number | null): string {
   if (ms === null) return "-"
   return ms < 10_000 ? `${Math.round(ms)} ms` : `${Math.round(ms / 1_000)} s`
 }

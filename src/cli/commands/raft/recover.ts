@@ -33,7 +33,7 @@ export const raftRecover = defineCommand({
   },
   async run(context) {
     const confirm = context.options.yes
-    const preview = await withProgress(context, ask(context, confirm), "reading the store")
+    const preview = await withProgress(context, requestRecovery(context, confirm), "reading the store")
     context.writeResult(preview, () => previewText(preview))
     if (!preview.recovered)
       throw usageError(
@@ -47,7 +47,7 @@ export const raftRecover = defineCommand({
 })
 
 /** Asks the daemon of this node, or reads its data directory if no daemon runs. */
-async function ask(context: RecoverContext, confirm: boolean): Promise<RecoveryPreview> {
+async function requestRecovery(context: RecoverContext, confirm: boolean): Promise<RecoveryPreview> {
   try {
     return await (await context.client()).recover({ confirm })
   } catch (thrown) {

@@ -45,7 +45,7 @@ export const snapshotSave = defineCommand({
 async function toStdout(context: Pick<Context, "write">, kv: KvClient): Promise<SnapshotInfo> {
   const { chunks } = await kv.saveSnapshot()
   return inspect(
-    passing(chunks, async (chunk) => context.write(chunk)),
+    teeChunks(chunks, async (chunk) => context.write(chunk)),
     "standard output",
   )
 }
@@ -55,13 +55,13 @@ async function toFile(file: string, kv: KvClient): Promise<SnapshotInfo> {
   let info: SnapshotInfo | undefined
   await writeAtomically(file, async (put, signal) => {
     const { chunks } = await kv.saveSnapshot({ signal })
-    info = await inspect(passing(chunks, put), file)
+    info = await inspect(teeChunks(chunks, put), file)
   })
   return info!
 }
 
 /** Yields each chunk after writing it. */
-async function* passing(
+async function* teeChunks(
   chunks: AsyncIterable<Uint8Array>,
   put: (chunk: Uint8Array) => Promise<void>,
 ): AsyncGenerator<Uint8Array> {

@@ -80,7 +80,7 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
 }
 
 /** Whether the exchange passes this host's underlay interface. */
-function passes({ from, to }: Pick<Exchange, "from" | "to">, host: VerifiedHost): boolean {
+function crossesUnderlayOf({ from, to }: Pick<Exchange, "from" | "to">, host: VerifiedHost): boolean {
   return from.host !== to.host && (from.host === host || to.host === host)
 }
 
@@ -102,7 +102,7 @@ async function record(context: VerifyContext): Promise<Recording> {
   const crossings = exchanges.filter(({ from, to }) => from.host !== to.host)
   await captures.waitUntil(() =>
     crossings.every((each) =>
-      underlays.every(({ host, capture }) => !passes(each, host) || capture.passed(each.marker)),
+      underlays.every(({ host, capture }) => !crossesUnderlayOf(each, host) || capture.passed(each.marker)),
     ),
   )
   return {
@@ -215,7 +215,7 @@ function checkNoArp(context: VerifyContext, recording: Recording, findings: Find
       vxlan.some(({ bytes }) => hasMarker(bytes, marker)),
     ).length
     const fact = `underlay of ${host.name}: ${carried} requests, ${inside + outside} ARP, ${groups} broadcasts`
-    const isBusy = recording.exchanges.some((each) => passes(each, host))
+    const isBusy = recording.exchanges.some((each) => crossesUnderlayOf(each, host))
     findings.expect(carried > 0 === isBusy && inside + outside + groups === 0, fact, fact)
   }
 }
@@ -224,7 +224,7 @@ function checkEncapsulation(context: VerifyContext, recording: Recording, findin
   for (const { from, to, marker } of recording.exchanges) {
     if (from.host === to.host) continue
     for (const { host, vxlan } of recording.underlays) {
-      if (!passes({ from, to }, host)) continue
+      if (!crossesUnderlayOf({ from, to }, host)) continue
       const found = vxlan.find(({ bytes }) => hasMarker(bytes, marker))?.frame
       const wanted = `VNI ${from.network.vni} ${from.host.vtep} > ${to.host.vtep} [${from.mac} > ${to.mac}]`
       const actual = found ? textOf(found) : "nothing"
@@ -242,7 +242,7 @@ function checkEncapsulation(context: VerifyContext, recording: Recording, findin
         findings.fail(`at ${host.name}: ${textOf(frame)}`)
     }
     const counts = [...tally].sort().map(([between, count]) => `${between}: ${count} frames`)
-    if (!recording.exchanges.some((each) => passes(each, host))) continue
+    if (!recording.exchanges.some((each) => crossesUnderlayOf(each, host))) continue
     findings.expect(counts.length > 0, `at ${host.name}: ${counts.join(", ")}`, `at ${host.name}: no VXLAN`)
   }
 }
