@@ -24,7 +24,6 @@ import { kvWatchers } from "./bench/kv/watchers.ts"
 import { lab } from "./bench/lab.ts"
 import { peers } from "./bench/peers.ts"
 import { ports } from "./bench/ports.ts"
-import { replicatedAlone } from "./bench/replicated/alone.ts"
 import { replicatedCalm } from "./bench/replicated/calm.ts"
 import { replicatedCatchUp } from "./bench/replicated/catch-up.ts"
 import { replicatedDark } from "./bench/replicated/dark.ts"
@@ -51,7 +50,6 @@ const SCALE = [scaleHost, scaleJoin]
 const STORE = [kvPut, kvGet, kvLatency, kvWatchers, kvMillion]
 const REPLICATED = [
   replicatedPut,
-  replicatedAlone,
   replicatedGet,
   replicatedFailover,
   replicatedCalm,

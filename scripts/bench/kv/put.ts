@@ -2,13 +2,13 @@
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { median, times } from "../statistics.ts"
 import { readBack, withStore } from "./store.ts"
-import { compareRates, inTurns, perSecond, ratesOf, roundsOf } from "./wrk.ts"
+import { compareRates, inTurns, perSecond, ratesOf, roundsOf, trackedRate } from "./wrk.ts"
 
 const VALUE_BYTES = 128
 const GOAL_PER_SECOND = 22_000
 
 function run(context: Context): Promise<Row[]> {
-  return withStore(context, { etcd: true }, async (measured) => {
+  return withStore(context, { etcd: !context.trackedOnly }, async (measured) => {
     const rates = inTurns(context, () => measured.node.machine, "put", ["ovl", "etcd-v3", "etcd-v2"])
     const { length } = readBack(measured, "bench/000001")
     if (length !== VALUE_BYTES) throw new Error(`a value of ${length} bytes came back`)
@@ -25,6 +25,7 @@ function row(ovl: number[], v3: number[], v2: number[]): Row {
     comparison: `${times(compared.factor)}; ${times(v2Factor)}`,
     goal: `at least ${perSecond([GOAL_PER_SECOND])}`,
     reached: median(ovl) >= GOAL_PER_SECOND,
+    tracked: [trackedRate("durable PUT/s, one server, 64 connections", ovl)],
     figures: {
       ovlPerSecond: median(ovl),
       referencePerSecond: median(v3),

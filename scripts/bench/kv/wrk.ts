@@ -1,7 +1,7 @@
 /** Runs wrk on one of the stores, with equivalent requests for each API: put.lua and get.lua. */
 import { resolve } from "node:path"
 import type { Machine } from "../../../test/support/machine.ts"
-import type { Context } from "../benchmark.ts"
+import type { Context, TrackedFigure } from "../benchmark.ts"
 import { median, medianRatio } from "../statistics.ts"
 import { ETCD_PORT, OVL_PORT } from "./store.ts"
 
@@ -20,30 +20,36 @@ export type Target = "ovl" | "ovl-consistent" | "etcd-v3" | "etcd-v2"
 /** Requests per second of each target, one value per round. */
 export type Rates = Partial<Record<Target, number[]>>
 
-/** Alternates the targets, each on its own machine over loopback. */
+/** Alternates the targets, each on its own machine over loopback. With `trackedOnly`, etcd's rates are NaN. */
 export function inTurns(
-  { long }: Context,
+  { long, trackedOnly }: Context,
   machineOf: (target: Target) => Machine,
   script: "put" | "get",
-  targets: readonly Target[],
+  all: readonly Target[],
 ): Rates {
+  const targets = all.filter((target) => !trackedOnly || isOvl(target))
   const rates: Rates = {}
   const { rounds, seconds } = long ? LONG : SHORT
   let runs = 0
   for (const target of targets)
-    wrk(machineOf(target), script, target, ++runs, WARM_UP_SECONDS[target.startsWith("ovl") ? "ovl" : "etcd"])
+    wrk(machineOf(target), script, target, ++runs, WARM_UP_SECONDS[isOvl(target) ? "ovl" : "etcd"])
   for (let round = 0; round < rounds; round++) {
     for (const target of round % 2 === 0 ? targets : [...targets].reverse()) {
       const rate = wrk(machineOf(target), script, target, ++runs, seconds)
       rates[target] = [...(rates[target] ?? []), rate]
     }
   }
+  for (const target of all) rates[target] ??= Array(rounds).fill(Number.NaN)
   return rates
+}
+
+function isOvl(target: Target): boolean {
+  return target.startsWith("ovl")
 }
 
 /** `run` is a unique number, so that no run writes existing values. */
 export function wrkCommand(script: "put" | "get", target: Target, run: number, seconds: number): string[] {
-  const url = `http://127.0.0.1:${target.startsWith("ovl") ? OVL_PORT : ETCD_PORT}/`
+  const url = `http://127.0.0.1:${isOvl(target) ? OVL_PORT : ETCD_PORT}/`
   const path = resolve(import.meta.dir, `${script}.lua`)
   const load = ["-t", "1", "-c", String(CONNECTIONS), "-d", `${seconds}s`, "-s", path, url]
   return ["wrk", ...load, "--", target, String(run)]
@@ -81,6 +87,10 @@ export function compareRates(ovl: readonly number[], other: readonly number[]) {
 /** The values of all rounds, as `ovlRound1PerSecond`. */
 export function roundsOf(name: string, rates: readonly number[]): Record<string, number> {
   return Object.fromEntries(rates.map((rate, round) => [`${name}Round${round + 1}PerSecond`, Math.round(rate)]))
+}
+
+export function trackedRate(what: string, rates: readonly number[]): TrackedFigure {
+  return { what, value: median(rates), unit: "/s", better: "higher" }
 }
 
 export function perSecond(rates: readonly number[]): string {

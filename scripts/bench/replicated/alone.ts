@@ -3,21 +3,21 @@ import { consulApi } from "../../chaos/consul-api.ts"
 import { etcdApi } from "../../chaos/etcd-api.ts"
 import { HttpConnection } from "../../http-connection.ts"
 import type { StoreApi } from "../../chaos/store-api.ts"
-import type { Benchmark, Context, Row } from "../benchmark.ts"
+import type { Context, Row } from "../benchmark.ts"
 import { median, medianRatio, milliseconds, quantile, timed } from "../statistics.ts"
-import { type Leaders, withBoth } from "./cluster.ts"
+import type { Leaders } from "./cluster.ts"
 
 const ROUNDS = { short: 6, long: 20 }
-/** The JIT compiler of ovl's runtime needs some thousand writes to reach its final speed. */
-const WARM_UP_ROUNDS = { ovl: 25, etcd: 3 }
+const WARM_UP_ROUNDS = { ovl: 10, etcd: 1 }
 const WRITES_PER_ROUND = 100
 const GOAL_FACTOR = 0.8
 const KEYS = 1_000
 const VALUE_BYTES = 128
 const TIMEOUT_MS = 5_000
 
-function run(context: Context): Promise<Row[]> {
-  return withBoth(context, async (leaders) => [row(await measure(leaders, context.long ? ROUNDS.long : ROUNDS.short))])
+/** The servers must have had many writes before, so that their code is compiled. */
+export async function oneClientRow({ long }: Context, leaders: Leaders): Promise<Row> {
+  return row(await measure(leaders, long ? ROUNDS.long : ROUNDS.short))
 }
 
 /** Durations of all writes in ms. */
@@ -81,6 +81,7 @@ function row({ ovl, etcd }: Taken): Row {
     comparison: `${factor.toFixed(2)} x`,
     goal: `at most ${GOAL_FACTOR} x etcd's time`,
     reached: factor <= GOAL_FACTOR,
+    tracked: [{ what: "one client, PUT after PUT, three servers", value: ours, unit: "ms", better: "lower" }],
     figures: {
       ovlMs: ours,
       ovlP95Ms: quantile(ovl.flat(), 0.95),
@@ -90,10 +91,4 @@ function row({ ovl, etcd }: Taken): Row {
       byRounds,
     },
   }
-}
-
-export const replicatedAlone: Benchmark = {
-  name: "replicated-alone",
-  summary: "one client's PUT after PUT on three servers, beside three members of etcd",
-  run,
 }

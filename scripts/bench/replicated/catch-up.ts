@@ -99,6 +99,7 @@ function timeRow(keys: number, seconds: number): Row {
     comparison: "-",
     goal: `under ${goalSeconds} s`,
     reached: seconds < goalSeconds,
+    tracked: [{ what: "a new server catches up", value: seconds, unit: "s", better: "lower" }],
     figures: { seconds, keys },
   }
 }
@@ -113,6 +114,14 @@ function writersRow(before: number[], meanwhile: number[]): Row {
     comparison: `${factor.toFixed(2)} x`,
     goal: `at most ${GOAL_FACTOR} x`,
     reached: factor <= GOAL_FACTOR,
+    tracked: [
+      {
+        what: "writers' p99 while a new server catches up, over that before",
+        value: factor,
+        unit: "x",
+        better: "lower",
+      },
+    ],
     figures: {
       ovlP99Ms: busy,
       ovlMs: median(meanwhile),
