@@ -41,6 +41,9 @@ export function createApp(
   const tokens = new TokenIdentifier(node.cluster)
   return {
     fetch(request, bindings) {
+      const simple =
+        audit?.scope === "all" && request.method !== "GET" ? null : answerSimpleKey(context, log, request, bindings)
+      if (simple) return simple
       const isConsul = bindings.target.startsWith("/v1/")
       const change = isConsul && audit ? consulChange(request.method, bindings.target) : null
       if (audit && change && (audit.scope === "all" || !change.everyday)) {
@@ -50,10 +53,7 @@ export function createApp(
         const identify = () => tokens.identify({ target: bindings.target, headers: request.headers })
         return audited(audit, change, { bindings, identify, answer })
       }
-      return (
-        answerSimpleKey(context, log, request, bindings) ??
-        (isConsul ? answerConsul(context, log, request, bindings) : hono.fetch(request, bindings))
-      )
+      return isConsul ? answerConsul(context, log, request, bindings) : hono.fetch(request, bindings)
     },
   }
 }

@@ -25,8 +25,8 @@ export async function readBody(request: Request, maxBytes: number): Promise<Uint
 }
 
 /** A body with a Content-Length that the caller has checked. Errors: body_cut_off. */
-export async function declaredBody(request: Request): Promise<Uint8Array> {
-  return new Uint8Array(await request.arrayBuffer().catch(cutOff))
+export function declaredBody(request: Request): Promise<Uint8Array> {
+  return request.bytes().catch(cutOff)
 }
 
 function cutOff(cause: unknown): never {

@@ -7,7 +7,7 @@ import { assert } from "./assert.ts"
 import type { OvlError } from "./errors.ts"
 
 /** Up to this size a copy is cheaper than a view. */
-const COPY_MAX_BYTES = 1_024
+export const COPY_MAX_BYTES = 1_024
 /** Strings up to this length are copied by a loop, longer ones by a call into the runtime. */
 const LOOP_MAX_BYTES = 128
 

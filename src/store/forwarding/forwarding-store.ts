@@ -161,7 +161,7 @@ class ForwardingStore implements Store {
         return decodeTransactionResult(await call(connection, STORE_METHODS.transact, bytes))
       },
     })
-    await this.#waitForRevision(result.revision)
+    if (result.revision > this.revision) await this.#waitForRevision(result.revision)
     return result
   }
 
@@ -179,7 +179,7 @@ class ForwardingStore implements Store {
         return decodeKvResult(await call(connection, STORE_METHODS.kv, bytes))
       },
     })
-    await this.#waitForRevision(result.revision)
+    if (result.revision > this.revision) await this.#waitForRevision(result.revision)
     return result
   }
 
@@ -227,7 +227,7 @@ class ForwardingStore implements Store {
   importSnapshot(chunks: AsyncIterable<Uint8Array>, scope: SnapshotScope): Promise<SnapshotInfo> {
     if (this.#isLeader) return this.#local.importSnapshot(chunks, scope)
     return sendSnapshot(this.#route, chunks, scope).then(async ({ value, revision }) => {
-      await this.#waitForRevision(revision)
+      if (revision > this.revision) await this.#waitForRevision(revision)
       return value
     })
   }
@@ -269,13 +269,13 @@ class ForwardingStore implements Store {
       remote: (connection, mayBeDone) =>
         orEarlierResult(mayBeDone, call(connection, STORE_METHODS[method], params) as Promise<ResultAtRevision<T>>),
     })
-    await this.#waitForRevision(revision)
+    if (revision > this.revision) await this.#waitForRevision(revision)
     return value
   }
 
   /** Waits until local reads show the write. If this takes too long, the write was done all the same. */
   async #waitForRevision(revision: number): Promise<void> {
-    if (revision > this.#local.revision) await this.#local.reached(revision, FORWARD_READ_BACK_MS)
+    await this.#local.reached(revision, FORWARD_READ_BACK_MS)
   }
 }
 

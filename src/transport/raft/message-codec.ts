@@ -11,7 +11,7 @@
  * Numbers must never be reused.
  */
 import { assert } from "../../base/assert.ts"
-import { ByteReader, ByteWriter } from "../../base/bytes.ts"
+import { ByteReader, ByteWriter, COPY_MAX_BYTES } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Message, MessageType } from "../../raft/message.ts"
 import type { ConfState, Entry, EntryType, NodeId, Snapshot } from "../../raft/types.ts"
@@ -82,7 +82,9 @@ export function encodeRaftMessage(message: Message): Uint8Array {
 
 /** Decodes a message; the data of entries are copied. Throws only `raft_message_malformed` (kind invalid). */
 export function decodeRaftMessage(bytes: Uint8Array): Message {
-  const reader = new ByteReader(bytes, () => malformed("it is cut off"))
+  // Slices of a Buffer are Buffers, which take several times longer to create.
+  const plain = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)
+  const reader = new ByteReader(plain, () => malformed("it is cut off"))
   const version = reader.uint8()
   if (version !== RAFT_MESSAGE_VERSION) throw malformed(`unknown version ${version}`)
   const type = TYPES[readChoice(reader, TYPES.length, "message type")] as MessageType
@@ -117,7 +119,8 @@ function readChoice(reader: ByteReader, end: number, what: string): number {
 
 /** A copy in memory of its own, so that the received frame can be freed or reused. */
 function readData(reader: ByteReader): Uint8Array {
-  return new Uint8Array(reader.bytes())
+  const data = reader.bytes()
+  return data.length <= COPY_MAX_BYTES ? data : new Uint8Array(data)
 }
 
 function writeEntry(writer: ByteWriter, entry: Entry): void {

@@ -7,6 +7,7 @@
  * In a post it is the kind of the post, and the body is raw bytes.
  * The decoder accepts the stream in pieces of any size and throws at the first malformed frame.
  */
+import { getUint32, setUint32 } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
 import { decodeBody, encodeBody } from "./frame-body.ts"
 
@@ -63,10 +64,9 @@ function assemble(flaggedType: number, id: number, parts: Uint8Array[], maxBytes
   const length = parts.reduce((sum, part) => sum + part.length, FRAME_HEAD_BYTES)
   if (length > maxBytes) throw tooLarge(length, maxBytes)
   const frame = new Uint8Array(length)
-  const view = new DataView(frame.buffer)
-  view.setUint32(0, length - LENGTH_BYTES)
-  view.setUint8(4, flaggedType)
-  view.setUint32(5, id)
+  setUint32(frame, 0, length - LENGTH_BYTES)
+  frame[4] = flaggedType
+  setUint32(frame, 5, id)
   let at = FRAME_HEAD_BYTES
   for (const part of parts) {
     frame.set(part, at)
@@ -93,21 +93,20 @@ export class FrameDecoder {
     this.#held += piece.length
     if (this.#held < this.#needed) return []
     const bytes = this.#pieces.length === 1 ? piece : Buffer.concat(this.#pieces, this.#held)
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     const frames: Frame[] = []
     let at = 0
     while (bytes.length - at >= LENGTH_BYTES) {
-      const total = LENGTH_BYTES + this.#lengthAt(view, at)
+      const total = LENGTH_BYTES + this.#lengthAt(bytes, at)
       if (bytes.length - at < total) break
-      frames.push(decodeFrame(bytes.subarray(at, at + total), view, at))
+      frames.push(decodeFrame(bytes.subarray(at, at + total)))
       at += total
     }
     this.#keep(bytes.subarray(at))
     return frames
   }
 
-  #lengthAt(view: DataView, at: number): number {
-    const length = view.getUint32(at)
+  #lengthAt(bytes: Uint8Array, at: number): number {
+    const length = getUint32(bytes, at)
     if (LENGTH_BYTES + length > this.#maxBytes) throw tooLarge(LENGTH_BYTES + length, this.#maxBytes)
     if (LENGTH_BYTES + length < FRAME_HEAD_BYTES) throw malformed("shorter than a frame header")
     return length
@@ -118,18 +117,18 @@ export class FrameDecoder {
     this.#pieces = rest.length === 0 ? [] : [new Uint8Array(rest)]
     this.#held = rest.length
     this.#needed = LENGTH_BYTES
-    if (rest.length >= LENGTH_BYTES) this.#needed += new DataView(rest.buffer, rest.byteOffset).getUint32(0)
+    if (rest.length >= LENGTH_BYTES) this.#needed += getUint32(rest, 0)
   }
 }
 
-function decodeFrame(bytes: Uint8Array, view: DataView, at: number): Frame {
-  const flagged = view.getUint8(at + 4)
+function decodeFrame(bytes: Uint8Array): Frame {
+  const flagged = bytes[4]!
   const type = flagged & ~HAS_BYTES
   if (type < 1 || type > LAST_TYPE) throw malformed(`unknown frame type ${type}`)
   try {
     const content = bytes.subarray(FRAME_HEAD_BYTES)
     const body = type === FrameType.post ? content : decodeBody(content, (flagged & HAS_BYTES) !== 0)
-    return { type: type as FrameType, id: view.getUint32(at + 5), body, length: bytes.length }
+    return { type: type as FrameType, id: getUint32(bytes, 5), body, length: bytes.length }
   } catch (cause) {
     throw malformed("malformed body", cause)
   }
