@@ -37,6 +37,7 @@ import { statusView } from "./status/status.ts"
 import type { BackupReport } from "./status/status-facts.ts"
 import type { MtuMonitor } from "./underlay/mtu-monitor.ts"
 import type { WorkloadManager } from "./workload/workload-manager.ts"
+import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
 
 /** Maximum number of distinct probe requests that a node serves at the same time. */
 const PROBE_CALLS_MAX = 8
@@ -52,6 +53,7 @@ export interface AgentNodeParts {
   replica: CatalogReplica
   dataplane: DataPlane
   underlay: MtuMonitor
+  tunnel?: TunnelManager
   prober: Prober
   pinger: Pinger
   capturer: Capturer
@@ -112,6 +114,9 @@ export class AgentNode implements LocalNode {
   }
   get store(): Store | null {
     return this.#p.store
+  }
+  get tunnel(): TunnelManager | undefined {
+    return this.#p.tunnel
   }
   get server(): LocalServer | null {
     return this.#p.server
@@ -183,7 +188,7 @@ export class AgentNode implements LocalNode {
   }
 
   measures(): Measure[] {
-    return this.#p.names.measures()
+    return [...this.#p.names.measures(), ...(this.tunnel?.measures() ?? [])]
   }
 
   async status(): Promise<StatusView> {
@@ -205,6 +210,7 @@ export class AgentNode implements LocalNode {
       servers: atLeader ?? server?.view() ?? null,
       here: server?.status() ?? null,
       clusterId: this.#p.identity.clusterId,
+      tunnel: this.tunnel && { view: this.tunnel.view(), problems: this.tunnel.problems() },
       kernel: this.#p.dataplane.health(),
       underlay: [...this.#p.underlay.problems(), ...this.#p.paths.problems(), ...this.#p.vtepProblems()],
       names: [...this.#p.names.problems(), ...this.#p.containers.problems()],

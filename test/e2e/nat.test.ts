@@ -1,0 +1,119 @@
+/** A public server, and two nodes with the same private address behind two NATs. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { type Machine, until } from "../support/machine.ts"
+import { describeAsRoot } from "../support/netns.ts"
+import { HOME_ADDRESS, PingStream, pings, putBehindNat, SECRET, UnderlayTap, untilPath } from "../support/tunnel.ts"
+
+setDefaultTimeout(120_000)
+
+describeAsRoot("nodes behind NAT", () => {
+  let cluster: TestCluster
+  let tap: UnderlayTap
+  let hub: TestNode
+  let home: TestNode
+  let laptop: TestNode
+  let laptopRouter: Machine
+
+  const RANDOM_PORTS = "POSTROUTING -o eth0 -j MASQUERADE --random-fully"
+  const bothUse = (path: "direct" | "relay") =>
+    Promise.all([untilPath(home, laptop, path), untilPath(laptop, home, path)])
+  const readdress = (machine: Machine, address: string, gateway: string) =>
+    machine.sh(`ip -4 addr flush dev eth0; ip addr add ${address}/24 dev eth0; ip route add default via ${gateway}`)
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["hub", "home", "laptop"], start: false })
+    ;[hub, home, laptop] = cluster.nodes as [TestNode, TestNode, TestNode]
+    await putBehindNat(cluster, home)
+    laptopRouter = await putBehindNat(cluster, laptop)
+    laptopRouter.run(`iptables -t nat -I ${RANDOM_PORTS}`)
+    // As on a host with Docker.
+    hub.machine.run("iptables -P FORWARD DROP")
+    tap = await UnderlayTap.start(cluster)
+    await hub.serve()
+    const token = hub.ovl("token create")
+    await Promise.all([home, laptop].map((node) => node.launch(["join", hub.address, "--token", token])))
+  })
+  afterAll(() => cluster.close())
+
+  test("join like any other, and their first packets arrive, on a network that is not secure too", () => {
+    expect(hub.nodes().map(({ address, nat }) => [address, nat])).toEqual([
+      [HOME_ADDRESS, true],
+      [hub.address, undefined],
+      [HOME_ADDRESS, true],
+    ])
+    hub.ovl("network create open")
+    hub.ovl("network create vault --secure")
+    for (const node of [hub, home, laptop]) node.ovl(`run -d --network open,vault --name ${node.name}`)
+    expect(hub.network("open").mtu).toBe(1390)
+    for (const [from, to] of [
+      [hub, "laptop"],
+      [home, "laptop"],
+      [home, "hub"],
+    ] as const)
+      for (const target of [to, `${to}.vault`])
+        expect(pings(from, from.name, target, { mtu: 1390 }), `${from.name} to ${target}`).toBe(true)
+  })
+
+  test("go through the server where a NAT changes ports, and status, node ls and doctor say so", async () => {
+    await bothUse("relay")
+    expect(home.ovl("status")).toMatch(/behind NAT\n +hub: direct to 192.168.1.51:4794\n +laptop: relay through hub/)
+    expect(home.ovl("node ls")).toMatch(/^laptop +10.0.0.2 \(NAT\) .* relay through hub$/m)
+    expect(home.try("doctor").stdout).toMatch(/tunnel home - laptop +relay through hub/)
+    expect(home.ovl("metrics")).toContain('ovl_tunnel_peers{path="relay"} 1')
+  })
+
+  test("are relayed sealed, and without the server's daemon", async () => {
+    const stream = new PingStream(home, "home", "laptop")
+    await hub.stop("SIGKILL")
+    const { stdout } = await hub.machine.start("tcpdump -i ovl-wg -n -A -c 100 -Z root --immediate-mode").ended
+    expect(stdout).toMatch(/IP 247\.111\.[\d.]+4794 > 247\.111\.[\d.]+4794/)
+    expect(stdout).not.toContain(SECRET)
+    await hub.resume()
+    expect(await stream.stop()).toEqual([])
+  })
+
+  test("lose no relayed packet while their keys and the relay's change", async () => {
+    const streams = [new PingStream(home, "home", "laptop.vault"), new PingStream(hub, "hub", "laptop")]
+    const rotation = await hub.machine.start([...hub.program, "node", "rotate-key", "--all"]).ended
+    expect(rotation).toMatchObject({ status: 0 })
+    expect(await Promise.all(streams.map((stream) => stream.stop()))).toEqual([[], []])
+  })
+
+  test("change to the direct path without loss where both NATs keep ports", async () => {
+    const onlyToHub = `FORWARD -i lan ! -d ${hub.address} -j DROP`
+    laptopRouter.sh(`iptables -A ${onlyToHub}; iptables -t nat -D ${RANDOM_PORTS}`)
+    // A new public address ends the router's mappings, without a sign on the laptop.
+    readdress(laptopRouter, "192.168.1.70", "192.168.1.1")
+    await until(() => pings(home, "home", "laptop", { waitSeconds: 0.5 }), "the relay follows")
+    const stream = new PingStream(home, "home", "laptop")
+    await stream.flows()
+    laptopRouter.run(`iptables -D ${onlyToHub}`)
+    await bothUse("direct")
+    expect(await stream.stop()).toEqual([])
+    hub.machine.run("nft add table ip cut { chain c { type filter hook forward priority 0; policy drop; }; }")
+    await until(() => pings(home, "home", "laptop", { mtu: 1390, waitSeconds: 1 }), "packets pass without the relay")
+    hub.machine.run("nft delete table ip cut")
+  })
+
+  test("are followed to another network, and return to the relay if it has no direct path", async () => {
+    const streams = [new PingStream(home, "home", "laptop"), new PingStream(hub, "hub", "laptop")]
+    laptopRouter.sh(`ip addr add 10.9.0.1/24 dev lan; iptables -t nat -I ${RANDOM_PORTS}`)
+    readdress(laptopRouter, "192.168.1.71", "192.168.1.1")
+    readdress(laptop.machine, "10.9.0.7", "10.9.0.1")
+    await bothUse("relay")
+    await Promise.all(streams.map((stream) => stream.stop()))
+    await until(() => hub.nodes().some(({ address, nat }) => address === "10.9.0.7" && nat), "the record follows")
+  })
+
+  test("call the server again when it has lost its device", async () => {
+    const stream = new PingStream(hub, "hub", "laptop")
+    hub.machine.run("ip link del ovl-wg")
+    await stream.stop()
+    await until(() => pings(home, "home", "laptop", { waitSeconds: 1 }), "the relay works again")
+  })
+
+  test("have sent nothing in plain", async () => {
+    expect(await tap.contains(SECRET)).toBe(false)
+  })
+})

@@ -1,0 +1,216 @@
+/** Secure networks. A tap records the underlay through all tests, and the last one searches it for their payload. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { existsSync, readFileSync, statSync } from "node:fs"
+import { join } from "node:path"
+import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { until } from "../support/machine.ts"
+import { describeAsRoot } from "../support/netns.ts"
+import { reboot } from "../support/reboot.ts"
+import { PingStream, pings, SECRET, UnderlayTap, untilPath, wgShow } from "../support/tunnel.ts"
+
+setDefaultTimeout(120_000)
+
+describeAsRoot("a secure network", () => {
+  let cluster: TestCluster
+  let tap: UnderlayTap
+  let one: TestNode
+  let two: TestNode
+  let three: TestNode
+  /** Runs through all failures, so that a moment without protection would show. */
+  let background: PingStream
+
+  const tunnelOf = (node: TestNode) => node.status().tunnel!
+  const problemOf = (node: TestNode, code: string) => node.status().problems.find((each) => each.code === code)
+  const traces = ({ machine }: TestNode) =>
+    machine.sh(
+      "{ ip link; ip route; ip rule; nft list tables; iptables-save; ls /run; } | grep -E 'ovl-wg|247\\.11|wireguard' || true",
+    )
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
+    ;[one, two] = cluster.nodes as [TestNode, TestNode]
+    tap = await UnderlayTap.start(cluster)
+  })
+  afterAll(() => cluster.close())
+
+  test("has no tunnel before it exists, and delivers its first packet at full size (pain 23)", () => {
+    expect(traces(one)).toBe("")
+    for (const { machine } of [one, two]) machine.run("sysctl -qw net.ipv4.conf.all.rp_filter=1")
+    two.ovl("network create vault --secure --subnet 10.65.10.0/24")
+    one.ovl("run -d --network vault --name a")
+    two.ovl("run -d --network vault --name b --restart always")
+    expect(pings(two, "b", "a", { mtu: 1390 })).toBe(true)
+    expect(one.network("vault")).toMatchObject({ secure: true, mtu: 1390 })
+    background = new PingStream(one, "a", "b")
+  })
+
+  test("has rows to the peer's only allowed address, on a port of its own (pain 33) (pain 35)", async () => {
+    const { address, publicKey, implementation } = tunnelOf(two)
+    expect(wgShow(two, "public-key")).toEqual([publicKey])
+    expect(wgShow(one, "allowed-ips")).toEqual([`${publicKey}\t${address}/32`])
+    expect(one.machine.run(`bridge -n ${one.hidden("vault")} fdb show dev vxlan1`)).toContain(`0a:03 dst ${address} `)
+    expect(one.machine.run(`ip -d -n ${one.hidden("vault")} link show vxlan1`)).toContain("dstport 4796")
+    expect(statSync(join(two.dataDir, "wireguard.json")).mode & 0o777).toBe(0o600)
+    await untilPath(two, one, "direct")
+    expect(two.ovl("status")).toContain(`ovl-wg (${implementation}) at ${address}`)
+    expect(two.ovl("metrics")).toMatch(/^ovl_tunnel_handshakes_total\{peer="n1"\} [1-9]/m)
+  })
+
+  test("loses nothing and keeps its keys when daemons are killed and started", async () => {
+    const stream = new PingStream(two, "b", "a")
+    const keys = wgShow(one, "peers")
+    await Promise.all([one.resume(), two.resume()])
+    await untilPath(two, one, "direct")
+    expect(await stream.stop()).toEqual([])
+    expect(wgShow(one, "peers")).toEqual(keys)
+  })
+
+  test("is refused by a node without WireGuard, which takes part once it is installed (pain 32)", async () => {
+    three = await cluster.addNode("n3")
+    const program = Bun.which("wireguard-go")
+    three.machine.run(`mount --bind /dev/null ${program}`)
+    await three.join(one)
+    // A kernel's own WireGuard cannot be hidden.
+    if (tunnelOf(one).implementation === "wireguard-go")
+      for (const line of ["run -d --network vault --name c", "network create other --secure"])
+        expect(three.try(line)).toMatchObject({
+          status: 1,
+          stderr: expect.stringContaining("apt install wireguard-go"),
+        })
+    three.machine.run(`umount ${program}`)
+    three.ovl("run -d --network vault --name c")
+    expect([pings(three, "c", "a"), pings(two, "b", "c")]).toEqual([true, true])
+  })
+
+  test("changes all keys without a lost packet, and leaves no old one (pain 34)", async () => {
+    const old = [one, two, three].map((node) => wgShow(node, "private-key")[0]!)
+    const streams = [new PingStream(one, "a", "b"), new PingStream(three, "c", "b")]
+    const monitor = one.machine.start("ip monitor route")
+    const { status, stdout } = await two.machine.start([...two.program, "node", "rotate-key", "--all"]).ended
+    expect(await Promise.all(streams.map((stream) => stream.stop()))).toEqual([[], []])
+    const keys = [one, two, three].map((node) => wgShow(node, "public-key")[0]!)
+    expect([status, stdout]).toEqual([0, keys.map((key, at) => `n${at + 1} ${key}\n`).join("")])
+    expect(monitor.stdout).toContain(`${tunnelOf(two).address} dev ovl-wg-next`)
+    expect(wgShow(one, "peers")).toEqual(keys.slice(1).sort())
+    for (const [at, node] of [one, two, three].entries()) {
+      expect(readFileSync(join(node.dataDir, "wireguard.json"), "utf8")).not.toContain(old[at]!)
+      await until(() => !traces(node).includes("ovl-wg-next"), "the standby device is gone")
+    }
+  })
+
+  test("finishes a rotation that a crash interrupted", async () => {
+    const [old] = wgShow(two, "public-key")
+    // The stopped peer holds the rotation in its first step.
+    three.daemon!.signal("SIGSTOP")
+    const rotation = one.machine.start([...one.program, "node", "rotate-key", "n2"])
+    await until(() => two.machine.run("ip route").includes("ovl-wg-next"), "routes have moved")
+    await two.stop("SIGKILL")
+    three.daemon!.signal("SIGCONT")
+    await two.resume()
+    expect((await rotation.ended).status).toBe(0)
+    expect(wgShow(two, "public-key")).not.toEqual([old!])
+    await background.flows()
+  })
+
+  test("cuts a removed node off everywhere", async () => {
+    await three.stop("SIGKILL")
+    const ping = `nsenter --net=${one.endpoint("c").netns} ping -c1 -W1 10.65.10.3`
+    await until(() => three.machine.try(ping).status === 0, "the node's kernel still forwards")
+    one.ovl("node rm n3")
+    for (const node of [one, two]) await until(() => wgShow(node, "peers").length === 1, "the peer is gone")
+    expect(three.machine.try(ping).status).toBe(1)
+    three.ovl("down --all")
+    expect([traces(three), existsSync(three.dataDir)]).toEqual(["", false])
+  })
+
+  test.each([
+    ["the filter", "ip route flush root 247.0.0.0/8"],
+    ["the unreachable route", "nft flush ruleset; ip link set ovl-wg down"],
+    ["the missing source address", "ip link del ovl-wg; nft flush ruleset; ip route flush root 247.0.0.0/8"],
+  ])("sends nothing while only %s is left, and is repaired", async (_, damage) => {
+    const ping = `nsenter --net=${one.endpoint("a").netns} ping -c1 -W0.3 10.65.10.3`
+    one.daemon!.signal("SIGSTOP")
+    one.machine.sh(damage)
+    const { status } = one.machine.try(ping)
+    one.daemon!.signal("SIGCONT")
+    expect(status).toBe(1)
+    await background.flows()
+    expect(traces(one)).toMatch(/unreachable 247.110.0.0\/15.*table inet ovl-wg/s)
+  })
+
+  test("works beside a VPN's routing rule, and after a reboot", async () => {
+    one.machine.sh("ip route add default dev eth0 table 52; ip rule add pref 5270 lookup 52")
+    await background.flows()
+    one.machine.run("ip rule del pref 5270")
+    const key = wgShow(two, "public-key")
+    await reboot(two)
+    two.machine.sh("ip link del ovl-wg; nft flush ruleset; ip route flush root 247.0.0.0/8; ip rule del pref 100")
+    await two.resume()
+    await background.flows()
+    expect(wgShow(two, "public-key")).toEqual(key)
+  })
+
+  test("accepts its VXLAN port from the tunnel only, and workloads cannot enter the tunnel", async () => {
+    const received = () => Number(/packets (\d+)/.exec(two.machine.run("nft list table ip count"))![1])
+    two.machine.sh(
+      `nft 'table ip count { chain c { type filter hook input priority 10; udp dport 4796 udp length 10 counter; }; }'`,
+    )
+    const send = (address: string) => `echo x >/dev/udp/${address}/4796`
+    cluster.outside.sh(send(two.address))
+    one.ovl(["exec", "a", "bash", "-c", send(tunnelOf(two).address)])
+    one.machine.sh(send(tunnelOf(two).address))
+    await background.flows()
+    expect(received()).toBe(1)
+  })
+
+  test("names a blocked port and its direction in status and doctor (pain 31)", async () => {
+    two.machine.run("iptables -I INPUT -p udp --dport 4794 -j DROP")
+    for (const { machine } of [one, two]) machine.run("ip link del ovl-wg")
+    const why = `no handshake with node n2: its packets arrive, but those to ${two.address}:4794 are lost`
+    await until(() => problemOf(one, "handshake_failed")?.message === why, "status names the direction", 40_000)
+    const { checks } = JSON.parse(one.try("doctor --json").stdout) as DoctorView
+    expect(checks).toContainEqual({
+      name: "tunnel",
+      ok: false,
+      level: "failed",
+      detail: why,
+      hint: "allow UDP port 4794 from n1 to n2",
+    })
+    two.machine.run("iptables -D INPUT -p udp --dport 4794 -j DROP")
+    await background.flows()
+  })
+
+  test("follows the underlay to jumbo frames, and reports a switch that drops them", async () => {
+    for (const { machine } of [one, two]) machine.run("ip link set eth0 mtu 9000")
+    await until(() => problemOf(one, "tunnel_mtu")?.message.includes("MTU 8890") === true, "status reports it", 60_000)
+    cluster.underlay.sh("ip link set p51 mtu 9000; ip link set p52 mtu 9000")
+    expect(pings(one, "a", "b", { mtu: 8890 })).toBe(true)
+    await until(() => !problemOf(one, "tunnel_mtu"), "the problem is gone")
+  })
+
+  test("is the default after --secure-by-default, on every node", async () => {
+    await one.resume({ extra: ["--secure-by-default"] })
+    await until(() => two.try("network create quiet").status === 0, "the client is connected")
+    two.ovl("network create open --no-secure")
+    expect(["quiet", "open"].map((name) => two.network(name).secure)).toEqual([true, false])
+  })
+
+  test("has never been on the underlay in plain, as a network that is not secure is", async () => {
+    one.ovl("run -d --network open --name x")
+    two.ovl("run -d --network open --name y")
+    await new PingStream(one, "x", "y", { payload: "marked-as-public" }).stop()
+    two.ovl("leave")
+    await two.daemon!.ended
+    expect([await tap.contains("marked-as-public"), await tap.contains(SECRET)]).toEqual([true, false])
+  })
+
+  test("leaves nothing behind on a node that left, or when the last one is removed", async () => {
+    expect(traces(two)).toBe("")
+    one.ovl("network rm --force vault quiet")
+    await until(
+      () => traces(one) === "" && one.status().node.tunnel === undefined,
+      () => traces(one),
+    )
+  })
+})

@@ -1,0 +1,104 @@
+/** Traffic with a marked payload, a tap on the underlay that searches for it, and hosts behind NAT. */
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import type { TunnelPath } from "../../src/model/tunnel/schemas.ts"
+import type { TestCluster, TestNode } from "./cluster.ts"
+import { type Background, type Machine, until } from "./machine.ts"
+
+/** Includes a second search for a direct path. */
+const WAIT_MS = 80_000
+/** ping(8) repeats a pattern of at most 16 bytes. */
+export const SECRET = "marked-as-secret"
+
+/** Records every frame that enters or leaves the switch. */
+export class UnderlayTap {
+  private constructor(
+    private readonly cluster: TestCluster,
+    private readonly file: string,
+  ) {}
+
+  static async start(cluster: TestCluster): Promise<UnderlayTap> {
+    const file = join(cluster.scratch, "underlay.pcap")
+    const tcpdump = cluster.underlay.start(`tcpdump -i sw0 -n -U -Z root -B 32768 -w ${file}`)
+    await until(() => tcpdump.stderr.includes("listening on"), "the tap listens")
+    return new UnderlayTap(cluster, file)
+  }
+
+  /** Searches every byte recorded up to now: a last frame shows that the earlier ones are in the file. */
+  async contains(text: string): Promise<boolean> {
+    const last = crypto.randomUUID()
+    this.cluster.outside.sh(`echo ${last} >/dev/udp/${this.cluster.nodes[0]!.address}/9`)
+    await until(() => readFileSync(this.file).includes(last), "the tap has caught up")
+    return readFileSync(this.file).includes(text)
+  }
+}
+
+/** Pings from a workload until it is stopped. */
+export class PingStream {
+  readonly #ping: Background
+
+  constructor(node: TestNode, from: string, to: string, { payload = SECRET, perSecond = 100 } = {}) {
+    const pattern = Buffer.from(payload).toString("hex")
+    const ping = `ping -n -i ${1 / perSecond} -p ${pattern} ${addressOf(node, to)}`
+    this.#ping = node.machine.start(`nsenter --net=${node.endpoint(from).netns} ${ping}`)
+  }
+
+  #answered(): number[] {
+    return [...this.#ping.stdout.matchAll(/bytes from .* icmp_seq=(\d+) /g)].map(([, sequence]) => Number(sequence))
+  }
+
+  /** Resolves when further requests were answered. */
+  async flows(answers = 10): Promise<void> {
+    // Output that was written during a synchronous command is read first.
+    await Bun.sleep(50)
+    const wanted = this.#answered().length + answers
+    await until(() => this.#answered().length >= wanted, "pings are answered", WAIT_MS)
+  }
+
+  /** The sequence numbers of the requests before this call that got no answer. */
+  async stop(): Promise<number[]> {
+    await this.flows()
+    const last = Math.max(...this.#answered())
+    await this.flows(20)
+    this.#ping.signal("SIGKILL")
+    const answered = new Set(this.#answered())
+    return Array.from({ length: last }, (_, at) => at + 1).filter((sequence) => !answered.has(sequence))
+  }
+}
+
+export function addressOf(node: TestNode, workload: string): string {
+  return node.endpoint(workload).ip.split("/")[0]!
+}
+
+/** One marked ping of `mtu` bytes that must not be fragmented. */
+export function pings(node: TestNode, from: string, to: string, { mtu = 84, waitSeconds = 10 } = {}): boolean {
+  const ping = `ping -n -c1 -W${waitSeconds} -M do -s ${mtu - 28} -p ${Buffer.from(SECRET).toString("hex")}`
+  return node.machine.try(`nsenter --net=${node.endpoint(from).netns} ${ping} ${addressOf(node, to)}`).status === 0
+}
+
+export function untilPath(from: TestNode, to: TestNode, path: TunnelPath): Promise<void> {
+  return until(
+    () => from.status().tunnel?.peers.find(({ node }) => node === to.name)?.path === path,
+    () => `${from.name} to ${to.name} is ${path}: ${JSON.stringify(from.status())} ${from.daemon?.stderr}`,
+    WAIT_MS,
+  )
+}
+
+/** The lines of `wg show ovl-wg WHAT`, sorted. */
+export function wgShow({ machine }: TestNode, what: string): string[] {
+  return machine.run(`wg show ovl-wg ${what}`).trim().split("\n").sort()
+}
+
+/** Every host behind NAT has this address. */
+export const HOME_ADDRESS = "10.0.0.2"
+
+/** Moves the node behind a home router of its own, which masquerades and admits only replies. Returns the router. */
+export async function putBehindNat(cluster: TestCluster, { name, machine }: TestNode): Promise<Machine> {
+  const { machine: router } = await cluster.addNode(`${name}-router`)
+  machine.run("ip link del eth0")
+  await Bun.$`nsenter -t ${router.pid} -n ip link add lan type veth peer name eth0 netns ${machine.pid}`
+  router.sh(`set -e; ip addr add 10.0.0.1/24 dev lan; ip link set lan up; sysctl -qw net.ipv4.ip_forward=1
+    iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE; iptables -A INPUT -i eth0 -j DROP`)
+  machine.sh(`set -e; ip addr add ${HOME_ADDRESS}/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.1`)
+  return router
+}
