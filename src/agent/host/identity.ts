@@ -6,6 +6,7 @@ import { chmodSync, mkdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { z } from "zod"
 import { OvlError } from "../../base/errors.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
 import { roleSchema } from "../../model/node.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
 
@@ -39,7 +40,7 @@ export function loadIdentity(dataDir: string): Identity | null {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return null
     throw dataDirError(dataDir, error)
   }
-  const parsed = identitySchema.safeParse(parseJson(text))
+  const parsed = identitySchema.safeParse(parseJsonOrNull(text))
   if (parsed.success) return parsed.data
   throw new OvlError("identity_corrupt", `cannot start: ${path} is not a valid identity file`, {
     hint: "restore it from a backup, or remove the node with `ovl node rm`, delete the data directory and join again",
@@ -67,14 +68,6 @@ export function ensurePrivateDir(dir: string): void {
     chmodSync(dir, 0o700)
   } catch (error) {
     throw dataDirError(dir, error)
-  }
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return null
   }
 }
 

@@ -11,6 +11,7 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs"
 import { join } from "node:path"
 import { z } from "zod"
+import { parseJsonOrNull } from "../../base/json.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workload.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
@@ -106,7 +107,7 @@ export function loadRecords(runDir: string): WorkloadRecord[] {
   const records: WorkloadRecord[] = []
   for (const name of readdirSync(root)) {
     if (!statSync(join(root, name)).isDirectory()) continue
-    const parsed = recordSchema.safeParse(parse(readTextIfExists(new WorkloadPaths(runDir, name).record)))
+    const parsed = recordSchema.safeParse(parseJsonOrNull(readTextIfExists(new WorkloadPaths(runDir, name).record)))
     if (parsed.success) records.push(parsed.data)
     else deleteRecord(runDir, name)
   }
@@ -121,7 +122,7 @@ export function deleteRecord(runDir: string, name: string): void {
 
 /** Written by the supervisor; null if there is none yet. */
 export function readExit(runDir: string, name: string): CommandExit | null {
-  const parsed = exitSchema.safeParse(parse(readTextIfExists(new WorkloadPaths(runDir, name).exit)))
+  const parsed = exitSchema.safeParse(parseJsonOrNull(readTextIfExists(new WorkloadPaths(runDir, name).exit)))
   return parsed.success ? parsed.data : null
 }
 
@@ -131,7 +132,7 @@ export function writeExit(dir: string, exit: CommandExit): void {
 
 export function readCommandState(runDir: string, name: string): CommandState | null {
   const { dir } = new WorkloadPaths(runDir, name)
-  const parsed = commandStateSchema.safeParse(parse(readTextIfExists(join(dir, "command.json"))))
+  const parsed = commandStateSchema.safeParse(parseJsonOrNull(readTextIfExists(join(dir, "command.json"))))
   return parsed.success ? parsed.data : null
 }
 
@@ -143,12 +144,4 @@ export function writeCommandState(dir: string, state: CommandState): void {
 export function deleteCommandFiles(runDir: string, name: string): void {
   const { dir } = new WorkloadPaths(runDir, name)
   for (const file of ["exit.json", "command.json"]) rmSync(join(dir, file), { force: true })
-}
-
-function parse(text: string | null): unknown {
-  try {
-    return text === null ? null : JSON.parse(text)
-  } catch {
-    return null
-  }
 }

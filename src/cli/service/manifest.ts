@@ -7,6 +7,7 @@ import { dirname, join } from "node:path"
 import { z } from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
 
 export const MANIFEST_PATH = "/etc/ovl/installed.json"
 
@@ -32,7 +33,7 @@ export function readManifest(root: string): Manifest | null {
     if (["ENOENT", "ENOTDIR"].includes((error as NodeJS.ErrnoException).code ?? "")) return null
     throw error
   }
-  const parsed = manifestSchema.safeParse(jsonOrNull(text))
+  const parsed = manifestSchema.safeParse(parseJsonOrNull(text))
   if (parsed.success) return parsed.data
   throw new OvlError("install_record_corrupt", `cannot read the record of installed files: ${path} is corrupt`, {
     hint: `remove it with rm ${path}, then run \`ovl install --force\``,
@@ -47,12 +48,4 @@ export function writeManifest(root: string, manifest: Manifest): void {
 
 export function removeManifest(root: string): void {
   rmSync(join(root, MANIFEST_PATH), { force: true })
-}
-
-function jsonOrNull(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return null
-  }
 }
