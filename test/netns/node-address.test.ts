@@ -91,7 +91,7 @@ describeAsRoot("a node's address", () => {
     bothWays()
   }, 60_000)
 
-  test("the only server renumbered, running or stopped: its clients find it again, and tell strangers nothing (pain 12)", async () => {
+  test("the only server renumbered, running or stopped: its clients find it again, and reveal nothing to other hosts (pain 12)", async () => {
     const renumber = (from: string, to: string) =>
       one.machine.sh(`ip addr add ${to}/24 dev eth0; ip addr del ${from}/24 dev eth0
         ip addr show dev eth0 | grep -q ${to} || ip addr add ${to}/24 dev eth0; ip route replace default via 192.168.1.1`)
