@@ -1,0 +1,210 @@
+/**
+ * Keeps a tap device, a relay and a lease server for each of this node's endpoints that belongs to a virtual machine.
+ * The endpoint's record is all that is stored, so the device comes back after a reboot, until the endpoint is detached.
+ */
+import type { Clock } from "../../base/clock.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import { ensureGuest, removeGuests, requireFreeTap, tapTaken } from "../../kernel/guests/guest-devices.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
+import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
+import { isGuest, relayNamespace, TAP_PROGRAM } from "../../model/guest.ts"
+import { checkTapName } from "../../model/name-rule.ts"
+import type { Problem } from "../../model/node.ts"
+import { desiredGuest } from "../../overlay/desired-guest.ts"
+import type { ContainerAttach, EndpointManager } from "../endpoints/endpoint-manager.ts"
+import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
+import type { EventBus } from "../events/event-bus.ts"
+import { emitRepairEvents } from "../events/repair-events.ts"
+import { resolveUser } from "../workload/workload-user.ts"
+import { LeaseServer } from "./lease-server.ts"
+
+const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cls_u32, act_mirred, nft_nat and nft_masq"
+
+export interface GuestManagerOptions {
+  nodeId: string
+  catalog: Catalog
+  kernel: Pick<Kernel, "apply" | "identify">
+  endpoints: Pick<EndpointManager, "attach" | "detach">
+  restoredEndpoints: RestoredEndpoints
+  /** Of the data plane. */
+  reconcile: () => void
+  searchDomains: () => readonly string[]
+  events: EventBus
+  clock: Clock
+  log: Log
+}
+
+interface Guest {
+  tap: string
+  server: LeaseServer | null
+  failure: OvlError | null
+}
+
+export class GuestManager {
+  readonly #o: GuestManagerOptions
+  /** By endpoint id. */
+  readonly #guests = new Map<string, Guest>()
+  /** Tap devices whose attach is in progress. */
+  readonly #attaching = new Set<string>()
+  #isChecking = false
+  #isClosed = false
+
+  constructor(options: GuestManagerOptions) {
+    this.#o = options
+  }
+
+  /** Errors: ifname_invalid, options_conflict, tap_taken, tap_failed, user_unknown, and those of an attach. */
+  async attach(tap: string, spec: ContainerAttach): Promise<EndpointRecord> {
+    checkSpec(tap, spec)
+    const user = spec.user === undefined ? {} : { uid: resolveUser(spec.user).uid }
+    if (this.#isInUse(tap)) throw tapTaken(tap)
+    requireFreeTap(tap)
+    this.#attaching.add(tap)
+    try {
+      const owner = { program: TAP_PROGRAM, id: tap, ifname: tap, ...user }
+      const netns = this.#ensureRelay(tap)
+      const endpoint = await this.#o.endpoints.attach({ ...spec, name: spec.name ?? tap, netns, owner })
+      const { failure } = this.#ensure(endpoint)
+      if (failure === null) return endpoint
+      await this.#o.endpoints.detach(endpoint.id)
+      throw failure
+    } catch (error) {
+      this.#remove((each) => each === tap)
+      throw error
+    } finally {
+      this.#attaching.delete(tap)
+    }
+  }
+
+  /** Creates and repairs what the guests need. Call after each reconcile. Never throws; failures are in `problems()`. */
+  check(): void {
+    // Restoring a relay causes a reconcile.
+    if (this.#isChecking || this.#isClosed) return
+    this.#isChecking = true
+    try {
+      const endpoints = this.#endpoints().filter(({ owner }) => !this.#attaching.has(owner!.id))
+      this.#restoreRelays(endpoints)
+      for (const endpoint of endpoints) this.#ensure(endpoint)
+    } finally {
+      this.#isChecking = false
+    }
+  }
+
+  /** Removes the devices of detached guests. Call with each batch after the data plane has applied it. */
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    for (const id of snapshot ? this.#guests.keys() : changes.map((change) => change.id)) {
+      const guest = this.#guests.get(id)
+      if (!guest || this.#o.catalog.endpoints.has(id)) continue
+      guest.server?.close()
+      this.#guests.delete(id)
+      this.#remove((tap) => tap === guest.tap)
+    }
+  }
+
+  /** Removes what a former daemon left without an endpoint. Call when the catalog is as new as the cluster's. */
+  removeUnused(): void {
+    this.#remove((tap) => !this.#isInUse(tap))
+  }
+
+  problems(): Problem[] {
+    return [...this.#guests.values()].flatMap(({ tap, server, failure }): Problem[] => {
+      if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint }]
+      if (!server?.wrongMac) return []
+      const { wrongMac, state } = server
+      return [{
+        code: "guest_mac_wrong",
+        message: `the guest on tap device ${tap} gets no address: its MAC is ${wrongMac}, not ${state.mac}`,
+        hint: `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}`,
+      }]
+    })
+  }
+
+  /** Leaves the kernel as it is. */
+  close(): void {
+    this.#isClosed = true
+    for (const { server } of this.#guests.values()) server?.close()
+  }
+
+  #endpoints(): EndpointRecord[] {
+    return this.#o.catalog.endpointsOfNode(this.#o.nodeId).filter(isGuest)
+  }
+
+  #isInUse(tap: string): boolean {
+    return this.#attaching.has(tap) || this.#endpoints().some(({ owner }) => owner!.id === tap)
+  }
+
+  /** Returns the path of the namespace. */
+  #ensureRelay(tap: string): string {
+    const ns = relayNamespace(tap)
+    if (this.#o.kernel.identify(ns) !== null) return ns
+    // An interrupted creation leaves a plain file.
+    this.#o.kernel.apply([{ op: "netns-del", ns }, { op: "netns-add", ns }], "all-or-nothing")
+    return ns
+  }
+
+  #restoreRelays(endpoints: readonly EndpointRecord[]): void {
+    const { kernel, restoredEndpoints, log } = this.#o
+    try {
+      const lost = endpoints.filter(({ netns, netnsId }) => kernel.identify(netns!) !== netnsId)
+      restoredEndpoints.rebind(lost.map(({ workload, owner }) => ({ name: workload, netns: this.#ensureRelay(owner!.id) })))
+      // The kernel reuses the identities of namespaces; `rebind` sees no change then.
+      if (lost.length > 0) this.#o.reconcile()
+      for (const { workload } of lost) void restoredEndpoints.record(workload)
+    } catch (error) {
+      log.error("cannot restore the namespace of a tap device", { why: messageOf(error) })
+    }
+  }
+
+  #ensure(endpoint: EndpointRecord): Guest {
+    const guest = this.#guests.get(endpoint.id) ?? { tap: endpoint.owner!.id, server: null, failure: null }
+    this.#guests.set(endpoint.id, guest)
+    try {
+      this.#program(guest, endpoint)
+      guest.failure = null
+    } catch (error) {
+      const failure = tapFailure(guest.tap, error)
+      if (failure.message !== guest.failure?.message) this.#o.log.error("cannot set up a tap device", { why: failure.message })
+      guest.failure = failure
+    }
+    return guest
+  }
+
+  #program(guest: Guest, endpoint: EndpointRecord): void {
+    const { catalog, searchDomains, events, clock } = this.#o
+    const state = desiredGuest(catalog, endpoint, searchDomains())
+    if (state === null) return
+    const written = ensureGuest(state)
+    if (guest.server && Bun.deepEquals(guest.server.state, state)) {
+      const findings = written.map((name) => ({ object: `${name} of guest ${endpoint.name}`, expected: "as attached", found: "missing or changed" }))
+      emitRepairEvents({ findings, plan: "" }, events)
+      if (guest.server.isOpen && written.length === 0) return
+    }
+    guest.server?.close()
+    guest.server = new LeaseServer(state, clock)
+  }
+
+  #remove(isMeant: (tap: string) => boolean): void {
+    try {
+      removeGuests(isMeant)
+    } catch (error) {
+      this.#o.log.error("cannot remove a tap device", { why: messageOf(error) })
+    }
+  }
+}
+
+function checkSpec(tap: string, spec: AttachSpec): void {
+  checkTapName(tap)
+  const other = (["netns", "pid", "ifname"] as const).find((field) => spec[field] !== undefined)
+  if (other === undefined) return
+  throw new OvlError("options_conflict", `cannot attach: ${other} cannot be used with a tap device`, {
+    kind: "usage",
+    hint: `leave out --${other}`,
+  })
+}
+
+function tapFailure(tap: string, cause: unknown): OvlError {
+  if (cause instanceof OvlError && cause.code === "tap_taken") return cause
+  return new OvlError("tap_failed", `tap device ${tap}: ${messageOf(cause)}`, { hint: KERNEL_HINT, cause })
+}

@@ -1,0 +1,150 @@
+/**
+ * Creates, repairs and removes the links of guests. A tap device stays in the host's namespace, where QEMU opens it:
+ *
+ *     host:  vm1 <-filters-> ovlt<id>  ==veth==  relay:  guest0 <-filters-> eth0
+ *
+ * Filters and not a bridge join the two in the host, so that its firewall and its own stack see none of the frames.
+ */
+import { OvlError } from "../../base/errors.ts"
+import { close } from "../../linux/libc.ts"
+import { deleteNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
+import { createTap } from "../../linux/tap.ts"
+import { hostVethMac } from "../../model/addresses/mac.ts"
+import { HOST_NAMESPACE, mark, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { type GuestState, RELAY_PREFIX, relayNamespace } from "../../model/guest.ts"
+import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
+import type { IngressFilter } from "../../netlink/ingress.ts"
+import { deleteLinks } from "../apply/delete-links.ts"
+import { writeSysctl } from "../sysctl.ts"
+import { filtersFromGuest, filtersFromOverlay, redirectAll } from "./relay-filters.ts"
+import { GUEST_DEVICE, type GuestObject, routingObjects } from "./relay-routing.ts"
+
+/** The alias of a guest's links; the name of its tap device follows. */
+const GUEST_MARK = mark("tap/")
+/** Differs from the index of the other end; see `PortState.index`. */
+const GUEST_INDEX = 2_000_000_000
+
+/** Errors: tap_taken (conflict). */
+export function requireFreeTap(tap: string): void {
+  using host = NetlinkSocket.open()
+  if (link.get(host, tap) !== null) throw tapTaken(tap)
+}
+
+export function tapTaken(tap: string): OvlError {
+  return new OvlError("tap_taken", `tap device ${tap}: this host already has an interface of that name`, {
+    kind: "conflict",
+    hint: "ovl creates the device: choose another name; `ovl endpoint ls` lists those of ovl",
+  })
+}
+
+/**
+ * Creates or repairs everything between the tap device and the endpoint's interfaces, which must exist. Returns the names
+ * of the objects that it wrote. Errors: tap_taken, and those of the kernel.
+ */
+export function ensureGuest(state: GuestState): string[] {
+  using host = NetlinkSocket.open()
+  using relay = NetlinkSocket.open({ namespace: relayNamespace(state.tap) })
+  const overlay = requireLink(relay, state.overlayDevice).index
+  const created = ensure([tapDevice(host, state), vethPair(host, relay, state)])
+  const [tap, guest] = [requireLink(host, state.tap), requireLink(relay, GUEST_DEVICE)]
+  const hostEnd = requireLink(host, guest.link!)
+  // The filters come before the links are up.
+  const configured = ensure([
+    filters(host, tap, [redirectAll(hostEnd.index)]),
+    filters(host, hostEnd, [redirectAll(tap.index)]),
+    filters(relay, guest, filtersFromGuest(state, overlay)),
+    filters(relay, { name: state.overlayDevice, index: overlay }, filtersFromOverlay(state, guest.index)),
+    linkSettings(relay, guest, state),
+    linkSettings(host, hostEnd, state),
+    linkSettings(host, tap, state),
+    ...routingObjects(relay, state, guest.index),
+  ])
+  return [...created, ...configured]
+}
+
+function ensure(objects: readonly GuestObject[]): string[] {
+  const written: string[] = []
+  for (const { name, isCorrect, write } of objects) {
+    if (isCorrect()) continue
+    write()
+    written.push(name)
+  }
+  return written
+}
+
+function requireLink(socket: NetlinkSocket, device: string | number): Link {
+  const found = link.get(socket, device)
+  if (found === null) throw new OvlError("tap_failed", `interface ${device} is missing`)
+  return found
+}
+
+function tapDevice(host: NetlinkSocket, { tap, uid }: GuestState): GuestObject {
+  const alias = GUEST_MARK + tap
+  return {
+    name: `link ${tap}`,
+    isCorrect: () => link.get(host, tap)?.alias === alias,
+    write: () => {
+      requireFreeTap(tap)
+      createTap(tap, uid, () => prepareHostLink(host, tap, alias))
+    },
+  }
+}
+
+function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, gatewayMac }: GuestState): GuestObject {
+  const [name, alias] = [`ovlt${endpointId.slice(0, 11)}`, GUEST_MARK + tap]
+  return {
+    name: `link ${name}`,
+    isCorrect: () => link.get(host, name)?.alias === alias && link.get(relay, GUEST_DEVICE)?.mac === gatewayMac,
+    write: () => {
+      // The pair of a deleted relay lasts until the kernel has destroyed that namespace.
+      deleteLinks([{ socket: host, names: [name] }, { socket: relay, names: [GUEST_DEVICE] }])
+      const namespace = openNamespace(relayNamespace(tap))
+      try {
+        const peer = { name, mac: hostVethMac(`tap/${endpointId}`) }
+        link.add(host, { kind: "veth", name: GUEST_DEVICE, index: GUEST_INDEX, mac: gatewayMac, namespace, peer })
+      } finally {
+        close(namespace)
+      }
+      disableIpv6(relayNamespace(tap), GUEST_DEVICE)
+      prepareHostLink(host, name, alias)
+    },
+  }
+}
+
+function prepareHostLink(host: NetlinkSocket, name: string, alias: string): void {
+  disableIpv6(HOST_NAMESPACE, name)
+  link.set(host, name, { alias })
+}
+
+/** Without IPv6, an interface that has no address sends nothing. */
+function disableIpv6(ns: string, name: string): void {
+  writeSysctl(ns, `net.ipv6.conf.${name.replaceAll(".", "/")}.disable_ipv6`, "1", null)
+}
+
+function filters(socket: NetlinkSocket, { name, index }: Pick<Link, "name" | "index">, wanted: IngressFilter[]): GuestObject {
+  return {
+    name: `ingress filters of ${name}`,
+    isCorrect: () => Bun.deepEquals(ingress.list(socket, index), wanted),
+    write: () => ingress.replace(socket, index, wanted),
+  }
+}
+
+function linkSettings(socket: NetlinkSocket, found: Link, { mtu }: GuestState): GuestObject {
+  return {
+    name: `state and MTU of ${found.name}`,
+    isCorrect: () => found.up && found.mtu === mtu,
+    write: () => link.set(socket, found.index, { up: true, mtu }),
+  }
+}
+
+/** Removes the links and relays of the tap devices for which `isMeant` is true. Returns a line for each object. */
+export function removeGuests(isMeant: (tap: string) => boolean): string[] {
+  using socket = NetlinkSocket.open()
+  const matches = (text: string, prefix: string) => text.startsWith(prefix) && isMeant(text.slice(prefix.length))
+  const names = link.list(socket).flatMap(({ name, alias }) => (matches(alias ?? "", GUEST_MARK) ? name : []))
+  const [refusal] = deleteLinks([{ socket, names }])
+  if (refusal) throw refusal
+  const relays = listNamespaces(NETNS_DIRECTORY, (name) => matches(name, RELAY_PREFIX))
+  for (const { path } of relays) deleteNamespace(path)
+  return [...names.map((name) => `link ${name}`), ...relays.map(({ path }) => `namespace ${path}`)]
+}

@@ -1,0 +1,57 @@
+/**
+ * Guests: virtual machines behind a tap device. For the data plane a guest is an attached namespace, its relay, which
+ * passes frames between the endpoint's interface and the tap device (docs/virtual-machines.md).
+ */
+import { type NamespacePath, NETNS_DIRECTORY } from "./dataplane.ts"
+import type { EndpointRecord } from "./endpoint.ts"
+
+/** `owner.program` of a guest's endpoint; `owner.id` is the name of the tap device. */
+export const TAP_PROGRAM = "tap"
+/** Namespaces of workloads begin with `ovl-`, so these names cannot collide with theirs. */
+export const RELAY_PREFIX = "ovl_tap-"
+
+export function isGuest({ owner }: Pick<EndpointRecord, "owner">): boolean {
+  return owner?.program === TAP_PROGRAM
+}
+
+export function relayNamespace(tap: string): NamespacePath {
+  return `${NETNS_DIRECTORY}/${RELAY_PREFIX}${tap}`
+}
+
+/** A guest's configuration for one address family. Addresses have no prefix length. */
+export interface GuestAddress {
+  address: string
+  subnet: string
+  /** Of `subnet`; also the name server. */
+  gateway: string
+  /** The network's other subnets of this family, which are on the same link. */
+  otherSubnets: readonly string[]
+  /** The gateway is the guest's default router. */
+  hasEgress: boolean
+}
+
+/** What DHCP and router advertisements tell a guest. */
+export interface GuestLease {
+  mac: string
+  hostname: string
+  mtu: number
+  gatewayMac: string
+  searchDomains: readonly string[]
+  ipv4: GuestAddress | null
+  ipv6: GuestAddress | null
+}
+
+/** The desired state of a guest's tap device and relay. */
+export interface GuestState extends GuestLease {
+  endpointId: string
+  tap: string
+  /** The user that may open the tap device, besides root. */
+  uid: number
+  /** Interfaces of the relay that the data plane creates. */
+  overlayDevice: string
+  egressDevice: string | null
+}
+
+export function guestAddresses({ ipv4, ipv6 }: GuestLease): GuestAddress[] {
+  return [ipv4, ipv6].filter((each) => each !== null)
+}

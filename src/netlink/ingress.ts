@@ -1,0 +1,124 @@
+/** Filters that send received frames out of another interface: `tc filter ... ingress u32 ... action mirred`. */
+import { AF_UNSPEC, NLM_F_CREATE, NLM_F_EXCL } from "./constants.ts"
+import { type AttributeReader, attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
+
+// include/uapi/linux/rtnetlink.h, pkt_sched.h, pkt_cls.h and tc_act/tc_mirred.h
+const RTM_NEWQDISC = 36
+const RTM_NEWTFILTER = 44
+const RTM_DELTFILTER = 45
+const RTM_GETTFILTER = 46
+const TC_H_INGRESS = 0xfffffff1
+const INGRESS_HANDLE = 0xffff0000
+const TCA_KIND = 1
+const TCA_OPTIONS = 2
+const TCA_U32_SEL = 5
+const TCA_U32_ACT = 7
+const TC_U32_TERMINAL = 1
+const FIRST_ACTION = 1
+const TCA_MIRRED_PARMS = 2
+const TCA_EGRESS_REDIR = 1
+const TCA_EGRESS_MIRROR = 2
+const TC_ACT_OK = 0
+const TC_ACT_STOLEN = 4
+/** ETH_P_ALL in network byte order. */
+const ALL_PROTOCOLS = 0x0300
+/** `struct tcmsg`, `struct tc_u32_sel` without keys, `struct tc_u32_key`, and `tc_gen` at the start of an action. */
+const TCMSG_BYTES = 20
+const SELECTOR_BYTES = 16
+const KEY_BYTES = 16
+const ACTION_HEADER_BYTES = 20
+
+/** The 32 bits at `offset` from the network header, masked, equal `value`. The Ethernet header begins at -14. */
+export interface U32Key {
+  offset: number
+  mask: number
+  value: number
+}
+
+export interface IngressFilter {
+  /** All must match. */
+  keys: readonly U32Key[]
+  /** `pass`: to this namespace's own stack. `redirect`: out of `to`. `mirror`: both. */
+  action: "pass" | "redirect" | "mirror"
+  /** Interface index; 0 with `pass`, and after the interface was deleted. */
+  to: number
+}
+
+function putHeader(writer: MessageWriter, index: number, { handle = 0, parent = INGRESS_HANDLE, info = 0 } = {}): void {
+  for (const field of [AF_UNSPEC, index, handle, parent, info]) writer.u32(field)
+}
+
+/** Replaces all filters of an interface, not atomically. The first one that matches decides. */
+export function replace(target: RequestTarget, index: number, filters: readonly IngressFilter[]): void {
+  const writer = target.begin(RTM_NEWQDISC, NLM_F_CREATE)
+  putHeader(writer, index, { handle: INGRESS_HANDLE, parent: TC_H_INGRESS })
+  writer.attributeString(TCA_KIND, "ingress")
+  target.end()
+  putHeader(target.begin(RTM_DELTFILTER, 0), index)
+  target.end()
+  // A priority each: a frame that is too short for a key ends the search within one (net/sched/cls_u32.c).
+  for (const [at, filter] of filters.entries()) add(target, index, at + 1, filter)
+}
+
+function add(target: RequestTarget, index: number, priority: number, filter: IngressFilter): void {
+  const writer = target.begin(RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_EXCL)
+  putHeader(writer, index, { info: (priority << 16) | ALL_PROTOCOLS })
+  writer.attributeString(TCA_KIND, "u32")
+  const options = writer.nest(TCA_OPTIONS)
+  const selector = writer.nest(TCA_U32_SEL, 0)
+  for (const byte of encodeSelector(filter.keys)) writer.u8(byte)
+  writer.endNest(selector)
+  if (filter.action !== "pass") putMirred(writer, filter)
+  writer.endNest(options)
+  target.end()
+}
+
+function encodeSelector(keys: readonly U32Key[]): Buffer {
+  const selector = Buffer.alloc(SELECTOR_BYTES + keys.length * KEY_BYTES)
+  selector.set([TC_U32_TERMINAL, 0, keys.length])
+  for (const [index, { mask, value, offset }] of keys.entries()) {
+    const at = SELECTOR_BYTES + index * KEY_BYTES
+    selector.writeUInt32BE(mask, at)
+    selector.writeUInt32BE(value, at + 4)
+    selector.writeInt32LE(offset, at + 8)
+  }
+  return selector
+}
+
+function putMirred(writer: MessageWriter, { action, to }: IngressFilter): void {
+  const nests = [writer.nest(TCA_U32_ACT), writer.nest(FIRST_ACTION)]
+  writer.attributeString(TCA_KIND, "mirred")
+  nests.push(writer.nest(TCA_OPTIONS), writer.nest(TCA_MIRRED_PARMS, 0))
+  const [verdict, kind] = action === "mirror" ? [TC_ACT_OK, TCA_EGRESS_MIRROR] : [TC_ACT_STOLEN, TCA_EGRESS_REDIR]
+  // `struct tc_mirred`: index, capab, action, refcnt, bindcnt, eaction, ifindex.
+  for (const field of [0, 0, verdict, 0, 0, kind, to]) writer.u32(field)
+  for (const nest of nests.reverse()) writer.endNest(nest)
+}
+
+/** The u32 filters of an interface, by priority. */
+export function list(socket: QuerySocket, index: number): IngressFilter[] {
+  return socket.dump(RTM_GETTFILTER, RTM_NEWTFILTER, (writer) => putHeader(writer, index), decode)
+}
+
+/** Null for other classifiers, and for the hash tables that are listed between the filters. */
+function decode(message: ReceivedMessage): IngressFilter | null {
+  const at = (...path: number[]) => descend(attributesAfter(message, TCMSG_BYTES), path)
+  const selector = at(TCA_KIND)?.string() === "u32" ? at(TCA_OPTIONS, TCA_U32_SEL)?.copy() : undefined
+  if (!selector) return null
+  const keys = Array.from({ length: selector[2]! }, (_, index) => {
+    const key = selector.subarray(SELECTOR_BYTES + index * KEY_BYTES)
+    return { offset: key.readInt32LE(8), mask: key.readUInt32BE(0), value: key.readUInt32BE(4) }
+  })
+  const action = [TCA_OPTIONS, TCA_U32_ACT, FIRST_ACTION]
+  if (at(...action, TCA_KIND)?.string() !== "mirred") return { keys, action: "pass", to: 0 }
+  const mirred = at(...action, TCA_OPTIONS, TCA_MIRRED_PARMS)!.copy().subarray(ACTION_HEADER_BYTES)
+  const isMirror = mirred.readUInt32LE(0) === TCA_EGRESS_MIRROR
+  return { keys, action: isMirror ? "mirror" : "redirect", to: mirred.readUInt32LE(4) }
+}
+
+/** The attribute at a path of nested types. */
+function descend(reader: AttributeReader, [type, ...rest]: readonly number[]): AttributeReader | null {
+  while (reader.next()) if (reader.type === type) return rest.length === 0 ? reader : descend(reader.nested(), rest)
+  return null
+}

@@ -1,0 +1,40 @@
+/** The gateway's replies to a guest that asks for its configuration. */
+import type { GuestLease } from "../../model/guest.ts"
+import { readUint16 } from "../fields.ts"
+import { compileFilter } from "../filter/compile.ts"
+import { type Condition, conditionOf } from "../filter/condition.ts"
+import { parseFilter } from "../filter/expression.ts"
+import { answerDhcp4 } from "./dhcp4.ts"
+import { answerDhcp6 } from "./dhcp6.ts"
+import { DHCP_PORTS, dhcpFrame, ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, readIpPacket, routerAddress, UDP_HEADER_BYTES } from "./frames.ts"
+import { ROUTER_SOLICITATION, routerAdvertisement } from "./router-advertisement.ts"
+
+const REQUEST_MAX_BYTES = 1_514
+
+/** A socket filter that accepts the frames that `answerGuest` may answer. */
+export function requestFilter(): Uint8Array {
+  const dhcp = conditionOf(parseFilter(`udp and (dst port ${DHCP_PORTS[4].server} or dst port ${DHCP_PORTS[6].server})`))
+  const type: Condition = { kind: "match", at: ETHERNET_BYTES + IP_HEADER_BYTES[6], size: 1, value: ROUTER_SOLICITATION }
+  const solicitation: Condition = { kind: "and", parts: [conditionOf(parseFilter("icmp6")), type] }
+  return compileFilter({ kind: "or", parts: [dhcp, solicitation] }, REQUEST_MAX_BYTES)
+}
+
+export function sourceMac(frame: Uint8Array): string {
+  return Array.from(frame.subarray(6, 12), (byte) => byte.toString(16).padStart(2, "0")).join(":")
+}
+
+/** The frame to send, or null. Only the MAC of the lease is answered. Never throws. */
+export function answerGuest(frame: Uint8Array, lease: GuestLease): Uint8Array | null {
+  const packet = sourceMac(frame) === lease.mac ? readIpPacket(frame) : null
+  if (packet === null) return null
+  const { family, source, protocol, payload } = packet
+  const own = family === 4 ? lease.ipv4 : lease.ipv6
+  if (own === null) return null
+  if (family === 6 && protocol === PROTOCOL.icmp6)
+    return payload[0] === ROUTER_SOLICITATION ? routerAdvertisement(lease, own) : null
+  if (protocol !== PROTOCOL.udp || readUint16(payload, 2) !== DHCP_PORTS[family].server) return null
+  const message = payload.subarray(UDP_HEADER_BYTES)
+  if (family === 4) return answerDhcp4(message, lease, own)
+  const reply = answerDhcp6(message, lease, own)
+  return reply && dhcpFrame(lease, routerAddress(lease), source, reply)
+}

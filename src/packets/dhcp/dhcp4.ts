@@ -1,0 +1,125 @@
+/** A DHCP server (RFC 2131) for one client with a fixed address. It keeps no state. */
+import { bareIp, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
+import type { GuestAddress, GuestLease } from "../../model/guest.ts"
+import { type Bytes, concat, macBytes, maskBytes, sameBytes, uint16 } from "../fields.ts"
+import { dhcpFrame } from "./frames.ts"
+import { domainList, INFINITE } from "./options.ts"
+
+const TYPE = { discover: 1, offer: 2, request: 3, ack: 5, nak: 6, inform: 8 } as const
+/** RFC 2132; 119 is of RFC 3397, 121 of RFC 3442. */
+const OPTION = {
+  pad: 0, subnetMask: 1, router: 3, nameServer: 6, hostname: 12, mtu: 26, requestedAddress: 50, leaseTime: 51,
+  type: 53, serverId: 54, clientId: 61, searchDomains: 119, routes: 121, end: 255,
+} as const
+/** Offsets of the fixed fields (RFC 2131, figure 1). */
+const AT = { xid: 4, secs: 8, flags: 10, ciaddr: 12, yiaddr: 16, giaddr: 24, chaddr: 28, cookie: 236, options: 240 } as const
+/** `op`, `htype` and `hlen` for Ethernet. */
+const BOOTREQUEST = [1, 1, 6]
+const BOOTREPLY = [2, 1, 6]
+const COOKIE = [99, 130, 83, 99]
+const BROADCAST_FLAG = 0x80
+const NO_ADDRESS = [0, 0, 0, 0]
+const OPTION_MAX_BYTES = 255
+/** Clients may drop shorter messages (RFC 1542, 2.1). */
+const MESSAGE_MIN_BYTES = 300
+
+type Options = ReadonlyMap<number, Uint8Array>
+
+/** The frame with the reply; null if the message is malformed, of another client, or needs none. */
+export function answerDhcp4(message: Uint8Array, lease: GuestLease, own: GuestAddress): Uint8Array | null {
+  const options = isRequestOf(message, lease.mac) ? readOptions(message.subarray(AT.options)) : null
+  if (options === null) return null
+  const ciaddr = message.subarray(AT.ciaddr, AT.yiaddr)
+  const type = replyType(options, ciaddr, own)
+  if (type === null) return null
+  const assigns = type !== TYPE.nak && options.get(OPTION.type)![0] !== TYPE.inform
+
+  const header = replyHeader(message)
+  if (type === TYPE.ack) header.set(ciaddr, AT.ciaddr)
+  if (assigns) header.set(ipBytes(own.address), AT.yiaddr)
+  const reply = concat(
+    header,
+    option(OPTION.type, [type]),
+    option(OPTION.serverId, ipBytes(own.gateway)),
+    option(OPTION.clientId, options.get(OPTION.clientId) ?? []),
+    option(OPTION.leaseTime, assigns ? INFINITE : []),
+    type === TYPE.nak ? [] : configuration(lease, own),
+    [OPTION.end],
+  )
+  const padding = new Uint8Array(Math.max(0, MESSAGE_MIN_BYTES - reply.length))
+  const isBroadcast = type === TYPE.nak || (message[AT.flags]! & BROADCAST_FLAG && sameBytes(ciaddr, NO_ADDRESS))
+  return dhcpFrame(lease, own.gateway, ipBytes(isBroadcast ? "255.255.255.255" : own.address), concat(reply, padding))
+}
+
+/** Relayed requests are those of other clients. */
+function isRequestOf(message: Uint8Array, mac: string): boolean {
+  const has = (at: number, value: Bytes) => sameBytes(message.subarray(at, at + value.length), value)
+  return has(0, BOOTREQUEST) && has(AT.cookie, COOKIE) && has(AT.chaddr, macBytes(mac)) && has(AT.giaddr, NO_ADDRESS)
+}
+
+/** Null if an option is truncated. */
+function readOptions(bytes: Uint8Array): Options | null {
+  const options = new Map<number, Uint8Array>()
+  for (let at = 0; at < bytes.length && bytes[at] !== OPTION.end; ) {
+    if (bytes[at] === OPTION.pad) {
+      at++
+      continue
+    }
+    const end = at + 2 + (bytes[at + 1] ?? 0)
+    if (end > bytes.length) return null
+    options.set(bytes[at]!, bytes.subarray(at + 2, end))
+    at = end
+  }
+  return options
+}
+
+/** RFC 2131, 4.3. A release or a decline changes nothing: the address belongs to the endpoint. */
+function replyType(options: Options, ciaddr: Uint8Array, own: GuestAddress): number | null {
+  const type = options.get(OPTION.type)?.[0]
+  if (type === TYPE.discover) return TYPE.offer
+  const isOwn = sameBytes(options.get(OPTION.requestedAddress) ?? ciaddr, ipBytes(own.address))
+  if (type === TYPE.inform) return isOwn ? TYPE.ack : null
+  const server = options.get(OPTION.serverId)
+  if (type !== TYPE.request || (server && !sameBytes(server, ipBytes(own.gateway)))) return null
+  return isOwn ? TYPE.ack : TYPE.nak
+}
+
+function replyHeader(request: Uint8Array): Uint8Array {
+  const header = new Uint8Array(AT.options)
+  header.set(BOOTREPLY)
+  header.set(request.subarray(AT.xid, AT.secs), AT.xid)
+  header.set(request.subarray(AT.flags, AT.ciaddr), AT.flags)
+  header.set(request.subarray(AT.chaddr, AT.chaddr + 6), AT.chaddr)
+  header.set(COOKIE, AT.cookie)
+  return header
+}
+
+function configuration(lease: GuestLease, own: GuestAddress): Uint8Array {
+  const gateway = ipBytes(own.gateway)
+  return concat(
+    option(OPTION.subnetMask, maskBytes(parseSubnet(own.subnet).prefix, 4)),
+    option(OPTION.router, own.hasEgress ? gateway : []),
+    option(OPTION.nameServer, gateway),
+    option(OPTION.hostname, new TextEncoder().encode(lease.hostname)),
+    option(OPTION.mtu, uint16(lease.mtu)),
+    option(OPTION.searchDomains, domainList(lease.searchDomains)),
+    option(OPTION.routes, routes(own)),
+  )
+}
+
+/** A client that takes these routes ignores the router option, so the default route is among them. */
+function routes({ otherSubnets, hasEgress, gateway }: GuestAddress): Bytes {
+  if (otherSubnets.length === 0) return []
+  const onLink = otherSubnets.map((subnet) => {
+    const { prefix } = parseSubnet(subnet)
+    return concat([prefix], ipBytes(bareIp(subnet)).subarray(0, Math.ceil(prefix / 8)), NO_ADDRESS)
+  })
+  return concat(...onLink, hasEgress ? [0, ...ipBytes(gateway)] : [])
+}
+
+/** Nothing for an empty value. A long one is split (RFC 3396). */
+function option(code: number, value: Bytes): Bytes {
+  if (value.length === 0) return []
+  const first = value.slice(0, OPTION_MAX_BYTES)
+  return concat([code, first.length], first, option(code, value.slice(OPTION_MAX_BYTES)))
+}

@@ -1,0 +1,82 @@
+/** The Ethernet, IP and UDP headers around a guest's requests and the gateway's replies. */
+import { bareIp, type Family, ipBytes } from "../../model/addresses/ip.ts"
+import { linkLocalOf } from "../../model/addresses/mac.ts"
+import { checksum } from "../../model/diagnostics/icmp-echo.ts"
+import type { GuestLease } from "../../model/guest.ts"
+import { type Bytes, concat, macBytes, readUint16, uint16 } from "../fields.ts"
+
+export const ETHERTYPE = { arp: 0x0806, 4: 0x0800, 6: 0x86dd } as const
+export const PROTOCOL = { icmp: 1, tcp: 6, udp: 17, icmp6: 58 } as const
+export const DHCP_PORTS = { 4: { server: 67, client: 68 }, 6: { server: 547, client: 546 } } as const
+export const ETHERNET_BYTES = 14
+export const UDP_HEADER_BYTES = 8
+/** Without options and extension headers. */
+export const IP_HEADER_BYTES = { 4: 20, 6: 40 } as const
+/** Neighbour discovery accepts no other value (RFC 4861, 6.1.2). */
+const HOP_LIMIT = 255
+/** "More fragments" and the fragment offset. */
+const IPV4_FRAGMENT_BITS = 0x3fff
+
+export interface IpPacket {
+  family: Family
+  source: Uint8Array
+  protocol: number
+  payload: Uint8Array
+}
+
+/**
+ * Null for fragments, truncated packets and other protocols. Checksums are not verified: with offloads, a guest leaves
+ * them to its device.
+ */
+export function readIpPacket(frame: Uint8Array): IpPacket | null {
+  const type = readUint16(frame, 12)
+  const ip = frame.subarray(ETHERNET_BYTES)
+  if (type === ETHERTYPE[6]) {
+    const end = IP_HEADER_BYTES[6] + readUint16(ip, 4)
+    if (end > ip.length) return null
+    return { family: 6, source: ip.subarray(8, 24), protocol: ip[6]!, payload: ip.subarray(IP_HEADER_BYTES[6], end) }
+  }
+  if (type !== ETHERTYPE[4] || readUint16(ip, 6) & IPV4_FRAGMENT_BITS) return null
+  const [start, end] = [((ip[0] ?? 0) & 0xf) * 4, readUint16(ip, 2)]
+  if (start < IP_HEADER_BYTES[4] || start > end || end > ip.length) return null
+  return { family: 4, source: ip.subarray(12, 16), protocol: ip[9]!, payload: ip.subarray(start, end) }
+}
+
+/** The address by which a guest knows its IPv6 router. */
+export function routerAddress({ gatewayMac }: Pick<GuestLease, "gatewayMac">): string {
+  return bareIp(linkLocalOf(gatewayMac))
+}
+
+/** A frame from the gateway's DHCP server, of the family of `to`. */
+export function dhcpFrame(lease: GuestLease, from: string, to: Uint8Array, message: Bytes): Uint8Array {
+  const { server, client } = DHCP_PORTS[to.length === 4 ? 4 : 6]
+  const datagram = concat(uint16(server), uint16(client), uint16(UDP_HEADER_BYTES + message.length), [0, 0], message)
+  return ipFrame(lease, concat(ipBytes(from), to), PROTOCOL.udp, datagram)
+}
+
+/** A frame from the router. The checksum of `message` is filled in. */
+export function icmp6Frame(lease: GuestLease, to: string, message: Uint8Array): Uint8Array {
+  return ipFrame(lease, concat(ipBytes(routerAddress(lease)), ipBytes(to)), PROTOCOL.icmp6, message)
+}
+
+/** `addresses`: source and destination. */
+function ipFrame(lease: GuestLease, addresses: Uint8Array, protocol: number, payload: Uint8Array): Uint8Array {
+  const sum = checksum(concat(addresses, [0, protocol], uint16(payload.length), payload))
+  // Zero would mean "no checksum" (RFC 768).
+  payload.set(uint16(sum || 0xffff), protocol === PROTOCOL.udp ? 6 : 2)
+  const family = addresses.length === 8 ? 4 : 6
+  const ethernet = concat(destinationMac(lease, addresses), macBytes(lease.gatewayMac), uint16(ETHERTYPE[family]))
+  if (family === 6)
+    return concat(ethernet, [0x60, 0, 0, 0], uint16(payload.length), [protocol, HOP_LIMIT], addresses, payload)
+  const length = uint16(IP_HEADER_BYTES[4] + payload.length)
+  const header = concat([0x45, 0], length, [0, 0, 0, 0, HOP_LIMIT, protocol, 0, 0], addresses)
+  header.set(uint16(checksum(header)), 10)
+  return concat(ethernet, header, payload)
+}
+
+/** The IPv4 broadcast address and IPv6 multicast addresses (RFC 2464, 7) begin with 255. */
+function destinationMac({ mac }: GuestLease, addresses: Uint8Array): Bytes {
+  const to = addresses.subarray(addresses.length / 2)
+  if (to[0] !== 0xff) return macBytes(mac)
+  return to.length === 4 ? macBytes("ff:ff:ff:ff:ff:ff") : [0x33, 0x33, ...to.subarray(12)]
+}
