@@ -1,0 +1,64 @@
+/**
+ * A guest that costs no boot: a namespace whose `eth0` is joined to a tap device by a process that copies frames, as a
+ * hypervisor does. ISC's dhclient and the kernel configure it.
+ */
+import type { Background, Machine } from "./machine.ts"
+
+/** Opens the tap devices of its two arguments. */
+const COPY_FRAMES = `
+import contextlib, fcntl, os, select, struct, sys
+TUNSETIFF, IFF_TAP_NO_PI = 0x400454CA, 0x1002
+taps = [os.open("/dev/net/tun", os.O_RDWR) for _ in range(2)]
+for fd, name in zip(taps, sys.argv[1:]): fcntl.ioctl(fd, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TAP_NO_PI))
+print("open", flush=True)
+while True:
+    for fd in select.select(taps, [], [])[0]:
+        frame = os.read(fd, 65536)
+        with contextlib.suppress(OSError): os.write(sum(taps) - fd, frame)`
+
+/** dhclient's own script would change files of the machine. */
+const PRINT_LEASE = "/usr/bin/env"
+
+export class TapGuest {
+  private constructor(
+    private readonly machine: Machine,
+    private readonly name: string,
+    private readonly hypervisor: Background,
+  ) {}
+
+  static async start(machine: Machine, { tap, mac }: { tap: string; mac: string }): Promise<TapGuest> {
+    const name = `in-${tap}`
+    const hypervisor = machine.start(["python3", "-Sc", COPY_FRAMES, tap, name])
+    await hypervisor.waitForOutput("open")
+    machine.sh(`ip netns add ${name} && ip link set ${name} netns ${name}`)
+    const guest = new TapGuest(machine, name, hypervisor)
+    guest.sh(`sysctl -qw net.ipv6.conf.${name}.accept_dad=0; ip link set ${name} name eth0 address ${mac} up`)
+    return guest
+  }
+
+  sh(script: string): string {
+    return this.machine.run(["ip", "netns", "exec", this.name, "sh", "-ec", script]).trim()
+  }
+
+  start(command: string): Background {
+    return this.machine.start(`ip netns exec ${this.name} ${command}`)
+  }
+
+  /** Applies address and default route of a lease. Returns its options as dhclient-script(8) names them, without `new_`. */
+  async lease(family: 4 | 6): Promise<Record<string, string>> {
+    const client = this.start(`dhclient -${family} -d --no-pid -lf /run/${this.name}.${family} -sf ${PRINT_LEASE} eth0`)
+    await client.waitForOutput(/^reason=(BOUND|REBOOT)/m).finally(() => client.signal("SIGKILL"))
+    const { stdout } = await client.ended
+    const lease = Object.fromEntries([...stdout.matchAll(/^new_(\w+)=(.*)$/gm)].map(([, key, value]) => [key!, value!]))
+    if (family === 6) this.sh(`ip addr add ${lease.ip6_address} dev eth0 nodad`)
+    else this.sh(`ip link set eth0 mtu ${lease.interface_mtu}; ip addr add ${lease.ip_address}/${lease.subnet_mask} dev eth0`)
+    if (lease.routers) this.sh(`ip route add default via ${lease.routers}`)
+    return lease
+  }
+
+  async stop(): Promise<void> {
+    if (this.hypervisor.running) this.hypervisor.signal("SIGKILL")
+    await this.hypervisor.ended
+    this.machine.run(`ip netns del ${this.name}`)
+  }
+}
