@@ -1,20 +1,13 @@
 /**
- * The CNI plugin, called as runtimes call it: the cases of containernetworking's tests for plugins, and the order of calls of
- * Nomad, CRI-O, containerd and Podman.
+ * The CNI plugin, called as runtimes call it: the cases of containernetworking's tests for plugins (pkg/skel, and the
+ * bridge plugin). `cni-runtimes.test.ts` has the calls of single runtimes.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
+import type { CniResult as Result } from "../support/libcni.ts"
 import { until } from "../support/machine.ts"
 import { addresses } from "../support/kernel-view.ts"
 import { describeAsRoot } from "../support/netns.ts"
-
-interface Result {
-  cniVersion: string
-  interfaces: { name: string; mac: string; sandbox: string; mtu?: number }[]
-  ips: { version?: string; address: string; gateway: string; interface: number }[]
-  routes: { dst: string; gw: string }[]
-  dns: { nameservers: string[]; search?: string[] }
-}
 
 interface Failure {
   cniVersion: string
@@ -30,6 +23,8 @@ interface Call {
   ifname?: string
   args?: string
   config?: object
+  /** Instead of the configuration. */
+  input?: string
   env?: Record<string, string>
 }
 
@@ -52,7 +47,7 @@ describeAsRoot("the CNI plugin", () => {
 
   function call(
     command: string,
-    { id = "c1", netns = id, ifname = "eth0", args = "", config = {}, env = {} }: Call = {},
+    { id = "c1", netns = id, ifname = "eth0", args = "", config = {}, env = {}, input }: Call = {},
   ) {
     const variables = {
       CNI_COMMAND: command,
@@ -65,7 +60,7 @@ describeAsRoot("the CNI plugin", () => {
     }
     const { status, stdout } = one.machine.try([...one.program], {
       env: variables,
-      input: JSON.stringify({ ...RED, ...config }),
+      input: input ?? JSON.stringify({ ...RED, ...config }),
     })
     return { status, answer: stdout === "" ? null : (JSON.parse(stdout) as unknown) }
   }
@@ -96,7 +91,27 @@ describeAsRoot("the CNI plugin", () => {
     })
   })
 
+  test("VERSION needs neither input nor variables", () => {
+    expect(succeed("VERSION", { id: "", netns: null, ifname: "", input: "" }).cniVersion).toBe("1.1.0")
+  })
+
+  test.each([".", "..", "a/b", "a:b", "a b"])("refuses the interface name %p", (ifname) => {
+    expect(fail("ADD", { ifname }).code).toBe(4)
+  })
+
   test.each([
+    ["several missing variables", "CHECK", { id: "", netns: null, ifname: "" }, 4, /CONTAINERID,CNI_NETNS,CNI_IFNAME/],
+    ["DEL without an id", "DEL", { id: "" }, 4, /\[CNI_CONTAINERID\] missing/],
+    ["input that is no JSON", "ADD", { input: "{" }, 6, /not a JSON object/],
+    ["a configuration without a version", "ADD", { config: { cniVersion: undefined } }, 1, /"0.1.0"/],
+    ["a configuration without a name", "ADD", { config: { name: undefined } }, 7, /name/],
+    ["a malformed name", "GC", { config: { name: "r%d" } }, 7, /invalid characters/],
+    ["CHECK before 0.4.0", "CHECK", { config: { cniVersion: "0.3.1" } }, 1, /does not allow CHECK/],
+    ["CHECK without prevResult", "CHECK", {}, 7, /prevResult/],
+    ["STATUS before 1.1.0", "STATUS", { config: { cniVersion: "1.0.0" } }, 1, /does not allow STATUS/],
+    ["STATUS of an unknown network", "STATUS", { config: { network: "blue" } }, 50, /blue/],
+    ["the host's namespace", "ADD", { env: { CNI_NETNS: "/proc/1/ns/net" } }, 8, /host's own/],
+    ["a file that is no namespace", "ADD", { env: { CNI_NETNS: "/etc/passwd" } }, 8, /not a network namespace/],
     ["an unknown command", "REMOVE", {}, 4, /CNI_COMMAND "REMOVE"/],
     ["a missing variable", "ADD", { netns: null }, 4, /\[CNI_NETNS\] missing/],
     ["a malformed container id", "ADD", { id: "../c" }, 4, /CNI_CONTAINERID/],
@@ -172,6 +187,20 @@ describeAsRoot("the CNI plugin", () => {
     one.machine.run("ip netns del c3")
   })
 
+  test("in a chain with the reference plugins, results are passed on", () => {
+    container("c4")
+    const env = { CNI_COMMAND: "ADD", CNI_CONTAINERID: "c4", CNI_NETNS: "/var/run/netns/c4", CNI_IFNAME: "eth0", CNI_PATH: "/usr/lib/cni" }
+    const reference = (type: string, fields = {}) =>
+      JSON.parse(one.machine.run(`/usr/lib/cni/${type}`, { env, input: JSON.stringify({ cniVersion: "1.0.0", name: "red", type, ...fields }) })) as Result
+    const args = { cni: { ips: ["10.65.10.78"] } }
+    const result = succeed("ADD", { id: "c4", config: { cniVersion: "1.0.0", args, prevResult: reference("loopback") } })
+    expect(result.interfaces.map(({ name }) => name)).toEqual(["lo", "eth0"])
+    expect(result.ips.at(-1)).toMatchObject({ address: "10.65.10.78/24", interface: 1 })
+    expect(reference("tuning", { prevResult: result })).toEqual(result)
+    one.machine.run("ip netns del c4")
+    succeed("DEL", { id: "c4" })
+  })
+
   test("Podman: two networks, all ports with each", async () => {
     container("p1")
     const config = portConfig([{ hostPort: 8080, containerPort: 80, protocol: "tcp", hostIP: "" }])
@@ -184,7 +213,7 @@ describeAsRoot("the CNI plugin", () => {
       .filter(({ ports }) => ports.length > 0)
     expect(published.map(({ name }) => name)).toEqual(["web.red"])
     const server = one.machine.start("ip netns exec p1 busybox nc -l -p 80 -e /bin/hostname")
-    await Bun.sleep(200)
+    await until(() => one.machine.run("ip netns exec p1 ss -Hlnt") !== "", "the server listens")
     expect(cluster.outside.run(`busybox nc -w 2 ${one.address} 8080`).trim()).toBe("n1")
     server.signal("SIGKILL")
     for (const [ifname, network] of [

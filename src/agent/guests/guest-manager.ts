@@ -110,13 +110,14 @@ export class GuestManager {
 
   problems(): Problem[] {
     return [...this.#guests.values()].flatMap(({ tap, server, failure }): Problem[] => {
-      if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint }]
+      if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint, level: "error" }]
       if (!server?.wrongMac) return []
       const { wrongMac, state } = server
       return [{
         code: "guest_mac_wrong",
         message: `the guest on tap device ${tap} gets no address: its MAC is ${wrongMac}, not ${state.mac}`,
         hint: `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}`,
+level: "warning",
       }]
     })
   }
@@ -139,8 +140,7 @@ export class GuestManager {
   #ensureRelay(tap: string): string {
     const ns = relayNamespace(tap)
     if (this.#o.kernel.identify(ns) !== null) return ns
-    // An interrupted creation leaves a plain file.
-    this.#o.kernel.apply([{ op: "netns-del", ns }, { op: "netns-add", ns }], "all-or-nothing")
+    this.#o.kernel.apply([{ op: "netns-add", ns }], "all-or-nothing")
     return ns
   }
 

@@ -6,8 +6,8 @@ import { withNamespace } from "../../linux/namespaces.ts"
 import { bareIp, type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { guestAddresses, type GuestState, relayNamespace } from "../../model/guest.ts"
 import { addr, type NetlinkSocket, neigh, route, rule } from "../../netlink/index.ts"
-import { DELETE_TABLE, FAMILY_INET, FAMILY_IPV4, FAMILY_IPV6, GET_RULE, NetfilterSocket, attributesOf, text } from "../../netlink/nfnetlink.ts"
-import { commentText, deviceNameBytes, type NftChain, type NftMatch, type NftRule, newChain, newTable } from "../../netlink/nft-rules.ts"
+import { FAMILY_INET, FAMILY_IPV4, FAMILY_IPV6, GET_RULE, NetfilterSocket, attributesOf, text } from "../../netlink/nfnetlink.ts"
+import { commentText, deviceNameBytes, type NftChain, IP_PRIORITY, metaIs, type NftRule, replaceTable } from "../../netlink/nft-rules.ts"
 import { PROTOCOL, routerAddress } from "../../packets/dhcp/frames.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
 
@@ -15,8 +15,6 @@ import { readSysctl, writeSysctl } from "../sysctl.ts"
 export const GUEST_DEVICE = "guest0"
 
 const NFT_TABLE = "ovl"
-/** enum nf_ip_hook_priorities. */
-const PRIORITY = { dnat: -100, filter: 0, snat: 100 } as const
 const GUEST_TABLE = 100
 const LOCAL_TABLE = 255
 const FORWARDING = { 4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding" } as const
@@ -103,26 +101,21 @@ function firewall(state: GuestState, routed: readonly string[]): GuestObject {
       const wanted = chains.flatMap(({ rules }) => rules.map(({ line }) => line))
       return found.map((each) => commentText(attributesOf(each).get(7))).join() === wanted.join()
     },
-    write: () => {
-      // Deleting a missing table would fail the transaction.
-      const emptied = [newTable(NFT_TABLE), { type: DELETE_TABLE, attributes: [text(1, NFT_TABLE)] }, newTable(NFT_TABLE)]
-      const changes = [...emptied, ...chains.flatMap((chain) => newChain(NFT_TABLE, chain))]
-      NetfilterSocket.use(ns, (socket) => socket.commit(changes, FAMILY_INET))
-    },
+    write: () => NetfilterSocket.use(ns, (socket) => socket.commit(replaceTable(NFT_TABLE, chains), FAMILY_INET)),
   }
 }
 
 /** The relay must not reset the guest's connections while a filter is missing, nor route for the overlay. */
 function filterChains(overlay: string): NftChain[] {
   const input = (["tcp", "udp"] as const).map(
-    (name): NftRule => ({ line: `${name} drop`, matches: [meta("l4proto", [PROTOCOL[name]])], verdict: "drop" }),
+    (name): NftRule => ({ line: `${name} drop`, matches: [metaIs("l4proto", [PROTOCOL[name]])], verdict: "drop" }),
   )
   const forward = (["iifname", "oifname"] as const).map(
-    (key): NftRule => ({ line: `${key} ${overlay} drop`, matches: [meta(key, deviceNameBytes(overlay))], verdict: "drop" }),
+    (key): NftRule => ({ line: `${key} ${overlay} drop`, matches: [metaIs(key, deviceNameBytes(overlay))], verdict: "drop" }),
   )
   return [
-    { name: "input", hook: "input", priority: PRIORITY.filter, rules: input },
-    { name: "forward", hook: "forward", priority: PRIORITY.filter, rules: forward },
+    { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
+    { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
   ]
 }
 
@@ -130,16 +123,12 @@ function natChains(egress: string, addresses: readonly string[]): NftChain[] {
   const device = deviceNameBytes(egress)
   const inward = addresses.map((address): NftRule => ({
     line: `iifname ${egress} dnat to ${address}`,
-    matches: [meta("iifname", device), meta("nfproto", [familyOf(address) === 4 ? FAMILY_IPV4 : FAMILY_IPV6])],
+    matches: [metaIs("iifname", device), metaIs("nfproto", [familyOf(address) === 4 ? FAMILY_IPV4 : FAMILY_IPV6])],
     verdict: { dnat: ipBytes(address) },
   }))
-  const outward: NftRule = { line: `oifname ${egress} masquerade`, matches: [meta("oifname", device)], verdict: "masquerade" }
+  const outward: NftRule = { line: `oifname ${egress} masquerade`, matches: [metaIs("oifname", device)], verdict: "masquerade" }
   return [
-    { name: "inward", type: "nat", hook: "prerouting", priority: PRIORITY.dnat, rules: inward },
-    { name: "outward", type: "nat", hook: "postrouting", priority: PRIORITY.snat, rules: [outward] },
+    { name: "inward", type: "nat", hook: "prerouting", priority: IP_PRIORITY.dnat, rules: inward },
+    { name: "outward", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: [outward] },
   ]
-}
-
-function meta(key: "iifname" | "oifname" | "l4proto" | "nfproto", value: Iterable<number>): NftMatch {
-  return { field: { meta: key }, is: true, value: Uint8Array.from(value) }
 }

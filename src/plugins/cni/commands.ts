@@ -1,5 +1,6 @@
 /** The commands of CNI, in the daemon. */
 import { OvlError } from "../../base/errors.ts"
+import { isNamespace } from "../../linux/namespaces.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import {
@@ -10,7 +11,7 @@ import {
 } from "../containers/container-attachments.ts"
 import { type CniConfig, type CniResult, parseArgs, parseConfig, publishedPorts, requestedAddresses } from "./config.ts"
 import type { CniEnvironment } from "./environment.ts"
-import { namesOf } from "./names.ts"
+import { NERDCTL_HOSTNAME, namesOf } from "./names.ts"
 import type { CniCall } from "./program.ts"
 import { resultOf } from "./result.ts"
 
@@ -44,7 +45,7 @@ function networkOf({ network, name }: CniConfig): string {
 
 async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal: AbortSignal): Promise<CniResult> {
   const args = parseArgs(call.args)
-  const { names, aliases } = namesOf(args)
+  const { names, aliases } = namesOf(args, call.containerId)
   const endpoint = await attachContainer(
     host,
     {
@@ -55,6 +56,9 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
       aliases: [...aliases, ...(config.runtimeConfig?.aliases?.[config.name] ?? [])],
       ...requestedAddresses(config, args),
       ports: publishedPorts(config),
+      portsAreBound: args.has(NERDCTL_HOSTNAME),
+      // ctr and nerdctl call with a process that has its /etc already; runtimes that use the result pin a namespace first.
+      redirectsDns: config.redirectDns ?? (call.netns.startsWith("/proc/") && !args.has("K8S_POD_NAME")),
     },
     signal,
   )
@@ -82,6 +86,7 @@ async function check(host: ContainerHost, call: CniCall, config: CniConfig, sign
     })
   const [endpoint] = attachmentsOf(host, call, config)
   if (!endpoint) throw checkFailed(call, `has no interface ${call.ifname} on network ${networkOf(config)}`)
+  if (!isNamespace(call.netns)) throw checkFailed(call, `${call.netns} is not a network namespace`)
   const before = new Set((config.prevResult.ips ?? []).map(({ address }) => canonicalIp(bareIp(address))))
   const changed = addressesOf(endpoint).find((address) => !before.has(bareIp(address)))
   if (changed !== undefined) throw checkFailed(call, `has the address ${changed}, which is not in prevResult`)
@@ -112,8 +117,9 @@ async function requireReady({ node, endpoints }: ContainerHost, config: CniConfi
  * removed if its namespace is gone too.
  */
 async function collectGarbage(host: ContainerHost, config: CniConfig): Promise<void> {
-  const { node, dataplane, endpoints } = host
-  const network = endpoints.resolveNetworks([networkOf(config)])[0]!
+  const { node, dataplane } = host
+  const network = node.catalog.findNetwork(networkOf(config))
+  if (!network) return
   const valid = new Set(
     (config["cni.dev/valid-attachments"] ?? []).map(({ containerID, ifname }) => `${containerID} ${ifname}`),
   )

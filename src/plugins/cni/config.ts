@@ -13,14 +13,26 @@ const ATTACHMENTS_MAX = 16_384
 const port = z.int().min(0).max(65_535)
 const texts = z.array(z.string()).nullish()
 
-const portMappingSchema = z.object({
+/**
+ * Go matches field names in any case, and go-cni relies on it: containerd, nerdctl and Nomad send `HostPort` and
+ * `Servers`.
+ */
+function goStruct<Shape extends z.ZodRawShape>(shape: Shape) {
+  const names = new Map(Object.keys(shape).map((name) => [name.toLowerCase(), name]))
+  return z.preprocess((given) => {
+    if (typeof given !== "object" || given === null || Array.isArray(given)) return given
+    return Object.fromEntries(Object.entries(given).map(([key, value]) => [names.get(key.toLowerCase()) ?? key, value]))
+  }, z.object(shape))
+}
+
+const portMappingSchema = goStruct({
   hostPort: port.nullish(),
   containerPort: port.min(1),
   protocol: z.string().nullish(),
   hostIP: z.string().nullish(),
 })
 
-const dnsSchema = z.object({
+const dnsSchema = goStruct({
   nameservers: texts,
   servers: texts,
   domain: z.string().nullish(),
@@ -39,10 +51,14 @@ const resultSchema = z.looseObject({
 export type CniResult = z.infer<typeof resultSchema>
 
 const configSchema = z.object({
-  name: z.string().min(1),
+  name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/, "invalid characters in the network's name"),
   /** Name or id of ovl's network. Left out: the name of the configuration. */
   network: z.string().min(1).nullish(),
   dns: dnsSchema.nullish(),
+  /** Sends the container's DNS queries to the gateway. Left out: for runtimes that ignore `dns` of the result. */
+  redirectDns: z.boolean().nullish(),
+  /** CONVENTIONS.md of the specification; `cni-args` of Multus. */
+  args: z.object({ cni: z.object({ ips: texts, mac: z.string().nullish() }).nullish() }).nullish(),
   prevResult: resultSchema.nullish(),
   runtimeConfig: z
     .object({
@@ -97,18 +113,22 @@ export function parseArgs(text: string): Map<string, string> {
 
 /** Addresses and MAC that the runtime asks for, in its configuration or as arguments. Errors: cni_config_invalid. */
 export function requestedAddresses(config: CniConfig, args: ReadonlyMap<string, string>) {
-  const { ips, mac } = config.runtimeConfig ?? {}
-  const given = ips?.length ? ips : (args.get("IP")?.split(",") ?? [])
-  const wanted: { ip?: string; ip6?: string; mac?: string } = {}
-  for (const text of given.filter((each) => each !== "")) {
+  const [capabilities, conventional] = [config.runtimeConfig, config.args?.cni]
+  const mac = capabilities?.mac || conventional?.mac || args.get("MAC")
+  // nerdctl passes --ip as an argument and --ip6 as a capability.
+  return { ...byFamily(args.get("IP")?.split(",")), ...byFamily(conventional?.ips), ...byFamily(capabilities?.ips), ...(mac ? { mac } : {}) }
+}
+
+function byFamily(given: readonly string[] | null | undefined): { ip?: string; ip6?: string } {
+  const wanted: { ip?: string; ip6?: string } = {}
+  for (const text of (given ?? []).filter((each) => each !== "")) {
     const address = canonicalIp(bareIp(text))
     if (address === null) throw configInvalid(`ips: ${JSON.stringify(text)} is no address`)
     const field = familyOf(address) === 6 ? "ip6" : "ip"
     if (wanted[field] !== undefined) throw configInvalid(`ips: two addresses of IPv${familyOf(address)}`)
     wanted[field] = address
   }
-  const hardware = mac || args.get("MAC")
-  return hardware ? { ...wanted, mac: hardware } : wanted
+  return wanted
 }
 
 /** Errors: container_option_unsupported. */

@@ -10,6 +10,7 @@ export const CNI_ERRORS = {
   io: 5,
   undecodable: 6,
   invalidConfiguration: 7,
+  invalidNamespace: 8,
   tryAgainLater: 11,
   /** Answer of STATUS: ADD would fail. */
   notAvailable: 50,
@@ -32,6 +33,9 @@ const BY_CODE: Record<string, number> = {
   cni_config_invalid: CNI_ERRORS.invalidConfiguration,
   container_option_unsupported: CNI_ERRORS.unsupportedField,
   network_not_found: CNI_ERRORS.invalidConfiguration,
+  netns_invalid: CNI_ERRORS.invalidNamespace,
+  netns_is_host: CNI_ERRORS.invalidNamespace,
+  netns_is_hidden: CNI_ERRORS.invalidNamespace,
   netns_not_found: CNI_ERRORS.unknownContainer,
 }
 

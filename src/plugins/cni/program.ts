@@ -24,7 +24,8 @@ export async function cniProgram(
   let version: string = CNI_VERSIONS.at(-1)!
   try {
     const called = readEnvironment(env)
-    const config = parseConfig(await readInput(stdin))
+    const input = await readInput(stdin)
+    const config = called.command === "VERSION" && input.trim() === "" ? {} : parseConfig(input)
     if (typeof config.cniVersion === "string") version = config.cniVersion
     if (called.command === "VERSION") {
       out(`${JSON.stringify({ cniVersion: version, supportedVersions: CNI_VERSIONS })}\n`)

@@ -1,12 +1,15 @@
 /** The daemon's side of the CNI plugin. */
 import { z } from "zod"
 import { type Route, route } from "../../api/route.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { ContainerHost } from "../containers/container-attachments.ts"
 import { runCniCommand } from "./commands.ts"
 import { callSchema } from "./config.ts"
 import { CNI_PATH } from "./program.ts"
 
 export function cniRoute(host: ContainerHost): Route {
+  // A DEL, or the next ADD, waits for an ADD whose caller was killed.
+  const containers = new KeyedQueue()
   return route({
     method: "POST",
     path: CNI_PATH,
@@ -17,6 +20,6 @@ export function cniRoute(host: ContainerHost): Route {
     change: "cni",
     object: ({ body: { command, containerId } }) =>
       command === "ADD" || command === "DEL" || command === "GC" ? `${command} ${containerId}`.trim() : null,
-    handle: ({ body, signal }) => runCniCommand(host, body, signal),
+    handle: ({ body, signal }) => containers.run(body.containerId, () => runCniCommand(host, body, signal)),
   })
 }

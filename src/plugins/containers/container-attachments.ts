@@ -7,10 +7,12 @@ import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
+import { redirectDnsQueries, setLoopbackUp } from "./container-namespace.ts"
 
 /** What the calls of runtimes use of their node. */
 export interface ContainerHost {
@@ -33,10 +35,15 @@ export interface ContainerNetwork {
   ip6?: string
   mac?: string
   ports: PortMapping[]
+  /** The runtime listens on the host ports itself, to reserve them. */
+  portsAreBound?: boolean
+  /** The runtime does not write the network's name server into the container's resolv.conf. */
+  redirectsDns?: boolean
 }
 
 /** Ids are shortened as runtimes show them. */
 const SHORT_ID_CHARS = 12
+const RANDOM_ID = /[0-9a-f]{64}$/
 
 /** This node's endpoints of a container, on all networks. */
 export function endpointsOfContainer(host: ContainerHost, { program, id }: Pick<EndpointOwner, "program" | "id">) {
@@ -77,9 +84,21 @@ export async function attachContainer(
       container: request.owner.id,
     })
   const endpoint = await attachWithFreeName(host, { ...request, ports }, others[0]?.workload)
-  if (!signal.aborted) return endpoint
-  await detachEndpoint(host, endpoint)
-  throw new OvlError("attach_cancelled", `container ${request.owner.id}: the runtime did not wait for its interface`, {
+  try {
+    if (signal.aborted) throw attachCancelled(request.owner)
+    setLoopbackUp(request.netns)
+    // The gateway of one network answers for all networks of a workload.
+    const gateway = network.subnets.find((each) => familyOf(each.gateway) === 4)?.gateway
+    if (request.redirectsDns && gateway && others.length === 0) redirectDnsQueries(request.netns, endpoint.ifname, gateway)
+    return endpoint
+  } catch (error) {
+    await detachEndpoint(host, endpoint)
+    throw error
+  }
+}
+
+function attachCancelled({ id }: EndpointOwner): OvlError {
+  return new OvlError("attach_cancelled", `container ${id}: the runtime did not wait for its interface`, {
     kind: "conflict",
     hint: "start the container again",
   })
@@ -95,11 +114,11 @@ async function attachWithFreeName(
   request: ContainerNetwork,
   known: string | undefined,
 ): Promise<EndpointRecord> {
-  const { owner, network, netns, ip, ip6, mac, ports } = request
-  const names = known === undefined ? namesFor(request) : [known]
+  const { owner, network, netns, ip, ip6, mac, ports, portsAreBound } = request
+  const names = known === undefined ? namesFor(request, host.node.id) : [known]
   for (const [at, name] of names.entries()) {
     const aliases = [...new Set([...names.slice(0, at), ...request.aliases.filter(isName)])]
-    const spec = { owner, network, netns, ip, ip6, mac, ports, ifname: owner.ifname, name }
+    const spec = { owner, network, netns, ip, ip6, mac, ports, portsAreBound, ifname: owner.ifname, name }
     try {
       return await host.endpoints.attach({
         ...spec,
@@ -112,9 +131,10 @@ async function attachWithFreeName(
   throw new OvlError("internal", `container ${owner.id}: no name`)
 }
 
-/** The last one contains the container's id and is therefore free. */
-function namesFor({ names, owner }: ContainerNetwork): string[] {
-  const id = owner.id.replace(/[^a-zA-Z0-9]/g, "").slice(0, SHORT_ID_CHARS)
+/** The last one is unique in the cluster. Ids that users choose are not, so they are hashed with the node's. */
+function namesFor({ names, owner }: ContainerNetwork, nodeId: string): string[] {
+  const digits = RANDOM_ID.exec(owner.id)?.[0] ?? Bun.SHA256.hash(`${nodeId}/${owner.id}`, "hex")
+  const id = digits.slice(0, SHORT_ID_CHARS)
   const valid = names.filter(isName)
   const base = (valid[0] ?? owner.program).slice(0, NAME_MAX_CHARS - SHORT_ID_CHARS - 1)
   return [...new Set([...valid, `${base}-${id}`])]

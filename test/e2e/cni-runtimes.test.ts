@@ -1,0 +1,145 @@
+/** Runtimes that Debian does not have: their calls in the order and form of their sources, on the files of `install cni`. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import type { EndpointView } from "../../src/model/endpoint.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { expectNoLeaks } from "../support/killed-adds.ts"
+import { type Attachment, CniNetwork } from "../support/libcni.ts"
+import { until } from "../support/machine.ts"
+import { describeAsRoot } from "../support/netns.ts"
+
+const PEER = "10.65.10.2"
+const SERVER = "busybox httpd -f -h /run/www"
+
+describeAsRoot("calls of CNI runtimes", () => {
+  let cluster: TestCluster
+  let one: TestNode
+  let two: TestNode
+  let red: CniNetwork
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
+    one = cluster.node("n1")
+    two = cluster.node("n2")
+    one.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
+    two.ovl("run -d --network red --name peer")
+    one.machine.sh("mount -t tmpfs cni /etc/cni && mount -t tmpfs opt /opt && mkdir /run/www && printf page >/run/www/index.html")
+    one.ovl("install cni")
+    red = new CniNetwork(one.machine, one.machine.read("/etc/cni/net.d/99-ovl-red.conflist"))
+  })
+  afterAll(() => cluster.close())
+
+  const names = () => one.get<EndpointView[]>("endpoints").flatMap(({ name, owner }) => (owner ? name : [])).sort()
+  const inside = ({ netns }: Attachment, line: string) => one.machine.run(`nsenter --net=${netns} ${line}`)
+  const published = (port: number) => cluster.outside.run(`curl -sS ${one.address}:${port}`)
+
+  async function serve(command: string) {
+    const server = one.machine.start(command)
+    await until(() => one.machine.try(`nsenter -t ${server.innerPid} -n ss -Hlntp`).stdout.includes(`pid=${server.innerPid},`), "it listens")
+    return server
+  }
+
+  function sandbox(id: string, rest: Partial<Attachment>): Attachment {
+    one.machine.run(`ip netns add ${id}`)
+    return { id, netns: `/var/run/netns/${id}`, ifname: "eth0", ...rest }
+  }
+
+  function pod(name: string, namespace: string, rest: Partial<Attachment> = {}): Attachment {
+    const id = Bun.SHA256.hash(name + namespace, "hex")
+    const args = { IgnoreUnknown: "1", K8S_POD_NAMESPACE: namespace, K8S_POD_NAME: name, K8S_POD_INFRA_CONTAINER_ID: id }
+    return sandbox(id, { args, ...rest })
+  }
+
+  // pkg/ocihook/ocihook.go
+  test("nerdctl: reserves its ports, calls DEL before ADD, and keeps the host's name servers", async () => {
+    const [task, reserver] = [await serve(`unshare -n ${SERVER}`), await serve("busybox httpd -f -p 8080")]
+    const container: Attachment = {
+      id: `default-${"a".repeat(64)}`,
+      netns: `/proc/${task.innerPid}/ns/net`,
+      ifname: "eth0",
+      args: { IgnoreUnknown: "1", IP: "10.65.10.50", NERDCTL_CNI_DHCP_HOSTNAME: "web" },
+      capabilities: { ips: ["fd00:65:10::50"], portMappings: [{ HostPort: 8080, ContainerPort: 80, Protocol: "tcp", HostIP: "0.0.0.0" }] },
+    }
+    red.del({ ...container, netns: "" })
+    expect(red.add(container).ips.map(({ address }) => address)).toEqual(["10.65.10.50/24", "fd00:65:10::50/64"])
+    expect([published(8080), two.exec("peer", "curl -sS web")]).toEqual(["page", "page"])
+    for (const server of ["192.168.1.1", "127.0.0.1"]) expect(inside(container, `busybox nslookup peer. ${server}`)).toContain(PEER)
+    for (const each of [task, reserver]) each.signal("SIGKILL")
+    await task.ended
+    red.del({ ...container, netns: "" })
+    expect(names()).toEqual([])
+  })
+
+  test("redirected DNS does not open the container's loopback addresses to the network", async () => {
+    const task = await serve(`unshare -n ${SERVER}`)
+    const container = { id: "default-task", netns: `/proc/${task.innerPid}/ns/net`, ifname: "eth0" }
+    const [address] = red.add(container).ips[0]!.address.split("/")
+    const neighbour = sandbox("neighbour", {})
+    red.add(neighbour)
+    for (const line of ["ip addr flush dev lo", "sysctl -w net.ipv4.conf.eth0.route_localnet=1", `ip route add 127.0.0.1 via ${address}`])
+      inside(neighbour, line)
+    expect(() => inside(neighbour, "curl -sS -m 0.5 127.0.0.1")).toThrow("status 28")
+    inside(container, "nft flush chain ip ovl_dns loopback")
+    expect(inside(neighbour, "curl -sS 127.0.0.1")).toBe("page")
+    for (const each of [container, neighbour]) red.del(each)
+  })
+
+  // client/allocrunner/networking_cni.go
+  test("Nomad: both protocols of each port, ADD repeated without DEL, CHECK after a restart", async () => {
+    const allocation = (id: string) =>
+      sandbox(id, {
+        args: { IgnoreUnknown: "true", NOMAD_ALLOC_ID: id, NOMAD_GROUP_NAME: "api", NOMAD_JOB_ID: "shop" },
+        capabilities: { portMappings: ["tcp", "udp"].map((Protocol) => ({ HostPort: 8081, ContainerPort: 80, Protocol, HostIP: one.address })) },
+      })
+    const [former, next] = [allocation("11111111-aaaa"), allocation("22222222-bbbb")]
+    red.add(former)
+    for (const _attempt of [1, 2]) expect(() => red.add(next)).toThrow("api-11111111")
+    red.del(former)
+    expect(red.add(next).dns.nameservers).toEqual(["10.65.10.1"])
+    await serve(`nsenter --net=${next.netns} ${SERVER}`)
+    await one.resume()
+    red.check(next)
+    expect([published(8081), two.exec("peer", "curl -sS api.shop"), inside(next, "curl -sS 127.0.0.1")]).toEqual(["page", "page", "page"])
+    one.ovl("detach api-22222222")
+    expect(() => red.check(next)).toThrow("has no interface eth0")
+    red.del(next)
+  })
+
+  // pkg/ocicni/ocicni.go
+  test("CRI-O: VERSION and STATUS first, CHECK for a pod's status, GC of its own pods only", () => {
+    expect(red.call("VERSION")).toContain('"1.1.0"')
+    expect(red.call("STATUS")).toBe("")
+    const [kept, lost, foreign] = [pod("db", "shop"), pod("db", "blog"), sandbox("foreign", {})]
+    for (const each of [kept, lost, foreign]) red.add(each)
+    expect(names()).toEqual(["db", "db.blog", "foreign"])
+    red.check(kept)
+    one.machine.run(`ip netns del ${lost.id}`)
+    red.gc([kept])
+    expect(names()).toEqual(["db", "foreign"])
+    for (const each of [kept, lost, foreign]) red.del(each)
+  })
+
+  // pkg/types/conf.go: a delegate gets the pod's ports and the annotation's addresses.
+  test("Multus: the definition of the manual adds net1 and leaves the default route alone", () => {
+    const manual = readFileSync(join(import.meta.dir, "../../docs/kubernetes.md"), "utf8")
+    const definition = Bun.YAML.parse(/```yaml\n(.*?)```/s.exec(manual)![1]!) as { spec: { config: string } }
+    const delegate = new CniNetwork(one.machine, definition.spec.config)
+    const capabilities = { ips: ["10.65.10.60/24"], mac: "02:00:00:00:00:60", portMappings: [{ hostPort: 8082, containerPort: 80 }] }
+    const second = pod("app", "shop", { ifname: "net1", capabilities })
+    for (const line of ["link add eth0 up type veth", "addr add 10.244.0.5/24 dev eth0", "route add default via 10.244.0.1"]) inside(second, `ip ${line}`)
+    expect(delegate.add(second)).toMatchObject({ interfaces: [{ name: "net1", mac: capabilities.mac }], routes: [] })
+    expect(inside(second, "ip route show default")).toMatch(/^default via 10.244.0.1 dev eth0.*\n$/)
+    expect(two.exec("peer", "ping -4 -c1 -W5 app.shop")).toContain("10.65.10.60")
+    delegate.del(second)
+    expect(names()).toEqual([])
+  })
+
+  test("ids that begin alike and are too long for a name get different names", () => {
+    const containers = ["1", "2"].map((end) => sandbox("x".repeat(70) + end, {}))
+    for (const each of containers) red.add(each)
+    expect(names()).toHaveLength(2)
+    for (const each of containers) red.del(each)
+  })
+
+  test("adds that are killed at random and a reboot leave nothing", () => expectNoLeaks(one, 40), 180_000)
+})
