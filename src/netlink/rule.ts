@@ -40,6 +40,16 @@ export interface DestinationRule {
   priority: number
 }
 
+/** All packets of a family, or those that come in by `device`, use `table`. */
+export interface FamilyRule {
+  family: Family
+  device?: string
+  table: number
+  priority: number
+}
+
+type RuleSpec = MarkRule | DestinationRule | FamilyRule
+
 export interface Rule extends Omit<MarkRule, "device"> {
   /** The incoming interface; null: any. */
   device: string | null
@@ -51,17 +61,17 @@ export interface Rule extends Omit<MarkRule, "device"> {
   bySourceOnly: boolean
 }
 
-function put(target: RequestTarget, type: number, flags: number, spec: MarkRule | DestinationRule) {
+function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec) {
   const { table, priority } = spec
   const dst = "dst" in spec ? splitPrefix(spec.dst) : null
   const writer = target.begin(type, flags)
-  for (const byte of [familyNumber(4), dst?.length ?? 0, 0, 0, table < 256 ? table : 0, 0, 0, FR_ACT_TO_TBL])
+  for (const byte of [familyNumber("family" in spec ? spec.family : 4), dst?.length ?? 0, 0, 0, table < 256 ? table : 0, 0, 0, FR_ACT_TO_TBL])
     writer.u8(byte)
   writer.u32(0)
   writer.attributeU32(FRA_PRIORITY, priority)
   if (dst) writer.attributeAddress(FRA_DST, dst.address)
+  if ("device" in spec && spec.device !== undefined) writer.attributeString(FRA_IIFNAME, spec.device)
   if ("mark" in spec) {
-    writer.attributeString(FRA_IIFNAME, spec.device)
     writer.attributeU32(FRA_FWMARK, spec.mark)
     writer.attributeU32(FRA_FWMASK, spec.mask)
   }
@@ -70,12 +80,12 @@ function put(target: RequestTarget, type: number, flags: number, spec: MarkRule 
 }
 
 /** EEXIST if there is an equal one. */
-export function add(target: RequestTarget, spec: MarkRule | DestinationRule): void {
+export function add(target: RequestTarget, spec: RuleSpec): void {
   put(target, RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, spec)
 }
 
 /** ENOENT if there is none. */
-export function del(target: RequestTarget, spec: MarkRule | DestinationRule): void {
+export function del(target: RequestTarget, spec: RuleSpec): void {
   put(target, RTM_DELRULE, 0, spec)
 }
 

@@ -134,6 +134,18 @@ describeAsRoot("calls of CNI runtimes", () => {
     expect(names()).toEqual([])
   })
 
+  test("doctor names old runtimes, and those that do not find the networks", () => {
+    one.machine.sh(`mkdir /opt/bin; cd /opt/bin
+      printf '#!/bin/sh\necho Nomad v1.10.0' >nomad; printf '#!/bin/sh\necho nerdctl version 1.7.7' >nerdctl; chmod +x *`)
+    const doctor = () => one.try("doctor", { env: { PATH: `/opt/bin:${process.env.PATH}` } }).stdout.replace(/\s+/g, " ")
+    const before = doctor()
+    expect(before).toContain("takes /etc/cni/net.d/99-ovl-red.conflist by default, a network of ovl")
+    expect(before).toContain("install nerdctl 2.0.0 or later")
+    expect(before).toContain("nomad 1.10.0 reads its networks from /opt/cni/config")
+    one.machine.run("ln -s /etc/cni/net.d /opt/cni/config")
+    expect(doctor()).toContain("nomad 1.10.0 finds ovl's networks")
+  })
+
   test("ids that begin alike and are too long for a name get different names", () => {
     const containers = ["1", "2"].map((end) => sandbox("x".repeat(70) + end, {}))
     for (const each of containers) red.add(each)

@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
-import { guestKernel } from "../../scripts/vm/kernel.ts"
 import { ovlCommand } from "../support/cluster.ts"
 import { Machine, until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
@@ -21,8 +20,6 @@ describeAsRoot("every runtime on one network", () => {
   const endpoints = () => JSON.parse(on("host-1", "ovl endpoint ls --json")) as EndpointView[]
 
   beforeAll(async () => {
-    // The machine cannot download it.
-    guestKernel()
     machine = await Machine.start("everything")
     machine.run("mount -t tmpfs lib /var/lib")
     lab("up")

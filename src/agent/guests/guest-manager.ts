@@ -196,7 +196,7 @@ level: "warning",
 
 function checkSpec(tap: string, spec: AttachSpec): void {
   checkTapName(tap)
-  const other = (["netns", "pid", "ifname"] as const).find((field) => spec[field] !== undefined)
+  const other = (["netns", "pid", "container", "ifname"] as const).find((field) => spec[field] !== undefined)
   if (other === undefined) return
   throw new OvlError("options_conflict", `cannot attach: ${other} cannot be used with a tap device`, {
     kind: "usage",

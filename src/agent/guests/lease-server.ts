@@ -2,7 +2,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { GUEST_DEVICE } from "../../kernel/guests/relay-routing.ts"
 import { LinuxError } from "../../linux/errno.ts"
-import { setSocketFilter } from "../../linux/libc.ts"
+import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../../linux/libc.ts"
 import { PacketSocket } from "../../linux/packet-socket.ts"
 import { type DatagramReader, readDatagrams } from "../../linux/read-datagrams.ts"
 import { type GuestState, relayNamespace } from "../../model/guest.ts"
@@ -37,9 +37,8 @@ export class LeaseServer {
     this.#socket = PacketSocket.open({
       namespace: relayNamespace(state.tap),
       device: GUEST_DEVICE,
-      filter: requestFilter(),
-      bufferBytes: REQUEST_BUFFER_BYTES,
-    })
+    filter: requestFilter() })
+    setsockopt(this.#socket.fd, SOL_SOCKET, SO_RCVBUF, REQUEST_BUFFER_BYTES)
     this.#reader = readDatagrams(this.#socket.fd, { onDatagram: (frame) => this.#answer(frame), onFailed: () => this.close() })
     this.#advertise()
   }

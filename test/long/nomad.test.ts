@@ -1,0 +1,77 @@
+/** The configuration and the job of docs/nomad.md with a real Nomad, which Debian does not have. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { readFileSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import type { EndpointView } from "../../src/model/endpoint.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { type Background, until } from "../support/machine.ts"
+import { describeAsRoot } from "../support/netns.ts"
+
+const PAGE = readFileSync(join(import.meta.dir, "../../docs/nomad.md"), "utf8")
+const [CLIENT, JOB] = [...PAGE.matchAll(/```hcl\n(.*?)```/gs)].map(([, text]) => text!)
+const TIMEOUT_MS = 180_000
+/** The agent contacts nothing but itself. */
+const AGENT = `data_dir = "/srv/nomad"
+disable_update_check = true
+server {
+  enabled = true
+  bootstrap_expect = 1
+}
+client {
+  enabled = true
+  cpu_total_compute = 1000
+  options {
+    "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean,consul,vault"
+    "driver.allowlist" = "raw_exec"
+  }
+}
+consul {
+  auto_advertise = false
+  server_auto_join = false
+  client_auto_join = false
+}
+plugin "raw_exec" {
+  config { enabled = true }
+}`
+
+describeAsRoot("a job of Nomad", () => {
+  if (Bun.which("nomad") === null) return test.skip("nomad is not in PATH", () => {})
+  let cluster: TestCluster
+  let one: TestNode
+  let agent: Background
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
+    one = cluster.node("n1")
+    one.ovl("network create red")
+    cluster.node("n2").ovl("run -d --network red --name peer")
+    // Control groups would outlive the machine.
+    one.machine.sh("for dir in /etc/cni /opt /srv; do mount -t tmpfs private $dir; done; mount -t ramfs none /sys/fs/cgroup")
+    for (const [name, text] of Object.entries({ "agent.hcl": AGENT, "cni.hcl": CLIENT!, "index.html": "page" }))
+      writeFileSync(one.machine.file(`/srv/${name}`), text)
+    one.ovl("install cni")
+    await startAgent()
+  }, TIMEOUT_MS)
+  afterAll(() => cluster.close())
+
+  const owned = () => one.get<EndpointView[]>("endpoints").filter(({ owner }) => owner)
+  const answers = () => cluster.outside.try(`curl -s ${one.address}:8080`).stdout === "page"
+
+  async function startAgent(): Promise<void> {
+    agent = one.machine.start("nomad agent -config /srv/agent.hcl -config /srv/cni.hcl")
+    await agent.waitForOutput("node registration complete", TIMEOUT_MS)
+  }
+
+  test("has its names and its port, keeps its endpoint over restarts, and leaves nothing", async () => {
+    one.machine.run("nomad job run -detach -", { input: JOB })
+    await until(answers, () => `the job answers: ${agent.stdout.slice(-3_000)}`, TIMEOUT_MS / 3)
+    expect(cluster.node("n2").exec("peer", "curl -sS api.shop")).toBe("page")
+    const before = owned()
+    agent.signal("SIGKILL")
+    await agent.ended
+    await one.resume()
+    await startAgent()
+    expect([owned(), answers()]).toEqual([before, true])
+    one.machine.run("nomad job stop -detach shop")
+    await until(() => owned().length === 0, "no endpoint is left", TIMEOUT_MS / 3)
+  }, TIMEOUT_MS)
+})
