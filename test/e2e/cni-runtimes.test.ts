@@ -78,9 +78,14 @@ describeAsRoot("calls of CNI runtimes", () => {
     red.add(neighbour)
     for (const line of ["ip addr flush dev lo", "sysctl -w net.ipv4.conf.eth0.route_localnet=1", `ip route add 127.0.0.1 via ${address}`])
       inside(neighbour, line)
-    expect(() => inside(neighbour, "curl -sS -m 0.5 127.0.0.1")).toThrow("status 28")
+    const arrivals = () => {
+      // Anti-spoofing drops the reply in any case.
+      expect(() => inside(neighbour, "ping -c1 -W0.3 127.0.0.1")).toThrow("0 received")
+      return inside(container, "nstat -asz IcmpInEchos")
+    }
+    expect(arrivals()).toMatch(/IcmpInEchos +0 /)
     inside(container, "nft flush chain ip ovl_dns loopback")
-    expect(inside(neighbour, "curl -sS 127.0.0.1")).toBe("page")
+    expect(arrivals()).toMatch(/IcmpInEchos +1 /)
     for (const each of [container, neighbour]) red.del(each)
   })
 

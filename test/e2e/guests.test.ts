@@ -62,6 +62,8 @@ describeAsRoot("guests on tap devices", () => {
 
   test("the first packets reach the overlay and the outside, in full size; names resolve both ways", () => {
     expect(reached(EVERYWHERE, "-W5 -s 1402 -M do")).toEqual(EVERYWHERE)
+    // Routers do not fragment IPv6: the first reply teaches the sender the guest's MTU.
+    reached([OUTSIDE6], "-W0.2 -s 4000")
     expect(reached(EVERYWHERE, "-W5 -s 4000")).toEqual(EVERYWHERE)
     for (const server of ["10.65.10.1", "fd00:65:10::1"]) expect(guest.sh(`busybox nslookup peer. ${server}`)).toContain(PEER[0])
     expect(two.exec("peer", "ping -c2 -i0.05 -W5 db")).toContain("2 received, 0% packet loss")
@@ -138,7 +140,7 @@ describeAsRoot("guests on tap devices", () => {
   })
 
   test("detach removes the device under a running guest", async () => {
-    expect(one.machine.run("ip tuntap")).toMatch(/^vm1: .* user 0$/m)
+    expect(one.machine.run("ip -d link show vm1")).toContain("user root")
     one.ovl("detach db")
     expect(leftOvers()).toBe("")
     await guest.stop()
@@ -146,7 +148,7 @@ describeAsRoot("guests on tap devices", () => {
 
   test("another MAC gets no answer, and status names the right one", async () => {
     one.ovl("attach --network inner --tap vm1 --user nobody")
-    expect(one.machine.run("ip tuntap")).toMatch(/^vm1: .* user 65534$/m)
+    expect(one.machine.run("ip -d link show vm1")).toContain("user nobody")
     const { mac } = one.endpoint("vm1")
     guest = await TapGuest.start(one.machine, DEVICE)
     expect(() => guest.sh("busybox udhcpc -nq -t1 -T1 -s /bin/true")).toThrow("no lease")
