@@ -4,7 +4,7 @@ set -eu
 
 [ -e /run/ovl-lab-host ] || { echo "$0: not on a lab host; use run.sh" >&2 && exit 2; }
 files=/run/everything
-server="httpd -f -h /"
+server="/bin/httpd -f -h /"
 mac=52:54:00:00:00:01
 # Control groups are those of the machine, so the name has the number of this host's namespace.
 cgroup=ovl-everything-$(stat -Lc %i /proc/self/ns/net)
