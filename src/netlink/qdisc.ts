@@ -101,7 +101,8 @@ function decode(message: ReceivedMessage): TokenBucket | null {
   let rateBytes = 0
   while (reader.next()) {
     if (reader.type === TCA_KIND) kind = reader.string()
-    else if (reader.type === TCA_OPTIONS) {
+    // The options of other kinds, such as pfifo_fast, are not attributes.
+    else if (reader.type === TCA_OPTIONS && kind === KIND) {
       const options = reader.nested()
       while (options.next())
         if (options.type === TCA_TBF_PARMS) rateBytes = message.view.getUint32(options.start + RATE_OFFSET, true)
