@@ -40,12 +40,13 @@ import {
   thisHost,
   writeTable,
 } from "./bench/report.ts"
+import { runtimes } from "./bench/runtimes.ts"
 import { scaleHost } from "./bench/scale/host.ts"
 import { scaleJoin } from "./bench/scale/join.ts"
 import { throughput } from "./bench/throughput.ts"
 
 const ROOT = resolve(import.meta.dir, "..")
-const OVERLAY = [attach, peers, throughput, ports, firstPing, lab, daemon, dns]
+const OVERLAY = [attach, runtimes, peers, throughput, ports, firstPing, lab, daemon, dns]
 const SCALE = [scaleHost, scaleJoin]
 const STORE = [kvPut, kvGet, kvLatency, kvWatchers, kvMillion]
 const REPLICATED = [

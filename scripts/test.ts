@@ -19,6 +19,7 @@ import { releasedProgram } from "../test/compat/released.ts"
 import { ROOT } from "./compile.ts"
 import { inParallel } from "./in-parallel.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
+import { guestKernel } from "./vm/kernel.ts"
 
 /** Generous, as several files share the processors. */
 const TEST_TIMEOUT_MS = 60_000
@@ -90,8 +91,9 @@ async function main(wanted: readonly string[]): Promise<Tally> {
   const unit = [...testFiles("src", wanted), ...testFiles("scripts", wanted)]
   const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
   const runsAlone = (file: string) => RUNS_ALONE.test(sourceOf(file))
-  // Built here: it may need npm's registry, which an isolated process cannot reach.
+  // Prepared here: they may need a package registry, which an isolated process cannot reach.
   if (isRoot && spanning.some((file) => sourceOf(file).includes("releasedProgram"))) releasedProgram()
+  if (isRoot && spanning.includes("test/e2e/everything.test.ts")) guestKernel()
   const again: (() => Promise<void>)[] = []
   const task = (title: string, files: string[], isolated: boolean) => {
     const alone = async () => addTally(total, await run(title, files, { isolated, showOutput }))

@@ -29,9 +29,15 @@ function run(): Promise<Row[]> {
     const ovl = node.program.join(" ")
     const start = (line: string) => () => timed(() => shell.run(`${line} >/dev/null`))
     try {
-      const adds = await alternate(adding(node, shell, ovl, { type: "ovl" }), adding(other, otherShell, `${PLUGINS}/bridge`, BRIDGE))
+      const adds = await alternate(
+        adding(node, shell, ovl, { type: "ovl" }),
+        adding(other, otherShell, `${PLUGINS}/bridge`, BRIDGE),
+      )
       const starts = await alternate(start(`${ovl} version`), start("docker --version"))
-      return [row("CNI ADD, the whole process", "bridge plugin with NAT", 1.5, adds), row("`ovl version`", "`docker --version`", 0.8, starts)]
+      return [
+        row("CNI ADD, the whole process", "bridge plugin with NAT", 1.5, adds),
+        row("`ovl version`", "`docker --version`", 0.8, starts),
+      ]
     } finally {
       await Promise.all([shell.close(), otherShell.close()])
     }

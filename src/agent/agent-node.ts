@@ -21,6 +21,7 @@ import type { Store } from "../store/store.ts"
 import type { NetworkConnections } from "./endpoints/network-connections.ts"
 import type { DataPlane } from "./dataplane/dataplane.ts"
 import type { EndpointManager } from "./endpoints/endpoint-manager.ts"
+import type { GuestManager } from "./guests/guest-manager.ts"
 import type { EventBus } from "./events/event-bus.ts"
 import { forwardRequest } from "./servers/http-forwarding.ts"
 import type { Capturer } from "./capture/capturer.ts"
@@ -71,6 +72,7 @@ export interface AgentNodeParts {
   backupReport?: () => BackupReport | null
   endpoints: EndpointManager
   workloads: WorkloadManager
+  guests: GuestManager
   connections: NetworkConnections
   names: Pick<NameServers, "problems" | "measures">
   events: EventBus
@@ -139,6 +141,7 @@ export class AgentNode implements LocalNode {
   }
 
   attach(spec: AttachSpec): Promise<EndpointRecord> {
+    if (spec.tap !== undefined) return this.#p.guests.attach(spec.tap, spec)
     if (spec.container !== undefined) return this.#p.containers.attach(spec.container, spec)
     return this.#p.endpoints.attach(spec)
   }
@@ -213,7 +216,7 @@ export class AgentNode implements LocalNode {
       tunnel: this.tunnel && { view: this.tunnel.view(), problems: this.tunnel.problems() },
       kernel: this.#p.dataplane.health(),
       underlay: [...this.#p.underlay.problems(), ...this.#p.paths.problems(), ...this.#p.vtepProblems()],
-      names: [...this.#p.names.problems(), ...this.#p.containers.problems()],
+      names: [...this.#p.names.problems(), ...this.#p.containers.problems(), ...this.#p.guests.problems()],
       host: this.#p.hostProblems(),
       backup: this.#p.backupReport?.() ?? null,
       refusal: refusal ?? server?.refusal() ?? null,

@@ -17,6 +17,7 @@ import { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
 import { RestoredEndpoints } from "../agent/endpoints/restored-endpoints.ts"
 import { EventBus } from "../agent/events/event-bus.ts"
 import { emitRepairEvents } from "../agent/events/repair-events.ts"
+import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
 import type { Identity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
@@ -67,6 +68,7 @@ export interface Agent {
   watch: DriftWatch
   endpoints: EndpointManager
   workloads: WorkloadManager
+  guests: GuestManager
   connections: NetworkConnections
   names: NameServers
   events: EventBus
@@ -103,6 +105,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     onRepair: (repair) => emitRepairEvents(repair, events),
     onReconciled: () => {
       if (catalog.revision > 0) withdrawVanished()
+      guests.check()
       names.check()
     },
     onRenamed: (id, before, after) => void endpoints.recordRename(id, before, after),
@@ -133,6 +136,8 @@ export function assembleAgent(options: AgentOptions): Agent {
     searchDomains,
     saveCatalog: async () => cache?.flush(),
   })
+  const reconcile = () => dataplane.reconcile()
+  const guests = new GuestManager({ ...common, catalog, endpoints, restoredEndpoints, searchDomains, reconcile })
   const connections = new NetworkConnections({
     catalog,
     nodeId,
@@ -165,6 +170,7 @@ export function assembleAgent(options: AgentOptions): Agent {
   watch.onHostChange(() => tunnel?.hostChanged())
 
   const updates = new CatalogUpdates({
+    guests,
     ...options,
     tunnel,
     catalog,
@@ -191,6 +197,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     tunnel?.catalogSynced()
     underlay.start()
     paths.start()
+    if (listenForNames) guests.removeUnused()
   })
   const components = [underlay, paths, prober, pinger, capturer, names, withdrawals, cache, workloads, watch, dataplane]
   return {
@@ -206,6 +213,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     watch,
     endpoints,
     workloads,
+    guests,
     connections,
     names,
     events,
@@ -214,7 +222,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     synced: replica.synced,
     close: () => {
       closed = true
-      for (const component of [...components, loopbackPorts, lostRecords, replica]) component?.close()
+      for (const component of [...components, guests, loopbackPorts, lostRecords, replica]) component?.close()
     },
   }
 }

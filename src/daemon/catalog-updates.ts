@@ -6,6 +6,7 @@ import type { NameServers } from "../agent/dns/name-servers.ts"
 import type { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
 import { emitCatalogEvents } from "../agent/events/catalog-events.ts"
 import type { EventBus } from "../agent/events/event-bus.ts"
+import type { GuestManager } from "../agent/guests/guest-manager.ts"
 import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import { newServerAddresses } from "../agent/servers/server-addresses.ts"
 import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
@@ -23,6 +24,7 @@ export interface CatalogUpdatesOptions {
   dataplane: DataPlane
   tunnel: TunnelManager | undefined
   names: NameServers
+  guests: GuestManager
   workloads: WorkloadManager
   withdrawals: PendingRemovals
   /** Null on a server. */
@@ -44,6 +46,7 @@ export class CatalogUpdates {
     if (source === "disk") dataplane.restoreFromCache()
     else dataplane.applyBatch(batch)
     names.applyBatch(batch)
+    this.#o.guests.applyBatch(batch)
     if (batch.snapshot) this.#refreshEtcFiles()
     if (batch.snapshot || batch.changes.length > 0) cache?.changed()
     if (source === "cluster") this.#report(batch)

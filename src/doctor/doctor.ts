@@ -2,6 +2,7 @@
 import type { DoctorCheck, DoctorView } from "../model/diagnostics/doctor.ts"
 import { type Check, runCheck } from "./check.ts"
 import { clock } from "./checks/clock.ts"
+import { cniRuntimes } from "./checks/cni-runtimes.ts"
 import { containerRuntimes } from "./checks/container-runtimes.ts"
 import { daemon } from "./checks/daemon.ts"
 import { egress } from "./checks/egress.ts"
@@ -41,6 +42,7 @@ const CHECKS: readonly Check[] = [
   paths,
   tunnel,
   containerRuntimes,
+  cniRuntimes,
 ]
 
 export interface DoctorOptions extends DoctorContextOptions {

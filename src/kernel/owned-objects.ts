@@ -16,6 +16,7 @@ import { applyReplyRoutes } from "./firewall/reply-routes.ts"
 import { applySourceFilter } from "./firewall/source-filter.ts"
 import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
 import { deleteLinks } from "./apply/delete-links.ts"
+import { removeGuests } from "./guests/guest-devices.ts"
 import { isHiddenName, type NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
 import type { SavedHostState } from "./saved-host-state.ts"
@@ -53,7 +54,7 @@ export class OwnedObjects {
 
   /** Removes everything and returns a line for each object. `apply` carries out operations. */
   purge(apply: (operations: readonly Operation[]) => void): string[] {
-    const removed: string[] = []
+    const removed = removeGuests(() => true)
     if (removeAntiSpoofTable(HOST_NAMESPACE)) removed.push("nf_tables bridge ovl")
     if (applySourceFilter(null)) removed.push("nf_tables inet ovl")
     if (applyReplyRoutes(this.sockets.host, null)) removed.push("ip rules")

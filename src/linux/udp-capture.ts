@@ -13,6 +13,7 @@ import {
   setSocketFilter,
   socket,
 } from "./libc.ts"
+import { readDatagrams } from "./read-datagrams.ts"
 import { AF_INET, AF_INET6 } from "./socket-address.ts"
 
 const IPPROTO_UDP = 17
@@ -48,30 +49,7 @@ export function openUdpCapture(options: UdpCaptureOptions): UdpCapture {
     close(fd)
     throw error
   }
-  let closed = false
-  const end = (error: unknown) => {
-    if (closed) return
-    closed = true
-    options.onFailed(error)
-  }
-  const handlers = {
-    data: (_socket: unknown, bytes: Uint8Array) => {
-      if (!closed) deliver(options, bytes)
-    },
-    close: (_socket: unknown, error?: Error) => end(error ?? new Error("the socket was closed")),
-    error: (_socket: unknown, error: Error) => end(error),
-  }
-  const connecting = Bun.connect({ fd, socket: handlers } as unknown as Parameters<typeof Bun.connect>[0])
-  connecting.catch(end)
-  return {
-    close: () => {
-      closed = true
-      connecting.then(
-        (each) => each.terminate(),
-        () => {},
-      )
-    },
-  }
+  return readDatagrams(fd, { onDatagram: (bytes) => deliver(options, bytes), onFailed: options.onFailed })
 }
 
 function deliver({ family, onPacket }: UdpCaptureOptions, bytes: Uint8Array): void {

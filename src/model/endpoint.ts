@@ -4,6 +4,7 @@
  */
 import { z } from "zod"
 import { CONTAINER_PATTERN } from "./container-name.ts"
+import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { foldName, nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"
 
@@ -19,12 +20,14 @@ export type Egress = z.infer<typeof egressSchema>
 
 /** The container runtime that asked for an endpoint, and its own names for it. */
 export const endpointOwnerSchema = z.object({
-  /** Such as `docker`, `podman`, `cni` or `oci`. */
+  /** Such as `docker`, `podman`, `cni`, `oci` or `tap`. */
   program: z.string().max(32),
   /** The container's id, as the runtime lists it. */
   id: z.string().max(256),
   /** The interface that the runtime asked for. It may have been renamed since. */
   ifname: z.string().max(15),
+  /** For a tap device: the user that may open it. Left out: only root. */
+  uid: z.int().min(0).optional(),
   /** Of `attach --container`: `id` is the container's name, and the endpoint outlives the container's namespace. */
   followed: z.boolean().optional(),
 })
@@ -71,6 +74,11 @@ export const attachSpecSchema = z.strictObject({
   netns: z.string().optional(),
   pid: z.int().positive().optional(),
   container: z.string().regex(CONTAINER_PATTERN).optional(),
+  /** Instead of a namespace: the name of a new tap device, and the user besides root that may open it. */
+  tap: z.string().optional(),
+  user: z.string().optional(),
+  /** Ports to publish, as for `run`. */
+  publish: z.array(z.string()).max(PORT_MAPPINGS_PER_WORKLOAD_MAX).optional(),
   ifname: z.string().optional(),
   /** An IPv6 address here counts as `ip6`. */
   ip: z.string().optional(),
@@ -82,7 +90,7 @@ export type AttachSpec = z.infer<typeof attachSpecSchema>
 
 /** The body of `POST /api/v1/networks/{ref}/connect`: a further interface for a running workload. */
 export const connectSpecSchema = attachSpecSchema
-  .omit({ network: true, name: true, netns: true, pid: true, container: true })
+  .omit({ network: true, name: true, netns: true, pid: true, tap: true, user: true, publish: true, container: true })
   .extend({ workload: nameSchema })
 export type ConnectSpec = z.infer<typeof connectSpecSchema>
 

@@ -26,3 +26,12 @@ export function checkIfname(ifname: string): string {
     hint: `at most ${IFNAME_MAX_CHARS} characters, no space, '/' or ':', as in eth0`,
   })
 }
+
+/** Narrower than `checkIfname`: the kernel expands `%d`, and QEMU splits options at commas. Errors: `ifname_invalid`. */
+export function checkTapName(tap: string): string {
+  if (NAME_PATTERN.test(tap) && tap.length <= IFNAME_MAX_CHARS && !["all", "default"].includes(tap)) return tap
+  throw new OvlError("ifname_invalid", `tap device name ${JSON.stringify(tap)}: malformed`, {
+    kind: "usage",
+    hint: `at most ${IFNAME_MAX_CHARS} letters, digits, '_', '.' and '-', as in vm1`,
+  })
+}

@@ -112,7 +112,9 @@ function decode(message: ReceivedMessage): IngressFilter | null {
   })
   const action = [TCA_OPTIONS, TCA_U32_ACT, FIRST_ACTION]
   if (at(...action, TCA_KIND)?.string() !== "mirred") return { keys, action: "pass", to: 0 }
-  const mirred = at(...action, TCA_OPTIONS, TCA_MIRRED_PARMS)!.copy().subarray(ACTION_HEADER_BYTES)
+  const mirred = at(...action, TCA_OPTIONS, TCA_MIRRED_PARMS)!
+    .copy()
+    .subarray(ACTION_HEADER_BYTES)
   const isMirror = mirred.readUInt32LE(0) === TCA_EGRESS_MIRROR
   return { keys, action: isMirror ? "mirror" : "redirect", to: mirred.readUInt32LE(4) }
 }

@@ -2,7 +2,9 @@
 import {
   type Attribute,
   bytes,
+  DELETE_TABLE,
   FAMILY_IPV4,
+  FAMILY_IPV6,
   NEW_CHAIN,
   NEW_RULE,
   NEW_TABLE,
@@ -30,8 +32,8 @@ export interface NftRule {
   /** The rule as `nft` would show it. The kernel keeps it as the rule's comment, and it identifies the rule. */
   line: string
   matches: readonly NftMatch[]
-  /** `dnat` is an IPv4 address, for chains of type `nat`. */
-  verdict: "accept" | "drop" | { dnat: Uint8Array; port: number }
+  /** `dnat` is an address. Translations need a chain of type `nat`. */
+  verdict: "accept" | "drop" | "masquerade" | { dnat: Uint8Array; port?: number }
 }
 
 /** A base chain with the policy `accept`. */
@@ -49,6 +51,8 @@ export interface NftChain {
 const HOOKS = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4 } as const
 /** enum nf_br_hook_priorities. */
 const PRIORITY_FILTER_BRIDGED = -200
+/** enum nf_ip_hook_priorities. */
+export const IP_PRIORITY = { raw: -300, dnat: -100, filter: 0, snat: 100 } as const
 const NF_ACCEPT = 1
 const NF_DROP = 0
 const NFT_NAT_DNAT = 1
@@ -77,6 +81,12 @@ export function newOwnedTable(table: string): NftChange {
   return { type: NEW_TABLE, attributes: [text(1, table), number(2, NFT_TABLE_F_OWNER)] }
 }
 
+/** The changes that replace a table. It is created first, since deleting a missing one would fail the transaction. */
+export function replaceTable(table: string, chains: readonly NftChain[]): NftChange[] {
+  const deletion = { type: DELETE_TABLE, attributes: [text(1, table)] }
+  return [newTable(table), deletion, newTable(table), ...chains.flatMap((chain) => newChain(table, chain))]
+}
+
 /** The changes that make a chain with its rules. */
 export function newChain(table: string, { name, type = "filter", hook, rules, priority }: NftChain): NftChange[] {
   const hookAttribute = nested(4, [number(1, HOOKS[hook]), number(2, priority ?? PRIORITY_FILTER_BRIDGED)])
@@ -93,18 +103,23 @@ function newRule(table: string, chain: string, { line, matches, verdict }: NftRu
 function verdictExpressions(verdict: NftRule["verdict"]): Attribute[] {
   const immediate = (register: number, data: Attribute) =>
     expression("immediate", [number(1, register), nested(2, [data])])
+  if (verdict === "masquerade") return [expression("masq", [])]
   if (typeof verdict === "string")
     return [immediate(0, nested(2, [number(1, verdict === "drop" ? NF_DROP : NF_ACCEPT)]))]
+  const { dnat, port } = verdict
+  const address = immediate(REGISTER_0, bytes(1, dnat))
+  const nat = [number(1, NFT_NAT_DNAT), number(2, dnat.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
+  if (port === undefined) return [address, expression("nat", nat)]
+  const portRegister = REGISTER_0 + dnat.length / 4
   return [
-    immediate(REGISTER_0, bytes(1, verdict.dnat)),
-    immediate(REGISTER_0 + 1, bytes(1, Uint8Array.of(verdict.port >> 8, verdict.port & 0xff))),
-    expression("nat", [
-      number(1, NFT_NAT_DNAT),
-      number(2, FAMILY_IPV4),
-      number(3, REGISTER_0),
-      number(5, REGISTER_0 + 1),
-    ]),
+    address,
+    immediate(portRegister, bytes(1, Uint8Array.of(port >> 8, port & 0xff))),
+    expression("nat", [...nat, number(5, portRegister)]),
   ]
+}
+
+export function metaIs(meta: keyof typeof META_KEYS, value: Iterable<number>): NftMatch {
+  return { field: { meta }, is: true, value: Uint8Array.from(value) }
 }
 
 /** The text of a rule's comment attribute. */

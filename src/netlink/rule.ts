@@ -65,7 +65,16 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
   const { table, priority } = spec
   const dst = "dst" in spec ? splitPrefix(spec.dst) : null
   const writer = target.begin(type, flags)
-  for (const byte of [familyNumber("family" in spec ? spec.family : 4), dst?.length ?? 0, 0, 0, table < 256 ? table : 0, 0, 0, FR_ACT_TO_TBL])
+  for (const byte of [
+    familyNumber("family" in spec ? spec.family : 4),
+    dst?.length ?? 0,
+    0,
+    0,
+    table < 256 ? table : 0,
+    0,
+    0,
+    FR_ACT_TO_TBL,
+  ])
     writer.u8(byte)
   writer.u32(0)
   writer.attributeU32(FRA_PRIORITY, priority)

@@ -32,7 +32,9 @@ export function desiredGuest(
 }
 
 function addressOf(endpoint: EndpointRecord, network: NetworkRecord, family: Family): GuestAddress | null {
-  const address = addressesOf(endpoint).map(bareIp).find((each) => familyOf(each) === family)
+  const address = addressesOf(endpoint)
+    .map(bareIp)
+    .find((each) => familyOf(each) === family)
   if (address === undefined) return null
   const subnets = network.subnets.filter(({ subnet }) => familyOf(subnet) === family)
   const own = subnets.find(({ subnet }) => subnetContains(parseSubnet(subnet), parseIp(address)!))

@@ -23,19 +23,28 @@ describeAsRoot("calls of CNI runtimes", () => {
     two = cluster.node("n2")
     one.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
     two.ovl("run -d --network red --name peer")
-    one.machine.sh("mount -t tmpfs cni /etc/cni && mount -t tmpfs opt /opt && mkdir /run/www && printf page >/run/www/index.html")
+    one.machine.sh(
+      "mount -t tmpfs cni /etc/cni && mount -t tmpfs opt /opt && mkdir /run/www && printf page >/run/www/index.html",
+    )
     one.ovl("install cni")
     red = new CniNetwork(one.machine, one.machine.read("/etc/cni/net.d/99-ovl-red.conflist"))
   })
   afterAll(() => cluster.close())
 
-  const names = () => one.get<EndpointView[]>("endpoints").flatMap(({ name, owner }) => (owner ? name : [])).sort()
+  const names = () =>
+    one
+      .get<EndpointView[]>("endpoints")
+      .flatMap(({ name, owner }) => (owner ? name : []))
+      .sort()
   const inside = ({ netns }: Attachment, line: string) => one.machine.run(`nsenter --net=${netns} ${line}`)
   const published = (port: number) => cluster.outside.run(`curl -sS ${one.address}:${port}`)
 
   async function serve(command: string) {
     const server = one.machine.start(command)
-    await until(() => one.machine.try(`nsenter -t ${server.innerPid} -n ss -Hlntp`).stdout.includes(`pid=${server.innerPid},`), "it listens")
+    await until(
+      () => one.machine.try(`nsenter -t ${server.innerPid} -n ss -Hlntp`).stdout.includes(`pid=${server.innerPid},`),
+      "it listens",
+    )
     return server
   }
 
@@ -46,7 +55,12 @@ describeAsRoot("calls of CNI runtimes", () => {
 
   function pod(name: string, namespace: string, rest: Partial<Attachment> = {}): Attachment {
     const id = Bun.SHA256.hash(name + namespace, "hex")
-    const args = { IgnoreUnknown: "1", K8S_POD_NAMESPACE: namespace, K8S_POD_NAME: name, K8S_POD_INFRA_CONTAINER_ID: id }
+    const args = {
+      IgnoreUnknown: "1",
+      K8S_POD_NAMESPACE: namespace,
+      K8S_POD_NAME: name,
+      K8S_POD_INFRA_CONTAINER_ID: id,
+    }
     return sandbox(id, { args, ...rest })
   }
 
@@ -58,12 +72,16 @@ describeAsRoot("calls of CNI runtimes", () => {
       netns: `/proc/${task.innerPid}/ns/net`,
       ifname: "eth0",
       args: { IgnoreUnknown: "1", IP: "10.65.10.50", NERDCTL_CNI_DHCP_HOSTNAME: "web" },
-      capabilities: { ips: ["fd00:65:10::50"], portMappings: [{ HostPort: 8080, ContainerPort: 80, Protocol: "tcp", HostIP: "0.0.0.0" }] },
+      capabilities: {
+        ips: ["fd00:65:10::50"],
+        portMappings: [{ HostPort: 8080, ContainerPort: 80, Protocol: "tcp", HostIP: "0.0.0.0" }],
+      },
     }
     red.del({ ...container, netns: "" })
     expect(red.add(container).ips.map(({ address }) => address)).toEqual(["10.65.10.50/24", "fd00:65:10::50/64"])
     expect([published(8080), two.exec("peer", "curl -sS web")]).toEqual(["page", "page"])
-    for (const server of ["192.168.1.1", "127.0.0.1"]) expect(inside(container, `busybox nslookup peer. ${server}`)).toContain(PEER)
+    for (const server of ["192.168.1.1", "127.0.0.1"])
+      expect(inside(container, `busybox nslookup peer. ${server}`)).toContain(PEER)
     for (const each of [task, reserver]) each.signal("SIGKILL")
     await task.ended
     red.del({ ...container, netns: "" })
@@ -76,7 +94,11 @@ describeAsRoot("calls of CNI runtimes", () => {
     const [address] = red.add(container).ips[0]!.address.split("/")
     const neighbour = sandbox("neighbour", {})
     red.add(neighbour)
-    for (const line of ["ip addr flush dev lo", "sysctl -w net.ipv4.conf.eth0.route_localnet=1", `ip route add 127.0.0.1 via ${address}`])
+    for (const line of [
+      "ip addr flush dev lo",
+      "sysctl -w net.ipv4.conf.eth0.route_localnet=1",
+      `ip route add 127.0.0.1 via ${address}`,
+    ])
       inside(neighbour, line)
     const arrivals = () => {
       // Anti-spoofing drops the reply in any case.
@@ -94,7 +116,14 @@ describeAsRoot("calls of CNI runtimes", () => {
     const allocation = (id: string) =>
       sandbox(id, {
         args: { IgnoreUnknown: "true", NOMAD_ALLOC_ID: id, NOMAD_GROUP_NAME: "api", NOMAD_JOB_ID: "shop" },
-        capabilities: { portMappings: ["tcp", "udp"].map((Protocol) => ({ HostPort: 8081, ContainerPort: 80, Protocol, HostIP: one.address })) },
+        capabilities: {
+          portMappings: ["tcp", "udp"].map((Protocol) => ({
+            HostPort: 8081,
+            ContainerPort: 80,
+            Protocol,
+            HostIP: one.address,
+          })),
+        },
       })
     const [former, next] = [allocation("11111111-aaaa"), allocation("22222222-bbbb")]
     red.add(former)
@@ -104,7 +133,11 @@ describeAsRoot("calls of CNI runtimes", () => {
     await serve(`nsenter --net=${next.netns} ${SERVER}`)
     await one.resume()
     red.check(next)
-    expect([published(8081), two.exec("peer", "curl -sS api.shop"), inside(next, "curl -sS 127.0.0.1")]).toEqual(["page", "page", "page"])
+    expect([published(8081), two.exec("peer", "curl -sS api.shop"), inside(next, "curl -sS 127.0.0.1")]).toEqual([
+      "page",
+      "page",
+      "page",
+    ])
     one.ovl("detach api-22222222")
     expect(() => red.check(next)).toThrow("has no interface eth0")
     red.del(next)
@@ -129,9 +162,18 @@ describeAsRoot("calls of CNI runtimes", () => {
     const manual = readFileSync(join(import.meta.dir, "../../docs/kubernetes.md"), "utf8")
     const definition = Bun.YAML.parse(/```yaml\n(.*?)```/s.exec(manual)![1]!) as { spec: { config: string } }
     const delegate = new CniNetwork(one.machine, definition.spec.config)
-    const capabilities = { ips: ["10.65.10.60/24"], mac: "02:00:00:00:00:60", portMappings: [{ hostPort: 8082, containerPort: 80 }] }
+    const capabilities = {
+      ips: ["10.65.10.60/24"],
+      mac: "02:00:00:00:00:60",
+      portMappings: [{ hostPort: 8082, containerPort: 80 }],
+    }
     const second = pod("app", "shop", { ifname: "net1", capabilities })
-    for (const line of ["link add eth0 up type veth", "addr add 10.244.0.5/24 dev eth0", "route add default via 10.244.0.1"]) inside(second, `ip ${line}`)
+    for (const line of [
+      "link add eth0 up type veth",
+      "addr add 10.244.0.5/24 dev eth0",
+      "route add default via 10.244.0.1",
+    ])
+      inside(second, `ip ${line}`)
     expect(delegate.add(second)).toMatchObject({ interfaces: [{ name: "net1", mac: capabilities.mac }], routes: [] })
     expect(inside(second, "ip route show default")).toMatch(/^default via 10.244.0.1 dev eth0.*\n$/)
     expect(two.exec("peer", "ping -4 -c1 -W5 app.shop")).toContain("10.65.10.60")
@@ -142,7 +184,8 @@ describeAsRoot("calls of CNI runtimes", () => {
   test("doctor names old runtimes, and those that do not find the networks", () => {
     one.machine.sh(`mkdir /opt/bin; cd /opt/bin
       printf '#!/bin/sh\necho Nomad v1.10.0' >nomad; printf '#!/bin/sh\necho nerdctl version 1.7.7' >nerdctl; chmod +x *`)
-    const doctor = () => one.try("doctor", { env: { PATH: `/opt/bin:${process.env.PATH}` } }).stdout.replace(/\s+/g, " ")
+    const doctor = () =>
+      one.try("doctor", { env: { PATH: `/opt/bin:${process.env.PATH}` } }).stdout.replace(/\s+/g, " ")
     const before = doctor()
     expect(before).toContain("takes /etc/cni/net.d/99-ovl-red.conflist by default, a network of ovl")
     expect(before).toContain("install nerdctl 2.0.0 or later")

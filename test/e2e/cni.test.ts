@@ -189,11 +189,25 @@ describeAsRoot("the CNI plugin", () => {
 
   test("in a chain with the reference plugins, results are passed on", () => {
     container("c4")
-    const env = { CNI_COMMAND: "ADD", CNI_CONTAINERID: "c4", CNI_NETNS: "/var/run/netns/c4", CNI_IFNAME: "eth0", CNI_PATH: "/usr/lib/cni" }
+    const env = {
+      CNI_COMMAND: "ADD",
+      CNI_CONTAINERID: "c4",
+      CNI_NETNS: "/var/run/netns/c4",
+      CNI_IFNAME: "eth0",
+      CNI_PATH: "/usr/lib/cni",
+    }
     const reference = (type: string, fields = {}) =>
-      JSON.parse(one.machine.run(`/usr/lib/cni/${type}`, { env, input: JSON.stringify({ cniVersion: "1.0.0", name: "red", type, ...fields }) })) as Result
+      JSON.parse(
+        one.machine.run(`/usr/lib/cni/${type}`, {
+          env,
+          input: JSON.stringify({ cniVersion: "1.0.0", name: "red", type, ...fields }),
+        }),
+      ) as Result
     const args = { cni: { ips: ["10.65.10.78"] } }
-    const result = succeed("ADD", { id: "c4", config: { cniVersion: "1.0.0", args, prevResult: reference("loopback") } })
+    const result = succeed("ADD", {
+      id: "c4",
+      config: { cniVersion: "1.0.0", args, prevResult: reference("loopback") },
+    })
     expect(result.interfaces.map(({ name }) => name)).toEqual(["lo", "eth0"])
     expect(result.ips.at(-1)).toMatchObject({ address: "10.65.10.78/24", interface: 1 })
     expect(reference("tuning", { prevResult: result })).toEqual(result)

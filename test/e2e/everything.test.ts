@@ -16,7 +16,8 @@ const FULL_FRAME_BYTES = 1_464
 describeAsRoot("every runtime on one network", () => {
   let machine: Machine
   const lab = (verb: string) => machine.run(["sh", SCRIPT, verb], { timeoutMs: TIMEOUT_MS })
-  const on = (host: string, line: string) => machine.run([...ovlCommand(), "lab", "exec", host, "--", ...line.split(" ")])
+  const on = (host: string, line: string) =>
+    machine.run([...ovlCommand(), "lab", "exec", host, "--", ...line.split(" ")])
   const endpoints = () => JSON.parse(on("host-1", "ovl endpoint ls --json")) as EndpointView[]
 
   beforeAll(async () => {
@@ -46,13 +47,19 @@ describeAsRoot("every runtime on one network", () => {
   test("the guest has its name by DHCP, and its segments reach a neighbour unsplit", () => {
     expect(on("host-1", "ovl exec process curl -sS guest/etc/hostname")).toBe("guest\n")
     on("host-1", "ovl exec process curl -fsS -o /dev/null guest/bin/busybox")
-    const [{ stats64 }] = JSON.parse(on("host-1", "ovl exec process ip -j -s link show eth0")) as [{ stats64: { rx: { bytes: number; packets: number } } }]
+    const [{ stats64 }] = JSON.parse(on("host-1", "ovl exec process ip -j -s link show eth0")) as [
+      { stats64: { rx: { bytes: number; packets: number } } },
+    ]
     expect(stats64.rx.bytes / stats64.rx.packets).toBeGreaterThan(FULL_FRAME_BYTES)
   })
 
-  test("the same after a restart of every daemon and runtime", async () => {
-    lab("restart")
-    expect(lab("ping")).toBe(ALL_PAIRS)
-    await until(() => endpoints().length === MEMBERS.length, "each member has one endpoint")
-  }, TIMEOUT_MS)
+  test(
+    "the same after a restart of every daemon and runtime",
+    async () => {
+      lab("restart")
+      expect(lab("ping")).toBe(ALL_PAIRS)
+      await until(() => endpoints().length === MEMBERS.length, "each member has one endpoint")
+    },
+    TIMEOUT_MS,
+  )
 })

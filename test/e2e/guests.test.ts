@@ -65,14 +65,16 @@ describeAsRoot("guests on tap devices", () => {
     // Routers do not fragment IPv6: the first reply teaches the sender the guest's MTU.
     reached([OUTSIDE6], "-W0.2 -s 4000")
     expect(reached(EVERYWHERE, "-W5 -s 4000")).toEqual(EVERYWHERE)
-    for (const server of ["10.65.10.1", "fd00:65:10::1"]) expect(guest.sh(`busybox nslookup peer. ${server}`)).toContain(PEER[0])
+    for (const server of ["10.65.10.1", "fd00:65:10::1"])
+      expect(guest.sh(`busybox nslookup peer. ${server}`)).toContain(PEER[0])
     expect(two.exec("peer", "ping -c2 -i0.05 -W5 db")).toContain("2 received, 0% packet loss")
   })
 
   test("a published port leads to the guest, which sees the client's address", async () => {
     const server = guest.start("busybox httpd -f -vv -h /proc/sys/kernel")
     await until(() => guest.sh("ss -Hlnt") !== "", "the server listens")
-    for (const host of [one.address, `[${NODE6}]`]) expect(cluster.outside.run(`curl -sI http://${host}:8080/ostype`)).toContain("200 OK")
+    for (const host of [one.address, `[${NODE6}]`])
+      expect(cluster.outside.run(`curl -sI http://${host}:8080/ostype`)).toContain("200 OK")
     server.signal("SIGKILL")
     expect((await server.ended).stderr).toMatch(/192\.168\.1\.1\].*2001:db8:1::1\]/s)
   })
@@ -93,7 +95,10 @@ describeAsRoot("guests on tap devices", () => {
   })
 
   test("traffic goes on without the daemon, and its start changes nothing", async () => {
-    const filters = () => one.machine.sh("tc filter show dev vm1 ingress; tc -n ovl_tap-vm1 filter show dev guest0 ingress; ip netns exec ovl_tap-vm1 nft -a list ruleset")
+    const filters = () =>
+      one.machine.sh(
+        "tc filter show dev vm1 ingress; tc -n ovl_tap-vm1 filter show dev guest0 ingress; ip netns exec ovl_tap-vm1 nft -a list ruleset",
+      )
     const before = filters()
     await one.stop("SIGKILL")
     guest.sh("ip neigh flush all")
@@ -152,7 +157,11 @@ describeAsRoot("guests on tap devices", () => {
     const { mac } = one.endpoint("vm1")
     guest = await TapGuest.start(one.machine, DEVICE)
     expect(() => guest.sh("busybox udhcpc -nq -t1 -T1 -s /bin/true")).toThrow("no lease")
-    const hints = () => one.status().problems.filter(({ code }) => code === "guest_mac_wrong").map(({ hint }) => hint)
+    const hints = () =>
+      one
+        .status()
+        .problems.filter(({ code }) => code === "guest_mac_wrong")
+        .map(({ hint }) => hint)
     expect(hints()).toEqual([expect.stringContaining(`mac=${mac}`)])
     guest.sh(`ip link set eth0 address ${mac}`)
     // dhclient first asks for the address of its former lease, which is refused.

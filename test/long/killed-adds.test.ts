@@ -5,5 +5,9 @@ import { expectNoLeaks } from "../support/killed-adds.ts"
 import { describeAsRoot } from "../support/netns.ts"
 
 describeAsRoot("a CNI runtime that never calls DEL", () => {
-  test("1,000 adds that are killed at random and a reboot leave nothing", () => withCluster({ nodes: ["n1", "n2"] }, (cluster) => expectNoLeaks(cluster.node("n2"), 1_000)), 900_000)
+  test(
+    "1,000 adds that are killed at random and a reboot leave nothing",
+    () => withCluster({ nodes: ["n1", "n2"] }, (cluster) => expectNoLeaks(cluster.node("n2"), 1_000)),
+    900_000,
+  )
 })

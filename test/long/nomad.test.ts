@@ -45,7 +45,9 @@ describeAsRoot("a job of Nomad", () => {
     one.ovl("network create red")
     cluster.node("n2").ovl("run -d --network red --name peer")
     // Control groups would outlive the machine.
-    one.machine.sh("for dir in /etc/cni /opt /srv; do mount -t tmpfs private $dir; done; mount -t ramfs none /sys/fs/cgroup")
+    one.machine.sh(
+      "for dir in /etc/cni /opt /srv; do mount -t tmpfs private $dir; done; mount -t ramfs none /sys/fs/cgroup",
+    )
     for (const [name, text] of Object.entries({ "agent.hcl": AGENT, "cni.hcl": CLIENT!, "index.html": "page" }))
       writeFileSync(one.machine.file(`/srv/${name}`), text)
     one.ovl("install cni")
@@ -61,17 +63,21 @@ describeAsRoot("a job of Nomad", () => {
     await agent.waitForOutput("node registration complete", TIMEOUT_MS)
   }
 
-  test("has its names and its port, keeps its endpoint over restarts, and leaves nothing", async () => {
-    one.machine.run("nomad job run -detach -", { input: JOB })
-    await until(answers, () => `the job answers: ${agent.stdout.slice(-3_000)}`, TIMEOUT_MS / 3)
-    expect(cluster.node("n2").exec("peer", "curl -sS api.shop")).toBe("page")
-    const before = owned()
-    agent.signal("SIGKILL")
-    await agent.ended
-    await one.resume()
-    await startAgent()
-    expect([owned(), answers()]).toEqual([before, true])
-    one.machine.run("nomad job stop -detach shop")
-    await until(() => owned().length === 0, "no endpoint is left", TIMEOUT_MS / 3)
-  }, TIMEOUT_MS)
+  test(
+    "has its names and its port, keeps its endpoint over restarts, and leaves nothing",
+    async () => {
+      one.machine.run("nomad job run -detach -", { input: JOB })
+      await until(answers, () => `the job answers: ${agent.stdout.slice(-3_000)}`, TIMEOUT_MS / 3)
+      expect(cluster.node("n2").exec("peer", "curl -sS api.shop")).toBe("page")
+      const before = owned()
+      agent.signal("SIGKILL")
+      await agent.ended
+      await one.resume()
+      await startAgent()
+      expect([owned(), answers()]).toEqual([before, true])
+      one.machine.run("nomad job stop -detach shop")
+      await until(() => owned().length === 0, "no endpoint is left", TIMEOUT_MS / 3)
+    },
+    TIMEOUT_MS,
+  )
 })

@@ -23,9 +23,14 @@ const ADD = `add() {
 /** Asserts that exactly the running containers are left, and none after a reboot. `node` has no other endpoints. */
 export async function expectNoLeaks(node: TestNode, count: number): Promise<void> {
   node.ovl("network create killed --subnet 10.66.0.0/20")
-  writeFileSync(node.machine.file("/run/killed.json"), JSON.stringify({ cniVersion: "1.1.0", name: "killed", type: "ovl" }))
+  writeFileSync(
+    node.machine.file("/run/killed.json"),
+    JSON.stringify({ cniVersion: "1.1.0", name: "killed", type: "ovl" }),
+  )
   const add = (lines: string[]) =>
-    node.machine.sh([ADD, ...lines].join("\n"), { env: { OVL: node.program.join(" ") }, timeoutMs: 120_000 }).match(/\S+/g) ?? []
+    node.machine
+      .sh([ADD, ...lines].join("\n"), { env: { OVL: node.program.join(" ") }, timeoutMs: 120_000 })
+      .match(/\S+/g) ?? []
   const random = new SeededRandom(count)
   const running: string[] = []
   let killed = 0
@@ -35,9 +40,16 @@ export async function expectNoLeaks(node: TestNode, count: number): Promise<void
     running.push(...add([`add whole${first} 60`]))
     const seconds = (performance.now() - start) / 1_000
     const moment = (at: number) => 0.001 + (seconds * at * random.between(0.8, 1.2)) / ADDS_PER_ROUND
-    const attached = add(Array.from({ length: ADDS_PER_ROUND }, (_, at) => `add k${first + at} ${moment(at).toFixed(4)}`))
+    const attached = add(
+      Array.from({ length: ADDS_PER_ROUND }, (_, at) => `add k${first + at} ${moment(at).toFixed(4)}`),
+    )
     killed += ADDS_PER_ROUND - attached.length
-    node.machine.sh(attached.slice(1).map((id) => `ip netns del ${id}`).join("\n"))
+    node.machine.sh(
+      attached
+        .slice(1)
+        .map((id) => `ip netns del ${id}`)
+        .join("\n"),
+    )
     running.push(...attached.slice(0, 1))
   }
   console.log(`${count} adds: ${killed} killed, ${running.length} containers run`)
@@ -52,10 +64,17 @@ export async function expectNoLeaks(node: TestNode, count: number): Promise<void
 async function expectOnly(node: TestNode, ids: readonly string[]): Promise<void> {
   const count = (command: string) => Number(node.machine.sh(`${command} 2>/dev/null | wc -l`))
   const found = () => ({
-    endpoints: node.get<EndpointView[]>("endpoints?network=killed").map(({ owner }) => owner!.id).sort(),
+    endpoints: node
+      .get<EndpointView[]>("endpoints?network=killed")
+      .map(({ owner }) => owner!.id)
+      .sort(),
     overlayPorts: count(`ip -n ${node.hidden("killed")} -o link show type veth`),
     egressPorts: count("ip -o link show master ovl_gwbridge"),
   })
   const wanted = { endpoints: ids.toSorted(), overlayPorts: ids.length, egressPorts: ids.length }
-  await until(() => Bun.deepEquals(found(), wanted), () => `only ${ids} are left: ${JSON.stringify(found())}`, CLEAN_WITHIN_MS)
+  await until(
+    () => Bun.deepEquals(found(), wanted),
+    () => `only ${ids} are left: ${JSON.stringify(found())}`,
+    CLEAN_WITHIN_MS,
+  )
 }

@@ -32,7 +32,10 @@ export class CniNetwork {
   /** Results of ADD, which CHECK and DEL get as `prevResult`. */
   readonly #cache = new Map<string, CniResult>()
 
-  constructor(private readonly machine: Machine, conflist: string) {
+  constructor(
+    private readonly machine: Machine,
+    conflist: string,
+  ) {
     this.#list = JSON.parse(conflist) as ConfigurationList
   }
 
@@ -62,13 +65,21 @@ export class CniNetwork {
     const [plugin] = plugins
     const runtimeConfig = Object.fromEntries(Object.entries(capabilities).filter(([key]) => plugin.capabilities?.[key]))
     return this.machine.run([`/opt/cni/bin/${plugin.type}`], {
-      input: JSON.stringify({ ...plugin, name, cniVersion: cniVersions?.at(-1) ?? cniVersion, runtimeConfig, ...fields }),
+      input: JSON.stringify({
+        ...plugin,
+        name,
+        cniVersion: cniVersions?.at(-1) ?? cniVersion,
+        runtimeConfig,
+        ...fields,
+      }),
       env: {
         CNI_COMMAND: command,
         CNI_CONTAINERID: id,
         CNI_NETNS: netns,
         CNI_IFNAME: ifname,
-        CNI_ARGS: Object.entries(args).map((pair) => pair.join("=")).join(";"),
+        CNI_ARGS: Object.entries(args)
+          .map((pair) => pair.join("="))
+          .join(";"),
         CNI_PATH: "/opt/cni/bin",
       },
     })

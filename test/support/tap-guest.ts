@@ -51,7 +51,10 @@ export class TapGuest {
     const { stdout } = await client.ended
     const lease = Object.fromEntries([...stdout.matchAll(/^new_(\w+)=(.*)$/gm)].map(([, key, value]) => [key!, value!]))
     if (family === 6) this.sh(`ip addr add ${lease.ip6_address} dev eth0 nodad`)
-    else this.sh(`ip link set eth0 mtu ${lease.interface_mtu}; ip addr add ${lease.ip_address}/${lease.subnet_mask} dev eth0`)
+    else
+      this.sh(
+        `ip link set eth0 mtu ${lease.interface_mtu}; ip addr add ${lease.ip_address}/${lease.subnet_mask} dev eth0`,
+      )
     if (lease.routers) this.sh(`ip route add default via ${lease.routers}`)
     return lease
   }

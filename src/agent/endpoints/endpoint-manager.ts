@@ -4,6 +4,7 @@
  * fails, the earlier ones are undone.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import type { Clock } from "../../base/clock.ts"
@@ -19,9 +20,10 @@ import {
   type EndpointRecord,
   isOfWorkload,
 } from "../../model/endpoint.ts"
+import { isGuest } from "../../model/guest.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import { isIpv6Only, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
+import { isIpv6Only, parsePortMapping, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { requireFeature } from "../../cluster/features.ts"
 import { endpointNotFound } from "../../cluster/endpoints/errors.ts"
@@ -64,6 +66,8 @@ export interface ContainerAttach extends AttachSpec {
   owner?: EndpointOwner
   /** Published ports. They need an egress interface, so the network must not be internal. */
   ports?: PortMapping[]
+  /** The runtime listens on the host ports itself, to reserve them. */
+  portsAreBound?: boolean
   /** Additional DNS names of the workload. */
   aliases?: string[]
 }
@@ -99,7 +103,7 @@ export class EndpointManager {
   readonly #egress: EgressAddresses
   readonly #ports: PortReservations
   /** Attaches to the same namespace run one after another, because they choose interface names there. */
-  readonly #queues = new Map<string, Promise<unknown>>()
+  readonly #queues = new KeyedQueue()
   readonly #records: EndpointRecords
   /** Endpoints whose renamed interface is being recorded. */
   readonly #renaming = new Set<string>()
@@ -147,15 +151,23 @@ export class EndpointManager {
     const egress = networks.findIndex((network) => !network.internal)
     if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks)
     const ipv6 = this.#egress.getsIpv6(networks, workload)
-    if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
-    const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
-    if (long) requireFeature(this.#catalog, "long_port_ranges", `port range ${formatHostPorts(long)}`)
-    const reserved = this.#ports.reserve(workload, ports)
+    const reserved = this.#reservePorts(request, ipv6)
     try {
       return await this.#createForWorkload(request, egress, ipv6)
     } finally {
       reserved.release()
     }
+  }
+
+  #reservePorts(
+    { workload, networks, ports }: Pick<WorkloadEndpoints, "workload" | "networks" | "ports">,
+    ipv6: boolean,
+    areBound = false,
+  ) {
+    if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
+    const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
+    if (long) requireFeature(this.#catalog, "long_port_ranges", `port range ${formatHostPorts(long)}`)
+    return this.#ports.reserve(workload, ports, areBound)
   }
 
   #createForWorkload(request: WorkloadEndpoints, egress: number, ipv6: boolean): Promise<EndpointRecord[]> {
@@ -256,11 +268,12 @@ export class EndpointManager {
     { workload, origin }: Pick<AttachTarget, "workload" | "origin">,
     spec: ContainerAttach,
   ): Promise<EndpointRecord> {
-    const { owner, ports = [], aliases = [] } = spec
-    return this.#inTurn(namespace.id, async () => {
+    const { owner, ports = (spec.publish ?? []).map(parsePortMapping), aliases = [] } = spec
+    return this.#queues.run(namespace.id, async () => {
       const network = this.resolveNetworks([spec.network])[0]!
       if (owner) requireFeature(this.#catalog, "endpoint_owners", `endpoint of ${owner.program}`)
       if (ports.length > 0 && network.internal) throw portsWithoutEgress(workload, [network])
+      if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)
       const seen = this.#o.kernel.observeWorkload(namespace.path)
       if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`, { kind: "not_found" })
       this.#requireNotConnected(workload, namespace.id, network)
@@ -287,7 +300,7 @@ export class EndpointManager {
         ...(owner ? { owner } : {}),
       }
       const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])
-      const reserved = this.#ports.reserve(workload, ports)
+      const reserved = this.#reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)
       try {
         const [record] = await this.#create([endpoint], wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null)
         return record!
@@ -358,7 +371,7 @@ export class EndpointManager {
 
   /**
    * Withdraws endpoints whose namespace is gone. Workloads of `run` are ended by the workload manager, except at a
-   * start (`starting`).
+   * start (`starting`). The namespace of a guest is created again.
    */
   async withdrawVanished(starting: boolean): Promise<void> {
     const { events } = this.#o
@@ -366,6 +379,7 @@ export class EndpointManager {
     const vanished = (each: EndpointRecord) =>
       (starting || each.origin === "attach") &&
       !each.owner?.followed &&
+      !isGuest(each) &&
       !presence.isAttaching(each) &&
       !presence.hasNamespace(each)
     // A removal may take longer than the time to the next check.
@@ -484,17 +498,6 @@ export class EndpointManager {
       release()
     }
   }
-
-  #inTurn<T>(key: string, task: () => Promise<T>): Promise<T> {
-    const before = this.#queues.get(key) ?? Promise.resolve()
-    const result = before.then(task, task)
-    const settled = result.catch(() => {})
-    this.#queues.set(key, settled)
-    void settled.then(() => {
-      if (this.#queues.get(key) === settled) this.#queues.delete(key)
-    })
-    return result
-  }
 }
 
 /** Left out without aliases, because an older server rejects the field. */
@@ -507,6 +510,13 @@ function portsWithoutEgress(workload: string, networks: readonly NetworkRecord[]
   return new OvlError("port_without_egress", `cannot publish ports of ${workload}: ${why}`, {
     kind: "invalid",
     hint: "connect it to a network that is not --internal",
+  })
+}
+
+function portsWithEgressOff(workload: string): OvlError {
+  return new OvlError("port_without_egress", `cannot publish ports of ${workload}: they need an egress interface`, {
+    kind: "invalid",
+    hint: "leave out --no-egress",
   })
 }
 

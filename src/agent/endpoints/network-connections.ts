@@ -5,6 +5,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type ConnectSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
+import { isGuest } from "../../model/guest.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { AttachTarget } from "./attach-target.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"
@@ -33,6 +34,7 @@ export class NetworkConnections {
     const network = this.#o.endpoints.resolveNetworks([reference])[0]!
     const { workload, ...options } = spec
     const own = this.#endpointsOf(workload)
+    if (own.some(isGuest)) throw guestHasOneNetwork(workload, network)
     const target = this.#o.workloads.attachTarget(workload) ?? attachTargetOf(own)
     if (target === null) throw this.#notHere(workload)
     const endpoint = await this.#o.endpoints.connect(target, { ...options, network: network.id })
@@ -82,6 +84,13 @@ export class NetworkConnections {
 function attachTargetOf(own: readonly EndpointRecord[]): AttachTarget | null {
   const first = own.find((each) => each.netns !== null)
   return first ? { workload: first.workload, netns: first.netns!, origin: first.origin } : null
+}
+
+function guestHasOneNetwork(workload: string, network: NetworkRecord): OvlError {
+  return new OvlError("guest_has_one_network", `cannot connect ${workload}: a tap device is on one network`, {
+    kind: "conflict",
+    hint: `give the guest a second device: \`ovl attach --network ${network.name} --tap IFNAME --no-egress\``,
+  })
 }
 
 function notConnected(workload: string, network: NetworkRecord): OvlError {

@@ -26,13 +26,16 @@ export class PortReservations {
     this.#o = options
   }
 
-  /** Reserves the ports for this workload until `release`. Errors: port_taken (conflict), address_not_here. */
-  reserve(workload: string, mappings: readonly PortMapping[]): { release: () => void } {
+  /**
+   * Reserves the ports for this workload until `release`. `areBound`: the caller itself listens on them. Errors: port_taken
+   * (conflict), address_not_here.
+   */
+  reserve(workload: string, mappings: readonly PortMapping[], areBound = false): { release: () => void } {
     const release = () => {
       for (const mapping of mappings) this.#reserved.delete(mapping)
     }
     if (mappings.length === 0) return { release }
-    const taken = this.#taken()
+    const taken = this.#taken(areBound ? [] : this.#o.listeners())
     const own = new Set(this.#o.addresses().map(({ address }) => bareIp(address)))
     try {
       for (const mapping of mappings) {
@@ -51,12 +54,12 @@ export class PortReservations {
     return { release }
   }
 
-  #taken(): { ports: HostPorts; owner: string }[] {
+  #taken(listeners: readonly ListeningPort[]): { ports: HostPorts; owner: string }[] {
     const taken: { ports: HostPorts; owner: string }[] = []
     for (const { workload, ports } of this.#o.endpoints())
       for (const mapping of ports ?? []) taken.push({ ports: mapping, owner: `workload ${workload}` })
     for (const [mapping, workload] of this.#reserved) taken.push({ ports: mapping, owner: `workload ${workload}` })
-    for (const { protocol, address, port } of this.#o.listeners())
+    for (const { protocol, address, port } of listeners)
       taken.push({ ports: { protocol, address, hostPort: port, count: 1 }, owner: "a program of this host" })
     return taken
   }

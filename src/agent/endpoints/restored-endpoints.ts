@@ -9,6 +9,7 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { nodesWithout } from "../../model/features.ts"
+import { isGuest } from "../../model/guest.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 
 export interface RestoredEndpointsOptions {
@@ -27,10 +28,12 @@ export class RestoredEndpoints {
     this.#o = options
   }
 
-  /** The endpoints that `run` made for the workload on this node. */
+  /** The endpoints that `run` or `attach --tap` made for the workload on this node. */
   of(workload: string): EndpointRecord[] {
     const { catalog, nodeId } = this.#o
-    return [...catalog.endpointsOfWorkload(workload)].filter((each) => each.nodeId === nodeId && each.origin === "run")
+    return [...catalog.endpointsOfWorkload(workload)].filter(
+      (each) => each.nodeId === nodeId && (each.origin === "run" || isGuest(each)),
+    )
   }
 
   /** Connects the endpoints of these workloads with the namespaces that are now at their paths. Idempotent. */

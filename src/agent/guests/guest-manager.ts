@@ -113,12 +113,14 @@ export class GuestManager {
       if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint, level: "error" }]
       if (!server?.wrongMac) return []
       const { wrongMac, state } = server
-      return [{
-        code: "guest_mac_wrong",
-        message: `the guest on tap device ${tap} gets no address: its MAC is ${wrongMac}, not ${state.mac}`,
-        hint: `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}`,
-level: "warning",
-      }]
+      return [
+        {
+          code: "guest_mac_wrong",
+          message: `the guest on tap device ${tap} gets no address: its MAC is ${wrongMac}, not ${state.mac}`,
+          hint: `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}`,
+          level: "warning",
+        },
+      ]
     })
   }
 
@@ -148,7 +150,9 @@ level: "warning",
     const { kernel, restoredEndpoints, log } = this.#o
     try {
       const lost = endpoints.filter(({ netns, netnsId }) => kernel.identify(netns!) !== netnsId)
-      restoredEndpoints.rebind(lost.map(({ workload, owner }) => ({ name: workload, netns: this.#ensureRelay(owner!.id) })))
+      restoredEndpoints.rebind(
+        lost.map(({ workload, owner }) => ({ name: workload, netns: this.#ensureRelay(owner!.id) })),
+      )
       // The kernel reuses the identities of namespaces; `rebind` sees no change then.
       if (lost.length > 0) this.#o.reconcile()
       for (const { workload } of lost) void restoredEndpoints.record(workload)
@@ -165,7 +169,8 @@ level: "warning",
       guest.failure = null
     } catch (error) {
       const failure = tapFailure(guest.tap, error)
-      if (failure.message !== guest.failure?.message) this.#o.log.error("cannot set up a tap device", { why: failure.message })
+      if (failure.message !== guest.failure?.message)
+        this.#o.log.error("cannot set up a tap device", { why: failure.message })
       guest.failure = failure
     }
     return guest
@@ -177,7 +182,11 @@ level: "warning",
     if (state === null) return
     const written = ensureGuest(state)
     if (guest.server && Bun.deepEquals(guest.server.state, state)) {
-      const findings = written.map((name) => ({ object: `${name} of guest ${endpoint.name}`, expected: "as attached", found: "missing or changed" }))
+      const findings = written.map((name) => ({
+        object: `${name} of guest ${endpoint.name}`,
+        expected: "as attached",
+        found: "missing or changed",
+      }))
       emitRepairEvents({ findings, plan: "" }, events)
       if (guest.server.isOpen && written.length === 0) return
     }

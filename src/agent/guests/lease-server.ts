@@ -40,7 +40,10 @@ export class LeaseServer {
     })
     setSocketFilter(this.#socket.fd, requestFilter())
     setsockopt(this.#socket.fd, SOL_SOCKET, SO_RCVBUF, REQUEST_BUFFER_BYTES)
-    this.#reader = readDatagrams(this.#socket.fd, { onDatagram: (frame) => this.#answer(frame), onFailed: () => this.close() })
+    this.#reader = readDatagrams(this.#socket.fd, {
+      onDatagram: (frame) => this.#answer(frame),
+      onFailed: () => this.close(),
+    })
     this.#advertise()
   }
 

@@ -26,6 +26,19 @@ export const CONTAINER_CODES = {
     causes: "An option of the container.",
     remedy: "Leave the option out.",
   },
+  guest_has_one_network: {
+    kinds: ["conflict"],
+    means: "The endpoint belongs to a tap device, which is on exactly one network.",
+    causes: "`ovl network connect` with the name of a virtual machine.",
+    remedy: "Attach a second tap device with --no-egress, and give the guest a second interface.",
+  },
+  guest_mac_wrong: {
+    kinds: [],
+    problem: "warning",
+    means: "A virtual machine asks for an address with a MAC that is not its endpoint's. It gets no answer.",
+    causes: "The hypervisor was started without the MAC that `ovl attach --tap` printed.",
+    remedy: "Give the guest the endpoint's MAC, or attach again with --mac and the guest's.",
+  },
   link_taken: {
     kinds: ["conflict"],
     means: "A container runtime's folder of plugins has a file `ovl` that is not a link.",
@@ -37,5 +50,19 @@ export const CONTAINER_CODES = {
     means: "ovl was started as a plugin of a container runtime, without the input that a runtime sends.",
     causes: "It was started by hand from the runtime's folder of plugins.",
     remedy: "Use the `ovl` of your PATH.",
+  },
+  tap_failed: {
+    kinds: ["failed"],
+    problem: "error",
+    means: "The tap device of a virtual machine could not be connected to its network.",
+    causes: "/dev/net/tun is missing, or one of the modules sch_ingress, cls_u32, act_mirred, nft_nat and nft_masq.",
+    remedy: "Install the kernel's modules. For an attached device, ovl tries again automatically.",
+  },
+  tap_taken: {
+    kinds: ["conflict"],
+    problem: "error",
+    means: "The host already has an interface with the name of the tap device.",
+    causes: "The device is attached already, or the hypervisor started first and created one of its own.",
+    remedy: "Choose another name, or stop the program that created the interface.",
   },
 } as const satisfies CodeTable

@@ -1,6 +1,7 @@
 import { resolve } from "node:path"
 import type { AttachSpec } from "../../model/endpoint.ts"
 import { CONTAINER_PATTERN } from "../../model/container-name.ts"
+import { checkTapName } from "../../model/name-rule.ts"
 import { defineCommand } from "../command.ts"
 import type { OptionTable } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
@@ -35,9 +36,9 @@ export function egressOption({ options, origins }: { options: { egress: boolean 
 export const attach = defineCommand({
   path: ["attach"],
   task: "Workloads on this node",
-  summary: "Connect an existing network namespace or container to a network",
+  summary: "Connect a network namespace, container or virtual machine to a network",
   details:
-    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. Prints the endpoint's name, which `ovl detach` takes.",
+    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC. Prints the endpoint's name, which `ovl detach` takes.",
   examples: [
     {
       what: "A namespace made with ip netns",
@@ -46,6 +47,10 @@ export const attach = defineCommand({
     {
       what: "A running container, also after its restarts",
       line: "ovl attach --network red --container web",
+    },
+    {
+      what: "A tap device for QEMU or libvirt",
+      line: "ovl attach --network red --tap vm1 --name db --mac 52:54:00:00:00:01",
     },
   ],
   arguments: {},
@@ -64,17 +69,26 @@ export const attach = defineCommand({
       value: "NAME",
       description: "A container of Docker, Podman, machinectl or LXC; it keeps the endpoint over its restarts",
     },
+    tap: { kind: "text", value: "IFNAME", description: "Create a tap device of this name for a virtual machine" },
+    user: { kind: "text", value: "USER", description: "With --tap: a user besides root that may open the device" },
+    publish: {
+      kind: "list",
+      short: "p",
+      value: "HOST:PORT",
+      description: "Publish a port, as `ovl run` does",
+      format: "ports",
+    },
     name: {
       kind: "text",
       value: "NAME",
-      description: "Name of the endpoint (default: the container's, or a generated one)",
+      description: "Name of the endpoint (default: the container's, the device's, or a generated one)",
       format: "new workload",
     },
     ...INTERFACE_OPTIONS,
   },
   async run(context) {
     const { options } = context
-    const { netns, pid, container, network } = options
+    const { netns, pid, container, tap, network } = options
     if (network === undefined) throw optionMissing("attach", "--network", "name a network; `ovl network ls` lists them")
     if (container !== undefined && !CONTAINER_PATTERN.test(container))
       throw usageError(
@@ -82,13 +96,13 @@ export const attach = defineCommand({
         `container ${JSON.stringify(container)}: invalid name`,
         "such as web or podman:web",
       )
-    const targets = Object.entries({ netns, pid, container }).flatMap(([name, value]) =>
+    const targets = Object.entries({ netns, pid, container, tap }).flatMap(([name, value]) =>
       value === undefined ? [] : `--${name}`,
     )
     if (targets.length === 0)
       throw optionMissing(
         "attach",
-        "--netns, --pid or --container",
+        "--netns, --pid, --container or --tap",
         "choose the namespace with --netns /run/netns/h1, with --pid and a process in it, or with --container web",
       )
     if (targets.length > 1)
@@ -97,12 +111,18 @@ export const attach = defineCommand({
         `attach: ${targets.join(" and ")}: only one can be used`,
         "leave one of them out",
       )
+    if (tap !== undefined) checkTapName(tap)
+    else if (options.user !== undefined)
+      throw usageError("options_conflict", "attach: --user needs --tap", "leave out --user")
     const spec: AttachSpec = {
       network,
       // Without a slash it is a name of `ip netns`, not a path.
       netns: netns?.includes("/") ? resolve(context.io.cwd(), netns) : netns,
       pid,
       container,
+      tap,
+      user: options.user,
+      publish: options.publish.length === 0 ? undefined : options.publish,
       name: options.name,
       ifname: options.ifname,
       ip: options.ip,
@@ -113,6 +133,10 @@ export const attach = defineCommand({
     const client = await context.client()
     const endpoint = await withProgress(context, client.attach(spec), `attaching to ${network}`)
     context.writeResult(endpoint, () => `${endpoint.name}\n`)
+    if (tap !== undefined)
+      context.notice(
+        `for QEMU: -nic tap,ifname=${tap},script=no,downscript=no,model=virtio-net-pci,mac=${endpoint.mac}`,
+      )
     return 0
   },
 })

@@ -47,12 +47,18 @@ function firstFile(label: string): Finding {
 function allFiles(label: string): Finding {
   const { directory } = CNI_FILES
   if (filesIn(directory, /\.conflist$/).some(callsOvl)) return ok(`${label} finds ovl's networks in ${directory}`)
-  return warning(`${label} finds no network of ovl in ${directory}`, "start the daemon, and run `ovl network create NAME`")
+  return warning(
+    `${label} finds no network of ovl in ${directory}`,
+    "start the daemon, and run `ovl network create NAME`",
+  )
 }
 
 function nomadFiles(label: string): Finding {
   const texts = filesIn(NOMAD_CONFIGURATION, /\.(hcl|json)$/).map((path) => readFileSync(path, "utf8"))
-  const settings = texts.join("\n").replace(/^[ \t]*(#|\/\/).*/gm, "").matchAll(/cni_config_dir"?\s*[=:]\s*"([^"]+)"/g)
+  const settings = texts
+    .join("\n")
+    .replace(/^[ \t]*(#|\/\/).*/gm, "")
+    .matchAll(/cni_config_dir"?\s*[=:]\s*"([^"]+)"/g)
   const directory = [...settings].at(-1)?.[1] ?? NOMAD_DEFAULT_DIRECTORY
   if (existsSync(directory) && realpathSync(directory) === CNI_FILES.directory) return allFiles(label)
   return warning(
@@ -68,5 +74,8 @@ function callsOvl(path: string): boolean {
 /** Paths, sorted. */
 function filesIn(directory: string, pattern: RegExp): string[] {
   const names = existsSync(directory) ? readdirSync(directory) : []
-  return names.filter((name) => pattern.test(name)).sort().map((name) => join(directory, name))
+  return names
+    .filter((name) => pattern.test(name))
+    .sort()
+    .map((name) => join(directory, name))
 }

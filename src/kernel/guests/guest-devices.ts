@@ -97,7 +97,10 @@ function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, 
     isCorrect: () => link.get(host, name)?.alias === alias && link.get(relay, GUEST_DEVICE)?.mac === gatewayMac,
     write: () => {
       // The pair of a deleted relay lasts until the kernel has destroyed that namespace.
-      deleteLinks([{ socket: host, names: [name] }, { socket: relay, names: [GUEST_DEVICE] }])
+      deleteLinks([
+        { socket: host, names: [name] },
+        { socket: relay, names: [GUEST_DEVICE] },
+      ])
       const namespace = openNamespace(relayNamespace(tap))
       try {
         const peer = { name, mac: hostVethMac(`tap/${endpointId}`) }
@@ -121,7 +124,11 @@ function disableIpv6(ns: string, name: string): void {
   writeSysctl(ns, `net.ipv6.conf.${name.replaceAll(".", "/")}.disable_ipv6`, "1", null)
 }
 
-function filters(socket: NetlinkSocket, { name, index }: Pick<Link, "name" | "index">, wanted: IngressFilter[]): GuestObject {
+function filters(
+  socket: NetlinkSocket,
+  { name, index }: Pick<Link, "name" | "index">,
+  wanted: IngressFilter[],
+): GuestObject {
   return {
     name: `ingress filters of ${name}`,
     isCorrect: () => Bun.deepEquals(ingress.list(socket, index), wanted),

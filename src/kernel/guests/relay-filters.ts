@@ -90,7 +90,10 @@ function udpTo(family: Family, port: number): U32Key[] {
 }
 
 function icmp(family: Family, type: number): U32Key[] {
-  return [...transport(family, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6), ...field(IP_HEADER_BYTES[family], [type])]
+  return [
+    ...transport(family, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6),
+    ...field(IP_HEADER_BYTES[family], [type]),
+  ]
 }
 
 function field(offset: number, value: Bytes, mask: Bytes = maskBytes(value.length * 8, value.length)): U32Key[] {

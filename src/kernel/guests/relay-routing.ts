@@ -6,8 +6,24 @@ import { withNamespace } from "../../linux/namespaces.ts"
 import { bareIp, type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { guestAddresses, type GuestState, relayNamespace } from "../../model/guest.ts"
 import { addr, type NetlinkSocket, neigh, route, rule } from "../../netlink/index.ts"
-import { FAMILY_INET, FAMILY_IPV4, FAMILY_IPV6, GET_RULE, NetfilterSocket, attributesOf, text } from "../../netlink/nfnetlink.ts"
-import { commentText, deviceNameBytes, type NftChain, IP_PRIORITY, metaIs, type NftRule, replaceTable } from "../../netlink/nft-rules.ts"
+import {
+  FAMILY_INET,
+  FAMILY_IPV4,
+  FAMILY_IPV6,
+  GET_RULE,
+  NetfilterSocket,
+  attributesOf,
+  text,
+} from "../../netlink/nfnetlink.ts"
+import {
+  commentText,
+  deviceNameBytes,
+  type NftChain,
+  IP_PRIORITY,
+  metaIs,
+  type NftRule,
+  replaceTable,
+} from "../../netlink/nft-rules.ts"
 import { PROTOCOL, routerAddress } from "../../packets/dhcp/frames.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
 
@@ -28,7 +44,9 @@ export interface GuestObject {
 
 /** `index` is that of GUEST_DEVICE. */
 export function routingObjects(socket: NetlinkSocket, state: GuestState, index: number): GuestObject[] {
-  const routed = guestAddresses(state).filter(({ hasEgress }) => hasEgress).map(({ address }) => address)
+  const routed = guestAddresses(state)
+    .filter(({ hasEgress }) => hasEgress)
+    .map(({ address }) => address)
   return [
     firewall(state, routed),
     ...(state.ipv6 ? routerInterface(socket, state, index) : []),
@@ -82,7 +100,9 @@ function guestRoute(socket: NetlinkSocket, guest: { index: number; ip: string; m
   return {
     name: `route to ${ip}`,
     isCorrect: () =>
-      route.list(socket, { index, table: "all" }).some(({ dst, table }) => table === GUEST_TABLE && bareIp(dst) === ip) &&
+      route
+        .list(socket, { index, table: "all" })
+        .some(({ dst, table }) => table === GUEST_TABLE && bareIp(dst) === ip) &&
       neigh.list(socket, { index }).some((row) => row.ip === ip && row.mac === mac && row.state === "permanent"),
     write: () => {
       neigh.replace(socket, guest)
@@ -93,7 +113,10 @@ function guestRoute(socket: NetlinkSocket, guest: { index: number; ip: string; m
 
 function firewall(state: GuestState, routed: readonly string[]): GuestObject {
   const ns = relayNamespace(state.tap)
-  const chains = [...filterChains(state.overlayDevice), ...(routed.length > 0 ? natChains(state.egressDevice!, routed) : [])]
+  const chains = [
+    ...filterChains(state.overlayDevice),
+    ...(routed.length > 0 ? natChains(state.egressDevice!, routed) : []),
+  ]
   return {
     name: `table inet ${NFT_TABLE}`,
     isCorrect: () => {
@@ -111,7 +134,11 @@ function filterChains(overlay: string): NftChain[] {
     (name): NftRule => ({ line: `${name} drop`, matches: [metaIs("l4proto", [PROTOCOL[name]])], verdict: "drop" }),
   )
   const forward = (["iifname", "oifname"] as const).map(
-    (key): NftRule => ({ line: `${key} ${overlay} drop`, matches: [metaIs(key, deviceNameBytes(overlay))], verdict: "drop" }),
+    (key): NftRule => ({
+      line: `${key} ${overlay} drop`,
+      matches: [metaIs(key, deviceNameBytes(overlay))],
+      verdict: "drop",
+    }),
   )
   return [
     { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
@@ -121,12 +148,18 @@ function filterChains(overlay: string): NftChain[] {
 
 function natChains(egress: string, addresses: readonly string[]): NftChain[] {
   const device = deviceNameBytes(egress)
-  const inward = addresses.map((address): NftRule => ({
-    line: `iifname ${egress} dnat to ${address}`,
-    matches: [metaIs("iifname", device), metaIs("nfproto", [familyOf(address) === 4 ? FAMILY_IPV4 : FAMILY_IPV6])],
-    verdict: { dnat: ipBytes(address) },
-  }))
-  const outward: NftRule = { line: `oifname ${egress} masquerade`, matches: [metaIs("oifname", device)], verdict: "masquerade" }
+  const inward = addresses.map(
+    (address): NftRule => ({
+      line: `iifname ${egress} dnat to ${address}`,
+      matches: [metaIs("iifname", device), metaIs("nfproto", [familyOf(address) === 4 ? FAMILY_IPV4 : FAMILY_IPV6])],
+      verdict: { dnat: ipBytes(address) },
+    }),
+  )
+  const outward: NftRule = {
+    line: `oifname ${egress} masquerade`,
+    matches: [metaIs("oifname", device)],
+    verdict: "masquerade",
+  }
   return [
     { name: "inward", type: "nat", hook: "prerouting", priority: IP_PRIORITY.dnat, rules: inward },
     { name: "outward", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: [outward] },

@@ -6,15 +6,31 @@ import { type Condition, conditionOf } from "../filter/condition.ts"
 import { parseFilter } from "../filter/expression.ts"
 import { answerDhcp4 } from "./dhcp4.ts"
 import { answerDhcp6 } from "./dhcp6.ts"
-import { DHCP_PORTS, dhcpFrame, ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, readIpPacket, routerAddress, UDP_HEADER_BYTES } from "./frames.ts"
+import {
+  DHCP_PORTS,
+  dhcpFrame,
+  ETHERNET_BYTES,
+  IP_HEADER_BYTES,
+  PROTOCOL,
+  readIpPacket,
+  routerAddress,
+  UDP_HEADER_BYTES,
+} from "./frames.ts"
 import { ROUTER_SOLICITATION, routerAdvertisement } from "./router-advertisement.ts"
 
 const REQUEST_MAX_BYTES = 1_514
 
 /** A socket filter that accepts the frames that `answerGuest` may answer. */
 export function requestFilter(): Uint8Array {
-  const dhcp = conditionOf(parseFilter(`udp and (dst port ${DHCP_PORTS[4].server} or dst port ${DHCP_PORTS[6].server})`))
-  const type: Condition = { kind: "match", at: ETHERNET_BYTES + IP_HEADER_BYTES[6], size: 1, value: ROUTER_SOLICITATION }
+  const dhcp = conditionOf(
+    parseFilter(`udp and (dst port ${DHCP_PORTS[4].server} or dst port ${DHCP_PORTS[6].server})`),
+  )
+  const type: Condition = {
+    kind: "match",
+    at: ETHERNET_BYTES + IP_HEADER_BYTES[6],
+    size: 1,
+    value: ROUTER_SOLICITATION,
+  }
   const solicitation: Condition = { kind: "and", parts: [conditionOf(parseFilter("icmp6")), type] }
   return compileFilter({ kind: "or", parts: [dhcp, solicitation] }, REQUEST_MAX_BYTES)
 }

@@ -8,11 +8,33 @@ import { domainList, INFINITE } from "./options.ts"
 const TYPE = { discover: 1, offer: 2, request: 3, ack: 5, nak: 6, inform: 8 } as const
 /** RFC 2132; 119 is of RFC 3397, 121 of RFC 3442. */
 const OPTION = {
-  pad: 0, subnetMask: 1, router: 3, nameServer: 6, hostname: 12, mtu: 26, requestedAddress: 50, leaseTime: 51,
-  type: 53, serverId: 54, clientId: 61, searchDomains: 119, routes: 121, end: 255,
+  pad: 0,
+  subnetMask: 1,
+  router: 3,
+  nameServer: 6,
+  hostname: 12,
+  mtu: 26,
+  requestedAddress: 50,
+  leaseTime: 51,
+  type: 53,
+  serverId: 54,
+  clientId: 61,
+  searchDomains: 119,
+  routes: 121,
+  end: 255,
 } as const
 /** Offsets of the fixed fields (RFC 2131, figure 1). */
-const AT = { xid: 4, secs: 8, flags: 10, ciaddr: 12, yiaddr: 16, giaddr: 24, chaddr: 28, cookie: 236, options: 240 } as const
+const AT = {
+  xid: 4,
+  secs: 8,
+  flags: 10,
+  ciaddr: 12,
+  yiaddr: 16,
+  giaddr: 24,
+  chaddr: 28,
+  cookie: 236,
+  options: 240,
+} as const
 /** `op`, `htype` and `hlen` for Ethernet. */
 const BOOTREQUEST = [1, 1, 6]
 const BOOTREPLY = [2, 1, 6]

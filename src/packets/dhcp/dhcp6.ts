@@ -5,11 +5,29 @@ import { type Bytes, concat, macBytes, readUint16, sameBytes, uint16, uint32 } f
 import { domainList, INFINITE, labelsOf } from "./options.ts"
 
 const TYPE = {
-  solicit: 1, advertise: 2, request: 3, confirm: 4, renew: 5, rebind: 6, reply: 7, release: 8, decline: 9, informationRequest: 11,
+  solicit: 1,
+  advertise: 2,
+  request: 3,
+  confirm: 4,
+  renew: 5,
+  rebind: 6,
+  reply: 7,
+  release: 8,
+  decline: 9,
+  informationRequest: 11,
 } as const
 /** 23 and 24 are of RFC 3646, 39 of RFC 4704. */
 const OPTION = {
-  clientId: 1, serverId: 2, iaNa: 3, address: 5, preference: 7, status: 13, rapidCommit: 14, nameServers: 23, searchDomains: 24, fqdn: 39,
+  clientId: 1,
+  serverId: 2,
+  iaNa: 3,
+  address: 5,
+  preference: 7,
+  status: 13,
+  rapidCommit: 14,
+  nameServers: 23,
+  searchDomains: 24,
+  fqdn: 39,
 } as const
 const STATUS = { success: 0, noAddressesAvailable: 2, notOnLink: 4 } as const
 /** Messages that must name their server (RFC 8415, 16). */

@@ -10,7 +10,10 @@ const DOMAIN_LIST_MAX_BYTES = 128
 
 /** The labels of a name (RFC 1035, 3.1) without the final empty one; null if it is malformed. */
 export function labelsOf(name: string): Uint8Array | null {
-  const labels = name.replace(/\.$/, "").split(".").map((label) => new TextEncoder().encode(label))
+  const labels = name
+    .replace(/\.$/, "")
+    .split(".")
+    .map((label) => new TextEncoder().encode(label))
   if (labels.some(({ length }) => length === 0 || length > LABEL_MAX_BYTES)) return null
   return concat(...labels.map((label) => [label.length, ...label]))
 }

@@ -116,7 +116,12 @@ export function requestedAddresses(config: CniConfig, args: ReadonlyMap<string, 
   const [capabilities, conventional] = [config.runtimeConfig, config.args?.cni]
   const mac = capabilities?.mac || conventional?.mac || args.get("MAC")
   // nerdctl passes --ip as an argument and --ip6 as a capability.
-  return { ...byFamily(args.get("IP")?.split(",")), ...byFamily(conventional?.ips), ...byFamily(capabilities?.ips), ...(mac ? { mac } : {}) }
+  return {
+    ...byFamily(args.get("IP")?.split(",")),
+    ...byFamily(conventional?.ips),
+    ...byFamily(capabilities?.ips),
+    ...(mac ? { mac } : {}),
+  }
 }
 
 function byFamily(given: readonly string[] | null | undefined): { ip?: string; ip6?: string } {

@@ -24,7 +24,8 @@ export function namesOf(args: ReadonlyMap<string, string>, containerId: string):
     return { names: [pod, ...qualified], aliases: qualified }
   }
   const [job, group, allocation] = [args.get("NOMAD_JOB_ID"), args.get("NOMAD_GROUP_NAME"), args.get("NOMAD_ALLOC_ID")]
-  if (!group || !allocation) return { names: [args.get(NERDCTL_HOSTNAME) || containerId.replace(DEFAULT_NAMESPACE, "")], aliases: [] }
+  if (!group || !allocation)
+    return { names: [args.get(NERDCTL_HOSTNAME) || containerId.replace(DEFAULT_NAMESPACE, "")], aliases: [] }
   return {
     names: [`${group}-${allocation.slice(0, NOMAD_ID_CHARS)}`],
     aliases: job ? [group, `${group}.${job}`] : [group],

@@ -89,7 +89,8 @@ export async function attachContainer(
     setLoopbackUp(request.netns)
     // The gateway of one network answers for all networks of a workload.
     const gateway = network.subnets.find((each) => familyOf(each.gateway) === 4)?.gateway
-    if (request.redirectsDns && gateway && others.length === 0) redirectDnsQueries(request.netns, endpoint.ifname, gateway)
+    if (request.redirectsDns && gateway && others.length === 0)
+      redirectDnsQueries(request.netns, endpoint.ifname, gateway)
     return endpoint
   } catch (error) {
     await detachEndpoint(host, endpoint)

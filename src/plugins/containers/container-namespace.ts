@@ -3,11 +3,23 @@ import { writeSysctl } from "../../kernel/sysctl.ts"
 import { ipBytes } from "../../model/addresses/ip.ts"
 import { link, NetlinkSocket } from "../../netlink/index.ts"
 import { FAMILY_IPV4, NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { deviceNameBytes, IP_PRIORITY, metaIs, type NftChain, type NftMatch, type NftRule, replaceTable } from "../../netlink/nft-rules.ts"
+import {
+  deviceNameBytes,
+  IP_PRIORITY,
+  metaIs,
+  type NftChain,
+  type NftMatch,
+  type NftRule,
+  replaceTable,
+} from "../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../packets/dhcp/frames.ts"
 
 const TABLE = "ovl_dns"
-const TO_DNS_PORT: NftMatch = { field: { base: "transport", offset: 2, bytes: 2 }, is: true, value: Uint8Array.of(0, 53) }
+const TO_DNS_PORT: NftMatch = {
+  field: { base: "transport", offset: 2, bytes: 2 },
+  is: true,
+  value: Uint8Array.of(0, 53),
+}
 const TO_LOOPBACK: NftMatch = { field: { base: "network", offset: 16, bytes: 1 }, is: true, value: Uint8Array.of(127) }
 
 /** Nomad leaves this to the network's plugins. */
@@ -35,8 +47,20 @@ export function redirectDnsQueries(netns: string, ifname: string, gateway: strin
   }
   const chains: NftChain[] = [
     { name: "loopback", hook: "prerouting", priority: IP_PRIORITY.raw, rules: [guard] },
-    { name: "destination", type: "nat", hook: "output", priority: IP_PRIORITY.dnat, rules: queries(`dnat to ${gateway}`, { dnat: ipBytes(gateway) }) },
-    { name: "source", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: queries("masquerade", "masquerade") },
+    {
+      name: "destination",
+      type: "nat",
+      hook: "output",
+      priority: IP_PRIORITY.dnat,
+      rules: queries(`dnat to ${gateway}`, { dnat: ipBytes(gateway) }),
+    },
+    {
+      name: "source",
+      type: "nat",
+      hook: "postrouting",
+      priority: IP_PRIORITY.snat,
+      rules: queries("masquerade", "masquerade"),
+    },
   ]
   NetfilterSocket.use(netns, (socket) => socket.commit(replaceTable(TABLE, chains), FAMILY_IPV4))
   writeSysctl(netns, `net.ipv4.conf.${ifname.replaceAll(".", "/")}.route_localnet`, "1", null)

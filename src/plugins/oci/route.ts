@@ -48,7 +48,11 @@ async function detachAll(host: ContainerHost, { id }: State): Promise<void> {
 /** All networks or none. Errors: container_option_unsupported, and those of an attach. */
 async function attachAll(host: ContainerHost, state: State, signal: AbortSignal): Promise<void> {
   const { id, pid, annotations } = state
-  const listed = (name: string) => (annotations?.[`ovl.${name}`] ?? "").split(",").map((each) => each.trim()).filter((each) => each !== "")
+  const listed = (name: string) =>
+    (annotations?.[`ovl.${name}`] ?? "")
+      .split(",")
+      .map((each) => each.trim())
+      .filter((each) => each !== "")
   const networks = listed("network")
   if (networks.length === 0 || !pid)
     throw new OvlError("container_option_unsupported", `container ${id}: no annotation ovl.network`, {
