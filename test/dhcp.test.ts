@@ -1,7 +1,8 @@
+/** Replies to guests that real clients rarely cause; `e2e/guests.test.ts` has the usual ones. */
 import { expect, test } from "bun:test"
-import { SeededRandom } from "../../../scripts/seeded-random.ts"
-import type { GuestLease } from "../../model/guest.ts"
-import { answerGuest } from "./answer.ts"
+import { SeededRandom } from "../scripts/seeded-random.ts"
+import type { GuestLease } from "../src/model/guest.ts"
+import { answerGuest } from "../src/packets/dhcp/answer.ts"
 
 const LEASE: GuestLease = {
   mac: "52:54:00:00:00:09",
