@@ -43,10 +43,12 @@ import {
 import { runtimes } from "./bench/runtimes.ts"
 import { scaleHost } from "./bench/scale/host.ts"
 import { scaleJoin } from "./bench/scale/join.ts"
+import { nat } from "./bench/nat.ts"
+import { secure } from "./bench/secure.ts"
 import { throughput } from "./bench/throughput.ts"
 
 const ROOT = resolve(import.meta.dir, "..")
-const OVERLAY = [attach, runtimes, peers, throughput, ports, firstPing, lab, daemon, dns]
+const OVERLAY = [attach, runtimes, peers, throughput, secure, nat, ports, firstPing, lab, daemon, dns]
 const SCALE = [scaleHost, scaleJoin]
 const STORE = [kvPut, kvGet, kvLatency, kvWatchers, kvMillion]
 const REPLICATED = [

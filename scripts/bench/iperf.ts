@@ -48,11 +48,15 @@ export function throughputRow(what: string, beside: string, pairs: [number, numb
   const share = medianRatio(pairs)
   return {
     what: `${what}, one stream`,
-    ovl: `${ovl.toFixed(1)} Gbit/s`,
-    reference: `${byHand.toFixed(1)} Gbit/s, ${beside} by hand`,
+    ovl: rateText(ovl),
+    reference: `${rateText(byHand)}, ${beside} by hand`,
     comparison: share.toFixed(2),
     goal: `at least ${goalShare}`,
     reached: share >= goalShare,
     figures: { ovlGbitPerSecond: ovl, referenceGbitPerSecond: byHand, share },
   }
+}
+
+function rateText(gbitPerSecond: number): string {
+  return gbitPerSecond < 1 ? `${Math.round(gbitPerSecond * 1_000)} Mbit/s` : `${gbitPerSecond.toFixed(1)} Gbit/s`
 }

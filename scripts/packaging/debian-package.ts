@@ -58,6 +58,7 @@ Maintainer: ${MAINTAINER}
 Installed-Size: ${installedKilobytes}
 Depends: libc6 (>= 2.34), libstdc++6 (>= 11), iptables
 Recommends: iproute2
+Suggests: wireguard-go
 Section: net
 Priority: optional
 Description: overlay networks between Linux hosts

@@ -3,7 +3,16 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Machine, until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
-import { HOME_ADDRESS, PingStream, pings, putBehindNat, SECRET, UnderlayTap, untilPath } from "../support/tunnel.ts"
+import {
+  HOME_ADDRESS,
+  PingStream,
+  pings,
+  putBehindNat,
+  readdress,
+  SECRET,
+  UnderlayTap,
+  untilPath,
+} from "../support/tunnel.ts"
 
 setDefaultTimeout(120_000)
 
@@ -18,8 +27,6 @@ describeAsRoot("nodes behind NAT", () => {
   const RANDOM_PORTS = "POSTROUTING -o eth0 -j MASQUERADE --random-fully"
   const bothUse = (path: "direct" | "relay") =>
     Promise.all([untilPath(home, laptop, path), untilPath(laptop, home, path)])
-  const readdress = (machine: Machine, address: string, gateway: string) =>
-    machine.sh(`ip -4 addr flush dev eth0; ip addr add ${address}/24 dev eth0; ip route add default via ${gateway}`)
 
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: ["hub", "home", "laptop"], start: false })

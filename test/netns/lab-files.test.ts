@@ -10,7 +10,16 @@ import { done, LabMachine } from "./lab-machine.ts"
 
 const LABS = resolve(import.meta.dir, "../../labs")
 /** Without red-green, which `lab.test.ts` covers. */
-const SAMPLES = ["jumbo", "multicast", "partition", "published-ports", "same-subnet", "three-hosts", "three-servers"]
+const SAMPLES = [
+  "jumbo",
+  "multicast",
+  "partition",
+  "published-ports",
+  "same-subnet",
+  "secure",
+  "three-hosts",
+  "three-servers",
+]
 /** Labs created in parallel; each has two to four daemons. */
 const AT_ONCE = 3
 const TIMEOUT_MS = 60_000
@@ -110,6 +119,7 @@ describeAsRoot("the samples", () => {
       "partition 4",
       "published-ports 3",
       "same-subnet 3",
+      "secure 3",
       "three-hosts 4",
       "three-servers 5",
     ])

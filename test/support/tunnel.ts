@@ -102,3 +102,8 @@ export async function putBehindNat(cluster: TestCluster, { name, machine }: Test
   machine.sh(`set -e; ip addr add ${HOME_ADDRESS}/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.1`)
   return router
 }
+
+/** Replaces the address of eth0. On a router this ends its mappings. */
+export function readdress(machine: Machine, address: string, gateway: string): void {
+  machine.sh(`ip -4 addr flush dev eth0; ip addr add ${address}/24 dev eth0; ip route add default via ${gateway}`)
+}

@@ -55,6 +55,7 @@ function networkWords(spec: NetworkSpec): string[] {
   if (spec.vni !== undefined) words.push("--vni", String(spec.vni))
   if (spec.mtu !== undefined) words.push("--mtu", String(spec.mtu))
   if (spec.internal) words.push("--internal")
+  if (spec.secure) words.push("--secure")
   if (spec.multicast) words.push("--multicast")
   if (spec.allowSpoof) words.push("--allow-spoof")
   for (const [key, value] of Object.entries(spec.labels ?? {})) words.push("--label", `${key}=${value}`)

@@ -37,6 +37,7 @@ import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import { withoutPrefix, type LabHost, type Topology } from "../topology.ts"
 import { HOST_LINK } from "../underlay/desired.ts"
+import { tunnelAddress } from "../../model/tunnel/addresses.ts"
 
 const EGRESS_BRIDGE_ADDRESS = "172.18.0.1/16"
 const CREATED = "1970-01-01T00:00:00Z"
@@ -53,7 +54,7 @@ function idOf(kind: string, name: string): string {
 
 function catalogOf(topology: Topology): Catalog {
   const catalog = new Catalog()
-  const nodes = topology.hosts.map((host) => nodeRecord(topology, host))
+  const nodes = topology.hosts.map((host, at) => ({ ...nodeRecord(topology, host), tunnel: tunnelRecord(at + 1) }))
   const networks = networkRecords(topology)
   const endpoints = endpointRecords(topology, networks)
   catalog.apply({
@@ -66,6 +67,11 @@ function catalogOf(topology: Topology): Catalog {
     ],
   })
   return catalog
+}
+
+/** Only the address appears in the preview, and only for secure networks. */
+function tunnelRecord(number: number): NodeRecord["tunnel"] {
+  return { address: tunnelAddress(number), publicKey: "", nextKey: null, instance: "", rotating: false }
 }
 
 function nodeRecord(topology: Topology, { name, address, role, mtu }: LabHost): NodeRecord {
@@ -108,7 +114,7 @@ function networkRecords(topology: Topology): NetworkRecord[] {
       ...chosen,
       mtu: spec.mtu ?? 0,
       internal: spec.internal ?? false,
-      secure: false,
+      secure: spec.secure ?? false,
       multicast: spec.multicast ?? false,
       allowSpoof: spec.allowSpoof ?? false,
       labels: spec.labels ?? {},

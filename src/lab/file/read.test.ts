@@ -158,6 +158,7 @@ test("every sample is valid, refers to the schema, and has the name of its file"
     "published-ports",
     "red-green",
     "same-subnet",
+    "secure",
     "three-hosts",
     "three-servers",
   ])

@@ -40,6 +40,7 @@ function specOf(name: string, entry: NetworkEntry, report: MistakeReport): Netwo
     ...(entry.vni !== undefined && { vni: entry.vni }),
     ...(entry.mtu !== undefined && { mtu: entry.mtu }),
     ...(entry.internal && { internal: true }),
+    ...(entry.secure && { secure: true }),
     ...(entry.multicast && { multicast: true }),
     ...(entry["allow-spoof"] && { allowSpoof: true }),
     ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),

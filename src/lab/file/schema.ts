@@ -93,6 +93,7 @@ const networkSchema = z.strictObject({
     "MTU in bytes; default: that of the underlay minus 50",
   ).optional(),
   internal: described(z.boolean(), "No connection to the outside").optional(),
+  secure: described(z.boolean(), "Encrypt between nodes with WireGuard").optional(),
   multicast: described(z.boolean(), "Forward multicast and broadcast between nodes").optional(),
   "allow-spoof": described(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
@@ -146,7 +147,7 @@ export const labFileSchema = z.strictObject({
 export type LabFile = z.infer<typeof labFileSchema>
 
 /** Planned keys of a network; rejected with their own message. */
-export const NOT_AVAILABLE_KEYS = ["secure", "tenant"]
+export const NOT_AVAILABLE_KEYS = ["tenant"]
 
 /** The valid keys at this path, for suggestions; null if any key is valid. */
 export function keysAt(path: readonly (string | number)[]): string[] | null {

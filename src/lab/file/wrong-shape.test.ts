@@ -31,8 +31,8 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   ],
   [
     "what is not built",
-    withLine(6, "  red: { subnet: 10.65.10.0/24, secure: true }"),
-    ["6:33 networks.red: secure: not available in this version"],
+    withLine(6, "  red: { subnet: 10.65.10.0/24, tenant: blue }"),
+    ["6:33 networks.red: tenant: not available in this version"],
   ],
   ["a number for a text", withLine(1, "name: 5"), ["1:7 name: must be a string, not a number: put it in quotes"]],
   [

@@ -147,6 +147,13 @@ export function networkPeers(context: VerifyContext, from: VerifiedWorkload): Ve
   })
 }
 
+/** The address at which the host sends and receives the network's VXLAN. */
+export function vtepOn({ secure }: NetworkView, { vtep, status }: VerifiedHost): string {
+  if (!secure) return vtep
+  if (status.tunnel) return status.tunnel.address
+  throw incomplete(`node ${status.node.name} has no tunnel`)
+}
+
 /** Workloads of other networks. */
 export function workloadsOfOtherNetworks(context: VerifyContext, from: VerifiedWorkload): VerifiedWorkload[] {
   return context.workloads.filter((to) => to.network.id !== from.network.id)

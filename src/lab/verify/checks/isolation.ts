@@ -2,7 +2,7 @@
  * Checks that no frame crosses from one network to another: by IP address, by MAC address, or in forged VXLAN. Each frame
  * that must not arrive is sent together with a control frame that must, on the same path.
  */
-import { VXLAN_PORT } from "../../../base/limits.ts"
+import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
 import type { Check, Findings } from "../check.ts"
 import { BROADCAST_MAC, udpFrame, vxlanPayload } from "../frames.ts"
 import { ECHO_PORT, sendDatagrams } from "../udp-echo.ts"
@@ -12,6 +12,7 @@ import {
   type VerifiedHost,
   type VerifiedWorkload,
   networkPeers,
+  vtepOn,
   workloadsOfOtherNetworks,
 } from "../context.ts"
 import { newMarkers, type Capture, CaptureSet } from "../capture.ts"
@@ -123,7 +124,8 @@ async function checkForgedVxlan(context: VerifyContext, findings: Findings): Pro
     const source = networkPeers(context, to)[0] ?? to
     const addresses = { sourceMac: source.mac, source: source.ip, mac: to.mac, destination: to.ip }
     const inner = udpFrame({ ...addresses, port: ECHO_PORT, text: marker(`${by}>${to.name}`) })
-    return { address: to.host.vtep, port: VXLAN_PORT, data: vxlanPayload(to.network.vni, inner) }
+    const address = context.hosts.some(({ name }) => name === by) ? vtepOn(to.network, to.host) : to.host.vtep
+    return { address, port: vxlanPortOf(to.network), data: vxlanPayload(to.network.vni, inner) }
   }
   const forgers = [
     ...context.workloads.map((from) => ({

@@ -1,5 +1,5 @@
 /** Compares kernel state with the API: the interfaces of workloads, and the FDB and neighbour rows of each node. */
-import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_PORT } from "../../../base/limits.ts"
+import { VXLAN_OVERHEAD_V4_BYTES } from "../../../base/limits.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../../../model/addresses/ipv4.ts"
 import { BRIDGE_NAME, FLOOD_MAC, VXLAN_NAME } from "../../../model/dataplane.ts"
 import { addressesOf, type EndpointView } from "../../../model/endpoint.ts"
@@ -9,7 +9,9 @@ import { type Address, addr, fdb, type Link, link, NetlinkSocket, neigh, route }
 import { withoutPrefix } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
-import type { VerifyContext, VerifiedHost, VerifiedWorkload } from "../context.ts"
+import { type VerifyContext, type VerifiedHost, type VerifiedWorkload, vtepOn } from "../context.ts"
+import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
+import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
 
 /** RT_TABLE_MAIN, include/uapi/linux/rtnetlink.h. */
 const MAIN_TABLE = 254
@@ -24,7 +26,7 @@ export function kernelChecks(context: VerifyContext): Check[] {
     ...context.hosts.flatMap((host) =>
       context.topology.networks.map(({ name }) => ({
         name: `${host.name}: rows of ${name}`,
-        run: (findings: Findings) => rows(host, name, findings),
+        run: (findings: Findings) => rows(context, host, name, findings),
       })),
     ),
   ]
@@ -67,10 +69,11 @@ function isIpv4(address: string): boolean {
  * The MTU of the network's specification, or the smallest underlay MTU of the hosts with workloads on the network, minus the
  * VXLAN overhead.
  */
-function overlayMtu({ workloads, topology }: VerifyContext, { name }: NetworkView): number {
+function overlayMtu({ workloads, topology }: VerifyContext, { name, secure }: NetworkView): number {
   const requested = topology.networks.find((each) => each.name === name)?.mtu
   const members = workloads.filter(({ endpoints }) => endpoints.some(({ network }) => network.name === name))
-  return requested ?? Math.min(...members.map(({ host }) => underlayMtu(host))) - VXLAN_OVERHEAD_V4_BYTES
+  const overhead = VXLAN_OVERHEAD_V4_BYTES + (secure ? WIREGUARD_OVERHEAD_BYTES[4] : 0)
+  return requested ?? Math.min(...members.map(({ host }) => underlayMtu(host))) - overhead
 }
 
 function underlayMtu(host: VerifiedHost): number {
@@ -108,7 +111,7 @@ function routeText(dst: string, via: string | null, device: string): string {
   return `${dst}${via === null ? "" : ` via ${via}`} dev ${device}`
 }
 
-function rows(host: VerifiedHost, name: string, findings: Findings): void {
+function rows({ hosts }: VerifyContext, host: VerifiedHost, name: string, findings: Findings): void {
   const network = host.networks.find((each) => each.name === name)
   if (!network) return findings.fail(`network ${name} is missing on the node`)
   const endpoints = host.endpoints.filter((each) => each.network === name)
@@ -126,7 +129,10 @@ function rows(host: VerifiedHost, name: string, findings: Findings): void {
   devices(socket, host, network, local.length, findings)
   const vxlan = link.indexOf(socket, VXLAN_NAME)
   if (vxlan === null) return
-  const remote = endpoints.filter((each) => each.node !== host.name)
+  const vteps = new Map(network.secure ? hosts.map((each) => [each.name, vtepOn(network, each)]) : [])
+  const remote = endpoints
+    .filter((each) => each.node !== host.name)
+    .map((each) => ({ ...each, vtep: vteps.get(each.node) ?? each.vtep }))
   const flood = network.multicast ? [...new Set(remote.map((each) => each.vtep))] : []
   findings.expectRows(
     "FDB",
@@ -176,7 +182,7 @@ function devices(
         vxlan.proxy ? "proxy" : "noproxy",
       ].join(" ")
     : "missing"
-  const expected = `id ${network.vni} local ${host.vtep} dstport ${VXLAN_PORT} nolearning ${network.multicast ? "noproxy" : "proxy"}`
+  const expected = `id ${network.vni} local ${vtepOn(network, host)} dstport ${vxlanPortOf(network)} nolearning ${network.multicast ? "noproxy" : "proxy"}`
   findings.expect(text === expected, `${VXLAN_NAME} ${text}`, `${VXLAN_NAME} is ${text}, not ${expected}`)
   const ports = links.filter((each) => /^veth\d+$/.test(each.name) && each.master === bridge?.index)
   findings.expect(

@@ -65,8 +65,8 @@ async function records(context: VerifyContext, host: VerifiedHost, findings: Fin
       GwIP: `${gateway}/${subnet.split("/")[1]}`,
       Vni: network.vni,
     }))
-    const mtu = context.topology.networks.find((each) => each.name === network.name)?.mtu ?? 0
-    const value = JSON.stringify({ mtu, secure: false, subnets })
+    const { mtu = 0, secure = false } = context.topology.networks.find((each) => each.name === network.name) ?? {}
+    const value = JSON.stringify({ mtu, secure, subnets })
     const actual = entry ? `flags ${entry.flags} ${entry.value}` : "missing"
     const fact = `${network.name}: ${actual}`
     findings.expect(actual === `flags ${DOCKER_RECORD_FLAGS} ${value}`, fact, `${fact}, not ${value}`)

@@ -30,6 +30,7 @@ interface Exchange {
 interface UnderlayRecording {
   host: VerifiedHost
   vxlan: { frame: VxlanFrame; bytes: Uint8Array }[]
+  frames: Uint8Array[]
   /** ARP outside of VXLAN. */
   arp: ArpMessage[]
 }
@@ -46,7 +47,7 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
   const context = withPlainWorkloads(fullContext)
   const pairs = context.workloads.flatMap((from) => networkPeers(context, from).map((to) => ({ from, to })))
   const names = new Set(pairs.map(({ from }) => from.network.name))
-  const crossing = pairs.some(({ from, to }) => from.host !== to.host)
+  const crossing = pairs.filter(({ from, to }) => from.host !== to.host)
   const networksOf = (ip: string) => new Set(pairs.filter(({ to }) => to.ip === ip).map(({ to }) => to.network.id))
   const shared = pairs.some(({ to }) => networksOf(to.ip).size > 1)
   let recording: Promise<Recording> | undefined
@@ -65,7 +66,9 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
       name: "the same address is another workload in each network",
       run: fromRecording(checkSharedAddresses),
     })
-  if (!crossing) return checks
+  if (crossing.some(({ from }) => from.network.secure))
+    checks.push({ name: "secure networks are encrypted on the underlay", run: fromRecording(checkEncryption) })
+  if (crossing.every(({ from }) => from.network.secure)) return checks
   return [
     ...checks,
     {
@@ -79,9 +82,9 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
   ]
 }
 
-/** Whether the exchange passes this host's underlay interface. */
+/** Whether the exchange passes this host's underlay interface as VXLAN. */
 function crossesUnderlayOf({ from, to }: Pick<Exchange, "from" | "to">, host: VerifiedHost): boolean {
-  return from.host !== to.host && (from.host === host || to.host === host)
+  return !from.network.secure && from.host !== to.host && (from.host === host || to.host === host)
 }
 
 async function record(context: VerifyContext): Promise<Recording> {
@@ -144,7 +147,7 @@ function readUnderlay(capture: Capture): Omit<UnderlayRecording, "host"> {
     const message = arpIn(bytes)
     if (message) arp.push(message)
   }
-  return { vxlan, arp }
+  return { vxlan, arp, frames: capture.frames.map(({ bytes }) => bytes) }
 }
 
 function readArp(capture: Capture): { outgoing: boolean; message: ArpMessage }[] {
@@ -217,6 +220,16 @@ function checkNoArp(context: VerifyContext, recording: Recording, findings: Find
     const fact = `underlay of ${host.name}: ${carried} requests, ${inside + outside} ARP, ${groups} broadcasts`
     const isBusy = recording.exchanges.some((each) => crossesUnderlayOf(each, host))
     findings.expect(carried > 0 === isBusy && inside + outside + groups === 0, fact, fact)
+  }
+}
+
+function checkEncryption({ exchanges, underlays }: Recording, findings: Findings): void {
+  const frames = underlays.flatMap((underlay) => underlay.frames)
+  for (const { from, to, marker, answer } of exchanges) {
+    if (!from.network.secure || from.host === to.host) continue
+    const plain = frames.filter((bytes) => hasMarker(bytes, marker)).length
+    const fact = `${from.name} to ${to.name}: ${answer ? "answered" : "no reply"}, readable in ${plain} of ${frames.length} frames`
+    findings.expect(answer !== null && plain === 0 && frames.length > 0, fact, fact)
   }
 }
 

@@ -1,0 +1,43 @@
+/** The released build would send a secure network in plain, so the two never meet. */
+import { expect, test } from "bun:test"
+import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { until } from "../support/machine.ts"
+import { isRoot } from "../support/netns.ts"
+import { loadIdentity } from "../../src/agent/host/identity.ts"
+import { releasedProgram } from "./released.ts"
+
+const released = isRoot ? releasedProgram() : { missing: "needs root" }
+const before = "path" in released ? [released.path] : []
+
+test.skipIf("missing" in released)(
+  "a node of the released build prevents a secure network, and cannot join or return while there is one",
+  async () => {
+    const cluster = await TestCluster.start({ nodes: ["server", "old", "late"], start: false })
+    try {
+      const [server, old, late] = cluster.nodes as [TestNode, TestNode, TestNode]
+      old.program = late.program = before
+      await server.serve()
+      await old.join(server)
+      const create = () => server.try("network create vault --secure")
+      expect(create()).toMatchObject({ status: 4, stderr: expect.stringContaining("older: old (0.1.0)") })
+
+      old.program = ovlCommand()
+      await old.resume()
+      await until(() => create().status === 0, "the network is created")
+      await until(() => old.status().tunnel !== undefined, "the node has its tunnel")
+      await expect(late.join(server)).rejects.toThrow("secure network vault: needs version 0.2.0")
+      old.program = before
+      await expect(old.resume()).rejects.toThrow("node.json")
+
+      old.program = ovlCommand()
+      await old.resume()
+      server.ovl("network rm vault")
+      await until(() => loadIdentity(old.dataDir)?.format === 1, "the node has removed its tunnel")
+      old.program = before
+      await old.resume()
+    } finally {
+      await cluster.close()
+    }
+  },
+  180_000,
+)
