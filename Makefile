@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos sim sim-mutants powercut vm soak check reference build install dist dist-test firewalls clean install-deps
+.PHONY: help lab test bench chaos sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -23,6 +23,7 @@ help:
 	@echo "make chaos          apply faults to a real cluster and check its guarantees (root); ARGS='--servers 5 --seconds 300'"
 	@echo "make sim            simulate thousands of clusters with faults; ARGS='--seed N' repeats one"
 	@echo "make sim-mutants    simulate with known bugs, all of which must be caught"
+	@echo "make big-cluster    simulate 1,000 and 10,000 nodes and print what they cost; ARGS='--nodes 3000'"
 	@echo "make powercut       check the disks of running servers after simulated power cuts (root)"
 	@echo "make vm             install, reboot, upgrade and restore on virtual Debian machines (root); ARGS='reboot upgrade'"
 	@echo "make soak           use a cluster for an hour and check that nothing grows (root); ARGS='--minutes 480'"
@@ -97,6 +98,10 @@ sim:
 sim-mutants:
 	@$(INSTALL) build
 	@$(BUN) scripts/sim-mutants.ts $(ARGS)
+
+big-cluster:
+	@$(INSTALL) build
+	@$(BUN) scripts/big-cluster.ts $(ARGS)
 
 powercut:
 	$(call need-root,network namespaces for the daemons)

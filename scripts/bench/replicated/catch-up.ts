@@ -10,7 +10,7 @@ import { leaderOf, withServers } from "./cluster.ts"
 const WRITERS = 8
 /** A moderate load, so that latency is measured and not queueing. */
 const WRITE_PAUSE_MS = 10
-const SHORT = { keys: 200_000, warmUpMs: 1_500, beforeMs: 2_500 }
+const SHORT = { keys: 150_000, warmUpMs: 1_500, beforeMs: 2_500 }
 const LONG = { keys: 1_000_000, warmUpMs: 3_000, beforeMs: 10_000 }
 const FILL_TIMEOUT_MS = 600_000
 const CATCH_UP_TIMEOUT_MS = 120_000
