@@ -12,7 +12,7 @@ import { median, medianRatio, milliseconds, quantile, timed, times } from "./sta
 
 const ROUNDS = 50
 const WARM_UP_ROUNDS = 10
-const GOAL_FACTOR = 6
+const GOAL_MS = 4
 
 async function run(context: Context): Promise<Row[]> {
   return withCluster({ nodes: ["ovl"] }, async (cluster) => {
@@ -21,7 +21,7 @@ async function run(context: Context): Promise<Row[]> {
     await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     // Keeps the network and the egress bridge, on both sides.
     await client.run({ networks: ["red"], name: "keeper", detach: true })
-    const byHand = await scripted(cluster)
+    const byHand = context.trackedOnly ? PAUSE : await scripted(cluster)
     try {
       const pairs = await measure(client, byHand)
       if (context.profile) await profileAttach(node, client, context.say)
@@ -37,6 +37,9 @@ interface Scripted {
   detach: (round: number) => Promise<void>
   close: () => Promise<void>
 }
+
+/** Stands in for the script, during which the kernel finishes the last removal. */
+const PAUSE: Scripted = { attach: () => Bun.sleep(20), detach: async () => {}, close: async () => {} }
 
 /** An equal machine on which the script runs. */
 async function scripted(cluster: TestCluster): Promise<Scripted> {
@@ -81,8 +84,9 @@ function row(pairs: [number, number][]): Row {
     ovl: milliseconds(ovl),
     reference: `${milliseconds(script)}, a script of ip`,
     comparison: times(factor),
-    goal: `at least ${GOAL_FACTOR} x`,
-    reached: factor >= GOAL_FACTOR,
+    goal: `at most ${GOAL_MS} ms`,
+    reached: ovl <= GOAL_MS,
+    tracked: [{ what: "attach through the API", value: ovl, unit: "ms", better: "lower" }],
     figures: {
       ovlMs: ovl,
       ovlP95Ms: quantile(

@@ -32,3 +32,8 @@ export function processorMs(node: TestNode): number {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ")
   return (Number(fields[11]) + Number(fields[12])) * MS_PER_TICK
 }
+
+/** As `processorMs`, to the nanosecond, but only of the main thread (Documentation/scheduler/sched-stats.rst). */
+export function mainThreadMs(pid: number): number {
+  return Number.parseInt(readFileSync(`/proc/${pid}/schedstat`, "latin1"), 10) / 1e6
+}

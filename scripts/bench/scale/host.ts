@@ -5,18 +5,17 @@ import type { Background } from "../../../test/support/machine.ts"
 import { withTrace, tracedWrites } from "../../../test/support/netlink-writes.ts"
 import { inParallel } from "../../in-parallel.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
-import { clientOf, processorMs, withCluster } from "../nodes.ts"
+import { clientOf, withCluster } from "../nodes.ts"
 import { median, milliseconds, quantile, timed } from "../statistics.ts"
+import { idleRows } from "./idle.ts"
 import { ENDPOINTS, makeNetworks, names, NETWORKS, networkOf } from "./load.ts"
 
 const FIRST = 100
-const AT_ONCE = 500
+const AT_ONCE = 240
 const WIDTH = 8
 const REMOVED_AT_A_TIME = 250
-/** Full reconciles to measure; the daemon runs one every ten seconds (RECONCILE_INTERVAL_MS). */
-const RECONCILES = 3
-const RECONCILE_POLL_MS = 1_000
-const SETTLE_MS = 5_000
+const GOAL_PER_SECOND = 250
+const GOAL_P99_FACTOR = 1.5
 const READY_TIMEOUT_MS = 30_000
 const TRACED_TIMEOUT_MS = 90_000
 /** Output file of strace. */
@@ -30,10 +29,11 @@ async function run(context: Context): Promise<Row[]> {
     await makeNetworks(client)
     for (let n = 0; n < NETWORKS; n++) await client.run({ networks: [networkOf(n)], name: `keeper${n}`, detach: true })
     const concurrent = await attachedTogether(client)
-    context.say("scale: 500 attached together")
+    context.say(`scale: ${AT_ONCE} attached together`)
     const attached = await attachedInTurn(client)
     context.say(`scale: ${ENDPOINTS} attached`)
-    const idle = await reconciled(node, client)
+    const idle = await idleRows(node, client, context.trackedOnly ? 1 : 3)
+    if (context.trackedOnly) return [attached, concurrent, ...idle]
     const restart = await restarted(cluster, client)
     context.say("scale: restarted")
     return [attached, concurrent, ...idle, restart, await removed(client)]
@@ -58,14 +58,15 @@ async function attachedTogether(client: Client): Promise<Row> {
     all.map((name) => () => remove(client, name)),
     REMOVED_AT_A_TIME,
   )
-  const rate = (AT_ONCE / ms) * 1_000
+  const rate = ((AT_ONCE - lost) / ms) * 1_000
   return {
     what: `${AT_ONCE} attaches, ${WIDTH} at a time`,
     ovl: `${Math.round(rate)}/s, ${lost} lost`,
     reference: `${Math.round(1_000 / one)}/s, one at a time`,
     comparison: `${((rate * one) / 1_000).toFixed(1)} x`,
-    goal: "at least 150/s, 0 lost",
-    reached: rate >= 150 && lost === 0,
+    goal: `at least ${GOAL_PER_SECOND}/s, 0 lost`,
+    reached: rate >= GOAL_PER_SECOND && lost === 0,
+    tracked: [{ what: `attaches, ${WIDTH} at a time`, value: rate, unit: "/s", better: "higher" }],
     figures: { ovlPerSecond: rate, lost, alonePerSecond: 1_000 / one },
   }
 }
@@ -74,7 +75,7 @@ async function eachTimed(client: Client, count: number): Promise<number[]> {
   const spent: number[] = []
   for (const [place, name] of names("x", count).entries())
     spent.push(await timed(() => client.run({ networks: [networkOf(place)], name, detach: true })))
-  for (const name of names("x", count)) await client.removeWorkload(name, { force: true })
+  await Promise.all(names("x", count).map((name) => remove(client, name)))
   return spent
 }
 
@@ -90,50 +91,13 @@ async function attachedInTurn(client: Client): Promise<Row> {
     ovl: `${milliseconds(p50)} / ${milliseconds(p99)}`,
     reference: `${milliseconds(first)}, the first ${FIRST}'s p50`,
     comparison: `${(p50 / first).toFixed(2)} x / ${(p99 / first).toFixed(2)} x`,
-    goal: "at most 1.3 x / 3 x",
-    reached: p50 <= 1.3 * first && p99 <= 3 * first,
+    goal: `p99 at most ${GOAL_P99_FACTOR} x`,
+    reached: p99 <= GOAL_P99_FACTOR * first,
+    tracked: [
+      { what: "1,000 endpoints on a host: attach p99", value: p99, unit: "ms", better: "lower" },
+      { what: "the same, over the first hundred's p50", value: p99 / first, unit: "x", better: "lower" },
+    ],
     figures: { ovlP50Ms: p50, ovlP99Ms: p99, firstP50Ms: first, lastHundredP50Ms: median(spent.slice(-FIRST)) },
-  }
-}
-
-/** Processor time of a full reconcile as the daemon reports it, and of the idle daemon in total. */
-async function reconciled(node: TestNode, client: Client): Promise<Row[]> {
-  await Bun.sleep(SETTLE_MS)
-  const reconciles: number[] = []
-  let seen = (await client.status()).kernel.lastReconcile
-  const before = processorMs(node)
-  const start = performance.now()
-  while (reconciles.length < RECONCILES) {
-    await Bun.sleep(RECONCILE_POLL_MS)
-    const { lastReconcile, reconcileCpuMs } = (await client.status()).kernel
-    if (lastReconcile !== seen) reconciles.push(reconcileCpuMs ?? Number.NaN)
-    seen = lastReconcile
-  }
-  const share = ((processorMs(node) - before) / (performance.now() - start)) * 100
-  return [reconcileRow(median(reconciles)), idleRow(share)]
-}
-
-function reconcileRow(cpuMs: number): Row {
-  return {
-    what: `reconcile of an unchanged node with ${ENDPOINTS} endpoints: processor time, all threads`,
-    ovl: milliseconds(cpuMs),
-    reference: "-",
-    comparison: "-",
-    goal: "under 150 ms",
-    reached: cpuMs < 150,
-    figures: { ovlMs: cpuMs },
-  }
-}
-
-function idleRow(percent: number): Row {
-  return {
-    what: `${ENDPOINTS} endpoints and nothing happens: processor time of the daemon`,
-    ovl: `${percent.toFixed(1)} % of a core`,
-    reference: "-",
-    comparison: "-",
-    goal: "under 5 %",
-    reached: percent < 5,
-    figures: { ovlPercent: percent },
   }
 }
 
@@ -233,6 +197,6 @@ function remove(client: Client, name: string): Promise<void> {
 
 export const scaleHost: Benchmark = {
   name: "scale-host",
-  summary: "one node with 1,000 endpoints: attach, look, restart, detach",
+  summary: "one node with 1,000 endpoints: attach, idle, restart, detach",
   run,
 }

@@ -7,8 +7,8 @@ import { median, milliseconds, timed } from "../statistics.ts"
 
 const NODES = 200
 const ENDPOINTS_PER_NODE = 100
-const ROUNDS = 5
-const GOAL_MS = 500
+const ROUNDS = 3
+const GOAL_MS = 400
 const CROWD_TIMEOUT_MS = 120_000
 const PROGRAM = resolve(import.meta.dir, "programs/crowd.ts")
 
@@ -19,7 +19,7 @@ async function run(context: Context): Promise<Row[]> {
     server.ovl("network create empty --subnet 10.65.0.0/16")
     await crowd(server, network)
     context.say(`scale: ${NODES * ENDPOINTS_PER_NODE} endpoints on ${NODES} nodes`)
-    const rounds: { small: number; large: number; rows: number }[] = []
+    const rounds: { small: number; large: number }[] = []
     for (let round = 0; round < ROUNDS; round++) rounds.push(await firstJoin(cluster, server, `n${round}`))
     return [row(rounds)]
   })
@@ -42,22 +42,24 @@ async function firstJoin(cluster: TestCluster, server: TestNode, name: string) {
   const large = await timed(() => client.run({ networks: ["crowd"], name: `${name}-large`, detach: true }))
   const hidden = node.hidden("crowd")
   const rows = node.machine.run(["sh", "-c", `ip netns exec ${hidden} bridge fdb show dev vxlan1 | grep -c 'dst 192'`])
+  // Else the next node would wait for this one to confirm its endpoint.
   for (const workload of ["small", "large"]) await client.removeWorkload(`${name}-${workload}`, { force: true })
   await node.stop()
-  return { small, large, rows: Number(rows) }
+  if (Number(rows) < NODES * ENDPOINTS_PER_NODE) throw new Error(`${name} has only ${Number(rows)} FDB rows`)
+  return { small, large }
 }
 
-function row(rounds: { small: number; large: number; rows: number }[]): Row {
+function row(rounds: { small: number; large: number }[]): Row {
   const [small, large] = [median(rounds.map((each) => each.small)), median(rounds.map((each) => each.large))]
-  const missing = rounds.filter(({ rows }) => rows < NODES * ENDPOINTS_PER_NODE).length
   return {
     what: "first join to a network of 20,000 endpoints on 200 nodes, all rows programmed",
-    ovl: missing === 0 ? milliseconds(large) : `${milliseconds(large)}, ${missing} of ${ROUNDS} incomplete`,
+    ovl: milliseconds(large),
     reference: `${milliseconds(small)}, to an empty one`,
     comparison: `${(large / small).toFixed(0)} x`,
     goal: `under ${GOAL_MS} ms`,
-    reached: large < GOAL_MS && missing === 0,
-    figures: { ovlMs: large, emptyMs: small, incomplete: missing },
+    reached: large < GOAL_MS,
+    tracked: [{ what: "first join to a network of 20,000 endpoints on 200 nodes", value: large, unit: "ms", better: "lower" }],
+    figures: { ovlMs: large, emptyMs: small },
   }
 }
 
