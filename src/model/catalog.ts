@@ -4,6 +4,7 @@
  */
 import { unreachable } from "../base/assert.ts"
 import type { EndpointRecord } from "./endpoint.ts"
+import { EndpointIndex, NodeIndex } from "./endpoint-index.ts"
 import { DEFAULT_TENANT, foldName } from "./names.ts"
 import type { NetworkRecord } from "./network.ts"
 import type { NodeRecord } from "./node.ts"
@@ -45,13 +46,13 @@ export class Catalog {
   nodesVersion = 0
   /** Changes whenever a network record does. */
   networksVersion = 0
-  readonly #endpointsOfNetwork: Index = new Map()
+  readonly #endpointsOfNetwork = new EndpointIndex()
   /** By network: the number of endpoints of each node. */
   readonly #nodesOfNetwork = new Map<string, Map<string, number>>()
-  readonly #endpointsOfNode: Index = new Map()
-  readonly #publishersOfNode: Index = new Map()
-  readonly #endpointsOfWorkload: Index = new Map()
-  readonly #endpointsOfAlias: Index = new Map()
+  readonly #endpointsOfNode = new EndpointIndex()
+  readonly #nodeIndexes = new Map<string, NodeIndex>()
+  readonly #endpointsOfWorkload = new EndpointIndex()
+  readonly #endpointsOfAlias = new EndpointIndex()
   readonly #networkByName = new Map<string, string>()
 
   /** Ignores a batch at or below the present revision, unless it is a snapshot. */
@@ -68,7 +69,7 @@ export class Catalog {
   }
 
   endpointsOf(networkId: string): Iterable<EndpointRecord> {
-    return groupOf(this.#endpointsOfNetwork, networkId)
+    return this.#endpointsOfNetwork.get(networkId)
   }
 
   /** Ids of the nodes that have an endpoint on the network. */
@@ -77,8 +78,7 @@ export class Catalog {
   }
 
   endpointCount(networkId: string): number {
-    const group = this.#endpointsOfNetwork.get(networkId)
-    return group instanceof Map ? group.size : group ? 1 : 0
+    return this.#endpointsOfNetwork.count(networkId)
   }
 
   /** By id, by name without regard to case, or by an unambiguous id prefix of at least 4 digits. */
@@ -115,21 +115,26 @@ export class Catalog {
 
   /** The endpoints of a workload, on any node. */
   endpointsOfWorkload(workload: string): Iterable<EndpointRecord> {
-    return groupOf(this.#endpointsOfWorkload, foldName(workload))
+    return this.#endpointsOfWorkload.get(foldName(workload))
   }
 
   /** The endpoints of workloads with this alias, on any node. */
   endpointsOfAlias(alias: string): Iterable<EndpointRecord> {
-    return groupOf(this.#endpointsOfAlias, foldName(alias))
+    return this.#endpointsOfAlias.get(foldName(alias))
   }
 
   endpointsOfNode(nodeId: string): EndpointRecord[] {
-    return [...groupOf(this.#endpointsOfNode, nodeId)]
+    return [...this.#endpointsOfNode.get(nodeId)]
   }
 
-  /** Those of a node's endpoints that publish ports. */
-  publishersOfNode(nodeId: string): Iterable<EndpointRecord> {
-    return groupOf(this.#publishersOfNode, nodeId)
+  /** Built at the first call and then kept up to date, so call it only for the own node. A snapshot replaces it. */
+  indexOfNode(nodeId: string): NodeIndex {
+    const known = this.#nodeIndexes.get(nodeId)
+    if (known) return known
+    const index = new NodeIndex()
+    for (const endpoint of this.#endpointsOfNode.get(nodeId)) index.update("add", endpoint)
+    this.#nodeIndexes.set(nodeId, index)
+    return index
   }
 
   /** `<workload>.<network>`. Both parts may contain dots, so every split is tried. */
@@ -154,7 +159,7 @@ export class Catalog {
     this.#endpointsOfNetwork.clear()
     this.#nodesOfNetwork.clear()
     this.#endpointsOfNode.clear()
-    this.#publishersOfNode.clear()
+    this.#nodeIndexes.clear()
     this.#endpointsOfWorkload.clear()
     this.#endpointsOfAlias.clear()
     this.#networkByName.clear()
@@ -196,25 +201,22 @@ export class Catalog {
 
   #applyEndpoint(id: string, value: EndpointRecord | null): void {
     const before = this.endpoints.get(id)
-    if (before) {
-      removeFrom(this.#endpointsOfNetwork, before.networkId, id)
-      this.#countNode(before, -1)
-      removeFrom(this.#endpointsOfNode, before.nodeId, id)
-      removeFrom(this.#publishersOfNode, before.nodeId, id)
-      removeFrom(this.#endpointsOfWorkload, foldName(before.workload), id)
-      for (const alias of before.aliases ?? []) removeFrom(this.#endpointsOfAlias, foldName(alias), id)
-    }
+    if (before) this.#updateIndexes("remove", before)
     if (!value) {
       this.endpoints.delete(id)
       return
     }
     this.endpoints.set(id, value)
-    addTo(this.#endpointsOfNetwork, value.networkId, value)
-    this.#countNode(value, 1)
-    addTo(this.#endpointsOfNode, value.nodeId, value)
-    if (value.ports) addTo(this.#publishersOfNode, value.nodeId, value)
-    addTo(this.#endpointsOfWorkload, foldName(value.workload), value)
-    for (const alias of value.aliases ?? []) addTo(this.#endpointsOfAlias, foldName(alias), value)
+    this.#updateIndexes("add", value)
+  }
+
+  #updateIndexes(change: "add" | "remove", endpoint: EndpointRecord): void {
+    this.#endpointsOfNetwork[change](endpoint.networkId, endpoint)
+    this.#countNode(endpoint, change === "add" ? 1 : -1)
+    this.#endpointsOfNode[change](endpoint.nodeId, endpoint)
+    this.#nodeIndexes.get(endpoint.nodeId)?.update(change, endpoint)
+    this.#endpointsOfWorkload[change](foldName(endpoint.workload), endpoint)
+    for (const alias of endpoint.aliases ?? []) this.#endpointsOfAlias[change](foldName(alias), endpoint)
   }
 
   #countNode({ networkId, nodeId }: EndpointRecord, change: 1 | -1): void {
@@ -225,29 +227,4 @@ export class Catalog {
     if (counts.size > 0) this.#nodesOfNetwork.set(networkId, counts)
     else this.#nodesOfNetwork.delete(networkId)
   }
-}
-
-/** A single endpoint is stored without a map: most workloads have one, and 20,000 maps would cost time and memory. */
-type Index = Map<string, EndpointRecord | Map<string, EndpointRecord>>
-
-function groupOf(index: Index, key: string): Iterable<EndpointRecord> {
-  const group = index.get(key)
-  if (group instanceof Map) return group.values()
-  return group ? [group] : []
-}
-
-function addTo(index: Index, key: string, endpoint: EndpointRecord): void {
-  const group = index.get(key)
-  if (group instanceof Map) group.set(endpoint.id, endpoint)
-  else if (group === undefined || group.id === endpoint.id) index.set(key, endpoint)
-  else index.set(key, new Map([group, endpoint].map((one) => [one.id, one])))
-}
-
-/** Removes empty groups, so that the index does not grow over the years. */
-function removeFrom(index: Index, key: string, id: string): void {
-  const group = index.get(key)
-  if (group instanceof Map) {
-    group.delete(id)
-    if (group.size === 0) index.delete(key)
-  } else if (group?.id === id) index.delete(key)
 }

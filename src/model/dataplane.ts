@@ -378,7 +378,7 @@ export interface PathMtu {
 /** Facts of the host's own namespace that the desired state depends on. */
 export interface HostFacts {
   /** The links that have an address or an IPv4 route. */
-  links: { name: string; mtu: number; up: boolean }[]
+  links: { name: string; mtu: number; maxMtu?: number; up: boolean }[]
   /** With prefix length. */
   addresses: { device: string; address: string }[]
   /** IPv4 routes of the main table; `dst` is `default` or a prefix. A multipath route is listed once for each path. */

@@ -20,6 +20,7 @@ import {
   IFLA_LINK_NETNSID,
   IFLA_LINKINFO,
   IFLA_MASTER,
+  IFLA_MAX_MTU,
   IFLA_MTU,
   IFLA_OPERSTATE,
   IFLA_PROP_LIST,
@@ -67,6 +68,8 @@ export interface Link {
   mac: string | null
   /** Bytes. */
   mtu: number
+  /** The largest MTU that the driver accepts; left out if it names none. */
+  maxMtu?: number
   /** IFF_* of include/uapi/linux/if.h. */
   flags: number
   /** Set up by the administrator (IFF_UP). */
@@ -129,6 +132,9 @@ function decodeAttribute(link: Link, attribute: AttributeReader): void {
       break
     case IFLA_MTU:
       link.mtu = attribute.u32()
+      break
+    case IFLA_MAX_MTU:
+      link.maxMtu = attribute.u32() || undefined
       break
     case IFLA_OPERSTATE:
       link.operState = OPERSTATES[attribute.u8()] ?? "unknown"

@@ -84,7 +84,7 @@ export function egressBase(
 /** The published ports of this node's endpoints, in a stable order. */
 export function publishedPorts(catalog: Catalog, nodeId: string): PublishedPort[] {
   const published: PublishedPort[] = []
-  for (const { ports, egress } of catalog.publishersOfNode(nodeId)) {
+  for (const { ports, egress } of catalog.indexOfNode(nodeId).publishers.values()) {
     if (!ports || egress === null) continue
     const to = bareIp(egress.ip)
     const to6 = egress.ip6 ? { to6: bareIp(egress.ip6) } : {}

@@ -58,7 +58,9 @@ function row(rounds: { small: number; large: number }[]): Row {
     comparison: `${(large / small).toFixed(0)} x`,
     goal: `under ${GOAL_MS} ms`,
     reached: large < GOAL_MS,
-    tracked: [{ what: "first join to a network of 20,000 endpoints on 200 nodes", value: large, unit: "ms", better: "lower" }],
+    tracked: [
+      { what: "first join to a network of 20,000 endpoints on 200 nodes", value: large, unit: "ms", better: "lower" },
+    ],
     figures: { ovlMs: large, emptyMs: small },
   }
 }

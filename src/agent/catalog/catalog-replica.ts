@@ -211,8 +211,11 @@ export class CatalogReplica {
 
   /** Networks that this node has endpoints on, or is attaching to. */
   #neededNetworks(): Set<string> {
-    const own = this.catalog.endpointsOfNode(this.#options.nodeId ?? "")
-    return new Set([...own.map((endpoint) => endpoint.networkId), ...this.#holds.keys()])
+    return new Set([...this.#ownNetworks(), ...this.#holds.keys()])
+  }
+
+  #ownNetworks(): string[] {
+    return [...this.catalog.indexOfNode(this.#options.nodeId ?? "").byNetwork.keys()]
   }
 
   #receive(received: ChangeBatch): void {
@@ -251,8 +254,7 @@ export class CatalogReplica {
   #hasUnfollowedNetwork(): boolean {
     if (this.#covered === null || this.#requested === null) return false
     const { catalog } = this
-    const own = catalog.endpointsOfNode(this.#options.nodeId ?? "")
-    return own.some(({ networkId: id }) => catalog.networks.has(id) && !this.covers(id) && !this.#requested!.has(id))
+    return this.#ownNetworks().some((id) => catalog.networks.has(id) && !this.covers(id) && !this.#requested!.has(id))
   }
 
   /** False if the cluster's recovery epoch has changed since the stream was opened: the known revision is then void. */

@@ -36,6 +36,7 @@ import type { KernelHealth } from "../status/status-facts.ts"
 import { ReconcileTimer } from "./reconcile-timer.ts"
 import { scrubComparisons } from "./scrub-comparisons.ts"
 import { Scrubber } from "./scrubber.ts"
+import { WatchedNamespaces } from "./watched-namespaces.ts"
 
 export interface DataPlaneOptions {
   kernel: Kernel
@@ -67,9 +68,7 @@ export class DataPlane {
   readonly #firewall: HostFirewall
   readonly #antiSpoof: AntiSpoofSync
   readonly #timer: ReconcileTimer
-  /** Cached result of `watchedNamespaces()`. */
-  #watchedNamespaces: ReadonlySet<NamespacePath> = new Set()
-  #namespacesMayDiffer = true
+  readonly #watched = new WatchedNamespaces()
   #conflicts: Problem[] = []
   /** The desired state of the last reconcile. The firewall covers all of it, even parts that could not be created. */
   #wanted = { networks: false, egress: false }
@@ -145,20 +144,10 @@ export class DataPlane {
     return kernelView(desiredNetwork(catalog, view, networkId), observed, catalog.endpointsOf(networkId))
   }
 
-  /** Hidden and workload namespaces. Returns the same set until it changes. */
+  /** Hidden and workload namespaces. Returns the same set while nothing changes. */
   watchedNamespaces(): ReadonlySet<NamespacePath> {
-    if (this.#namespacesMayDiffer) {
-      const now = this.#listNamespaces()
-      if (now.symmetricDifference(this.#watchedNamespaces).size > 0) this.#watchedNamespaces = now
-      this.#namespacesMayDiffer = false
-    }
-    return this.#watchedNamespaces
-  }
-
-  #listNamespaces(): Set<NamespacePath> {
-    const paths = new Set([...this.#programmed.networks.values()].map((network) => network.netns))
-    for (const { netns } of this.#o.catalog.endpointsOfNode(this.#o.nodeId)) if (netns) paths.add(netns)
-    return paths
+    const hidden = [...this.#programmed.networks.values()].map(({ netns }) => netns)
+    return this.#watched.of(hidden, this.#o.catalog.indexOfNode(this.#o.nodeId).namespaces)
   }
 
   close(): void {
@@ -195,7 +184,6 @@ export class DataPlane {
 
   #reconcileAll(): void {
     const { catalog, kernel } = this.#o
-    this.#namespacesMayDiffer = true
     this.#repairs.clearProblems()
     const view = this.presence.viewpoint(() => true)
     const wanted = localNetworkIds(catalog, view)
@@ -225,14 +213,13 @@ export class DataPlane {
    * by difference. The cost depends on what is in these namespaces. Never throws.
    */
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): void {
-    this.#namespacesMayDiffer = true
     // Without a catalog there is no desired state to compare with.
     if (this.#timer.last === null) return
     const { catalog, nodeId } = this.#o
     const repairs = this.#repairs.count
     if (rules) this.#repairFirewall(this.#hasNetworks, this.#hasEgress)
-    const own = catalog.endpointsOfNode(nodeId)
-    const touched = own.filter(({ netns }) => netns !== null && namespaces.has(netns))
+    const { byNamespace } = catalog.indexOfNode(nodeId)
+    const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
     const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces))
     if (!gone && this.#repairs.count === repairs) return
     this.#timer.requestReconcile()
@@ -273,7 +260,6 @@ export class DataPlane {
 
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch): void {
-    if (batch.changes.length > 0) this.#namespacesMayDiffer = true
     if (batch.snapshot && !this.#additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
@@ -323,7 +309,6 @@ export class DataPlane {
       })
       this.#antiSpoof.applyAttach(plan)
       plan.recordProgrammed()
-      this.#namespacesMayDiffer = true
       this.presence.attached(endpoints)
       this.#o.onAttached()
     } catch (error) {

@@ -398,7 +398,7 @@ test("a check of many workloads lets other work run after every few of them", ()
   clock.advance(3_000)
   crowded.close()
   // A delay of zero lets other work run.
-  expect(slices).toEqual([8, 0, 8, 0, 8, 0, 7, 0])
+  expect(slices).toEqual([...Array(15).fill([2, 0]).flat(), 1, 0])
 })
 
 test("a stopped container is not a fault, whichever end of its interfaces is noticed first", () => {

@@ -16,8 +16,11 @@ const GATHER_MS = 100
 const POLLED_STATE_INTERVAL_MS = 1_000
 /** Changes made while this node was writing itself are checked after this time, once for many writes. */
 const OWN_CHANGE_DELAY_MS = 1_000
-/** Namespaces checked in one slice, and the pause between two slices, in which other work runs. */
-const NAMESPACES_PER_SLICE = 8
+/** Namespaces checked in one slice: few, as requests wait meanwhile, but more once checks are LATE_MS overdue. */
+const NAMESPACES_PER_SLICE = 2
+const NAMESPACES_PER_LATE_SLICE = 16
+const LATE_MS = 300
+/** The pause between two slices, in which other work runs. */
 const SLICE_PAUSE_MS = 1
 /** After a check that took N ms, the next one waits for factor * N ms, at most WATCH_PAUSE_MAX_MS. */
 const WATCH_PAUSE_FACTOR = 10
@@ -127,7 +130,6 @@ export class DriftWatch {
     const namespaces = this.#o.namespaces()
     if (namespaces === this.#followed) return
     const added = [...namespaces.difference(this.#followed)]
-    if (added.length === 0 && namespaces.size === this.#followed.size) return
     watch.follow(namespaces)
     this.#followed = namespaces
     for (const path of added) this.#schedule(path, now + OWN_CHANGE_DELAY_MS)
@@ -174,7 +176,8 @@ export class DriftWatch {
     for (const [path, when] of this.#due) {
       if (when > now) continue
       const isBridge = path === HOST_NAMESPACE || isHiddenPath(path)
-      if (namespaces.size === NAMESPACES_PER_SLICE || (isBridge && bridges > 0)) return { namespaces, more: true }
+      const limit = now - when < LATE_MS ? NAMESPACES_PER_SLICE : NAMESPACES_PER_LATE_SLICE
+      if (namespaces.size >= limit || (isBridge && bridges > 0)) return { namespaces, more: true }
       namespaces.add(path)
       if (isBridge) bridges++
     }

@@ -37,9 +37,8 @@ export class EgressAddresses {
   reserve(ifname: string, ipv6: boolean): Egress {
     const { egress } = this.#o.dataplane
     const bridge = egress.address()
-    const own = this.#own()
-    // The first candidate is usually free, so building a set of all addresses would be wasted.
-    const isTaken = (address: string) => this.#reserved.has(address) || own.some((each) => each.egress?.ip === address)
+    const { byEgressAddress } = this.#o.replica.catalog.indexOfNode(this.#o.nodeId)
+    const isTaken = (address: string) => this.#reserved.has(address) || byEgressAddress.count(address) > 0
     const ip = nextEgressAddress(bridge, this.#last, { has: isTaken })
     const assigned: Egress = { ifname, ip, gateway: bareIp(bridge), ...this.#ipv6(ip, ipv6) }
     this.#reserved.add(ip)

@@ -112,12 +112,11 @@ export class PathMonitor {
     if (this.#peersAt === catalog.revision) return
     this.#peersAt = catalog.revision
     const peers = new Map<string, number>()
-    for (const networkId of new Set(catalog.endpointsOfNode(nodeId).map((endpoint) => endpoint.networkId))) {
+    for (const networkId of catalog.indexOfNode(nodeId).byNetwork.keys()) {
       const network = catalog.networks.get(networkId)
       if (!network || network.secure) continue
       const mtu = networkMtu(catalog, network, nodeId)
-      for (const endpoint of catalog.endpointsOf(networkId))
-        if (endpoint.nodeId !== nodeId) peers.set(endpoint.nodeId, Math.max(mtu, peers.get(endpoint.nodeId) ?? 0))
+      for (const id of catalog.nodesOf(networkId)) if (id !== nodeId) peers.set(id, Math.max(mtu, peers.get(id) ?? 0))
     }
     this.#peers = peers
   }

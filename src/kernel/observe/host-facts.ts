@@ -33,7 +33,7 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
   const devices = new Set(uplinks)
   if (link.indexOf(socket, EGRESS_BRIDGE_NAME) !== null) devices.add(EGRESS_BRIDGE_NAME)
   return {
-    links: links.map(({ name, mtu, up }) => ({ name, mtu, up })),
+    links: links.map(({ name, mtu, maxMtu, up }) => ({ name, mtu, maxMtu, up })),
     addresses: addresses.map((one) => ({
       device: nameOf(one.index) ?? "",
       address: `${one.address}/${one.prefixLength}`,

@@ -19,6 +19,10 @@ import type { KernelWatch, KernelChanges } from "../kernel.ts"
 import { HIDDEN_SYSCTLS, HOST_SYSCTLS, inodeOf, isPinnedByMount, OpenSysctls, readRulesText } from "./polled-state.ts"
 import { type IsEcho, portEchoes } from "./port-echoes.ts"
 
+/** Hidden namespaces take turns: the sysctls of each are read in at least one of this many polls. */
+const POLLS_PER_SYSCTL_ROUND = 10
+const SYSCTL_NAMESPACES_PER_POLL_MIN = 2
+
 const isNoEcho = () => false
 
 interface FollowedNamespace {
@@ -27,8 +31,6 @@ interface FollowedNamespace {
   inode: number | null
   /** Index of its vxlan device; undefined until it is needed. */
   vxlan: number | null | undefined
-  /** Only of a hidden namespace. */
-  sysctls: OpenSysctls | null
   /** Changes with each notification about its links, addresses and routes. */
   version: number
 }
@@ -44,8 +46,10 @@ export class LinuxKernelWatch implements KernelWatch {
    */
   private rulesText: string | null
   private readonly followed = new Map<NamespacePath, FollowedNamespace>()
-  /** Those of `followed` that every `poll` compares; the others change only with a mount. */
-  private readonly polled = new Set<NamespacePath>()
+  /** Those of `followed` that every `poll` identifies; the others change only with a mount. */
+  private readonly unpinned = new Set<NamespacePath>()
+  /** Of the followed hidden namespaces; those that were read longest ago come first. */
+  private readonly sysctls = new Map<NamespacePath, OpenSysctls>()
   private readonly byNsid = new Map<number, NamespacePath[]>()
   private hostNsid: number | null = null
   private host: { keys: string; sysctls: OpenSysctls }
@@ -180,17 +184,29 @@ export class LinuxKernelWatch implements KernelWatch {
     // Loading br_netfilter adds keys to every namespace.
     const hasNewKeys = isHostChanged && hasBridgeFilters() !== this.bridgeFilters
     if (hasNewKeys) this.bridgeFilters = !this.bridgeFilters
-    const mounted = this.mounts.hasChanged()
-    for (const path of [...(mounted ? this.followed.keys() : this.polled)]) {
-      const { inode, sysctls } = this.followed.get(path)!
-      const isReplaced = (mounted || sysctls === null) && inodeOf(path) !== inode
-      if (!isReplaced && !(sysctls && (hasNewKeys || sysctls.haveChanged()))) continue
+    const changed = hasNewKeys ? [...this.sysctls.keys()] : this.pollHiddenSysctls()
+    for (const path of new Set([...changed, ...this.replacedNamespaces()])) {
       byOthers.add(path)
       this.drop(path)
       this.add(path)
     }
     this.hostNsid ??= this.nsidOf("/proc/thread-self/ns/net", false)
     return { byOthers, byUs: new Set(), rules: this.rulesDiffer() ? "others" : null, eventsLost: false }
+  }
+
+  private replacedNamespaces(): NamespacePath[] {
+    const candidates = this.mounts.hasChanged() ? this.followed.keys() : this.unpinned
+    return [...candidates].filter((path) => inodeOf(path) !== this.followed.get(path)!.inode)
+  }
+
+  /** Returns the namespaces in which they have changed. */
+  private pollHiddenSysctls(): NamespacePath[] {
+    const count = Math.max(SYSCTL_NAMESPACES_PER_POLL_MIN, Math.ceil(this.sysctls.size / POLLS_PER_SYSCTL_ROUND))
+    return [...this.sysctls].slice(0, count).flatMap(([path, sysctls]) => {
+      this.sysctls.delete(path)
+      this.sysctls.set(path, sysctls)
+      return sysctls.haveChanged() ? [path] : []
+    })
   }
 
   /** True if they have changed. */
@@ -212,8 +228,7 @@ export class LinuxKernelWatch implements KernelWatch {
     for (const operation of operations) {
       this.written.add(operation.ns)
       if (operation.op === "veth-add") this.written.add(operation.peer.ns)
-      if (operation.op === "bridge-add" || operation.op === "vxlan-add")
-        this.followed.get(operation.ns)?.sysctls?.expire()
+      if (operation.op === "bridge-add" || operation.op === "vxlan-add") this.sysctls.get(operation.ns)?.expire()
     }
   }
 
@@ -243,17 +258,18 @@ export class LinuxKernelWatch implements KernelWatch {
   private add(path: NamespacePath): void {
     const inode = inodeOf(path)
     const number = inode === null ? null : this.nsidOf(path, true)
-    const sysctls = inode !== null && isHiddenPath(path) ? new OpenSysctls(path, HIDDEN_SYSCTLS) : null
-    this.followed.set(path, { nsid: number, inode, vxlan: undefined, sysctls, version: ++this.versions })
-    if (sysctls !== null || !isPinnedByMount(path)) this.polled.add(path)
+    if (inode !== null && isHiddenPath(path)) this.sysctls.set(path, new OpenSysctls(path, HIDDEN_SYSCTLS))
+    this.followed.set(path, { nsid: number, inode, vxlan: undefined, version: ++this.versions })
+    if (!isPinnedByMount(path)) this.unpinned.add(path)
     if (number !== null) this.byNsid.set(number, [...(this.byNsid.get(number) ?? []), path])
   }
 
   private drop(path: NamespacePath): void {
-    const { nsid: number, sysctls } = this.followed.get(path)!
-    sysctls?.close()
+    const { nsid: number } = this.followed.get(path)!
+    this.sysctls.get(path)?.close()
+    this.sysctls.delete(path)
     this.followed.delete(path)
-    this.polled.delete(path)
+    this.unpinned.delete(path)
     if (number === null) return
     const others = this.byNsid.get(number)!.filter((other) => other !== path)
     if (others.length > 0) this.byNsid.set(number, others)

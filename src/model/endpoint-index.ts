@@ -1,0 +1,76 @@
+/** Indexes of endpoint records, for look-ups whose cost does not grow with the catalog. */
+import type { EndpointRecord } from "./endpoint.ts"
+
+export class EndpointIndex {
+  /** A single endpoint is stored without a map: most workloads have one, and 20,000 maps would cost time and memory. */
+  readonly #groups = new Map<string, EndpointRecord | Map<string, EndpointRecord>>()
+
+  /** The number of keys. */
+  get size(): number {
+    return this.#groups.size
+  }
+
+  get(key: string): Iterable<EndpointRecord> {
+    const group = this.#groups.get(key)
+    if (group instanceof Map) return group.values()
+    return group ? [group] : []
+  }
+
+  count(key: string): number {
+    const group = this.#groups.get(key)
+    return group instanceof Map ? group.size : group ? 1 : 0
+  }
+
+  /** The keys that have an endpoint. */
+  keys(): Iterable<string> {
+    return this.#groups.keys()
+  }
+
+  add(key: string, endpoint: EndpointRecord): void {
+    const group = this.#groups.get(key)
+    if (group instanceof Map) group.set(endpoint.id, endpoint)
+    else if (group === undefined || group.id === endpoint.id) this.#groups.set(key, endpoint)
+    else this.#groups.set(key, new Map([group, endpoint].map((one) => [one.id, one])))
+  }
+
+  /** Removes empty groups, so that the index does not grow over the years. */
+  remove(key: string, { id }: EndpointRecord): void {
+    const group = this.#groups.get(key)
+    if (group instanceof Map) {
+      group.delete(id)
+      if (group.size === 0) this.#groups.delete(key)
+    } else if (group?.id === id) this.#groups.delete(key)
+  }
+
+  clear(): void {
+    this.#groups.clear()
+  }
+}
+
+/** What a node looks up among its own endpoints with every attach and every change of the catalog. */
+export class NodeIndex {
+  readonly byNetwork = new EndpointIndex()
+  /** By path. */
+  readonly byNamespace = new EndpointIndex()
+  /** By IPv4 address on the egress bridge, with prefix length. */
+  readonly byEgressAddress = new EndpointIndex()
+  /** Endpoints that publish ports, by id. */
+  readonly publishers = new Map<string, EndpointRecord>()
+  #namespaces: ReadonlySet<string> | null = null
+
+  /** The keys of `byNamespace`. Returns the same set until an endpoint changes. */
+  get namespaces(): ReadonlySet<string> {
+    this.#namespaces ??= new Set(this.byNamespace.keys())
+    return this.#namespaces
+  }
+
+  update(change: "add" | "remove", endpoint: EndpointRecord): void {
+    const { id, networkId, netns, egress, ports } = endpoint
+    this.#namespaces = null
+    this.byNetwork[change](networkId, endpoint)
+    if (netns !== null) this.byNamespace[change](netns, endpoint)
+    if (egress) this.byEgressAddress[change](egress.ip, endpoint)
+    if (ports && change === "add") this.publishers.set(id, endpoint)
+    else this.publishers.delete(id)
+  }
+}
