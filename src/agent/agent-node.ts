@@ -3,6 +3,7 @@ import type { Clock } from "../base/clock.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { SERVER_CALL_BUDGET_MS } from "../base/limits.ts"
 import type { Measure } from "../base/measures.ts"
+import { systemRandom } from "../linux/system-clock.ts"
 import type { Catalog } from "../model/catalog.ts"
 import type { AttachSpec, ConnectSpec, EndpointRecord } from "../model/endpoint.ts"
 import type { EventView } from "../model/event.ts"
@@ -25,7 +26,8 @@ import type { GuestManager } from "./guests/guest-manager.ts"
 import type { EventBus } from "./events/event-bus.ts"
 import { forwardRequest } from "./servers/http-forwarding.ts"
 import type { Capturer } from "./capture/capturer.ts"
-import type { Tracer } from "./trace/tracer.ts"
+import type { NodeQueries } from "./queries/node-queries.ts"
+import { readTraffic, trafficMeasures } from "./traffic/traffic.ts"
 import type { PathMonitor } from "./reachability/path-monitor.ts"
 import type { Pinger } from "./reachability/pinger.ts"
 import type { Prober } from "./reachability/prober.ts"
@@ -58,7 +60,7 @@ export interface AgentNodeParts {
   prober: Prober
   pinger: Pinger
   capturer: Capturer
-  tracer: Tracer
+  queries: NodeQueries
   paths: PathMonitor
   /** Problems of this node's own underlay address. */
   vtepProblems: () => Problem[]
@@ -191,7 +193,11 @@ export class AgentNode implements LocalNode {
   }
 
   measures(): Measure[] {
-    return [...this.#p.names.measures(), ...(this.tunnel?.measures() ?? [])]
+    return [
+      ...this.#p.names.measures(),
+      ...(this.tunnel?.measures() ?? []),
+      ...trafficMeasures(readTraffic(this.catalog, this.id)),
+    ]
   }
 
   async status(): Promise<StatusView> {
@@ -243,8 +249,9 @@ export class AgentNode implements LocalNode {
     return this.#p.pinger.pingNetwork(reference, request)
   }
 
-  trace(request: TraceRequest): Promise<TraceView> {
-    return this.#p.tracer.trace(request)
+  async trace(request: TraceRequest): Promise<TraceView> {
+    const { trace } = await import("./trace/tracer.ts")
+    return trace({ catalog: await this.completeCatalog(null), queries: this.#p.queries, random: systemRandom }, request)
   }
 
   capture(request: CaptureRequest, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {

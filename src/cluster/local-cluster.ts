@@ -18,8 +18,7 @@ import { createNetwork } from "./networks/creation.ts"
 import { removeNetwork } from "./networks/removal.ts"
 import { restoreNetwork } from "./networks/restoring.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
-import { CaptureRelay } from "./nodes/capture-relay.ts"
-import { DiagnosticRounds } from "./nodes/diagnostic-rounds.ts"
+import { openOrders } from "./nodes/orders.ts"
 import { Heartbeats } from "./nodes/heartbeat.ts"
 import { admitInstance, NodeInstances } from "./nodes/instances.ts"
 import { join, serverAddresses } from "./nodes/join.ts"
@@ -110,9 +109,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const convergence = new ConvergenceTracker(clock)
   const heartbeats = new Heartbeats(context)
   const instances = new NodeInstances(clock)
-  const rounds = new DiagnosticRounds(clock)
-  const captures = new CaptureRelay(clock)
-  const ordersFor = (nodeId: string) => ({ ...rounds.ordersFor(nodeId), captures: captures.ordersFor(nodeId) })
+  const orders = openOrders(clock, replication)
   const removed = new Set<string>()
   const sessions = new SessionInvalidator({ store, replication, clock, log })
   const subscription = stream.subscribe(
@@ -136,22 +133,14 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     heartbeat: async ({ nodeId }) => {
       await heartbeats.receive(nodeId)
-      return ordersFor(nodeId)
+      return orders.of(nodeId)
     },
     announceNode: async (params) => {
       await admitInstance(context, instances, params)
       await heartbeats.receive(params.nodeId)
-      return ordersFor(params.nodeId)
+      return orders.of(params.nodeId)
     },
-    probeRound: (params) => rounds.probe(params),
-    reportProbe: async (report) => rounds.reportProbe(report),
-    pingRound: (params) => rounds.ping(params),
-    reportPing: async (report) => rounds.reportPing(report),
-    traceRound: (params) => rounds.trace(params),
-    reportTrace: async (report) => rounds.reportTrace(report),
-    openCapture: async (params) => captures.open(params),
-    readCapture: (params) => captures.read(params),
-    sendCapture: (params) => captures.send(params),
+    ...orders.calls,
     follow: (fromRevision, onBatch, onEnd, interest, nodeId = self) =>
       stream.subscribe(fromRevision, onBatch, onEnd, interest ? { interest, nodeId } : null),
     isMember: (nodeId) => isMember(store, nodeId),
@@ -169,8 +158,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     close: () => {
       subscription.close()
       sessions.close()
-      rounds.close()
-      captures.close()
+      orders.close()
     },
   }
   return cluster

@@ -24,7 +24,9 @@ import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
 import { PathMonitor } from "../agent/reachability/path-monitor.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
 import { startCaptureProcess } from "../agent/capture/capture-process.ts"
-import { Tracer } from "../agent/trace/tracer.ts"
+import { NodeQueries } from "../agent/queries/node-queries.ts"
+import { queryHandlers } from "../agent/queries/query-handlers.ts"
+import { kernelProblems } from "../agent/status/status.ts"
 import { Pinger } from "../agent/reachability/pinger.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
 import { Prober } from "../agent/reachability/prober.ts"
@@ -63,7 +65,7 @@ export interface Agent {
   prober: Prober
   pinger: Pinger
   capturer: Capturer
-  tracer: Tracer
+  queries: NodeQueries
   paths: PathMonitor
   watch: DriftWatch
   endpoints: EndpointManager
@@ -98,8 +100,11 @@ export function assembleAgent(options: AgentOptions): Agent {
   const { catalog } = replica
 
   const loopbackPorts = listenForNames && new LoopbackPortProxy({ clock, log })
+  // When off, changes by other programs stay in the kernel, so that they can be studied or traced.
+  const repairsOff = process.env.OVL_REPAIRS === "off"
   const dataplane = new DataPlane({
     ...common,
+    repairsOff,
     catalog,
     egressSubnet: options.egressSubnet,
     onRepair: (repair) => emitRepairEvents(repair, events),
@@ -155,7 +160,12 @@ export function assembleAgent(options: AgentOptions): Agent {
   })
   const pinger = new Pinger({ ...common, replica, echo: sendEchoRequests })
   const capturer = new Capturer({ ...common, replica, start: startCaptureProcess })
-  const tracer = new Tracer({ ...common, replica, kernelView: (id) => dataplane.kernelView(id) })
+  const problems = () => [
+    ...kernelProblems({ kernel: dataplane.health() }),
+    ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
+  ]
+  const handlers = queryHandlers({ ...common, catalog, dataplane, problems })
+  const queries = new NodeQueries({ ...common, catalog, handlers })
   const paths = new PathMonitor({ ...common, catalog, prober })
   const watch = new DriftWatch({
     ...common,
@@ -189,8 +199,7 @@ export function assembleAgent(options: AgentOptions): Agent {
   }
 
   let closed = false
-  // When off, changes by other programs stay in the kernel, so that they can be studied or traced.
-  if (process.env.OVL_REPAIRS !== "off") watch.start()
+  if (!repairsOff) watch.start()
   void replica.synced.then(() => {
     dataplane.catalogSynced()
     if (closed) return
@@ -208,7 +217,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     prober,
     pinger,
     capturer,
-    tracer,
+    queries,
     paths,
     watch,
     endpoints,

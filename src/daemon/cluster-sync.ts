@@ -5,6 +5,7 @@ import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import type { Agent } from "./assemble-agent.ts"
+import { followOrders } from "./follow-orders.ts"
 import type { NodeFactsReporter } from "./node-facts-reporter.ts"
 
 /** Interval of heartbeats, which renew the node's lease. */
@@ -71,29 +72,21 @@ function withdrawVanished(agent: Agent): Promise<void> {
  * Sends a heartbeat every NODE_HEARTBEAT_MS. The response carries the probe and ping rounds that this node takes part in.
  * Returns the function that stops it.
  */
-export function startHeartbeats(
-  node: AgentNode,
-  { prober, pinger, capturer, tracer }: Agent,
-  announcement: NodeAnnouncement,
-  log: Log,
-): () => void {
+export function startHeartbeats(node: AgentNode, agent: Agent, announcement: NodeAnnouncement, log: Log): () => void {
+  const orders = followOrders(node, agent, log)
   let stopped = false
   let cancel = () => {}
   const sendHeartbeat = async () => {
     await announcement
       .heartbeat(node.cluster)
-      .then(({ probes, pings, captures, traces }) => {
-        prober.joinRounds(probes)
-        pinger.joinRounds(pings)
-        capturer.joinCaptures(captures)
-        tracer.joinRounds(traces)
-      })
+      .then((received) => orders.afterHeartbeat(received))
       .catch((error) => log.debug("heartbeat failed", { why: messageOf(error) }))
     if (!stopped) cancel = systemClock.after(NODE_HEARTBEAT_MS, sendHeartbeat)
   }
   cancel = systemClock.after(NODE_HEARTBEAT_MS, sendHeartbeat)
   return () => {
     stopped = true
+    orders.stop()
     cancel()
   }
 }

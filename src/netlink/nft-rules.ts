@@ -32,8 +32,8 @@ export interface NftRule {
   /** The rule as `nft` would show it. The kernel keeps it as the rule's comment, and it identifies the rule. */
   line: string
   matches: readonly NftMatch[]
-  /** `dnat` is an address. Translations need a chain of type `nat`. */
-  verdict: "accept" | "drop" | "masquerade" | { dnat: Uint8Array; port?: number }
+  /** `dnat` is an address. Translations need a chain of type `nat`. `trace` is `meta nftrace set 1`. */
+  verdict: "accept" | "drop" | "trace" | "masquerade" | { dnat: Uint8Array; port?: number }
 }
 
 /** A base chain with the policy `accept`. */
@@ -59,6 +59,7 @@ const NFT_NAT_DNAT = 1
 const NFT_TABLE_F_OWNER = 2
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
 const META_KEYS = { protocol: 1, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
+const META_NFTRACE = 12
 /** enum nft_ct_keys. */
 const CT_DIRECTION = 1
 /** enum nft_cmp_ops. */
@@ -104,6 +105,11 @@ function verdictExpressions(verdict: NftRule["verdict"]): Attribute[] {
   const immediate = (register: number, data: Attribute) =>
     expression("immediate", [number(1, register), nested(2, [data])])
   if (verdict === "masquerade") return [expression("masq", [])]
+  if (verdict === "trace")
+    return [
+      immediate(REGISTER_0, bytes(1, Uint8Array.of(1))),
+      expression("meta", [number(2, META_NFTRACE), number(3, REGISTER_0)]),
+    ]
   if (typeof verdict === "string")
     return [immediate(0, nested(2, [number(1, verdict === "drop" ? NF_DROP : NF_ACCEPT)]))]
   const { dnat, port } = verdict

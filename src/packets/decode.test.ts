@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { decodeFrame, decodeVxlan } from "./decode.ts"
+import { decodeFrame, decodeHeaders, decodeVxlan } from "./decode.ts"
 
 const hex = (text: string) => new Uint8Array(Buffer.from(text.replaceAll(/\s/g, ""), "hex"))
 const MACS = "0242 0a41 0a03 0242 0a41 0a02"
@@ -46,6 +46,7 @@ test("a VXLAN packet, and others on the underlay", () => {
   expect(decodeVxlan(hex(`${outer} 0800 0000 0001 0000 ${inner}`), 4789)).toEqual({
     outer: { from: "192.168.1.51", to: "192.168.1.52" },
     vni: 256,
+    innerAt: 50,
     inner: decodeFrame(hex(inner)),
   })
   expect(decodeVxlan(hex(`${outer} 0800 0000 0001 0000 ${inner}`), 4790)).toBeNull()
@@ -64,6 +65,6 @@ test("any bytes are decoded, to printable text", () => {
     for (let n = below(4); n > 0 && bytes.length > 0; n--) bytes[below(bytes.length)] = below(256)
     const { summary } = decodeFrame(bytes)
     expect(summary).toMatch(/^[\x20-\x7e]+$/)
-    decodeVxlan(bytes, 53)
+    for (const { text } of decodeHeaders(bytes, 53)) expect(text).toMatch(/^[\x20-\x7e]*$/)
   }
 })

@@ -16,11 +16,15 @@ export interface VxlanFrame {
   outer: { from: string; to: string }
   vni: number
   inner: DecodedFrame
+  /** Where the inner frame begins. */
+  innerAt: number
 }
 
 const ETHERNET_BYTES = 14
 const ETHERTYPES: Record<number, string> = { 33024: "VLAN", 35020: "LLDP", 34997: "experimental" }
 const VXLAN_VNI_VALID = 0x08
+/** In frames of `lo`, and in the header that packets of a tunnel device are given. */
+const NO_MAC = "00:00:00:00:00:00"
 const DNS_PORTS = [53, 5353]
 
 /** Reads within bounds only; zero beyond the end. */
@@ -81,7 +85,32 @@ export function decodeVxlan(frame: Uint8Array, port: number): VxlanFrame | null 
   if (protocol !== 17 || bytes.half(udpAt + 2) !== port || (bytes.byte(udpAt + 8) & VXLAN_VNI_VALID) === 0) return null
   const outer = addresses(bytes, family)
   const vni = Math.floor(bytes.word(udpAt + 12) / 256)
-  return { outer, vni, inner: decodeFrame(bytes.slice(udpAt + 16)) }
+  return { outer, vni, inner: decodeFrame(bytes.slice(udpAt + 16)), innerAt: udpAt + 16 }
+}
+
+export interface Header {
+  layer: string
+  text: string
+}
+
+/** The headers of an IP packet in a frame, outermost first, also those inside of VXLAN to `vxlanPort`. */
+export function decodeHeaders(frame: Uint8Array, vxlanPort: number): Header[] {
+  const bytes = new Bytes(frame)
+  const { macs, ips, summary } = decodeFrame(frame)
+  const isIpv4 = bytes.half(12) === 0x0800
+  const fields = isIpv4
+    ? `TTL ${bytes.byte(22)}, ${bytes.half(16)} bytes`
+    : `hop limit ${bytes.byte(21)}, ${bytes.half(18) + 40} bytes`
+  const [protocol = "", ...rest] = summary.split(" ")
+  const headers = [
+    ...(macs.from === NO_MAC ? [] : [{ layer: "Ethernet", text: `${macs.from} > ${macs.to}` }]),
+    ...(ips ? [{ layer: isIpv4 ? "IPv4" : "IPv6", text: `${ips.from} > ${ips.to}, ${fields}` }] : []),
+    { layer: protocol, text: rest.join(" ") },
+  ]
+  const vxlan = decodeVxlan(frame, vxlanPort)
+  if (!vxlan) return headers
+  const inner = decodeHeaders(frame.subarray(vxlan.innerAt), vxlanPort)
+  return [...headers, { layer: "VXLAN", text: `VNI ${vxlan.vni}` }, ...inner]
 }
 
 function addresses(bytes: Bytes, family: 4 | 6): { from: string; to: string } {

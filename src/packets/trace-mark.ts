@@ -8,24 +8,21 @@ const IP_BYTES = { 4: 20, 6: 40 } as const
 const ICMP_HEADER_BYTES = 8
 const TCP_BYTES = 20
 const SYN = 2
+const RST = 4
 const IPPROTO_TCP = 6
 /** Smallest packet, IP header included. */
 export const TRACE_SIZE_MIN_BYTES = 84
 
-export interface TraceMark {
-  family: Family
-  token: Uint8Array
-  /** 1: the small packet, 2: the one of full size. */
-  sequence: 1 | 2
-}
-
-/** An echo request that makes an IP packet of `size` bytes. The kernel computes the checksum of ICMPv6. */
-export function encodeEchoMark({ family, token, sequence }: TraceMark, size: number): Uint8Array {
+/**
+ * An echo request that makes an IP packet of `size` bytes, which is also its sequence number. The kernel computes the
+ * checksum of ICMPv6.
+ */
+export function encodeEchoMark(family: Family, token: Uint8Array, size: number): Uint8Array {
   const packet = new Uint8Array(size - IP_BYTES[family])
   const view = new DataView(packet.buffer)
   packet[0] = family === 4 ? 8 : 128
   view.setUint16(4, identifierOf(token))
-  view.setUint16(6, sequence)
+  view.setUint16(6, size)
   packet.set(token, ICMP_HEADER_BYTES)
   if (family === 4) view.setUint16(2, checksum(packet))
   return packet
@@ -37,7 +34,7 @@ export function encodeSynMark(options: { token: Uint8Array; from: string; to: st
   const [from, to] = [ipBytes(options.from), ipBytes(options.to)]
   const segment = new Uint8Array(TCP_BYTES)
   const view = new DataView(segment.buffer)
-  view.setUint16(0, 32_768 + (identifierOf(token) >> 2))
+  view.setUint16(0, identifierOf(token))
   view.setUint16(2, port)
   segment.set(token.subarray(0, 4), 4)
   segment[12] = (TCP_BYTES / 4) << 4
@@ -49,37 +46,57 @@ export function encodeSynMark(options: { token: Uint8Array; from: string; to: st
   return segment
 }
 
-function identifierOf(token: Uint8Array): number {
-  return (token[0]! << 8) | token[1]!
+/** The identifier of the echo requests, and the source port of the TCP segment. */
+export function identifierOf(token: Uint8Array): number {
+  return 32_768 + (((token[0]! << 8) | token[1]!) >> 2)
 }
 
 export interface SeenMark {
-  sequence: 1 | 2
-  /** The answer to it. */
-  isReply: boolean
-  toMac: string
+  kind: "request" | "reply" | "reset" | "error"
+  /** Of the request; TRACE_SIZE_MIN_BYTES for TCP. */
+  size: number
 }
 
-/** Null if the frame is no packet of this trace. `frameAt`: where the frame begins, behind a VXLAN header. */
-export function readMark(packet: Uint8Array, token: Uint8Array, frameAt = 0): SeenMark | null {
-  const frame = packet.subarray(frameAt)
-  if (frame.length < ETHERNET_BYTES + 40) return null
-  const view = new DataView(frame.buffer, frame.byteOffset, frame.byteLength)
-  const type = view.getUint16(12)
-  if (type !== 0x0800 && type !== 0x86dd) return null
-  const at = ETHERNET_BYTES + (type === 0x0800 ? (frame[14]! & 0xf) * 4 : 40)
-  const protocol = type === 0x0800 ? frame[23]! : frame[20]!
-  if (at + TCP_BYTES > frame.length) return null
-  const toMac = Array.from(frame.subarray(0, 6), (byte) => byte.toString(16).padStart(2, "0")).join(":")
-  if (protocol === IPPROTO_TCP) {
-    const number = new DataView(token.buffer, token.byteOffset).getUint32(0)
-    if (view.getUint32(at + 4) === number && frame[at + 13] === SYN) return { sequence: 1, isReply: false, toMac }
-    return view.getUint32(at + 8) === (number + 1) % 2 ** 32 ? { sequence: 1, isReply: true, toMac } : null
-  }
-  if (protocol !== 1 && protocol !== 58) return null
-  const data = frame.subarray(at + ICMP_HEADER_BYTES, at + ICMP_HEADER_BYTES + TRACE_TOKEN_BYTES)
-  const isReply = frame[at] === 0 || frame[at] === 129
-  if ((!isReply && frame[at] !== 8 && frame[at] !== 128) || !token.every((byte, index) => byte === data[index]))
-    return null
-  return { sequence: view.getUint16(at + 6) === 2 ? 2 : 1, isReply, toMac }
+/** The types that a trace reads, by IP protocol: ICMP (RFC 792) and ICMPv6 (RFC 4443). */
+const ICMP_KINDS: Record<number, Record<number, SeenMark["kind"]>> = {
+  1: { 8: "request", 0: "reply", 3: "error", 11: "error" },
+  58: { 128: "request", 129: "reply", 1: "error", 2: "error", 3: "error" },
+}
+
+/** Null if the Ethernet frame is no packet of this trace. */
+export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null {
+  const { protocol, payload } = payloadOf(frame.subarray(ETHERNET_BYTES))
+  if (payload.length < TCP_BYTES) return null
+  if (protocol === IPPROTO_TCP) return readSegment(payload, token)
+  const kind = ICMP_KINDS[protocol]?.[payload[0]!]
+  if (kind === undefined) return null
+  if (kind === "error") return readQuoted(payload.subarray(ICMP_HEADER_BYTES), token)
+  const isOurs = token.every((byte, index) => byte === payload[ICMP_HEADER_BYTES + index])
+  return isOurs ? { kind, size: viewOf(payload).getUint16(6) } : null
+}
+
+function readSegment(segment: Uint8Array, token: Uint8Array): SeenMark | null {
+  const [view, number, size] = [viewOf(segment), viewOf(token).getUint32(0), TRACE_SIZE_MIN_BYTES]
+  if (view.getUint32(4) === number && segment[13] === SYN) return { kind: "request", size }
+  if (view.getUint32(8) !== (number + 1) % 2 ** 32) return null
+  return { kind: (segment[13]! & RST) === 0 ? "reply" : "reset", size }
+}
+
+/** An ICMP error quotes the IP header of the request and at least 8 more bytes. */
+function readQuoted(quoted: Uint8Array, token: Uint8Array): SeenMark | null {
+  const { protocol, payload } = payloadOf(quoted)
+  if (payload.length < ICMP_HEADER_BYTES) return null
+  const [view, isTcp] = [viewOf(payload), protocol === IPPROTO_TCP]
+  if (view.getUint16(isTcp ? 0 : 4) !== identifierOf(token)) return null
+  return { kind: "error", size: isTcp ? TRACE_SIZE_MIN_BYTES : view.getUint16(6) }
+}
+
+function payloadOf(packet: Uint8Array): { protocol: number; payload: Uint8Array } {
+  const first = packet[0] ?? 0
+  if (first >> 4 === 6) return { protocol: packet[6] ?? 0, payload: packet.subarray(IP_BYTES[6]) }
+  return { protocol: first >> 4 === 4 ? (packet[9] ?? 0) : 0, payload: packet.subarray((first & 0xf) * 4) }
+}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }

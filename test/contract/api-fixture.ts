@@ -259,7 +259,7 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
     },
     trace: async ({ from, to }) => {
       const hop = { node: "n1", at: "eth0", ok: true, detail: "10.0.0.2 > 10.0.0.3", code: null, hint: null }
-      return { from, to, ok: true, hops: [hop] }
+      return { from, to, ok: true, hops: [{ ...hop, direction: "there", why: "", headers: [] }], warnings: [] }
     },
     capture: async ({ targets }) => {
       if (targets[0] !== "red")

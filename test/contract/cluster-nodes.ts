@@ -127,18 +127,18 @@ function membershipContract(harness: () => Harness): void {
   test("a heartbeat's answer has the requested probes, and the reports reach the node that requested them (pain 47)", async () => {
     const { cluster, local, clock, node, otherNode } = harness()
     const probeOrder = { asker: node, round: "0011223344556677" }
-    expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], traces: [] })
+    expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], queries: [] })
     const pendingRound = cluster.probeRound({ ...probeOrder, others: [otherNode], timeoutMs: 5_000 })
     let orders = await local.heartbeat({ nodeId: otherNode })
     for (let n = 0; n < 100 && orders.probes.length === 0; n++) {
       await turn()
       orders = await local.heartbeat({ nodeId: otherNode })
     }
-    expect(orders).toEqual({ probes: [probeOrder], pings: [], captures: [], traces: [] })
+    expect(orders).toEqual({ probes: [probeOrder], pings: [], captures: [], queries: [] })
     const report = { ...probeOrder, nodeId: otherNode, small: true, full: false }
     await local.reportProbe(report)
     expect(await pendingRound).toEqual({ reports: [report] })
-    expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], traces: [] })
+    expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], queries: [] })
 
     const ownRound = local.probeRound({ ...probeOrder, asker: otherNode, others: [node], timeoutMs: 5_000 })
     expect((await cluster.heartbeat({ nodeId: node })).probes).toEqual([{ ...probeOrder, asker: otherNode }])
@@ -187,7 +187,7 @@ function membershipContract(harness: () => Harness): void {
     expect((await local.heartbeat({ nodeId: otherNode })).pings).toEqual([])
   })
 
-  test("frames and traces that a node asks of another one", async () => {
+  test("frames that a node asks of another one", async () => {
     const { cluster, local, node, otherNode } = harness()
     const round = "0011223344556677"
     const part = { networkIds: ["red"], endpointIds: [], filter: null, outer: false, snaplen: 64 }
@@ -200,23 +200,16 @@ function membershipContract(harness: () => Harness): void {
     expect(await cluster.readCapture({ ...reading, last: false })).toEqual({ chunks: [chunk] })
     await cluster.readCapture({ ...reading, last: true })
     expect((await local.sendCapture(frames)).wanted).toBe(false)
+  })
 
-    const ends = { endpointId: "e", peerId: null, from: "10.0.0.2", to: "10.0.0.3", sends: true }
-    const task = { ...ends, port: null, size: 1450, minMs: 0, maxMs: 800 }
-    const pendingRound = cluster.traceRound({
-      asker: node,
-      round,
-      tasks: [{ nodeId: otherNode, task }],
-      timeoutMs: 5_000,
-    })
-    let { traces } = await local.heartbeat({ nodeId: otherNode })
-    for (let n = 0; n < 100 && traces.length === 0; n++) {
-      await turn()
-      ;({ traces } = await local.heartbeat({ nodeId: otherNode }))
-    }
-    expect(traces).toEqual([{ asker: node, round, tasks: [task] }])
-    const report = { nodeId: otherNode, round, parts: [] }
-    await local.reportTrace(report)
+  test("a node that waits for orders receives a query without a heartbeat, and its answer comes back", async () => {
+    const { cluster, local, node, otherNode } = harness()
+    const order = { asker: otherNode, round: "0011223344556677", name: "kernel", params: "red" }
+    const waiting = cluster.awaitOrders({ nodeId: node, waitMs: 60_000 })
+    const pendingRound = local.queryRound({ ...order, nodeIds: [node], timeoutMs: 10_000 })
+    expect(await waiting).toEqual({ again: true, orders: { probes: [], pings: [], captures: [], queries: [order] } })
+    const report = { nodeId: node, round: order.round, answer: { rows: [] }, failure: null }
+    await cluster.reportQuery(report)
     expect(await pendingRound).toEqual({ reports: [report] })
   })
 

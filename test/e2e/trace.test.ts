@@ -1,129 +1,190 @@
 /**
- * `ovl trace` of real breaks between two hosts. docs/trace.md has the table of what it says about each; with
- * OVL_WRITE_DOCS=1 this test writes it.
+ * `ovl trace` of real breaks between two hosts. Each must be named, and its hint must mend it. docs/trace.md has the table of
+ * what it says; with OVL_WRITE_DOCS=1 this test writes it.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import type { TraceView } from "../../src/model/diagnostics/trace.ts"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { createClient } from "../../src/client/client.ts"
+import type { TraceRequest, TraceView } from "../../src/model/diagnostics/trace.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
+import { type Break, OWN_OBJECTS, SURROUNDINGS } from "../support/trace-breaks.ts"
 
 const PAGE = join(import.meta.dir, "../../docs/trace.md")
-const TABLE = /(\| break \|.*\n\| --- .*\n)((?:\|.*\n)*)/
+const TABLE = /(?<=\| break \|.*\n\| --- .*\n)(?:\|.*\n)*/
+const NO_REPAIRS = { env: { OVL_REPAIRS: "off" } }
+const TIMEOUT_MS = 60_000
 
 describeAsRoot("two hosts that do not repair", () => {
   let cluster: TestCluster
   let one: TestNode
   let two: TestNode
+  let env: Record<string, string>
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: ["n1", "n2"], start: false })
     ;[one, two] = [cluster.node("n1"), cluster.node("n2")]
-    const env = { OVL_REPAIRS: "off" }
-    await one.serve({ env })
-    await two.join(one, { env })
-    one.ovl("network create red --subnet 10.65.10.0/24")
+    await two.serve(NO_REPAIRS)
+    await one.join(two, NO_REPAIRS)
+    for (const name of ["red", "green"]) one.ovl(`network create ${name} --subnet 10.65.10.0/24`)
     one.ovl("run -d --network red --name web")
-    two.ovl("run -d --network red --name db")
-    one.ovl("run -d --network red --name near")
-  }, 60_000)
+    two.ovl("run -d --network red --name db -p 8080:80")
+    two.ovl("run -d --network red --name near")
+    two.ovl("run -d --network green --name twin --ip 10.65.10.3")
+    await Promise.all([
+      listen("ovl-db", "0.0.0.0", 80),
+      listen("ovl-db", "127.0.0.1", 81),
+      listen(null, "0.0.0.0", 9090),
+    ])
+    env = {
+      RED: one.hidden("red"),
+      PORT: `ovl${one.endpoint("web").id.slice(0, 12)}`,
+      CONNTRACK: `${process.execPath} ${join(import.meta.dir, "../support/conntrack-table.ts")}`,
+    }
+  }, TIMEOUT_MS)
   afterAll(() => cluster.close())
 
-  const trace = (node: TestNode, words: string): [number, TraceView] => {
-    const { status, stdout, stderr } = node.try(`trace ${words} --json`)
-    if (stdout === "") throw new Error(stderr)
-    return [status, JSON.parse(stdout) as TraceView]
+  const listen = (netns: string | null, hostname: string, port: number) => {
+    const script = `Bun.listen({ hostname: "${hostname}", port: ${port}, socket: { data() {} } }); console.log("listens")`
+    const inside = netns === null ? [] : ["ip", "netns", "exec", netns]
+    return two.machine.start([...inside, process.execPath, "-e", script]).waitForOutput("listens")
   }
-  const path = ({ hops }: TraceView) => hops.map(({ node, at }) => `${at}@${node}`).join(" ")
-
-  test("every hop to another host, on one host, and to the outside", () => {
-    const [status, far] = trace(one, "web db")
-    expect([status, far.ok]).toEqual([0, true])
-    expect(path(far)).toBe("eth0@n1 br0@n1 vxlan1@n1 underlay@n1 underlay@n2 vxlan1@n2 br0@n2 eth0@n2 eth0@n1")
-    const [, near] = trace(two, "web near")
-    expect([near.ok, path(near)]).toEqual([true, "eth0@n1 br0@n1 br0@n1 eth0@n1 eth0@n1"])
-    const [, outside] = trace(one, "web 203.0.113.1")
-    expect([outside.ok, path(outside)]).toEqual([true, "eth1@n1 ovl_gwbridge@n1 underlay@n1 eth1@n1"])
-    // Nothing listens there: the refusal is an answer too.
-    expect(trace(one, "web near --port 5432")[1].ok).toBe(true)
-  }, 30_000)
-
-  /** What is done, and how it is undone; without `undo`, by the command that the trace gives as its hint. */
-  const breaks = (): { what: string; node: TestNode; harm: string; undo?: string }[] => {
-    const [ns1, db, web] = [one.hidden("red"), one.endpoint("db"), one.endpoint("web")]
-    const row = `${db.mac} dev vxlan1 dst ${two.address}`
-    const ip = db.ip.split("/")[0]
-    const vxlan = "-p udp --dport 4789 -j DROP"
-    const inside = `ip netns exec ${web.netns?.split("/").at(-1)}`
-    return [
-      {
-        what: "a deleted FDB row",
-        node: one,
-        harm: `bridge -n ${ns1} fdb del ${row}`,
-      },
-      {
-        what: "a deleted neighbour row",
-        node: one,
-        harm: `ip -n ${ns1} neigh del ${ip} dev vxlan1; ${inside} ip neigh flush all`,
-      },
-      {
-        what: "a wrong route in the workload",
-        node: one,
-        harm: `${inside} ip route add ${ip} via 10.65.10.1`,
-        undo: `${inside} ip route del ${ip}`,
-      },
-      {
-        what: "no route in the workload",
-        node: one,
-        harm: `${inside} ip route add unreachable ${ip}`,
-        undo: `${inside} ip route del unreachable ${ip}`,
-      },
-      {
-        what: "a port that is down",
-        node: one,
-        harm: `ip -n ${ns1} link set veth2 down`,
-      },
-      {
-        what: "a firewall on the other host",
-        node: two,
-        harm: `iptables -I INPUT ${vxlan}`,
-        undo: `iptables -D INPUT ${vxlan}`,
-      },
-      {
-        what: "a firewall on the own host",
-        node: one,
-        harm: `iptables -I OUTPUT ${vxlan}`,
-        undo: `iptables -D OUTPUT ${vxlan}`,
-      },
-    ]
+  const trace = (request: Partial<TraceRequest> = {}, node = one) =>
+    createClient({ socket: node.machine.file("/run/ovl/ovl.sock") }).trace({ from: "web", to: "db", ...request })
+  const wayThere = async (request: Partial<TraceRequest>, node = one) => {
+    const { hops, warnings } = await trace(request, node)
+    expect([...hops.filter(({ ok }) => !ok), ...warnings]).toEqual([])
+    const way = (wanted: string) => hops.flatMap(({ at, direction }) => (direction === wanted ? at : []))
+    expect(way("back")).toEqual(way("there").toReversed())
+    return masked(way("there").join(" "))
   }
 
-  test("each break is named, with the command that mends it", () => {
-    const rows: string[] = []
-    const check = (what: string): string => {
-      const [status, view] = trace(one, "web db")
-      const hop = view.hops.at(-1)!
-      expect([what, status, view.ok, hop.ok]).toEqual([what, 1, false, false])
-      const hint = hop.hint ?? ""
-      rows.push(`| ${what} | \`${hop.at}\` on ${hop.node} | \`${hop.code}\` | ${hop.detail} | \`${hint}\` |`)
-      return hint
+  test(
+    "every hop to another host, on one host, to the gateway, to the outside and to a published port",
+    async () => {
+      const across = "eth0 veth2 br0 vxlan1 firewall underlay underlay firewall vxlan1 br0 veth3 eth0"
+      expect([await wayThere({}), await wayThere({ port: 80 }, two)]).toEqual([across, across])
+      expect(await wayThere({ from: "near" })).toBe("eth0 veth4 br0 veth3 eth0")
+      expect(await wayThere({ to: "web" })).toBe("eth0 eth0")
+      expect(await wayThere({ to: "10.65.10.1" })).toBe("eth0 veth2 br0")
+      const [out, into] = ["eth1 ovlID ovl_gwbridge firewall", "ovl_gwbridge ovlID eth1"]
+      expect(await wayThere({ to: OUTSIDE })).toBe(`${out} underlay`)
+      expect(await wayThere({ to: two.address, port: 9090 })).toBe(`${out} underlay`)
+      expect(await wayThere({ to: two.address, port: 8080 })).toBe(`${out} underlay underlay firewall ${into}`)
+      expect(await wayThere({ from: "near", to: two.address, port: 8080 })).toBe(`${out} ${into}`)
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "hops have the rows that decide, the headers on the wire, and the addresses before and after NAT",
+    async () => {
+      const { hops } = await trace()
+      expect(hops[3]!.detail).toBe("neigh 10.65.10.3, fdb 02:42:0a:41:0a:03 dst 192.168.1.52")
+      expect(hops[6]!.headers.slice(1).map(({ layer, text }) => `${layer} ${text}`)).toEqual([
+        "IPv4 192.168.1.51 > 192.168.1.52, TTL 64, 134 bytes",
+        expect.stringMatching(/^UDP \d+ > 4789, 106 bytes$/),
+        "VXLAN VNI 256",
+        "Ethernet 02:42:0a:41:0a:02 > 02:42:0a:41:0a:03",
+        "IPv4 10.65.10.2 > 10.65.10.3, TTL 64, 84 bytes",
+        expect.stringMatching(/^ICMP echo request/),
+      ])
+      expect(one.ovl(`trace web ${OUTSIDE}`)).toContain(`NAT 172.18.0.2 > ${OUTSIDE} becomes 192.168.1.51 > ${OUTSIDE}`)
+      const lines = ["web db --port 5432", "web nobody", "web twin"]
+      expect(lines.map((line) => one.try(`trace ${line}`).status)).toEqual([1, 3, 4])
+    },
+    TIMEOUT_MS,
+  )
+
+  /** Without ARP entries: a break must not depend on what the workload remembers. */
+  const freshTrace = ({ to = "db", port }: Break) => {
+    one.machine.run("ip -n ovl-web neigh flush all")
+    return trace({ to, port })
+  }
+
+  async function mend({ node, hint }: TraceView["warnings"][number]): Promise<void> {
+    if (hint === "systemctl restart ovl") await cluster.node(node).resume(NO_REPAIRS)
+    else cluster.node(node).machine.sh(hint!)
+  }
+
+  /** A port forwards, and the cluster follows a new MTU, only after a while. */
+  async function expectMended(kind: Break): Promise<void> {
+    const wrong = async () => {
+      const { hops, warnings } = await freshTrace(kind)
+      return [...hops.filter(({ ok }) => !ok), ...warnings].map(({ detail }) => detail)
     }
-    for (const { what, node, harm, undo } of breaks()) {
-      node.machine.sh(harm)
-      const hint = check(what)
-      node.machine.sh(undo ?? hint)
-    }
-    cluster.underlay.run("ip link set p51 mtu 1400")
-    check("an underlay that drops large packets")
-    cluster.underlay.run("ip link set p51 mtu 1500")
-    const id = one.network("red").id.slice(0, 10)
-    const table = rows
-      .join("\n")
-      .replaceAll(id, "ID")
-      .replaceAll(/06(:[0-9a-f]{2}){5}/g, "MAC")
-    const page = readFileSync(PAGE, "utf8")
-    if (process.env.OVL_WRITE_DOCS === "1") writeFileSync(PAGE, page.replace(TABLE, `$1${table}\n`))
-    expect(TABLE.exec(readFileSync(PAGE, "utf8"))?.[2]).toBe(`${table}\n`)
-    expect(trace(one, "web db")[1].ok).toBe(true)
-  }, 90_000)
+    let left = await wrong()
+    for (const end = Date.now() + TIMEOUT_MS / 2; left.length > 0 && Date.now() < end; left = await wrong())
+      await Bun.sleep(200)
+    expect(left).toEqual([])
+  }
+
+  const rows: string[] = []
+  test.each([...OWN_OBJECTS, ...SURROUNDINGS])(
+    "$what",
+    async (kind) => {
+      const { what, on = "n1", harm, named, undo, isAdvice, to = "db", port } = kind
+      const machine = on === "underlay" ? cluster.underlay : cluster.node(on).machine
+      machine.sh(harm, { env })
+      const { hops, warnings } = await freshTrace(kind)
+      const broken = hops.find(({ ok }) => !ok)
+      const said = broken ?? warnings[0]!
+      try {
+        if (!isAdvice) await mend(said)
+        expect(broken ? `${broken.code} ${broken.at}@${broken.node}` : `warning ${said.code}`, said.detail).toBe(named)
+        if (!isAdvice) await expectMended(kind)
+      } finally {
+        if (undo) machine.sh(undo, { env })
+      }
+      const hop = broken ? `\`${broken.at}\` on ${broken.node}` : "a warning"
+      const traced = `\`${to}${port ? ` --port ${port}` : ""}\``
+      rows.push(masked(`| ${what} | ${traced} | ${hop}, \`${said.code}\` | ${said.detail} | \`${said.hint}\` |\n`))
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "docs/trace.md has what was said, and no table of a trace is left",
+    async () => {
+      const table = rows.join("")
+      if (process.env.OVL_WRITE_DOCS === "1")
+        writeFileSync(
+          PAGE,
+          readFileSync(PAGE, "utf8").replace(TABLE, () => table),
+        )
+      expect(TABLE.exec(readFileSync(PAGE, "utf8"))?.[0]).toBe(table)
+      for (const { machine } of cluster.nodes)
+        await until(() => !machine.run("nft list tables").includes("trace"), "no table")
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "a node without a daemon is named, and never taken for an answer",
+    async () => {
+      await one.stop()
+      const [from, to] = await Promise.all([
+        trace({}, two).catch((error) => error),
+        trace({ from: "db", to: "web" }, two),
+      ])
+      expect(from).toMatchObject({ code: "trace_silent" })
+      expect(to).toMatchObject({
+        ok: true,
+        warnings: expect.arrayContaining([expect.objectContaining({ node: "n1", code: "trace_silent" })]),
+      })
+      one.machine.run("ip link set eth0 down")
+      expect((await trace({ from: "db", to: "web" }, two)).hops.at(-1)).toMatchObject({
+        ok: false,
+        node: "n1",
+        code: "trace_silent",
+      })
+    },
+    TIMEOUT_MS,
+  )
 })
+
+/** Without what differs between runs and machines. */
+function masked(text: string): string {
+  return text.replaceAll(/(?<=\b1-|\bovl)[0-9a-f]{10,12}\b/g, "ID").replaceAll(/(?<=handle |full: |_max=)\d+/g, "N")
+}

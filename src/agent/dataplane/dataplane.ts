@@ -46,6 +46,8 @@ export interface DataPlaneOptions {
   log: Log
   /** Subnet of the egress bridge; null or omitted: the first free one. */
   egressSubnet?: string | null
+  /** No reconcile runs on a timer. */
+  repairsOff?: boolean
   /** Called with each repaired difference. */
   onRepair: (repair: Repair) => void
   /** Called after each full reconcile, and after a partial check that repaired something. */
@@ -110,7 +112,9 @@ export class DataPlane {
       clock,
       scrubber: new Scrubber({ clock, ...comparisons }),
       isScrubEnough: () => kernel.isWatched() && !this.#mayHoldMore,
-      reconcile: () => this.reconcile(),
+      reconcile: () => {
+        if (!this.#o.repairsOff) this.reconcile()
+      },
     })
   }
 
@@ -142,6 +146,11 @@ export class DataPlane {
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
     return kernelView(desiredNetwork(catalog, view, networkId), observed, catalog.endpointsOf(networkId))
+  }
+
+  /** The changes that the host's firewall rules need, one line each. */
+  firewallDifference(): string[] {
+    return this.#firewall.difference(this.#hasNetworks, this.#hasEgress)
   }
 
   /** Hidden and workload namespaces. Returns the same set while nothing changes. */

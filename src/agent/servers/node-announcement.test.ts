@@ -8,7 +8,7 @@ import { NodeAnnouncement } from "./node-announcement.ts"
 import { requireOnlyInstance } from "./require-only-instance.ts"
 
 const OWN = "a".repeat(64)
-const ORDERS = { probes: [], pings: [], captures: [], traces: [] }
+const ORDERS = { probes: [], pings: [], captures: [], queries: [] }
 const runningElsewhere = new OvlError("node_running_elsewhere", "node n2: runs at 10.0.0.2", { kind: "conflict" })
 const unknownMethod = new OvlError("method_unknown", "call", { kind: "not_found" })
 

@@ -1,191 +1,112 @@
-/** Makes hops of what the nodes have seen: pure, so that each kind of break can be tested. */
-import type {
-  TraceFault,
-  TraceHop,
-  TracePart,
-  TracePlace,
-  TracePlaceReport,
-  TraceSeen,
-} from "../../model/diagnostics/trace.ts"
+/** Makes the hops of a trace from what its nodes have seen. Pure. */
+import type { TraceHop, TracePlace, TraceView } from "../../model/diagnostics/trace.ts"
+import { type Cause, findCause } from "./causes.ts"
+import { addressesIn, type Step, stepsOf, type TraceFacts } from "./steps.ts"
 
-export interface TraceSide {
-  node: string
-  /** Name of the workload; null outside. */
-  workload: string | null
-  /** Null: the node does not take part. */
-  report: Omit<TracePart, "endpointId"> | null
+export interface Diagnosis extends Pick<TraceView, "hops" | "warnings"> {
+  open: Cause["open"]
 }
 
-export interface TraceFacts {
-  source: TraceSide
-  /** Null: an address outside of the network. */
-  target: TraceSide | null
-  to: string
-  size: number
+/** For packets from the workload, and to it. */
+type Sentences = Record<TracePlace, [outbound: string, inbound: string]>
+
+const ON_OVERLAY: Sentences = {
+  interface: [
+    "The destination is in the workload's own subnet, so the frame goes straight to its MAC address.",
+    "The workload receives an ordinary Ethernet frame, as if the sender were on the same cable.",
+  ],
+  port: [
+    "The veth pair ends at a port of the bridge, which admits only the workload's own MAC and IP address.",
+    "The veth pair carries the frame into the workload's namespace.",
+  ],
+  bridge: [
+    "The bridge has a row for each local workload and gives all other frames to the VXLAN device.",
+    "A static row names the port behind which the destination's MAC address is.",
+  ],
+  vxlan: [
+    "The neighbour row answers ARP, and the FDB row names the host that has this MAC address.",
+    "The VNI chooses the network; its VXLAN device removes the outer headers.",
+  ],
+  firewall: [
+    "The frame is now the payload of a UDP packet, which the host's firewall must let out.",
+    "The host's firewall must let the UDP packet in; ovl's rules admit only members of the cluster.",
+  ],
+  underlay: [
+    "The host routes the UDP packet like any other; the network between the hosts sees only their addresses.",
+    "The UDP packet arrives at the other host, with the workload's frame unchanged inside.",
+  ],
 }
 
-/** A place on the way, in the order in which a packet passes it. */
-interface Step {
-  side: TraceSide
-  place: TracePlace
-  report: TracePlaceReport | undefined
-  isInbound: boolean
-  isReply: boolean
+const ON_EGRESS: Sentences = {
+  ...ON_OVERLAY,
+  interface: [
+    "The destination is on none of the workload's networks, so the default route decides.",
+    "The workload receives the packet at its address on the egress bridge.",
+  ],
+  bridge: [
+    "The egress bridge has the gateway's address: from here on the host routes the packet.",
+    "The host routes the packet to the egress bridge, which knows the workload's port.",
+  ],
+  firewall: [
+    "The host forwards the packet and replaces the workload's address by its own (NAT).",
+    "A published port, or the tracked connection, turns the host's address into the workload's (NAT).",
+  ],
+  underlay: [
+    "The packet leaves by the host's routes, as one of the host's own.",
+    "The packet arrives at the host's address.",
+  ],
 }
 
 /** All hops up to the first that is broken, which is the last one. */
-export function traceHops(facts: TraceFacts): TraceHop[] {
-  const hops: TraceHop[] = []
-  const arrived = facts.source.report?.places.find(({ place }) => place === "interface")?.back
-  const isAnswered = arrived?.small === true
-  const isWhole = isAnswered && arrived.full
-  const isSilent = facts.target !== null && facts.target.report === null && !isAnswered
-  // Where the answer was lost cannot be seen without the node that sends it.
-  const steps = [...stepsOf(facts, false), ...(isSilent ? [] : stepsOf(facts, true))]
-  let before: Step | null = null
-  for (const step of steps) {
-    if (step.report === undefined) continue
-    const seen = seenAt(step)
-    if (!isWhole && !(seen.small && seen.full)) {
-      hops.push(brokenHop(step, before, facts))
-      return hops
-    }
-    if (!step.isReply) hops.push(okHop(step))
-    before = step
+export function diagnose(facts: TraceFacts): Diagnosis {
+  const steps = stepsOf(facts)
+  const cause = findCause(facts, steps)
+  const sentences = facts.plan.way === "overlay" ? ON_OVERLAY : ON_EGRESS
+  const hops = steps.map((_, index) => hopAt(steps, index, sentences))
+  if (!cause) return { hops, warnings: warningsOf(facts, null), open: undefined }
+  const { step, code, detail, hint, beyond, open } = cause
+  const place = beyond && {
+    ...beyond,
+    direction: "there" as const,
+    why: "ovl cannot watch the packet here.",
+    headers: [],
   }
-  if (isSilent) return [...hops, silentHop(facts.target!)]
-  return [
-    ...hops,
-    { node: facts.source.node, at: deviceOf(before), ok: true, detail: "the answer came back", code: null, hint: null },
-  ]
+  const broken = { ...hops[step]!, ...place, ok: false, code, detail, hint }
+  return { hops: [...hops.slice(0, step), broken], warnings: warningsOf(facts, cause), open }
 }
 
-/** A node that takes no part is passed over: what is seen behind it has passed it. */
-function stepsOf({ source, target }: TraceFacts, isReply: boolean): Step[] {
-  const sameNode = target !== null && source.node === target.node
-  const places: TracePlace[] = sameNode ? ["interface", "port"] : ["interface", "port", "vxlan", "underlay"]
-  const out = places.map((place) => ({ side: source, place, isInbound: isReply }))
-  const into = target ? places.toReversed().map((place) => ({ side: target, place, isInbound: !isReply })) : []
-  const way = [...out, ...into]
-  return (isReply ? way.toReversed() : way).map((step) => ({
-    ...step,
-    isReply,
-    report: step.side.report?.places.find(({ place }) => place === step.place),
-  }))
-}
-
-function seenAt({ report, isReply }: Step): TraceSeen {
-  return report ? (isReply ? report.back : report.there) : { small: false, full: false }
-}
-
-function okHop({ side, report }: Step): TraceHop {
-  return { node: side.node, at: report!.device, ok: true, detail: report!.detail, code: null, hint: null }
-}
-
-function deviceOf(step: Step | null): string {
-  return step?.report?.device ?? "eth0"
-}
-
-function silentHop({ node }: TraceSide): TraceHop {
-  const detail = "the packet has left, no answer came, and this node does not take part in the trace"
-  return { node, at: "underlay", ok: false, detail, code: "trace_silent", hint: "ovl node ls" }
-}
-
-type Cause = Pick<TraceHop, "detail" | "code" | "hint"> & { at?: string; node?: string }
-
-function brokenHop(step: Step, before: Step | null, facts: TraceFacts): TraceHop {
-  const cause = seenAt(step).small
-    ? tooLarge(step, facts)
-    : (faultBetween(before, step, facts) ?? causeOf(step, before, facts))
-  const what = step.isReply ? "the answer: " : ""
-  const { node = step.side.node, at = deviceOf(step), detail, code, hint } = cause
-  return { node, at, ok: false, detail: `${what}${detail}`, code, hint }
-}
-
-/**
- * A row or device that is not as it should be explains the loss at the place before, or at this one. A wrong route in the
- * workload explains every loss on the way there, and what is wrong behind its interface may keep packets from leaving it.
- */
-function faultBetween(before: Step | null, step: Step, { source }: TraceFacts): Cause | null {
-  const leaves = step.place === "interface" && !step.isInbound
-  const candidates: [TraceSide, TracePlace][] = [
-    ...(step.isReply ? [] : [[source, "interface"] as [TraceSide, TracePlace]]),
-    ...(before ? [[before.side, before.place] as [TraceSide, TracePlace]] : []),
-    [step.side, step.place],
-    ...(leaves
-      ? [[step.side, "port"] as [TraceSide, TracePlace], [step.side, "vxlan"] as [TraceSide, TracePlace]]
-      : []),
-  ]
-  for (const [side, place] of candidates) {
-    const fault = side.report?.faults.find((each) => each.place === place)
-    if (fault) return ofFault(fault, side)
-  }
-  return null
-}
-
-function ofFault({ place, code, detail, hint }: TraceFault, { node, report }: TraceSide): Cause {
-  const at = report?.places.find((each) => each.place === place)?.device
-  return { code, detail, hint, node, ...(at === undefined ? {} : { at }) }
-}
-
-function tooLarge(step: Step, { size, source }: TraceFacts): Cause {
-  const refused = source.report?.refused.full
-  const why = step.place === "interface" && refused ? `: ${refused}` : ""
+function hopAt(steps: readonly Step[], index: number, sentences: Sentences): TraceHop {
+  const { side, place, inbound, isBack, isWatched, sighting } = steps[index]!
+  const before = steps.slice(0, index).findLast((step) => step.isWatched && step.isBack === isBack)?.sighting
+  const after = steps.slice(index + 1).find((step) => step.isWatched && step.isBack === isBack)?.sighting
+  const isTranslated = place === "firewall" && sentences === ON_EGRESS && before && after
+  let detail = side.places[place][inbound ? "inbound" : "outbound"]
+  if (isTranslated) detail = `NAT ${addressesIn(before)} becomes ${addressesIn(after)}`
+  if (place === "underlay" && inbound && sighting) detail = `${addressesIn(sighting)} ${detail} on ${sighting.device}`
+  // A bridge has the frame of its workload's port, a firewall that of the underlay.
+  const beside = (place === "firewall") === inbound ? before : after
   return {
-    detail: `packets of ${size} bytes are lost before this point, small ones pass${why}`,
-    code: "path_mtu",
-    hint: "ovl doctor",
+    node: side.node,
+    at: side.places[place].at,
+    ok: true,
+    detail,
+    code: null,
+    hint: null,
+    direction: isBack ? "back" : "there",
+    why: sentences[place][Number(inbound)]!,
+    headers: (isWatched ? sighting : beside)?.headers ?? [],
   }
 }
 
-function causeOf(step: Step, before: Step | null, { source, to }: TraceFacts): Cause {
-  const { side, place, isInbound } = step
-  const workload = side.workload ?? "the workload"
-  if (place === "interface" && !isInbound) {
-    const refused = step.isReply ? null : source.report?.refused.small
-    const detail = step.isReply
-      ? `${workload} does not answer`
-      : refused
-        ? `the route to ${to} refuses the packet: ${refused}`
-        : `no packet to ${to} leaves by this interface`
-    const hint = step.isReply ? `ovl exec ${workload} ss -ltn` : `ovl exec ${workload} ip route get ${to}`
-    return { detail, code: step.isReply ? "trace_no_answer" : "trace_route", hint }
-  }
-  if (place === "interface")
-    return {
-      detail: `the packet does not reach ${workload}`,
-      code: "trace_dropped",
-      hint: `ovl endpoint inspect ${workload}`,
+function warningsOf({ source, target, silent }: TraceFacts, cause: Cause | null): TraceView["warnings"] {
+  const told = new Set(cause?.faults?.map(({ detail }) => detail))
+  const warnings: TraceView["warnings"] = []
+  for (const { node, faults } of target ? [source, target] : [source])
+    for (const { code, detail, hint } of faults) {
+      if (!told.has(detail)) warnings.push({ node, code, detail, hint })
+      told.add(detail)
     }
-  if (place === "port" && !isInbound)
-    return {
-      detail: "the packet does not reach the bridge's port",
-      code: "trace_dropped",
-      hint: `ovl exec ${workload} ip link`,
-    }
-  if (place === "vxlan" && isInbound)
-    return {
-      at: "firewall",
-      detail: "the host's firewall drops the VXLAN packet (UDP port 4789)",
-      code: "path_blocked",
-      hint: "iptables -I INPUT -p udp --dport 4789 -j ACCEPT",
-    }
-  if (place === "underlay" && !isInbound)
-    return {
-      at: "firewall",
-      detail: "the VXLAN packet does not leave the host: its firewall or routes drop it (UDP port 4789)",
-      code: "path_blocked",
-      hint: "iptables -I OUTPUT -p udp --dport 4789 -j ACCEPT",
-    }
-  if (place === "underlay")
-    return {
-      detail: `VXLAN packets from ${before?.side.node ?? "the other node"} do not arrive (UDP port 4789)`,
-      code: "path_blocked",
-      hint: "ovl doctor",
-    }
-  return {
-    detail: "the bridge or its anti-spoofing rules drop the packet",
-    code: "trace_dropped",
-    hint: `ovl endpoint inspect ${workload}`,
-  }
+  if (!silent || cause?.code === "trace_silent") return warnings
+  const detail = `its hops are not shown: ${silent.why}`
+  return [...warnings, { node: silent.node, code: "trace_silent", detail, hint: "ovl node ls" }]
 }

@@ -1,148 +1,91 @@
-/** Opens packet rings where the packets of a trace pass this node. */
-import { VXLAN_PORT } from "../../base/limits.ts"
-import { PacketRing } from "../../linux/packet-ring.ts"
-import { familyOf, parseSubnet } from "../../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME, egressDevice, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
-import type { TracePlace, TracePlaceReport } from "../../model/diagnostics/trace.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
-import type { NetworkRecord } from "../../model/network.ts"
-import { portName } from "../../overlay/port-name.ts"
+/** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the way. */
+import { isNamespace } from "../../linux/namespaces.ts"
+import { type ReceivedFrame, PacketSocket } from "../../linux/packet-socket.ts"
+import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
+import type { TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
+import { decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { conditionOf, vxlanCondition } from "../../packets/filter/condition.ts"
-import type { Expression } from "../../packets/filter/expression.ts"
-import { readMark } from "../../packets/trace-mark.ts"
+import { parseFilter } from "../../packets/filter/expression.ts"
+import { identifierOf, readMark } from "../../packets/trace-mark.ts"
+import type { LocalEnd } from "./local-end.ts"
 
 const SNAPLEN_BYTES = 256
-const RING_MIB = 2
-/** Ethernet, IP, UDP and VXLAN headers. */
-const VXLAN_BYTES = { 4: 50, 6: 70 } as const
-
-export interface Observed extends Omit<TracePlaceReport, "detail"> {
-  /** The MAC address that the packet was sent to. */
-  toMac: string | null
-}
-
-interface Point {
-  ring: PacketRing
-  /** Where the interface of this name is; null: not on the way. */
-  placeOf: (device: string) => { place: TracePlace; device: string } | null
-  /** Where the traced frame begins. */
-  frameAt: number
-}
-
-export interface PointOptions {
-  endpoint: EndpointRecord
-  network: NetworkRecord
-  /** This node's VTEP. */
-  vtep: string
-  from: string
-  to: string
-  /** The packet leaves by the egress bridge. */
-  outside: boolean
-  token: Uint8Array
-}
+/** Frames of one socket in one reading. */
+const FRAMES_MAX = 2_048
 
 export class ObservationPoints {
-  readonly #points: Point[] = []
-  readonly #token: Uint8Array
-  readonly #seen = new Map<TracePlace, Observed>()
+  readonly #sockets = new Map<NamespacePath, PacketSocket>()
+  /** For each end, by place, direction and kind. */
+  readonly #sightings: Map<LocalEnd, Map<string, TraceSighting>>
 
-  constructor(options: PointOptions) {
-    this.#token = options.token
+  constructor(ends: readonly LocalEnd[]) {
+    this.#sightings = new Map(ends.map((end) => [end, new Map()]))
     try {
-      this.#openAll(options)
+      for (const end of ends) for (const netns of [end.netns, end.bridge.netns, HOST_NAMESPACE]) this.#open(netns, end)
     } catch (error) {
       this.close()
       throw error
     }
   }
 
-  /** What was seen so far, in the order of the way out of the workload. */
-  read(): ReadonlyMap<TracePlace, Observed> {
-    for (const { ring, placeOf, frameAt } of this.#points) {
-      ring.read(({ interfaceIndex, bytes }) => {
-        const mark = readMark(bytes, this.#token, frameAt)
-        const at = mark && placeOf(ring.interfaceName(interfaceIndex) ?? "")
-        if (!mark || !at) return
-        const observed = this.#placeReport(at.place, at.device)
-        const seen = mark.isReply ? observed.back : observed.there
-        seen[mark.sequence === 1 ? "small" : "full"] = true
-        if (mark.isReply) return
-        observed.toMac = mark.toMac
-        if (at.place === "interface") observed.device = at.device
-      })
-    }
-    return this.#seen
+  watched({ netns, bridge }: LocalEnd): TracePlace[] {
+    const atBridge: TracePlace[] = this.#sockets.has(bridge.netns) ? ["port", "vxlan"] : []
+    return [...(netns === null ? [] : ["interface" as const]), ...atBridge, "underlay"]
+  }
+
+  /** As of the last `read`. */
+  sightings(end: LocalEnd): TraceSighting[] {
+    return [...this.#sightings.get(end)!.values()]
+  }
+
+  read(): void {
+    for (const [netns, socket] of this.#sockets)
+      for (const frame of socket.drain(FRAMES_MAX))
+        for (const end of this.#sightings.keys()) this.#record(end, netns, frame)
   }
 
   close(): void {
-    for (const { ring } of this.#points.splice(0)) ring.close()
+    for (const socket of this.#sockets.values()) socket.close()
   }
 
-  #placeReport(place: TracePlace, device: string): Observed {
-    const known = this.#seen.get(place)
-    if (known) return known
-    const nothing = () => ({ small: false, full: false })
-    const observed = { place, device, there: nothing(), back: nothing(), toMac: null }
-    this.#seen.set(place, observed)
-    return observed
+  #open(netns: NamespacePath | null, end: LocalEnd): void {
+    if (netns === null || this.#sockets.has(netns) || (netns !== HOST_NAMESPACE && !isNamespace(netns))) return
+    const where = netns === HOST_NAMESPACE ? {} : { namespace: netns }
+    this.#sockets.set(netns, PacketSocket.open({ ...where, device: 0, filter: filterOf(end) }))
   }
 
-  #openAll({ endpoint, network, vtep, from, to, outside }: PointOptions): void {
-    const between = all(host(from), host(to))
-    const workload = endpoint.netns ?? ""
-    this.#open(workload, outside ? host(to) : between, (device) =>
-      device === "lo" ? null : { place: "interface", device },
-    )
-    const declare = (place: TracePlace, device: string) => void this.#placeReport(place, device)
-    declare("interface", outside ? (endpoint.egress?.ifname ?? endpoint.ifname) : endpoint.ifname)
-    if (outside) {
-      declare("port", EGRESS_BRIDGE_NAME)
-      declare("underlay", "underlay")
-      const port = egressDevice(endpoint.id)
-      this.#open(undefined, host(to), (device) =>
-        device === port ? { place: "port", device } : isOwn(device) ? null : { place: "underlay", device },
-      )
-      return
-    }
-    const subnets = network.subnets.map(({ subnet }) => subnet)
-    const port = portName(endpoint, subnets).device
-    declare("port", "br0")
-    declare("vxlan", VXLAN_NAME)
-    declare("underlay", "underlay")
-    this.#open(hiddenNamespace(network.id), between, (device) =>
-      device === port ? { place: "port", device } : device === VXLAN_NAME ? { place: "vxlan", device } : null,
-    )
-    const family = familyOf(vtep)
-    const condition = vxlanCondition({ family, port: VXLAN_PORT, vnis: [network.vni], inner: between })
-    this.#points.push({
-      ring: PacketRing.open({ device: null, blocks: RING_MIB, filter: compileFilter(condition, SNAPLEN_BYTES) }),
-      placeOf: (device) => ({ place: "underlay", device }),
-      frameAt: VXLAN_BYTES[family],
-    })
-  }
-
-  #open(namespace: string | undefined, filter: Expression, placeOf: Point["placeOf"]): void {
-    const program = compileFilter(conditionOf(filter), SNAPLEN_BYTES)
-    const ring = PacketRing.open({
-      ...(namespace ? { namespace } : {}),
-      device: null,
-      blocks: RING_MIB,
-      filter: program,
-    })
-    this.#points.push({ ring, placeOf, frameAt: 0 })
+  #record(end: LocalEnd, netns: NamespacePath, { bytes, outgoing, interfaceIndex }: ReceivedFrame): void {
+    const vxlan = decodeVxlan(bytes, end.vxlanPort)
+    const mark = readMark(bytes.subarray(vxlan?.innerAt ?? 0), Buffer.from(end.task.token, "hex"))
+    if (!mark) return
+    const device = this.#sockets.get(netns)!.interfaceName(interfaceIndex) ?? ""
+    const place = vxlan ? "underlay" : placeOf(end, netns, device)
+    if (place === null) return
+    // A bridge sends to a port what the workload receives.
+    const inbound = place === "port" ? outgoing : !outgoing
+    const sightings = this.#sightings.get(end)!
+    const key = `${place} ${inbound} ${mark.kind}`
+    const known = sightings.get(key)
+    if (known) known.size = Math.max(known.size, mark.size)
+    else sightings.set(key, { place, inbound, ...mark, device, headers: decodeHeaders(bytes, end.vxlanPort) })
   }
 }
 
-/** The host's other interfaces of egress, which the packet passes before it is translated. */
-function isOwn(device: string): boolean {
-  return device === "lo" || device === EGRESS_BRIDGE_NAME || /^ovl[0-9a-f]{12}$/.test(device)
+function placeOf({ netns: own, bridge, task }: LocalEnd, netns: NamespacePath, device: string): TracePlace | null {
+  if (netns === own) return "interface"
+  if (netns !== bridge.netns) return null
+  if (device === bridge.port) return "port"
+  if (task.way === "overlay") return device === VXLAN_NAME ? "vxlan" : null
+  const isEgress = device === EGRESS_BRIDGE_NAME || /^ovl[0-9a-f]{12}$/.test(device)
+  return isEgress || device === "lo" ? null : "underlay"
 }
 
-function host(ip: string): Expression {
-  return { kind: "net", side: "either", subnet: parseSubnet(`${ip}/${familyOf(ip) === 4 ? 32 : 128}`) }
-}
-
-function all(...parts: Expression[]): Expression {
-  return { kind: "and", parts }
+/** Names no address, as NAT changes them, and leaves the workloads' own connections in the kernel. */
+function filterOf({ task, network, vxlanPort }: LocalEnd): Uint8Array {
+  const inner = parseFilter(`icmp or icmp6 or port ${identifierOf(Buffer.from(task.token, "hex"))}`)
+  const tunnels = ([4, 6] as const).map((family) =>
+    vxlanCondition({ family, port: vxlanPort, vnis: [network.vni], inner }),
+  )
+  return compileFilter({ kind: "or", parts: [conditionOf(inner), ...tunnels] }, SNAPLEN_BYTES, "any")
 }

@@ -1,134 +1,99 @@
-/** Traces between workloads of any nodes. The source's node sends, and both nodes watch. */
-import type { Clock } from "../../base/clock.ts"
-import { asOvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
+/** Traces between workloads of any nodes: both nodes begin to watch, the source's node sends, both report. */
+import { OvlError } from "../../base/errors.ts"
 import { type Random, randomHex } from "../../base/random.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
-import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import type { TraceOrder, TracePart, TraceRequest, TraceTask, TraceView } from "../../model/diagnostics/trace.ts"
-import type { KernelView } from "../../model/kernel-view.ts"
-import { networkMtu } from "../../model/views.ts"
-import { pairOf, type PingPair } from "../reachability/ping-pairs.ts"
-import { RequestedRounds } from "../reachability/requested-rounds.ts"
-import { traceHops, type TraceSide } from "./diagnosis.ts"
-import { runTracePart } from "./trace-part.ts"
+import {
+  TRACE_SIZES_MAX,
+  type TraceEnd,
+  type TraceRequest,
+  type TraceTask,
+  type TraceView,
+} from "../../model/diagnostics/trace.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { type NodeQueries, QUERY_TIMEOUT_MS } from "../queries/node-queries.ts"
+import { type Diagnosis, diagnose } from "./diagnosis.ts"
+import type { Side, TraceFacts } from "./steps.ts"
+import { planTrace, type TracePlan } from "./trace-plan.ts"
 
-/** Traces for other nodes at the same time. */
-const TRACES_AT_ONCE_MAX = 8
-/** Enough for several packets and their answers. */
-const WATCH_MS = 800
-/** Another node receives its order with its next heartbeat, up to 3 s later. */
-const ORDER_MS = 3_200
+/** Time for the answers. The kernel repeats an unanswered ARP request after one second. */
+const WAIT_MS = 1_100
+/** The same in a second run, which only adds to what the first has found. */
+const SECOND_WAIT_MS = 150
+/** The second run looks for the largest size that passes in these steps, down from that of an Ethernet underlay. */
+const SIZE_STEP_BYTES = 10
+const SIZE_SEARCH_FROM_BYTES = 1_450
 
 export interface TracerOptions {
-  replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
-  nodeId: string
-  kernel: Pick<Kernel, "pathMtu">
-  kernelView: (networkId: string) => KernelView | null
-  cluster: Pick<Cluster, "traceRound" | "reportTrace">
-  clock: Clock
+  /** With all endpoints. */
+  catalog: Catalog
+  queries: Pick<NodeQueries, "ask">
   random: Random
-  log: Log
 }
 
-interface Part {
-  nodeId: string
-  task: TraceTask
+/** Errors: those of `pairOf`; trace_silent if the source's node takes no part. */
+export async function trace(options: TracerOptions, request: TraceRequest): Promise<TraceView> {
+  const plan = planTrace(options.catalog, request)
+  const facts = await run(options, plan, { waitMs: plan.twin?.isNamed ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
+  const { hops, warnings } = await refined(options, facts)
+  const named = plan.twin?.isNamed ? plan.twin.endpoint : plan.way === "overlay" ? plan.target : null
+  return { from: plan.source.name, to: named?.name ?? plan.to, ok: hops.every(({ ok }) => ok), hops, warnings }
 }
 
-export class Tracer {
-  readonly #o: TracerOptions
-  readonly #joined = new RequestedRounds(TRACES_AT_ONCE_MAX)
-
-  constructor(options: TracerOptions) {
-    this.#o = options
+/** Only a loss that nothing explains adds a table to the hosts' firewalls, or sends more packets. */
+async function refined(options: TracerOptions, facts: TraceFacts): Promise<Diagnosis> {
+  const first = diagnose(facts)
+  if (first.open === undefined || facts.silent) return first
+  const { plan, source, target } = facts
+  const withRules = first.open === "rule"
+  const sizes = withRules ? plan.sizes.slice(0, 1) : sizesBetween(plan.sizes[0]!, plan.sizes.at(-1)!)
+  const again = await run(options, { ...plan, sizes }, { waitMs: SECOND_WAIT_MS, withRules })
+  if (!withRules) {
+    const second = diagnose(again)
+    return second.hops.at(-1)?.code === "path_mtu" ? second : first
   }
+  const merged = (side: Side, later: Side | null) => ({ ...side, faults: (later ?? side).faults })
+  return diagnose({ ...facts, source: merged(source, again.source), target: target && merged(target, again.target) })
+}
 
-  /** Errors: those of `pairOf`, trace_busy (unavailable). */
-  async trace(request: TraceRequest): Promise<TraceView> {
-    const catalog = await this.#o.replica.completeCatalog(null)
-    const pair = pairOf(catalog, request)
-    const target = pair.sides.to.name === null ? undefined : catalog.findEndpoint(pair.sides.to.name)
-    const network = catalog.networks.get(pair.source.networkId)!
-    const size = request.size ?? networkMtu(catalog, network)
-    const parts = this.#partsOf(pair, target?.id ?? null, target?.nodeId ?? null, request.port ?? null, size)
-    const reports = await this.#run(parts)
-    const sideOf = (nodeId: string, workload: string, index: number): TraceSide => {
-      const node = catalog.nodes.get(nodeId)?.name ?? nodeId
-      return { node, workload, report: reports[index] ?? null }
-    }
-    const source = sideOf(pair.source.nodeId, pair.source.workload, 0)
-    const hops = traceHops({
-      source,
-      target: target ? sideOf(target.nodeId, target.workload, 1) : null,
-      to: pair.to,
-      size,
-    })
-    const { from, to } = pair.sides
-    return { from: from.name, to: to.name ?? to.ip, ok: hops.every(({ ok }) => ok), hops }
-  }
+function sizesBetween(small: number, large: number): number[] {
+  const steps = Array.from({ length: TRACE_SIZES_MAX - 2 }, (_, n) => SIZE_SEARCH_FROM_BYTES - n * SIZE_STEP_BYTES)
+  return [small, ...steps.filter((size) => size < large).reverse(), large]
+}
 
-  /** Carries out what other nodes have asked for; duplicates are ignored. */
-  joinRounds(orders: readonly TraceOrder[]): void {
-    const { cluster, log } = this.#o
-    for (const { asker, round, tasks } of orders)
-      this.#joined.start(asker, round, () =>
-        Promise.all(tasks.map((task) => this.#observe(round, task)))
-          .then((parts) => cluster.reportTrace({ nodeId: this.#o.nodeId, round, parts }))
-          .then(
-            () => {},
-            (error) => log.debug("cannot take part in a trace", { why: asOvlError(error).message }),
-          ),
-      )
+async function run(
+  { catalog, queries, random }: TracerOptions,
+  plan: TracePlan,
+  manner: Pick<TraceTask, "waitMs" | "withRules">,
+): Promise<TraceFacts> {
+  const { source, target, way, from, to, ports, sizes } = plan
+  const token = randomHex(random, 16)
+  const task = { token, sourceId: source.id, targetId: target?.id ?? null, way, from, to, ports, sizes, ...manner }
+  const nodeIds = [...new Set([source.nodeId, (target ?? source).nodeId])]
+  const failures = new Map<string, string>()
+  const ends: TraceEnd[] = []
+  // One after the other: the target's node watches until the source's has sent everything.
+  for (const [id, watching] of await queries.ask(nodeIds, "watchTrace", task)) {
+    const finish = () => queries.ask([id], "finishTrace", token, QUERY_TIMEOUT_MS + task.waitMs)
+    const result = "failure" in watching ? watching : (await finish()).get(id)!
+    if ("failure" in result) failures.set(id, result.failure)
+    else ends.push(...result.answer)
   }
+  const nodeOf = ({ nodeId }: EndpointRecord) => catalog.nodes.get(nodeId)?.name ?? nodeId
+  const silenceOf = (endpoint: EndpointRecord) => ({
+    node: nodeOf(endpoint),
+    why: failures.get(endpoint.nodeId) ?? `${endpoint.name} is not there`,
+  })
+  const sideOf = (role: TraceEnd["role"], endpoint: EndpointRecord | null): Side | null => {
+    const end = ends.find((each) => each.role === role)
+    return end && endpoint ? { ...end, node: nodeOf(endpoint), workload: endpoint.workload } : null
+  }
+  const [sender, receiver] = [sideOf("source", source), sideOf("target", target)]
+  if (!sender) throw cannotSend(source.name, silenceOf(source))
+  return { plan, source: sender, target: receiver, silent: target && !receiver ? silenceOf(target) : null }
+}
 
-  /** The part of the source, and that of the target if it is a workload. */
-  #partsOf(pair: PingPair, peerId: string | null, peerNode: string | null, port: number | null, size: number): Part[] {
-    const { source, to, sides } = pair
-    const { nodeId } = this.#o
-    const isFar = (id: string | null) => id !== null && id !== nodeId
-    const bothFar = isFar(source.nodeId) && isFar(peerNode) && source.nodeId !== peerNode
-    const common = { from: sides.from.ip, to, port, size }
-    // The source sends until the other node has watched for long enough.
-    const sending = { minMs: bothFar ? ORDER_MS : 0, maxMs: isFar(peerNode) ? ORDER_MS + WATCH_MS : WATCH_MS }
-    const watching = { minMs: 0, maxMs: isFar(source.nodeId) ? ORDER_MS + WATCH_MS : WATCH_MS }
-    const parts: Part[] = [
-      { nodeId: source.nodeId, task: { ...common, endpointId: source.id, peerId, sends: true, ...sending } },
-    ]
-    if (peerId !== null && peerNode !== null)
-      parts.push({
-        nodeId: peerNode,
-        task: { ...common, endpointId: peerId, peerId: source.id, sends: false, ...watching },
-      })
-    return parts
-  }
-
-  /** The reports in the order of the parts; undefined where a node has not answered. */
-  async #run(parts: readonly Part[]): Promise<(TracePart | undefined)[]> {
-    const { cluster, nodeId: asker, random } = this.#o
-    const round = randomHex(random, 16)
-    const far = parts.filter(({ nodeId }) => nodeId !== asker)
-    const farDone = new AbortController()
-    const timeoutMs = 2 * ORDER_MS + WATCH_MS
-    const asked = far.length === 0 ? null : cluster.traceRound({ asker, round, tasks: far, timeoutMs })
-    const fromFar = asked?.then(
-      ({ reports }) => reports.flatMap((report) => report.parts),
-      () => [],
-    )
-    void fromFar?.finally(() => farDone.abort())
-    const stop = far.length > 0 ? farDone.signal : undefined
-    return Promise.all(
-      parts.map(async ({ nodeId, task }) =>
-        nodeId === asker
-          ? this.#observe(round, task, stop)
-          : (await fromFar)?.find((part) => part.endpointId === task.endpointId),
-      ),
-    )
-  }
-
-  #observe(round: string, task: TraceTask, stop?: AbortSignal): Promise<TracePart> {
-    const { replica, nodeId, kernel, kernelView, clock } = this.#o
-    return runTracePart({ catalog: replica.catalog, nodeId, kernel, kernelView, clock }, round, task, stop)
-  }
+function cannotSend(name: string, { node, why }: { node: string; why: string }): OvlError {
+  return new OvlError("trace_silent", `trace: node ${node} cannot send from ${name}: ${why}`, {
+    hint: `run the command on ${node}; \`ovl node ls\` shows its state`,
+  })
 }

@@ -168,8 +168,8 @@ export const NETWORK_CODES = {
   },
   trace_route: {
     kinds: ["failed"],
-    means: "The workload does not send the packet by its interface on the network.",
-    causes: "A route in the workload that leads elsewhere, or none.",
+    means: "A workload or a host does not send the packet by the right interface.",
+    causes: "A route that leads elsewhere, or none.",
     remedy: "`ovl exec NAME ip route get ADDRESS` shows the route that decides.",
   },
   trace_neighbour: {
@@ -192,13 +192,19 @@ export const NETWORK_CODES = {
   },
   trace_no_answer: {
     kinds: ["failed"],
-    means: "The packet reaches the workload, which does not answer.",
-    causes: "A firewall inside the workload.",
+    means: "The packet reaches its destination, or leaves the cluster, and no answer comes.",
+    causes: "A firewall inside the workload, or outside of the cluster.",
     remedy: "`ovl exec NAME nft list ruleset` shows its rules.",
+  },
+  trace_port_closed: {
+    kinds: ["failed"],
+    means: "The packet arrives, and the connection is refused.",
+    causes: "No program listens on the port, or it listens only at 127.0.0.1.",
+    remedy: "Start the program, or let it listen at 0.0.0.0; `ovl exec NAME ss -ltnp` lists the ports.",
   },
   trace_silent: {
     kinds: ["failed"],
-    means: "The packet has left, and the node of the other workload takes no part in the trace.",
+    means: "A node on the way takes no part in the trace.",
     causes: "That node is down, or its version is older.",
     remedy: "`ovl node ls` shows the state and version of the nodes.",
   },

@@ -1,6 +1,6 @@
 /**
- * Passes captured frames between nodes that cannot call each other. Each node receives its order with the answer to its
- * next heartbeat and sends its frames to the leader, from which the node that asked reads them. All of it is in the
+ * Passes captured frames between nodes that cannot call each other. Each node fetches its order
+ * and sends its frames to the leader, from which the node that asked reads them. All of it is in the
  * leader's memory: after a change of leader, the node that asked opens the capture again.
  */
 import type { Clock } from "../../base/clock.ts"

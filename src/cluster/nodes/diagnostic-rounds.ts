@@ -1,14 +1,13 @@
 /**
- * Pings and probes that one node asks of others. The leader cannot call nodes: each node receives its orders with the
- * answer to its next heartbeat, carries them out and reports. All of it is in memory at the leader and lasts only
- * seconds.
+ * Pings, probes and queries that one node asks of others. Each node fetches its orders, carries them out and reports. All
+ * of it is in memory at the leader and over within seconds.
  */
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { PING_PARTS_AT_ONCE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
 import type { PingOrder, PingReport } from "../../model/diagnostics/ping.ts"
 import type { ProbeOrder, ProbeReport } from "../../model/diagnostics/probe.ts"
-import type { TraceOrder, TraceReport } from "../../model/diagnostics/trace.ts"
+import type { QueryOrder, QueryReport } from "../../model/diagnostics/node-queries.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { NodeOrders } from "../rpc/schemas.ts"
 
@@ -18,12 +17,12 @@ const PROBE_ROUNDS_MAX = 1_024
 export const PING_ROUNDS_MAX = 128
 export const PING_ROUNDS_PER_ASKER_MAX = 32
 
-/** Rounds of traces at the same time, in total and for each node that starts them. */
-const TRACE_ROUNDS_MAX = 64
-const TRACE_ROUNDS_PER_ASKER_MAX = 8
+/** Rounds of queries at the same time, in total and for each node that starts them. */
+const QUERY_ROUNDS_MAX = 256
+const QUERY_ROUNDS_PER_ASKER_MAX = 32
 
 export class DiagnosticRounds {
-  readonly #traces: Rounds<TraceOrder, TraceReport>
+  readonly #queries: Rounds<QueryOrder, QueryReport>
   readonly #probes: Rounds<ProbeOrder, ProbeReport>
   readonly #pings: Rounds<PingOrder, PingReport>
 
@@ -34,10 +33,10 @@ export class DiagnosticRounds {
       perAsker: PING_ROUNDS_PER_ASKER_MAX,
       ordersPerNode: PING_PARTS_AT_ONCE_MAX,
     })
-    this.#traces = new Rounds(clock, {
-      rounds: TRACE_ROUNDS_MAX,
-      perAsker: TRACE_ROUNDS_PER_ASKER_MAX,
-      ordersPerNode: TRACE_ROUNDS_PER_ASKER_MAX,
+    this.#queries = new Rounds(clock, {
+      rounds: QUERY_ROUNDS_MAX,
+      perAsker: QUERY_ROUNDS_PER_ASKER_MAX,
+      ordersPerNode: QUERY_ROUNDS_PER_ASKER_MAX,
     })
   }
 
@@ -60,18 +59,17 @@ export class DiagnosticRounds {
     return { reports: await reports }
   }
 
-  /** As `traceRound` of `Cluster`. Errors: `trace_busy` (unavailable). */
-  async trace({ asker, round, tasks, timeoutMs }: Params<"traceRound">): Promise<{ reports: TraceReport[] }> {
-    const orders = new Map<string, TraceOrder>()
-    for (const [nodeId, group] of Map.groupBy(tasks, (each) => each.nodeId))
-      orders.set(nodeId, { asker, round, tasks: group.map(({ task }) => task) })
-    const reports = this.#traces.start({ asker, round, orders, timeoutMs })
-    if (reports === null) throw traceBusy()
+  /** As `queryRound` of `Cluster`. Errors: `trace_busy` (unavailable). */
+  async query({ nodeIds, timeoutMs, ...order }: Params<"queryRound">): Promise<{ reports: QueryReport[] }> {
+    const { asker, round } = order
+    const orders = new Map(nodeIds.map((nodeId) => [nodeId, order]))
+    const reports = this.#queries.start({ asker, round, orders, timeoutMs })
+    if (reports === null) throw queryBusy()
     return { reports: await reports }
   }
 
-  reportTrace(report: TraceReport): void {
-    this.#traces.report(report)
+  reportQuery(report: QueryReport): void {
+    this.#queries.report(report)
   }
 
   reportProbe(report: ProbeReport): void {
@@ -87,14 +85,14 @@ export class DiagnosticRounds {
     return {
       probes: this.#probes.ordersFor(nodeId),
       pings: this.#pings.ordersFor(nodeId),
-      traces: this.#traces.ordersFor(nodeId),
+      queries: this.#queries.ordersFor(nodeId),
     }
   }
 
   close(): void {
     this.#probes.close()
     this.#pings.close()
-    this.#traces.close()
+    this.#queries.close()
   }
 }
 
@@ -187,8 +185,8 @@ function probeBusy(): OvlError {
   })
 }
 
-function traceBusy(): OvlError {
-  return new OvlError("trace_busy", "trace: too many are running in this cluster", {
+function queryBusy(): OvlError {
+  return new OvlError("trace_busy", "too many traces and pages ask other nodes", {
     kind: "unavailable",
     hint: "try again in a few seconds",
   })

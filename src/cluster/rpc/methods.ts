@@ -17,7 +17,7 @@ import {
 } from "../../model/diagnostics/capture.ts"
 import { pingReportSchema, pingRoundSchema } from "../../model/diagnostics/ping.ts"
 import { probeOrderSchema, probeReportSchema } from "../../model/diagnostics/probe.ts"
-import { traceReportSchema, traceRoundSchema } from "../../model/diagnostics/trace.ts"
+import { queryReportSchema, queryRoundSchema } from "../../model/diagnostics/node-queries.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
@@ -26,6 +26,9 @@ import * as schemas from "./schemas.ts"
 
 /** The longest wait for other nodes to program a change. */
 const PROGRAMMED_WAIT_MAX_MS = 60_000
+
+/** The longest wait of a node for orders. */
+export const ORDERS_WAIT_MS = 60_000
 
 interface Method<P extends z.ZodType, A extends z.ZodType> {
   params: P
@@ -233,16 +236,27 @@ export const METHODS = {
     repeatable: true,
     nodes: ({ nodeId }) => [nodeId],
   }),
-  /** Asks other nodes to take part in a trace. Errors: trace_busy (unavailable). */
-  traceRound: method({
-    params: traceRoundSchema,
-    answer: z.object({ reports: z.array(traceReportSchema) }),
+  /**
+   * Answers like a heartbeat, as soon as the node has a new order or after `waitMs`. `again` false: the node calls again
+   * after its next heartbeat. Servers of version 0.1 do not know it.
+   */
+  awaitOrders: method({
+    params: z.strictObject({ nodeId: id, waitMs: z.number().min(0).max(ORDERS_WAIT_MS) }),
+    answer: z.object({ orders: schemas.nodeOrdersSchema, again: z.boolean() }),
+    decidedBy: "leader",
+    nodes: ({ nodeId }) => [nodeId],
+    durationMs: ({ waitMs }) => waitMs,
+  }),
+  /** Asks other nodes, and resolves with the reports that came within `timeoutMs`. Errors: trace_busy (unavailable). */
+  queryRound: method({
+    params: queryRoundSchema,
+    answer: z.object({ reports: z.array(queryReportSchema) }),
     decidedBy: "leader",
     nodes: ({ asker }) => [asker],
     durationMs: timeoutOf,
   }),
-  reportTrace: method({
-    params: traceReportSchema,
+  reportQuery: method({
+    params: queryReportSchema,
     answer: nothing,
     decidedBy: "leader",
     repeatable: true,

@@ -11,7 +11,7 @@ import { portMappingSchema } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { captureOrderSchema } from "../../model/diagnostics/capture.ts"
 import { pingOrderSchema } from "../../model/diagnostics/ping.ts"
-import { traceOrderSchema } from "../../model/diagnostics/trace.ts"
+import { queryOrderSchema } from "../../model/diagnostics/node-queries.ts"
 import { probeOrderSchema } from "../../model/diagnostics/probe.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/nat.ts"
 
@@ -143,10 +143,10 @@ export const nodeOrdersSchema = z
     probes: z.array(probeOrderSchema),
     pings: z.array(pingOrderSchema).default([]),
     captures: z.array(captureOrderSchema).default([]),
-    traces: z.array(traceOrderSchema).default([]),
+    queries: z.array(queryOrderSchema).default([]),
   })
   .nullable()
-  .transform((orders) => orders ?? { probes: [], pings: [], captures: [], traces: [] })
+  .transform((orders) => orders ?? { probes: [], pings: [], captures: [], queries: [] })
 export type NodeOrders = z.infer<typeof nodeOrdersSchema>
 
 /**

@@ -14,15 +14,25 @@ export const traceRequestSchema = z.strictObject({
 })
 export type TraceRequest = z.infer<typeof traceRequestSchema>
 
+/** One header of a frame, decoded. */
+const headerSchema = z.object({ layer: z.string(), text: z.string() })
+
 export const traceHopSchema = z.object({
   node: z.string(),
-  /** `eth0`, `br0`, `vxlan1`, `underlay`, `firewall`, `ovl_gwbridge`. */
+  /** `eth0`, `veth2`, `br0`, `vxlan1`, `firewall`, `underlay`, `ovl_gwbridge`, `outside`. */
   at: z.string(),
   ok: z.boolean(),
+  /** What decides here, as `ip` and `bridge` print it; of a broken hop, the reason. */
   detail: z.string(),
   code: z.string().nullable(),
-  /** The command that mends it. */
+  /** The command that mends it, on `node`. */
   hint: z.string().nullable(),
+  /** `back`: the hop is one of the answer. */
+  direction: z.enum(["there", "back"]),
+  /** A sentence about what happens here. */
+  why: z.string(),
+  /** Of the frame as it was seen here, outermost first; empty where it was not seen. */
+  headers: z.array(headerSchema),
 })
 export type TraceHop = z.infer<typeof traceHopSchema>
 
@@ -31,89 +41,75 @@ export const traceViewSchema = z.object({
   to: z.string(),
   ok: z.boolean(),
   hops: z.array(traceHopSchema),
+  /** What is wrong on the way, but has not stopped this packet. */
+  warnings: z.array(traceHopSchema.pick({ node: true, detail: true, code: true, hint: true })),
 })
 export type TraceView = z.infer<typeof traceViewSchema>
 
-/** Where a node looks for the packets, in the order of the way out of a workload. */
-export const TRACE_PLACES = ["interface", "port", "vxlan", "underlay"] as const
+/** What a packet passes on one node, in the order of the way out of a workload. */
+export const TRACE_PLACES = ["interface", "port", "bridge", "vxlan", "firewall", "underlay"] as const
 export type TracePlace = (typeof TRACE_PLACES)[number]
+const placeSchema = z.enum(TRACE_PLACES)
 
+/** Packets of different sizes in one trace. */
+export const TRACE_SIZES_MAX = 64
 const idSchema = z.string().min(1).max(64)
-const roundSchema = z.string().regex(/^[0-9a-f]{16}$/)
+const portSchema = z.int().min(1).max(65_535)
+/** Marks the packets, and names the trace at its nodes. */
+export const traceTokenSchema = z.string().regex(/^[0-9a-f]{16}$/)
 
-/** What one node does in a trace. The round's id is the token in the packets. */
-export const traceTaskSchema = z.strictObject({
-  /** The endpoint of this node. */
-  endpointId: idSchema,
-  /** The other endpoint; null: an address outside of the network. */
-  peerId: idSchema.nullable(),
+/** The same for both nodes. */
+export const traceTaskSchema = z.object({
+  token: traceTokenSchema,
+  sourceId: idSchema,
+  /** Null: the address belongs to no endpoint. */
+  targetId: idSchema.nullable(),
+  /** `egress` with a target: to a port that the target has published. */
+  way: z.enum(["overlay", "egress"]),
   from: z.string().max(64),
   to: z.string().max(64),
-  /** This node sends the packets. */
-  sends: z.boolean(),
-  port: z.int().nullable(),
-  size: z.int(),
-  /** Observes, and sends, at least and at most for this time. */
-  minMs: z.number().min(0).max(10_000),
-  maxMs: z.number().min(0).max(10_000),
+  /** The TCP port that is called, and the one at which the target listens; null: echo requests. */
+  ports: z.object({ called: portSchema, inner: portSchema }).nullable(),
+  /** Of the echo requests, ascending. */
+  sizes: z.array(z.int().min(84).max(65_535)).min(1).max(TRACE_SIZES_MAX),
+  /** Time for the answers. */
+  waitMs: z.number().min(0).max(5_000),
+  /** Also follows the packets through the rules of nf_tables. */
+  withRules: z.boolean(),
 })
 export type TraceTask = z.infer<typeof traceTaskSchema>
 
-const seenSchema = z.object({ small: z.boolean(), full: z.boolean() })
-export type TraceSeen = z.infer<typeof seenSchema>
-
-export const traceFaultSchema = z.object({
-  place: z.enum(TRACE_PLACES),
-  code: z.string().max(64),
-  detail: z.string().max(1_024),
-  hint: z.string().max(1_024),
+const sightingSchema = z.object({
+  place: placeSchema,
+  /** Towards the workload. */
+  inbound: z.boolean(),
+  /** `reset`: a refused connection. `error`: an ICMP error about the request. */
+  kind: z.enum(["request", "reply", "reset", "error"]),
+  /** The largest of the task's sizes that was seen. */
+  size: z.int(),
+  device: z.string(),
+  headers: z.array(headerSchema),
 })
-export type TraceFault = z.infer<typeof traceFaultSchema>
+export type TraceSighting = z.infer<typeof sightingSchema>
 
-export const tracePlaceSchema = z.object({
-  place: z.enum(TRACE_PLACES),
-  /** Name in the kernel. */
-  device: z.string().max(64),
-  /** The packets, and the answers to them. */
-  there: seenSchema,
-  back: seenSchema,
-  /** What decides here, as `ip` and `bridge` print it. */
-  detail: z.string().max(1_024),
+const faultSchema = z.object({
+  place: placeSchema,
+  /** The packets that it can stop. */
+  stops: z.enum(["all", "outbound", "large", "none"]),
+  code: z.string(),
+  detail: z.string(),
+  hint: z.string(),
 })
-export type TracePlaceReport = z.infer<typeof tracePlaceSchema>
+export type TraceFault = z.infer<typeof faultSchema>
 
-export const tracePartSchema = z.strictObject({
-  /** As in the task. */
-  endpointId: idSchema,
-  places: z.array(tracePlaceSchema).max(8),
-  /** Rows and devices on the way that are not as they should be. */
-  faults: z.array(traceFaultSchema).max(64),
-  /** Why the kernel did not send the small and the large packet. */
-  refused: z.object({ small: z.string().max(256).nullable(), full: z.string().max(256).nullable() }),
+/** What a node has found for one end of the way. */
+export const traceEndSchema = z.object({
+  role: z.enum(["source", "target"]),
+  /** The places at which frames were read. */
+  watched: z.array(placeSchema),
+  sightings: z.array(sightingSchema),
+  /** The name of each place, and what decides there for packets from and to the workload. */
+  places: z.record(placeSchema, z.object({ at: z.string(), outbound: z.string(), inbound: z.string() })),
+  faults: z.array(faultSchema),
 })
-export type TracePart = z.infer<typeof tracePartSchema>
-
-/** A node has two parts if both workloads are there. */
-const PARTS_MAX = 2
-
-export const traceReportSchema = z.strictObject({
-  nodeId: idSchema,
-  round: roundSchema,
-  parts: z.array(tracePartSchema).max(PARTS_MAX),
-})
-export type TraceReport = z.infer<typeof traceReportSchema>
-
-export const traceOrderSchema = z.strictObject({
-  asker: idSchema,
-  round: roundSchema,
-  tasks: z.array(traceTaskSchema).max(PARTS_MAX),
-})
-export type TraceOrder = z.infer<typeof traceOrderSchema>
-
-export const TRACE_ROUND_MAX_MS = 10_000
-export const traceRoundSchema = z.strictObject({
-  asker: idSchema,
-  round: roundSchema,
-  tasks: z.array(z.strictObject({ nodeId: idSchema, task: traceTaskSchema })).max(PARTS_MAX),
-  timeoutMs: z.number().min(0).max(TRACE_ROUND_MAX_MS),
-})
+export type TraceEnd = z.infer<typeof traceEndSchema>

@@ -18,9 +18,22 @@ const RETURN = 0x06 // BPF_RET | BPF_K
 /** BPF_MAXINSNS */
 export const PROGRAM_MAX_INSTRUCTIONS = 4_096
 
-/** Accepts the first `snaplen` bytes of the frames of which the condition is true; null: of all frames. */
-export function compileFilter(condition: Condition | null, snaplen: number): Uint8Array {
-  const program = new Program()
+/** Offsets from here count from the network header; a load from the other one gives the EtherType. */
+const SKF_NET_OFF = -0x100000
+const SKF_AD_PROTOCOL = -0x1000
+const ETHERTYPE_AT = 12
+const ETHERNET_BYTES = 14
+
+/**
+ * Accepts the first `snaplen` bytes of the frames of which the condition is true; null: of all frames. With `link` "any"
+ * the program also works on devices without an Ethernet header, such as WireGuard's; its loads are slower.
+ */
+export function compileFilter(
+  condition: Condition | null,
+  snaplen: number,
+  link: "ethernet" | "any" = "ethernet",
+): Uint8Array {
+  const program = new Program(link === "any" ? fromNetworkHeader : (at) => at)
   const accept = program.label()
   const reject = program.label()
   if (condition) program.test(condition, accept, reject)
@@ -31,12 +44,19 @@ export function compileFilter(condition: Condition | null, snaplen: number): Uin
   return program.bytes()
 }
 
+function fromNetworkHeader(at: number): number {
+  return at === ETHERTYPE_AT ? SKF_AD_PROTOCOL : SKF_NET_OFF + at - ETHERNET_BYTES
+}
+
 type Label = { at: number }
 
 class Program {
   readonly #instructions: Instruction[] = []
   /** Jumps whose distance is known at the end, by their index. */
   readonly #jumps = new Map<number, Label>()
+
+  /** `offsetOf` translates a place in an Ethernet frame. */
+  constructor(private readonly offsetOf: (at: number) => number) {}
 
   label(): Label {
     return { at: -1 }
@@ -65,10 +85,10 @@ class Program {
   }
 
   #match({ at, size, mask, value, afterIpv4At }: Match, yes: Label, no: Label): void {
-    if (afterIpv4At === undefined) this.add([LOAD_ABSOLUTE[size], 0, 0, at])
+    if (afterIpv4At === undefined) this.add([LOAD_ABSOLUTE[size], 0, 0, this.offsetOf(at)])
     else {
-      this.add([LOAD_HEADER_LENGTH, 0, 0, afterIpv4At])
-      this.add([LOAD_INDIRECT[size], 0, 0, afterIpv4At + at])
+      this.add([LOAD_HEADER_LENGTH, 0, 0, this.offsetOf(afterIpv4At)])
+      this.add([LOAD_INDIRECT[size], 0, 0, this.offsetOf(afterIpv4At + at)])
     }
     if (mask !== undefined) this.add([AND, 0, 0, mask])
     // Conditional jumps reach 255 instructions, the others any.

@@ -1,0 +1,107 @@
+/** Asks nodes through the leader, and answers their queries. A query to this node itself needs no leader. */
+import { messageOf } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import { type Random, randomHex } from "../../base/random.ts"
+import type { Cluster } from "../../cluster/cluster.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import {
+  QUERIES,
+  type QueryAnswer,
+  type QueryName,
+  type QueryOrder,
+  type QueryParams,
+  type QueryReport,
+} from "../../model/diagnostics/node-queries.ts"
+import { nodesWithout } from "../../model/features.ts"
+import { RequestedRounds } from "../reachability/requested-rounds.ts"
+
+/** Queries of other nodes that are answered at the same time. */
+const QUERIES_AT_ONCE_MAX = 32
+/** Longer than the interval of heartbeats, which deliver a query after a change of leader. */
+export const QUERY_TIMEOUT_MS = 4_000
+
+export type QueryHandlers = { [N in QueryName]: (params: QueryParams<N>) => Promise<QueryAnswer<N>> }
+/** `failure` completes the sentence "The node has not answered: ". */
+export type QueryResult<N extends QueryName> = { answer: QueryAnswer<N> } | { failure: string }
+
+export interface NodeQueriesOptions {
+  nodeId: string
+  catalog: Catalog
+  cluster: Pick<Cluster, "queryRound" | "reportQuery">
+  handlers: QueryHandlers
+  random: Random
+  log: Log
+}
+
+type Outcome = Pick<QueryReport, "answer" | "failure">
+
+export class NodeQueries {
+  readonly #o: NodeQueriesOptions
+  readonly #joined = new RequestedRounds(QUERIES_AT_ONCE_MAX)
+
+  constructor(options: NodeQueriesOptions) {
+    this.#o = options
+  }
+
+  /** A result for each of up to QUERY_NODES_MAX nodes, by id. Never rejects. */
+  async ask<N extends QueryName>(
+    nodeIds: readonly string[],
+    name: N,
+    params: QueryParams<N>,
+    timeoutMs = QUERY_TIMEOUT_MS,
+  ): Promise<Map<string, QueryResult<N>>> {
+    const { nodeId: asker, cluster, random } = this.#o
+    const outcomes = new Map<string, Outcome>()
+    const others = nodeIds.filter((id) => id !== asker && absenceOf(this.#o.catalog, id) === null)
+    let silence = "it does not answer"
+    const askOthers = async () => {
+      const round = randomHex(random, 16)
+      try {
+        const { reports } = await cluster.queryRound({ asker, round, name, params, nodeIds: others, timeoutMs })
+        for (const report of reports) outcomes.set(report.nodeId, report)
+      } catch (error) {
+        silence = messageOf(error)
+      }
+    }
+    const asked = others.length > 0 ? askOthers() : null
+    if (nodeIds.includes(asker)) outcomes.set(asker, await this.#answer(name, params))
+    await asked
+    const missing = (id: string) => ({ answer: null, failure: absenceOf(this.#o.catalog, id) ?? silence })
+    return new Map(nodeIds.map((id) => [id, resultOf(name, outcomes.get(id) ?? missing(id))]))
+  }
+
+  /** Answers what other nodes have asked; duplicates are ignored. */
+  joinRounds(orders: readonly QueryOrder[]): void {
+    const { cluster, nodeId, log } = this.#o
+    for (const { asker, round, name, params } of orders)
+      this.#joined.start(asker, round, () =>
+        this.#answer(name, params)
+          .then((outcome) => cluster.reportQuery({ nodeId, round, ...outcome }))
+          .catch((error) => log.debug("cannot answer a query", { name, why: messageOf(error) })),
+      )
+  }
+
+  async #answer(name: string, params: unknown): Promise<Outcome> {
+    if (!Object.hasOwn(QUERIES, name)) return { answer: null, failure: `its version has no query ${name}` }
+    try {
+      // The table ties the schema of the parameters to the handler of the same name.
+      const parsed = QUERIES[name as QueryName].params.parse(params) as never
+      return { answer: await this.#o.handlers[name as QueryName](parsed), failure: null }
+    } catch (error) {
+      return { answer: null, failure: messageOf(error) }
+    }
+  }
+}
+
+/** Why another node cannot take part in a query or a capture; null if it can. */
+export function absenceOf(catalog: Catalog, nodeId: string): string | null {
+  const node = catalog.nodes.get(nodeId)
+  if (!node || !catalog.alive.has(nodeId)) return "it is down"
+  return nodesWithout([node], "capture").length > 0 ? `its version is ${node.version}` : null
+}
+
+function resultOf<N extends QueryName>(name: N, { answer, failure }: Outcome): QueryResult<N> {
+  if (failure !== null) return { failure }
+  const parsed = QUERIES[name].answer.safeParse(answer)
+  return parsed.success ? { answer: parsed.data as QueryAnswer<N> } : { failure: "its answer is malformed" }
+}

@@ -1,0 +1,189 @@
+/** Finds the first broken step of a trace and its cause. Pure. */
+import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
+import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { addressesIn, type Loss, lossOf, type Step, type TraceFacts } from "./steps.ts"
+import { subnetOf } from "./trace-plan.ts"
+
+export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
+  /** Index of the broken step. */
+  step: number
+  /** Set: the broken hop is none of the steps, and lies before `step`. */
+  beyond?: { node: string; at: string }
+  /** The faults that explain it. */
+  faults?: readonly TraceFault[]
+  /** What a second run can find out: the rule that drops the packet, or the largest size that passes. */
+  open?: "rule" | "size"
+}
+
+/** Null if all packets were answered. */
+export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | null {
+  const { plan } = facts
+  if (plan.twin?.isNamed) return otherNetwork(facts, steps)
+  // A deleted namespace still forwards for the moment that the kernel takes to destroy it.
+  const deleted = steps.findIndex(({ side, place }) => place === "bridge" && !side.watched.includes("port"))
+  const missing = ofFaults(deleted, steps[deleted]?.side.faults.filter(({ place }) => place === "bridge") ?? [])
+  if (missing) return missing
+  const there = steps.filter(({ isBack }) => !isBack)
+  const isReset = steps.some(({ sighting }) => sighting?.kind === "reset")
+  // A firewall may send the reset, and another program may answer at a published port.
+  const mayBeOthers = isReset || (plan.way === "egress" && plan.target !== null)
+  const small = (mayBeOthers ? lossOf(there, 0) : null) ?? lossOf(steps, 0)
+  if (small) return faultAround(steps, small, false) ?? withIcmpError(lostAt(facts, steps, small), facts)
+  if (isReset) return refused(facts, there)
+  const large = lossOf(steps, plan.sizes.at(-1)!)
+  // A router that reports a smaller MTU is no fault: the workload adapts its packets.
+  if (!large || (plan.way === "egress" && !plan.hasSize && icmpError(facts))) return null
+  return faultAround(steps, large, true) ?? withIcmpError(tooLarge(facts, steps, large), facts)
+}
+
+/**
+ * Looks from the place where the packet was seen last to the one that it did not reach, then at the places before. A packet
+ * that has not left its workload waits for ARP, which any later place can stop.
+ */
+function faultAround(steps: readonly Step[], { last, next }: Loss, isLarge: boolean): Cause | null {
+  const hasLeft = steps[next]!.inbound || steps[next]!.place !== "interface"
+  const indexes = [...steps.keys()]
+  const first = Math.max(0, last)
+  const suspects = [...indexes.slice(first, hasLeft ? next + 1 : undefined), ...indexes.slice(0, first).reverse()]
+  const causes = suspects.flatMap((step) => {
+    const { side, place, inbound } = steps[step]!
+    const stopping = isLarge ? ["large"] : inbound ? ["all"] : ["all", "outbound"]
+    return (
+      ofFaults(
+        step,
+        side.faults.filter((fault) => fault.place === place && stopping.includes(fault.stops)),
+      ) ?? []
+    )
+  })
+  // A device that is missing takes the workload's routes with it.
+  const nearest = causes.filter(({ step }) => steps[step]!.side === steps[causes[0]!.step]!.side)
+  return nearest.find(({ code }) => code !== "trace_route") ?? nearest[0] ?? null
+}
+
+/** The first fault of a place names the break; the hint mends the rows of that place together. */
+function ofFaults(step: number, faults: readonly TraceFault[]): Cause | null {
+  const [first, ...others] = faults
+  if (!first) return null
+  const rows = others.filter(({ code }) => code === "trace_row" || code === "trace_neighbour")
+  const hint = [...new Set([first, ...rows].map((fault) => fault.hint))].join(" && ")
+  return { step, code: first.code, detail: first.detail, hint, faults }
+}
+
+/** Without a fault, the two places around the loss say what is known. */
+function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss): Cause {
+  const { plan } = facts
+  const { side, place, inbound, isBack } = steps[next]!
+  const isGateway = plan.network.subnets.some(({ gateway }) => gateway === plan.to)
+  if (plan.way === "overlay" && plan.target === null && !isGateway) return otherNetwork(facts, steps)
+  const firewall = steps.findIndex((step, index) => step.place === "firewall" && index > last && index < next)
+  if (firewall >= 0) return inFirewall(steps, firewall)
+  if (facts.target === null && isBack && !steps[last]?.isBack) return unanswered(facts, steps)
+  if (place === "underlay") {
+    const sent = steps[last]!
+    const what = `${addressesIn(sent.sighting)}${plan.way === "overlay" ? " (VXLAN over UDP)" : ""}`
+    const detail = `${what} leaves ${sent.side.node} and does not arrive: the network between the hosts drops it`
+    return { step: next, code: "path_blocked", detail, hint: "ovl doctor" }
+  }
+  const hint = `ovl capture ${side.workload}`
+  if (isBack && !steps[last]?.isBack) {
+    const detail = `${side.workload} receives the packet and does not answer`
+    return { step: last, code: "trace_no_answer", detail, hint, open: "rule" }
+  }
+  const detail =
+    place === "interface" && !inbound
+      ? `the packet does not leave ${side.workload}: no answer to ARP, or its firewall drops it`
+      : `the packet does not reach ${side.places[place].at}`
+  return { step: next, code: "trace_dropped", detail, hint, open: "rule" }
+}
+
+function inFirewall(steps: readonly Step[], step: number): Cause {
+  const { side, inbound } = steps[step]!
+  const held = ofFaults(
+    step,
+    side.faults.filter(({ code }) => code === "port_taken"),
+  )
+  const detail = inbound
+    ? "the packet arrives, and the host's firewall drops or diverts it"
+    : "the packet does not leave the host: its firewall drops it, or the next hop does not answer ARP"
+  return { ...(held ?? { step, code: "path_blocked", detail, hint: "ovl doctor" }), open: "rule" }
+}
+
+function unanswered({ plan, source, silent }: TraceFacts, steps: readonly Step[]): Cause {
+  const step = steps.findIndex(({ isBack }) => isBack)
+  if (silent) {
+    const detail = `no answer comes, and ${silent.node} takes no part in the trace: ${silent.why}`
+    return { step, beyond: { node: silent.node, at: "underlay" }, code: "trace_silent", detail, hint: "ovl node ls" }
+  }
+  if (plan.way === "overlay") {
+    const detail = "the gateway does not answer; it serves only ping and DNS"
+    return {
+      step: step - 1,
+      code: "trace_no_answer",
+      detail,
+      hint: `ovl network inspect ${plan.network.name} --kernel`,
+    }
+  }
+  const detail = `the packet has left, and ${plan.to} does not answer`
+  return {
+    step,
+    beyond: { node: source.node, at: "outside" },
+    code: "trace_no_answer",
+    detail,
+    hint: `tracepath -n ${plan.to}`,
+  }
+}
+
+function otherNetwork({ plan }: TraceFacts, steps: readonly Step[]): Cause {
+  const { twin, network, target, to } = plan
+  const step = Math.max(
+    0,
+    steps.findIndex(({ place }) => place === "bridge"),
+  )
+  const owner = `on ${network.name}, ${to} is ${target ? target.name : "no endpoint"}`
+  const hint = `ovl endpoint ls --network ${network.name}`
+  if (!twin) return { step, code: "trace_neighbour", detail: owner, hint }
+  const apart = `${twin.endpoint.name} is on ${twin.network}, a separate network with the same subnet ${subnetOf(plan)}`
+  return { step, code: "no_shared_network", detail: `${apart}; ${owner}`, hint }
+}
+
+function refused({ plan, source, target }: TraceFacts, there: readonly Step[]): Cause {
+  const detail = `${target?.workload ?? plan.to} refuses connections to TCP port ${plan.ports?.inner}`
+  const cause = {
+    step: there.length - 1,
+    code: "trace_port_closed",
+    detail,
+    hint: `nc -vz ${plan.to} ${plan.ports?.called}`,
+  }
+  if (!target) return { ...cause, step: there.length, beyond: { node: source.node, at: "outside" } }
+  const faults = target.faults.filter(({ code }) => code === cause.code || code === "trace_no_answer")
+  return ofFaults(cause.step, faults) ?? { ...cause, hint: `ovl exec ${target.workload} ss -ltnp`, open: "rule" }
+}
+
+function tooLarge({ plan, source, target }: TraceFacts, steps: readonly Step[], { last, next }: Loss): Cause {
+  const size = plan.sizes.at(-1)!
+  const cause = { step: next, code: "path_mtu" }
+  if (last < 0) {
+    const detail = `${size} bytes do not fit the ${source.places.interface.outbound}`
+    return { ...cause, detail, hint: `ovl network inspect ${plan.network.name}` }
+  }
+  const passing = steps.findLast(({ sighting }) => sighting)!.sighting!.size
+  const detail = `packets of ${size} bytes are lost before this point, those of ${passing} bytes pass`
+  const uplink = steps[next]!.side.sightings.find(({ place }) => place === "underlay")
+  const isMeasured = passing > plan.sizes[0]!
+  if (!uplink || !isMeasured || plan.network.mtu !== 0) return { ...cause, detail, hint: "ovl doctor", open: "size" }
+  // ovl follows the MTU of the host's device.
+  const outer = addressesIn(uplink)?.includes(":") ? VXLAN_OVERHEAD_V6_BYTES : VXLAN_OVERHEAD_V4_BYTES
+  const hint = `ip link set ${uplink.device} mtu ${passing + (plan.way === "overlay" ? outer : 0)}`
+  return { ...cause, detail, hint: target ? hint : `tracepath -n ${plan.to}` }
+}
+
+function icmpError({ source }: TraceFacts) {
+  return source.sightings.find(({ place, kind }) => place === "interface" && kind === "error")
+}
+
+function withIcmpError(cause: Cause, facts: TraceFacts): Cause {
+  const error = icmpError(facts)
+  if (!error) return cause
+  const sender = addressesIn(error)?.split(" ")[0]
+  return { ...cause, detail: `${cause.detail}; ${sender} reports: ${error.headers.at(-1)?.text}` }
+}

@@ -1,0 +1,111 @@
+/** What of ovl's own objects on the way of a trace is not as it should be: the repair that the daemon would make. */
+import { HOST_NAMESPACE, type ObservedInterface, type PortState, VXLAN_NAME } from "../../model/dataplane.ts"
+import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { type Operation, renderOperation } from "../../model/operation.ts"
+import { desiredNetwork } from "../../overlay/desired-network.ts"
+import { egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
+import { planEgress } from "../../overlay/plan-egress.ts"
+import { planNetwork } from "../../overlay/plan-network.ts"
+import { type Finding, findingsByOperation, type ObservedState } from "../dataplane/repair-findings.ts"
+import { commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
+
+/** Mends what no single command can: a starting daemon creates all that is missing, and workloads keep running. */
+const RESTART = "systemctl restart ovl"
+const CREATIONS: ReadonlySet<string> = new Set(["netns-add", "bridge-add", "vxlan-add", "veth-add"])
+
+type Effect = Pick<TraceFault, "place" | "stops">
+
+export function driftFaults(host: TraceHost, end: LocalEnd): TraceFault[] {
+  const isOverlay = end.task.way === "overlay"
+  const faults = isOverlay ? networkFaults(host, end) : egressFaults(host, end)
+  const [first, ...others] = host.dataplane.firewallDifference()
+  if (first === undefined) return faults
+  const detail = `ovl's iptables rules are not as it made them: ${first}${others.length > 0 ? ", and more" : ""}`
+  return [...faults, { place: "firewall", stops: isOverlay ? "none" : "all", code: "trace_row", detail, hint: RESTART }]
+}
+
+function networkFaults({ catalog, kernel, dataplane }: TraceHost, end: LocalEnd): TraceFault[] {
+  const view = dataplane.presence.viewpoint(({ networkId }) => networkId === end.network.id)
+  const desired = desiredNetwork(catalog, view, end.network.id)
+  if (desired === null) return []
+  const { ends, workloadInterfaces } = observeWorkload(kernel, desired.ports.get(end.endpoint.id))
+  const plan = planNetwork(desired, end.observed, ends)
+  const isGuarded = end.observed === null || kernel.antiSpoofMatches(desired.netns, networkAntiSpoof(catalog, desired))
+  return [...faultsOf(plan, { network: end.observed, workloadInterfaces }, end), ...(isGuarded ? [] : [ANTI_SPOOF])]
+}
+
+function egressFaults({ kernel, dataplane }: TraceHost, end: LocalEnd): TraceFault[] {
+  const desired = dataplane.egress.desired(dataplane.presence.viewpoint(({ egress }) => egress !== null))
+  if (desired === null || end.endpoint.egress === null) return []
+  const { ends, workloadInterfaces } = observeWorkload(kernel, desired.ports.get(end.endpoint.id))
+  const egress = kernel.observeEgress()
+  const plan = planEgress(desired, egress, kernel.hostFacts(), ends)
+  const isGuarded = kernel.antiSpoofMatches(HOST_NAMESPACE, egressAntiSpoof(desired))
+  return [...faultsOf(plan, { egress, workloadInterfaces }, end), ...(isGuarded ? [] : [ANTI_SPOOF])]
+}
+
+const ANTI_SPOOF: TraceFault = {
+  place: "port",
+  stops: "outbound",
+  code: "trace_dropped",
+  detail: "the anti-spoofing rules (table bridge ovl) are not as ovl made them",
+  hint: RESTART,
+}
+
+function observeWorkload(kernel: TraceHost["kernel"], port: PortState | undefined) {
+  const ends = new Map<string, ObservedInterface | null>()
+  if (!port || port.workload.unmanaged) return { ends, workloadInterfaces: [] }
+  const observed = kernel.observeInterface(port.workload.netns, port.workload.ifname)
+  return { ends: ends.set(port.endpointId, observed), workloadInterfaces: [{ ...port.workload, observed }] }
+}
+
+function faultsOf(plan: readonly Operation[], observed: ObservedState, end: LocalEnd): TraceFault[] {
+  const findings = [...findingsByOperation(plan, observed)]
+  // The ports of a missing bridge differ too, which follows from it.
+  const bridge = findings.filter(([{ op }]) => op === "bridge-add")
+  return (bridge.length > 0 ? bridge : findings).map(([operation, finding]) => ({
+    ...effectOf(operation, end),
+    code: operation.op.startsWith("neigh")
+      ? "trace_neighbour"
+      : operation.op.startsWith("route")
+        ? "trace_route"
+        : "trace_row",
+    detail: detailOf(finding),
+    hint: CREATIONS.has(operation.op)
+      ? RESTART
+      : commandIn(operation.ns, renderOperation({ ...operation, ns: HOST_NAMESPACE })),
+  }))
+}
+
+function detailOf({ object, expected, found }: Finding): string {
+  return `${object}: expected ${expected}, found ${found}`
+}
+
+function effectOf(operation: Operation, end: LocalEnd): Effect {
+  if (operation.op === "netns-add") return { place: "bridge", stops: "all" }
+  if (!("name" in operation)) return { place: "firewall", stops: operation.ns === HOST_NAMESPACE ? "all" : "none" }
+  const places = { [end.bridge.port]: "port", [end.bridge.name]: "bridge", [VXLAN_NAME]: "vxlan" } as const
+  const place = operation.ns === end.netns ? "interface" : places[operation.name]
+  if (place === undefined) return { place: "bridge", stops: "none" }
+  // Frames between two ports need neither the address nor the MAC of their bridge.
+  const isBridged = place === "bridge" && end.peer !== null
+  const isNeeded = operation.op === "bridge-add" || (operation.op === "link-set" && operation.up)
+  return { place, stops: isBridged && !isNeeded ? "none" : stoppedBy(operation, end) }
+}
+
+function stoppedBy(operation: Operation, { endpoint, peer, peerIp }: LocalEnd): Effect["stops"] {
+  switch (operation.op) {
+    case "fdb-replace":
+    case "fdb-del":
+      if (operation.mac === endpoint.mac) return "all"
+      return operation.mac === peer?.mac ? "outbound" : "none"
+    case "neigh-replace":
+    case "neigh-del":
+      return operation.ip === peerIp ? "outbound" : "none"
+    case "link-set":
+      if (operation.up || operation.master || operation.mac) return "all"
+      return operation.mtu === undefined ? "none" : "large"
+    default:
+      return "all"
+  }
+}

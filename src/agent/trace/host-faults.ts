@@ -1,0 +1,112 @@
+/** Faults on the way of a trace that are not in ovl's own objects: routes, listening sockets, connection tracking. */
+import { existsSync, readFileSync } from "node:fs"
+import { listeningProcesses, readListeningSockets } from "../../linux/listening-sockets.ts"
+import { withNamespace } from "../../linux/namespaces.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { addressesOf } from "../../model/endpoint.ts"
+import { NetlinkSocket, neigh } from "../../netlink/index.ts"
+import { commandIn, type LocalEnd } from "./local-end.ts"
+
+const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
+
+export function hostFaults(catalog: Catalog, end: LocalEnd): TraceFault[] {
+  const { netns } = end
+  const ofRoute = end.task.way === "overlay" ? overlayRouteFault : egressRouteFault
+  const inWorkload =
+    netns === null ? [] : [ofRoute(end, netns, catalog), neighbourFault(end, netns), closedPortFault(end, netns)]
+  return [...inWorkload, hostRouteFault(end), conntrackFault(), heldPortFault(end)].filter((fault) => fault !== null)
+}
+
+function routeFault(detail: string, hint: string): TraceFault {
+  return { place: "interface", stops: "outbound", code: "trace_route", detail, hint }
+}
+
+function overlayRouteFault(end: LocalEnd, netns: string, catalog: Catalog): TraceFault | null {
+  const { route, endpoint, network, peer, peerIp, ifname, task } = end
+  if (peer?.id === endpoint.id) return null
+  const ownIp = end.role === "source" ? task.from : task.to
+  const hint = commandIn(netns, `ip route replace ${peerIp} dev ${ifname} src ${ownIp}`)
+  if (route === null) return routeFault(`${endpoint.workload} has no route to ${peerIp}`, hint)
+  const taken = `the route of ${endpoint.workload} is ${route.text}`
+  if (route.via !== null) return routeFault(`${taken}, but ${peerIp} is on the link ${ifname}`, hint)
+  if (route.device !== ifname) {
+    const other = [...catalog.endpointsOfWorkload(endpoint.workload)].find((each) => each.ifname === route.device)
+    const into = other ? `into ${catalog.networks.get(other.networkId)?.name}, not into` : "away from"
+    return routeFault(`${taken}, which leads ${into} ${network.name}`, hint)
+  }
+  const isOwn = route.source === null || addressesOf(endpoint).map(bareIp).includes(route.source)
+  if (isOwn || network.allowSpoof || end.role === "target") return null
+  const detail = `anti-spoofing drops packets from ${route.source}: the address of ${endpoint.workload} is ${ownIp}`
+  return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
+}
+
+function egressRouteFault({ route, endpoint, network, peerIp, ifname }: LocalEnd, netns: string): TraceFault | null {
+  const { workload, egress } = endpoint
+  const family = familyOf(peerIp)
+  const gateway = family === 4 ? egress?.gateway : egress?.gateway6
+  if (!gateway) {
+    const why = network.internal ? `${network.name} is an internal network` : `it has no egress by IPv${family}`
+    const detail = `${workload} has no route to ${peerIp}: ${why}`
+    return route ? null : routeFault(detail, `ovl endpoint inspect ${endpoint.name}`)
+  }
+  if (route?.device === ifname && (route.via ?? gateway) === gateway) return null
+  const detail = route
+    ? `the route of ${workload} is ${route.text}, but the way out is via ${gateway}`
+    : `${workload} has no route to ${peerIp}`
+  return routeFault(detail, commandIn(netns, `ip route replace ${peerIp} via ${gateway} dev ${ifname}`))
+}
+
+function neighbourFault({ endpoint, peer, peerIp }: LocalEnd, netns: string): TraceFault | null {
+  if (peer === null) return null
+  using socket = NetlinkSocket.open({ namespace: netns })
+  const macs = neigh.list(socket).flatMap(({ ip, mac }) => (ip === peerIp && mac !== null ? [mac] : []))
+  if (macs.length === 0 || macs.includes(peer.mac)) return null
+  const detail = `${endpoint.workload} has the neighbour ${peerIp} at ${macs[0]}, but ${peer.name} has ${peer.mac}`
+  const hint = commandIn(netns, `ip neigh del ${peerIp} dev ${endpoint.ifname}`)
+  return { place: "interface", stops: "outbound", code: "trace_neighbour", detail, hint }
+}
+
+function closedPortFault({ role, task, endpoint }: LocalEnd, netns: string): TraceFault | null {
+  if (role !== "target" || task.ports === null) return null
+  const { inner } = task.ports
+  const bound = withNamespace(netns, readListeningSockets)
+    .filter(({ protocol, port }) => protocol === "tcp" && port === inner)
+    .map(({ address }) => address)
+  const called = task.way === "egress" && endpoint.egress ? addressesOf(endpoint.egress).map(bareIp) : [task.to]
+  if (bound.some((address) => address === null || called.includes(address))) return null
+  const detail =
+    bound.length === 0
+      ? `no program in ${endpoint.workload} listens on TCP port ${inner}`
+      : `${endpoint.workload} listens on TCP port ${inner} only at ${bound.join(", ")}, not at ${called[0]}`
+  return { place: "interface", stops: "none", code: "trace_port_closed", detail, hint: commandIn(netns, "ss -ltnp") }
+}
+
+function hostRouteFault({ nextHost, hostRoute }: LocalEnd): TraceFault | null {
+  if (nextHost === null || hostRoute !== null) return null
+  const [detail, hint] = [`the host has no route to ${nextHost}`, `ip route show table all match ${nextHost}`]
+  return { place: "underlay", stops: "outbound", code: "trace_route", detail, hint }
+}
+
+/** A full table drops the first packet of each new connection. */
+function conntrackFault(): TraceFault | null {
+  if (!existsSync(`${CONNTRACK}_max`)) return null
+  const read = (name: string) => Number(readFileSync(`${CONNTRACK}_${name}`, "latin1"))
+  const max = read("max")
+  if (max === 0 || read("count") < max) return null
+  const detail = `the table of tracked connections is full: ${max} entries`
+  const hint = `sysctl -w net.netfilter.nf_conntrack_max=${max * 2}`
+  return { place: "firewall", stops: "all", code: "conntrack_full", detail, hint }
+}
+
+/** A program of the host that listens on a published port gets its connections as soon as the NAT rule is passed by. */
+function heldPortFault({ role, task, endpoint }: LocalEnd): TraceFault | null {
+  if (role !== "target" || task.way !== "egress" || task.ports === null) return null
+  const { called } = task.ports
+  const holder = listeningProcesses("tcp", called).find(({ pid }) => pid !== process.pid)
+  if (!holder) return null
+  const name = holder.pid === null ? "another program" : `${holder.program} (pid ${holder.pid})`
+  const detail = `${name} listens on TCP port ${called} of the host, which ${endpoint.workload} has published`
+  return { place: "firewall", stops: "none", code: "port_taken", detail, hint: `ss -ltnp sport = :${called}` }
+}

@@ -1,0 +1,111 @@
+/** An end of a trace that is on this node: the devices on its way, and the route that its workload takes. */
+import type { Clock } from "../../base/clock.ts"
+import { VXLAN_PORT } from "../../base/limits.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
+import { isNamespace } from "../../linux/namespaces.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import {
+  BRIDGE_NAME,
+  EGRESS_BRIDGE_NAME,
+  egressDevice,
+  HOST_NAMESPACE,
+  hiddenNamespace,
+  type NamespacePath,
+  NETNS_DIRECTORY,
+  type ObservedNetwork,
+} from "../../model/dataplane.ts"
+import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import { link, NetlinkSocket, route } from "../../netlink/index.ts"
+import { portName } from "../../overlay/port-name.ts"
+import type { DataPlane } from "../dataplane/dataplane.ts"
+
+export interface TraceHost {
+  catalog: Catalog
+  nodeId: string
+  kernel: Kernel
+  dataplane: DataPlane
+  clock: Clock
+}
+
+export interface LocalEnd {
+  task: TraceTask
+  role: TraceEnd["role"]
+  endpoint: EndpointRecord
+  network: NetworkRecord
+  /** The other endpoint, if it is on the same network. */
+  peer: EndpointRecord | null
+  /** The address that this end sends to. */
+  peerIp: string
+  /** The workload's namespace; null if it cannot be entered. */
+  netns: NamespacePath | null
+  ifname: string
+  bridge: { netns: NamespacePath; name: string; port: string }
+  /** The network's namespace before the first packet. */
+  observed: ObservedNetwork | null
+  vxlanPort: number
+  /** Of the workload to `peerIp`, and of the host to the next host. */
+  route: FoundRoute | null
+  hostRoute: FoundRoute | null
+  /** The address that the host sends to; null if the packet stays here. */
+  nextHost: string | null
+}
+
+export interface FoundRoute {
+  device: string
+  via: string | null
+  source: string | null
+  mtu: number
+  /** As `ip route get` prints it. */
+  text: string
+}
+
+export function localEnds(host: TraceHost, task: TraceTask): LocalEnd[] {
+  return (["source", "target"] as const).flatMap((role) => localEnd(host, task, role) ?? [])
+}
+
+function localEnd({ catalog, nodeId, kernel }: TraceHost, task: TraceTask, role: LocalEnd["role"]): LocalEnd | null {
+  const [ownId, peerId] = role === "source" ? [task.sourceId, task.targetId] : [task.targetId, task.sourceId]
+  const endpoint = catalog.endpoints.get(ownId ?? "")
+  const network = endpoint && catalog.networks.get(endpoint.networkId)
+  if (!network || endpoint.nodeId !== nodeId) return null
+  const isOverlay = task.way === "overlay"
+  const peer = (isOverlay && catalog.endpoints.get(peerId ?? "")) || null
+  const peerIp = role === "source" ? task.to : task.from
+  const netns = endpoint.netns && isNamespace(endpoint.netns) ? endpoint.netns : null
+  const hidden = hiddenNamespace(network.id)
+  const observed = isOverlay ? kernel.observeNetwork(hidden) : null
+  const subnets = network.subnets.map(({ subnet }) => subnet)
+  const nextHost = isOverlay ? (observed?.fdb.find(({ mac }) => mac === peer?.mac)?.dst ?? null) : peerIp
+  return {
+    ...{ task, role, endpoint, network, peer, peerIp, netns, observed, nextHost },
+    ifname: isOverlay ? endpoint.ifname : (endpoint.egress?.ifname ?? endpoint.ifname),
+    bridge: isOverlay
+      ? { netns: hidden, name: BRIDGE_NAME, port: portName(endpoint, subnets).device }
+      : { netns: HOST_NAMESPACE, name: EGRESS_BRIDGE_NAME, port: egressDevice(endpoint.id) },
+    vxlanPort: observed?.vxlan?.port ?? VXLAN_PORT,
+    route: netns === null ? null : findRoute(netns, peerIp, null),
+    hostRoute: nextHost === null ? null : findRoute(HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null),
+  }
+}
+
+function findRoute(namespace: NamespacePath, to: string, from: string | null): FoundRoute | null {
+  using socket = NetlinkSocket.open(namespace === HOST_NAMESPACE ? {} : { namespace })
+  const found = route.get(socket, to, from)
+  const device = found && link.get(socket, found.index)
+  if (!device) return null
+  const [source, mtu] = [from ?? found.source, found.mtu ?? device.mtu]
+  const words = [to, found.via && `via ${found.via}`, `dev ${device.name}`, source && `src ${source}`, `mtu ${mtu}`]
+  return { device: device.name, via: found.via, source, mtu, text: words.filter(Boolean).join(" ") }
+}
+
+/** The command line that runs `command` in a namespace, with the host's programs. */
+export function commandIn(netns: NamespacePath, command: string): string {
+  if (netns === HOST_NAMESPACE) return command
+  if (!netns.startsWith(`${NETNS_DIRECTORY}/`)) return `nsenter --net=${netns} ${command}`
+  const name = netns.slice(NETNS_DIRECTORY.length + 1)
+  const [program, ...rest] = command.split(" ")
+  const takesName = program === "ip" || program === "bridge"
+  return takesName ? `${program} -n ${name} ${rest.join(" ")}` : `ip netns exec ${name} ${command}`
+}

@@ -1,0 +1,130 @@
+/** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
+import { CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../kernel/firewall/rules.ts"
+import { LinuxError } from "../../linux/errno.ts"
+import { familyOf, formatIp } from "../../model/addresses/ip.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import type { NftMatch } from "../../netlink/nft-rules.ts"
+import { NftTrace, type RuleVerdict } from "../../netlink/nft-trace.ts"
+import { identifierOf } from "../../packets/trace-mark.ts"
+import { commandIn, type LocalEnd } from "./local-end.ts"
+
+/** UDP, VXLAN, Ethernet and IP headers before the inner transport header, by the inner family. */
+const INNER_TRANSPORT_AT = { 4: 50, 6: 70 } as const
+const PROTOCOLS: Record<number, string> = { 1: "icmp", 6: "tcp", 17: "udp", 58: "icmpv6" }
+
+interface Packet {
+  family: 4 | 6
+  protocol: string
+  from: string
+  to: string
+  /** The port that stays the same between connections: `dport 80`. */
+  port: string | null
+}
+
+export class RuleWatch {
+  readonly #end: LocalEnd
+  readonly #traces = new Map<NamespacePath, NftTrace>()
+
+  constructor(end: LocalEnd) {
+    this.#end = end
+    for (const netns of end.netns === null ? [HOST_NAMESPACE] : [HOST_NAMESPACE, end.netns]) {
+      try {
+        this.#traces.set(netns, new NftTrace(netns, `ovl-trace-${end.task.token}-${end.role}`, matchesOf(end)))
+      } catch (error) {
+        // On an older kernel the hop is named without its rule.
+        if (!(error instanceof LinuxError)) throw error
+      }
+    }
+  }
+
+  faults(): TraceFault[] {
+    return [...this.#traces].flatMap(([netns, trace]) => {
+      for (const verdict of trace.read()) {
+        const packet = packetOf(verdict, this.#end)
+        if (packet && verdict.verdict === "drop") return [dropFault(netns, verdict, packet)]
+        if (packet && netns === HOST_NAMESPACE && isDiverted(verdict, this.#end))
+          return [divertFault(verdict, this.#end)]
+      }
+      return []
+    })
+  }
+
+  close(): void {
+    for (const trace of this.#traces.values()) trace.close()
+  }
+}
+
+/** The token in echo packets; the sequence number of the SYN, and its acknowledgement. Both also inside of VXLAN. */
+function matchesOf({ task }: LocalEnd): NftMatch[][] {
+  const word = Buffer.from(task.token, "hex").readUInt32BE(0)
+  const at = (offset: number, number: number): NftMatch[] => {
+    const value = Buffer.alloc(4)
+    value.writeUInt32BE(number >>> 0)
+    return [{ field: { base: "transport", offset, bytes: 4 }, is: true, value }]
+  }
+  return [0, INNER_TRANSPORT_AT[familyOf(task.to)]].flatMap((base) =>
+    task.ports ? [at(base + 4, word), at(base + 8, word + 1)] : [at(base + 8, word)],
+  )
+}
+
+/** Null for a packet that another program traces. */
+function packetOf({ network, transport }: RuleVerdict, { task, vxlanPort }: LocalEnd): Packet | null {
+  const family = network[0]! >> 4 === 4 ? 4 : 6
+  const [protocolAt, fromAt, bytes] = family === 4 ? [9, 12, 4] : [6, 8, 16]
+  const protocol = PROTOCOLS[network[protocolAt]!]
+  if (protocol === undefined || transport.length < 8) return null
+  const ip = (at: number) => formatIp({ family, value: BigInt(`0x${network.toString("hex", at, at + bytes)}`) })
+  const packet = { family, protocol, from: ip(fromAt), to: ip(fromAt + bytes) } as const
+  const own = identifierOf(Buffer.from(task.token, "hex"))
+  const [sport, dport, identifier] = [0, 2, 4].map((at) => transport.readUInt16BE(at))
+  if (protocol === "udp") return dport === vxlanPort ? { ...packet, port: `dport ${dport}` } : null
+  if (protocol !== "tcp") return identifier === own ? { ...packet, port: null } : null
+  if (sport === own) return { ...packet, port: `dport ${dport}` }
+  return dport === own ? { ...packet, port: `sport ${sport}` } : null
+}
+
+function ruleName({ family, table, chain, handle }: RuleVerdict): string {
+  return `${handle === null ? "the policy" : `the rule with handle ${handle}`} of chain ${chain} in table ${family} ${table}`
+}
+
+function dropFault(netns: NamespacePath, verdict: RuleVerdict, packet: Packet): TraceFault {
+  const { protocol, from, to, port } = packet
+  const isHost = netns === HOST_NAMESPACE
+  return {
+    place: isHost ? "firewall" : "interface",
+    stops: "all",
+    code: isHost ? "path_blocked" : "trace_no_answer",
+    detail: `${ruleName(verdict)} drops ${protocol} ${from} > ${to}${port ? ` ${port}` : ""}`,
+    hint: commandIn(netns, acceptCommand(verdict, packet)),
+  }
+}
+
+/** Accepts only such packets, in the chain that drops them: an accept elsewhere does not outweigh a drop. */
+function acceptCommand({ family, table, chain }: RuleVerdict, packet: Packet): string {
+  const { protocol, from, to, port } = packet
+  const ip = packet.family === 4 ? "ip" : "ip6"
+  if (family !== ip || !TABLES.some((name) => name === table)) {
+    const what = port ? `${protocol} ${port}` : `meta l4proto ${protocol}`
+    return `nft insert rule ${family} ${table} ${chain} ${ip} saddr ${from} ${ip} daddr ${to} ${what} accept`
+  }
+  const where = `${table === "filter" ? "" : `-t ${table} `}-I ${chain.startsWith(CHAIN_PREFIX) ? USER_CHAIN : chain}`
+  return `${ip}tables ${where} -s ${from} -d ${to} -p ${protocol}${port ? ` --${port}` : ""} -j ACCEPT`
+}
+
+/** A rule of another program has ended the address translation of a packet to a published port. */
+function isDiverted({ table, chain, handle }: RuleVerdict, { role, task }: LocalEnd): boolean {
+  const isPublished = role === "target" && task.way === "egress"
+  return isPublished && handle !== null && /nat/i.test(`${table} ${chain}`) && !chain.startsWith(CHAIN_PREFIX)
+}
+
+function divertFault(verdict: RuleVerdict, { task, endpoint }: LocalEnd): TraceFault {
+  const { family, table, chain, handle } = verdict
+  return {
+    place: "firewall",
+    stops: "all",
+    code: "port_taken",
+    detail: `${ruleName(verdict)} takes TCP port ${task.ports?.called} before the rule that leads to ${endpoint.workload}`,
+    hint: `nft delete rule ${family} ${table} ${chain} handle ${handle}`,
+  }
+}

@@ -1,0 +1,118 @@
+/** This node's part of traces: watches the packets, and sends them if the source is here. */
+import { OvlError } from "../../base/errors.ts"
+import type { TraceEnd, TraceFault, TraceTask } from "../../model/diagnostics/trace.ts"
+import { driftFaults } from "./drift-faults.ts"
+import { hostFaults } from "./host-faults.ts"
+import { type LocalEnd, localEnds, type TraceHost } from "./local-end.ts"
+import { ObservationPoints } from "./observation-points.ts"
+import { placeDetails } from "./place-details.ts"
+import { RuleWatch } from "./rule-watch.ts"
+import { sendMarks } from "./send-marks.ts"
+
+const WATCHES_MAX = 16
+/** A watch that is not finished ends after this time. */
+const WATCH_MAX_MS = 15_000
+const READ_MS = 10
+const SEND_MS = 200
+/** Closing a packet socket waits for the kernel's readers, so the report is sent first. */
+const CLOSE_DELAY_MS = 50
+/** Of one end; those that can stop packets come first. */
+const FAULTS_MAX = 16
+
+export class TraceWatches {
+  readonly #host: TraceHost
+  readonly #watches = new Map<string, Watch>()
+
+  constructor(host: TraceHost) {
+    this.#host = host
+  }
+
+  /** Idempotent. Errors: trace_busy (unavailable). */
+  watch(task: TraceTask): void {
+    if (this.#watches.has(task.token)) return
+    if (this.#watches.size >= WATCHES_MAX)
+      throw new OvlError("trace_busy", `${WATCHES_MAX} traces are running there`, { kind: "unavailable" })
+    this.#watches.set(task.token, new Watch(this.#host, task, () => this.#watches.delete(task.token)))
+  }
+
+  /** The ends that are on this node; none if the watch has ended. */
+  async finish(token: string): Promise<TraceEnd[]> {
+    return this.#watches.get(token)?.finish() ?? []
+  }
+}
+
+class Watch {
+  readonly #host: TraceHost
+  readonly #ends: { end: LocalEnd; faults: TraceFault[] }[]
+  readonly #points: ObservationPoints
+  readonly #rules: Map<LocalEnd, RuleWatch>
+  #closeAt: number
+  #report: Promise<TraceEnd[]> | null = null
+
+  constructor(host: TraceHost, task: TraceTask, onClosed: () => void) {
+    this.#host = host
+    const ends = localEnds(host, task)
+    // Before the first packet: the daemon repairs within a moment.
+    this.#ends = ends.map((end) => ({ end, faults: [...driftFaults(host, end), ...hostFaults(host.catalog, end)] }))
+    this.#points = new ObservationPoints(ends)
+    this.#rules = new Map(task.withRules ? ends.map((end) => [end, new RuleWatch(end)]) : [])
+    this.#closeAt = host.clock.monotonic() + WATCH_MAX_MS
+    void this.#readUntilClosed().finally(onClosed)
+  }
+
+  finish(): Promise<TraceEnd[]> {
+    this.#closeAt = Number.POSITIVE_INFINITY
+    this.#report ??= this.#sendAndReport()
+    return this.#report.finally(() => {
+      this.#closeAt = this.#host.clock.monotonic() + CLOSE_DELAY_MS
+    })
+  }
+
+  async #sendAndReport(): Promise<TraceEnd[]> {
+    const source = this.#ends.find(({ end }) => end.role === "source")
+    if (source) await this.#send(source.end)
+    this.#points.read()
+    return this.#ends.map(({ end, faults }) => ({
+      role: end.role,
+      watched: this.#points.watched(end),
+      sightings: this.#points.sightings(end),
+      places: placeDetails(end),
+      faults: [...faults, ...(this.#rules.get(end)?.faults() ?? [])]
+        .sort((a, b) => Number(a.stops === "none") - Number(b.stops === "none"))
+        .slice(0, FAULTS_MAX),
+    }))
+  }
+
+  /** Repeats the packets until the largest is answered. */
+  async #send(end: LocalEnd): Promise<void> {
+    const { clock } = this.#host
+    const { task, netns, route } = end
+    if (netns === null || route === null) return
+    const until = clock.monotonic() + task.waitMs
+    for (let sendAt = 0; clock.monotonic() < until; await this.#pause()) {
+      if (clock.monotonic() >= sendAt) {
+        sendMarks(netns, route.source ?? task.from, task)
+        sendAt = clock.monotonic() + SEND_MS
+      }
+      this.#points.read()
+      const answers = this.#points.sightings(end).filter(({ inbound, kind }) => inbound && kind !== "request")
+      if (
+        answers.some(({ place, kind, size }) => place === "interface" && kind !== "error" && size === task.sizes.at(-1))
+      )
+        return
+    }
+  }
+
+  async #readUntilClosed(): Promise<void> {
+    try {
+      for (; this.#host.clock.monotonic() < this.#closeAt; await this.#pause()) this.#points.read()
+    } finally {
+      this.#points.close()
+      for (const rules of this.#rules.values()) rules.close()
+    }
+  }
+
+  #pause(): Promise<void> {
+    return new Promise((resolve) => this.#host.clock.after(READ_MS, resolve))
+  }
+}

@@ -1,0 +1,59 @@
+/** Bytes, packets and drops of this node's networks and endpoints. The kernel counts; ovl reads only when it is asked. */
+import type { Labels, Measure } from "../../base/measures.ts"
+import { type InterfaceCounters, readInterfaceCounters } from "../../linux/interface-counters.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { egressDevice, HOST_NAMESPACE, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
+import type { Traffic } from "../../model/diagnostics/node-queries.ts"
+import { portName } from "../../overlay/port-name.ts"
+
+/** Reads one file for each network, and one for the egress bridge. */
+export function readTraffic(catalog: Catalog, nodeId: string): Traffic[] {
+  const own = catalog.endpointsOfNode(nodeId)
+  const onHost = own.some(({ egress }) => egress !== null) ? readInterfaceCounters(HOST_NAMESPACE) : null
+  const traffic: Traffic[] = []
+  for (const [networkId, endpoints] of Map.groupBy(own, (endpoint) => endpoint.networkId)) {
+    const network = catalog.networks.get(networkId)
+    if (!network) continue
+    const devices = readInterfaceCounters(hiddenNamespace(networkId))
+    const add = (endpoint: string | null, way: Traffic["way"], counters: InterfaceCounters | undefined) => {
+      if (counters) traffic.push({ network: network.name, endpoint, way, ...counters })
+    }
+    add(null, "overlay", devices.get(VXLAN_NAME))
+    const subnets = network.subnets.map(({ subnet }) => subnet)
+    for (const endpoint of endpoints) {
+      add(endpoint.name, "overlay", ofWorkload(devices.get(portName(endpoint, subnets).device)))
+      add(endpoint.name, "egress", ofWorkload(onHost?.get(egressDevice(endpoint.id))))
+    }
+  }
+  return traffic
+}
+
+/** A port receives what its workload transmits. */
+function ofWorkload(port: InterfaceCounters | undefined): InterfaceCounters | undefined {
+  return port && { receive: port.transmit, transmit: port.receive }
+}
+
+const QUANTITIES = { bytes: "Bytes", packets: "Packets", drops: "Dropped packets" } as const
+const SUBJECTS = {
+  network: { receive: "from other nodes", transmit: "to other nodes" },
+  endpoint: { receive: "to the workload", transmit: "from the workload" },
+} as const
+
+/** `ovl_{network,endpoint}_{receive,transmit}_{bytes,packets,drops}_total`. */
+export function trafficMeasures(traffic: readonly Traffic[]): Measure[] {
+  const measures: Measure[] = []
+  for (const [subject, rows] of Map.groupBy(traffic, ({ endpoint }) => (endpoint === null ? "network" : "endpoint")))
+    for (const direction of ["receive", "transmit"] as const)
+      for (const quantity of ["bytes", "packets", "drops"] as const)
+        measures.push({
+          name: `ovl_${subject}_${direction}_${quantity}_total`,
+          type: "counter",
+          help: `${QUANTITIES[quantity]} ${SUBJECTS[subject][direction]}, by ${subject}`,
+          values: rows.map((row) => [labelsOf(row), row[direction][quantity]]),
+        })
+  return measures
+}
+
+function labelsOf({ network, endpoint, way }: Traffic): Labels {
+  return endpoint === null ? { network } : { network, endpoint, way }
+}

@@ -1,0 +1,32 @@
+import { expect, test } from "bun:test"
+import fc from "fast-check"
+import { encodeEchoMark, encodeSynMark, readMark } from "./trace-mark.ts"
+
+const TOKEN = Buffer.from("ffffffff04050607", "hex")
+const OTHER = Buffer.from("0001020304050607", "hex")
+
+const ipv4 = (protocol: number, ...payload: Uint8Array[]) =>
+  Buffer.concat([Buffer.from([0x45, ...new Uint8Array(8), protocol, ...new Uint8Array(10)]), ...payload])
+const frame = (packet: Uint8Array) => Buffer.concat([new Uint8Array(14), packet])
+const ECHO = ipv4(1, encodeEchoMark(4, TOKEN, 100))
+const SYN = ipv4(6, encodeSynMark({ token: TOKEN, from: "10.0.0.2", to: "10.0.0.3", port: 80 }))
+/** The acknowledgement of the highest sequence number is 0. */
+const RESET = ipv4(6, new Uint8Array(20).fill(0x14, 13, 14))
+const unreachable = (packet: Buffer) => ipv4(1, Uint8Array.of(3, 1, 0, 0, 0, 0, 0, 0), packet.subarray(0, 28))
+const FRAMES = [ECHO, SYN, RESET, unreachable(ECHO), unreachable(SYN)].map(frame)
+
+test("recognises its requests, a reset and the shortest ICMP errors, and not those of another trace", () => {
+  const read = FRAMES.map((each) => Object.values(readMark(each, TOKEN)!).join(" "))
+  expect(read).toEqual(["request 100", "request 84", "reset 84", "error 100", "error 84"])
+  expect(FRAMES.filter((each) => readMark(each, OTHER))).toEqual([])
+})
+
+test("a cut or damaged frame is no error", () => {
+  const damage = fc.array(fc.tuple(fc.nat(70), fc.nat(255)))
+  const property = fc.property(fc.constantFrom(...FRAMES), fc.nat(120), damage, (whole, length, changes) => {
+    const bytes = Uint8Array.from(whole.subarray(0, length))
+    for (const [at, value] of changes) bytes[at] = value
+    expect(() => readMark(bytes, TOKEN)).not.toThrow()
+  })
+  fc.assert(property, { seed: 1, numRuns: 2_000 })
+})

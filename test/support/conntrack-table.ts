@@ -1,0 +1,56 @@
+/**
+ * `fill` or `flush` the table of tracked connections of this network namespace. The limit can only be set for the whole
+ * machine, but each namespace counts its own entries. They are marked as assured, or the kernel would evict them.
+ */
+import {
+  bytes,
+  FAMILY_IPV4,
+  NetfilterSocket,
+  nested,
+  number,
+  SUBSYSTEM_CONNTRACK,
+} from "../../src/netlink/nfnetlink.ts"
+import { MSG_DONTWAIT, recv, send } from "../../src/linux/libc.ts"
+import { NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_REQUEST } from "../../src/netlink/constants.ts"
+import { openNetlink } from "../../src/netlink/open-socket.ts"
+
+const [NEW, DELETE] = [SUBSYSTEM_CONNTRACK << 8, (SUBSYSTEM_CONNTRACK << 8) | 2]
+/** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
+const STATUS = 14
+const TIMEOUT_S = 120
+const [SERVER, FIRST_CLIENT] = [0xc0000201, 0x0b000000]
+const ENTRIES_PER_SEND = 512
+
+/** A request for one UDP connection (enum ctattr_type), and the places of its client's address. */
+function template(): { request: Buffer; places: number[] } {
+  const port = Buffer.from([0, 9])
+  const udp = nested(2, [bytes(1, Buffer.from([17])), bytes(2, port), bytes(3, port)])
+  const tuple = (type: number, from: number, to: number) =>
+    nested(type, [nested(1, [number(1, from), number(2, to)]), udp])
+  const request = Buffer.concat([
+    Buffer.alloc(20),
+    tuple(1, -1, SERVER),
+    tuple(2, SERVER, -1),
+    number(3, STATUS),
+    number(7, TIMEOUT_S),
+  ])
+  request.writeUInt32LE(request.length, 0)
+  request.writeUInt16LE(NEW, 4)
+  request.writeUInt16LE(NLM_F_REQUEST | NLM_F_CREATE, 6)
+  request[16] = FAMILY_IPV4
+  const client = Buffer.alloc(4, 0xff)
+  return { request, places: [request.indexOf(client), request.lastIndexOf(client)] }
+}
+
+/** Until the kernel refuses an entry. */
+function fill(): void {
+  const fd = openNetlink(NETLINK_NETFILTER, undefined, 4_194_304)
+  const { request, places } = template()
+  const batch = Buffer.alloc(request.length * ENTRIES_PER_SEND, request)
+  for (let client = FIRST_CLIENT; recv(fd, Buffer.alloc(64), MSG_DONTWAIT) < 0; send(fd, batch, batch.length))
+    for (let at = 0; at < batch.length; at += request.length, client++)
+      for (const place of places) batch.writeUInt32BE(client, at + place)
+}
+
+NetfilterSocket.use("", (socket) => socket.request(DELETE, 0, []))
+if (process.argv[2] === "fill") fill()
