@@ -20,6 +20,7 @@ import {
   unmapMemory,
 } from "./libc.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
+import { ETHERNET_BYTES, hasEthernetHeader } from "./packet-socket.ts"
 
 const ETH_P_ALL = 3
 const SOL_PACKET = 263
@@ -126,15 +127,28 @@ export class PacketRing {
     let at = blockAt + view.getUint32(blockAt + 16, true)
     for (let n = 0; n < frames; n++) {
       const start = at + view.getUint16(at + 24, true)
+      const added = hasEthernetHeader(view.getUint16(at + FRAME_HEADER_BYTES + 8, true))
+        ? 0
+        : this.#addHeader(at, start)
       onFrame({
         interfaceIndex: view.getInt32(at + FRAME_HEADER_BYTES + 4, true),
         outgoing: view.getUint8(at + FRAME_HEADER_BYTES + 10) === PACKET_OUTGOING,
         time: BigInt(view.getUint32(at + 4, true)) * 1_000_000_000n + BigInt(view.getUint32(at + 8, true)),
-        length: view.getUint32(at + 16, true),
-        bytes: this.#memory.subarray(start, start + view.getUint32(at + 12, true)),
+        length: view.getUint32(at + 16, true) + added,
+        bytes: this.#memory.subarray(start - added, start + view.getUint32(at + 12, true)),
       })
       at += view.getUint32(at, true)
     }
+  }
+
+  /**
+   * Puts an Ethernet header without addresses before a packet of a tunnel device, and returns its size. The kernel leaves
+   * 16 bytes there (tpacket_rcv in net/packet/af_packet.c).
+   */
+  #addHeader(at: number, start: number): number {
+    this.#memory.fill(0, start - ETHERNET_BYTES, start)
+    this.#view.setUint16(start - 2, this.#view.getUint16(at + FRAME_HEADER_BYTES + 2))
+    return ETHERNET_BYTES
   }
 
   /** Frames since the last call: those that passed the filter, and those of them for which there was no space. */

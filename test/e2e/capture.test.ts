@@ -1,7 +1,8 @@
-/** `ovl capture` of several hosts, read by tshark. */
+/** `ovl capture` of several hosts, read by tshark; and the metrics of the same traffic. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import { readFileSync } from "node:fs"
 import type { FrameView } from "../../src/cli/capture/frame-lines.ts"
-import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Background, until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 
@@ -21,7 +22,6 @@ describeAsRoot("frames of two hosts", () => {
   const start = (node: TestNode, words: string): Background =>
     node.machine.start([...ovlCommand(), "capture", ...words.split(" ")])
 
-  /** Another node starts with its next heartbeat. */
   const started = (captures: readonly Background[]): Promise<void> =>
     until(
       () => captures.every(({ stderr }) => ["n1", "n2"].every((name) => stderr.includes(`capturing on ${name}`))),
@@ -86,10 +86,74 @@ describeAsRoot("frames of two hosts", () => {
   test("a caller who goes away ends the capture on every node", async () => {
     const running = start(one, "red")
     await started([running])
-    const programs = () => one.machine.try("pgrep -f __capture$").stdout.trim().split("\n").filter(Boolean).length
-    expect(programs()).toBeGreaterThan(0)
+    const programs = () => cluster.nodes.map(({ machine }) => machine.try("pgrep -cf __capture$").stdout.trim()).join()
+    await until(() => programs() === "1,1", "a capture program on each node")
     running.signal("SIGKILL")
-    await until(() => programs() === 0, "the capture programs end", 2_000)
+    await until(() => programs() === "0,0", "the capture programs end")
+    expect(two.daemon!.stderr).not.toContain("capture failed")
+  }, 30_000)
+
+  test("an interrupt loses no frame from before it, and a workload that starts meanwhile has its name", async () => {
+    const [all, outer] = [start(one, "red icmp --json"), start(one, "web db --outer icmp --json")]
+    await started([all, outer])
+    two.ovl("run -d --network red --name late")
+    one.exec("web", "ping -c1 late")
+    for (const each of [all, outer]) each.signal("SIGINT")
+    const requests = async ({ ended }: Background) =>
+      (await ended).stdout
+        .trim()
+        .split("\n")
+        .map((line) => JSON.parse(line) as FrameView)
+        .filter(({ from }) => from === "web")
+    const frames = await requests(all)
+    expect(frames.map(({ point }) => point)).toEqual(["web@n1", "vxlan@n1", "vxlan@n2", "late@n2"])
+    expect(frames.at(-1)!.to).toBe("late")
+    // On n2 only the packets of db are wanted.
+    expect((await requests(outer)).map(({ point }) => point)).toEqual(["vxlan@n1"])
+  }, 60_000)
+
+  test("--for ends by itself; a reader that stalls costs frames, which are counted, and not the daemon's memory", async () => {
+    expect(one.try("capture red --for 100ms udp port 9").stderr).toEndWith("0 frames captured, 0 dropped\n")
+    const residentMib = () =>
+      Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${one.daemon!.pid}/status`, "utf8"))![1]) / 1_024
+    const stalled = start(one, "web -w /dev/null")
+    await until(() => stalled.stderr.includes("capturing on n1"), "it captures")
+    const before = residentMib()
+    stalled.signal("SIGSTOP")
+    // 360 MB in 258,000 fragments.
+    one.exec("web", "ping -q -f -c 3000 -s 60000 10.65.10.3")
+    expect(residentMib() - before).toBeLessThan(100)
+    stalled.signal("SIGCONT")
+    stalled.signal("SIGINT")
+    expect((await stalled.ended).stderr).toMatch(/, [1-9]\d+ dropped/)
+  }, 60_000)
+
+  test("metrics count as `ip -s link` does in the workload, and include all that dashboard and alerts use", () => {
+    // Broadcasts go in one direction only, and the VXLAN device drops them.
+    one.try("exec web ping -b -c 7 -i 0.01 -W 0.01 10.65.10.255")
+    one.exec("web", `ping -c 1 ${OUTSIDE}`)
+    type Stats = Record<"rx" | "tx", Record<string, number>>
+    const counted = () => {
+      const stats = (device: string) =>
+        one.machine.json<{ stats64: Stats }[]>(`ip -n ovl-web -j -s link show ${device}`)[0]!.stats64
+      const [overlay, egress] = [stats("eth0"), stats("eth1")]
+      return [overlay.tx.bytes!, overlay.rx.packets!, egress.tx.packets!]
+    }
+    const [before, text, after] = [counted(), one.ovl("metrics"), counted()]
+    const value = (series: string) => Number(text.split(`\n${series} `)[1]?.split("\n")[0])
+    const ofWeb = (name: string, way: string) =>
+      value(`ovl_endpoint_${name}_total{network="red",endpoint="web",way="${way}"}`)
+    const reported = [
+      ofWeb("transmit_bytes", "overlay"),
+      ofWeb("receive_packets", "overlay"),
+      ofWeb("transmit_packets", "egress"),
+    ]
+    for (const [at, each] of reported.entries()) expect(each).toBeWithin(before[at]!, after[at]! + 1)
+    expect(value('ovl_network_transmit_drops_total{network="red"}')).toBeGreaterThanOrEqual(7)
+    for (const file of ["alerts.yaml", "dashboard.json"]) {
+      const used = readFileSync(`${import.meta.dir}/../../docs/monitoring/${file}`, "utf8").match(/ovl_\w+/g)!
+      expect(used.filter((name) => !text.includes(`# TYPE ${name} `))).toEqual([])
+    }
   }, 30_000)
 
   test("unknown names and wrong filters", () => {

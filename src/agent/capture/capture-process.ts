@@ -27,13 +27,17 @@ export const startCaptureProcess: StartCapture = (task) => {
   // Writing fails after the program has ended, which `ended` reports.
   send(task).catch(() => {})
   const failure = new Response(child.stderr).text()
+  let isKilled = false
   return {
     output: child.stdout,
     send: (line) => send(line).catch(() => {}),
-    kill: () => child.kill("SIGKILL"),
+    kill: () => {
+      isKilled = true
+      child.kill("SIGKILL")
+    },
     ended: child.exited.then(async (status) => {
       const text = (await failure).trim()
-      return status === 0 ? null : text.slice(0, FAILURE_MAX_CHARACTERS) || `exit status ${status}`
+      return status === 0 || isKilled ? null : text.slice(0, FAILURE_MAX_CHARACTERS) || `exit status ${status}`
     }),
   }
 }

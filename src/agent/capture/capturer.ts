@@ -6,16 +6,18 @@ import type { Random } from "../../base/random.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { CaptureOrder, CapturePart, CaptureRequest } from "../../model/diagnostics/capture.ts"
-import { nodesWithout } from "../../model/features.ts"
+import { hiddenNamespace } from "../../model/dataplane.ts"
+import type { EventBus } from "../events/event-bus.ts"
+import { absenceOf } from "../queries/node-queries.ts"
 import { RequestedRounds } from "../reachability/requested-rounds.ts"
 import type { CaptureProcess, StartCapture } from "./capture-process.ts"
 import { sendFrames } from "./ordered-capture.ts"
 import type { CaptureTask } from "./program/task.ts"
 import { RemoteCapture } from "./remote-capture.ts"
-import { captureSources } from "./sources.ts"
+import { captureSources, networkPoints } from "./sources.ts"
 import { captureParts } from "./targets.ts"
 
-/** Captures that a node runs at the same time; each takes up to 64 MiB. */
+/** Captures that a node runs at the same time; each takes up to 64 MiB in the kernel, and twice that in its process. */
 export const CAPTURES_MAX = 8
 
 export interface CapturerOptions {
@@ -23,6 +25,7 @@ export interface CapturerOptions {
   nodeId: string
   cluster: Pick<Cluster, "openCapture" | "readCapture" | "sendCapture">
   start: StartCapture
+  events: Pick<EventBus, "subscribe">
   clock: Clock
   random: Random
   log: Log
@@ -51,7 +54,7 @@ export class Capturer {
     const own = parts.get(nodeId)
     parts.delete(nodeId)
     const { comments, remote } = await this.#openRemote(parts)
-    const sources = own ? this.#sourcesOf(own) : []
+    const sources = own ? captureSources(this.#here(), own) : []
     if (sources.length === 0 && !remote) throw nothingToCapture(request, comments)
     const process = this.#start({
       node: this.#nameOf(nodeId),
@@ -78,7 +81,13 @@ export class Capturer {
   async #captureFor(round: string, part: CapturePart): Promise<void> {
     const { nodeId, cluster, clock } = this.#o
     const limits = { snaplen: part.snaplen, count: null, forMs: null }
-    const task = { node: this.#nameOf(nodeId), sources: this.#sourcesOf(part), remotes: [], comments: [], ...limits }
+    const task = {
+      node: this.#nameOf(nodeId),
+      sources: captureSources(this.#here(), part),
+      remotes: [],
+      comments: [],
+      ...limits,
+    }
     await sendFrames(this.#start(task), { cluster, nodeId, round, clock })
   }
 
@@ -93,10 +102,9 @@ export class Capturer {
       parts.delete(id)
       comments.push(`node ${this.#nameOf(id)} is not captured: ${why}`)
     }
-    const old = new Set(nodesWithout(catalog.nodes.values(), "capture").map(({ id }) => id))
     for (const id of [...parts.keys()]) {
-      if (!catalog.alive.has(id)) leaveOut(id, "it is down")
-      else if (old.has(id)) leaveOut(id, `its version is ${catalog.nodes.get(id)?.version}`)
+      const why = absenceOf(catalog, id)
+      if (why !== null) leaveOut(id, why)
     }
     if (parts.size === 0) return { comments, remote: null }
     const { cluster, nodeId: asker, clock, random } = this.#o
@@ -110,10 +118,10 @@ export class Capturer {
     }
   }
 
-  #sourcesOf(part: CapturePart) {
+  #here() {
     const { nodeId, replica } = this.#o
     const address = replica.catalog.nodes.get(nodeId)?.address ?? ""
-    return captureSources({ catalog: replica.catalog, nodeId, nodeName: this.#nameOf(nodeId), address }, part)
+    return { catalog: replica.catalog, nodeId, nodeName: this.#nameOf(nodeId), address }
   }
 
   #nameOf(nodeId: string): string {
@@ -124,7 +132,15 @@ export class Capturer {
     if (this.#running.size >= CAPTURES_MAX) throw tooManyCaptures()
     const process = this.#o.start(task)
     this.#running.add(process)
+    const unsubscribe = this.#o.events.subscribe(({ type, fields }) => {
+      const { catalog } = this.#o.replica
+      const endpoint = type === "endpoint_up" && catalog.findEndpoint(fields.endpoint ?? "")
+      const network = endpoint && catalog.networks.get(endpoint.networkId)
+      if (network)
+        void process.send({ namespace: hiddenNamespace(network.id), names: networkPoints(this.#here(), network) })
+    })
     void process.ended.then((failure) => {
+      unsubscribe()
       this.#running.delete(process)
       if (failure !== null) this.#logFailure(failure)
     })

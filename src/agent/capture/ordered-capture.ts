@@ -4,8 +4,8 @@ import type { Cluster } from "../../cluster/cluster.ts"
 import type { CaptureProcess } from "./capture-process.ts"
 
 /** Frames are sent together for this time, or when there are enough of them. */
-const GATHER_MS = 100
-const SENT_AT_ONCE_BYTES = 524_288
+const GATHER_MS = 20
+const SENT_AT_ONCE_BYTES = 2_097_152
 /** Without frames, the node asks this often whether the capture is still wanted. */
 const QUIET_MS = 400
 
@@ -25,7 +25,7 @@ export async function sendFrames(process: CaptureProcess, options: OrderedCaptur
     let isWanted = true
     while (isWanted) {
       await Promise.race([output.waitForData(), pause(QUIET_MS)])
-      if (!output.ended) await pause(GATHER_MS)
+      if (!output.ended && !output.isFull) await pause(GATHER_MS)
       const data = output.take(SENT_AT_ONCE_BYTES).toString("base64")
       const ended = output.ended
       for (let taken = false; isWanted && !taken; )
@@ -59,6 +59,10 @@ class BufferedOutput {
     return this.#isEnded && this.#bytes === 0
   }
 
+  get isFull(): boolean {
+    return this.#bytes >= SENT_AT_ONCE_BYTES
+  }
+
   async waitForData(): Promise<void> {
     while (this.#bytes === 0 && !this.#isEnded) await this.#changed.promise
   }
@@ -76,7 +80,7 @@ class BufferedOutput {
       this.#pieces.push(piece)
       this.#bytes += piece.length
       this.#signal()
-      while (this.#bytes >= SENT_AT_ONCE_BYTES) await this.#changed.promise
+      while (this.isFull) await this.#changed.promise
     }
   }
 

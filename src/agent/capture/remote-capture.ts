@@ -5,7 +5,7 @@ import type { Cluster } from "../../cluster/cluster.ts"
 import { CAPTURE_READ_WAIT_MS, type CapturePart } from "../../model/diagnostics/capture.ts"
 import type { CaptureProcess } from "./capture-process.ts"
 
-/** Time for all nodes to begin: each receives its order with its next heartbeat. */
+/** Time for all nodes to begin: after a change of leader, the order comes with the next heartbeat. */
 const START_MAX_MS = 6_000
 /** Pause before the capture is opened again after a change of leader. */
 const REOPEN_PAUSE_MS = 500
@@ -74,7 +74,7 @@ export class RemoteCapture {
 
   async #read(last: boolean) {
     const { cluster, asker } = this.#o
-    const { chunks } = await cluster.readCapture({ asker, round: this.#round, waitMs: CAPTURE_READ_WAIT_MS / 2, last })
+    const { chunks } = await cluster.readCapture({ asker, round: this.#round, waitMs: CAPTURE_READ_WAIT_MS / 4, last })
     return chunks
   }
 

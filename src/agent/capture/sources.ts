@@ -1,11 +1,11 @@
 /** Where this node's part of a capture reads frames: one ring buffer for each network or interface. */
 import { networkInterfaces } from "node:os"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { familyOf } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { egressDevice, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { CapturePart } from "../../model/diagnostics/capture.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
+import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { portName } from "../../overlay/port-name.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
@@ -31,8 +31,21 @@ export function captureSources(here: Here, part: CapturePart): CaptureSource[] {
     .flatMap((id) => catalog.endpoints.get(id) ?? [])
     .filter((endpoint) => endpoint.nodeId === nodeId && !part.networkIds.includes(endpoint.networkId))
   if (part.outer) {
-    const ofEndpoints = endpoints.flatMap(({ networkId }) => catalog.networks.get(networkId) ?? [])
-    return underlaySources(here, [...new Set([...networks, ...ofEndpoints])], expression, part.snaplen)
+    const single = endpoints.flatMap((endpoint) => {
+      const network = catalog.networks.get(endpoint.networkId)
+      const own = parseFilter(
+        addressesOf(endpoint)
+          .map((address) => `host ${bareIp(address)}`)
+          .join(" or "),
+      )
+      return underlaySources(
+        here,
+        network ? [network] : [],
+        expression ? { kind: "and", parts: [own, expression] } : own,
+        part.snaplen,
+      )
+    })
+    return [...underlaySources(here, networks, expression, part.snaplen), ...single]
   }
   const filter = programText(expression && conditionOf(expression), part.snaplen)
   return [
@@ -87,7 +100,7 @@ function underlaySources(
   const condition = vxlanCondition({ family: familyOf(address), port: VXLAN_PORT, vnis, inner })
   const device = deviceWith(address)
   const names = { [device ?? "*"]: `vxlan@${nodeName}` }
-  return [{ namespace: null, device, names, description: "underlay", filter: programText(condition, snaplen) }]
+  return [{ namespace: null, device, names, description: "underlay", filter: programText(condition, snaplen, "any") }]
 }
 
 /** Null where the VTEP is on `lo`, as with BGP: its packets may use any device. */
@@ -98,6 +111,6 @@ function deviceWith(address: string): string | null {
   return found && found[0] !== "lo" ? found[0] : null
 }
 
-function programText(condition: Condition | null, snaplen: number): string {
-  return Buffer.from(compileFilter(condition, snaplen)).toString("base64")
+function programText(condition: Condition | null, snaplen: number, link?: "any"): string {
+  return Buffer.from(compileFilter(condition, snaplen, link)).toString("base64")
 }

@@ -2,12 +2,12 @@
 import { VXLAN_PORT } from "../../base/limits.ts"
 import type { Client } from "../../client/client.ts"
 import { decodeFrame, decodeVxlan, type DecodedFrame } from "../../packets/decode.ts"
-import type { Block, CapturedFrame } from "../../packets/pcapng/blocks.ts"
+import { type CapturedFrame, parseBlocks } from "../../packets/pcapng/blocks.ts"
 import { parseNetworkDescription } from "../../packets/pcapng/descriptions.ts"
 import type { Style } from "../render/style.ts"
 import { escapeControls } from "../render/text.ts"
 
-/** Who has an address on a network. */
+/** The holder of an address on a network. */
 interface Owner {
   name: string
   vtep: string | null
@@ -34,41 +34,51 @@ export interface FrameView {
 }
 
 export class FrameLines {
-  readonly #owners: ReadonlyMap<string, Owner>
-  readonly #networks: ReadonlyMap<number, string>
-  readonly #style: Style
-  readonly #json: boolean
+  readonly #owners = new Map<string, Owner>()
+  readonly #networks = new Map<number, string>()
+  /** Points of capture whose workloads were there when the names were loaded. */
+  readonly #named = new Set<string>()
   readonly #points: Point[] = []
 
-  private constructor(owners: Map<string, Owner>, networks: Map<number, string>, style: Style, json: boolean) {
-    this.#owners = owners
-    this.#networks = networks
-    this.#style = style
-    this.#json = json
-  }
+  private constructor(
+    private readonly client: Client,
+    private readonly style: Style,
+    private readonly json: boolean,
+  ) {}
 
-  /** Names are those at the beginning of the capture. */
   static async open(client: Client, style: Style, json: boolean): Promise<FrameLines> {
-    const [networks, endpoints] = await Promise.all([client.networks(), client.endpoints()])
-    const owners = new Map<string, Owner>()
-    const add = (network: string, address: string | null | undefined, owner: Owner) => {
-      if (address) owners.set(`${network} ${address.split("/")[0]}`, owner)
-    }
-    for (const { name, subnets } of networks)
-      for (const { gateway } of subnets) add(name, gateway, { name: "gateway", vtep: null })
-    for (const { network, name, ip, ip6, mac, vtep } of endpoints)
-      for (const address of [ip, ip6, mac]) add(network, address, { name, vtep })
-    return new FrameLines(owners, new Map(networks.map(({ vni, name }) => [vni, name])), style, json)
+    const lines = new FrameLines(client, style, json)
+    await lines.#loadNames()
+    return lines
   }
 
-  text(blocks: readonly Block[]): string {
+  async #loadNames(): Promise<void> {
+    const add = (network: string, address: string | null | undefined, owner: Owner) => {
+      if (address) this.#owners.set(`${network} ${address.split("/")[0]}`, owner)
+    }
+    for (const { name: network, vni, subnets, endpoints } of await this.client.networks()) {
+      this.#networks.set(vni, network)
+      for (const { gateway } of subnets) add(network, gateway, { name: "gateway", vtep: null })
+      for (const { name, node, ip, ip6, mac, vtep, egress } of endpoints) {
+        for (const address of [ip, ip6, mac]) add(network, address, { name, vtep })
+        // Each node has an egress subnet of its own, so these addresses count only at the workload's own point.
+        for (const address of [egress?.ip, egress?.ip6]) add(`${name}@${node}`, address, { name, vtep: null })
+        this.#named.add(`${name}@${node}`).add(`vxlan@${node}`)
+      }
+    }
+  }
+
+  /** `whole` is a sequence of whole blocks. Names are loaded again when a new workload appears. */
+  async text(whole: Uint8Array): Promise<string> {
     let text = ""
-    for (const block of blocks) {
-      if (block.kind === "interface")
+    for (const block of parseBlocks(whole)) {
+      if (block.kind === "interface") {
         this.#points.push({ name: block.name, network: parseNetworkDescription(block.description) })
-      else if (block.kind === "frame") {
+        // Without a server, the addresses stand for the names.
+        if (!this.#named.has(block.name)) await this.#loadNames().catch(() => {})
+      } else if (block.kind === "frame") {
         const view = this.view(block)
-        text += this.#json ? `${JSON.stringify(view)}\n` : frameLine(view, this.#style)
+        text += this.json ? `${JSON.stringify(view)}\n` : frameLine(view, this.style)
       }
     }
     return text
@@ -80,8 +90,8 @@ export class FrameLines {
     const decoded = vxlan?.inner ?? decodeFrame(frame.bytes)
     const vni = vxlan?.vni ?? point.network?.vni ?? null
     const network = point.network?.name ?? (vni === null ? null : (this.#networks.get(vni) ?? null))
-    const from = this.#owner(network, decoded, "from")
-    const to = this.#owner(network, decoded, "to")
+    const from = this.#owner(network ?? point.name, decoded, "from")
+    const to = this.#owner(network ?? point.name, decoded, "to")
     const isVxlan = point.name.startsWith("vxlan@")
     const outer = isVxlan && from.vtep && to.vtep ? { from: from.vtep, to: to.vtep } : null
     return {
@@ -98,7 +108,7 @@ export class FrameLines {
     }
   }
 
-  #owner(network: string | null, { ips, macs }: DecodedFrame, side: "from" | "to"): Owner {
+  #owner(network: string, { ips, macs }: DecodedFrame, side: "from" | "to"): Owner {
     const address = ips?.[side] ?? macs[side]
     return this.#owners.get(`${network} ${address}`) ?? { name: address, vtep: null }
   }

@@ -1,7 +1,7 @@
 /** The file of a capture, and what its user is told beside the frames. */
 import { closeSync, openSync, writeSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
-import { type Block, BlockSplitter, parseBlocks } from "../../packets/pcapng/blocks.ts"
+import { BlockSplitter, parseBlocks } from "../../packets/pcapng/blocks.ts"
 import type { Context } from "../context.ts"
 import { plural } from "../render/text.ts"
 
@@ -46,6 +46,8 @@ export class CaptureSummary {
   readonly #stream = new BlockSplitter()
   readonly #dropped = new Map<number, number>()
   readonly #nodes = new Set<string>()
+  /** All frames up to this time have arrived. */
+  completeUntilMs = 0
   #frames = 0
   #hasBegun = false
 
@@ -53,17 +55,18 @@ export class CaptureSummary {
     this.#context = context
   }
 
-  add(chunk: Uint8Array): { whole: Uint8Array; parsed: Block[] } {
+  /** Returns the whole blocks that are there with this chunk. */
+  add(chunk: Uint8Array): Uint8Array {
     const whole = this.#stream.add(chunk)
-    const parsed = parseBlocks(whole)
-    if (parsed.length > 0) this.#hasBegun = true
-    for (const block of parsed) {
-      if (block.kind === "frame") this.#frames++
-      else if (block.kind === "statistics") this.#dropped.set(block.interface, block.dropped)
-      else if (block.kind === "interface") this.#noticeNode(block.name)
+    for (const block of parseBlocks(whole, () => this.#frames++)) {
+      this.#hasBegun = true
+      if (block.kind === "statistics") {
+        this.#dropped.set(block.interface, block.dropped)
+        this.completeUntilMs = Number(block.time / 1_000_000n)
+      } else if (block.kind === "interface") this.#noticeNode(block.name)
       else if (block.kind === "section" && block.comment !== null) this.#context.notice(block.comment)
     }
-    return { whole, parsed }
+    return whole
   }
 
   /** A node declares its first point as soon as it captures. */
@@ -75,11 +78,15 @@ export class CaptureSummary {
   }
 
   /** Errors: capture_failed if the stream ended before it began. */
-  close(signal: AbortSignal): void {
-    if (!this.#hasBegun && !signal.aborted)
+  requireBegun(): void {
+    if (!this.#hasBegun)
       throw new OvlError("capture_failed", "capture: the daemon could not start it", {
         hint: "the daemon's log has the reason: journalctl -u ovl",
       })
+  }
+
+  report(): void {
+    if (!this.#hasBegun) return
     const dropped = this.#dropped.values().reduce((sum, each) => sum + each, 0)
     this.#context.notice(`${plural(this.#frames, "frame")} captured, ${dropped} dropped`)
   }

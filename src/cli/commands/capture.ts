@@ -2,12 +2,15 @@ import { CAPTURE_DURATION_MAX_MS, CAPTURE_SNAPLEN_MAX_BYTES, CAPTURE_SNAPLEN_MIN
 import type { CaptureOptions } from "../../model/diagnostics/capture.ts"
 import { CAPTURE_FILE_MAX_BYTES, type CaptureFile, CaptureSummary, openCaptureFile } from "../capture/output.ts"
 import { defineCommand } from "../command.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
 import type { Context } from "../context.ts"
 import { untilInterrupted } from "../io/interrupt.ts"
 import { usageError } from "../usage-error.ts"
 
 const CALL = "ovl capture red, or ovl capture web tcp port 80"
 const FILE_MAX_GIB = CAPTURE_FILE_MAX_BYTES / 2 ** 30
+/** Longest wait for frames after an interrupt. */
+const LAST_FRAMES_MAX_MS = 3_000
 
 export const capture = defineCommand({
   path: ["capture"],
@@ -36,7 +39,7 @@ export const capture = defineCommand({
       kind: "text",
       short: "w",
       value: "FILE",
-      config: "",
+      config: NO_CONFIG_KEY,
       description: "Write pcapng to a file; - is standard output",
     },
     count: { kind: "integer", short: "c", value: "N", min: 1, max: 2 ** 31, description: "End after N frames" },
@@ -90,34 +93,45 @@ type Output = Pick<Context, "client" | "settings" | "notice" | "write" | "style"
 
 async function print(context: Output, request: CaptureOptions, signal: AbortSignal): Promise<void> {
   const { FrameLines } = await import("../capture/frame-lines.ts")
-  const client = await context.client()
-  const lines = await FrameLines.open(client, context.style, context.settings.json)
-  const summary = new CaptureSummary(context)
-  for await (const chunk of client.capture(request, signal)) {
-    const blocks = summary.add(chunk)
-    const text = lines.text(blocks.parsed)
+  const lines = await FrameLines.open(await context.client(), context.style, context.settings.json)
+  for await (const blocks of captured(context, request, signal)) {
+    const text = await lines.text(blocks)
     if (text !== "") context.write(text)
   }
-  summary.close(signal)
 }
 
 async function save(context: Output, path: string, request: CaptureOptions, signal: AbortSignal): Promise<void> {
-  const client = await context.client()
-  const summary = new CaptureSummary(context)
   let file: CaptureFile | null = null
   try {
-    for await (const chunk of client.capture(request, signal)) {
-      const { whole } = summary.add(chunk)
+    for await (const blocks of captured(context, request, signal)) {
       // A request that is refused leaves an existing file alone.
       if (path !== "-") file ??= openCaptureFile(path)
-      if (file === null) context.write(whole)
-      else if (!file.write(whole)) {
-        context.notice(`capture: ${path} has reached its limit of ${FILE_MAX_GIB} GiB`)
-        break
-      }
+      if (file === null) context.write(blocks)
+      else if (!file.write(blocks))
+        return context.notice(`capture: ${path} has reached its limit of ${FILE_MAX_GIB} GiB`)
     }
   } finally {
     file?.close()
   }
-  summary.close(signal)
+}
+
+/** Whole blocks of pcapng. After an interrupt, the frames from before it that are still on their way follow. */
+async function* captured(context: Output, request: CaptureOptions, interrupt: AbortSignal): AsyncGenerator<Uint8Array> {
+  const summary = new CaptureSummary(context)
+  const stop = new AbortController()
+  let endMs = Number.POSITIVE_INFINITY
+  if (interrupt.aborted) return
+  interrupt.addEventListener("abort", () => {
+    endMs = context.now()
+    setTimeout(() => stop.abort(), LAST_FRAMES_MAX_MS).unref()
+  })
+  try {
+    for await (const chunk of (await context.client()).capture(request, stop.signal)) {
+      yield summary.add(chunk)
+      if (summary.completeUntilMs > endMs) break
+    }
+  } finally {
+    summary.report()
+  }
+  if (!interrupt.aborted) summary.requireBegun()
 }

@@ -30,7 +30,7 @@ test("blocks are read as they were written, however the stream is cut", () => {
     { kind: "section", comment: "node n3 is not captured: it is down" },
     { kind: "interface", name: "web@n1", description: "network red, VNI 256" },
     { kind: "frame", ...FRAME },
-    { kind: "statistics", interface: 0, received: 12, dropped: 3 },
+    { kind: "statistics", interface: 0, time: FRAME.time, received: 12, dropped: 3 },
   ]
   for (const size of [1, 7, 64, whole.length]) {
     const splitter = new BlockSplitter()

@@ -34,7 +34,7 @@ export type Block =
   | { kind: "section"; comment: string | null }
   | { kind: "interface"; name: string; description: string | null }
   | ({ kind: "frame" } & CapturedFrame)
-  | { kind: "statistics"; interface: number; received: number; dropped: number }
+  | { kind: "statistics"; interface: number; time: bigint; received: number; dropped: number }
   | { kind: "unknown" }
 
 type Options = [code: number, value: string | Uint8Array][]
@@ -88,15 +88,26 @@ export function writePacketBlock(into: Uint8Array, view: DataView, at: number, f
   setTime(view, at + 12, frame.time)
   view.setUint32(at + 20, bytes.length, true)
   view.setUint32(at + 24, frame.length, true)
+  if (bytes.length % 4 !== 0) view.setUint32(at + total - 8, 0)
   into.set(bytes, at + 28)
-  into.fill(0, at + 28 + bytes.length, at + total - 4)
   view.setUint32(at + total - 4, total, true)
   return at + total
 }
 
+/** A time is stored with its upper half first. Converting in memory spares the BigInts of shifts and masks. */
+const TIME = new BigUint64Array(1)
+const TIME_HALVES = new Uint32Array(TIME.buffer)
+
 function setTime(view: DataView, at: number, time: bigint): void {
-  view.setUint32(at, Number(time >> 32n), true)
-  view.setUint32(at + 4, Number(time & 0xffffffffn), true)
+  TIME[0] = time
+  view.setUint32(at, TIME_HALVES[1]!, true)
+  view.setUint32(at + 4, TIME_HALVES[0]!, true)
+}
+
+function timeAt(view: DataView, at: number): bigint {
+  TIME_HALVES[1] = view.getUint32(at, true)
+  TIME_HALVES[0] = view.getUint32(at + 4, true)
+  return TIME[0]!
 }
 
 function padded(length: number): number {
@@ -145,13 +156,19 @@ export class BlockSplitter {
   }
 }
 
-/** `whole` is what `BlockSplitter` returns. The frames' bytes are a part of it, not a copy. */
-export function parseBlocks(whole: Uint8Array): Block[] {
+/**
+ * `whole` is what `BlockSplitter` returns. The frames' bytes are a part of it, not a copy.
+ * With `skipFrame`, frames are not parsed: it is called for each.
+ */
+export function parseBlocks(whole: Uint8Array, skipFrame?: () => void): Block[] {
   const view = new DataView(whole.buffer, whole.byteOffset, whole.byteLength)
   const blocks: Block[] = []
   for (let at = 0; at < whole.length; ) {
     const total = view.getUint32(at + 4, true)
-    blocks.push(parseBlock(whole.subarray(at, at + total)))
+    if (view.getUint32(at, true) !== PACKET || total < PACKET_OVERHEAD_BYTES)
+      blocks.push(parseBlock(whole.subarray(at, at + total)))
+    else if (skipFrame) skipFrame()
+    else blocks.push(parsePacket(whole, view, at))
     at += total
   }
   return blocks
@@ -167,7 +184,6 @@ function parseBlock(bytes: Uint8Array): Block {
     const name = text(options.get(INTERFACE_NAME)) ?? ""
     return { kind: "interface", name, description: text(options.get(INTERFACE_DESCRIPTION)) }
   }
-  if (type === PACKET && bytes.length >= PACKET_OVERHEAD_BYTES) return parsePacket(bytes, view)
   if (type === STATISTICS && bytes.length >= 24) {
     const options = optionsOf(view, 20)
     const counter = (code: number) => {
@@ -175,20 +191,26 @@ function parseBlock(bytes: Uint8Array): Block {
       return value?.length === 8 ? Number(new DataView(value.buffer, value.byteOffset).getBigUint64(0, true)) : 0
     }
     const received = counter(STATISTICS_RECEIVED)
-    return { kind: "statistics", interface: view.getUint32(8, true), received, dropped: counter(STATISTICS_DROPPED) }
+    return {
+      kind: "statistics",
+      interface: view.getUint32(8, true),
+      time: timeAt(view, 12),
+      received,
+      dropped: counter(STATISTICS_DROPPED),
+    }
   }
   return { kind: "unknown" }
 }
 
-function parsePacket(bytes: Uint8Array, view: DataView): Block {
-  const captured = view.getUint32(20, true)
-  if (captured > bytes.length - PACKET_OVERHEAD_BYTES) throw new Error("malformed pcapng packet")
+function parsePacket(whole: Uint8Array, view: DataView, at: number): Block {
+  const captured = view.getUint32(at + 20, true)
+  if (captured > view.getUint32(at + 4, true) - PACKET_OVERHEAD_BYTES) throw new Error("malformed pcapng packet")
   return {
     kind: "frame",
-    interface: view.getUint32(8, true),
-    time: (BigInt(view.getUint32(12, true)) << 32n) | BigInt(view.getUint32(16, true)),
-    length: view.getUint32(24, true),
-    bytes: bytes.subarray(28, 28 + captured),
+    interface: view.getUint32(at + 8, true),
+    time: timeAt(view, at + 12),
+    length: view.getUint32(at + 24, true),
+    bytes: whole.subarray(at + 28, at + 28 + captured),
   }
 }
 

@@ -5,7 +5,7 @@
  */
 import { pollReadable } from "../../../linux/libc.ts"
 import { PacketRing, RING_DELAY_MS } from "../../../linux/packet-ring.ts"
-import { sectionBlock, statisticsBlock } from "../../../packets/pcapng/blocks.ts"
+import { sectionBlock } from "../../../packets/pcapng/blocks.ts"
 import { InputLines } from "./input-lines.ts"
 import { FrameMerger } from "./frame-merger.ts"
 import { InterfaceTable } from "./interface-table.ts"
@@ -16,22 +16,23 @@ import type { CaptureInput, CaptureSource, CaptureTask } from "./task.ts"
 /** Memory of all ring buffers together, and of one at least, in MiB. */
 const RINGS_MIB = 64
 const RING_MIN_MIB = 2
-/** How long frames are held to be put in order: those of other nodes arrive through the leader. */
+/** The kernel has handed a frame over after this time. */
 const LOCAL_HOLD_MS = 3 * RING_DELAY_MS
-const REMOTE_HOLD_MS = 1_500
-/** Interval of the statistics, which tell of drops while the capture runs. */
-const STATISTICS_MS = 1_000
+/** Frames wait this long for older ones of a node that lags or is lost. */
+const REMOTE_HOLD_MS = 5_000
+/** Interval of the statistics. They report drops, and their time is the one up to which all frames are written. */
+const STATISTICS_MS = 200
 const TICK_MS = 20
 
 /** Resolves to the exit status. */
 export async function captureProgram(): Promise<number> {
   const input = new InputLines(0)
-  const task = input.first() as CaptureTask | null
-  if (task === null) return 1
+  const [task, ...early] = input.first() as [CaptureTask?, ...CaptureInput[]]
+  if (task === undefined) return 1
   const output = new PcapngOutput(1)
   const capture = new Capture(task, output)
   try {
-    capture.run(input)
+    capture.run(input, early)
     return 0
   } catch (error) {
     if (error instanceof ReaderGone) return 0
@@ -56,36 +57,39 @@ class Capture {
   readonly #merger: FrameMerger
   readonly #remotes: RemoteFrames
   readonly #sources: OpenSource[] = []
-  #written = 0
   #statisticsAt = 0
 
   constructor(task: CaptureTask, output: PcapngOutput) {
     this.#task = task
     this.#output = output
     this.#interfaces = new InterfaceTable(output, task.snaplen)
-    this.#merger = new FrameMerger(task.remotes.length > 0 ? REMOTE_HOLD_MS : LOCAL_HOLD_MS)
-    this.#remotes = new RemoteFrames(task.remotes, this.#interfaces, this.#merger, output)
+    this.#merger = new FrameMerger(timeIn(0))
+    this.#remotes = new RemoteFrames(task.remotes, this.#interfaces, this.#merger)
     const blocks = Math.max(RING_MIN_MIB, Math.floor(RINGS_MIB / Math.max(1, task.sources.length)))
     for (const source of task.sources) this.#sources.push(openSource(source, blocks))
   }
 
-  run(input: InputLines): void {
+  /** `early`: the lines that came with the task. */
+  run(input: InputLines, early: readonly CaptureInput[]): void {
     const { comments, forMs, count } = this.#task
     this.#output.block(sectionBlock("ovl", comments))
-    for (const source of this.#sources) this.#announce(source)
-    this.#output.flush()
-    let end = Number.POSITIVE_INFINITY
+    this.#writeStatistics(timeIn(-REMOTE_HOLD_MS))
+    for (const line of early) this.#obey(line)
     const fds = [input.fd, ...this.#sources.map(({ ring }) => ring.fd)]
-    while (Date.now() < end && (count === null || this.#written < count)) {
-      if (end === Number.POSITIVE_INFINITY && forMs !== null && this.#remotes.allStarted) end = Date.now() + forMs
-      const [onInput = 0] = pollReadable(fds, this.#waitMs(end))
+    let left = count ?? Number.POSITIVE_INFINITY
+    let end: bigint | null = null
+    let until = 0n
+    while (left > 0 && until !== end) {
+      this.#output.flush()
+      if (forMs !== null && this.#remotes.allStarted) end ??= timeIn(forMs)
+      const [onInput = 0] = pollReadable(fds, this.#merger.isEmpty ? STATISTICS_MS : TICK_MS)
       if (onInput !== 0 && !input.read((line) => this.#obey(line as CaptureInput))) break
+      until = this.#completeUntil(end)
       this.#readRings()
-      this.#write(BigInt(Date.now()) * 1_000_000n)
+      left -= this.#merger.take(until, left, (blocks) => this.#output.block(blocks))
+      if (performance.now() >= this.#statisticsAt + STATISTICS_MS) this.#writeStatistics(until)
     }
-    this.#readRings()
-    this.#write(null)
-    this.#writeStatistics()
+    this.#writeStatistics(until)
     this.#output.flush()
   }
 
@@ -93,25 +97,19 @@ class Capture {
     for (const { ring } of this.#sources) ring.close()
   }
 
-  #waitMs(end: number): number {
-    if (!this.#merger.isEmpty) return TICK_MS
-    return Math.max(0, Math.min(end - Date.now(), STATISTICS_MS))
+  /** The time up to which no further frame is expected once the rings are read. */
+  #completeUntil(end: bigint | null): bigint {
+    const until = this.#remotes.completeUntil(timeIn(-REMOTE_HOLD_MS), timeIn(-LOCAL_HOLD_MS))
+    return end !== null && end < until ? end : until
   }
 
   #obey(line: CaptureInput): void {
-    if ("data" in line) this.#remotes.add(line.node, Buffer.from(line.data, "base64"))
-    else if ("ended" in line) this.#remotes.end(line.node)
-    else {
-      const source = this.#sources[line.source]!
+    if ("data" in line) return this.#remotes.add(line.node, Buffer.from(line.data, "base64"), timeIn(1))
+    if ("ended" in line) return this.#remotes.end(line.node)
+    for (const source of this.#sources.filter(({ namespace }) => namespace === line.namespace)) {
       Object.assign(source.names, line.names)
       source.points.clear()
     }
-  }
-
-  /** Declares the first point of a source, which also carries the source's drops. */
-  #announce({ names, description }: OpenSource): void {
-    const [name] = Object.values(names)
-    if (name !== undefined) this.#interfaces.indexOf(name, description)
   }
 
   #readRings(): void {
@@ -120,7 +118,7 @@ class Capture {
         const point = this.#pointOf(source, interfaceIndex)
         if (point === null) return
         source.received++
-        this.#merger.add({ interface: point, time, length, bytes: bytes.slice() })
+        this.#merger.add({ interface: point, time, length, bytes })
       })
     }
   }
@@ -130,34 +128,28 @@ class Capture {
     if (known !== undefined) return known
     const device = source.ring.interfaceName(interfaceIndex) ?? `if${interfaceIndex}`
     const name = source.names[device] ?? source.names["*"] ?? `${device}@${this.#task.node}`
-    const isLeftOut = source.device === null && (device === "lo" || device === "br0")
+    const isLeftOut = source.device === null && (device === "lo" || (device === "br0" && source.namespace !== null))
     const point = isLeftOut ? null : this.#interfaces.indexOf(name, source.description)
     source.points.set(interfaceIndex, point)
     return point
   }
 
-  #write(now: bigint | null): void {
-    for (const frame of this.#merger.take(now)) {
-      if (this.#task.count !== null && this.#written >= this.#task.count) break
-      this.#output.frame(frame)
-      this.#written++
-    }
-    if (Date.now() >= this.#statisticsAt + STATISTICS_MS) this.#writeStatistics()
-    this.#output.flush()
-  }
-
-  #writeStatistics(): void {
-    this.#statisticsAt = Date.now()
+  /** The first point of a source carries its counts, and is declared by the first call. */
+  #writeStatistics(until: bigint): void {
+    this.#statisticsAt = performance.now()
     for (const source of this.#sources) {
-      const { dropped } = source.ring.takeStatistics()
-      source.dropped += dropped
-      const [name] = Object.values(source.names)
-      if (name === undefined) continue
-      const index = this.#interfaces.indexOf(name, source.description)
-      const time = BigInt(this.#statisticsAt) * 1_000_000n
-      this.#output.block(statisticsBlock(index, time, source.received + source.dropped, source.dropped))
+      source.dropped += source.ring.takeStatistics().dropped
+      const { names, description, received, dropped } = source
+      const index = this.#interfaces.indexOf(Object.values(names)[0]!, description)
+      this.#interfaces.count(index, { received: received + dropped, dropped })
     }
+    this.#interfaces.writeStatistics(until)
   }
+}
+
+/** Nanoseconds since the epoch, `ms` from now. */
+function timeIn(ms: number): bigint {
+  return BigInt(Date.now() + ms) * 1_000_000n
 }
 
 function openSource(source: CaptureSource, blocks: number): OpenSource {

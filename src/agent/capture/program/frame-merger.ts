@@ -1,50 +1,79 @@
-/** Puts frames of several sources in the order of their time, by holding each for a while. */
-import type { CapturedFrame } from "../../../packets/pcapng/blocks.ts"
+/** Holds the frames of several sources as pcapng blocks, and passes them on in the order of their time. */
+import { type CapturedFrame, packetBlockBytes, writePacketBlock } from "../../../packets/pcapng/blocks.ts"
 
-/** Frames that are held at most; beyond it, the oldest are passed on early. */
-const HELD_MAX_BYTES = 67_108_864
+const SLAB_BYTES = 1_048_576
+/** With this many in use, all frames are passed on early. */
+const SLABS_MAX = 64
+
+/** Memory for blocks, which is used again when all of them were passed on. */
+interface Slab {
+  bytes: Uint8Array
+  view: DataView
+  used: number
+  frames: number
+}
+
+interface Held {
+  /** Nanoseconds since `#origin`. */
+  time: number
+  slab: Slab
+  start: number
+  end: number
+}
 
 export class FrameMerger {
-  #held: CapturedFrame[] = []
-  #bytes = 0
-  readonly #holdNs: bigint
+  #held: Held[] = []
+  readonly #slabs: Slab[] = []
+  #current: Slab = this.#emptySlab()
+  readonly #origin: bigint
 
-  /** `holdMs`: how much later than others the frames of a source may arrive. */
-  constructor(holdMs: number) {
-    this.#holdNs = BigInt(holdMs) * 1_000_000n
+  /** `origin`: about the time of the first frame. All times are nanoseconds since the epoch. */
+  constructor(origin: bigint) {
+    this.#origin = origin
   }
 
   get isEmpty(): boolean {
     return this.#held.length === 0
   }
 
-  add(frame: CapturedFrame): void {
-    this.#held.push(frame)
-    this.#bytes += frame.bytes.length
+  /** Copies the frame. `time` decides its place in the order. */
+  add(frame: CapturedFrame, time = frame.time): void {
+    if (this.#current.used + packetBlockBytes(frame.bytes.length) > SLAB_BYTES) this.#current = this.#emptySlab()
+    const slab = this.#current
+    const start = slab.used
+    slab.used = writePacketBlock(slab.bytes, slab.view, start, frame)
+    slab.frames++
+    this.#held.push({ time: Number(time - this.#origin), slab, start, end: slab.used })
   }
 
-  /** The frames that were held long enough, in order. `now` in nanoseconds since the epoch; null: all frames. */
-  take(now: bigint | null): CapturedFrame[] {
-    const held = this.#held
-    if (held.length === 0) return held
-    held.sort((a, b) => (a.time < b.time ? -1 : a.time > b.time ? 1 : 0))
-    const until = now === null || this.#bytes > HELD_MAX_BYTES ? null : now - this.#holdNs
-    // Frames of a clock that is ahead are passed on by the time of their arrival at the latest, as `#bytes` is bounded.
-    const count = until === null ? held.length : countUntil(held, until)
-    const ready = held.splice(0, count)
-    for (const frame of ready) this.#bytes -= frame.bytes.length
-    return ready
+  /**
+   * Writes the first `limit` frames up to the time `until`, and returns how many. The bytes are valid only during the call
+   * of `write`.
+   */
+  take(until: bigint, limit: number, write: (blocks: Uint8Array) => void): number {
+    const isFull = this.#slabs.filter(({ frames }) => frames > 0).length >= SLABS_MAX
+    const last = isFull ? Number.POSITIVE_INFINITY : Number(until - this.#origin)
+    const ready = this.#held.filter(({ time }) => time <= last).sort((a, b) => a.time - b.time)
+    if (ready.length > 0) this.#held = this.#held.filter(({ time }) => time > last)
+    const count = Math.min(ready.length, limit)
+    // Frames that follow each other in memory are written at once.
+    for (let first = 0, at = 0; at < count; at++) {
+      const { slab, end } = ready[at]!
+      const next = at + 1 < count ? ready[at + 1] : undefined
+      if (next?.slab === slab && next.start === end) continue
+      write(slab.bytes.subarray(ready[first]!.start, end))
+      first = at + 1
+    }
+    for (const { slab } of ready) slab.frames--
+    return count
   }
-}
 
-/** Binary search: the number of frames up to that time. */
-function countUntil(frames: readonly CapturedFrame[], until: bigint): number {
-  let low = 0
-  let high = frames.length
-  while (low < high) {
-    const middle = (low + high) >> 1
-    if (frames[middle]!.time <= until) low = middle + 1
-    else high = middle
+  #emptySlab(): Slab {
+    const free = this.#slabs.find(({ frames }) => frames === 0)
+    if (free) return Object.assign(free, { used: 0 })
+    const bytes = new Uint8Array(SLAB_BYTES)
+    const slab = { bytes, view: new DataView(bytes.buffer), used: 0, frames: 0 }
+    this.#slabs.push(slab)
+    return slab
   }
-  return low
 }

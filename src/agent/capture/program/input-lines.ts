@@ -7,20 +7,19 @@ const READ_BYTES = 1_048_576
 export class InputLines {
   readonly fd: number
   readonly #buffer = Buffer.alloc(READ_BYTES)
+  readonly #decoder = new TextDecoder()
   #rest = ""
 
   constructor(fd: number) {
     this.fd = fd
   }
 
-  /** Waits for the first line; null at the end of the input. */
-  first(): unknown {
-    let found: unknown = null
-    while (found === null) {
-      pollReadable([this.fd], -1)
-      if (!this.read((line) => (found = line)) && found === null) return null
-    }
-    return found
+  /** Waits for the first line, and returns it with those that came with it; none at the end of the input. */
+  first(): unknown[] {
+    const lines: unknown[] = []
+    do pollReadable([this.fd], -1)
+    while (this.read((line) => lines.push(line)) && lines.length === 0)
+    return lines
   }
 
   /** Passes on the lines that have arrived. Returns false at the end of the input. */
@@ -33,9 +32,10 @@ export class InputLines {
       return false
     }
     if (length === 0) return false
-    const lines = (this.#rest + this.#buffer.toString("latin1", 0, length)).split("\n")
+    const lines = this.#decoder.decode(this.#buffer.subarray(0, length), { stream: true }).split("\n")
+    lines[0] = this.#rest + lines[0]
     this.#rest = lines.pop()!
-    for (const line of lines) onLine(JSON.parse(Buffer.from(line, "latin1").toString()))
+    for (const line of lines) onLine(JSON.parse(line))
     return true
   }
 }

@@ -1,13 +1,14 @@
 /** The pcapng streams of other nodes, which become interfaces and frames of this one. */
-import { BlockSplitter, parseBlocks, statisticsBlock } from "../../../packets/pcapng/blocks.ts"
+import { BlockSplitter, parseBlocks } from "../../../packets/pcapng/blocks.ts"
 import type { FrameMerger } from "./frame-merger.ts"
 import type { InterfaceTable } from "./interface-table.ts"
-import type { PcapngOutput } from "./pcapng-output.ts"
 
 interface Remote {
   stream: BlockSplitter
   /** The interfaces of its stream, as interfaces of ours. */
   interfaces: number[]
+  /** It has sent all its frames up to this time. */
+  sentUntil: bigint
 }
 
 export class RemoteFrames {
@@ -16,17 +17,22 @@ export class RemoteFrames {
   readonly #remotes = new Map<string, Remote>()
   readonly #interfaces: InterfaceTable
   readonly #merger: FrameMerger
-  readonly #output: Pick<PcapngOutput, "block">
 
-  constructor(nodes: readonly string[], interfaces: InterfaceTable, merger: FrameMerger, output: PcapngOutput) {
+  constructor(nodes: readonly string[], interfaces: InterfaceTable, merger: FrameMerger) {
     this.#awaited = new Set(nodes)
     this.#interfaces = interfaces
     this.#merger = merger
-    this.#output = output
   }
 
   get allStarted(): boolean {
     return this.#awaited.size === 0
+  }
+
+  /** The time up to which the frames of all nodes are here, within these limits. */
+  completeUntil(earliest: bigint, latest: bigint): bigint {
+    let until = latest
+    for (const { sentUntil } of this.#remotes.values()) if (sentUntil < until) until = sentUntil
+    return this.allStarted && until > earliest ? until : earliest
   }
 
   end(node: string): void {
@@ -34,20 +40,18 @@ export class RemoteFrames {
     this.#remotes.delete(node)
   }
 
-  add(node: string, chunk: Uint8Array): void {
+  /** Frames of a clock that is ahead count as those of `now`, so that they are not held back. */
+  add(node: string, chunk: Uint8Array, now: bigint): void {
     this.#awaited.delete(node)
-    const remote = this.#remotes.get(node) ?? { stream: new BlockSplitter(), interfaces: [] }
+    const remote = this.#remotes.get(node) ?? { stream: new BlockSplitter(), interfaces: [], sentUntil: 0n }
     this.#remotes.set(node, remote)
     for (const block of parseBlocks(remote.stream.add(chunk))) {
       if (block.kind === "interface") remote.interfaces.push(this.#interfaces.indexOf(block.name, block.description))
-      else if (block.kind === "frame") {
-        const { time, length, bytes } = block
-        this.#merger.add({ interface: indexIn(remote, block.interface), time, length, bytes: bytes.slice() })
-      } else if (block.kind === "statistics") {
-        const { received, dropped } = block
-        const now = BigInt(Date.now()) * 1_000_000n
-        this.#output.block(statisticsBlock(indexIn(remote, block.interface), now, received, dropped))
-      }
+      if (block.kind !== "frame" && block.kind !== "statistics") continue
+      block.interface = indexIn(remote, block.interface)
+      remote.sentUntil = block.time
+      if (block.kind === "frame") this.#merger.add(block, block.time < now ? block.time : now)
+      else this.#interfaces.count(block.interface, block)
     }
   }
 }

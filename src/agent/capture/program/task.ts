@@ -34,5 +34,5 @@ export type CaptureInput =
   | { node: string; data: string }
   /** The other node sends nothing more. */
   | { node: string; ended: true }
-  /** Names of interfaces that were created since; `source` is an index in `sources`. */
-  | { source: number; names: Record<string, string> }
+  /** Names of interfaces that were created since, in the namespace of a network. */
+  | { namespace: string; names: Record<string, string> }
