@@ -16,6 +16,13 @@ import type { KeyRotationView } from "../model/tunnel/schemas.ts"
 
 export type { DaemonAddress } from "./http.ts"
 
+export interface PageLogin {
+  code: string
+  expires: string
+  /** The URL of the listener; null without one. */
+  http: string | null
+}
+
 /** All methods reject with the daemon's error, or with one of `send` in `http.ts`. */
 export class Client {
   readonly #address: DaemonAddress
@@ -221,8 +228,8 @@ export class Client {
   }
 
   /** A one-time login code for the page, and the URL of the HTTP listener, null without one. */
-  createPageLogin(): Promise<{ code: string; expires: string; http: string | null }> {
-    return this.#post("/ui/logins", {})
+  createPageLogin(lab?: { pid: number; exec: string }): Promise<PageLogin> {
+    return this.#post("/ui/logins", { lab })
   }
 
   /** The node's metrics in Prometheus' text format. */

@@ -39,6 +39,7 @@ import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
 import { startDockerPlugin } from "../plugins/docker/plugin.ts"
 import { ociRoute } from "../plugins/oci/route.ts"
 import { podmanRoute } from "../plugins/podman/commands.ts"
+import { LabListener } from "../ui/lab-listener.ts"
 import { pageRoutes } from "../ui/routes.ts"
 import { type HostPort, parseAddress } from "../transport/address.ts"
 import { type Agent, assembleAgent } from "./assemble-agent.ts"
@@ -212,7 +213,9 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   })
   const audit = startAudit(auditTargets, identity.name, undo)
   const containers = { ...agent, node, log }
-  const page = pageRoutes({ http, now: () => systemClock.now() })
+  const lab: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
+  undo.add(() => lab.close())
+  const page = pageRoutes({ http, lab, queries: agent.queries, now: () => systemClock.now() })
   const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
   const app = createApp(node, { log, consul: options.consul, audit, pluginRoutes })
   if (server) {

@@ -4,6 +4,9 @@ import type { LocalNode } from "../agent/local-node.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
 import { formatAddress } from "../transport/address.ts"
+import type { NodeQueries } from "../agent/queries/node-queries.ts"
+import { type LabListener, labPageSchema } from "./lab-listener.ts"
+import { nodeRoutes } from "./node-routes.ts"
 import { Logins } from "./logins.ts"
 import { PAGE_FILES, type PageFile } from "./page-files.ts"
 
@@ -25,11 +28,27 @@ const HEADERS = {
   "Cache-Control": "no-cache",
 }
 
-/** `http` is the TCP listener; null without one. */
-export function pageRoutes({ http, now }: { http: HttpAddress | null; now: () => number }): Route[] {
+export interface PageOptions {
+  /** The TCP listener; null without one. */
+  http: HttpAddress | null
+  lab: LabListener
+  queries: Pick<NodeQueries, "ask">
+  now: () => number
+}
+
+export function pageRoutes({ http, lab, queries, now }: PageOptions): Route[] {
   const logins = new Logins(now)
   return [
     ...PAGE_FILES.map(fileRoute),
+    ...nodeRoutes(queries),
+    route({
+      method: "GET",
+      path: "/ui/lab",
+      summary: "How commands reach a host, if this is a lab's page",
+      requirement: "read",
+      answer: { status: 200 },
+      handle: async () => ({ labExec: lab.exec }),
+    }),
     route({
       method: "GET",
       path: "/ui",
@@ -43,10 +62,11 @@ export function pageRoutes({ http, now }: { http: HttpAddress | null; now: () =>
       path: "/ui/logins",
       summary: "Create a one-time login code",
       requirement: "socket",
+      body: z.strictObject({ lab: labPageSchema.optional() }),
       answer: { status: 201 },
       change: "ui login",
       object: () => "",
-      handle: async () => ({ ...logins.create(), http: http && urlOf(http) }),
+      handle: async ({ body }) => ({ ...logins.create(), http: body.lab ? lab.open(body.lab) : http && urlOf(http) }),
     }),
     route({
       method: "POST",

@@ -1,182 +1,220 @@
-/** The page at `/ui/` in Debian's Chromium: login, map, details, changes, a restart of the daemon, narrow and dark. */
-import { afterAll, beforeAll, expect, test } from "bun:test"
+/**
+ * The page of the red/green lab in Debian's Chromium: every screen, by keyboard, narrow and dark, over a restart of the daemon.
+ * With OVL_TEST_SCREENSHOTS=FOLDER it saves pictures; those named `page-*` are the ones of docs/images.
+ */
+import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test as anyTest } from "bun:test"
+import { dirname } from "node:path"
 import type { Page } from "playwright-core"
-import { CHROMIUM, startBrowser, type TestBrowser } from "../support/browser.ts"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { CHROMIUM, screenshot, startBrowser, type TestBrowser, WIDE } from "../support/browser.ts"
+import { ovlCommand } from "../support/cluster.ts"
+import { MARKUP, mockLargeCluster } from "../support/large-cluster.ts"
+import { Machine } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 
 if (!CHROMIUM) console.log("skipped: chromium is not installed (sh scripts/install.sh test)")
+const test = anyTest.skipIf(!CHROMIUM)
+const TIMEOUT_MS = 180_000
+setDefaultTimeout(TIMEOUT_MS)
 
-describeAsRoot("the page", () => {
-  let cluster: TestCluster
-  let one: TestNode
+describeAsRoot("the page of a lab", () => {
+  let machine: Machine
   let browser: TestBrowser
   let page: Page
-  /** Errors of the page, refused requests and violations of its Content-Security-Policy. */
-  const faults: string[] = []
-  const hosts = new Set<string>()
-  const shot = async (name: string) => {
-    const folder = process.env.OVL_TEST_SCREENSHOTS
-    if (folder) await page.screenshot({ path: `${folder}/${name}.png` })
-  }
+  /** The last line of `ovl lab up`. */
+  let address: string
+  const sh = (line: string) => machine.sh(line, { timeoutMs: TIMEOUT_MS }).trim()
+  const on = (host: 1 | 2, line: string) => sh(`ovl lab exec swarm-0${host} ${line}`)
+  const button = (name: string | RegExp) => page.getByRole("button", { name, exact: true })
+  const see = (text: string | RegExp) => page.getByText(text).first().waitFor()
+  const go = (screen: string) => page.getByRole("navigation").getByRole("link", { name: screen }).click()
+  const commandsIn = (selector: string) => page.locator(`${selector} .command code`).allTextContents()
 
   beforeAll(async () => {
     if (!CHROMIUM) return
-    cluster = await TestCluster.start({ nodes: ["n1", "n2", "n3"], serve: ["--http", "127.0.0.1:8500"] })
-    one = cluster.node("n1")
-    one.ovl("network create red --subnet 10.65.10.0/24")
-    one.ovl("network create green --subnet 10.65.11.0/24")
-    for (const node of cluster.nodes) node.ovl(`run -d --network red --name web-${node.name} sleep 1000`)
-    one.ovl("run -d --network green --name db sleep 1000")
-    cluster.node("n3").ovl("run -d --network green --name cache sleep 1000")
-    browser = await startBrowser(one.machine)
-    page = await (await browser.open({ viewport: { width: 1280, height: 800 } })).newPage()
-    page.setDefaultTimeout(10_000)
-    page.on("pageerror", (error) => faults.push(String(error)))
-    page.on("console", (message) => message.type() === "error" && faults.push(message.text()))
-    page.on("request", (request) => hosts.add(new URL(request.url()).host))
-  }, 60_000)
+    machine = await Machine.start("laptop")
+    sh("mount -t tmpfs lib /var/lib")
+    machine.env.PATH = `${dirname(ovlCommand()[0]!)}:${machine.env.PATH}`
+    address = sh("ovl lab up 2>&1 | tail -1")
+    browser = await startBrowser(machine)
+    page = await browser.open()
+  })
+  afterEach(() => expect(browser.faults.splice(0)).toEqual([]))
   afterAll(async () => {
     await browser?.close()
-    await cluster?.close()
+    await machine?.close()
   })
 
-  test.skipIf(!CHROMIUM)(
-    "logs in once by the address of `ovl ui`, and shows hosts, networks and endpoints",
-    async () => {
-      const { url } = one.json<{ url: string }>("ui")
-      await page.goto(url)
-      await page.getByRole("button", { name: /^web-n3/ }).waitFor()
-      expect(page.url()).toBe("http://127.0.0.1:8500/ui/")
-      await shot("map")
-      const second = await (await browser.open()).newPage()
-      await second.goto(url)
-      await second.getByText("the code is unknown, used or expired").waitFor()
-      await second.context().close()
-      expect(faults).toEqual([])
-      expect([...hosts]).toEqual(["127.0.0.1:8500"])
-    },
-    30_000,
-  )
-
-  test.skipIf(!CHROMIUM)("serves its files without a token, but no data, and refuses names of other hosts", () => {
-    const status = (path: string, host = "127.0.0.1:8500") =>
-      one.machine.run([
-        "curl",
-        "-s",
-        "-o",
-        "/dev/null",
-        "-w",
-        "%{http_code}",
-        "-H",
-        `Host: ${host}`,
-        `http://127.0.0.1:8500${path}`,
-      ])
-    expect(["/ui/", "/ui/page.js", "/ui/changes", "/api/v1/nodes"].map((path) => status(path))).toEqual([
-      "200",
-      "200",
-      "401",
-      "401",
-    ])
-    expect(status("/ui/", "other.example")).toBe("403")
+  test("`lab up` ends with the address of the lesson, whose login works once; `ovl ui` prints another", async () => {
+    await page.goto(address)
+    await see("A network is a record")
+    expect(page.url()).toBe("http://127.0.0.1:8520/ui/#lesson")
+    await page.evaluate(() => sessionStorage.clear())
+    await page.goto(address)
+    await see("the code is unknown, used or expired")
+    await screenshot(page, "login")
+    await page.goto(sh("ovl ui"))
+    await button(/^namespace_04/).waitFor()
   })
 
-  test.skipIf(!CHROMIUM)(
-    "shows what joins and leaves on another host within a second",
-    async () => {
-      cluster.node("n2").ovl("run -d --network green --name late sleep 1000")
-      await page.getByRole("button", { name: /^late/ }).waitFor({ timeout: 1_000 })
-      cluster.node("n2").ovl("rm -f late")
-      await page.getByRole("button", { name: /^late/ }).waitFor({ state: "detached", timeout: 1_000 })
-    },
-    30_000,
-  )
+  test("serves its files without a token, small, but no data, and refuses names of other hosts", () => {
+    const curl = (path: string, field: string, more = "") =>
+      Number(sh(`curl -so /dev/null -w '%{${field}}' ${more} http://127.0.0.1:8520${path}`))
+    const files = ["/ui/", "/ui/page.js", "/ui/page.css"]
+    expect(files.map((path) => curl(path, "http_code"))).toEqual([200, 200, 200])
+    expect(files.reduce((sum, path) => sum + curl(path, "size_download", "--compressed"), 0)).toBeLessThan(200_000)
+    for (const path of ["/ui/changes", "/ui/lab", "/ui/kernel/swarm-01/red", "/api/v1/nodes", "/v1/kv/a", "/metrics"])
+      expect([401, 403], path).toContain(curl(path, "http_code"))
+    for (const path of ["/ui/activity", "/api/v1/trace", "/api/v1/capture"])
+      expect(curl(path, "http_code", "-d {}")).toBe(401)
+    expect(curl("/ui/", "http_code", "-H 'Host: other.example'")).toBe(403)
+  })
 
-  test.skipIf(!CHROMIUM)(
-    "shows facts, rows and commands of what is clicked",
-    async () => {
-      await page.getByRole("button", { name: /^web-n3/ }).click()
-      const details = page.getByRole("complementary")
-      await details.getByText(`ip netns exec ${one.hidden("red")} bridge fdb show dev vxlan1`).waitFor()
-      await shot("endpoint")
-      await page.keyboard.press("Escape")
-      await details.waitFor({ state: "detached" })
-      await page.getByRole("button", { name: /^n2/ }).click()
-      await details.getByRole("button", { name: "n3" }).waitFor()
-      await shot("host")
-      await page.keyboard.press("Escape")
-    },
-    30_000,
-  )
+  test("shows rates on the lines, and another host's rows below a command that prints them", async () => {
+    const ping = machine.start(
+      "ovl lab exec swarm-01 ip netns exec ovl-namespace_01 ping -q -i 0.05 -s 1400 10.65.10.3",
+    )
+    await button("Tunnel of red on swarm-02")
+      .getByText(/→ \d+ kbit\/s/)
+      .waitFor()
+    expect(await button("Tunnel of green on swarm-02").textContent()).toBe("VXLAN")
+    await screenshot(page, "map")
+    await button("Tunnel of red on swarm-02").click()
+    const row = "02:42:0a:41:0a:02 dst 192.168.1.51 self permanent"
+    await see(row)
+    await screenshot(page, "page-map")
+    ping.signal("SIGINT")
+    const show = (await commandsIn(".kernel")).find((line) => line.includes("fdb show"))!
+    expect(sh(show).replace(/ link-netnsid \d+/, "")).toContain(row)
+    await page.keyboard.press("Escape")
+    sh(`${show.replace("show", "del 02:42:0a:41:0a:02")} self`)
+    await see(/FDB row 02:42:0a:41:0a:02 of vxlan1/)
+  })
 
-  test.skipIf(!CHROMIUM)(
-    "follows a packet to another host",
-    async () => {
-      await page.keyboard.press("2")
-      await page.getByLabel("From", { exact: true }).fill("web-n1")
-      await page.getByLabel("To", { exact: true }).fill("web-n3")
-      await page.getByRole("button", { name: "Send", exact: true }).click()
-      await page.getByText("web-n3 answers web-n1.").waitFor()
-      expect(await page.locator(".hop.broken").count()).toBe(0)
-      await shot("packet")
-    },
-    30_000,
-  )
+  test("by keyboard: search, details, and a packet hop by hop with its headers", async () => {
+    await page.keyboard.press("/")
+    await page.keyboard.type("_01")
+    await see("1 host, 1 network, 1 endpoint")
+    for (const key of ["Tab", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key)
+    await see("10.65.10.2 lladdr 02:42:0a:41:0a:02")
+    await screenshot(page, "endpoint")
+    for (const key of ["Tab", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key)
+    await button("Ping").press("Enter")
+    await see("namespace_03 answers namespace_01")
+    for (let hop = 2; hop <= 6; hop++) {
+      await button("Next hop").press("ArrowRight")
+      await see(`hop ${hop} of 24`)
+    }
+    const layers = ["Ethernet", "IPv4", "UDP", "VXLAN", "Ethernet", "IPv4", "ICMP"]
+    expect(await page.locator(".header > b").allTextContents()).toEqual(layers)
+    await screenshot(page, "page-packet")
+    await button("Play").press("Enter")
+    await page.getByText("hop 6 of 24").waitFor({ state: "detached" })
+  })
 
-  test.skipIf(!CHROMIUM)(
-    "creates and removes a network and a workload",
-    async () => {
-      await page.getByRole("link", { name: "Manage" }).click()
-      await page.getByLabel("Network name").fill("made")
-      await page.getByText("ovl network create made").waitFor()
-      await page.getByRole("button", { name: "Create", exact: true }).click()
-      await page.getByRole("button", { name: "Remove made" }).waitFor()
-      await page.getByLabel("On network").fill("made")
-      await page.getByLabel("Workload name").fill("mine")
-      await page.getByLabel("Shell command").fill("exec sleep 1000")
-      await page.getByRole("button", { name: "Run", exact: true }).click()
-      await page.getByRole("button", { name: "Remove mine" }).click()
-      expect(one.endpoint("mine").network).toBe("made")
-      await shot("manage")
-      await page.getByRole("button", { name: "Confirm: remove mine" }).click()
-      await page.getByRole("button", { name: "Remove mine" }).waitFor({ state: "detached" })
-      await page.getByRole("button", { name: "Remove made" }).click()
-      await page.getByRole("button", { name: "Confirm: remove made" }).click()
-      await page.getByRole("button", { name: "Remove made" }).waitFor({ state: "detached" })
-      expect(one.ovl("network ls --quiet")).not.toContain("made")
-    },
-    30_000,
-  )
+  test("a broken hop is marked, and the command beside it mends it", async () => {
+    on(2, "iptables -I INPUT -p udp --dport 4789 -j DROP")
+    await button("Ping").click()
+    await see("namespace_01 cannot reach namespace_03")
+    expect(await page.locator(".hop.broken b").allTextContents()).toEqual(["firewall"])
+    await screenshot(page, "page-broken")
+    sh((await commandsIn(".hop-details"))[0]!)
+    await button("Ping").click()
+    await see("namespace_03 answers namespace_01")
+  })
 
-  test.skipIf(!CHROMIUM)(
-    "shows markup in keys and values as text",
-    async () => {
-      const markup = "<img src=x onerror=alert(1)>"
-      one.ovl(["kv", "put", markup, markup])
-      await page.getByRole("link", { name: "Keys" }).click()
-      await page.getByRole("button", { name: markup, exact: true }).click()
-      await page.waitForFunction((text) => document.querySelector("textarea")?.value === text, markup)
-      expect(await page.locator("img").count()).toBe(0)
-      expect(faults).toEqual([])
-    },
-    30_000,
-  )
+  test("each step of the lesson waits for its commands, which work as they are shown", async () => {
+    await go("Lesson")
+    const drawn: number[] = []
+    for (let step = 1; step <= 7; step++) {
+      await button(String(step)).click()
+      await see("Waiting for you")
+      for (const line of await commandsIn(".step")) sh(line)
+      await page.locator(".step .note.ok").waitFor()
+      drawn.push(await page.locator(".endpoint").count())
+      if (step === 3) await see("02:42:0a:4d:00:03 dst 192.168.1.52 self permanent")
+      await screenshot(page, step === 3 ? "page-lesson" : `lesson-${step}`)
+    }
+    expect(drawn).toEqual([0, 1, 2, 2, 2, 4, 0])
+  })
 
-  test.skipIf(!CHROMIUM)(
-    "reconnects after a restart of the daemon, and fits a phone",
-    async () => {
-      await page.getByRole("link", { name: "Map" }).click()
-      await one.stop()
-      await page.getByText("reconnecting").waitFor()
-      await one.resume({ extra: ["--http", "127.0.0.1:8500"] })
-      await page.getByText("reconnecting").waitFor({ state: "detached" })
-      one.ovl("run -d --network red --name again sleep 1000")
-      await page.getByRole("button", { name: /^again/ }).waitFor()
-      await page.setViewportSize({ width: 390, height: 800 })
-      await page.emulateMedia({ colorScheme: "dark" })
-      expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(390)
-      await shot("phone")
-    },
-    30_000,
-  )
+  test("creates and removes a network, a workload with published ports, and a token", async () => {
+    await go("Manage")
+    await page.getByLabel("Network name").fill("made")
+    await see("ovl network create made")
+    await button("Create").click()
+    await button("Remove made").waitFor()
+    const fields = { "On network": "made", "Workload name": "mine", "Published ports": "8080:80, 5300:53/udp" }
+    for (const [label, value] of Object.entries(fields)) await page.getByLabel(label).fill(value)
+    await see("ovl run -d --network made --name mine -p 8080:80 -p 5300:53/udp")
+    await button("Run").click()
+    await button("Remove mine").waitFor()
+    expect(
+      on(1, "iptables -t nat -S OVL-PORTS")
+        .match(/--dport \d+/g)
+        ?.sort(),
+    ).toEqual(["--dport 5300", "--dport 8080"])
+    await screenshot(page, "manage")
+    await button("Create a token").click()
+    await see(/^ovl join 192.168.1.51\S* --token \S+$/)
+    for (const name of ["mine", "made"]) {
+      await button(`Remove ${name}`).click()
+      await button(`Confirm: remove ${name}`).click()
+      await button(`Remove ${name}`).waitFor({ state: "detached" })
+    }
+    expect(on(1, "ovl network ls")).not.toContain("made")
+  })
+
+  test("writes and reads keys, with markup as text", async () => {
+    await go("Keys")
+    await button("swarm/").waitFor()
+    for (const label of ["Key", "Value"]) await page.getByLabel(label, { exact: true }).fill(MARKUP)
+    await button("Save").click()
+    await button(MARKUP).click()
+    await see("ovl kv get")
+    expect(sh((await commandsIn("main"))[0]!)).toBe(MARKUP)
+    expect(await page.locator("img").count()).toBe(0)
+    await screenshot(page, "keys")
+  })
+
+  test("reconnects after a restart of the daemon, and each screen fits a phone", async () => {
+    await go("Map")
+    on(1, "sh -c 'kill -9 $(cat /run/ovl/ovl.pid)'")
+    await see("reconnecting")
+    sh("ovl lab up")
+    on(2, `ovl run -d --network red --name again-${"x".repeat(57)}`)
+    await button(/^again/).waitFor()
+    await page.setViewportSize({ width: 390, height: 800 })
+    await page.emulateMedia({ colorScheme: "dark" })
+    for (const [index, screen] of ["Map", "Packet", "Manage", "Keys", "Health", "Lesson"].entries()) {
+      await page.keyboard.press(String(index + 1))
+      await page.locator("a[aria-current]", { hasText: screen }).waitFor()
+      if (screen === "Packet") await Promise.all([button("Ping").click(), see("hop 1 of")])
+      await screenshot(page, `phone-${screen}`)
+      expect([screen, await page.evaluate(() => document.documentElement.scrollWidth)]).toEqual([screen, 390])
+    }
+  })
+
+  test("200 hosts and 5,000 endpoints fold, and are found by a search; markup in names stays text", async () => {
+    await page.setViewportSize(WIDE)
+    const first = (line: string) => JSON.parse(on(1, `ovl ${line} --json`))[0]
+    await mockLargeCluster(page, first("node ls"), first("network ls"))
+    await go("Map")
+    await page.reload()
+    await see("200 hosts, 20 networks, 5,000 endpoints")
+    expect(await page.locator("*").count()).toBeLessThan(2_500)
+    await screenshot(page, "large")
+    await page.getByTitle(`host-0${MARKUP}`).click()
+    await page.locator(".endpoint", { hasText: MARKUP }).click()
+    await see("ovl endpoint inspect 'app-0<img")
+    await screenshot(page, "large-host")
+    expect(await page.locator("img").count()).toBe(0)
+    await button("← Show all").click()
+    await page.getByRole("searchbox").fill("10.65.19.251")
+    await button(/^app-4999/).waitFor()
+  })
+
+  test("`lab down` closes the port", () => {
+    sh("ovl lab down")
+    expect(sh("ss -Hltn")).toBe("")
+  })
 })

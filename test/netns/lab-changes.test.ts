@@ -105,7 +105,7 @@ describeAsRoot("a lab whose file changes", () => {
 
   test("a second up changes nothing", async () => {
     const daemons = await processes()
-    expect((await up(SECOND)).stderr).toBe("lab changing matches its file: nothing was changed\n")
+    expect((await up(SECOND)).stderr).toStartWith("lab changing matches its file: nothing was changed\n")
     expect(await processes()).toBe(daemons)
     expect((await up(SECOND, "--dry-run", "--json")).stdout).toContain('"changes": 0')
   }, 40_000)

@@ -1,7 +1,7 @@
 /** Debian's Chromium on a test machine's network, driven by Playwright. */
 import { chmodSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { type BrowserContext, chromium, type BrowserContextOptions } from "playwright-core"
+import { chromium, type Page } from "playwright-core"
 import { type Machine, scratchDirectory } from "./machine.ts"
 
 /** Path of Chromium, or null where it is not installed (`scripts/install.sh test`). */
@@ -17,8 +17,20 @@ const QUIET = [
   "--disable-sync",
 ]
 
+export const WIDE = { width: 1280, height: 720 }
+const WAIT_MS = 40_000
+
+/** Saves a picture into the folder OVL_TEST_SCREENSHOTS, if that is set. */
+export async function screenshot(page: Page, name: string): Promise<void> {
+  const folder = process.env.OVL_TEST_SCREENSHOTS
+  if (folder) await page.screenshot({ path: join(folder, `${name}.png`) })
+}
+
 export interface TestBrowser {
-  open(options?: BrowserContextOptions): Promise<BrowserContext>
+  /** A tab that shares nothing with the others. */
+  open(): Promise<Page>
+  /** Exceptions, violations of the Content-Security-Policy, and requests that leave loopback. */
+  faults: string[]
   close(): Promise<void>
 }
 
@@ -29,8 +41,17 @@ export async function startBrowser(machine: Machine): Promise<TestBrowser> {
   writeFileSync(program, `#!/bin/sh\nexec nsenter -t ${machine.pid} -n "${CHROMIUM}" "$@"\n`)
   chmodSync(program, 0o755)
   const browser = await chromium.launch({ executablePath: program, args: QUIET })
+  const faults: string[] = []
   return {
-    open: (options) => browser.newContext(options),
+    faults,
+    async open() {
+      const page = await browser.newPage({ viewport: WIDE, reducedMotion: "reduce" })
+      page.setDefaultTimeout(WAIT_MS)
+      page.on("pageerror", (error) => faults.push(String(error)))
+      page.on("console", (message) => /Content.Security.Policy/.test(message.text()) && faults.push(message.text()))
+      page.on("request", (request) => new URL(request.url()).hostname !== "127.0.0.1" && faults.push(request.url()))
+      return page
+    },
     async close() {
       await browser.close()
       remove()

@@ -1,22 +1,29 @@
 import { hostname } from "node:os"
 import { OvlError } from "../../base/errors.ts"
 import { defineCommand } from "../command.ts"
+import { NO_CONFIG_KEY } from "../option.ts"
+import type { PageLogin } from "../../client/client.ts"
+import type { Context } from "../context.ts"
 import type { Io } from "../io/io.ts"
+import { requireRoot } from "../preconditions.ts"
 
 export const ui = defineCommand({
   path: ["ui"],
   task: "Inspect and troubleshoot",
   summary: "Print the address of this node's web page, with a one-time login",
   details:
-    "The page shows hosts, workloads, networks and tunnels, follows packets, and changes what the command line changes. The address works once and for ten minutes; the login then lasts twelve hours. On a desktop the page opens by itself.",
+    "The page shows hosts, workloads, networks and tunnels, follows packets, and changes what the command line changes. The address works once and for ten minutes; the login then lasts twelve hours. On a desktop the page opens by itself. Where no daemon runs but a lab is up, it is the lab's page.",
   examples: [
     { what: "Print the address and open the page", line: "ovl ui" },
     { what: "Only the address", line: "ovl ui --json | jq -r .url" },
   ],
   arguments: {},
-  options: { "no-open": { kind: "flag", description: "Do not open the desktop's browser" } },
+  options: {
+    "no-open": { kind: "flag", description: "Do not open the desktop's browser" },
+    name: { kind: "text", value: "LAB", config: NO_CONFIG_KEY, format: "lab", description: "The page of this lab" },
+  },
   async run(context) {
-    const { code, expires, http } = await (await context.client()).createPageLogin()
+    const { code, expires, http } = await login(context, context.options.name)
     if (http === null) {
       throw new OvlError("page_off", "the page is not served: this node does not listen for HTTP", {
         kind: "conflict",
@@ -35,6 +42,22 @@ export const ui = defineCommand({
     return 0
   },
 })
+
+async function login(
+  context: Pick<Context, "client" | "io" | "settings">,
+  lab: string | undefined,
+): Promise<PageLogin> {
+  const { io, settings } = context
+  try {
+    if (lab === undefined) return await (await context.client()).createPageLogin()
+  } catch (error) {
+    const { isOwnDaemonMissing } = await import("../lab/no-daemon-hint.ts")
+    const { listLabNames } = await import("../../lab/paths.ts")
+    if (!io.isRoot || !isOwnDaemonMissing(error, settings.socket) || listLabNames().length === 0) throw error
+  }
+  requireRoot(io, "ui --name", "to see the labs' namespaces")
+  return (await import("../lab/page.ts")).labPageLogin(lab, io.programName())
+}
 
 /** The address by which the user reached this host (ssh(1), SSH_CONNECTION), or its name. */
 function sshTarget({ env }: Io): string {

@@ -3,6 +3,7 @@ import { decodeTextFile } from "../../base/text-file.ts"
 import type { Topology } from "../../lab/topology.ts"
 import { type OptionTable, NO_CONFIG_KEY } from "../option.ts"
 import { readInput, sourceName } from "../io/read-input.ts"
+import type { Context } from "../context.ts"
 import type { Io } from "../io/io.ts"
 import { requireRoot } from "../preconditions.ts"
 
@@ -55,6 +56,13 @@ export async function tryNext(topology: Topology, program: string, verified: boo
     .filter((line) => isInstalled(/ -- (\S+)/.exec(line)?.[1] ?? "ovl"))
     .map((line) => `  ${program}${line.slice("ovl".length)}`)
   return ["Try next:", ...lines].join("\n")
+}
+
+/** Ends the output with the address of the lab's page. No port is opened where the address would not be shown. */
+export async function noticePage(context: Pick<Context, "notice" | "io" | "settings">, lab: string): Promise<void> {
+  if (context.settings.quiet || context.settings.json) return
+  const { lessonNotice } = await import("./page.ts")
+  context.notice(await lessonNotice(lab, context.io.programName()))
 }
 
 function isInstalled(tool: string): boolean {

@@ -25,9 +25,9 @@ export function setToken(token: string | null): void {
 
 /** Exchanges the one-time code in the address for a token, and removes it from the address and the history. */
 export async function logInFromAddress(): Promise<void> {
-  const code = /^#login=([\w-]+)$/.exec(location.hash)?.[1]
+  const [, code, screen] = /^#login=([\w-]+)(?:&(\w+))?$/.exec(location.hash) ?? []
   if (code === undefined) return
-  history.replaceState(null, "", location.pathname)
+  history.replaceState(null, "", screen ? `#${screen}` : location.pathname)
   const { id, token } = await request<{ id: string; token: string }>("POST", "/ui/sessions", { code })
   setToken(token)
   sessionStorage.setItem(TOKEN_ID_KEY, id)

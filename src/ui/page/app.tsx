@@ -1,132 +1,139 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The frame of the page: login, navigation, connection and health, and the chosen screen. */
-import { useCallback, useEffect, useMemo, useRef, useState } from "hono/jsx/dom"
-import type { EventView } from "../../model/event.ts"
-import { hasToken, logInFromAddress, logOut as revokeToken, setToken } from "./api.ts"
-import { type Cluster, EVENTS_MAX, followCluster } from "./cluster.ts"
+import { useEffect, useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
+import type { ClusterActivity } from "./activity.ts"
+import { hasToken, logOut as revokeToken, setToken } from "./api.ts"
+import { type Cluster, ClusterFollower } from "./cluster.ts"
 import { networkHues } from "./colours.ts"
-import { Details } from "./details.tsx"
-import { Health } from "./health.tsx"
-import { Login } from "./login.tsx"
-import { ClusterMap, type Selection } from "./map.tsx"
+import { Health, problemsOf } from "./health.tsx"
 import { Keys } from "./keys.tsx"
+import { Lesson } from "./lesson.tsx"
+import { Login } from "./login.tsx"
+import { ClusterMap } from "./map.tsx"
 import { Networks } from "./networks.tsx"
-import { type Failure, failureOf } from "./parts.tsx"
+import { type Failure, Shell } from "./parts.tsx"
 import { Tokens } from "./tokens.tsx"
-import { Trace } from "./trace.tsx"
+import { type Ends, Trace } from "./trace.tsx"
+import type { Selection, View } from "./view.ts"
 import { Workloads } from "./workloads.tsx"
 
-const SCREENS = ["map", "trace", "manage", "keys", "health"] as const
-type Screen = (typeof SCREENS)[number]
-const TITLES: Record<Screen, string> = { map: "Map", trace: "Packet", manage: "Manage", keys: "Keys", health: "Health" }
+const TITLES = { map: "Map", trace: "Packet", manage: "Manage", keys: "Keys", health: "Health", lesson: "Lesson" }
+type Screen = keyof typeof TITLES
+const SCREENS = Object.keys(TITLES) as Screen[]
 
-function screenOf(hash: string): Screen {
-  return SCREENS.find((screen) => hash === `#${screen}`) ?? "map"
-}
-
-export function App() {
-  const [loggedIn, setLoggedIn] = useState(false)
-  const [failure, setFailure] = useState<Failure | null>(null)
-  useEffect(() => {
-    logInFromAddress().then(
-      () => setLoggedIn(hasToken()),
-      (error) => setFailure(failureOf(error)),
-    )
-  }, [])
-  const logOut = useCallback(() => {
+/** `refused`: why the login in the address has failed. */
+export function App({ refused }: { refused: Failure | null }) {
+  const [loggedIn, setLoggedIn] = useState(hasToken())
+  const [failure, setFailure] = useState(refused)
+  const logOut = (why: Failure | null) => {
     void revokeToken()
+    setFailure(why)
     setLoggedIn(false)
-  }, [])
-  const logIn = useCallback((token: string) => {
+  }
+  const logIn = (token: string) => {
     setToken(token)
-    setFailure(null)
     setLoggedIn(true)
-  }, [])
+  }
   return loggedIn ? <Page logOut={logOut} /> : <Login failure={failure} logIn={logIn} />
 }
 
-function Page({ logOut }: { logOut(): void }) {
-  const [cluster, setCluster] = useState<Cluster | null>(null)
-  const [events, setEvents] = useState<EventView[]>([])
-  const [connected, setConnected] = useState(true)
-  const [screen, setScreen] = useState<Screen>(screenOf(location.hash))
-  const [selection, select] = useState<Selection | null>(null)
-  /** The endpoint from which the next trace starts. */
-  const [traced, setTraced] = useState("")
-  const refresh = useRef<() => void>(() => {})
-  const traceFrom = (endpoint: string) => {
-    setTraced(endpoint)
-    location.hash = "trace"
-  }
-
-  useEffect(() => {
-    const following = followCluster({
-      onCluster: setCluster,
-      onEvents: (arrived) => setEvents((known) => [...arrived.toReversed(), ...known].slice(0, EVENTS_MAX)),
-      onConnection: setConnected,
-      onLogin: logOut,
-    })
-    refresh.current = following.refresh
-    return following.stop
+function Page({ logOut }: { logOut(why: Failure | null): void }) {
+  const [cluster, onCluster] = useState<Cluster | null>(null)
+  const [activity, onActivity] = useState<ClusterActivity>({ hosts: new Map(), events: [] })
+  const [connected, onConnection] = useState(true)
+  const [selection, setSelection] = useState<Selection | null>(null)
+  const [ends, setEnds] = useState<Ends>({ from: "", to: "" })
+  const screen = useScreen(() => setSelection(null))
+  const follower = useMemo(() => new ClusterFollower({ onCluster, onActivity, onConnection, onLogin: logOut }), [])
+  useLayoutEffect(() => {
+    follower.start()
+    return () => follower.stop()
   }, [])
-  useEffect(() => {
-    const changed = () => setScreen(screenOf(location.hash))
-    addEventListener("hashchange", changed)
-    return () => removeEventListener("hashchange", changed)
-  }, [])
-  useEffect(() => {
-    const pressed = (event: KeyboardEvent) => onKey(event, () => select(null))
-    addEventListener("keydown", pressed)
-    return () => removeEventListener("keydown", pressed)
-  }, [])
-
   const hues = useMemo(() => networkHues(cluster?.networks ?? []), [cluster?.networks])
   if (!cluster)
     return <p class="empty loading">{connected ? "Loading" : "The daemon does not answer. Trying again."}</p>
-  const { status } = cluster
+  const view: View = {
+    ...{ cluster, activity, hues, selection },
+    select: (chosen) => {
+      setSelection(chosen)
+      if (screen !== "map") location.hash = "map"
+    },
+    follow: (from, to = "") => {
+      setEnds({ from, to })
+      location.hash = "trace"
+    },
+    draw: (hosts) => {
+      follower.drawn = hosts
+    },
+  }
   return (
-    <div class="page">
-      <header class="top">
-        <h1>
-          ovl <small>{status.node.name}</small>
-        </h1>
-        <nav aria-label="Screens">
-          {SCREENS.map((one) => (
-            <a key={one} href={`#${one}`} aria-current={one === screen ? "page" : undefined}>
-              {TITLES[one]}
-              {one === "health" && status.problems.length > 0 && (
-                <b class={status.health === "ok" ? "badge warning" : "badge"}>{status.problems.length}</b>
-              )}
-            </a>
-          ))}
-        </nav>
-        <span class={connected ? `connection ${status.health}` : "connection lost"} role="status">
-          {connected ? status.health : "reconnecting"}
-        </span>
-        <button type="button" class="quiet" onClick={logOut}>
-          Log out
-        </button>
-      </header>
-      <main class={selection && screen === "map" ? "with-details" : ""}>
-        {screen === "map" && (
-          <ClusterMap cluster={cluster} events={events} hues={hues} selection={selection} select={select} />
-        )}
-        {screen === "map" && selection && (
-          <Details cluster={cluster} hues={hues} selection={selection} select={select} traceFrom={traceFrom} />
-        )}
-        {screen === "trace" && <Trace cluster={cluster} first={traced} />}
+    <Shell.Provider value={{ labExec: cluster.labExec, own: cluster.status.node.name }}>
+      <TopBar view={view} screen={screen} connected={connected} logOut={() => logOut(null)} />
+      <main class={connected ? "" : "stale"}>
+        {screen === "map" && <ClusterMap view={view} />}
+        {screen === "trace" && <Trace networks={cluster.networks} chosen={ends} />}
         {screen === "manage" && (
           <div class="screen">
-            <Networks cluster={cluster} refresh={refresh.current} />
-            <Workloads cluster={cluster} refresh={refresh.current} />
-            <Tokens cluster={cluster} />
+            <Networks cluster={cluster} refresh={follower.refresh} />
+            <Workloads cluster={cluster} refresh={follower.refresh} />
+            <Tokens />
           </div>
         )}
         {screen === "keys" && <Keys />}
-        {screen === "health" && <Health status={status} events={events} />}
+        {screen === "health" && <Health view={view} />}
+        {screen === "lesson" && <Lesson view={view} />}
       </main>
-    </div>
+    </Shell.Provider>
   )
+}
+
+function TopBar({
+  view,
+  screen,
+  connected,
+  logOut,
+}: {
+  view: View
+  screen: Screen
+  connected: boolean
+  logOut(): void
+}) {
+  const { node, health } = view.cluster.status
+  const problems = problemsOf(view).length
+  return (
+    <header class="top">
+      <h1>
+        ovl <small>{node.name}</small>
+      </h1>
+      <nav aria-label="Screens">
+        {SCREENS.map((one) => (
+          <a key={one} href={`#${one}`} aria-current={one === screen ? "page" : undefined}>
+            {TITLES[one]}
+            {one === "health" && problems > 0 && <b class={health === "ok" ? "badge warning" : "badge"}>{problems}</b>}
+          </a>
+        ))}
+      </nav>
+      <span class={connected ? `connection ${health}` : "connection lost"} role="status">
+        {connected ? health : "reconnecting"}
+      </span>
+      <button type="button" class="quiet" onClick={logOut}>
+        Log out
+      </button>
+    </header>
+  )
+}
+
+/** The screen that the address names. Also handles the keys that work everywhere. */
+function useScreen(onEscape: () => void): Screen {
+  const current = () => SCREENS.find((screen) => location.hash === `#${screen}`) ?? "map"
+  const [screen, setScreen] = useState(current)
+  useEffect(() => {
+    const ended = new AbortController()
+    addEventListener("hashchange", () => setScreen(current()), { signal: ended.signal })
+    addEventListener("keydown", (event) => onKey(event as KeyboardEvent, onEscape), { signal: ended.signal })
+    return () => ended.abort()
+  }, [])
+  return screen
 }
 
 /** `/` goes to the search, Escape closes the details, and a digit chooses a screen. */

@@ -1,120 +1,116 @@
-/** What the page knows of the cluster, and its updates. */
-import type { EventView } from "../../model/event.ts"
+/** The page's copy of the cluster, and its updates. A hidden tab asks for nothing. */
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView, StatusView } from "../../model/node.ts"
 import type { WorkloadView } from "../../model/workload.ts"
+import { ActivityTracker, type ClusterActivity } from "./activity.ts"
 import { ApiError, readEvents, request } from "./api.ts"
 
 export interface Cluster {
   status: StatusView
+  /** Without those that have left. */
   nodes: NodeView[]
   networks: NetworkView[]
   /** Of the page's own node. */
   workloads: WorkloadView[]
+  /** In a lab, the words before a host's name in a command line. */
+  labExec: string | null
 }
 
 export interface Listener {
   onCluster(cluster: Cluster): void
-  /** In the order of time. */
-  onEvents(events: EventView[]): void
+  onActivity(activity: ClusterActivity): void
   onConnection(connected: boolean): void
   /** The token is missing, expired or revoked. */
-  onLogin(): void
+  onLogin(why: ApiError): void
 }
 
-/** Events that the page keeps. */
-export const EVENTS_MAX = 500
-const EVENTS_PAUSE_MS = 50
 const RETRY_MS = 500
-/** Health changes without an event or a revision. */
-const STATUS_INTERVAL_MS = 5_000
+const ACTIVITY_INTERVAL_MS = 500
+/** Health changes without a revision. */
+const STATUS_INTERVAL_MS = 2_000
 /** The next load waits this many times as long as the last one took, so that a large cluster is not loaded all the time. */
-const LOAD_SHARE = 4
-const LOAD_PAUSE_MIN_MS = 150
+const LOAD_SHARE = 2
+const LOAD_PAUSE_MIN_MS = 100
 
-async function load(): Promise<Cluster> {
+export class ClusterFollower {
+  /** Names of the hosts whose rates are shown. */
+  drawn: readonly string[] = []
+  readonly #ended = new AbortController()
+  readonly #tracker = new ActivityTracker()
+  #cluster: Cluster | null = null
+  /** The networks with their endpoints are large, and loaded only after a change of the catalog. */
+  #isStale = true
+  #isWanted = false
+  #isLoading = false
+
+  constructor(private readonly listener: Listener) {}
+
+  start(): void {
+    void this.#repeat(RETRY_MS, () => readEvents("/ui/changes", this.#ended.signal, this.refresh))
+    void this.#repeat(STATUS_INTERVAL_MS, () => this.#load())
+    void this.#repeat(ACTIVITY_INTERVAL_MS, () => this.#loadActivity())
+    document.addEventListener("visibilitychange", this.refresh, { signal: this.#ended.signal })
+  }
+
+  stop(): void {
+    this.#ended.abort()
+  }
+
+  readonly refresh = (): void => {
+    this.#isStale = true
+    if (!document.hidden) this.#load().catch((error) => this.#report(error))
+  }
+
+  async #repeat(pauseMs: number, step: () => Promise<void>): Promise<void> {
+    for (; !this.#ended.signal.aborted; await sleep(pauseMs))
+      if (!document.hidden) await step().catch((error) => this.#report(error))
+  }
+
+  async #load(): Promise<void> {
+    this.#isWanted = true
+    if (this.#isLoading) return
+    try {
+      for (this.#isLoading = true; this.#isWanted && !this.#ended.signal.aborted; ) {
+        const [start, known] = [performance.now(), this.#isStale ? null : this.#cluster]
+        this.#isWanted = this.#isStale = false
+        this.#cluster = await loadCluster(known)
+        this.listener.onCluster(this.#cluster)
+        this.listener.onConnection(true)
+        await sleep(Math.max(LOAD_PAUSE_MIN_MS, (performance.now() - start) * LOAD_SHARE))
+      }
+    } finally {
+      this.#isLoading = false
+    }
+  }
+
+  async #loadActivity(): Promise<void> {
+    if (this.#cluster === null) return
+    const { nodes, status } = this.#cluster
+    const wanted = this.#tracker.request(nodes, status.node.name, this.drawn)
+    this.listener.onActivity(
+      this.#tracker.apply(nodes, status.node.name, await request("POST", "/ui/activity", wanted)),
+    )
+  }
+
+  #report(error: unknown): void {
+    if (this.#ended.signal.aborted) return
+    this.#isStale = true
+    if (error instanceof ApiError && (error.status === 401 || error.status === 403)) this.listener.onLogin(error)
+    else this.listener.onConnection(false)
+  }
+}
+
+/** Takes the networks of `known`, if there is one. */
+async function loadCluster(known: Cluster | null): Promise<Cluster> {
   const get = <Answer>(path: string) => request<Answer>("GET", `/api/v1/${path}`)
-  const [status, nodes, networks, workloads] = await Promise.all([
+  const [status, nodes, workloads, networks, { labExec }] = await Promise.all([
     get<StatusView>("status"),
     get<NodeView[]>("nodes"),
-    get<NetworkView[]>("networks"),
     get<WorkloadView[]>("workloads"),
+    known?.networks ?? get<NetworkView[]>("networks"),
+    known ?? request<Pick<Cluster, "labExec">>("GET", "/ui/lab"),
   ])
-  return { status, nodes, networks, workloads }
-}
-
-/** Keeps the listener up to date until `stop` is called. `refresh` loads at once. */
-export function followCluster(listener: Listener): { refresh(): void; stop(): void } {
-  const ended = new AbortController()
-  let loading = false
-  let wanted = false
-
-  const refresh = async () => {
-    wanted = true
-    if (loading) return
-    loading = true
-    while (wanted && !ended.signal.aborted) {
-      wanted = false
-      const start = performance.now()
-      try {
-        listener.onCluster(await load())
-        listener.onConnection(true)
-      } catch (error) {
-        if (report(error)) break
-      }
-      await sleep(Math.max(LOAD_PAUSE_MIN_MS, (performance.now() - start) * LOAD_SHARE))
-    }
-    loading = false
-  }
-
-  /** True when only a login helps. */
-  const report = (error: unknown): boolean => {
-    if (ended.signal.aborted) return true
-    if (error instanceof ApiError && (error.status === 401 || error.status === 403)) {
-      ended.abort()
-      listener.onLogin()
-      return true
-    }
-    listener.onConnection(false)
-    return false
-  }
-
-  const follow = async (target: () => string, onData: (data: string) => void) => {
-    while (!ended.signal.aborted) {
-      try {
-        await readEvents(target(), ended.signal, onData)
-      } catch (error) {
-        if (report(error)) return
-      }
-      await sleep(RETRY_MS)
-    }
-  }
-
-  // A new connection brings many past events at once, which are drawn together.
-  let arrived: EventView[] = []
-  const deliver = () => {
-    listener.onEvents(arrived)
-    arrived = []
-  }
-  let since = new Date(0).toISOString()
-  void follow(
-    () => `/api/v1/events?since=${encodeURIComponent(since)}`,
-    (data) => {
-      const event = JSON.parse(data) as EventView
-      since = new Date(Date.parse(event.time) + 1).toISOString()
-      if (arrived.push(event) === 1) setTimeout(deliver, EVENTS_PAUSE_MS)
-      void refresh()
-    },
-  )
-  void follow(
-    () => "/ui/changes",
-    () => void refresh(),
-  )
-  const timer = setInterval(() => {
-    if (!document.hidden) void refresh()
-  }, STATUS_INTERVAL_MS)
-  ended.signal.addEventListener("abort", () => clearInterval(timer))
-  return { refresh: () => void refresh(), stop: () => ended.abort() }
+  return { status, nodes: nodes.filter(({ state }) => state !== "left"), networks, workloads, labExec }
 }
 
 function sleep(ms: number): Promise<void> {

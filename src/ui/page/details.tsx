@@ -1,162 +1,199 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Facts about the selected host, network or endpoint, with the commands that show the same. */
-import type { Child } from "hono/jsx"
+/** Facts about the selected host, network, tunnel or endpoint, with its kernel rows and the commands that show the same. */
+import { useEffect } from "hono/jsx/dom"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView } from "../../model/node.ts"
-import type { Cluster } from "./cluster.ts"
+import { formatPortMapping } from "../../model/port-mapping-text.ts"
+import { type Rate, rateKey, rateText } from "./activity.ts"
+import { ProblemNote } from "./health.tsx"
 import { KernelRows } from "./kernel-rows.tsx"
-import { tunnelsOf } from "./map-model.ts"
-import type { Selection } from "./map.tsx"
-import { Command, Facts, hueStyle, shellWord } from "./parts.tsx"
+import { type Tunnel, tunnelsOf } from "./map-model.ts"
+import { Command, countOf, type Fact, Facts, hueStyle, shellWord } from "./parts.tsx"
+import type { Selection, View } from "./view.ts"
 
-interface DetailsProps {
-  cluster: Cluster
-  hues: Map<string, number>
-  selection: Selection
-  select(selection: Selection | null): void
-  /** Opens the trace with this endpoint as its source. */
-  traceFrom(endpoint: string): void
-}
+const TUNNELS_MAX = 12
 
-const KIND = { host: "Host", network: "Network", endpoint: "Endpoint" }
-
-export function Details(props: DetailsProps) {
-  const { selection, select } = props
+export function Details({ view, selection }: { view: View; selection: Selection }) {
+  // The keyboard goes on in the details, and afterwards where it was.
+  useEffect(() => {
+    const opener = document.activeElement as HTMLElement | null
+    document.getElementById("details")?.focus({ preventScroll: true })
+    return () => {
+      if (!document.activeElement?.closest(".map, .top")) opener?.focus({ preventScroll: true })
+    }
+  }, [selection])
   return (
-    <aside class="details" aria-label="Details">
+    <aside id="details" class="side details" aria-label="Details" tabindex={-1}>
       <header>
-        <small>{KIND[selection.kind]}</small>
-        <h2>{selection.name}</h2>
-        <button type="button" onClick={() => select(null)} aria-label="Close details (Escape)">
+        <small>{selection.kind}</small>
+        <h2>{selection.kind === "tunnel" ? `${selection.network} on ${selection.name}` : selection.name}</h2>
+        <button type="button" onClick={() => view.select(null)} aria-label="Close details (Escape)">
           ✕
         </button>
       </header>
-      <Body {...props} />
+      <div key={JSON.stringify(selection)}>{bodyOf(view, selection) ?? <p class="empty">It was removed.</p>}</div>
     </aside>
   )
 }
 
-function Body(props: DetailsProps) {
-  const { cluster, selection } = props
-  if (selection.kind === "host") {
-    const node = cluster.nodes.find(({ name }) => name === selection.name)
-    return node ? <HostDetails {...props} node={node} /> : <Gone />
-  }
-  const name = selection.kind === "network" ? selection.name : selection.network
-  const network = cluster.networks.find((one) => one.name === name)
-  if (!network) return <Gone />
-  if (selection.kind === "network") return <NetworkDetails {...props} network={network} />
-  const endpoint = network.endpoints.find((one) => one.name === selection.name)
-  return endpoint ? <EndpointDetails {...props} network={network} endpoint={endpoint} /> : <Gone />
+function bodyOf(view: View, selection: Selection) {
+  const { nodes, networks } = view.cluster
+  const node = nodes.find(({ name }) => name === selection.name)
+  if (selection.kind === "host") return node && <HostDetails view={view} node={node} />
+  const network = networks.find(({ name }) => name === ("network" in selection ? selection.network : selection.name))
+  if (!network) return null
+  if (selection.kind === "network") return <NetworkDetails view={view} network={network} />
+  if (selection.kind === "tunnel") return node && <TunnelDetails view={view} network={network} node={node} />
+  const endpoint = network.endpoints.find(({ name }) => name === selection.name)
+  return endpoint && <EndpointDetails view={view} network={network} endpoint={endpoint} />
 }
 
-function Gone() {
-  return <p class="empty">It was removed.</p>
-}
-
-function HostDetails({ cluster, hues, node, select }: DetailsProps & { node: NodeView }) {
-  const tunnels = tunnelsOf(node.name, cluster.nodes, cluster.networks)
+function link(view: View, kind: "host" | "network", name: string) {
   return (
-    <>
+    <button type="button" class="link" onClick={() => view.select({ kind, name })}>
+      {name}
+    </button>
+  )
+}
+
+function state(text: string) {
+  return <span class={text === "alive" || text === "up" ? "pill ok" : "pill bad"}>{text}</span>
+}
+
+function trafficFacts(rate: Rate | undefined): Fact[] {
+  if (!rate) return []
+  const text = (way: "receive" | "transmit") => {
+    const { packets, drops } = rate.totals[way]
+    return `${rateText(rate[way])} · ${countOf(packets, "packet")}${drops > 0 ? `, ${drops} dropped` : ""}`
+  }
+  return [
+    ["Sends", text("transmit")],
+    ["Receives", text("receive")],
+  ]
+}
+
+function HostDetails({ view, node }: { view: View; node: NodeView }) {
+  const activity = view.activity.hosts.get(node.name)
+  return (
+    <div>
       <Facts
         rows={[
-          ["State", <State key="state" ok={node.state === "alive"} text={node.state} />],
-          ["Address", node.address],
+          ["State", state(node.state)],
+          ["No answer", activity?.failure],
+          ["Address", node.nat ? `${node.address}, behind NAT` : node.address],
+          ["WireGuard", node.tunnel?.address],
           ["Role", node.leader ? `${node.role}, leader` : node.role],
           ["Version", node.version],
-          ["Id", node.id],
         ]}
       />
-      <h3>VXLAN tunnels</h3>
-      {tunnels.length === 0 && <p class="empty">None: no other host has an endpoint on its networks.</p>}
+      {activity?.problems.map((problem) => (
+        <ProblemNote key={problem.message} problem={problem} host={node.name} />
+      ))}
+      <Tunnels view={view} tunnels={tunnelsOf(node.name, view.cluster.nodes, view.cluster.networks)} />
+      <h3>On the command line</h3>
+      <Command line={`ovl node inspect ${shellWord(node.name)}`} />
+      <Command line="ip netns list" host={node.name} />
+    </div>
+  )
+}
+
+function Tunnels({ view, tunnels }: { view: View; tunnels: Tunnel[] }) {
+  return (
+    <div>
+      <h3>VXLAN tunnels to</h3>
+      {tunnels.length === 0 && <p class="empty">No other host.</p>}
       <ul class="tunnels">
-        {tunnels.map((tunnel) => (
-          <li key={tunnel.node.id}>
-            <button type="button" class="link" onClick={() => select({ kind: "host", name: tunnel.node.name })}>
-              {tunnel.node.name}
-            </button>
-            {tunnel.node.state !== "alive" && <em>{tunnel.node.state}</em>}
+        {tunnels.slice(0, TUNNELS_MAX).map(({ node, networks }) => (
+          <li key={node.id}>
+            {link(view, "host", node.name)}
+            {node.state === "alive" ? <small>{node.address}</small> : <em>{node.state}</em>}
             <span>
-              {tunnel.networks.map((name) => (
-                <i key={name} class="dot" title={name} style={hueStyle(hues.get(name))} />
+              {networks.map((name) => (
+                <i key={name} class="dot" title={name} style={hueStyle(view.hues.get(name))} />
               ))}
             </span>
           </li>
         ))}
       </ul>
-      <h3>On the command line</h3>
-      <Command line={`ovl node inspect ${shellWord(node.name)}`} />
-    </>
+      {tunnels.length > TUNNELS_MAX && <p class="empty">and {tunnels.length - TUNNELS_MAX} more</p>}
+    </div>
   )
 }
 
-function State({ ok, text }: { ok: boolean; text: string }) {
-  return <span class={ok ? "state ok" : "state bad"}>{text}</span>
-}
-
-function yesNo(value: boolean): string {
-  return value ? "yes" : "no"
-}
-
-function NetworkDetails({ cluster, network }: DetailsProps & { network: NetworkView }) {
-  const rows: [string, Child][] = [
-    ["VNI", String(network.vni)],
-    ...network.subnets.map(({ subnet, gateway }): [string, Child] => ["Subnet", `${subnet}, gateway ${gateway}`]),
-    ["MTU", String(network.mtu)],
-    ["Endpoints", String(network.endpoints.length)],
-    ["Internal", yesNo(network.internal)],
-    ["Encrypted", yesNo(network.secure)],
-    ["Id", network.id.slice(0, 12)],
-  ]
+function NetworkDetails({ view, network }: { view: View; network: NetworkView }) {
+  const host = network.local ? view.cluster.status.node.name : network.endpoints[0]?.node
   return (
-    <>
-      <Facts rows={rows} />
-      <h3>On the command line</h3>
-      <Command line={`ovl network inspect ${shellWord(network.name)}`} />
-      <KernelRows network={network} host={cluster.status.node.name} endpoint={null} />
-    </>
-  )
-}
-
-function EndpointDetails({
-  cluster,
-  network,
-  endpoint,
-  select,
-  traceFrom,
-}: DetailsProps & { network: NetworkView; endpoint: EndpointView }) {
-  const ports = endpoint.ports.map((port) => `${port.hostPort} → ${port.port}/${port.protocol}`)
-  return (
-    <>
+    <div>
       <Facts
         rows={[
-          ["State", <State key="state" ok={endpoint.state === "up"} text={endpoint.state} />],
-          ["Address", endpoint.ip6 && endpoint.ip6 !== endpoint.ip ? `${endpoint.ip}, ${endpoint.ip6}` : endpoint.ip],
-          ["MAC", endpoint.mac],
-          ["Interface", endpoint.ifname],
+          ["VNI", String(network.vni)],
+          ["Subnet", network.subnets.map(({ subnet }) => subnet).join(", ")],
+          ["Gateway", network.subnets.map(({ gateway }) => gateway).join(", ")],
+          ["MTU", String(network.mtu)],
+          ["Endpoints", String(network.endpoints.length)],
+          ["Internal", network.internal ? "yes" : "no"],
+          ["Encrypted", network.secure ? "by WireGuard" : "no"],
           [
-            "Network",
-            <button key="n" type="button" class="link" onClick={() => select({ kind: "network", name: network.name })}>
-              {network.name}
-            </button>,
+            "Labels",
+            Object.entries(network.labels)
+              .map(([key, value]) => `${key}=${value}`)
+              .join(", "),
           ],
-          [
-            "Host",
-            <button key="h" type="button" class="link" onClick={() => select({ kind: "host", name: endpoint.node })}>
-              {endpoint.node}
-            </button>,
-          ],
-          ["VTEP", endpoint.vtep],
-          ...(ports.length > 0 ? [["Ports", ports.join(", ")] as [string, Child]] : []),
         ]}
       />
-      <button type="button" class="primary" onClick={() => traceFrom(endpoint.name)}>
+      <h3>On the command line</h3>
+      <Command line={`ovl network inspect ${shellWord(network.name)}`} />
+      <Command line={`ovl capture ${shellWord(network.name)}`} />
+      {host && <KernelRows network={network} host={host} shows={({ endpoint }) => endpoint === null} />}
+    </div>
+  )
+}
+
+function TunnelDetails({ view, network, node }: { view: View; network: NetworkView; node: NodeView }) {
+  return (
+    <div>
+      <Facts
+        rows={[
+          ["Network", link(view, "network", network.name)],
+          ["Host", link(view, "host", node.name)],
+          ["Carried by", `VXLAN with VNI ${network.vni}${network.secure || node.nat ? ", inside WireGuard" : ""}`],
+          ...trafficFacts(view.activity.hosts.get(node.name)?.rates.get(rateKey(network.name, null))),
+        ]}
+      />
+      <Tunnels view={view} tunnels={tunnelsOf(node.name, view.cluster.nodes, [network])} />
+      <h3>On the command line</h3>
+      <Command line={`ovl capture ${shellWord(network.name)} --outer`} />
+      <KernelRows network={network} host={node.name} shows={({ device }) => device === "vxlan1"} />
+    </div>
+  )
+}
+
+function EndpointDetails({ view, network, endpoint }: { view: View; network: NetworkView; endpoint: EndpointView }) {
+  const { name, node, egress } = endpoint
+  const other = network.endpoints.find((each) => each.node !== node)?.node
+  return (
+    <div>
+      <Facts
+        rows={[
+          ["State", state(endpoint.state)],
+          ["Address", `${[...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ")} on ${endpoint.ifname}`],
+          ["MAC", endpoint.mac],
+          ["Network", link(view, "network", network.name)],
+          ["Host", link(view, "host", node)],
+          ["Egress", egress && `${egress.ip} on ${egress.ifname}`],
+          ["Ports", endpoint.ports.map(formatPortMapping).join(", ")],
+          ...trafficFacts(view.activity.hosts.get(node)?.rates.get(rateKey(network.name, name))),
+        ]}
+      />
+      <button type="button" class="primary" onClick={() => view.follow(name)}>
         Follow a packet from here
       </button>
       <h3>On the command line</h3>
-      <Command line={`ovl endpoint inspect ${shellWord(endpoint.name)}`} />
-      <KernelRows network={network} host={cluster.status.node.name} endpoint={endpoint.name} />
-    </>
+      <Command line={`ovl endpoint inspect ${shellWord(name)}`} />
+      {(other ? [node, other] : [node]).map((host) => (
+        <KernelRows key={host} network={network} host={host} shows={(row) => row.endpoint === name} />
+      ))}
+    </div>
   )
 }

@@ -1,55 +1,72 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Problems with their hints, and events, newest first. */
+/** Problems of all nodes with their hints, and events, newest first. */
 import { useState } from "hono/jsx/dom"
 import type { EventView } from "../../model/event.ts"
-import type { StatusView } from "../../model/node.ts"
+import type { Problem } from "../../model/node.ts"
+import { Search } from "./form.tsx"
 import { Command, timeOf } from "./parts.tsx"
+import type { View } from "./view.ts"
 
-/** Events that are drawn. */
 const EVENTS_SHOWN = 100
+const PROBLEMS_SHOWN = 20
 
-export function Health({ status, events }: { status: StatusView; events: EventView[] }) {
+/** The page's own node reports those of the cluster too. */
+export function problemsOf({ cluster: { status }, activity }: View): { host: string; problem: Problem }[] {
+  const others = [...activity.hosts].filter(([host]) => host !== status.node.name)
+  return [[status.node.name, status] as const, ...others].flatMap(([host, { problems }]) =>
+    problems.map((problem) => ({ host, problem })),
+  )
+}
+
+export function Health({ view }: { view: View }) {
   const [search, setSearch] = useState("")
-  const wanted = search.trim().toLowerCase()
-  const found = events.filter(({ type, message }) => `${type} ${message}`.toLowerCase().includes(wanted))
+  const matches = (...texts: string[]) => texts.join(" ").toLowerCase().includes(search.trim().toLowerCase())
+  const events = view.activity.events.filter(({ node, type, message }) => matches(node, type, message))
+  const problems = problemsOf(view).filter(({ host, problem }) => matches(host, problem.code, problem.message))
   return (
-    <section class="screen">
-      <h2>Problems</h2>
-      {status.problems.length === 0 && <p class="note ok">{status.node.name} has no problems.</p>}
-      {status.problems.map((problem) => (
-        <div class={problem.level === "error" ? "note bad" : "note warning"} key={problem.code + problem.message}>
-          <strong>{problem.message}</strong>
-          <span>{problem.hint}</span>
-          <Command line={`ovl explain ${problem.code}`} />
-        </div>
-      ))}
-      <Command line="ovl status" />
-      <h2>Events</h2>
+    <div class="screen">
       <div class="toolbar">
-        <input
-          id="search"
-          type="search"
-          placeholder="Search events  ( / )"
-          aria-label="Search events"
-          value={search}
-          onInput={(event: Event) => setSearch((event.target as HTMLInputElement).value)}
-        />
+        <Search label="Search problems and events" value={search} onValue={setSearch} />
       </div>
-      {found.length === 0 && <p class="empty">No events.</p>}
-      <EventList events={found.slice(0, EVENTS_SHOWN)} />
-      <Command line="ovl events -f" />
-    </section>
+      <section class="panel">
+        <h2>Problems</h2>
+        {problems.length === 0 && (
+          <p class="note ok">{search === "" ? "No node reports a problem." : "None matches."}</p>
+        )}
+        {problems.slice(0, PROBLEMS_SHOWN).map(({ host, problem }) => (
+          <ProblemNote key={host + problem.message} host={host} problem={problem} />
+        ))}
+        {problems.length > PROBLEMS_SHOWN && <p class="empty">and {problems.length - PROBLEMS_SHOWN} more: search</p>}
+        <Command line="ovl status" />
+      </section>
+      <section class="panel">
+        <h2>Events</h2>
+        <Command line="ovl events -f" />
+        <EventList events={events.slice(0, EVENTS_SHOWN)} />
+      </section>
+    </div>
+  )
+}
+
+export function ProblemNote({ host, problem }: { host: string; problem: Problem }) {
+  return (
+    <div class={problem.level === "error" ? "note bad" : "note warning"}>
+      <strong>{`${host}: ${problem.message}`}</strong>
+      <span>{problem.hint}</span>
+      <Command line={`ovl explain ${problem.code}`} />
+    </div>
   )
 }
 
 export function EventList({ events }: { events: EventView[] }) {
   return (
     <ol class="events">
-      {events.map((event) => (
-        <li key={`${event.time} ${event.type} ${event.message}`}>
-          <time dateTime={event.time}>{timeOf(event.time)}</time>
-          <code>{event.type}</code>
-          <span>{event.message}</span>
+      {events.map(({ time, node, type, message }) => (
+        <li key={`${time} ${node} ${message}`}>
+          <time dateTime={time}>{timeOf(time)}</time>
+          <b>{node}</b>
+          <code>{type}</code>
+          <span>{message}</span>
         </li>
       ))}
     </ol>

@@ -1,85 +1,78 @@
 /** @jsxImportSource hono/jsx/dom */
-/** What this node's kernel has of a network, below the `ip` or `bridge` command that prints the same. */
+/** What a node's kernel has of a network, below the `ip` or `bridge` command that shows the same. */
 import { useEffect, useState } from "hono/jsx/dom"
-import type { KernelRow, KernelView } from "../../model/kernel-view.ts"
+import type { QueryResult } from "../../agent/queries/node-queries.ts"
+import type { KernelRow } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
-import { Command, ErrorNote, type Failure, failureOf, shellWord } from "./parts.tsx"
+import { Command, failureOf, shellWord } from "./parts.tsx"
 
 /** Rows of one command before they fold. */
-const ROWS_MAX = 30
+const ROWS_MAX = 12
+/** Others may change the kernel without a change of the network. */
+const RELOAD_MS = 3_000
 
 interface KernelRowsProps {
   network: NetworkView
-  /** The page's own node. */
   host: string
-  /** Only the rows of this endpoint; null for all. */
-  endpoint: string | null
+  shows(row: KernelRow): boolean
 }
 
-export function KernelRows({ network, host, endpoint }: KernelRowsProps) {
-  const [kernel, setKernel] = useState<KernelView | null>(null)
-  const [failure, setFailure] = useState<Failure | null>(null)
-  // Loaded again whenever the page has a new state of the network.
-  useEffect(() => {
-    let isCurrent = true
-    request<NetworkView>("GET", `/api/v1/networks/${network.id}?kernel=true`).then(
-      (view) => {
-        if (!isCurrent) return
-        setKernel(view.kernel ?? null)
-        setFailure(null)
-      },
-      (error) => isCurrent && setFailure(failureOf(error)),
-    )
-    return () => {
-      isCurrent = false
-    }
-  }, [network])
-  if (failure) return <ErrorNote failure={failure} />
-  const title = <h3>In the kernel of {host}</h3>
-  if (!kernel) {
-    return (
-      <>
-        {title}
-        <p class="empty">{host} has no endpoint on this network. On a host that has one:</p>
-        <Command line={`ovl network inspect ${shellWord(network.name)} --kernel`} />
-      </>
-    )
-  }
-  const rows = kernel.rows.filter((row) => endpoint === null || row.endpoint === endpoint)
+export function KernelRows({ network, host, shows }: KernelRowsProps) {
+  const result = useKernel(network, host)
+  const kernel = result && "answer" in result ? result.answer : undefined
+  const namespace = kernel?.netns.split("/").at(-1) ?? ""
+  const groups = Map.groupBy(kernel?.rows.filter(shows) ?? [], (row) => commandOf(row, namespace))
   return (
-    <>
-      {title}
-      {[...grouped(rows, kernel.netns)].map(([line, group]) => (
-        <div class="kernel" key={line}>
-          <Command line={line} />
+    <div class="kernel">
+      <h3>{`${network.name} in the kernel of ${host}`}</h3>
+      {result && "failure" in result && <p class="empty">Not known: {result.failure}</p>}
+      {kernel === null && <p class="empty">Nothing: this host has no endpoint on it.</p>}
+      {[...groups].map(([line, rows]) => (
+        <div class="terminal" key={line}>
+          <Command line={line} host={host} />
           <pre>
-            {group.slice(0, ROWS_MAX).map((row, i) => (
-              <span key={i} class={row.state}>
-                {`${row.found ?? row.expected ?? ""}${row.state === "ok" ? "" : `   ← ${row.state}`}\n`}
+            {rows.slice(0, ROWS_MAX).map((row, i) => (
+              <span key={i} class={row.state === "ok" ? "" : "wrong"}>
+                {`${textOf(row, namespace)}${row.state === "ok" ? "" : `   ← ${row.state}`}`}
               </span>
             ))}
+            {rows.length > ROWS_MAX && <span>… and {rows.length - ROWS_MAX} more</span>}
           </pre>
-          {group.length > ROWS_MAX && <p class="empty">and {group.length - ROWS_MAX} more rows</p>}
         </div>
       ))}
-    </>
+    </div>
   )
 }
 
-function grouped(rows: readonly KernelRow[], netns: string): Map<string, KernelRow[]> {
-  const groups = new Map<string, KernelRow[]>()
-  for (const row of rows) {
-    const line = commandOf(row, netns)
-    groups.set(line, [...(groups.get(line) ?? []), row])
-  }
-  return groups
+/** Null until the first answer. */
+function useKernel(network: NetworkView, host: string): QueryResult<"kernel"> | null {
+  const [result, setResult] = useState<QueryResult<"kernel"> | null>(null)
+  useEffect(() => {
+    let isCurrent = true
+    const load = async () => {
+      if (document.hidden) return
+      const asked = request<QueryResult<"kernel">>("GET", `/ui/kernel/${encodeURIComponent(host)}/${network.id}`)
+      const loaded = await asked.catch((error) => ({ failure: failureOf(error).message }))
+      if (isCurrent) setResult(loaded)
+    }
+    void load()
+    const timer = setInterval(load, RELOAD_MS)
+    return () => {
+      isCurrent = false
+      clearInterval(timer)
+    }
+  }, [network, host])
+  return result
 }
 
-function commandOf({ object, device }: KernelRow, netns: string): string {
-  const inside = `ip netns exec ${shellWord(netns.slice(netns.lastIndexOf("/") + 1))}`
+function textOf({ object, device, found, expected }: KernelRow, namespace: string): string {
+  if (object === "netns") return namespace
+  return `${object === "link" ? `${device}: ` : ""}${found ?? expected}`
+}
+
+function commandOf({ object, device }: KernelRow, namespace: string): string {
   if (object === "netns") return "ip netns list"
-  if (object === "fdb") return `${inside} bridge fdb show dev ${shellWord(device)}`
-  if (object === "link") return `${inside} ip -d link show dev ${shellWord(device)}`
-  return `${inside} ip ${object} show dev ${shellWord(device)}`
+  if (object === "link") return `ip -n ${namespace} -d link show`
+  return `${object === "fdb" ? "bridge" : "ip"} -n ${namespace} ${object} show dev ${shellWord(device)}`
 }

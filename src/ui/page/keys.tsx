@@ -1,15 +1,14 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Browses and changes the key-value store, a folder at a time. */
 import { useEffect, useState } from "hono/jsx/dom"
-import { request } from "./api.ts"
-import { Field, RemoveButton, useAction } from "./form.tsx"
+import { ApiError, request } from "./api.ts"
+import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
 import { Command, ErrorNote, shellWord } from "./parts.tsx"
-
-/** Keys of a folder that are drawn. */
-const KEYS_MAX = 200
 
 /** A path below `/v1/kv/`; the slashes between its segments stay. */
 function target(key: string): string {
+  // The browser would resolve them, and reach another key or route.
+  if (/(^|\/)\.\.?(\/|$)/.test(key)) throw new ApiError(0, "", "A key cannot have . or .. between slashes.", "")
   return `/v1/kv/${key.split("/").map(encodeURIComponent).join("/")}`
 }
 
@@ -25,7 +24,12 @@ async function keysOf(folder: string): Promise<string[]> {
 async function textOf(key: string): Promise<string> {
   const [entry] = await request<{ Value: string | null }[]>("GET", target(key))
   const bytes = Uint8Array.from(atob(entry?.Value ?? ""), (char) => char.charCodeAt(0))
-  return new TextDecoder().decode(bytes)
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes)
+  } catch {
+    // Shown with replacement characters, it would be saved with them.
+    throw new ApiError(0, "", `The value is not text: ${bytes.length} bytes.`, "The command line reads it unchanged.")
+  }
 }
 
 export function Keys() {
@@ -69,44 +73,46 @@ export function Keys() {
   }
   const parent = folder.replace(/[^/]*\/$/, "")
   return (
-    <section class="screen">
-      <h2>Keys{folder !== "" && `: ${folder}`}</h2>
-      <form class="fields" onSubmit={save}>
-        <Field label="Key" value={key} onValue={setKey} required />
-        <div class="field wide">
-          <label for="value">Value</label>
-          <textarea
-            id="value"
-            rows={3}
-            value={value}
-            onInput={(event: Event) => setValue((event.target as HTMLTextAreaElement).value)}
-          />
-        </div>
-        <button type="submit" class="primary" disabled={action.busy}>
-          Save
-        </button>
-      </form>
-      <Command line={line} />
-      <ErrorNote failure={action.failure} />
-      <ul class="rows keys">
+    <div class="screen">
+      <section class="panel">
+        <h2>Keys{folder !== "" && `: ${folder}`}</h2>
+        <form class="fields" onSubmit={save}>
+          <Field label="Key" value={key} onValue={setKey} required />
+          <div class="field wide">
+            <label for="value">Value</label>
+            <textarea
+              id="value"
+              rows={3}
+              value={value}
+              onInput={(event: Event) => setValue((event.target as HTMLTextAreaElement).value)}
+            />
+          </div>
+          <button type="submit" class="primary" disabled={action.busy}>
+            Save
+          </button>
+        </form>
+        <Command line={line} />
+        <ErrorNote failure={action.failure} />
         {folder !== "" && (
-          <li>
-            <button type="button" class="link" onClick={() => open(parent)}>
-              ..
-            </button>
-          </li>
+          <button type="button" class="link" onClick={() => open(parent)}>
+            ← {parent || "All keys"}
+          </button>
         )}
-        {keys.slice(0, KEYS_MAX).map((name) => (
-          <li key={name}>
-            <button type="button" class="link" onClick={() => open(name)}>
-              {name.slice(folder.length)}
-            </button>
-            {!name.endsWith("/") && <RemoveButton name={name} disabled={action.busy} onRemove={() => remove(name)} />}
-          </li>
-        ))}
-      </ul>
-      {keys.length === 0 && <p class="empty">No keys.</p>}
-      {keys.length > KEYS_MAX && <p class="empty">and {keys.length - KEYS_MAX} more</p>}
-    </section>
+        <Rows
+          key={folder}
+          noun="keys"
+          items={keys}
+          nameOf={(name) => name}
+          row={(name) => (
+            <>
+              <button type="button" class="link" onClick={() => open(name)}>
+                {name.slice(folder.length) || "."}
+              </button>
+              {!name.endsWith("/") && <RemoveButton name={name} disabled={action.busy} onRemove={() => remove(name)} />}
+            </>
+          )}
+        />
+      </section>
+    </div>
   )
 }

@@ -1,5 +1,10 @@
 /** @jsxImportSource hono/jsx/dom */
 import { render } from "hono/jsx/dom"
+import { logInFromAddress } from "./api.ts"
 import { App } from "./app.tsx"
+import { failureOf } from "./parts.tsx"
 
-render(<App />, document.getElementById("page")!)
+// A new login that is pasted into an open tab changes only the fragment.
+addEventListener("hashchange", () => location.hash.startsWith("#login=") && location.reload())
+const refused = await logInFromAddress().then(() => null, failureOf)
+render(<App refused={refused} />, document.getElementById("page")!)

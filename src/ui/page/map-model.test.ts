@@ -10,7 +10,9 @@ const network = (name: string, vni: number, hosts: string[]) =>
   ({
     name,
     vni,
-    endpoints: hosts.map((host) => ({ name: `${name}-${host}`, node: host, ip: "10.0.0.2/24" }) as EndpointView),
+    endpoints: hosts.map(
+      (host) => ({ name: `${name}-${host}`, network: name, node: host, ip: "10.0.0.2/24" }) as EndpointView,
+    ),
   }) as NetworkView
 
 const NODES = ["n10", "n2", "n1"].map(node)
@@ -20,11 +22,8 @@ const ALL = { search: "", network: null, host: null }
 test("orders hosts by number, and draws a network's line from its first host to its last", () => {
   const { hosts } = mapModel(NODES, NETWORKS, ALL)
   expect(hosts.map((host) => host.node.name)).toEqual(["n1", "n2", "n10"])
-  expect(hosts.map(({ lanes }) => [lanes[0]!.before, lanes[0]!.after])).toEqual([
-    [false, true],
-    [true, true],
-    [true, false],
-  ])
+  const red = hosts.flatMap((host) => [host, ...host.lanes]).map(({ rails }) => rails[0]!)
+  expect(red.map(({ up, down }) => `${up ? "^" : ""}${down ? "v" : ""}`)).toEqual(["", "v", "^v", "^v", "^v", "^"])
   expect(mapModel([...NODES].reverse(), NETWORKS, ALL)).toEqual(mapModel(NODES, NETWORKS, ALL))
 })
 

@@ -5,30 +5,35 @@ import type { NodeView } from "../../model/node.ts"
 
 /** More hosts than this are shown as tiles. */
 export const CARDS_MAX = 12
-/** Networks that have a lane of their own in the cards. */
-export const LANES_MAX = 8
-/** Workloads that a lane shows before it folds. */
-export const LANE_ENDPOINTS_MAX = 6
+/** Networks that are drawn at a time. */
+export const LINES_MAX = 8
 
+/** The piece of a network's vertical line beside one row: whether it goes on to the row above, and below. */
+export interface Rail {
+  network: string
+  up: boolean
+  down: boolean
+}
+
+/** The endpoints of a host on one network. */
 export interface Lane {
   network: string
   endpoints: EndpointView[]
-  /** Hosts before and after this one, in the order of the map, take part in the network too. */
-  before: boolean
-  after: boolean
+  rails: Rail[]
 }
 
 export interface HostModel {
   node: NodeView
+  /** Beside its name. */
+  rails: Rail[]
   lanes: Lane[]
   endpoints: number
 }
 
 export interface MapModel {
   hosts: HostModel[]
+  /** Those that match; the first LINES_MAX are drawn. */
   networks: NetworkView[]
-  /** Networks and hosts that exist beyond those shown. */
-  moreNetworks: number
 }
 
 export interface MapChoice {
@@ -40,51 +45,44 @@ export interface MapChoice {
   host: string | null
 }
 
+export const EVERYTHING: MapChoice = { search: "", network: null, host: null }
+
 export function mapModel(nodes: readonly NodeView[], networks: readonly NetworkView[], choice: MapChoice): MapModel {
   const search = choice.search.trim().toLowerCase()
   const matches = (...texts: (string | null)[]) => texts.some((text) => text?.toLowerCase().includes(search))
-  const chosen = networks.filter(({ name }) => choice.network === null || name === choice.network)
-  const ordered = nodes
-    .filter(({ name, state }) => state !== "left" && (choice.host === null || name === choice.host))
-    .sort((a, b) => compareNames(a.name, b.name))
-
-  const found = new Map<string, Map<string, EndpointView[]>>()
-  for (const network of chosen) {
-    const whole = matches(network.name)
-    for (const endpoint of network.endpoints) {
-      const wanted = whole || matches(endpoint.name, endpoint.ip, endpoint.ip6, endpoint.mac, endpoint.node)
-      if (!wanted) continue
-      const byNetwork = found.get(endpoint.node) ?? new Map<string, EndpointView[]>()
-      found.set(endpoint.node, byNetwork)
-      byNetwork.set(network.name, [...(byNetwork.get(network.name) ?? []), endpoint])
-    }
-  }
-
-  const isFiltered = search !== "" || choice.network !== null
-  const shown = ordered.filter(
-    ({ name, address }) => !isFiltered || found.has(name) || (search && matches(name, address)),
-  )
-  const lanes = chosen.filter(({ name }) => search === "" || shown.some((node) => found.get(node.name)?.has(name)))
-  const visible = lanes.slice(0, LANES_MAX)
-  const spans = new Map(
-    visible.map(({ name }) => [name, spanOf(shown, (node) => found.get(node.name)?.has(name) ?? false)]),
-  )
-  const hosts = shown.map((node, at) => {
-    const own = found.get(node.name)
-    const lanesOf = visible.map(({ name }) => {
-      const [first, last] = spans.get(name)!
-      const endpoints = [...(own?.get(name) ?? [])].sort((a, b) => compareNames(a.name, b.name))
-      return { network: name, endpoints, before: first < at && at <= last, after: first <= at && at < last }
-    })
-    return { node, lanes: lanesOf, endpoints: [...(own?.values() ?? [])].reduce((sum, list) => sum + list.length, 0) }
+  const isWanted = ({ name, network, node, vtep, ip, ip6, mac }: EndpointView) =>
+    (choice.host ?? node) === node && matches(name, network, node, vtep, ip, ip6, mac)
+  const found = networks
+    .filter(({ name }) => (choice.network ?? name) === name)
+    .map((network) => ({ network, byHost: Map.groupBy(network.endpoints.filter(isWanted), ({ node }) => node) }))
+    .filter(({ network, byHost }) => byHost.size > 0 || (choice.host === null && matches(network.name)))
+    .sort((a, b) => Number(a.byHost.size === 0) - Number(b.byHost.size === 0) || a.network.vni - b.network.vni)
+  const hostOf = (node: NodeView): HostModel => ({
+    node,
+    rails: [],
+    lanes: found.slice(0, LINES_MAX).flatMap(({ network, byHost }) => {
+      const endpoints = byHost.get(node.name)?.sort((a, b) => compareNames(a.name, b.name))
+      return endpoints ? [{ network: network.name, endpoints, rails: [] }] : []
+    }),
+    endpoints: found.reduce((sum, { byHost }) => sum + (byHost.get(node.name)?.length ?? 0), 0),
   })
-  return { hosts, networks: visible, moreNetworks: lanes.length - visible.length }
+  const hosts = nodes
+    .filter(({ name }) => (choice.host ?? name) === name)
+    .sort((a, b) => compareNames(a.name, b.name))
+    .map(hostOf)
+    .filter(({ node, endpoints }) => endpoints > 0 || (choice.network === null && matches(node.name, node.address)))
+  if (hosts.length <= CARDS_MAX) for (const { network } of found.slice(0, LINES_MAX)) addRails(hosts, network.name)
+  return { hosts, networks: found.map(({ network }) => network) }
 }
 
-/** First and last index at which `isIn` holds; [0, -1] for none. */
-function spanOf(nodes: readonly NodeView[], isIn: (node: NodeView) => boolean): [number, number] {
-  const first = nodes.findIndex(isIn)
-  return first < 0 ? [0, -1] : [first, nodes.findLastIndex(isIn)]
+/** A network's line runs from its first lane to its last. */
+function addRails(hosts: readonly HostModel[], network: string): void {
+  const rows = hosts.flatMap((host) => [host, ...host.lanes])
+  const isOwn = (row: HostModel | Lane) => "network" in row && row.network === network
+  const [first, last] = [rows.findIndex(isOwn), rows.findLastIndex(isOwn)]
+  if (first < 0) return
+  for (const [at, row] of rows.entries())
+    row.rails.push({ network, up: first < at && at <= last, down: first <= at && at < last })
 }
 
 /** `n2` before `n10`. */

@@ -1,197 +1,125 @@
 /** @jsxImportSource hono/jsx/dom */
-/** The map: a card for each host, in it a lane for each network. Lines between the lanes are the VXLAN tunnels. */
+/** The map: search, the networks, and the picture. Many hosts fold into tiles. */
 import { useMemo, useState } from "hono/jsx/dom"
-import type { EndpointView } from "../../model/endpoint.ts"
-import type { EventView } from "../../model/event.ts"
-import type { Cluster } from "./cluster.ts"
-import { CARDS_MAX, type HostModel, LANE_ENDPOINTS_MAX, type Lane, mapModel } from "./map-model.ts"
+import type { NetworkView } from "../../model/network.ts"
+import { Details } from "./details.tsx"
+import { Search } from "./form.tsx"
 import { EventList } from "./health.tsx"
-import { countOf, hueStyle } from "./parts.tsx"
+import { CARDS_MAX, EVERYTHING, type HostModel, LINES_MAX, mapModel } from "./map-model.ts"
+import { classes, countOf, hueStyle } from "./parts.tsx"
+import { hostState, Picture, selecting } from "./picture.tsx"
+import type { View } from "./view.ts"
 
-export type Selection =
-  | { kind: "host"; name: string }
-  | { kind: "network"; name: string }
-  | { kind: "endpoint"; name: string; network: string }
+const LATEST_EVENTS = 10
+const TILES_MAX = 240
 
-interface MapProps {
-  cluster: Cluster
-  /** The newest first. */
-  events: EventView[]
-  hues: Map<string, number>
-  selection: Selection | null
-  select(selection: Selection): void
-}
-
-/** Networks in the legend before it folds. */
-const LEGEND_MAX = 12
-const LATEST_EVENTS = 5
-
-export function ClusterMap({ cluster, events, hues, selection, select }: MapProps) {
-  const [search, setSearch] = useState("")
-  const [network, setNetwork] = useState<string | null>(null)
-  const { nodes, networks } = cluster
-  const [host, setHost] = useState<string | null>(null)
-  const model = useMemo(
-    () => mapModel(nodes, networks, { search, network, host }),
-    [nodes, networks, search, network, host],
-  )
-  const asTiles = model.hosts.length > CARDS_MAX
-  const isSelected = (kind: Selection["kind"], name: string) => selection?.kind === kind && selection.name === name
+export function ClusterMap({ view }: { view: View }) {
+  const [choice, setChoice] = useState(EVERYTHING)
+  const { nodes, networks } = view.cluster
+  const model = useMemo(() => mapModel(nodes, networks, choice), [nodes, networks, choice])
+  const endpoints = model.hosts.reduce((sum, host) => sum + host.endpoints, 0)
+  const only = choice.host ?? choice.network
   return (
-    <section class="map" aria-label="Map">
-      <div class="toolbar">
-        <input
-          id="search"
-          type="search"
-          placeholder="Search names and addresses  ( / )"
-          aria-label="Search names and addresses"
-          value={search}
-          onInput={(event: Event) => setSearch((event.target as HTMLInputElement).value)}
-        />
-        {host !== null && (
-          <button type="button" onClick={() => setHost(null)}>
-            ← All hosts
-          </button>
-        )}
-        <span class="count">
-          {model.hosts.length} of {nodes.length} hosts, {networks.length} networks,{" "}
-          {networks.reduce((sum, { endpoints }) => sum + endpoints.length, 0)} endpoints
-        </span>
-      </div>
-      <div class="legend">
-        {networks.slice(0, LEGEND_MAX).map((one) => (
-          <span class="legend-entry" key={one.id} style={hueStyle(hues.get(one.name))}>
-            <button
-              type="button"
-              class={isSelected("network", one.name) ? "network selected" : "network"}
-              onClick={() => select({ kind: "network", name: one.name })}
-            >
-              <i class="dot" />
-              <b>{one.name}</b>
-              <small>{one.subnets[0]?.subnet}</small>
-            </button>
-            <button
-              type="button"
-              class="only"
-              aria-pressed={network === one.name}
-              title={`Show only ${one.name}`}
-              onClick={() => setNetwork(network === one.name ? null : one.name)}
-            >
-              only
-            </button>
-          </span>
-        ))}
-        {networks.length > LEGEND_MAX && (
-          <span class="count">and {networks.length - LEGEND_MAX} more: search by name</span>
-        )}
-      </div>
-      {model.hosts.length === 0 && <p class="empty">Nothing matches.</p>}
-      {asTiles ? (
-        <div class="tiles">
-          {model.hosts.map((host) => (
-            <Tile key={host.node.id} host={host} hues={hues} onClick={() => setHost(host.node.name)} />
-          ))}
-        </div>
-      ) : (
-        <div class="hosts">
-          {model.hosts.map((host) => (
-            <HostCard key={host.node.id} host={host} hues={hues} selection={selection} select={select} />
-          ))}
-        </div>
-      )}
-      {!asTiles && model.moreNetworks > 0 && (
-        <p class="empty">{model.moreNetworks} more networks are not drawn: search, or choose one with "only".</p>
-      )}
-      <h3>Latest events</h3>
-      <EventList events={events.slice(0, LATEST_EVENTS)} />
-    </section>
-  )
-}
-
-function Tile({ host, hues, onClick }: { host: HostModel; hues: Map<string, number>; onClick(): void }) {
-  const { node, lanes, endpoints } = host
-  return (
-    <button type="button" class={`tile ${node.state}`} onClick={onClick} title={`${node.name}: ${node.state}`}>
-      <b>{node.name}</b>
-      <small>{node.state === "alive" ? countOf(endpoints, "endpoint") : node.state}</small>
-      <span class="bars">
-        {lanes.map((lane) => (
-          <i
-            key={lane.network}
-            class={lane.endpoints.length > 0 ? "bar" : "bar none"}
-            style={hueStyle(hues.get(lane.network))}
+    <div class="with-side">
+      <section class="map" aria-label="Map">
+        <div class="toolbar">
+          <Search
+            label="Search names and addresses"
+            value={choice.search}
+            onValue={(search) => setChoice({ ...choice, search })}
           />
-        ))}
-      </span>
-    </button>
-  )
-}
-
-interface CardProps extends Omit<MapProps, "cluster" | "events"> {
-  host: HostModel
-}
-
-function HostCard({ host, hues, selection, select }: CardProps) {
-  const { node, lanes } = host
-  const isSelected = selection?.kind === "host" && selection.name === node.name
-  return (
-    <article class={`host ${node.state}`} style={{ "grid-row": `span ${lanes.length + 1}` }}>
-      <button
-        type="button"
-        class={isSelected ? "host-name selected" : "host-name"}
-        onClick={() => select({ kind: "host", name: node.name })}
-      >
-        <b>{node.name}</b>
-        <small>
-          {node.address.replace(/:\d+$/, "")}
-          {node.leader ? " · leader" : node.role === "server" ? " · server" : ""}
-        </small>
-        {node.state !== "alive" && <em>{node.state}</em>}
-      </button>
-      {lanes.map((lane) => (
-        <LaneRow key={lane.network} lane={lane} hue={hues.get(lane.network)} selection={selection} select={select} />
-      ))}
-    </article>
-  )
-}
-
-interface LaneProps extends Pick<MapProps, "selection" | "select"> {
-  lane: Lane
-  hue: number | undefined
-}
-
-function LaneRow({ lane, hue, selection, select }: LaneProps) {
-  const [open, setOpen] = useState(false)
-  const { endpoints, network } = lane
-  const shown = open ? endpoints : endpoints.slice(0, LANE_ENDPOINTS_MAX)
-  const lines = `${lane.before ? " before" : ""}${lane.after ? " after" : ""}${endpoints.length === 0 ? " none" : ""}`
-  return (
-    <div class={`lane${lines}`} style={hueStyle(hue)}>
-      {shown.map((endpoint) => (
-        <Endpoint
-          key={endpoint.id}
-          endpoint={endpoint}
-          isSelected={
-            selection?.kind === "endpoint" && selection.name === endpoint.name && selection.network === network
-          }
-          onClick={() => select({ kind: "endpoint", name: endpoint.name, network })}
-        />
-      ))}
-      {endpoints.length > LANE_ENDPOINTS_MAX && (
-        <button type="button" class="more" aria-expanded={open} onClick={() => setOpen(!open)}>
-          {open ? "fewer" : `${endpoints.length - LANE_ENDPOINTS_MAX} more`}
-        </button>
+          {only !== null && (
+            <button type="button" onClick={() => setChoice({ ...EVERYTHING, search: choice.search })}>
+              ← Show all
+            </button>
+          )}
+          <span class="count">
+            {[
+              countOf(model.hosts.length, "host"),
+              countOf(model.networks.length, "network"),
+              countOf(endpoints, "endpoint"),
+            ].join(", ")}
+          </span>
+        </div>
+        <Legend view={view} networks={model.networks} onOnly={(network) => setChoice({ ...choice, network })} />
+        {model.hosts.length === 0 && <p class="empty">No host matches.</p>}
+        {model.hosts.length > CARDS_MAX ? (
+          <Tiles view={view} hosts={model.hosts} onOpen={(host) => setChoice({ ...choice, host })} />
+        ) : (
+          <Picture view={view} hosts={model.hosts} />
+        )}
+        {networks.length === 0 && (
+          <p class="empty">
+            There is no network yet. <a href="#manage">Create one</a>, or take <a href="#lesson">the lesson</a>.
+          </p>
+        )}
+      </section>
+      {view.selection ? (
+        <Details view={view} selection={view.selection} />
+      ) : (
+        <section class="side" aria-label="Latest events">
+          <h2>Latest events</h2>
+          <EventList events={view.activity.events.slice(0, LATEST_EVENTS)} />
+        </section>
       )}
     </div>
   )
 }
 
-function Endpoint({ endpoint, isSelected, onClick }: { endpoint: EndpointView; isSelected: boolean; onClick(): void }) {
-  const down = endpoint.state === "up" ? "" : " down"
+export function Legend({
+  view,
+  networks,
+  onOnly,
+}: {
+  view: View
+  networks: NetworkView[]
+  onOnly?(name: string): void
+}) {
   return (
-    <button type="button" class={`endpoint${down}${isSelected ? " selected" : ""}`} onClick={onClick}>
-      <b>{endpoint.name}</b>
-      <small>{endpoint.ip}</small>
-    </button>
+    <div class="legend">
+      {networks.slice(0, LINES_MAX).map(({ id, name, subnets, vni, secure }) => (
+        <span class="legend-entry" key={id} style={hueStyle(view.hues.get(name))}>
+          <button type="button" class="network" {...selecting(view, { kind: "network", name })}>
+            <i class="dot" />
+            <b>{name}</b>
+            <small>{`${subnets[0]?.subnet} · VNI ${vni}${secure ? " · encrypted" : ""}`}</small>
+          </button>
+          {onOnly && networks.length > 1 && (
+            <button type="button" class="only" aria-label={`Show only ${name}`} onClick={() => onOnly(name)}>
+              only
+            </button>
+          )}
+        </span>
+      ))}
+      {networks.length > LINES_MAX && <span class="count">and {networks.length - LINES_MAX} more: search by name</span>}
+    </div>
+  )
+}
+
+function Tiles({ view, hosts, onOpen }: { view: View; hosts: HostModel[]; onOpen(host: string): void }) {
+  return (
+    <div class="tiles">
+      {hosts.slice(0, TILES_MAX).map(({ node, lanes, endpoints }) => {
+        const state = hostState(node, view.activity.hosts.get(node.name))
+        return (
+          <button
+            key={node.id}
+            type="button"
+            class={classes("tile", state?.level)}
+            title={node.name}
+            onClick={() => onOpen(node.name)}
+          >
+            <b>{node.name}</b>
+            <small>{state?.text ?? countOf(endpoints, "endpoint")}</small>
+            <span class="bars">
+              {lanes.map(({ network }) => (
+                <i key={network} class="bar" style={hueStyle(view.hues.get(network))} />
+              ))}
+            </span>
+          </button>
+        )
+      })}
+      {hosts.length > TILES_MAX && <span class="count">and {hosts.length - TILES_MAX} more: search</span>}
+    </div>
   )
 }

@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Small parts that all screens use. */
-import { useState } from "hono/jsx/dom"
+import { createContext, useContext, useState } from "hono/jsx/dom"
 import type { Child } from "hono/jsx"
 import { ApiError } from "./api.ts"
 
@@ -9,17 +9,26 @@ export function shellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
 }
 
-/** A command line and a button that copies it. */
-export function Command({ line }: { line: string }) {
+/** Where commands run: `own` is the page's host, `labExec` as in `Cluster`. */
+export const Shell = createContext<{ labExec: string | null; own: string }>({ labExec: null, own: "" })
+
+/** A command line and a button that copies it. `host`: it must run there, not on any node; null: on no node. */
+export function Command({ line: plain, host }: { line: string; host?: string | null }) {
+  const { labExec, own } = useContext(Shell)
+  const prefix = labExec === null || host === null ? "" : `${labExec} ${host ?? own} `
+  const line = labExec !== null && plain.includes(" && ") ? `sh -c ${shellWord(plain)}` : plain
   const [copied, setCopied] = useState(false)
   const copy = async () => {
-    await navigator.clipboard.writeText(line)
+    await navigator.clipboard.writeText(prefix + line)
     setCopied(true)
     setTimeout(() => setCopied(false), 1_500)
   }
   return (
     <div class="command">
-      <code>{line}</code>
+      <code data-host={labExec === null && host ? `${host} ` : ""}>
+        <span>{prefix}</span>
+        {line.split(/( )/).map((word, i) => (word.includes("-") ? <kbd key={i}>{word}</kbd> : word))}
+      </code>
       <button type="button" onClick={() => void copy()} aria-label="Copy the command line">
         {copied ? "Copied" : "Copy"}
       </button>
@@ -27,15 +36,20 @@ export function Command({ line }: { line: string }) {
   )
 }
 
-export function Facts({ rows }: { rows: [string, Child][] }) {
+/** Left out if it has no value. */
+export type Fact = [name: string, value: Child]
+
+export function Facts({ rows }: { rows: Fact[] }) {
   return (
     <dl class="facts">
-      {rows.map(([name, value]) => (
-        <div key={name}>
-          <dt>{name}</dt>
-          <dd>{value}</dd>
-        </div>
-      ))}
+      {rows
+        .filter(([, value]) => value)
+        .map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
     </dl>
   )
 }
@@ -60,15 +74,19 @@ export function ErrorNote({ failure }: { failure: Failure | null }) {
   )
 }
 
+export function classes(...names: (string | false | undefined)[]): string {
+  return names.filter(Boolean).join(" ")
+}
+
 export function hueStyle(hue: number | undefined): Record<string, string> {
   return { "--hue": String(hue ?? 250) }
 }
 
 /** `1 endpoint`, `2 endpoints`. */
 export function countOf(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`
+  return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`
 }
 
 export function timeOf(text: string): string {
-  return new Date(text).toLocaleTimeString(undefined, { hour12: false })
+  return new Date(text).toLocaleTimeString(undefined, { hourCycle: "h23" })
 }

@@ -3,13 +3,13 @@
 import { useEffect, useState } from "hono/jsx/dom"
 import type { TokenCreated, TokenView } from "../../model/node.ts"
 import { request } from "./api.ts"
-import type { Cluster } from "./cluster.ts"
-import { RemoveButton, useAction } from "./form.tsx"
+import { RemoveButton, Rows, useAction } from "./form.tsx"
 import { Command, ErrorNote } from "./parts.tsx"
 
-export function Tokens({ cluster }: { cluster: Cluster }) {
+export function Tokens() {
   const [tokens, setTokens] = useState<TokenView[]>([])
   const [created, setCreated] = useState<TokenCreated | null>(null)
+  const [servers, setServers] = useState<string[]>([])
   const [line, setLine] = useState("ovl token create")
   const action = useAction()
   const load = async () => setTokens(await request<TokenView[]>("GET", "/api/v1/tokens"))
@@ -17,6 +17,7 @@ export function Tokens({ cluster }: { cluster: Cluster }) {
   const create = () => {
     setLine("ovl token create")
     void action.run(async () => {
+      setServers(await request<string[]>("GET", "/v1/status/peers"))
       setCreated(await request<TokenCreated>("POST", "/api/v1/tokens", {}))
       await load()
     })
@@ -28,9 +29,8 @@ export function Tokens({ cluster }: { cluster: Cluster }) {
       await load()
     })
   }
-  const server = cluster.nodes.find(({ role, state }) => role === "server" && state === "alive")
   return (
-    <section aria-label="Tokens">
+    <section class="panel" aria-label="Tokens">
       <h2>Tokens to join</h2>
       <button type="button" class="primary" onClick={create} disabled={action.busy}>
         Create a token
@@ -40,19 +40,22 @@ export function Tokens({ cluster }: { cluster: Cluster }) {
       {created && (
         <div class="note ok">
           <strong>Run this on the new host. The token is not shown again.</strong>
-          <Command line={`ovl join ${server?.address ?? "SERVER"} --token ${created.token}`} />
+          <Command line={`ovl join ${servers.join(",")} --token ${created.token}`} host={null} />
         </div>
       )}
-      <ul class="rows">
-        {tokens.map((token) => (
-          <li key={token.id}>
+      <Rows
+        noun="tokens"
+        items={tokens}
+        nameOf={({ id }) => id}
+        row={(token) => (
+          <>
             <b>{token.id}</b>
             <span>{token.role}</span>
             <small>until {new Date(token.expires).toLocaleString()}</small>
             <RemoveButton name={`token ${token.id}`} disabled={action.busy} onRemove={() => remove(token.id)} />
-          </li>
-        ))}
-      </ul>
+          </>
+        )}
+      />
     </section>
   )
 }

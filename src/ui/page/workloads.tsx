@@ -1,10 +1,10 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Runs, stops and removes workloads of the page's own node. */
+/** Runs and removes workloads of the page's own node. */
 import { useState } from "hono/jsx/dom"
+import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
-import { Field, RemoveButton, useAction } from "./form.tsx"
-import { ROWS_MAX } from "./networks.tsx"
+import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
 import { Command, ErrorNote, shellWord } from "./parts.tsx"
 
 interface Spec {
@@ -16,11 +16,15 @@ interface Spec {
 
 const EMPTY: Spec = { name: "", network: "", publish: "", command: "" }
 
+function mappingsOf(text: string): string[] {
+  return text.match(/[^\s,]+/g) ?? []
+}
+
 function runLine({ name, network, publish, command }: Spec): string {
   const words = ["ovl run -d --network", shellWord(network || "NETWORK")]
   if (name !== "") words.push("--name", shellWord(name))
-  if (publish !== "") words.push("-p", shellWord(publish))
-  if (command !== "") words.push("sh -c", shellWord(command))
+  for (const mapping of mappingsOf(publish)) words.push("-p", shellWord(mapping))
+  if (command !== "") words.push("-- sh -c", shellWord(command))
   return words.join(" ")
 }
 
@@ -29,7 +33,7 @@ function bodyOf({ name, network, publish, command }: Spec) {
     networks: [network],
     detach: true,
     ...(name !== "" && { name }),
-    ...(publish !== "" && { publish: [publish] }),
+    publish: mappingsOf(publish),
     ...(command !== "" && { command: ["sh", "-c", command] }),
   }
 }
@@ -45,6 +49,7 @@ export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): v
   const submit = async (event: Event) => {
     event.preventDefault()
     if (!(await action.run(() => request("POST", "/api/v1/workloads", bodyOf(spec))))) return
+    setLast(runLine(spec))
     setSpec({ ...EMPTY, network: spec.network })
     refresh()
   }
@@ -55,30 +60,36 @@ export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): v
   }
   const networks = cluster.networks.map(({ name }) => name)
   return (
-    <section aria-label="Workloads">
+    <section class="panel" aria-label="Workloads">
       <h2>Workloads on {cluster.status.node.name}</h2>
       <form class="fields" onSubmit={(event: Event) => void submit(event)}>
         <Field label="On network" value={spec.network} onValue={set("network")} suggests={networks} required />
         <Field label="Workload name" value={spec.name} onValue={set("name")} placeholder="chosen by ovl" />
-        <Field label="Publish" value={spec.publish} onValue={set("publish")} placeholder="8080:80" />
+        <Field label="Published ports" value={spec.publish} onValue={set("publish")} placeholder="8080:80, 53:53/udp" />
         <Field label="Shell command" value={spec.command} onValue={set("command")} placeholder="none" />
         <button type="submit" class="primary" disabled={action.busy}>
           Run
         </button>
       </form>
-      <Command line={last ?? runLine(spec)} />
+      <Command line={last ?? runLine(spec)} host={cluster.status.node.name} />
       <ErrorNote failure={action.failure} />
-      <ul class="rows">
-        {cluster.workloads.slice(0, ROWS_MAX).map((workload) => (
-          <li key={workload.id}>
+      <Rows
+        noun="workloads"
+        items={cluster.workloads}
+        nameOf={({ name }) => name}
+        row={(workload) => (
+          <>
             <b>{workload.name}</b>
-            <span>{workload.command.join(" ")}</span>
+            <span>
+              {[...workload.networks, ...workload.ports.map(formatPortMapping), workload.command.join(" ")]
+                .filter(Boolean)
+                .join(" · ")}
+            </span>
             <small>{workload.status === "exited" ? `exited ${workload.exitCode ?? ""}` : workload.status}</small>
             <RemoveButton name={workload.name} disabled={action.busy} onRemove={() => void remove(workload.name)} />
-          </li>
-        ))}
-      </ul>
-      {cluster.workloads.length > ROWS_MAX && <Command line="ovl ps" />}
+          </>
+        )}
+      />
     </section>
   )
 }

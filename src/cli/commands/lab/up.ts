@@ -1,6 +1,6 @@
 import { defineCommand } from "../../command.ts"
 import { noticeOnInterrupt } from "../../io/interrupt.ts"
-import { LAB_OPTIONS, labOfFile, requireRootForLab, tryNext } from "../../lab/options.ts"
+import { LAB_OPTIONS, labOfFile, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { progressOf } from "../../render/progress.ts"
 
@@ -60,6 +60,7 @@ export const labUp = defineCommand({
     if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged })
     else if (isChanged) context.notice(await tryNext(topology, io.programName(), false))
     else context.notice(`lab ${topology.name} matches its file: nothing was changed`)
+    await noticePage(context, topology.name)
     return 0
   },
 })

@@ -1,7 +1,7 @@
 import type { LabVerify } from "../../../model/lab.ts"
 import { defineCommand } from "../../command.ts"
 import { DEGRADED } from "../../exit-status.ts"
-import { LAB_OPTIONS, requireRootForLab, tryNext } from "../../lab/options.ts"
+import { LAB_OPTIONS, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
 import { progressOf } from "../../render/progress.ts"
 import type { Style } from "../../render/style.ts"
 import { escapeControls } from "../../render/text.ts"
@@ -31,6 +31,7 @@ export const labVerify = defineCommand({
     const { LabPaths } = await import("../../../lab/paths.ts")
     const topology = new LabPaths(result.lab).loadTopology()
     if (topology) context.notice(await tryNext(topology, io.programName(), true))
+    await noticePage(context, result.lab)
     return 0
   },
 })

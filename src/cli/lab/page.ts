@@ -1,0 +1,35 @@
+/** The web page of a running lab. */
+import { messageOf, OvlError } from "../../base/errors.ts"
+import type { PageLogin } from "../../client/client.ts"
+import { clientOf, daemonPid } from "../../lab/host/daemon.ts"
+import { resolveLabName } from "../../lab/list.ts"
+import { LabPaths, listLabNames } from "../../lab/paths.ts"
+import { hostsWithLeader } from "../../lab/topology.ts"
+
+/**
+ * Has a daemon of the lab serve the page on this machine. `program` is how ovl is called here. Errors: those of
+ * `resolveLabName`, lab_node_down.
+ */
+export function labPageLogin(name: string | undefined, program: string): Promise<PageLogin> {
+  const paths = new LabPaths(resolveLabName(name))
+  const topology = paths.loadTopology()
+  // A login needs a leader.
+  const host = topology && hostsWithLeader(topology).find((each) => daemonPid(paths, each.name) !== null)
+  if (!host)
+    throw new OvlError("lab_node_down", `no daemon of lab ${paths.lab} has a leader`, {
+      kind: "unavailable",
+      hint: "`ovl lab up` starts its daemons again",
+    })
+  const exec = `${program} lab exec${listLabNames().length > 1 ? ` --name ${paths.lab}` : ""}`
+  return clientOf(paths, host.name).createPageLogin({ pid: process.pid, exec })
+}
+
+/** The last lines of `lab up` and `lab verify`. A lab works without its page, so this never fails. */
+export async function lessonNotice(lab: string, program: string): Promise<string> {
+  try {
+    const { http, code } = await labPageLogin(lab, program)
+    return `The lab's page, with a lesson (the login works once; \`${program} ui --name ${lab}\` prints another):\n  ${http}/ui/#login=${code}&lesson`
+  } catch (error) {
+    return `The lab's page is not served: ${messageOf(error)}`
+  }
+}

@@ -1,0 +1,50 @@
+/**
+ * The page of a lab, on a loopback port of the machine that the lab runs on. A daemon of the lab listens there itself, so
+ * there is no further process to start or to remove.
+ */
+import { z } from "zod"
+import { type ApiListener, listenTcp } from "../api/http-listeners.ts"
+import type { Application } from "../api/request-context.ts"
+import { asOvlError } from "../base/errors.ts"
+import { withNamespace } from "../linux/namespaces.ts"
+
+/** Tried in order, so that an open page finds a restarted daemon again; then the kernel chooses. */
+const PORTS = [8520, 8521, 8522, 8523, 8524, 8525, 8526, 8527]
+
+export const labPageSchema = z.strictObject({
+  /** A process in the machine's network namespace. */
+  pid: z.int().positive(),
+  /** The words before the host's name in a command line: `ovl lab exec`. */
+  exec: z.string().max(1_024),
+})
+
+export class LabListener {
+  /** As in the request; null outside of a lab. */
+  exec: string | null = null
+  #listener: ApiListener | null = null
+
+  constructor(private readonly app: Application) {}
+
+  /** Returns the URL. Idempotent. Errors: those of `listenTcp`. */
+  open({ pid, exec }: z.infer<typeof labPageSchema>): string {
+    this.exec = exec
+    this.#listener ??= withNamespace(`/proc/${pid}/ns/net`, () => this.#listen(PORTS))
+    return `http://${this.#listener.address}`
+  }
+
+  async close(): Promise<void> {
+    await this.#listener?.close()
+  }
+
+  #listen([port = 0, ...others]: readonly number[]): ApiListener {
+    // The machine's users are not the lab host's: they need a token for the keys too.
+    const listener = { kind: "tcp", loopback: false, scheme: "http" } as const
+    const guarded: Application = { fetch: (request, bindings) => this.app.fetch(request, { ...bindings, listener }) }
+    try {
+      return listenTcp(guarded, { hostname: "127.0.0.1", port, loopback: true })
+    } catch (error) {
+      if (port === 0 || asOvlError(error).code !== "port_in_use") throw error
+      return this.#listen(others)
+    }
+  }
+}

@@ -1,0 +1,38 @@
+import { expect, test } from "bun:test"
+import type { EventView } from "../../model/event.ts"
+import type { NodeView } from "../../model/node.ts"
+import { ActivityTracker, rateKey, rateText } from "./activity.ts"
+
+const NODES = Array.from({ length: 200 }, (_, n) => ({ id: `id${n}`, name: `n${n}` }) as NodeView)
+
+function reading(readAtMs: number, bytes: number, types: string[] = []) {
+  const counters = { bytes, packets: 1, drops: 0 }
+  const row = { network: "red", endpoint: null, way: "overlay", receive: counters, transmit: counters } as const
+  const events = types.map((type) => ({ type, time: new Date(readAtMs).toISOString() }) as EventView)
+  return { answer: { readAtMs, traffic: [row], events, problems: [] } }
+}
+
+test("a rate comes from the node's own clock, and is never negative", () => {
+  const tracker = new ActivityTracker()
+  const rate = (ms: number, bytes: number) =>
+    tracker
+      .apply(NODES, "n0", { id1: reading(ms, bytes) })
+      .hosts.get("n1")
+      ?.rates.get(rateKey("red", null))?.receive
+  expect([rate(1_000, 500), rate(1_500, 1_500), rate(2_000, 0), rate(10, 9_000)]).toEqual([0, 2_000, 0, 0])
+  expect([0, 98, 124_999, 2e9].map(rateText)).toEqual(["0 bit/s", "784 bit/s", "1.0 Mbit/s", "16 Gbit/s"])
+})
+
+test("drawn nodes are asked each time, all others in turn", () => {
+  const tracker = new ActivityTracker()
+  const requests = Array.from({ length: 10 }, () => tracker.request(NODES, "n0", ["n7"]))
+  expect(requests.every((request) => request.id7?.traffic && Object.keys(request).length <= 22)).toBe(true)
+  expect(new Set(requests.flatMap(Object.keys)).size).toBe(200)
+})
+
+test("an event of the cluster is shown once, and no event is asked for twice", () => {
+  const tracker = new ActivityTracker()
+  const results = { id0: reading(5, 0, ["network_created"]), id1: reading(9, 0, ["network_created", "repaired"]) }
+  expect(tracker.apply(NODES, "n0", results).events.map(({ type }) => type)).toEqual(["repaired", "network_created"])
+  expect(tracker.request(NODES, "n0", []).id1?.since).toBe(10)
+})

@@ -1,0 +1,122 @@
+/** Rates, events and problems of the nodes. Those that are drawn are asked all the time, the others in turn. */
+import type { QueryResult } from "../../agent/queries/node-queries.ts"
+import type { Activity, QueryParams, Traffic } from "../../model/diagnostics/node-queries.ts"
+import type { EventView } from "../../model/event.ts"
+import type { NodeView, Problem } from "../../model/node.ts"
+
+/** Events that the page keeps. */
+const EVENTS_MAX = 500
+/** Nodes that are not drawn, in one request. */
+const OTHERS_AT_ONCE = 20
+/** A rate is the mean over this many intervals, so that one ping a second gives a steady figure. */
+const READINGS_KEPT = 4
+/** A host shows a repair for this time. */
+const REPAIRED_MS = 5_000
+/** Every node reports these; the page takes them from its own. */
+const CLUSTER_EVENT = /^(network|node)_/
+
+/** Bytes per second. */
+export interface Rate {
+  receive: number
+  transmit: number
+  totals: Traffic
+}
+
+export interface HostActivity {
+  /** By `rateKey`. */
+  rates: ReadonlyMap<string, Rate>
+  problems: Problem[]
+  isRepaired: boolean
+  /** Why the node has not answered. */
+  failure: string | null
+}
+
+export interface ClusterActivity {
+  /** By name. */
+  hosts: ReadonlyMap<string, HostActivity>
+  /** The newest first. */
+  events: EventView[]
+}
+
+/** `endpoint` null: the network's VXLAN device. */
+export function rateKey(network: string, endpoint: string | null, way: Traffic["way"] = "overlay"): string {
+  return `${network} ${endpoint ?? ""} ${way}`
+}
+
+interface NodeState {
+  since: number
+  readings: Activity[]
+  repairedAt: number
+}
+
+export class ActivityTracker {
+  readonly #states = new Map<string, NodeState>()
+  #activity: ClusterActivity = { hosts: new Map(), events: [] }
+  #turn = 0
+
+  /** The next request. `drawn` has the names of the nodes whose rates are shown. */
+  request(nodes: readonly NodeView[], own: string, drawn: readonly string[]): QueryParams<"activity"> {
+    const isAlways = ({ name }: NodeView) => name === own || drawn.includes(name)
+    const others = nodes.filter((node) => !isAlways(node))
+    const first = this.#turn < others.length ? this.#turn : 0
+    this.#turn = first + OTHERS_AT_ONCE
+    const asked = [...nodes.filter(isAlways), ...others.slice(first, this.#turn)]
+    return Object.fromEntries(
+      asked.map(({ id, name }) => [id, { since: this.#states.get(id)?.since ?? 0, traffic: drawn.includes(name) }]),
+    )
+  }
+
+  apply(nodes: readonly NodeView[], own: string, results: Record<string, QueryResult<"activity">>): ClusterActivity {
+    const hosts = new Map<string, HostActivity>()
+    const events: EventView[] = []
+    for (const { id, name } of nodes) {
+      const result = results[id]
+      const host = result ? this.#hostOf(id, result) : this.#activity.hosts.get(name)
+      if (host) hosts.set(name, host)
+      if (result && "answer" in result)
+        events.push(...result.answer.events.filter(({ type }) => name === own || !CLUSTER_EVENT.test(type)))
+    }
+    const all = [...events.reverse(), ...this.#activity.events].sort((a, b) => b.time.localeCompare(a.time))
+    this.#activity = { hosts, events: all.slice(0, EVENTS_MAX) }
+    return this.#activity
+  }
+
+  #hostOf(id: string, result: QueryResult<"activity">): HostActivity {
+    if ("failure" in result) return { rates: new Map(), problems: [], isRepaired: false, failure: result.failure }
+    const { answer } = result
+    const known = this.#states.get(id)
+    const last = answer.events.at(-1)
+    const hasRepair = known !== undefined && answer.events.some(({ type }) => type === "repaired")
+    const state = {
+      since: last ? Date.parse(last.time) + 1 : (known?.since ?? 0),
+      readings: [...(known?.readings ?? []).filter(({ traffic }) => traffic.length > 0).slice(-READINGS_KEPT), answer],
+      repairedAt: hasRepair ? Date.now() : (known?.repairedAt ?? 0),
+    }
+    this.#states.set(id, state)
+    const isRepaired = Date.now() - state.repairedAt < REPAIRED_MS
+    return { rates: ratesBetween(state.readings[0]!, answer), problems: answer.problems, isRepaired, failure: null }
+  }
+}
+
+/** A new device starts its counters again, and a restarted daemon its clock: neither gives a rate. */
+function ratesBetween(before: Activity, now: Activity): Map<string, Rate> {
+  const keyOf = ({ network, endpoint, way }: Traffic) => rateKey(network, endpoint, way)
+  const earlier = new Map(before.traffic.map((row) => [keyOf(row), row]))
+  const seconds = (now.readAtMs - before.readAtMs) / 1_000
+  return new Map(
+    now.traffic.map((totals) => {
+      const old = earlier.get(keyOf(totals)) ?? totals
+      const rate = (way: "receive" | "transmit") =>
+        seconds > 0 ? Math.max(0, totals[way].bytes - old[way].bytes) / seconds : 0
+      return [keyOf(totals), { receive: rate("receive"), transmit: rate("transmit"), totals }]
+    }),
+  )
+}
+
+/** `784 bit/s`, `1.2 Mbit/s`. */
+export function rateText(bytesPerSecond: number): string {
+  const bits = Number((bytesPerSecond * 8).toPrecision(3))
+  const step = Math.min(3, Math.floor(Math.log10(Math.max(1, bits)) / 3))
+  const value = bits / 1_000 ** step
+  return `${value.toFixed(step > 0 && value < 10 ? 1 : 0)} ${["", "k", "M", "G"][step]}bit/s`
+}

@@ -1,0 +1,139 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Hosts as cards with their workloads. Beside them each network is a line, to which the hosts' VXLAN devices connect. */
+import { useEffect, useState } from "hono/jsx/dom"
+import type { EndpointView } from "../../model/endpoint.ts"
+import type { NodeView } from "../../model/node.ts"
+import { type HostActivity, rateKey, rateText } from "./activity.ts"
+import type { HostModel, Lane, Rail } from "./map-model.ts"
+import { classes, countOf, hueStyle } from "./parts.tsx"
+import type { Selection, View } from "./view.ts"
+
+/** Workloads that a lane shows at first, and how many more each press unfolds. */
+const FOLDED_ENDPOINTS = 8
+const UNFOLDED_AT_ONCE = 50
+
+export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel[] }) {
+  const names = hosts.map(({ node }) => node.name)
+  useEffect(() => view.draw(names), [names.join()])
+  return (
+    <div class="picture">
+      {hosts.map((host) => (
+        <HostCard key={host.node.id} view={view} host={host} />
+      ))}
+    </div>
+  )
+}
+
+/** What is remarkable about a host, with the class that colours it; null if nothing is. */
+export function hostState(node: NodeView, activity: HostActivity | undefined): { level: string; text: string } | null {
+  if (node.state !== "alive") return { level: "bad", text: node.state }
+  if (activity?.failure) return { level: "warning", text: "no answer" }
+  if (activity?.problems.length) return { level: "bad", text: countOf(activity.problems.length, "problem") }
+  return activity?.isRepaired ? { level: "ok", text: "repaired" } : null
+}
+
+/** The attributes of a button that selects something. */
+export function selecting({ selection, select }: View, own: Selection) {
+  return { "aria-pressed": String(JSON.stringify(selection) === JSON.stringify(own)), onClick: () => select(own) }
+}
+
+function HostCard({ view, host: { node, lanes, rails, endpoints } }: { view: View; host: HostModel }) {
+  const state = hostState(node, view.activity.hosts.get(node.name))
+  return (
+    <article class={classes("host", state?.level)} aria-label={`Host ${node.name}`}>
+      <div class="host-row">
+        <Rails view={view} rails={rails} own={null} />
+        <div class="card">
+          <button type="button" class="host-name" {...selecting(view, { kind: "host", name: node.name })}>
+            <b>{node.name}</b>
+            <small>
+              {[node.address, node.leader ? "leader" : node.role, node.nat && "behind NAT"].filter(Boolean).join(" · ")}
+            </small>
+          </button>
+          {state && <span class={`pill ${state.level}`}>{state.text}</span>}
+          {!state && endpoints === 0 && <small>no workloads</small>}
+        </div>
+      </div>
+      {lanes.map((lane) => (
+        <LaneRow key={lane.network} view={view} host={node.name} lane={lane} />
+      ))}
+    </article>
+  )
+}
+
+/** `own` is the network to which this row connects. */
+function Rails({ view, rails, own }: { view: View; rails: readonly Rail[]; own: string | null }) {
+  return (
+    <div class="rails">
+      {rails.map(({ network, up, down }) => (
+        <i
+          key={network}
+          class={classes("rail", up && "up", down && "down", network === own && "tap")}
+          style={hueStyle(view.hues.get(network))}
+        />
+      ))}
+    </div>
+  )
+}
+
+function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: View; host: string; lane: Lane }) {
+  const [shown, setShown] = useState(FOLDED_ENDPOINTS)
+  const rate = view.activity.hosts.get(host)?.rates.get(rateKey(network, null))
+  const isBusy = rate !== undefined && rate.receive + rate.transmit > 0
+  const hidden = endpoints.length - shown
+  return (
+    <div class={classes("host-row lane", isBusy && "busy")} style={hueStyle(view.hues.get(network))}>
+      <Rails view={view} rails={rails} own={network} />
+      <button
+        type="button"
+        class="tunnel"
+        aria-label={`Tunnel of ${network} on ${host}`}
+        {...selecting(view, { kind: "tunnel", name: host, network })}
+      >
+        <span>{isBusy ? `← ${rateText(rate.transmit)}` : "VXLAN"}</span>
+        <span>{isBusy ? `→ ${rateText(rate.receive)}` : ""}</span>
+      </button>
+      <div class="card">
+        <div class="segment">
+          <span class="segment-name">{network}</span>
+          <div class="endpoints">
+            {endpoints.slice(0, shown).map((endpoint) => (
+              <Endpoint key={endpoint.id} view={view} endpoint={endpoint} />
+            ))}
+            {endpoints.length > FOLDED_ENDPOINTS && (
+              <button
+                type="button"
+                class="more"
+                onClick={() => setShown(hidden > 0 ? shown + UNFOLDED_AT_ONCE : FOLDED_ENDPOINTS)}
+              >
+                {hidden > 0 ? `${hidden} more` : "fewer"}
+              </button>
+            )}
+          </div>
+        </div>
+      </div>
+    </div>
+  )
+}
+
+function Endpoint({
+  view,
+  endpoint: { name, network, node, state, ip, ports },
+}: {
+  view: View
+  endpoint: EndpointView
+}) {
+  const rate = view.activity.hosts.get(node)?.rates.get(rateKey(network, name))
+  const isBusy = rate !== undefined && rate.receive + rate.transmit > 0
+  return (
+    <button
+      type="button"
+      class={classes("endpoint", isBusy && "busy")}
+      {...selecting(view, { kind: "endpoint", name, network })}
+    >
+      <b>{name}</b>
+      {state === "up" ? <small>{ip.split("/")[0]}</small> : <em>{state}</em>}
+      {ports[0] && <span class="pill">{`:${ports[0].hostPort}${ports.length > 1 ? " …" : ""}`}</span>}
+    </button>
+  )
+}
