@@ -177,6 +177,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     checkAll: () => dataplane.checkAll(),
   })
 
+  watch.onHostChange(() => underlay.hostChanged())
   watch.onHostChange(() => tunnel?.hostChanged())
 
   const updates = new CatalogUpdates({

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test"
 import { asOvlError } from "../../base/errors.ts"
 import { BRIDGE_ENDPOINTS_MAX } from "./bridge-capacity.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { endpointRecord } from "../../overlay/fixture.ts"
+import { catalogOf, endpointRecord } from "../../overlay/fixture.ts"
 import { BridgeCapacity, type NewEndpoint } from "./bridge-capacity.ts"
 
 const RED = "a".repeat(64)
@@ -14,10 +14,10 @@ function newEndpoint(id: string, egress = false, networkId = RED): NewEndpoint {
 
 function room(count: number, egress: boolean) {
   const own = Array.from({ length: count }, (_, n): EndpointRecord => {
-    return { ...endpointRecord(n, RED, "n1", "10.65.10.2/24"), id: `own${n}`, egress: egress ? EGRESS : null }
+    return { ...endpointRecord(n, RED, "n1", "10.65.10.2/24"), id: `own${n}`, egress: egress ? { ...EGRESS, ip: `172.18.${n >> 8}.${n & 255}/16` } : null }
   })
-  const endpoints = new Map(own.map((each) => [each.id, each]))
-  return { door: new BridgeCapacity({ networks: new Map(), endpoints }, () => own), own, endpoints }
+  const catalog = catalogOf({ nodes: [], networks: [], endpoints: own })
+  return { capacity: new BridgeCapacity(catalog, "n1"), catalog }
 }
 
 function refusal(take: () => unknown): string {
@@ -31,34 +31,33 @@ function refusal(take: () => unknown): string {
 }
 
 test("rejects an endpoint beyond the limit of a network's bridge", () => {
-  const { door } = room(BRIDGE_ENDPOINTS_MAX - 1, false)
-  const first = door.reserve([newEndpoint("a")])
-  expect(refusal(() => door.reserve([newEndpoint("b")]))).toBe("conflict bridge_full")
-  expect(refusal(() => door.reserve([newEndpoint("b", false, "b".repeat(64))]))).toBe("taken")
+  const { capacity } = room(BRIDGE_ENDPOINTS_MAX - 1, false)
+  const first = capacity.reserve([newEndpoint("a")])
+  expect(refusal(() => capacity.reserve([newEndpoint("b")]))).toBe("conflict bridge_full")
+  expect(refusal(() => capacity.reserve([newEndpoint("b", false, "b".repeat(64))]))).toBe("taken")
   first.release()
-  expect(refusal(() => door.reserve([newEndpoint("b")]))).toBe("taken")
+  expect(refusal(() => capacity.reserve([newEndpoint("b")]))).toBe("taken")
 })
 
 test("reserves all endpoints of a call or none", () => {
-  const { door } = room(BRIDGE_ENDPOINTS_MAX - 1, false)
-  expect(refusal(() => door.reserve([newEndpoint("a"), newEndpoint("b")]))).toBe("conflict bridge_full")
-  expect(refusal(() => door.reserve([newEndpoint("c")]))).toBe("taken")
+  const { capacity } = room(BRIDGE_ENDPOINTS_MAX - 1, false)
+  expect(refusal(() => capacity.reserve([newEndpoint("a"), newEndpoint("b")]))).toBe("conflict bridge_full")
+  expect(refusal(() => capacity.reserve([newEndpoint("c")]))).toBe("taken")
 })
 
 test("an endpoint without egress does not need the egress bridge", () => {
-  const { door } = room(BRIDGE_ENDPOINTS_MAX - 2, true)
-  door.reserve([newEndpoint("a"), newEndpoint("b", true)])
-  const { door: full } = room(BRIDGE_ENDPOINTS_MAX, true)
+  const { capacity } = room(BRIDGE_ENDPOINTS_MAX - 2, true)
+  capacity.reserve([newEndpoint("a"), newEndpoint("b", true)])
+  const { capacity: full } = room(BRIDGE_ENDPOINTS_MAX, true)
   expect(refusal(() => full.reserve([newEndpoint("c", true, "c".repeat(64))]))).toBe("conflict egress_bridge_full")
   expect(refusal(() => full.reserve([newEndpoint("c", false, "c".repeat(64))]))).toBe("taken")
 })
 
 test("an endpoint in the catalog and in progress counts once", () => {
-  const { door, own, endpoints } = room(BRIDGE_ENDPOINTS_MAX - 2, false)
-  door.reserve([newEndpoint("a")])
+  const { capacity, catalog } = room(BRIDGE_ENDPOINTS_MAX - 2, false)
+  capacity.reserve([newEndpoint("a")])
   const here = { ...endpointRecord(1, RED, "n1", "10.65.10.2/24"), id: "a" }
-  own.push(here)
-  endpoints.set("a", here)
-  expect(refusal(() => door.reserve([newEndpoint("b")]))).toBe("taken")
-  expect(refusal(() => door.reserve([newEndpoint("c")]))).toBe("conflict bridge_full")
+  catalog.applyUnversioned([{ type: "endpoint", id: "a", value: here }])
+  expect(refusal(() => capacity.reserve([newEndpoint("b")]))).toBe("taken")
+  expect(refusal(() => capacity.reserve([newEndpoint("c")]))).toBe("conflict bridge_full")
 })

@@ -1,7 +1,7 @@
 /** Rejects an attach beyond a bridge's port limit, before the cluster creates any record. */
 import { OvlError } from "../../base/errors.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import type { Egress, EndpointRecord } from "../../model/endpoint.ts"
+import type { Egress } from "../../model/endpoint.ts"
 
 /**
  * Endpoints on one bridge. A bridge has 1,023 ports (BR_MAX_PORTS, net/bridge/br_private.h), but a broadcast is queued
@@ -19,14 +19,14 @@ export interface NewEndpoint {
 }
 
 export class BridgeCapacity {
-  readonly #catalog: Pick<Catalog, "networks" | "endpoints">
-  readonly #own: () => readonly EndpointRecord[]
+  readonly #catalog: Catalog
+  readonly #nodeId: string
   /** Endpoints being created, by id; not in the catalog yet. */
   readonly #pending = new Map<string, NewEndpoint>()
 
-  constructor(catalog: Pick<Catalog, "networks" | "endpoints">, own: () => readonly EndpointRecord[]) {
+  constructor(catalog: Catalog, nodeId: string) {
     this.#catalog = catalog
-    this.#own = own
+    this.#nodeId = nodeId
   }
 
   /**
@@ -34,8 +34,7 @@ export class BridgeCapacity {
    * reserved.
    */
   reserve(added: readonly NewEndpoint[]): { release: () => void } {
-    const own = this.#own()
-    if (own.length + this.#pending.size + added.length > BRIDGE_ENDPOINTS_MAX) this.#requireRoom(own, added)
+    this.#requireRoom(added)
     for (const endpoint of added) this.#pending.set(endpoint.id, endpoint)
     return {
       release: () => {
@@ -44,13 +43,14 @@ export class BridgeCapacity {
     }
   }
 
-  #requireRoom(own: readonly EndpointRecord[], added: readonly NewEndpoint[]): void {
-    const present = [own, this.#pendingEndpoints(), added]
+  #requireRoom(added: readonly NewEndpoint[]): void {
+    const { byNetwork, byEgressAddress } = this.#catalog.indexOfNode(this.#nodeId)
+    const coming = [...this.#pendingEndpoints(), ...added]
+    const withEgress = byEgressAddress.size + coming.filter(({ egress }) => egress !== null).length
     for (const { networkId, name, egress } of added) {
-      const onNetwork = count(present, (each) => each.networkId === networkId)
+      const onNetwork = byNetwork.count(networkId) + coming.filter((each) => each.networkId === networkId).length
       if (onNetwork > BRIDGE_ENDPOINTS_MAX) throw this.#networkFull(name, networkId)
-      if (egress !== null && count(present, (each) => each.egress !== null) > BRIDGE_ENDPOINTS_MAX)
-        throw egressFull(name)
+      if (egress !== null && withEgress > BRIDGE_ENDPOINTS_MAX) throw egressFull(name)
     }
   }
 
@@ -66,14 +66,6 @@ export class BridgeCapacity {
       hint: "use another node, or detach endpoints of the network on this one",
     })
   }
-}
-
-type Present = Pick<NewEndpoint, "networkId" | "egress">
-
-function count(lists: readonly (readonly Present[])[], test: (one: Present) => boolean): number {
-  let found = 0
-  for (const list of lists) for (const one of list) if (test(one)) found++
-  return found
 }
 
 function egressFull(name: string): OvlError {

@@ -18,7 +18,6 @@ import {
   type Egress,
   type EndpointOwner,
   type EndpointRecord,
-  isOfWorkload,
 } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/guest.ts"
 import { foldName } from "../../model/names.ts"
@@ -114,7 +113,7 @@ export class EndpointManager {
   constructor(options: EndpointManagerOptions) {
     this.#o = options
     this.#egress = new EgressAddresses(options)
-    this.#capacity = new BridgeCapacity(options.replica.catalog, () => this.#own())
+    this.#capacity = new BridgeCapacity(options.replica.catalog, options.nodeId)
     this.#records = new EndpointRecords(options)
     this.#ports = new PortReservations({
       endpoints: () => this.#own(),
@@ -348,7 +347,7 @@ export class EndpointManager {
   async disconnect(endpoint: EndpointRecord): Promise<void> {
     await this.#records.remove([endpoint])
     if (endpoint.egress === null) return
-    const others = this.#own().filter((each) => isOfWorkload(each, endpoint.workload))
+    const others = this.#ownOf(endpoint.workload)
     const successor = others.find((each) => this.#catalog.networks.get(each.networkId)?.internal === false)
     if (!successor || others.some((each) => each.egress !== null)) return
     const networks = others.flatMap((each) => this.#catalog.networks.get(each.networkId) ?? [])
@@ -365,8 +364,7 @@ export class EndpointManager {
 
   /** Withdraws all endpoints of a workload of this node; there may be none. */
   async withdrawWorkload(workload: string): Promise<void> {
-    const folded = foldName(workload)
-    await this.#records.remove(this.#own().filter((each) => foldName(each.workload) === folded))
+    await this.#records.remove(this.#ownOf(workload))
   }
 
   /**
@@ -439,6 +437,10 @@ export class EndpointManager {
     return catalog?.findEndpoint(reference) ?? [...(catalog?.endpointsOfWorkload(reference) ?? [])][0]
   }
 
+  #ownOf(workload: string): EndpointRecord[] {
+    return [...this.#catalog.endpointsOfWorkload(workload)].filter(({ nodeId }) => nodeId === this.#o.nodeId)
+  }
+
   #own(): EndpointRecord[] {
     return this.#catalog.endpointsOfNode(this.#o.nodeId)
   }
@@ -448,8 +450,7 @@ export class EndpointManager {
    * rejects.
    */
   #requireNotConnected(workload: string, netnsId: string, network: NetworkRecord): void {
-    const isSameWorkload = (each: EndpointRecord) => isOfWorkload(each, workload) && each.netnsId === netnsId
-    if (!this.#own().some((each) => isSameWorkload(each) && each.networkId === network.id)) return
+    if (!this.#ownOf(workload).some((each) => each.netnsId === netnsId && each.networkId === network.id)) return
     throw new OvlError("already_connected", `workload ${workload}: on network ${network.name} already`, {
       kind: "conflict",
       hint: "`ovl endpoint ls` lists the endpoints of each network",
@@ -459,12 +460,12 @@ export class EndpointManager {
   /** True if another endpoint of the same workload already has the plain name. */
   #isNameInUse(workload: string, netnsId: string): boolean {
     const folded = foldName(workload)
-    return this.#own().some((each) => foldName(each.name) === folded && each.netnsId === netnsId)
+    return this.#ownOf(workload).some((each) => foldName(each.name) === folded && each.netnsId === netnsId)
   }
 
   /** An additional endpoint inherits the aliases of the workload's other endpoints. */
   #aliasesOf(workload: string, netnsId: string): string[] {
-    const others = this.#own().filter((each) => isOfWorkload(each, workload) && each.netnsId === netnsId)
+    const others = this.#ownOf(workload).filter((each) => each.netnsId === netnsId)
     return others.find(({ aliases }) => aliases)?.aliases ?? []
   }
 

@@ -32,6 +32,8 @@ export class MtuMonitor {
   readonly #paths = new Map<string, PathMtu>()
   /** Index of the member to check next. */
   #next = 0
+  /** The MTU of the device that has `address`, until the host changes. */
+  #own: { address: string; mtu: number | null } | null = null
   #reporting = false
   #cancelTimer: () => void = () => {}
 
@@ -42,6 +44,11 @@ export class MtuMonitor {
   /** Checks now and at intervals. */
   start(): void {
     this.#turn()
+  }
+
+  /** Call when the host's devices or addresses may have changed. */
+  hostChanged(): void {
+    this.#own = null
   }
 
   close(): void {
@@ -104,8 +111,9 @@ export class MtuMonitor {
     const mtus = [...this.#paths.values()].map(({ mtu }) => mtu)
     if (mtus.length > 0) return Math.min(...mtus, MTU_MAX_BYTES)
     if (others > 0) return null
-    const own = underlayMtu(this.#o.kernel.hostFacts(), self.address)
-    return own === null ? null : Math.min(own, MTU_MAX_BYTES)
+    const { address } = self
+    if (this.#own?.address !== address) this.#own = { address, mtu: underlayMtu(this.#o.kernel.hostFacts(), address) }
+    return this.#own.mtu === null ? null : Math.min(this.#own.mtu, MTU_MAX_BYTES)
   }
 
   /** One report at a time; a failed one is repeated by the next check. */
