@@ -122,11 +122,11 @@ export async function startDaemon(options: DaemonOptions): Promise<Daemon> {
     resolve(status)
   }
   try {
-    const { node, identity, address } = await start(options, undo, { request, requested })
+    const { node, identity, kernel, address } = await start(options, undo, { request, requested })
     manager.ready(`${identity.role} ${identity.name} at ${address}`)
     undo.add(manager.watch(systemClock))
     options.out(await readyLine(node, identity, process.stdout.isTTY === true))
-    if (options.mode === "join") void warnBlockedPaths(node, log)
+    if (options.mode === "join") void warnBlockedPaths({ node, kernel, address }, log)
   } catch (error) {
     // After a stop request, errors of the interrupted start are expected.
     if (!isStopping) {
@@ -147,6 +147,7 @@ export async function startDaemon(options: DaemonOptions): Promise<Daemon> {
 interface Started {
   node: AgentNode
   identity: Identity
+  kernel: LinuxKernel
   /** The VTEP. */
   address: string
 }
@@ -259,7 +260,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     await storeSecureDefault(options.secureByDefault, { node, clock: systemClock, log }, undo)
   await openApiListeners(app, { http, identity, runDir }, undo)
   backups = startBackups(options, { identity, server }, undo)
-  return { node, identity, address }
+  return { node, identity, kernel, address }
 }
 
 interface ClusterAccessParts {

@@ -8,6 +8,7 @@ import { daemon } from "./checks/daemon.ts"
 import { egress } from "./checks/egress.ts"
 import { iptablesVariant, foreignRules } from "./checks/firewall.ts"
 import { firewalld } from "./checks/firewalld.ts"
+import { jumboFrames } from "./checks/jumbo-frames.ts"
 import { kernelOptions } from "./checks/kernel-options.ts"
 import { leftOvers, removeLeftOvers } from "./checks/left-overs.ts"
 import { neighbourTables } from "./checks/neighbour-tables.ts"
@@ -40,6 +41,7 @@ const CHECKS: readonly Check[] = [
   clock,
   egress,
   paths,
+  jumboFrames,
   tunnel,
   containerRuntimes,
   cniRuntimes,

@@ -14,7 +14,11 @@ function newEndpoint(id: string, egress = false, networkId = RED): NewEndpoint {
 
 function room(count: number, egress: boolean) {
   const own = Array.from({ length: count }, (_, n): EndpointRecord => {
-    return { ...endpointRecord(n, RED, "n1", "10.65.10.2/24"), id: `own${n}`, egress: egress ? { ...EGRESS, ip: `172.18.${n >> 8}.${n & 255}/16` } : null }
+    return {
+      ...endpointRecord(n, RED, "n1", "10.65.10.2/24"),
+      id: `own${n}`,
+      egress: egress ? { ...EGRESS, ip: `172.18.${n >> 8}.${n & 255}/16` } : null,
+    }
   })
   const catalog = catalogOf({ nodes: [], networks: [], endpoints: own })
   return { capacity: new BridgeCapacity(catalog, "n1"), catalog }

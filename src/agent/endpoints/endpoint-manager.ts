@@ -13,12 +13,7 @@ import { readListeningSockets } from "../../linux/listening-sockets.ts"
 import { withoutPrefix } from "../../model/addresses/requested-address.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
-import {
-  type AttachSpec,
-  type Egress,
-  type EndpointOwner,
-  type EndpointRecord,
-} from "../../model/endpoint.ts"
+import type { AttachSpec, Egress, EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/guest.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
