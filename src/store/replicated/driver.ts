@@ -147,6 +147,7 @@ export class RaftDriver {
       if (this.raft.lead === NONE) this.#node.campaign()
     }
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
+    for (const id of this.raft.tracker.ids) this.#snapshotPins.acknowledged(id, this.raft.tracker.get(id)!.match)
     for (const id of this.#snapshotPins.tick(this.#tick)) this.#node.reportSnapshot(id, false)
   }
 

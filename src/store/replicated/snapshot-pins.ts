@@ -53,6 +53,15 @@ export class SnapshotPins {
     return this.#offered.delete(to)
   }
 
+  /** A server has acknowledged the log up to `match`. Releases the state that it was offered, unless another needs it. */
+  acknowledged(by: NodeId, match: number): void {
+    const index = this.#offered.get(by)
+    if (index === undefined || match < index) return
+    this.#offered.delete(by)
+    const state = this.#states.get(index)
+    if (state && ![...this.#offered.values()].includes(index)) this.#drop(index, state)
+  }
+
   /** Releases states that are not fetched any more. Returns the servers to which they were offered. */
   tick(tick: number): NodeId[] {
     for (const [index, state] of this.#states) {
