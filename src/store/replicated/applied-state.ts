@@ -9,7 +9,6 @@ import type { AppliedCommand } from "../state/applied-command.ts"
 import type { Command } from "../state/commands.ts"
 import { StateMachine, type StateMachineOptions } from "../state/state-machine.ts"
 import { Memtables } from "../tables/memtables.ts"
-import { StateReader } from "../state/state-reader.ts"
 import type { Tables } from "../tables/tables.ts"
 import { decodeCommand } from "../state/command-codec.ts"
 import type { WriteBatch, DurableRaft, Members, RaftDisk } from "./raft-disk.ts"
@@ -29,7 +28,6 @@ export type OnConfChange = (entry: Entry) => { confState: ConfState; members: Me
 export class AppliedState {
   readonly memtables: Memtables
   readonly #options: StateMachineOptions
-  readonly #reader: StateReader
   /** Reused as long as nothing else writes to the tables. */
   #machine: StateMachine | null = null
   applied: EntryId
@@ -43,7 +41,6 @@ export class AppliedState {
 
   constructor(disk: RaftDisk, { applied, confState, members }: DurableRaft, options: StateMachineOptions) {
     this.memtables = new Memtables(disk)
-    this.#reader = new StateReader(this.memtables.tables)
     this.#options = options
     this.applied = applied
     this.#flushedEntry = applied
@@ -76,7 +73,7 @@ export class AppliedState {
       if (isConfChange(entry)) this.#changeMembers(onConfChange(entry))
       else if (entry.data.length > 0) {
         const command = decodeCommand(entry.data)
-        if (!fitsInMemory(command, this.#reader)) break
+        if (!fitsInMemory(command, machine)) break
         applied = machine.apply(command)
       }
       this.applied = { index: entry.index, term: entry.term }

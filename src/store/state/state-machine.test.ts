@@ -1,4 +1,4 @@
-import { expect, test } from "bun:test"
+import { expect, spyOn, test } from "bun:test"
 import { createHash } from "node:crypto"
 import type { Command } from "./commands.ts"
 import { StateMachine } from "./state-machine.ts"
@@ -201,4 +201,20 @@ test("an abandoned restore leaves nothing", () => {
   for (const command of restoring(5).slice(0, 9)) machine.apply(command)
   machine.apply({ type: "discard", at: 6, id: "r" })
   expect(tables.scratch.page("", null, 10)).toEqual([])
+})
+
+test("invalidating nodes reads the table of leases once, and finds later sessions too", () => {
+  const tables = memoryTables()
+  const machine = new StateMachine(tables)
+  const spec = { name: "", behavior: "release" as const, lockDelayMs: 0, ttl: "", ttlMs: 0, checks: ["serfHealth"] }
+  const open = (id: string, node: string) => machine.apply({ type: "open", at: 1, session: { ...spec, id, node } })
+  const invalidate = (node: string) =>
+    machine.apply({ type: "invalidate", at: 1, node }).leaseChanges.map(({ id }) => id)
+  open("b", "one")
+  open("c", "two")
+  expect(invalidate("one")).toEqual(["b"])
+  const page = spyOn(tables.leases, "page")
+  open("a", "two")
+  expect([invalidate("two"), invalidate("two")]).toEqual([["a", "c"], []])
+  expect(page).not.toHaveBeenCalled()
 })
