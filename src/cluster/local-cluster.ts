@@ -53,6 +53,7 @@ export interface LocalCluster extends Cluster {
   readonly record: ClusterRecord
   /** Shared by the streams to all other nodes. */
   readonly pacer: StreamPacer
+  readonly clock: Clock
   /** Whether a node is a member, as far as this server's store says. */
   isMember(nodeId: string): boolean
   /**
@@ -123,6 +124,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   )
   const cluster: LocalCluster = {
     record,
+    clock,
     pacer: new StreamPacer(clock),
     ...storedCalls(context),
     info: async () => clusterInfo(context, record, stream),

@@ -1,34 +1,73 @@
 /**
  * Batches of catalog changes as messages between nodes: a large batch is sent in several parts and put together again.
  */
+import type { Clock } from "../../base/clock.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { type FollowMessage, followMessageSchema } from "./schemas.ts"
 
-/** Changes in one message: about 2 MB, far below FRAME_MAX_BYTES. */
-const FOLLOW_MESSAGE_MAX_CHANGES = 4_096
+/** Changes in one message: about 0.5 MB, far below FRAME_MAX_BYTES. */
+export const FOLLOW_MESSAGE_MAX_CHANGES = 1_024
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
+/** The parts encoded so far. Subscribers with the same interest receive the same batch object, and share them. */
 const encoded = new WeakMap<ChangeBatch, Uint8Array[]>()
 
-/** Subscribers with the same interest receive the same batch object, which is encoded once for all of them. */
-export function batchMessages(batch: ChangeBatch): Uint8Array[] {
-  const known = encoded.get(batch)
-  if (known) return known
-  const messages = [...parts(batch)].map((part) => encoder.encode(JSON.stringify(part)))
-  encoded.set(batch, messages)
-  return messages
+/**
+ * Sends the batches of one subscriber in order. A large batch is encoded one part in each turn of the event loop: the
+ * subscriber decodes a part meanwhile, and the server answers other calls.
+ */
+export class BatchSender {
+  readonly #clock: Clock
+  readonly #send: (message: Uint8Array) => void
+  /** Empty except during a large batch. */
+  readonly #queue: { batch: ChangeBatch; partsSent: number; onSent: () => void }[] = []
+
+  constructor(clock: Clock, send: (message: Uint8Array) => void) {
+    this.#clock = clock
+    this.#send = send
+  }
+
+  push(batch: ChangeBatch, onSent: () => void): void {
+    if (this.#queue.push({ batch, partsSent: 0, onSent }) === 1) this.#sendSome()
+  }
+
+  /** Drops what is not sent yet. */
+  close(): void {
+    this.#queue.length = 0
+  }
+
+  #sendSome(): void {
+    for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
+      const { batch, onSent } = first
+      const index = first.partsSent++
+      const isLast = isLastPart(batch, index)
+      // Set first, so that the timer's shortest delay passes during the encoding.
+      if (!isLast) this.#clock.after(0, () => this.#sendSome())
+      this.#send(encodedPart(batch, index))
+      if (!isLast) return
+      this.#queue.shift()
+      onSent()
+    }
+  }
 }
 
-function* parts(batch: ChangeBatch): Generator<FollowMessage> {
-  const { revision, snapshot, changes, opening } = batch
-  let start = 0
-  do {
-    const end = start + FOLLOW_MESSAGE_MAX_CHANGES
-    const last = end >= changes.length
-    yield { revision, snapshot, changes: changes.slice(start, end), last, ...(last && opening ? { opening } : {}) }
-    start = end
-  } while (start < changes.length)
+function isLastPart({ changes }: ChangeBatch, index: number): boolean {
+  return (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES >= changes.length
+}
+
+function encodedPart(batch: ChangeBatch, index: number): Uint8Array {
+  const parts = encoded.get(batch) ?? []
+  encoded.set(batch, parts)
+  parts[index] ??= encoder.encode(JSON.stringify(partOf(batch, index)))
+  return parts[index]
+}
+
+function partOf(batch: ChangeBatch, index: number): FollowMessage {
+  const { revision, snapshot, opening } = batch
+  const changes = batch.changes.slice(index * FOLLOW_MESSAGE_MAX_CHANGES, (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES)
+  const last = isLastPart(batch, index)
+  return { revision, snapshot, changes, last, ...(last && opening ? { opening } : {}) }
 }
 
 /** Takes the messages in order and passes on whole batches only. */
@@ -41,8 +80,7 @@ export function batchAssembler(
     const part = followMessageSchema.safeParse(parseJson(message))
     if (!part.success) return onInvalid(part.error.issues[0]?.message)
     const { revision, snapshot, last, opening } = part.data
-    const received = part.data.changes as Change[]
-    changes = changes.length === 0 ? received : changes.concat(received)
+    changes.push(...(part.data.changes as Change[]))
     if (!last) return
     const batch: ChangeBatch = { revision, snapshot, changes, ...(opening ? { opening } : {}) }
     changes = []

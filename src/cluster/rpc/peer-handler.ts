@@ -7,7 +7,7 @@ import type { Change } from "../../model/catalog.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import type { LocalCluster } from "../local-cluster.ts"
 import { notMember } from "../nodes/errors.ts"
-import { batchMessages } from "./batch-messages.ts"
+import { BatchSender } from "./batch-messages.ts"
 import { FOLLOW_METHOD, METHODS, type MethodName, methodNamed, type Params, wireName } from "./methods.ts"
 import { type FollowParams, followParamsSchema } from "./schemas.ts"
 
@@ -93,11 +93,14 @@ async function authorise(cluster: LocalCluster, name: MethodName, params: AnyPar
 function publishChanges(cluster: LocalCluster, params: FollowParams, peer: PeerIdentity, publisher: Publisher): void {
   const endsMembership = (change: Change) =>
     change.type === "node" && change.id === peer.nodeId && change.value?.state !== "member"
-  const paced = cluster.pacer.open(peer.nodeId, (batch) => {
-    for (const message of batchMessages(batch)) publisher.send(message)
-    if (batch.changes.some(endsMembership)) publisher.end(notMember(peer.name))
-  })
+  const sender = new BatchSender(cluster.clock, (message) => publisher.send(message))
+  const paced = cluster.pacer.open(peer.nodeId, (batch) =>
+    sender.push(batch, () => {
+      if (batch.changes.some(endsMembership)) publisher.end(notMember(peer.name))
+    }),
+  )
   publisher.onClose(paced.close)
+  publisher.onClose(() => sender.close())
   const subscription = cluster.follow(
     params.fromRevision,
     paced.push,
