@@ -35,7 +35,7 @@ export function inPairs(ovl: Path, byHand: Path): [number, number][] {
 }
 
 /** Measured by the receiver. */
-function gigabits({ sender, netns, to, port }: Path): number {
+export function gigabits({ sender, netns, to, port }: Path): number {
   const inside = netns === null ? "" : `ip netns exec ${netns} `
   const command = `${inside}iperf3 --client ${to} --port ${port} --time ${SECONDS} --json`
   const { end } = sender.json<{ end: { sum_received: { bits_per_second: number } } }>(command)

@@ -64,7 +64,7 @@ function raftMeasures(status: ReturnType<NonNullable<LocalNode["server"]>["statu
   ]
 }
 
-const RECONCILE_HELP = "CPU time of the last complete reconcile"
+const RECONCILE_HELP = "CPU time of the last reconcile or scrub"
 
 const CONTACT_HELP = "Time since the last contact with the leader; 0 on the leader"
 
