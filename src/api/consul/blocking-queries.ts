@@ -34,6 +34,9 @@ export interface SharedAnswer {
   status: number
 }
 
+/** Counted for each answer, or empty ones would accumulate for as long as nothing is written. */
+const SHARED_ANSWER_OVERHEAD_BYTES = 256
+
 export class BlockingQueries {
   readonly #groups = new Map<string, WaitGroup>()
   #waiting = 0
@@ -90,7 +93,7 @@ export class BlockingQueries {
     const known = this.#answers.get(query)
     if (known) return known
     const answer = make()
-    const bytes = answer ? answer.body.length : 0
+    const bytes = SHARED_ANSWER_OVERHEAD_BYTES + query.length + (answer?.body.length ?? 0)
     if (answer && this.#answersBytes + bytes <= SHARED_ANSWERS_MAX_BYTES) {
       this.#answers.set(query, answer)
       this.#answersBytes += bytes
