@@ -58,7 +58,8 @@ dist-test:
 	$(call need-root,a Debian system in namespaces of its own)
 	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
-	@$(BUN) scripts/test.ts test/long/debian-package
+	@$(BUN) scripts/dist.ts
+	@$(BUN) scripts/test.ts test/long/debian-package test/long/installations
 
 firewalls:
 	$(call need-root,network namespaces and firewall rules)

@@ -1,0 +1,62 @@
+/**
+ * Each way of docs/install.md, typed on a machine where the checkout is hidden: the installed `ovl` brings a lab up and
+ * serves. `make dist-test` runs this file after `make dist`.
+ */
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import { join } from "node:path"
+import { ROOT } from "../../scripts/compile.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot, run } from "../support/netns.ts"
+import { OWN_SYSTEM } from "../support/own-system.ts"
+import { pageCommand } from "../support/page-commands.ts"
+
+const TIMEOUT_MS = 900_000
+const typed = (start: string) => pageCommand("install.md", start)
+
+describeAsRoot("installed outside the checkout", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  const sh = (script: string) => node.machine.sh(`set -e; cd /var/downloads; ${script}`, { timeoutMs: TIMEOUT_MS })
+
+  beforeEach(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"], start: false })
+    node = cluster.node("n1")
+    node.program = ["ovl"]
+    Object.assign(node.machine.env, { npm_config_prefix: "/usr/local", npm_config_cache: "/var/cache/npm" })
+    node.machine.sh(`${OWN_SYSTEM}; mkdir /var/downloads`)
+    sh(`cp -r '${join(ROOT, "dist")}'/* .; rm ovl`)
+  }, TIMEOUT_MS)
+  afterEach(() => cluster.close())
+
+  async function bringsLabUpAndServes(): Promise<void> {
+    sh(`mount -t tmpfs hidden '${ROOT}'; rm -r /var/downloads/*; ovl lab up; ovl lab verify; ovl lab down`)
+    await node.serve()
+    expect(node.status().health).toBe("ok")
+  }
+
+  test.each([
+    ["the Debian package", `${typed("apt install")} --yes`],
+    ["the tarball", [typed("sha256sum"), typed("tar "), typed("install ovl")].join("; ")],
+    ["the npm package", `${typed("npm install -g ./")} --offline`],
+  ])(
+    "%s",
+    async (_way, command) => {
+      sh(command)
+      await bringsLabUpAndServes()
+    },
+    TIMEOUT_MS,
+  )
+
+  // Built with the caller's settings of npm, whose cache has the packages: the test machine has no network.
+  test(
+    "npm from a clone",
+    async () => {
+      const prefix = join(cluster.scratch, "npm")
+      const command = typed("npm install -g git").replace("/path/to/clone", ROOT)
+      run(["env", "-C", cluster.scratch, ...command.split(" "), "--offline", "--prefix", prefix])
+      node.machine.env.PATH = `${prefix}/bin:${node.machine.env.PATH}`
+      await bringsLabUpAndServes()
+    },
+    TIMEOUT_MS,
+  )
+})
