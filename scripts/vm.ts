@@ -1,5 +1,5 @@
 /**
- * Runs scenarios on virtual Debian machines: docs/virtual-machines.md.
+ * Runs scenarios on virtual Debian machines: docs/vm-scenarios.md.
  *
  *     bun scripts/vm.ts [SCENARIO...]
  *
@@ -11,12 +11,13 @@ import { dhcp, firewalls } from "./vm/scenarios/host-network.ts"
 import { boot, install, remove } from "./vm/scenarios/install.ts"
 import { powerCut, reboot } from "./vm/scenarios/reboot.ts"
 import { restore } from "./vm/scenarios/restore.ts"
+import { nat, secure } from "./vm/scenarios/secure.ts"
 import { certificate, clock, fullDisk, logRotation } from "./vm/scenarios/time.ts"
 import { upgrade } from "./vm/scenarios/upgrade.ts"
 import { Site } from "./vm/site.ts"
 
 const SCENARIOS = [
-  ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove],
+  ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat],
   ...[clock, certificate, fullDisk, logRotation],
 ]
 

@@ -6,6 +6,7 @@ import { strict as assert } from "node:assert"
 import { RAFT_LOG_MAX_ENTRIES } from "../../src/store/limits.ts"
 import type { TestNode } from "../../test/support/cluster.ts"
 import { allVote } from "../../test/support/servers.ts"
+import { eventually } from "../chaos/eventually.ts"
 import type { SoakCluster } from "./cluster.ts"
 
 interface Activity {
@@ -16,7 +17,11 @@ interface Activity {
 }
 
 const TIMEOUT_MS = 120_000
-const FILL_WRITERS = 64
+const FILL_WRITERS = 32
+const FILL_TOMBSTONES = 65_536
+const KEYS_PER_TRANSACTION = 64
+/** Larger than the average entry of the activities, or the log would grow as theirs replace these. */
+const FILL_VALUE = "x".repeat(600)
 
 /** The periods are prime, so that the activities meet in every combination. */
 export const ACTIVITIES: Activity[] = [
@@ -33,16 +38,32 @@ export const ACTIVITIES: Activity[] = [
 
 /** Fills the Raft log, the history of watches and the tombstones, which grow up to their limits by design. */
 export async function fillHistories({ servers }: SoakCluster): Promise<void> {
-  let written = 0
-  const write = async () => {
-    while (written < RAFT_LOG_MAX_ENTRIES) {
-      const keys = ["a", "b", "c", "d"].map((name) => `fill/${written}/${name}`)
-      written++
-      const operations = ["set", "delete"].flatMap((Verb) => keys.map((Key) => ({ KV: { Verb, Key } })))
-      await call(servers[0]!, "PUT", "/v1/txn", operations)
+  await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, (turn) => {
+    const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) => `fill/${turn}/${at}`)
+    const operations = ["set", "delete"].flatMap((Verb) => keys.map((Key) => ({ KV: { Verb, Key } })))
+    return call(servers[0]!, "PUT", "/v1/txn", operations)
+  })
+  await repeat(RAFT_LOG_MAX_ENTRIES, () => call(servers[0]!, "PUT", "/v1/kv/fill", FILL_VALUE))
+}
+
+async function repeat(times: number, write: (turn: number) => Promise<unknown>): Promise<void> {
+  let turn = 0
+  const writer = async () => {
+    while (turn < times) {
+      const own = turn++
+      // On a busy machine, this burst can cause an election.
+      await eventually(
+        "a write succeeds",
+        () =>
+          write(own).then(
+            () => true,
+            () => false,
+          ),
+        TIMEOUT_MS,
+      )
     }
   }
-  await Promise.all(Array.from({ length: FILL_WRITERS }, write))
+  await Promise.all(Array.from({ length: FILL_WRITERS }, writer))
 }
 
 function onNextNode(run: (node: TestNode, turn: number) => Promise<void> | void): Activity["run"] {

@@ -12,7 +12,7 @@ const OBJECTS = {
     done`,
   "firewall rules": "iptables-save | grep -v '^#'",
   "mounts, namespaces": "cat /proc/mounts; ip netns list-id",
-  processes: "printf '%s\\n' /proc/[0-9]*",
+  processes: "grep -sLxE 'bash|grep|wc' /proc/[0-9]*/comm",
   files: "find /run $DATA",
 }
 
@@ -34,7 +34,16 @@ export class Sampler {
       this.#sampleMachine(node, node.dataDir)
     }
     this.#sampleMachine(labHost, "/var/lib")
+    this.#sampleRecords(nodes[0]!)
     this.#rounds = rounds
+  }
+
+  /** The free pages of the store's file would hide forgotten records for a long time; a backup has none. */
+  #sampleRecords(server: TestNode): void {
+    const bytes = server.machine.sh(
+      "set -o pipefail; curl -fsS --unix-socket /run/ovl/ovl.sock localhost/api/v1/backup | wc -c",
+    )
+    this.#add(server, "records, bytes", "size", Number(bytes))
   }
 
   #sampleDaemon(node: TestNode, newRounds: number): void {

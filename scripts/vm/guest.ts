@@ -12,6 +12,8 @@ const COMMAND_TIMEOUT_MS = 600_000
 const CONDITION_TIMEOUT_MS = 240_000
 const POLL_MS = 1_000
 const ENVIRONMENT = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive"]
+/** Without five-level paging and `rep movsb` for copies, which QEMU emulates byte by byte. */
+const CPU = "max,la57=off,erms=off,fsrm=off"
 const SNAPSHOT = "saved"
 
 export interface Hardware {
@@ -135,7 +137,7 @@ export class Guest {
     const boot = "console=ttyS0 quiet mitigations=off tsc=reliable no_timer_check net.ifnames=0 panic=-1"
     return [
       ["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", "-M", "q35", "-m", "1024"],
-      ["-accel", "tcg,tb-size=512", "-cpu", "max,la57=off", "-device", "virtio-rng-pci"],
+      ["-accel", "tcg,tb-size=512", "-cpu", CPU, "-device", "virtio-rng-pci"],
       ["-kernel", image.kernel, "-initrd", image.initramfs],
       ["-append", `${boot} machine=${this.name} address=${this.address}`],
       ["-drive", `file=${this.#file("qcow2")},if=virtio,cache=unsafe`],

@@ -41,7 +41,7 @@ export class Runner {
 
   async #check(scenario: string, title: string, check: () => Promise<unknown>): Promise<boolean> {
     const start = performance.now()
-    const failure = await check().then(() => null, messageOf)
+    const failure = await Promise.try(check).then(() => null, messageOf)
     const time = `${Math.round((performance.now() - start) / 1_000)} s`
     this.#record(scenario, failure === null ? "passed" : "failed", time, title)
     if (failure !== null) console.log(`${failure}\njournals: ${JOURNALS}/${scenario}-*`.replaceAll(/^/gm, "    "))

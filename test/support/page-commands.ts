@@ -7,7 +7,7 @@ import { join } from "node:path"
  */
 export function pageCommand(page: string, start: string): string {
   const text = readFileSync(join(import.meta.dir, "../../docs", page), "utf8")
-  const lines = [...text.matchAll(/^```sh\n([^`]*)^```/gm)].flatMap(([, block]) => block!.split("\n"))
+  const lines = [...text.matchAll(/^```sh\n(.*?)^```/gms)].flatMap(([, block]) => block!.split("\n"))
   const inline = [...text.matchAll(/`([^`\n]+)`/g)].map(([, code]) => code!)
   const command = [...lines, ...inline].find((each) => each.startsWith(start))
   if (command === undefined) throw new Error(`docs/${page} has no command "${start}"`)

@@ -41,9 +41,13 @@ export async function everythingWorks(site: Site): Promise<void> {
   assert.equal(fetched, "web\nrouter")
 }
 
-/** Pings `web` from `app` five times a second while `action` runs. Throws if a ping is lost. */
-export async function withoutLoss({ client }: Site, action: () => Promise<unknown>): Promise<void> {
-  const pid = await client.sh(`ip netns exec ovl-app ping -i 0.2 ${WEB} > /run/pings 2>&1 & echo $!`)
+/** Pings from a workload of the client five times a second while `action` runs. Throws if a ping is lost. */
+export async function withoutLoss(
+  { client }: Site,
+  action: () => Promise<unknown>,
+  { from, to } = { from: "app", to: WEB },
+): Promise<void> {
+  const pid = await client.sh(`ip netns exec ovl-${from} ping -i 0.2 ${to} > /run/pings 2>&1 & echo $!`)
   await client.until("grep -q ttl /run/pings")
   await action()
   // A further reply shows that the loss is not at the end, where no gap would show.
