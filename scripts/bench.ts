@@ -22,6 +22,8 @@ import { kvMillion } from "./bench/kv/million.ts"
 import { kvPut } from "./bench/kv/put.ts"
 import { kvWatchers } from "./bench/kv/watchers.ts"
 import { lab } from "./bench/lab.ts"
+import { capture } from "./bench/observe/capture.ts"
+import { page, trace } from "./bench/observe/trace-and-page.ts"
 import { peers } from "./bench/peers.ts"
 import { ports } from "./bench/ports.ts"
 import { replicatedCalm } from "./bench/replicated/calm.ts"
@@ -49,6 +51,7 @@ import { throughput } from "./bench/throughput.ts"
 
 const ROOT = resolve(import.meta.dir, "..")
 const OVERLAY = [attach, runtimes, peers, throughput, secure, nat, ports, firstPing, lab, daemon, dns]
+const OBSERVE = [capture, trace, page]
 const SCALE = [scaleHost, scaleJoin]
 const STORE = [kvPut, kvGet, kvLatency, kvWatchers, kvMillion]
 const REPLICATED = [
@@ -60,7 +63,7 @@ const REPLICATED = [
   replicatedFollowers,
   replicatedDark,
 ]
-const BENCHMARKS: Benchmark[] = [...OVERLAY, ...SCALE, ...STORE, ...REPLICATED]
+const BENCHMARKS: Benchmark[] = [...OVERLAY, ...OBSERVE, ...SCALE, ...STORE, ...REPLICATED]
 /** The benchmarks with tracked figures. */
 const TRACKED: Benchmark[] = [attach, ...SCALE, kvPut, replicatedPut, replicatedCatchUp, daemon, lab]
 

@@ -251,7 +251,15 @@ export class AgentNode implements LocalNode {
 
   async trace(request: TraceRequest): Promise<TraceView> {
     const { trace } = await import("./trace/tracer.ts")
-    return trace({ catalog: await this.completeCatalog(null), queries: this.#p.queries, random: systemRandom }, request)
+    return trace(
+      {
+        catalog: this.catalog,
+        completeCatalog: () => this.completeCatalog(null),
+        queries: this.#p.queries,
+        random: systemRandom,
+      },
+      request,
+    )
   }
 
   capture(request: CaptureRequest, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {

@@ -164,7 +164,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     ...kernelProblems({ kernel: dataplane.health() }),
     ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
   ]
-  const handlers = queryHandlers({ ...common, catalog, dataplane, problems })
+  const handlers = queryHandlers({ ...common, catalog, dataplane, tunnel, problems })
   const queries = new NodeQueries({ ...common, catalog, handlers })
   const paths = new PathMonitor({ ...common, catalog, prober })
   const watch = new DriftWatch({

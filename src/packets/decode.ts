@@ -1,5 +1,6 @@
 /** Decodes Ethernet frames for one line of text each: addresses, and what the packet is. Cut frames are no error. */
 import { formatIp } from "../model/addresses/ip.ts"
+import { STANDBY_PORT, TUNNEL_PORT } from "../model/tunnel/addresses.ts"
 import { dnsSummary } from "./dns-summary.ts"
 
 export interface DecodedFrame {
@@ -25,6 +26,7 @@ const ETHERTYPES: Record<number, string> = { 33024: "VLAN", 35020: "LLDP", 34997
 const VXLAN_VNI_VALID = 0x08
 /** In frames of `lo`, and in the header that packets of a tunnel device are given. */
 const NO_MAC = "00:00:00:00:00:00"
+const TUNNEL_PORTS = [TUNNEL_PORT, STANDBY_PORT]
 const DNS_PORTS = [53, 5353]
 
 /** Reads within bounds only; zero beyond the end. */
@@ -161,7 +163,8 @@ function tcp(bytes: Bytes, at: number, dataBytes: number): string {
 function udp(bytes: Bytes, at: number, dataBytes: number): string {
   const [from, to] = [bytes.half(at), bytes.half(at + 2)]
   const dns = DNS_PORTS.some((port) => port === from || port === to) ? dnsSummary(bytes.slice(at + 8)) : null
-  return `UDP ${from} > ${to}, ${dns ?? `${Math.max(0, dataBytes - 8)} bytes`}`
+  const kind = TUNNEL_PORTS.some((port) => port === from || port === to) ? "WireGuard, " : ""
+  return `UDP ${from} > ${to}, ${dns ?? `${kind}${Math.max(0, dataBytes - 8)} bytes`}`
 }
 
 const ICMP_TYPES: Record<number, string> = {

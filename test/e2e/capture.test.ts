@@ -156,6 +156,35 @@ describeAsRoot("frames of two hosts", () => {
     }
   }, 30_000)
 
+  test.skipIf(Bun.which("wireguard-go") === null)(
+    "a secure network: its frames, its encrypted packets, and its trace",
+    async () => {
+      one.ovl("network create vault --secure --subnet 10.65.20.0/24")
+      for (const node of cluster.nodes) node.ovl(`run -d --network vault --name safe-${node.name}`)
+      const traced = () => one.try("trace safe-n1 safe-n2")
+      await until(
+        () => traced().status === 0,
+        () => traced().stdout,
+        60_000,
+      )
+      const [inner, outer] = [start(one, "vault icmp -c 8"), start(one, "vault --outer")]
+      await started([inner, outer])
+      expect(traced().stdout).toMatch(/ok +there +n1 +ovl-wg +WireGuard peer [\d.]+, direct to 192.168.1.52:4794/)
+      expect((await inner.ended).stdout).toContain("safe-n1 > safe-n2  vault")
+      await outer.waitForOutput(/wireguard@n2 .*192.168.1.51 > 192.168.1.52 +UDP 4794 > 4794, WireGuard/)
+      outer.signal("SIGINT")
+      expect((await outer.ended).stdout).not.toContain("ICMP")
+      two.machine.run("iptables -I INPUT -p udp --dport 4794 -j DROP")
+      const hint = "on n2: iptables -I INPUT -s 192.168.1.51 -d 192.168.1.52 -p udp --dport 4794 -j ACCEPT"
+      await until(
+        () => traced().stderr.includes(hint),
+        () => traced().stderr,
+        60_000,
+      )
+    },
+    180_000,
+  )
+
   test("unknown names and wrong filters", () => {
     const answers = ["capture nobody", "capture red port http", "capture tcp"].map((line) => {
       const { status, stderr } = one.try(line)

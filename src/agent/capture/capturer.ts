@@ -14,11 +14,14 @@ import type { CaptureProcess, StartCapture } from "./capture-process.ts"
 import { sendFrames } from "./ordered-capture.ts"
 import type { CaptureTask } from "./program/task.ts"
 import { RemoteCapture } from "./remote-capture.ts"
-import { captureSources, networkPoints } from "./sources.ts"
+import { captureSources, hasTunnelledFrames, networkPoints } from "./sources.ts"
 import { captureParts } from "./targets.ts"
 
 /** Captures that a node runs at the same time; each takes up to 64 MiB in the kernel, and twice that in its process. */
 export const CAPTURES_MAX = 8
+
+const ENCRYPTED =
+  "wireguard@NODE has all encrypted packets of that node, unfiltered; without --outer the frames are readable"
 
 export interface CapturerOptions {
   replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
@@ -50,7 +53,10 @@ export class Capturer {
    */
   async capture(request: CaptureRequest, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
     const { replica, nodeId } = this.#o
-    const parts = captureParts(await replica.completeCatalog(null), request)
+    // A node that is cut off from the servers still captures its own frames.
+    const catalog = await replica.completeCatalog(null).catch(() => replica.catalog)
+    const parts = captureParts(catalog, request)
+    const isEncrypted = request.outer && [...parts].some(([id, part]) => hasTunnelledFrames(catalog, id, part))
     const own = parts.get(nodeId)
     parts.delete(nodeId)
     const { comments, remote } = await this.#openRemote(parts)
@@ -63,7 +69,7 @@ export class Capturer {
       snaplen: request.snaplen,
       count: request.count ?? null,
       forMs: request.forMs ?? null,
-      comments,
+      comments: isEncrypted ? [...comments, ENCRYPTED] : comments,
     })
     if (remote) void remote.feed(process)
     if (signal.aborted) process.kill()

@@ -7,6 +7,7 @@ import { egressDevice, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane
 import type { CapturePart } from "../../model/diagnostics/capture.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { portName } from "../../overlay/port-name.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { type Condition, conditionOf, vxlanCondition } from "../../packets/filter/condition.ts"
@@ -26,26 +27,17 @@ interface Here {
 export function captureSources(here: Here, part: CapturePart): CaptureSource[] {
   const { catalog, nodeId } = here
   const expression = part.filter === null ? null : parseFilter(part.filter)
-  const networks = part.networkIds.flatMap((id) => catalog.networks.get(id) ?? [])
+  const networksOf = (ids: readonly string[]) => ids.flatMap((id) => catalog.networks.get(id) ?? [])
+  const networks = networksOf(part.networkIds)
   const endpoints = part.endpointIds
     .flatMap((id) => catalog.endpoints.get(id) ?? [])
     .filter((endpoint) => endpoint.nodeId === nodeId && !part.networkIds.includes(endpoint.networkId))
   if (part.outer) {
-    const single = endpoints.flatMap((endpoint) => {
-      const network = catalog.networks.get(endpoint.networkId)
-      const own = parseFilter(
-        addressesOf(endpoint)
-          .map((address) => `host ${bareIp(address)}`)
-          .join(" or "),
-      )
-      return underlaySources(
-        here,
-        network ? [network] : [],
-        expression ? { kind: "and", parts: [own, expression] } : own,
-        part.snaplen,
-      )
-    })
-    return [...underlaySources(here, networks, expression, part.snaplen), ...single]
+    const single = endpoints.flatMap((endpoint) =>
+      underlaySources(here, networksOf([endpoint.networkId]), withEndpoint(expression, endpoint), part.snaplen),
+    )
+    const tunnel = hasTunnelledFrames(catalog, nodeId, part) ? [tunnelSource(here, part.snaplen)] : []
+    return [...underlaySources(here, networks, expression, part.snaplen), ...single, ...tunnel]
   }
   const filter = programText(expression && conditionOf(expression), part.snaplen)
   return [
@@ -95,12 +87,36 @@ function underlaySources(
   inner: Expression | null,
   snaplen: number,
 ): CaptureSource[] {
-  if (networks.length === 0) return []
-  const vnis = networks.map(({ vni }) => vni)
+  const vnis = networks.filter(({ secure }) => !secure).map(({ vni }) => vni)
+  if (vnis.length === 0) return []
   const condition = vxlanCondition({ family: familyOf(address), port: VXLAN_PORT, vnis, inner })
   const device = deviceWith(address)
   const names = { [device ?? "*"]: `vxlan@${nodeName}` }
   return [{ namespace: null, device, names, description: "underlay", filter: programText(condition, snaplen, "any") }]
+}
+
+function withEndpoint(expression: Expression | null, endpoint: EndpointRecord): Expression {
+  const hosts = addressesOf(endpoint).map((address) => `host ${bareIp(address)}`)
+  return { kind: "and", parts: [parseFilter(hosts.join(" or ")), ...(expression ? [expression] : [])] }
+}
+
+/** Whether frames of a node's part leave it inside WireGuard. */
+export function hasTunnelledFrames(
+  catalog: Catalog,
+  nodeId: string,
+  { networkIds, endpointIds }: CapturePart,
+): boolean {
+  const ids = [...networkIds, ...endpointIds.flatMap((id) => catalog.endpoints.get(id)?.networkId ?? [])]
+  const isBehindNat = (id: string) => catalog.nodes.get(id)?.nat
+  return ids.some((id) => catalog.networks.get(id)?.secure || [nodeId, ...catalog.nodesOf(id)].some(isBehindNat))
+}
+
+/** All packets of the tunnel: nothing in them tells their network or content. */
+function tunnelSource({ address, nodeName }: Here, snaplen: number): CaptureSource {
+  const condition = conditionOf(parseFilter(`udp and (port ${TUNNEL_PORT} or port ${STANDBY_PORT})`))
+  const device = deviceWith(address)
+  const names = { [device ?? "*"]: `wireguard@${nodeName}` }
+  return { namespace: null, device, names, description: "underlay", filter: programText(condition, snaplen, "any") }
 }
 
 /** Null where the VTEP is on `lo`, as with BGP: its packets may use any device. */

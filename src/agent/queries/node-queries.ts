@@ -1,8 +1,10 @@
 /** Asks nodes through the leader, and answers their queries. A query to this node itself needs no leader. */
+import type { Clock } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
+import type { Params } from "../../cluster/rpc/methods.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import {
   QUERIES,
@@ -19,6 +21,8 @@ import { RequestedRounds } from "../reachability/requested-rounds.ts"
 const QUERIES_AT_ONCE_MAX = 32
 /** Longer than the interval of heartbeats, which deliver a query after a change of leader. */
 export const QUERY_TIMEOUT_MS = 4_000
+/** Further time for the leader's answer. */
+const LEADER_MARGIN_MS = 500
 
 export type QueryHandlers = { [N in QueryName]: (params: QueryParams<N>) => Promise<QueryAnswer<N>> }
 /** `failure` completes the sentence "The node has not answered: ". */
@@ -29,6 +33,7 @@ export interface NodeQueriesOptions {
   catalog: Catalog
   cluster: Pick<Cluster, "queryRound" | "reportQuery">
   handlers: QueryHandlers
+  clock: Clock
   random: Random
   log: Log
 }
@@ -50,24 +55,32 @@ export class NodeQueries {
     params: QueryParams<N>,
     timeoutMs = QUERY_TIMEOUT_MS,
   ): Promise<Map<string, QueryResult<N>>> {
-    const { nodeId: asker, cluster, random } = this.#o
+    const { nodeId: asker, random } = this.#o
     const outcomes = new Map<string, Outcome>()
     const others = nodeIds.filter((id) => id !== asker && absenceOf(this.#o.catalog, id) === null)
-    let silence = "it does not answer"
-    const askOthers = async () => {
-      const round = randomHex(random, 16)
-      try {
-        const { reports } = await cluster.queryRound({ asker, round, name, params, nodeIds: others, timeoutMs })
-        for (const report of reports) outcomes.set(report.nodeId, report)
-      } catch (error) {
-        silence = messageOf(error)
-      }
-    }
-    const asked = others.length > 0 ? askOthers() : null
+    const asked =
+      others.length > 0
+        ? this.#askLeader({ asker, round: randomHex(random, 16), name, params, nodeIds: others, timeoutMs })
+        : null
     if (nodeIds.includes(asker)) outcomes.set(asker, await this.#answer(name, params))
-    await asked
+    const { reports = [], silence = "it does not answer" } = (await asked) ?? {}
+    for (const report of reports) outcomes.set(report.nodeId, report)
     const missing = (id: string) => ({ answer: null, failure: absenceOf(this.#o.catalog, id) ?? silence })
     return new Map(nodeIds.map((id) => [id, resultOf(name, outcomes.get(id) ?? missing(id))]))
+  }
+
+  /** `silence`: why there are no reports. */
+  #askLeader(round: Params<"queryRound">): Promise<{ reports?: QueryReport[]; silence?: string }> {
+    const { cluster, clock } = this.#o
+    return new Promise((resolve) => {
+      const cancel = clock.after(round.timeoutMs + LEADER_MARGIN_MS, () =>
+        resolve({ silence: "the leader cannot be reached" }),
+      )
+      cluster
+        .queryRound(round)
+        .finally(cancel)
+        .then(resolve, (error) => resolve({ silence: messageOf(error) }))
+    })
   }
 
   /** Answers what other nodes have asked; duplicates are ignored. */

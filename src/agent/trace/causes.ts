@@ -1,6 +1,8 @@
 /** Finds the first broken step of a trace and its cause. Pure. */
 import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { isGuest } from "../../model/guest.ts"
+import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { addressesIn, type Loss, lossOf, type Step, type TraceFacts } from "./steps.ts"
 import { subnetOf } from "./trace-plan.ts"
 
@@ -78,15 +80,13 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
   const firewall = steps.findIndex((step, index) => step.place === "firewall" && index > last && index < next)
   if (firewall >= 0) return inFirewall(steps, firewall)
   if (facts.target === null && isBack && !steps[last]?.isBack) return unanswered(facts, steps)
-  if (place === "underlay") {
-    const sent = steps[last]!
-    const what = `${addressesIn(sent.sighting)}${plan.way === "overlay" ? " (VXLAN over UDP)" : ""}`
-    const detail = `${what} leaves ${sent.side.node} and does not arrive: the network between the hosts drops it`
-    return { step: next, code: "path_blocked", detail, hint: "ovl doctor" }
-  }
+  if (place === "underlay") return betweenHosts(facts, steps[last]!, next)
   const hint = `ovl capture ${side.workload}`
   if (isBack && !steps[last]?.isBack) {
-    const detail = `${side.workload} receives the packet and does not answer`
+    const detail =
+      plan.target && isGuest(plan.target)
+        ? `the guest ${side.workload} does not answer: it is off, has no address yet, or its firewall drops the packet`
+        : `${side.workload} receives the packet and does not answer`
     return { step: last, code: "trace_no_answer", detail, hint, open: "rule" }
   }
   const detail =
@@ -94,6 +94,16 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
       ? `the packet does not leave ${side.workload}: no answer to ARP, or its firewall drops it`
       : `the packet does not reach ${side.places[place].at}`
   return { step: next, code: "trace_dropped", detail, hint, open: "rule" }
+}
+
+function betweenHosts({ plan }: TraceFacts, { side, sighting }: Step, step: number): Cause {
+  if (side.places.underlay.at === TUNNEL_DEVICE) {
+    const detail = `the packet enters WireGuard on ${side.node} and does not come out: UDP port ${TUNNEL_PORT} is blocked between the hosts, or the handshake fails`
+    return { step, code: "path_blocked", detail, hint: "ovl doctor", open: "rule" }
+  }
+  const what = `${addressesIn(sighting)}${plan.way === "overlay" ? " (VXLAN over UDP)" : ""}`
+  const detail = `${what} leaves ${side.node} and does not arrive: the network between the hosts drops it`
+  return { step, code: "path_blocked", detail, hint: "ovl doctor" }
 }
 
 function inFirewall(steps: readonly Step[], step: number): Cause {
@@ -156,7 +166,13 @@ function refused({ plan, source, target }: TraceFacts, there: readonly Step[]): 
   }
   if (!target) return { ...cause, step: there.length, beyond: { node: source.node, at: "outside" } }
   const faults = target.faults.filter(({ code }) => code === cause.code || code === "trace_no_answer")
-  return ofFaults(cause.step, faults) ?? { ...cause, hint: `ovl exec ${target.workload} ss -ltnp`, open: "rule" }
+  return (
+    ofFaults(cause.step, faults) ?? {
+      ...cause,
+      hint: `ovl capture ${target.workload} port ${plan.ports?.inner}`,
+      open: "rule",
+    }
+  )
 }
 
 function tooLarge({ plan, source, target }: TraceFacts, steps: readonly Step[], { last, next }: Loss): Cause {
@@ -170,7 +186,8 @@ function tooLarge({ plan, source, target }: TraceFacts, steps: readonly Step[], 
   const detail = `packets of ${size} bytes are lost before this point, those of ${passing} bytes pass`
   const uplink = steps[next]!.side.sightings.find(({ place }) => place === "underlay")
   const isMeasured = passing > plan.sizes[0]!
-  if (!uplink || !isMeasured || plan.network.mtu !== 0) return { ...cause, detail, hint: "ovl doctor", open: "size" }
+  if (!uplink || isTunnelDevice(uplink.device) || !isMeasured || plan.network.mtu !== 0)
+    return { ...cause, detail, hint: "ovl doctor", open: "size" }
   // ovl follows the MTU of the host's device.
   const outer = addressesIn(uplink)?.includes(":") ? VXLAN_OVERHEAD_V6_BYTES : VXLAN_OVERHEAD_V4_BYTES
   const hint = `ip link set ${uplink.device} mtu ${passing + (plan.way === "overlay" ? outer : 0)}`

@@ -1,5 +1,6 @@
 /** Makes the hops of a trace from what its nodes have seen. Pure. */
 import type { TraceHop, TracePlace, TraceView } from "../../model/diagnostics/trace.ts"
+import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { type Cause, findCause } from "./causes.ts"
 import { addressesIn, type Step, stepsOf, type TraceFacts } from "./steps.ts"
 
@@ -57,6 +58,11 @@ const ON_EGRESS: Sentences = {
   ],
 }
 
+const IN_TUNNEL: Sentences["underlay"] = [
+  "WireGuard encrypts the whole UDP packet; the network between the hosts sees none of these headers.",
+  "WireGuard has decrypted the packet, and has checked that the key belongs to its source address.",
+]
+
 /** All hops up to the first that is broken, which is the last one. */
 export function diagnose(facts: TraceFacts): Diagnosis {
   const steps = stepsOf(facts)
@@ -93,7 +99,7 @@ function hopAt(steps: readonly Step[], index: number, sentences: Sentences): Tra
     code: null,
     hint: null,
     direction: isBack ? "back" : "there",
-    why: sentences[place][Number(inbound)]!,
+    why: (side.places[place].at === TUNNEL_DEVICE ? IN_TUNNEL : sentences[place])[Number(inbound)]!,
     headers: (isWatched ? sighting : beside)?.headers ?? [],
   }
 }

@@ -6,6 +6,7 @@ import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
+import { isGuest } from "../../model/guest.ts"
 import { NetlinkSocket, neigh } from "../../netlink/index.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
 
@@ -14,8 +15,12 @@ const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
 export function hostFaults(catalog: Catalog, end: LocalEnd): TraceFault[] {
   const { netns } = end
   const ofRoute = end.task.way === "overlay" ? overlayRouteFault : egressRouteFault
+  // Routes and sockets of a virtual machine are not those of its relay's namespace.
+  const isHidden = end.role === "target" && isGuest(end.endpoint)
   const inWorkload =
-    netns === null ? [] : [ofRoute(end, netns, catalog), neighbourFault(end, netns), closedPortFault(end, netns)]
+    netns === null || isHidden
+      ? []
+      : [ofRoute(end, netns, catalog), neighbourFault(end, netns), closedPortFault(end, netns)]
   return [...inWorkload, hostRouteFault(end), conntrackFault(), heldPortFault(end)].filter((fault) => fault !== null)
 }
 
@@ -83,9 +88,12 @@ function closedPortFault({ role, task, endpoint }: LocalEnd, netns: string): Tra
   return { place: "interface", stops: "none", code: "trace_port_closed", detail, hint: commandIn(netns, "ss -ltnp") }
 }
 
-function hostRouteFault({ nextHost, hostRoute }: LocalEnd): TraceFault | null {
+function hostRouteFault({ nextHost, hostRoute, tunnelPath }: LocalEnd): TraceFault | null {
   if (nextHost === null || hostRoute !== null) return null
-  const [detail, hint] = [`the host has no route to ${nextHost}`, `ip route show table all match ${nextHost}`]
+  const [detail, hint] =
+    tunnelPath !== null
+      ? ["the WireGuard device or its route is missing; nothing is sent without it", "ovl status"]
+      : [`the host has no route to ${nextHost}`, `ip route show table all match ${nextHost}`]
   return { place: "underlay", stops: "outbound", code: "trace_route", detail, hint }
 }
 

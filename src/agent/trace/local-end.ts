@@ -1,6 +1,6 @@
 /** An end of a trace that is on this node: the devices on its way, and the route that its workload takes. */
 import type { Clock } from "../../base/clock.ts"
-import { VXLAN_PORT } from "../../base/limits.ts"
+import { shellWord } from "../../base/shell-word.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { isNamespace } from "../../linux/namespaces.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -17,15 +17,20 @@ import {
 import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
+import { pathText } from "../../model/tunnel/path-text.ts"
+import { vxlanPortOf } from "../../model/tunnel/usage.ts"
 import { link, NetlinkSocket, route } from "../../netlink/index.ts"
 import { portName } from "../../overlay/port-name.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
+import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 
 export interface TraceHost {
   catalog: Catalog
   nodeId: string
   kernel: Kernel
   dataplane: DataPlane
+  tunnel: Pick<TunnelManager, "view"> | undefined
   clock: Clock
 }
 
@@ -50,6 +55,8 @@ export interface LocalEnd {
   hostRoute: FoundRoute | null
   /** The address that the host sends to; null if the packet stays here. */
   nextHost: string | null
+  /** How WireGuard reaches the next host; null if the packet does not use the tunnel. */
+  tunnelPath: string | null
 }
 
 export interface FoundRoute {
@@ -65,7 +72,11 @@ export function localEnds(host: TraceHost, task: TraceTask): LocalEnd[] {
   return (["source", "target"] as const).flatMap((role) => localEnd(host, task, role) ?? [])
 }
 
-function localEnd({ catalog, nodeId, kernel }: TraceHost, task: TraceTask, role: LocalEnd["role"]): LocalEnd | null {
+function localEnd(
+  { catalog, nodeId, kernel, tunnel }: TraceHost,
+  task: TraceTask,
+  role: LocalEnd["role"],
+): LocalEnd | null {
   const [ownId, peerId] = role === "source" ? [task.sourceId, task.targetId] : [task.targetId, task.sourceId]
   const endpoint = catalog.endpoints.get(ownId ?? "")
   const network = endpoint && catalog.networks.get(endpoint.networkId)
@@ -84,7 +95,11 @@ function localEnd({ catalog, nodeId, kernel }: TraceHost, task: TraceTask, role:
     bridge: isOverlay
       ? { netns: hidden, name: BRIDGE_NAME, port: portName(endpoint, subnets).device }
       : { netns: HOST_NAMESPACE, name: EGRESS_BRIDGE_NAME, port: egressDevice(endpoint.id) },
-    vxlanPort: observed?.vxlan?.port ?? VXLAN_PORT,
+    vxlanPort: vxlanPortOf(network),
+    tunnelPath:
+      nextHost !== null && isInTunnelRange(nextHost)
+        ? pathText(tunnel?.view()?.peers.find(({ address }) => address === nextHost) ?? { path: "down" })
+        : null,
     route: netns === null ? null : findRoute(netns, peerIp, null),
     hostRoute: nextHost === null ? null : findRoute(HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null),
   }
@@ -103,8 +118,8 @@ function findRoute(namespace: NamespacePath, to: string, from: string | null): F
 /** The command line that runs `command` in a namespace, with the host's programs. */
 export function commandIn(netns: NamespacePath, command: string): string {
   if (netns === HOST_NAMESPACE) return command
-  if (!netns.startsWith(`${NETNS_DIRECTORY}/`)) return `nsenter --net=${netns} ${command}`
-  const name = netns.slice(NETNS_DIRECTORY.length + 1)
+  if (!netns.startsWith(`${NETNS_DIRECTORY}/`)) return `nsenter --net=${shellWord(netns)} ${command}`
+  const name = shellWord(netns.slice(NETNS_DIRECTORY.length + 1))
   const [program, ...rest] = command.split(" ")
   const takesName = program === "ip" || program === "bridge"
   return takesName ? `${program} -n ${name} ${rest.join(" ")}` : `ip netns exec ${name} ${command}`

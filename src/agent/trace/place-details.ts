@@ -3,6 +3,7 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import { VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TraceEnd } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
+import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { LocalEnd } from "./local-end.ts"
 
 type Places = TraceEnd["places"]
@@ -37,7 +38,10 @@ export function placeDetails(end: LocalEnd): Places {
       inbound: `VNI ${observed?.vxlan?.vni ?? network.vni} is ${network.name}`,
     },
     firewall: { at: "firewall", outbound: isOverlay ? udp : "passes", inbound: isOverlay ? udp : "passes" },
-    underlay: { at: "underlay", outbound: `route ${hostRoute?.text ?? "unknown"}`, inbound: "arrives" },
+    underlay:
+      end.tunnelPath !== null
+        ? { at: TUNNEL_DEVICE, outbound: `WireGuard peer ${end.nextHost}, ${end.tunnelPath}`, inbound: "is decrypted" }
+        : { at: "underlay", outbound: `route ${hostRoute?.text ?? "unknown"}`, inbound: "arrives" },
   }
 }
 

@@ -1,9 +1,12 @@
 /** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
+import { shellWord } from "../../base/shell-word.ts"
 import { CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../kernel/firewall/rules.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import { FILTER_TABLE } from "../../kernel/tunnel/filter.ts"
+import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { NftMatch } from "../../netlink/nft-rules.ts"
 import { NftTrace, type RuleVerdict } from "../../netlink/nft-trace.ts"
 import { identifierOf } from "../../packets/trace-mark.ts"
@@ -11,6 +14,7 @@ import { commandIn, type LocalEnd } from "./local-end.ts"
 
 /** UDP, VXLAN, Ethernet and IP headers before the inner transport header, by the inner family. */
 const INNER_TRANSPORT_AT = { 4: 50, 6: 70 } as const
+const TUNNEL_PORTS = [`dport ${TUNNEL_PORT}`, `sport ${TUNNEL_PORT}`]
 const PROTOCOLS: Record<number, string> = { 1: "icmp", 6: "tcp", 17: "udp", 58: "icmpv6" }
 
 interface Packet {
@@ -56,16 +60,18 @@ export class RuleWatch {
 }
 
 /** The token in echo packets; the sequence number of the SYN, and its acknowledgement. Both also inside of VXLAN. */
-function matchesOf({ task }: LocalEnd): NftMatch[][] {
+function matchesOf({ task, tunnelPath }: LocalEnd): NftMatch[][] {
   const word = Buffer.from(task.token, "hex").readUInt32BE(0)
-  const at = (offset: number, number: number): NftMatch[] => {
-    const value = Buffer.alloc(4)
-    value.writeUInt32BE(number >>> 0)
-    return [{ field: { base: "transport", offset, bytes: 4 }, is: true, value }]
+  const at = (offset: number, number: number, bytes = 4): NftMatch[] => {
+    const value = Buffer.alloc(bytes)
+    value.writeUIntBE(number >>> 0, 0, bytes)
+    return [{ field: { base: "transport", offset, bytes }, is: true, value }]
   }
-  return [0, INNER_TRANSPORT_AT[familyOf(task.to)]].flatMap((base) =>
+  const marked = [0, INNER_TRANSPORT_AT[familyOf(task.to)]].flatMap((base) =>
     task.ports ? [at(base + 4, word), at(base + 8, word + 1)] : [at(base + 8, word)],
   )
+  // Encrypted packets have no mark.
+  return tunnelPath === null ? marked : [...marked, at(0, TUNNEL_PORT, 2), at(2, TUNNEL_PORT, 2)]
 }
 
 /** Null for a packet that another program traces. */
@@ -78,7 +84,12 @@ function packetOf({ network, transport }: RuleVerdict, { task, vxlanPort }: Loca
   const packet = { family, protocol, from: ip(fromAt), to: ip(fromAt + bytes) } as const
   const own = identifierOf(Buffer.from(task.token, "hex"))
   const [sport, dport, identifier] = [0, 2, 4].map((at) => transport.readUInt16BE(at))
-  if (protocol === "udp") return dport === vxlanPort ? { ...packet, port: `dport ${dport}` } : null
+  if (protocol === "udp") {
+    const port = [`dport ${dport}`, `sport ${sport}`].find((each) =>
+      [`dport ${vxlanPort}`, ...TUNNEL_PORTS].includes(each),
+    )
+    return port ? { ...packet, port } : null
+  }
   if (protocol !== "tcp") return identifier === own ? { ...packet, port: null } : null
   if (sport === own) return { ...packet, port: `dport ${dport}` }
   return dport === own ? { ...packet, port: `sport ${sport}` } : null
@@ -92,7 +103,7 @@ function dropFault(netns: NamespacePath, verdict: RuleVerdict, packet: Packet): 
   const { protocol, from, to, port } = packet
   const isHost = netns === HOST_NAMESPACE
   return {
-    place: isHost ? "firewall" : "interface",
+    place: !isHost ? "interface" : TUNNEL_PORTS.includes(port ?? "") ? "underlay" : "firewall",
     stops: "all",
     code: isHost ? "path_blocked" : "trace_no_answer",
     detail: `${ruleName(verdict)} drops ${protocol} ${from} > ${to}${port ? ` ${port}` : ""}`,
@@ -103,12 +114,14 @@ function dropFault(netns: NamespacePath, verdict: RuleVerdict, packet: Packet): 
 /** Accepts only such packets, in the chain that drops them: an accept elsewhere does not outweigh a drop. */
 function acceptCommand({ family, table, chain }: RuleVerdict, packet: Packet): string {
   const { protocol, from, to, port } = packet
+  // ovl's own guards of VXLAN and of the tunnel must not be opened.
+  if (table === FILTER_TABLE || (protocol === "udp" && chain.startsWith(CHAIN_PREFIX))) return "ovl doctor"
   const ip = packet.family === 4 ? "ip" : "ip6"
   if (family !== ip || !TABLES.some((name) => name === table)) {
     const what = port ? `${protocol} ${port}` : `meta l4proto ${protocol}`
-    return `nft insert rule ${family} ${table} ${chain} ${ip} saddr ${from} ${ip} daddr ${to} ${what} accept`
+    return `nft insert rule ${family} ${shellWord(table)} ${shellWord(chain)} ${ip} saddr ${from} ${ip} daddr ${to} ${what} accept`
   }
-  const where = `${table === "filter" ? "" : `-t ${table} `}-I ${chain.startsWith(CHAIN_PREFIX) ? USER_CHAIN : chain}`
+  const where = `${table === "filter" ? "" : `-t ${table} `}-I ${chain.startsWith(CHAIN_PREFIX) ? USER_CHAIN : shellWord(chain)}`
   return `${ip}tables ${where} -s ${from} -d ${to} -p ${protocol}${port ? ` --${port}` : ""} -j ACCEPT`
 }
 
@@ -125,6 +138,6 @@ function divertFault(verdict: RuleVerdict, { task, endpoint }: LocalEnd): TraceF
     stops: "all",
     code: "port_taken",
     detail: `${ruleName(verdict)} takes TCP port ${task.ports?.called} before the rule that leads to ${endpoint.workload}`,
-    hint: `nft delete rule ${family} ${table} ${chain} handle ${handle}`,
+    hint: `nft delete rule ${family} ${shellWord(table)} ${shellWord(chain)} handle ${handle}`,
   }
 }

@@ -70,7 +70,7 @@ function hasAddress(endpoint: EndpointRecord, ip: string): boolean {
 
 /** The endpoint that has published this TCP port at a node's address, and its own port. */
 function publishedAt(catalog: Catalog, address: string, hostPort: number) {
-  const node = catalog.nodes.values().find((each) => each.state === "member" && each.address === address)
+  const node = catalog.nodes.values().find((each) => each.state === "member" && !each.nat && each.address === address)
   const called = { protocol: "tcp", address, hostPort, count: 1 } as const
   for (const endpoint of node ? catalog.endpointsOfNode(node.id) : []) {
     const mapping = endpoint.ports?.find((each) => mappingsOverlap(each, called))

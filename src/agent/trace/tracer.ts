@@ -24,19 +24,32 @@ const SIZE_STEP_BYTES = 10
 const SIZE_SEARCH_FROM_BYTES = 1_450
 
 export interface TracerOptions {
-  /** With all endpoints. */
+  /** This node's own; a client has only the endpoints of its networks. */
   catalog: Catalog
+  completeCatalog(): Promise<Catalog>
   queries: Pick<NodeQueries, "ask">
   random: Random
 }
 
 /** Errors: those of `pairOf`; trace_silent if the source's node takes no part. */
-export async function trace(options: TracerOptions, request: TraceRequest): Promise<TraceView> {
+export async function trace(own: TracerOptions, request: TraceRequest): Promise<TraceView> {
+  const options = { ...own, catalog: await catalogFor(own, request) }
   const plan = planTrace(options.catalog, request)
   const facts = await run(options, plan, { waitMs: plan.twin?.isNamed ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
   const { hops, warnings } = await refined(options, facts)
   const named = plan.twin?.isNamed ? plan.twin.endpoint : plan.way === "overlay" ? plan.target : null
   return { from: plan.source.name, to: named?.name ?? plan.to, ok: hops.every(({ ok }) => ok), hops, warnings }
+}
+
+/** A node that is cut off from the servers still traces from its own workloads. */
+async function catalogFor(
+  { catalog, completeCatalog }: TracerOptions,
+  { from, to, network }: TraceRequest,
+): Promise<Catalog> {
+  const source = catalog.findEndpoint(from)
+  if (!source) return completeCatalog()
+  const isKnown = network === undefined && catalog.findEndpoint(to)?.networkId === source.networkId
+  return isKnown ? catalog : completeCatalog().catch(() => catalog)
 }
 
 /** Only a loss that nothing explains adds a table to the hosts' firewalls, or sends more packets. */

@@ -63,7 +63,7 @@ export class FrameLines {
         for (const address of [ip, ip6, mac]) add(network, address, { name, vtep })
         // Each node has an egress subnet of its own, so these addresses count only at the workload's own point.
         for (const address of [egress?.ip, egress?.ip6]) add(`${name}@${node}`, address, { name, vtep: null })
-        this.#named.add(`${name}@${node}`).add(`vxlan@${node}`)
+        this.#named.add(`${name}@${node}`).add(`vxlan@${node}`).add(`wireguard@${node}`)
       }
     }
   }

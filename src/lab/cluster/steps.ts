@@ -2,6 +2,7 @@
  * Steps that change the cluster of a lab: start and remove nodes, networks and workloads. Each corresponds to one `ovl`
  * command, which `--dry-run` prints.
  */
+import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/network.ts"
 import { withoutPrefix, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
@@ -71,9 +72,4 @@ function workloadWords(workload: LabWorkload): string[] {
   for (const pair of workload.env) words.push("-e", pair)
   for (const port of workload.publish) words.push("-p", port)
   return workload.command.length === 0 ? words : [...words, "--", ...workload.command]
-}
-
-/** Quotes the argument for a POSIX shell if needed. */
-function shellWord(word: string): string {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
 }

@@ -1,15 +1,17 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Facts about the selected host, network, tunnel or endpoint, with its kernel rows and the commands that show the same. */
 import { useEffect } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView } from "../../model/node.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
+import { pathText } from "../../model/tunnel/path-text.ts"
 import { type Rate, rateKey, rateText } from "./activity.ts"
 import { ProblemNote } from "./health.tsx"
 import { KernelRows } from "./kernel-rows.tsx"
 import { type Tunnel, tunnelsOf } from "./map-model.ts"
-import { Command, countOf, type Fact, Facts, hueStyle, shellWord } from "./parts.tsx"
+import { Command, countOf, type Fact, Facts, hueStyle } from "./parts.tsx"
 import type { Selection, View } from "./view.ts"
 
 const TUNNELS_MAX = 12
@@ -82,7 +84,7 @@ function HostDetails({ view, node }: { view: View; node: NodeView }) {
           ["State", state(node.state)],
           ["No answer", activity?.failure],
           ["Address", node.nat ? `${node.address}, behind NAT` : node.address],
-          ["WireGuard", node.tunnel?.address],
+          ["WireGuard", node.tunnel && [node.tunnel.address, pathText(node.tunnel)].filter(Boolean).join(", ")],
           ["Role", node.leader ? `${node.role}, leader` : node.role],
           ["Version", node.version],
         ]}
@@ -178,6 +180,7 @@ function EndpointDetails({ view, network, endpoint }: { view: View; network: Net
         rows={[
           ["State", state(endpoint.state)],
           ["Address", `${[...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ")} on ${endpoint.ifname}`],
+          ["Attached by", endpoint.owner && `${endpoint.owner.program} ${endpoint.owner.id.slice(0, 15)}`],
           ["MAC", endpoint.mac],
           ["Network", link(view, "network", network.name)],
           ["Host", link(view, "host", node)],

@@ -1,11 +1,12 @@
 /** @jsxImportSource hono/jsx/dom */
 /** What a node's kernel has of a network, below the `ip` or `bridge` command that shows the same. */
 import { useEffect, useState } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
 import type { QueryResult } from "../../agent/queries/node-queries.ts"
 import type { KernelRow } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
-import { Command, failureOf, shellWord } from "./parts.tsx"
+import { Command, failureOf } from "./parts.tsx"
 
 /** Rows of one command before they fold. */
 const ROWS_MAX = 12

@@ -1,9 +1,10 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Browses and changes the key-value store, a folder at a time. */
 import { useEffect, useState } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
 import { ApiError, request } from "./api.ts"
 import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
-import { Command, ErrorNote, shellWord } from "./parts.tsx"
+import { Command, ErrorNote } from "./parts.tsx"
 
 /** A path below `/v1/kv/`; the slashes between its segments stay. */
 function target(key: string): string {

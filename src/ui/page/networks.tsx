@@ -1,10 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Creates and removes networks. */
 import { useState } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
 import { request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
 import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
-import { Command, countOf, ErrorNote, shellWord } from "./parts.tsx"
+import { Command, countOf, ErrorNote } from "./parts.tsx"
 
 export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): void }) {
   const [name, setName] = useState("")

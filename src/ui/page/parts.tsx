@@ -2,12 +2,8 @@
 /** Small parts that all screens use. */
 import { createContext, useContext, useState } from "hono/jsx/dom"
 import type { Child } from "hono/jsx"
+import { shellWord } from "../../base/shell-word.ts"
 import { ApiError } from "./api.ts"
-
-/** Quotes a word for a POSIX shell where it needs quotes. */
-export function shellWord(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
-}
 
 /** Where commands run: `own` is the page's host, `labExec` as in `Cluster`. */
 export const Shell = createContext<{ labExec: string | null; own: string }>({ labExec: null, own: "" })

@@ -80,6 +80,9 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
   const [shown, setShown] = useState(FOLDED_ENDPOINTS)
   const rate = view.activity.hosts.get(host)?.rates.get(rateKey(network, null))
   const isBusy = rate !== undefined && rate.receive + rate.transmit > 0
+  const { networks, nodes } = view.cluster
+  const isEncrypted =
+    networks.find(({ name }) => name === network)?.secure || nodes.find(({ name }) => name === host)?.nat
   const hidden = endpoints.length - shown
   return (
     <div class={classes("host-row lane", isBusy && "busy")} style={hueStyle(view.hues.get(network))}>
@@ -90,7 +93,7 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
         aria-label={`Tunnel of ${network} on ${host}`}
         {...selecting(view, { kind: "tunnel", name: host, network })}
       >
-        <span>{isBusy ? `← ${rateText(rate.transmit)}` : "VXLAN"}</span>
+        <span>{isBusy ? `← ${rateText(rate.transmit)}` : isEncrypted ? "WireGuard" : "VXLAN"}</span>
         <span>{isBusy ? `→ ${rateText(rate.receive)}` : ""}</span>
       </button>
       <div class="card">

@@ -1,13 +1,14 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Chooses two workloads and sends a packet between them, as `ovl trace` does. */
 import { useMemo, useState } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
 import type { TraceView } from "../../model/diagnostics/trace.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
 import { Field, useAction } from "./form.tsx"
 import { Journey } from "./journey.tsx"
 import { compareNames } from "./map-model.ts"
-import { Command, ErrorNote, shellWord } from "./parts.tsx"
+import { Command, ErrorNote } from "./parts.tsx"
 
 /** Empty: not chosen yet. */
 export interface Ends {

@@ -1,11 +1,12 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Runs and removes workloads of the page's own node. */
 import { useState } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
 import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
-import { Command, ErrorNote, shellWord } from "./parts.tsx"
+import { Command, ErrorNote } from "./parts.tsx"
 
 interface Spec {
   name: string

@@ -1,0 +1,113 @@
+/** `ovl capture` beside tcpdump at the same port of the bridge. Both write into a pipe, as for Wireshark. */
+import type { TestNode } from "../../../test/support/cluster.ts"
+import { until } from "../../../test/support/machine.ts"
+import type { Benchmark, Row } from "../benchmark.ts"
+import { startReceiver } from "../iperf.ts"
+import { median, medianRatio } from "../statistics.ts"
+import { DB_IP, DB_PORT, withTwoHosts } from "./two-hosts.ts"
+
+const FRAMES_PER_SECOND = 100_000
+const FRAMES = 200_000
+/** Makes a frame of 60 bytes. */
+const PAYLOAD_BYTES = 18
+const TCP_ROUNDS = 3
+const GOAL_SHARE = 0.9
+/** tcpdump receives a block that is not full only after a second. */
+const TCPDUMP_DELAY_MS = 1_100
+
+interface Capturer {
+  node: TestNode
+  command: string
+}
+
+interface Captured {
+  frames: number
+  dropped: number
+  /** What iperf3 has sent. */
+  sent: { packets: number; seconds: number; bits_per_second: number }
+}
+
+async function captured(
+  { node, command }: Capturer,
+  options: string,
+  sender: TestNode,
+  load: string,
+  settleMs = 0,
+): Promise<Captured> {
+  const running = node.machine.start(["bash", "--norc", "-c", `exec ${command} -w - ${options} > >(cat > /dev/null)`])
+  await until(
+    () => /(capturing|listening) on/.test(running.stderr),
+    () => `it captures: ${running.stderr}`,
+  )
+  const iperf = `ip netns exec ovl-web iperf3 --client ${DB_IP} ${load} --json`
+  const { end } = sender.machine.json<{ end: { sum_sent: Captured["sent"] } }>(iperf)
+  await Bun.sleep(settleMs)
+  running.signal("SIGINT")
+  const { stderr } = await running.ended
+  const number = (pattern: RegExp) => Number(pattern.exec(stderr)?.[1])
+  return { frames: number(/(\d+) \w+ captured/), dropped: number(/(\d+) (?:packets? )?dropped/), sent: end.sum_sent }
+}
+
+function smallFramesRow(where: string, ovl: Captured, tcpdump: Captured): Row {
+  const lost = ({ frames, sent }: Captured) => Math.max(0, sent.packets - frames)
+  const rate = ({ sent }: Captured) => Math.round(sent.packets / sent.seconds)
+  const text = (run: Captured) => `${lost(run)} lost at ${rate(run).toLocaleString("en")}/s`
+  return {
+    what: `capture of ${FRAMES.toLocaleString("en")} frames of 60 bytes ${where}`,
+    ovl: text(ovl),
+    reference: `${text(tcpdump)}, tcpdump`,
+    comparison: "-",
+    goal: `none lost at ${FRAMES_PER_SECOND.toLocaleString("en")}/s where tcpdump loses none`,
+    reached: lost(ovl) <= lost(tcpdump) && rate(ovl) >= 0.99 * FRAMES_PER_SECOND,
+    figures: {
+      ovlLost: lost(ovl),
+      ovlPerSecond: rate(ovl),
+      referenceLost: lost(tcpdump),
+      referencePerSecond: rate(tcpdump),
+    },
+  }
+}
+
+function tcpRow(what: string, pairs: [Captured, Captured][]): Row {
+  const gigabits = ({ sent }: Captured) => sent.bits_per_second / 1e9
+  const share = medianRatio(pairs.map(([ovl, tcpdump]) => [gigabits(ovl), gigabits(tcpdump)]))
+  const text = (side: 0 | 1) => {
+    const runs = pairs.map((pair) => pair[side])
+    const dropped = median(runs.map((run) => (100 * run.dropped) / (run.frames + run.dropped)))
+    return `${median(runs.map(gigabits)).toFixed(1)} Gbit/s, ${dropped.toFixed(0)}% not captured`
+  }
+  return {
+    what: `TCP during a capture of ${what}`,
+    ovl: text(0),
+    reference: `${text(1)}, tcpdump`,
+    comparison: share.toFixed(2),
+    goal: `at least ${GOAL_SHARE}`,
+    reached: share >= GOAL_SHARE,
+    figures: { share },
+  }
+}
+
+async function measure(one: TestNode, two: TestNode): Promise<Row[]> {
+  await startReceiver(two.machine, "ovl-db").waitForOutput("Server listening")
+  const ovlOn = (node: TestNode) => ({ node, command: `${node.program.join(" ")} capture db` })
+  const tcpdump = { node: two, command: `ip netns exec ${two.hidden("red")} tcpdump -n -i ${DB_PORT}` }
+  const udp = `--udp --length ${PAYLOAD_BYTES} --bitrate ${FRAMES_PER_SECOND * PAYLOAD_BYTES * 8} --blockcount ${FRAMES}`
+  const reference = await captured(tcpdump, "udp", one, udp, TCPDUMP_DELAY_MS)
+  const rows = [
+    smallFramesRow("on the same node", await captured(ovlOn(two), "udp", one, udp), reference),
+    smallFramesRow("from another node", await captured(ovlOn(one), "udp", one, udp), reference),
+  ]
+  for (const [what, options] of Object.entries({ "whole frames": "", "128 bytes of each frame": "-s 128" })) {
+    const pairs: [Captured, Captured][] = []
+    const during = (capturer: Capturer) => captured(capturer, options, one, "--time 1")
+    for (let round = 0; round < TCP_ROUNDS; round++) pairs.push([await during(ovlOn(two)), await during(tcpdump)])
+    rows.push(tcpRow(what, pairs))
+  }
+  return rows
+}
+
+export const capture: Benchmark = {
+  name: "capture",
+  summary: "small frames and TCP throughput during a capture, beside tcpdump",
+  run: () => withTwoHosts(measure),
+}
