@@ -65,7 +65,7 @@ export class CatalogUpdates {
   /** The next start connects to these addresses. */
   #saveServerAddresses(): void {
     const { identity, dataDir, catalog, log } = this.#o
-    const servers = newServerAddresses(catalog, identity.servers)
+    const servers = newServerAddresses(catalog, identity.servers, catalog.nodes.get(identity.nodeId)?.nat === true)
     if (servers === null) return
     identity.servers = servers
     try {

@@ -80,6 +80,8 @@ export interface DaemonOptions {
   token: string | null
   /** Whether this node is behind NAT; left out: detected. */
   nat?: boolean
+  /** Where nodes behind NAT reach this one; left out: at its VTEP address. */
+  publicAddress?: string
   /** Left out: the cluster keeps its setting. */
   secureByDefault?: boolean
   /** A backup to restore into the empty data directory first. */

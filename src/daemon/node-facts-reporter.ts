@@ -34,6 +34,7 @@ export interface NodeFactsReporterOptions {
   address: string
   /** As given by the user; left out: detected when the address changes. */
   nat?: boolean
+  publicAddress?: string
   /** VNIs that devices of other programs have on this host. */
   foreignVnis: () => number[]
 }
@@ -83,10 +84,14 @@ export class NodeFactsReporter {
     return report
   }
 
+  get #allKnowTunnel(): boolean {
+    return nodesWithout(this.#o.node.catalog.nodes.values(), "tunnel").length === 0
+  }
+
   async #isBehindNat(self: NodeRecord, hasMoved: boolean): Promise<boolean> {
     const { node, nat } = this.#o
     const before = self.nat ?? false
-    if (!mayBeBehindNat(self) || nodesWithout(node.catalog.nodes.values(), "tunnel").length > 0) return before
+    if (!mayBeBehindNat(self) || !this.#allKnowTunnel) return before
     if (nat !== undefined) return nat
     const local = hasMoved ? localAddresses() : null
     return local === null ? before : isTranslated((await node.cluster.sourceAddress()).address, local)
@@ -106,6 +111,8 @@ export class NodeFactsReporter {
     const facts: NodeFacts = { address, peerAddress, version: VERSION, bootId: bootId(), ...usedVnis }
     const nat = await this.#isBehindNat({ ...known, address }, address !== known.address)
     if (nat !== (known.nat ?? false)) facts.nat = nat
+    const { publicAddress = null } = this.#o
+    if (this.#allKnowTunnel && publicAddress !== (known.publicAddress ?? null)) facts.publicAddress = publicAddress
     const changed = (Object.keys(facts) as (keyof NodeFacts)[]).some((key) => !Bun.deepEquals(known[key], facts[key]))
     if (changed) await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts })).revision)
     if (identity.address === address) return

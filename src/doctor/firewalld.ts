@@ -2,6 +2,7 @@
 import { PEER_PORT, VXLAN_PORT } from "../base/limits.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
 import { isRunning, outputOf } from "./host-programs.ts"
+import { STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../model/tunnel/addresses.ts"
 
 export interface Zone {
   name: string
@@ -55,23 +56,47 @@ export interface BlockedByFirewalld {
 }
 
 /** `device`: the interface of the underlay; null if there is none. */
-export function blockedByFirewalld({ zones, defaultZone }: Firewalld, device: string | null): BlockedByFirewalld {
-  const zoneOf = (name: string | null) =>
-    zones.find((zone) => name !== null && zone.interfaces.includes(name)) ??
-    zones.find((zone) => zone.name === defaultZone)
-  const underlay = zoneOf(device)
-  const vxlan = underlay?.target !== "ACCEPT" && !underlay?.ports.some((port) => includesVxlan(port))
-  const egress = zoneOf(EGRESS_BRIDGE_NAME)?.target !== "ACCEPT"
-  const zone = underlay === undefined || underlay.name === defaultZone ? "" : ` --zone=${underlay.name}`
-  const commands = [
-    ...(vxlan ? [`--permanent${zone} --add-port=${VXLAN_PORT}/udp --add-port=${PEER_PORT}/tcp`] : []),
-    ...(egress ? [`--permanent --zone=trusted --add-interface=${EGRESS_BRIDGE_NAME}`] : []),
-  ]
-  const remedy = commands.length === 0 ? [] : [...commands, "--reload"].map((options) => `firewall-cmd ${options}`)
-  return { vxlan, egress, remedy: remedy.join("\n"), isCertain: !underlay?.hasFurtherRules }
+export function blockedByFirewalld(firewalld: Firewalld, device: string | null): BlockedByFirewalld {
+  const underlay = zoneOf(firewalld, device)
+  const vxlan = !acceptsUdp(underlay, VXLAN_PORT)
+  const egress = zoneOf(firewalld, EGRESS_BRIDGE_NAME)?.target !== "ACCEPT"
+  const ports = vxlan ? [`${VXLAN_PORT}/udp`, `${PEER_PORT}/tcp`] : []
+  const remedy = commandsFor(firewalld, underlay, ports, egress ? [EGRESS_BRIDGE_NAME] : [])
+  return { vxlan, egress, remedy, isCertain: !underlay?.hasFurtherRules }
 }
 
-function includesVxlan(port: string): boolean {
-  const [, first, last] = /^(\d+)(?:-(\d+))?\/udp$/.exec(port) ?? []
-  return Number(first) <= VXLAN_PORT && VXLAN_PORT <= Number(last ?? first)
+/** The commands with which firewalld accepts WireGuard and what leaves its devices; "" if it does. */
+export function tunnelRemedy(firewalld: Firewalld, device: string | null): string {
+  const underlay = zoneOf(firewalld, device)
+  const ports = [TUNNEL_PORT, STANDBY_PORT].flatMap((port) => (acceptsUdp(underlay, port) ? [] : [`${port}/udp`]))
+  const devices = [TUNNEL_DEVICE, STANDBY_DEVICE].filter((name) => zoneOf(firewalld, name)?.target !== "ACCEPT")
+  return commandsFor(firewalld, underlay, ports, devices)
+}
+
+function zoneOf({ zones, defaultZone }: Firewalld, device: string | null): Zone | undefined {
+  const own = zones.find((zone) => device !== null && zone.interfaces.includes(device))
+  return own ?? zones.find((zone) => zone.name === defaultZone)
+}
+
+function acceptsUdp(zone: Zone | undefined, port: number): boolean {
+  const includes = (range: string) => {
+    const [, first, last] = /^(\d+)(?:-(\d+))?\/udp$/.exec(range) ?? []
+    return Number(first) <= port && port <= Number(last ?? first)
+  }
+  return zone !== undefined && (zone.target === "ACCEPT" || zone.ports.some(includes))
+}
+
+/** Opens ports in the underlay's zone, and trusts devices. */
+function commandsFor(
+  { defaultZone }: Firewalld,
+  underlay: Zone | undefined,
+  ports: string[],
+  devices: string[],
+): string {
+  const zone = underlay === undefined || underlay.name === defaultZone ? "" : ` --zone=${underlay.name}`
+  const commands = [
+    ...(ports.length > 0 ? [`--permanent${zone} ${ports.map((port) => `--add-port=${port}`).join(" ")}`] : []),
+    ...devices.map((device) => `--permanent --zone=trusted --add-interface=${device}`),
+  ]
+  return commands.length === 0 ? "" : [...commands, "--reload"].map((options) => `firewall-cmd ${options}`).join("\n")
 }

@@ -27,6 +27,8 @@ export const nodeRecordSchema = z.object({
   usedVnis: z.array(z.int()).nullish(),
   /** Other nodes cannot reach `address`, which need not be unique: all frames use the tunnel. */
   nat: z.boolean().nullish(),
+  /** Where nodes behind NAT reach this one, if not at `address`. */
+  publicAddress: z.string().nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */
   tunnel: tunnelRecordSchema.nullish(),
   joined: z.string(),

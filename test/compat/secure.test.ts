@@ -35,6 +35,17 @@ test.skipIf("missing" in released)(
       await until(() => loadIdentity(old.dataDir)?.format === 1, "the node has removed its tunnel")
       old.program = before
       await old.resume()
+
+      // Stopped before the network exists, nothing marks its data directory.
+      old.program = ovlCommand()
+      await old.resume()
+      await until(() => server.nodes().every(({ version }) => version !== "0.1.0"), "the upgrade is recorded")
+      await old.stop()
+      expect(create().status).toBe(0)
+      old.program = before
+      await old.resume()
+      await until(() => server.status().problems.some(({ code }) => code === "node_cannot_encrypt"), "it is reported")
+      expect(old.try("run -d --network vault --name plain").stderr).toContain("has no WireGuard tunnel")
     } finally {
       await cluster.close()
     }

@@ -99,5 +99,6 @@ function expectWorkloads(
 
 function expectNode(expected: Map<string, string>, node: NodeRecord): void {
   expected.set(`ovl/node-names/${node.name.toLowerCase()}`, JSON.stringify(node.id))
-  if (node.state === "member") expected.set(`ovl/node-addresses/${node.address}`, JSON.stringify(node.id))
+  const address = node.nat ? `${node.address}%${node.id}` : node.address
+  if (node.state === "member") expected.set(`ovl/node-addresses/${address}`, JSON.stringify(node.id))
 }

@@ -13,6 +13,7 @@ import {
   UnderlayTap,
   untilPath,
 } from "../support/tunnel.ts"
+import { loadIdentity } from "../../src/agent/host/identity.ts"
 
 setDefaultTimeout(120_000)
 
@@ -118,6 +119,18 @@ describeAsRoot("nodes behind NAT", () => {
     hub.machine.run("ip link del ovl-wg")
     await stream.stop()
     await until(() => pings(home, "home", "laptop", { waitSeconds: 1 }), "the relay works again")
+  })
+
+  test("reach a server at the public address that is forwarded to it", async () => {
+    const address = "198.51.100.7"
+    hub.machine.run(`iptables -t nat -A PREROUTING -d ${address} -j DNAT --to-destination ${hub.address}`)
+    laptopRouter.run(`ip route add ${address} via ${hub.address}`)
+    await hub.resume({ extra: ["--public-address", address] })
+    await until(() => loadIdentity(laptop.dataDir)!.servers.includes(`${address}:8300`), "the node has the address")
+    laptopRouter.run(`iptables -A FORWARD -d ${hub.address} -j DROP`)
+    await laptop.launch(["join"])
+    await until(() => laptop.status().cluster.leader === "hub", "the node is connected")
+    await new PingStream(hub, "hub", "laptop").stop()
   })
 
   test("have sent nothing in plain", async () => {

@@ -32,14 +32,18 @@ describeAsRoot("a secure network", () => {
     ;[one, two] = cluster.nodes as [TestNode, TestNode]
     tap = await UnderlayTap.start(cluster)
   })
-  afterAll(() => cluster.close())
+  afterAll(() => {
+    for (const { daemon } of cluster.nodes) if (daemon?.running) daemon.signal("SIGCONT")
+    return cluster.close()
+  })
 
   test("has no tunnel before it exists, and delivers its first packet at full size (pain 23)", () => {
     expect(traces(one)).toBe("")
     for (const { machine } of [one, two]) machine.run("sysctl -qw net.ipv4.conf.all.rp_filter=1")
     two.ovl("network create vault --secure --subnet 10.65.10.0/24")
     one.ovl("run -d --network vault --name a")
-    two.ovl("run -d --network vault --name b --restart always")
+    // A published range must not take the tunnel's packets.
+    two.ovl("run -d --network vault --name b --restart always -p 4795-4796:4795-4796/udp")
     expect(pings(two, "b", "a", { mtu: 1390 })).toBe(true)
     expect(one.network("vault")).toMatchObject({ secure: true, mtu: 1390 })
     background = new PingStream(one, "a", "b")

@@ -110,7 +110,8 @@ export class LostRecords {
     let isComplete = true
     for (const endpoints of Map.groupBy(own, ({ workload }) => foldName(workload)).values()) {
       const error = await this.#reportWorkload(endpoints)
-      if (error?.kind === "unavailable") isComplete = false
+      // The older state may lack this node's tunnel too, which is reported at the same time.
+      if (error?.kind === "unavailable" || error?.code === "tunnel_missing") isComplete = false
       else if (error !== null && error.code !== "id_taken") this.#refused(endpoints, error)
     }
     if (!isComplete && !this.#closed) this.#after(REPORT_RETRY_MS, () => void this.#report())

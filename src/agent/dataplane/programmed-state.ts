@@ -25,7 +25,8 @@ import {
   removeNetwork,
   removePort,
 } from "../../overlay/operations.ts"
-import { addressingOf } from "../../model/tunnel/usage.ts"
+import { addressingOf, isTunnelled } from "../../model/tunnel/usage.ts"
+import type { NodeRecord } from "../../model/node.ts"
 
 interface ProgrammedNetwork {
   netns: string
@@ -51,8 +52,8 @@ export class ProgrammedState {
    */
   egressIpv6: string | null = null
   #egressMtu = 0
-  /** State and address of each node when its rows were last written. */
-  readonly #nodes = new Map<string, string>()
+  /** The record of each node when its rows were last written. */
+  readonly #nodes = new Map<string, NodeRecord>()
   readonly #catalog: Catalog
   readonly #nodeId: string
 
@@ -92,7 +93,7 @@ export class ProgrammedState {
 
   recordNodes(): void {
     this.#nodes.clear()
-    for (const node of this.#catalog.nodes.values()) this.#nodes.set(node.id, addressingOf(node))
+    for (const node of this.#catalog.nodes.values()) this.#nodes.set(node.id, node)
   }
 
   /** True for a change that affects many rows: a node's address or membership. */
@@ -103,8 +104,18 @@ export class ProgrammedState {
   #nodeMoved(id: string): boolean {
     const before = this.#nodes.get(id)
     const node = this.#catalog.nodes.get(id)
-    const now = node ? addressingOf(node) : undefined
-    return before !== undefined && before !== now
+    if (before === undefined) return false
+    if (node === undefined || addressingOf(before) !== addressingOf(node)) return true
+    // All nodes get tunnel addresses at once, usually before any row needs them.
+    return before.tunnel?.address !== node.tunnel?.address && this.#hasTunnelledEndpoint(node)
+  }
+
+  #hasTunnelledEndpoint(node: NodeRecord): boolean {
+    const self = this.#catalog.nodes.get(this.#nodeId) ?? node
+    return this.#catalog.endpointsOfNode(node.id).some(({ networkId }) => {
+      const network = this.#catalog.networks.get(networkId)
+      return network !== undefined && isTunnelled(network, self, node)
+    })
   }
 
   /** Follows changes of the underlay's MTU in networks and the egress bridge. */

@@ -160,6 +160,9 @@ async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> 
     request: { ...request },
     clock: options.clock,
   })) as JoinAnswer
+  // A server of version 0.1 ignores the field. The node is a member by now, and reports it after their upgrade.
+  if (options.nat && !answer.node.nat)
+    options.log.error("--nat has no effect until all nodes have version 0.2.0", { code: "nodes_too_old" })
   const identity = identityOf(answer, key.keyPem, options)
   if (!options.server) {
     saveIdentity(options.dataDir, identity)

@@ -3,6 +3,7 @@
  * finds its cluster again as long as one server has kept its address.
  */
 import type { Catalog } from "../../model/catalog.ts"
+import { formatAddress, parseAddress } from "../../transport/address.ts"
 
 /** `ADDR:PORT` of every member server, sorted. */
 export function serverAddresses(catalog: Pick<Catalog, "nodes">): string[] {
@@ -10,8 +11,19 @@ export function serverAddresses(catalog: Pick<Catalog, "nodes">): string[] {
   return servers.flatMap((node) => (node.peerAddress === null ? [] : [node.peerAddress])).sort()
 }
 
+/** The same at the public addresses that servers have. */
+function publicAddresses(catalog: Pick<Catalog, "nodes">): string[] {
+  return [...catalog.nodes.values()].flatMap(({ state, peerAddress, publicAddress: host }) =>
+    state === "member" && peerAddress && host ? [formatAddress({ ...parseAddress(peerAddress), host })] : [],
+  )
+}
+
 /** The list that replaces `known`, or null if nothing has changed. An empty catalog changes nothing. */
-export function newServerAddresses(catalog: Pick<Catalog, "nodes">, known: readonly string[]): string[] | null {
-  const current = serverAddresses(catalog)
+export function newServerAddresses(
+  catalog: Pick<Catalog, "nodes">,
+  known: readonly string[],
+  isBehindNat = false,
+): string[] | null {
+  const current = [...serverAddresses(catalog), ...(isBehindNat ? publicAddresses(catalog) : [])].sort()
   return current.length === 0 || current.join() === [...known].sort().join() ? null : current
 }

@@ -5,7 +5,7 @@ import { narrowestMember, nodeView, overlayMtu } from "../../model/views.ts"
 import { overlapProblems } from "./overlapping-networks.ts"
 import type { StatusFacts } from "./status-facts.ts"
 import { serverProblems, isReportedAsServer } from "./server-problems.ts"
-import { versionProblems } from "./version-problems.ts"
+import { encryptionProblems, versionProblems } from "./version-problems.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 
 /**
@@ -24,6 +24,7 @@ export function statusView(facts: StatusFacts): StatusView {
     ...overlapProblems(catalog, facts.nodeId),
     ...nodeProblems(facts),
     ...versionProblems(catalog),
+    ...encryptionProblems(catalog),
     ...(facts.backup?.problems ?? []),
   ]
   problems.sort((a, b) => Number(a.level === "warning") - Number(b.level === "warning"))

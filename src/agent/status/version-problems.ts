@@ -31,3 +31,14 @@ export function versionProblems({ nodes }: Pick<Catalog, "nodes">): Problem[] {
     },
   ]
 }
+
+/** A leader of this version refuses their endpoints on secure networks, but one of them might lead. */
+export function encryptionProblems({ networks, nodes }: Catalog): Problem[] {
+  if (!networks.values().some(({ secure }) => secure)) return []
+  return nodesWithout(nodes.values(), "tunnel").map(({ name, version }) => ({
+    code: "node_cannot_encrypt",
+    message: `node ${name} has version ${version}, which would send secure networks in plain`,
+    hint: `upgrade it, or remove it: \`ovl node rm ${name}\``,
+    level: "error",
+  }))
+}

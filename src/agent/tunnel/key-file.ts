@@ -62,12 +62,12 @@ function parse(text: string) {
   }
 }
 
-export function newKeyPair(): KeyPair {
+function newKeyPair(): KeyPair {
   return keyPairOf(randomBytes(KEY_BYTES).toString("base64"))
 }
 
 /** Clamps the key (RFC 7748, section 5) as WireGuard does, so that the one read from a device compares equal. */
-export function keyPairOf(privateKey: string): KeyPair {
+function keyPairOf(privateKey: string): KeyPair {
   const bytes = Buffer.from(privateKey, "base64")
   bytes[0] = bytes[0]! & 248
   bytes[31] = (bytes[31]! & 127) | 64

@@ -7,7 +7,7 @@ import type { ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { needsTraversal, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
 
 /** A peer without a session counts as down after this time, which includes WireGuard's first retry. */
-export const CONNECTING_MAX_MS = 6_000
+const CONNECTING_MAX_MS = 6_000
 
 export interface PeerStatus {
   peer: TunnelPeer

@@ -37,6 +37,13 @@ export const TUNNEL_CODES = {
     causes: "It has no WireGuard or an older ovl, or the cluster has neither a secure network nor a node behind NAT.",
     remedy: "`ovl status` on that node names what it lacks.",
   },
+  node_cannot_encrypt: {
+    kinds: [],
+    problem: "error",
+    means: "A member runs a version that would send the frames of secure networks in plain.",
+    causes: "It was stopped when the first secure network was created, and then started with version 0.1.",
+    remedy: "Upgrade the node, or remove it.",
+  },
   tunnel_key_taken: {
     kinds: ["conflict"],
     means: "Another node has the same WireGuard key.",

@@ -68,6 +68,12 @@ export const DAEMON_OPTIONS = {
     config: "nat",
     description: "Other nodes cannot reach this client, so its networks use WireGuard (default: detected; or --no-nat)",
   },
+  "public-address": {
+    kind: "text",
+    value: "ADDR",
+    config: "public-address",
+    description: "IPv4 address that a cloud or router forwards to this node, for nodes behind NAT",
+  },
   "secure-by-default": {
     kind: "flag",
     config: "secure-by-default",
@@ -181,6 +187,12 @@ export function checkDaemonOptions(
       "option_value_invalid",
       `${sources.advertise ?? "--advertise"}: "${options.advertise}" is not an IP address`,
       "write the address alone, such as 192.168.1.51",
+    )
+  if (options["public-address"] !== undefined && isIP(options["public-address"]) !== 4)
+    throw usageError(
+      "option_value_invalid",
+      `${sources["public-address"] ?? "--public-address"}: "${options["public-address"]}" is not an IPv4 address`,
+      "write the address alone, such as 203.0.113.10",
     )
   backupSchedule(options)
   const subnet = options["egress-subnet"]

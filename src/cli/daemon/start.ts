@@ -52,6 +52,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     kvPrefix: request.kvPrefix,
     servers: request.servers,
     server: request.server,
+    publicAddress: options["public-address"],
     nat: givenFlag(context, options, "nat"),
     secureByDefault: givenFlag(context, options, "secure-by-default"),
     restore: request.restore,

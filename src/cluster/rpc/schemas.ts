@@ -89,6 +89,7 @@ export const nodeFactsSchema = z.strictObject({
   bootId: textSchema.optional(),
   usedVnis: z.array(z.int()).max(USED_VNIS_MAX).optional(),
   nat: z.boolean().optional(),
+  publicAddress: z.ipv4().nullish(),
 })
 export type NodeFacts = z.infer<typeof nodeFactsSchema>
 

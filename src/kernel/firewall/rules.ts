@@ -15,7 +15,7 @@ import {
 import { REPLY_MARK_MASK, replyMarks } from "./reply-marks.ts"
 import { memberChains } from "./member-chains.ts"
 import { vniMatches } from "./vni-match.ts"
-import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
+import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 
 export const TABLES = ["raw", "mangle", "filter", "nat"] as const
 export type TableName = (typeof TABLES)[number]
@@ -63,7 +63,7 @@ export function wantedTables(
     raw: rawTable(egress),
     mangle: mangleTable(egress),
     filter: hasTunnel ? withTunnel(filter) : filter,
-    nat: natTable(egress),
+    nat: natTable(egress, state.tunnel === true),
   }
 }
 
@@ -173,7 +173,7 @@ function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
   }
 }
 
-function natTable(egress: EgressRules | null): WantedTable {
+function natTable(egress: EgressRules | null, hasTunnel: boolean): WantedTable {
   if (egress === null) return EMPTY_TABLE
   // Matches workload addresses only, so never the overlay's outer packets.
   const out = `-s ${egress.subnet} ! -o ${EGRESS_BRIDGE_NAME} ${comment("source NAT")} -j MASQUERADE`
@@ -184,7 +184,8 @@ function natTable(egress: EgressRules | null): WantedTable {
   const hooks = [jump("POSTROUTING", SOURCE_NAT_CHAIN, "first")]
   const chains = new Map([[SOURCE_NAT_CHAIN, [...sources, out, ...returnRules(egress)]]])
   if (egress.published.length > 0) {
-    chains.set("OVL-PORTS", egress.published.map(publishRule))
+    const reserved = `-p udp -m udp --dport ${TUNNEL_PORT}:${HELLO_PORT} ${comment("ports of the tunnel")} -j RETURN`
+    chains.set("OVL-PORTS", [...(hasTunnel ? [reserved] : []), ...egress.published.map(publishRule)])
     // The kernel would drop replies to ::1.
     const local = egress.family === 6 ? "! -d ::1/128 " : ""
     for (const chain of ["PREROUTING", "OUTPUT"])

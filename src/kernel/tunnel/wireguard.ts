@@ -15,7 +15,7 @@ export interface WireguardDevice {
   configure(change: DeviceChange): Promise<void>
 }
 
-export const INSTALL_HINT =
+const INSTALL_HINT =
   "install the package wireguard-go (apt install wireguard-go), or use a kernel with the module wireguard"
 
 /** What a new device would use; null if this host has neither. */

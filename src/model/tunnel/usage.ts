@@ -32,7 +32,7 @@ export function vxlanPortOf({ secure }: Network): number {
   return secure ? SECURE_VXLAN_PORT : VXLAN_PORT
 }
 
-/** Everything of a node that FDB rows and firewall rules depend on, for comparison. */
-export function addressingOf({ state, address, nat, tunnel }: NodeRecord): string {
-  return `${state} ${nat ? "nat" : address} ${tunnel?.address}`
+/** What FDB rows and firewall rules need of a node on the underlay, for comparison. */
+export function addressingOf({ state, address, nat }: NodeRecord): string {
+  return `${state} ${nat ? "nat" : address}`
 }

@@ -53,7 +53,7 @@ export function standbyPeer(topology: Topology, peer: TunnelPeer): DesiredPeer {
 function desiredPeer(topology: Topology, peer: TunnelPeer, port: number): DesiredPeer {
   const { publicKey, instance, address } = peer.tunnel
   const common = { publicKey, instance, allowedIps: allowedIps(topology, peer) }
-  const endpoint = peer.nat ? null : formatEndpoint(peer.address, port)
+  const endpoint = peer.nat ? null : formatEndpoint(peer.reachedAt, port)
   if (topology.self.nat && !peer.nat) {
     const keepaliveSeconds = peer.active ? ROAMING_KEEPALIVE_SECONDS : KEEPALIVE_SECONDS
     return { ...common, endpoint, keepaliveSeconds, turn: "only" }

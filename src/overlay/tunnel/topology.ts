@@ -10,6 +10,8 @@ export interface TunnelPeer {
   name: string
   /** On the underlay. */
   address: string
+  /** The same, or from behind NAT its public address. */
+  reachedAt: string
   nat: boolean
   alive: boolean
   tunnel: TunnelRecord
@@ -35,11 +37,12 @@ export function topologyOf(catalog: Catalog, nodeId: string): Topology | null {
   if (self?.state !== "member") return null
   const members = [...catalog.nodes.values()].filter(({ state }) => state === "member")
   const mtus = sharedMtus(catalog, self)
-  const peers = members.flatMap(({ id, name, address, nat, role, tunnel }): TunnelPeer[] => {
+  const peers = members.flatMap(({ id, name, address, publicAddress, nat, role, tunnel }): TunnelPeer[] => {
     if (id === nodeId || !tunnel) return []
     const mtu = mtus.get(id) ?? 0
     const active = mtu > 0 || (nat ? self.role === "server" : self.nat === true && role === "server")
-    return [{ id, name, address, nat: nat === true, alive: catalog.alive.has(id), tunnel, mtu, active }]
+    const reachedAt = (self.nat && publicAddress) || address
+    return [{ id, name, address, reachedAt, nat: nat === true, alive: catalog.alive.has(id), tunnel, mtu, active }]
   })
   const unreachable = members.filter(({ id, tunnel }) => !tunnel && mtus.has(id)).map(({ name }) => name)
   return { self, peers, relayId: chooseRelay(catalog, members), hasNat: members.some(isMemberBehindNat), unreachable }

@@ -1,0 +1,58 @@
+import { expect, test } from "bun:test"
+import type { Catalog } from "../../model/catalog.ts"
+import { newObservedPeer, type PeerConfig } from "../../model/tunnel/wireguard.ts"
+import { desiredNetwork } from "../desired-network.ts"
+import { NODE_1, NODE_2, RED } from "../fixture.ts"
+import { mainPeer } from "./desired.ts"
+import { HOME, LAPTOP, topologyAt, tunnelCatalog } from "./fixture.ts"
+import { planPeers } from "./plan-peers.ts"
+
+function vxlanOf(catalog: Catalog, nodeId: string): string | null {
+  const state = desiredNetwork(catalog, { nodeId }, RED)
+  return state && `${state.vtep}:${state.port} to ${[...state.peers.values()].map(({ vtep }) => vtep).join(" ")}`
+}
+
+test("a plain network uses the tunnel only from and to nodes behind NAT", () => {
+  expect(vxlanOf(tunnelCatalog(), NODE_1)).toBe("192.168.1.51:4789 to 192.168.1.52 247.110.0.3 247.110.0.4")
+  expect(vxlanOf(tunnelCatalog(), HOME)).toBe("247.110.0.3:4789 to 247.110.0.1 247.110.0.2 247.110.0.4")
+})
+
+test("a secure network has neither a row to a node without a tunnel, nor a device on it", () => {
+  const catalog = tunnelCatalog(true, { [NODE_2]: { tunnel: null } })
+  expect(vxlanOf(catalog, NODE_1)).toBe("247.110.0.1:4796 to 247.110.0.3 247.110.0.4")
+  expect(vxlanOf(catalog, NODE_2)).toBeNull()
+  expect(topologyAt(NODE_1, catalog).unreachable).toEqual(["node-2"])
+})
+
+test("the relay is the oldest server that is alive", () => {
+  const catalog = tunnelCatalog()
+  const relays = () => [HOME, LAPTOP].map((id) => topologyAt(id, catalog).relayId)
+  expect(relays()).toEqual([NODE_1, NODE_1])
+  catalog.alive.add(NODE_2)
+  expect(relays()).toEqual([NODE_2, NODE_2])
+})
+
+test("a public address is used from behind NAT only", () => {
+  const catalog = tunnelCatalog(true, { [NODE_1]: { publicAddress: "203.0.113.9" } })
+  const endpoints = [NODE_2, HOME].map((id) => {
+    const topology = topologyAt(id, catalog)
+    return mainPeer(topology, topology.peers[0]!, { directEndpoint: () => null, isRelayUp: true }).endpoint
+  })
+  expect(endpoints).toEqual(["192.168.1.51:4794", "203.0.113.9:4794"])
+})
+
+const PEER: PeerConfig = { publicKey: "old", allowedIps: ["247.110.0.3/32"], endpoint: null, keepaliveSeconds: 25 }
+const OBSERVED = [{ ...newObservedPeer("old"), ...PEER, endpoint: "203.0.113.3:1024" }]
+const plan = (peer: PeerConfig) => planPeers([peer], OBSERVED, { restart: new Set(), rewriteEndpoints: false })
+
+test("a peer is changed only where it differs", () => {
+  expect(plan(PEER)).toEqual([])
+  expect(plan({ ...PEER, endpoint: "10.0.0.1:4794" })).toEqual([{ publicKey: "old", endpoint: "10.0.0.1:4794" }])
+})
+
+test("a new key takes over the learned endpoint before the old key is removed", () => {
+  expect(plan({ ...PEER, publicKey: "new" })).toEqual([
+    { ...PEER, publicKey: "new", endpoint: "203.0.113.3:1024" },
+    { publicKey: "old", remove: true },
+  ])
+})
