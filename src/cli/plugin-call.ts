@@ -14,14 +14,18 @@ export function pluginCall(invokedAs: string, args: readonly string[], env: Node
 
 async function runCni(env: NodeJS.ProcessEnv): Promise<number> {
   const { cniProgram } = await import("../plugins/cni/program.ts")
-  return cniProgram(env, Bun.stdin.stream(), write)
+  return withOutput((out) => cniProgram(env, Bun.stdin.stream(), out))
 }
 
 async function runNetavark(args: readonly string[]): Promise<number> {
   const { netavarkProgram } = await import("../plugins/podman/program.ts")
-  return netavarkProgram(args, Bun.stdin.stream(), write)
+  return withOutput((out) => netavarkProgram(args, Bun.stdin.stream(), out))
 }
 
-function write(text: string): void {
-  process.stdout.write(text)
+/** Loading `process.stdout` takes as long as the whole start of the program. */
+async function withOutput(program: (out: (text: string) => void) => Promise<number>): Promise<number> {
+  const output: string[] = []
+  const status = await program((text) => output.push(text))
+  if (output.length > 0) await Bun.write(Bun.stdout, output.join(""))
+  return status
 }

@@ -108,7 +108,10 @@ describeAsRoot("calls of CNI runtimes", () => {
     expect(arrivals()).toMatch(/IcmpInEchos +0 /)
     inside(container, "nft flush chain ip ovl_dns loopback")
     expect(arrivals()).toMatch(/IcmpInEchos +1 /)
-    for (const each of [container, neighbour]) red.del(each)
+    red.del(neighbour)
+    // `ctr run -d` never calls DEL.
+    task.signal("SIGKILL")
+    await until(() => names().length === 0, "the endpoint is freed")
   })
 
   // client/allocrunner/networking_cni.go

@@ -38,6 +38,7 @@ describeAsRoot("every runtime on one network", () => {
   test("one list says which runtime owns what", () => {
     expect(Object.fromEntries(endpoints().map(({ name, owner }) => [name, owner]))).toMatchObject({
       process: undefined,
+      docker: { program: "docker", id: expect.stringMatching(/^[0-9a-f]{64}$/) },
       guest: { program: "tap", id: "vm1" },
       podman: { program: "cni", id: expect.stringMatching(/^[0-9a-f]{64}$/) },
       ctr: { program: "cni", id: "default-ctr" },

@@ -11,6 +11,11 @@ const GUEST = ["10.65.10.9", "fd00:65:10::9"] as const
 const DEVICE = { tap: "vm1", mac: "52:54:00:00:00:09" }
 const NODE6 = "2001:db8:1::51"
 const OUTSIDE6 = "2001:db8:1::1"
+const SOLICIT_ROUTERS = `import socket, time
+icmp = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+for count in range(2000):
+    icmp.sendto(bytes([133] + 7 * [0]), ("ff02::2", 0, 0, socket.if_nametoindex("eth0")))
+    if count % 20 == 0: time.sleep(0.005)`
 
 describeAsRoot("guests on tap devices", () => {
   let cluster: TestCluster
@@ -18,7 +23,7 @@ describeAsRoot("guests on tap devices", () => {
   let two: TestNode
   let guest: TapGuest
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
+    cluster = await TestCluster.start({ nodes: ["n2", "n1"] })
     one = cluster.node("n1")
     two = cluster.node("n2")
     one.machine.sh(`ip addr add ${NODE6}/64 dev eth0 nodad; ip route add default via ${OUTSIDE6}`)
@@ -114,6 +119,19 @@ describeAsRoot("guests on tap devices", () => {
     await until(() => reached(EVERYWHERE, "-W0.3").length === EVERYWHERE.length, "everything is reachable again")
     expect(one.ovl("events")).toContain("ingress filters of vm1 of guest db")
     expect(guest.sh("busybox udhcpc -nq -s /bin/true 2>&1")).toContain(`lease of ${GUEST[0]} obtained`)
+  })
+
+  test("so is damage that the data plane does not see", async () => {
+    one.machine.run("tc qdisc del dev vm1 ingress")
+    await until(() => reached([PEER[0]], "-W1").length === 1, "the peer is reachable again", 40_000)
+  })
+
+  test("a flood of requests is cut off, and the next lease works", () => {
+    const replies = () => Number(guest.sh("cat /sys/class/net/eth0/statistics/rx_packets"))
+    const before = replies()
+    guest.sh(`python3 -Sc '${SOLICIT_ROUTERS}'`)
+    expect(guest.sh("busybox udhcpc -nq -t 20 -T 1 -s /bin/true 2>&1")).toContain(`lease of ${GUEST[0]} obtained`)
+    expect(replies() - before).toBeWithin(20, 1_000)
   })
 
   test("the device is back after a reboot, with the same address", async () => {

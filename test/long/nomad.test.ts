@@ -10,7 +10,15 @@ import { describeAsRoot } from "../support/netns.ts"
 const PAGE = readFileSync(join(import.meta.dir, "../../docs/nomad.md"), "utf8")
 const [CLIENT, JOB] = [...PAGE.matchAll(/```hcl\n(.*?)```/gs)].map(([, text]) => text!)
 const TIMEOUT_MS = 180_000
-/** The agent contacts nothing but itself. */
+const CGROUP = `ovl-test-${crypto.randomUUID()}`
+/** Control groups outlive the machine, so Nomad sees one of this test as the root of each hierarchy. */
+const OWN_CGROUPS = `set -e
+for root in $(findmnt -nlo TARGET -t cgroup,cgroup2); do
+  mkdir $root/${CGROUP}
+  for file in cpuset.cpus cpuset.mems; do [ ! -e $root/$file ] || cat $root/$file >$root/${CGROUP}/$file; done
+  mount --bind $root/${CGROUP} $root
+done`
+/** The agent contacts nothing outside of its machine. */
 const AGENT = `data_dir = "/srv/nomad"
 disable_update_check = true
 server {
@@ -44,16 +52,17 @@ describeAsRoot("a job of Nomad", () => {
     one = cluster.node("n1")
     one.ovl("network create red")
     cluster.node("n2").ovl("run -d --network red --name peer")
-    // Control groups would outlive the machine.
-    one.machine.sh(
-      "for dir in /etc/cni /opt /srv; do mount -t tmpfs private $dir; done; mount -t ramfs none /sys/fs/cgroup",
-    )
+    one.machine.sh(OWN_CGROUPS)
+    one.machine.sh("for dir in /etc/cni /opt /srv; do mount -t tmpfs private $dir; done")
     for (const [name, text] of Object.entries({ "agent.hcl": AGENT, "cni.hcl": CLIENT!, "index.html": "page" }))
       writeFileSync(one.machine.file(`/srv/${name}`), text)
     one.ovl("install cni")
     await startAgent()
   }, TIMEOUT_MS)
-  afterAll(() => cluster.close())
+  afterAll(async () => {
+    await cluster.close()
+    Bun.spawnSync(["find", "/sys/fs/cgroup", "-depth", "-type", "d", "-path", `*/${CGROUP}*`, "-delete"])
+  })
 
   const owned = () => one.get<EndpointView[]>("endpoints").filter(({ owner }) => owner)
   const answers = () => cluster.outside.try(`curl -s ${one.address}:8080`).stdout === "page"

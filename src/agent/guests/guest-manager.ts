@@ -20,6 +20,8 @@ import { emitRepairEvents } from "../events/repair-events.ts"
 import { resolveUser } from "../workload/workload-user.ts"
 import { LeaseServer } from "./lease-server.ts"
 
+/** The data plane watches neither filters nor tap devices. */
+const CHECK_INTERVAL_MS = 10_000
 const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cls_u32, act_mirred, nft_nat and nft_masq"
 
 export interface GuestManagerOptions {
@@ -50,6 +52,7 @@ export class GuestManager {
   readonly #attaching = new Set<string>()
   #isChecking = false
   #isClosed = false
+  #cancelCheck: (() => void) | null = null
 
   constructor(options: GuestManagerOptions) {
     this.#o = options
@@ -127,6 +130,7 @@ export class GuestManager {
   /** Leaves the kernel as it is. */
   close(): void {
     this.#isClosed = true
+    this.#cancelCheck?.()
     for (const { server } of this.#guests.values()) server?.close()
   }
 
@@ -164,6 +168,7 @@ export class GuestManager {
   #ensure(endpoint: EndpointRecord): Guest {
     const guest = this.#guests.get(endpoint.id) ?? { tap: endpoint.owner!.id, server: null, failure: null }
     this.#guests.set(endpoint.id, guest)
+    this.#scheduleCheck()
     try {
       this.#program(guest, endpoint)
       guest.failure = null
@@ -174,6 +179,13 @@ export class GuestManager {
       guest.failure = failure
     }
     return guest
+  }
+
+  #scheduleCheck(): void {
+    this.#cancelCheck ??= this.#o.clock.after(CHECK_INTERVAL_MS, () => {
+      this.#cancelCheck = null
+      this.check()
+    })
   }
 
   #program(guest: Guest, endpoint: EndpointRecord): void {

@@ -37,8 +37,8 @@ export class LeaseServer {
     this.#socket = PacketSocket.open({
       namespace: relayNamespace(state.tap),
       device: GUEST_DEVICE,
+      filter: requestFilter(),
     })
-    setSocketFilter(this.#socket.fd, requestFilter())
     setsockopt(this.#socket.fd, SOL_SOCKET, SO_RCVBUF, REQUEST_BUFFER_BYTES)
     this.#reader = readDatagrams(this.#socket.fd, {
       onDatagram: (frame) => this.#answer(frame),

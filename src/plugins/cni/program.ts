@@ -72,5 +72,6 @@ function callDaemon(call: CniCall): Promise<unknown> {
   return callPluginRoute(CNI_PATH, call, {
     ...(typeof socket === "string" ? { socket } : {}),
     waits: call.command !== "STATUS",
+    isIdempotent: call.command !== "ADD",
   })
 }

@@ -5,7 +5,7 @@ import { type DaemonAddress, request } from "../../client/http.ts"
 /** Of the default run directory. */
 export const DEFAULT_SOCKET = "/run/ovl/ovl.sock"
 /** A call ends within 10 s, including the start of the program. */
-const CALL_TIMEOUT_MS = 9_500
+const CALL_TIMEOUT_MS = 9_000
 /** Pause before the next try while the daemon restarts. */
 const DAEMON_RETRY_MS = 100
 const INPUT_MAX_BYTES = 1_048_576
@@ -42,23 +42,26 @@ export interface PluginCallOptions {
   socket?: string
   /** Waits for a daemon that restarts; default true. */
   waits?: boolean
+  /** The call is repeated if the daemon ends before its answer. */
+  isIdempotent?: boolean
 }
 
 /** Resolves to the JSON of the answer. Errors: those of the daemon; no_daemon, daemon_silent (unavailable). */
 export async function callPluginRoute(
   target: string,
   body: object,
-  { socket = DEFAULT_SOCKET, waits = true }: PluginCallOptions = {},
+  { socket = DEFAULT_SOCKET, waits = true, isIdempotent = false }: PluginCallOptions = {},
 ): Promise<unknown> {
   const address: DaemonAddress = { socket }
   const signal = AbortSignal.timeout(CALL_TIMEOUT_MS)
+  const retried = isIdempotent ? ["no_daemon", "connection_lost"] : ["no_daemon"]
   let absent: OvlError | null = null
   for (;;) {
     try {
       return await (await request(address, { method: "POST", target, body, signal })).json()
     } catch (error) {
       if (signal.aborted) throw absent ?? silent(socket)
-      if (!waits || !(error instanceof OvlError) || error.code !== "no_daemon") throw error
+      if (!waits || !(error instanceof OvlError) || !retried.includes(error.code)) throw error
       absent = error
     }
     await Bun.sleep(DAEMON_RETRY_MS)
