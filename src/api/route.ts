@@ -129,7 +129,8 @@ const NO_PARAMETERS = z.strictObject({})
 
 /** Every route accepts the parameter `token`, which the access rules have handled. */
 function checkQuery(raw: string, schema: z.ZodObject = NO_PARAMETERS): Record<string, unknown> {
-  const parameters = Object.fromEntries([...new URLSearchParams(raw)].filter(([name]) => name !== "token"))
+  const pairs = raw === "" ? [] : [...new URLSearchParams(raw)]
+  const parameters = Object.fromEntries(pairs.filter(([name]) => name !== "token"))
   const parsed = schema.safeParse(parameters)
   if (!parsed.success) throw schemaError(parsed.error, "query", "query_invalid", "usage")
   return parsed.data

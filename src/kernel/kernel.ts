@@ -107,7 +107,7 @@ export interface Kernel {
   ipv6Facts(): Ipv6Facts
   /** The MTU of the path between two VTEPs; null if there is no route now. */
   pathMtu(from: string, to: string): PathMtu | null
-  /** VNIs on ovl's VXLAN port that devices of other programs have. Reads all namespaces, so call it rarely. */
+  /** VNIs on ovl's VXLAN port that devices of other programs have. Reads all namespaces that the watch does not follow, so call it rarely. */
   foreignVnis(): number[]
   /**
    * Applies operations in order. Deleting a missing object succeeds; creating an existing one fails, except for

@@ -161,7 +161,7 @@ export class LinuxKernel implements Kernel {
   }
 
   foreignVnis(): number[] {
-    return listForeignVnis(this.sockets.host, VXLAN_PORT)
+    return listForeignVnis(this.sockets.host, VXLAN_PORT, this.watching?.followedInodes() ?? new Map())
   }
 
   apply(operations: readonly Operation[], mode: ApplyMode): void {

@@ -2,7 +2,7 @@
  * Sysctls of a network namespace, through /proc/sys/net, which shows the namespace of the reading thread (`/sys` shows
  * the one in which it was mounted).
  */
-import { readdirSync, readFileSync, writeFileSync } from "node:fs"
+import { closeSync, openSync, readdirSync, readSync, writeFileSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
 import { isErrno } from "../linux/errno.ts"
 import { withNamespace } from "../linux/namespaces.ts"
@@ -14,10 +14,23 @@ export function sysctlPath(key: string): string {
   return `/proc/sys/${key.replace(/[./]/g, (separator) => (separator === "." ? "/" : "."))}`
 }
 
+/** Longer than any number. The kernel allocates and clears as much as a read asks for, 256 KiB with `readFileSync`. */
+const valueBytes = Buffer.alloc(64)
+
+/** Reads from the start, so a descriptor can be read again and again. */
+export function readSysctlValue(fd: number): string {
+  return valueBytes.toString("latin1", 0, readSync(fd, valueBytes, 0, valueBytes.length, 0)).trim()
+}
+
 /** Null if the kernel has no such key: the device is gone, or IPv6 is compiled out. */
 export function readSysctl(key: string): string | null {
   try {
-    return readFileSync(sysctlPath(key), "utf8").trim()
+    const fd = openSync(sysctlPath(key), "r")
+    try {
+      return readSysctlValue(fd)
+    } finally {
+      closeSync(fd)
+    }
   } catch (error) {
     if (isErrno(error, "ENOENT")) return null
     throw error

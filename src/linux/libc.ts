@@ -148,19 +148,6 @@ export function poll(fd: number, events: number, timeoutMs: number): number {
   return pollFd[1]! >>> 16
 }
 
-export const POLLNVAL = 0x20
-export const POLLWRBAND = 0x200
-
-/** The descriptors below `count` whose present events pass `test`, by one call that does not wait; null if it fails. */
-export function pollAll(count: number, events: number, test: (occurred: number) => boolean): number[] | null {
-  const asked = new Int32Array(2 * count).fill(events)
-  for (let fd = 0; fd < count; fd++) asked[2 * fd] = fd
-  if (libc().calls.poll(asked, count, 0) < 0) return null
-  const found: number[] = []
-  for (let fd = 0; fd < count; fd++) if (test(asked[2 * fd + 1]! >>> 16)) found.push(fd)
-  return found
-}
-
 const EPOLL_CTL_ADD = 1
 
 /** The caller closes the descriptor. */

@@ -13,16 +13,18 @@ test("reports a change after it was closed", () => {
   expect(changes.hasChanged()).toBe(true)
 })
 
-test.skipIf(!isRoot)("reports a mount and an unmount once each", () => {
+test.skipIf(!isRoot)("reports a mount and an unmount once each, also after a search of all descriptors", () => {
   const directory = mkdtempSync(join(tmpdir(), "ovl-mounts-"))
   const program = join(import.meta.dir, "mount-changes.ts")
   const script = `
     const { MountChanges } = await import(${JSON.stringify(program)})
+    const { userOfSocket } = await import(${JSON.stringify(join(import.meta.dir, "socket-user.ts"))})
     const run = (...words) => Bun.spawnSync(words)
     const changes = new MountChanges()
     changes.hasChanged()
     const said = [changes.hasChanged()]
     run("mount", "-t", "tmpfs", "none", ${JSON.stringify(directory)})
+    userOfSocket("/none")
     said.push(changes.hasChanged(), changes.hasChanged())
     run("umount", ${JSON.stringify(directory)})
     said.push(changes.hasChanged(), changes.hasChanged())

@@ -1,6 +1,6 @@
 /**
  * Detects mounts and unmounts in this mount namespace with one system call: an open mountinfo reports them to poll(2)
- * (proc_pid_mounts(5)).
+ * (proc_pid_mounts(5)). Any poll of that descriptor consumes the event.
  */
 import { closeSync, openSync } from "node:fs"
 import { poll, POLLERR, POLLPRI } from "./libc.ts"

@@ -1,17 +1,15 @@
 /** The user that is connected to a Unix socket of this process. Bun does not expose the connection of a request. */
 import { readdirSync, readFileSync } from "node:fs"
-import { getsockname, POLLNVAL, POLLOUT, POLLWRBAND, peerCredentials, pollAll } from "./libc.ts"
+import { getsockname, peerCredentials } from "./libc.ts"
 
 /** Beyond this number of descriptors the search would delay requests. */
 const DESCRIPTORS_MAX = 1_024
-/** A larger descriptor table is listed: it never shrinks, and may be almost empty. */
-const POLLED_SLOTS_MAX = 4_096
 /** `struct sockaddr_un`: the family, and 108 bytes for the path. */
 const ADDRESS_BYTES = 110
 
 /** Undefined while several users are connected, or none from another process. */
 export function userOfSocket(path: string): string | undefined {
-  const descriptors = possibleSockets()
+  const descriptors = readdirSync("/proc/self/fd").map(Number)
   if (descriptors.length > DESCRIPTORS_MAX) return undefined
   const uids = new Set<number>()
   for (const fd of descriptors) {
@@ -21,15 +19,6 @@ export function userOfSocket(path: string): string | undefined {
   }
   const [uid] = uids
   return uid !== undefined && uids.size === 1 ? userName(uid) : undefined
-}
-
-/** One poll(2) of the whole descriptor table is much faster than a listing of /proc/self/fd, and rules out files. */
-function possibleSockets(): number[] {
-  const slots = Number(/^FDSize:\s*(\d+)/m.exec(readFileSync("/proc/self/status", "latin1"))?.[1])
-  // A Unix socket reports both events or neither (unix_poll, net/unix/af_unix.c), a file only the first.
-  const isPossible = (events: number) => events !== POLLNVAL && events !== POLLOUT
-  const polled = slots <= POLLED_SLOTS_MAX ? pollAll(slots, POLLOUT | POLLWRBAND, isPossible) : null
-  return polled ?? readdirSync("/proc/self/fd").map(Number)
 }
 
 function pathOfSocket(fd: number): string {

@@ -14,6 +14,8 @@ const FIRST = 100
 const AT_ONCE = 240
 const WIDTH = 8
 const REMOVED_AT_A_TIME = 250
+/** Removals leave work for later, which would slow the first attaches and so flatter the later ones. */
+const REMOVALS_SETTLE_MS = 2_500
 const GOAL_PER_SECOND = 250
 const GOAL_P99_FACTOR = 1.5
 const READY_TIMEOUT_MS = 30_000
@@ -30,6 +32,7 @@ async function run(context: Context): Promise<Row[]> {
     for (let n = 0; n < NETWORKS; n++) await client.run({ networks: [networkOf(n)], name: `keeper${n}`, detach: true })
     const concurrent = await attachedTogether(client)
     context.say(`scale: ${AT_ONCE} attached together`)
+    await Bun.sleep(REMOVALS_SETTLE_MS)
     const attached = await attachedInTurn(client)
     context.say(`scale: ${ENDPOINTS} attached`)
     const idle = await idleRows(node, client, context.trackedOnly ? 1 : 3)

@@ -45,15 +45,21 @@ export class AntiSpoofRules {
     this.#flushOne(ns)
     const known = this.#bridges.has(ns)
     this.#note(ns, state)
-    if (this.#o.kernel.antiSpoofMatches(ns, state)) return false
-    this.#o.kernel.applyAntiSpoof(ns, state)
-    return known
+    return this.#writeIfDifferent(ns, state) && known
   }
 
   /** `repair` with the state that was written last. */
   recheck(ns: NamespacePath): boolean {
     const guarded = this.#bridges.get(ns)
-    return guarded !== undefined && this.repair(ns, { ...guarded.state, ports: [...guarded.ports.values()] })
+    if (!guarded) return false
+    this.#flushOne(ns)
+    return this.#writeIfDifferent(ns, { ...guarded.state, ports: [...guarded.ports.values()] })
+  }
+
+  #writeIfDifferent(ns: NamespacePath, state: AntiSpoofState): boolean {
+    if (this.#o.kernel.antiSpoofMatches(ns, state)) return false
+    this.#o.kernel.applyAntiSpoof(ns, state)
+    return true
   }
 
   /** Writes the rules of a new bridge. */

@@ -91,7 +91,8 @@ export class EgressBridge {
   /** Foreign routes in the egress subnet, and endpoints without IPv6 egress. */
   conflicts(state: EgressState): Problem[] {
     const { kernel, catalog } = this.#o
-    const lackingIpv6 = this.#own().filter(
+    const candidates = catalog.networks.values().some(hasIpv6Subnet) ? this.#own() : []
+    const lackingIpv6 = candidates.filter(
       ({ egress, networkId }) => egress !== null && !egress.ip6 && hasIpv6Subnet(catalog.networks.get(networkId)),
     )
     if (state.ipv6 === null && lackingIpv6.length === 0) return egressConflicts(kernel.hostFacts(), state.address)

@@ -8,7 +8,7 @@ import type { Clock } from "../../base/clock.ts"
 
 export const ENDPOINTS_PER_SCRUB = 8
 /** A network counts as its remote endpoints plus ROWS_PER_NETWORK. After a larger one, later scrubs compare none. */
-export const ROWS_PER_SCRUB = 300
+export const ROWS_PER_SCRUB = 200
 const ROWS_PER_NETWORK = 100
 /** A slice starts no further comparison after this time. Other work runs in the pause between two slices. */
 const SLICE_MS = 1

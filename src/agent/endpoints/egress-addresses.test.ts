@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
+import { Catalog } from "../../model/catalog.ts"
 import { EgressAddresses, type EgressAddressesOptions } from "./egress-addresses.ts"
 
 /** The bridge has one free address and no IPv6. */
@@ -9,7 +10,7 @@ function room(): EgressAddresses {
   }
   return new EgressAddresses({
     dataplane: { egress: { address: () => "172.18.0.1/30", ipv6Address: noIpv6 } },
-    replica: { catalog: { endpointsOfNode: () => [] } },
+    replica: { catalog: new Catalog() },
     nodeId: "here",
     log: silentLog,
   } as unknown as EgressAddressesOptions)

@@ -41,14 +41,14 @@ export function findVniOwner(host: NetlinkSocket, vni: number, port: number): Vn
 
 /**
  * VNIs on this port that devices of other programs have, in any namespace that can be reached: the kernel would refuse
- * them. Reads all namespaces, so call it rarely.
+ * them. Reads all namespaces except `skipped`, which has inodes by path, so call it rarely.
  */
-export function listForeignVnis(host: NetlinkSocket, port: number): number[] {
+export function listForeignVnis(host: NetlinkSocket, port: number, skipped: ReadonlyMap<string, number>): number[] {
   const vnis = new Set<number>()
   const isForeign = (one: Link) => one.vxlan?.port === port && markedId(one.alias) === null
   for (const one of link.list(host, { kind: "vxlan" }))
     if (isForeign(one) && one.linkNetnsid === null) vnis.add(one.vxlan!.vni)
-  for (const { path, hidden } of candidates())
+  for (const { path, hidden } of candidates(skipped))
     for (const one of hidden ? [] : devicesOfHost(path, isForeign)) vnis.add(one.vxlan!.vni)
   return [...vnis].sort((a, b) => a - b)
 }
@@ -68,10 +68,12 @@ export function removeStaleVxlan(owner: VniOwner): void {
 }
 
 /** Each namespace once: pinned ones first, then those held only by processes. */
-function* candidates(): Generator<{ path: string; hidden: boolean; pinned: boolean }> {
-  const seen = new Set([namespaceId().ino])
+function* candidates(
+  skipped: ReadonlyMap<string, number> = new Map(),
+): Generator<{ path: string; hidden: boolean; pinned: boolean }> {
+  const seen = new Set([namespaceId().ino, ...skipped.values()])
   for (const directory of OTHER_DIRECTORIES) {
-    for (const { name, path, id } of listNamespaces(directory)) {
+    for (const { name, path, id } of listNamespaces(directory, (each) => !skipped.has(`${directory}/${each}`))) {
       if (id === null || seen.has(id.ino)) continue
       seen.add(id.ino)
       yield { path, hidden: directory === NETNS_DIRECTORY && isHiddenName(name), pinned: true }

@@ -13,17 +13,21 @@ const GENERATION_ID = 1
 
 export class RulesetCache {
   /** By namespace: its identity, its generation and the state that its rules matched. */
-  private readonly matched = new Map<NamespacePath, string>()
+  private readonly matched = new Map<NamespacePath, { generation: string; wanted: unknown }>()
 
-  /** True if the rules match `wanted`: unchanged since the last match, or by `compare`. */
+  /** True if the rules match `wanted`: unchanged since the last match, or by `compare`. Do not change `wanted` later. */
   matches(ns: NamespacePath, wanted: unknown, compare: () => boolean): boolean {
     // Read before the comparison: a change during it has a higher generation.
     const generation = generationOf(ns)
-    const key = generation === null ? null : `${generation} ${JSON.stringify(wanted)}`
-    if (key !== null && this.matched.get(ns) === key) return true
+    const last = this.matched.get(ns)
+    if (last?.generation === generation && Bun.deepEquals(last.wanted, wanted)) {
+      // Identical parts are not compared further the next time.
+      last.wanted = wanted
+      return true
+    }
     this.matched.delete(ns)
     const isMatch = compare()
-    if (isMatch && key !== null) this.matched.set(ns, key)
+    if (isMatch && generation !== null) this.matched.set(ns, { generation, wanted })
     return isMatch
   }
 

@@ -83,6 +83,13 @@ export class LinuxKernelWatch implements KernelWatch {
     for (const path of namespaces) if (path !== HOST_NAMESPACE && !this.followed.has(path)) this.add(path)
   }
 
+  /** By path. */
+  followedInodes(): Map<NamespacePath, number> {
+    const inodes = new Map<NamespacePath, number>()
+    for (const [path, { inode }] of this.followed) if (inode !== null) inodes.set(path, inode)
+    return inodes
+  }
+
   whenChanged(wake: () => void): void {
     if (this.closed) return
     this.wake = wake

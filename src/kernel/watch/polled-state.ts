@@ -1,5 +1,5 @@
 /** State whose changes the kernel does not report: sysctls, pinned namespaces, and the rules of iptables-legacy. */
-import { closeSync, existsSync, lstatSync, openSync, readSync } from "node:fs"
+import { closeSync, existsSync, lstatSync, openSync } from "node:fs"
 import { isErrno } from "../../linux/errno.ts"
 import { namespaceId, withNamespace } from "../../linux/namespaces.ts"
 import {
@@ -12,7 +12,7 @@ import {
 import { BRIDGE_FILTER_KEYS } from "../bridge-filters.ts"
 import { hasIptables, saveRules } from "../firewall/iptables.ts"
 import { EGRESS_ACCEPT_RA_KEY, ROUTE_LOCALNET_KEY } from "../observe/egress-bridge.ts"
-import { sysctlPath } from "../sysctl.ts"
+import { readSysctlValue, sysctlPath } from "../sysctl.ts"
 
 export const HIDDEN_SYSCTLS = [
   ...["default", BRIDGE_NAME, VXLAN_NAME].map((device) => `net.ipv6.conf.${device}.disable_ipv6`),
@@ -28,9 +28,6 @@ export const HOST_SYSCTLS = [
   "net.bridge.bridge-nf-call-iptables",
   "net.bridge.bridge-nf-call-ip6tables",
 ]
-
-/** Buffer size; more than the text of a boolean sysctl needs. */
-const SYSCTL_TEXT_BYTES = 16
 
 /** All rules without counters and comments, which change by themselves; empty without iptables. */
 export function readRulesText(): string {
@@ -98,12 +95,10 @@ export class OpenSysctls {
   }
 }
 
-const sysctlText = Buffer.alloc(SYSCTL_TEXT_BYTES)
-
 /** Empty if there is no value. */
 function readOpenSysctl(fd: number): string {
   try {
-    return sysctlText.toString("latin1", 0, readSync(fd, sysctlText, 0, SYSCTL_TEXT_BYTES, 0))
+    return readSysctlValue(fd)
   } catch (error) {
     // The device or the namespace is gone.
     if (isErrno(error, "ENOENT", "EINVAL", "EIO")) return ""
