@@ -159,7 +159,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     openWire: (onPacket) => openProbeSocket(onPacket, log),
   })
   const pinger = new Pinger({ ...common, replica, echo: sendEchoRequests })
-  const capturer = new Capturer({ ...common, replica, start: startCaptureProcess })
+  const capturer = new Capturer({ ...common, replica, runDir, start: startCaptureProcess })
   const problems = () => [
     ...kernelProblems({ kernel: dataplane.health() }),
     ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),

@@ -22,6 +22,12 @@ describeAsRoot("frames of two hosts", () => {
   const start = (node: TestNode, words: string): Background =>
     node.machine.start([...ovlCommand(), "capture", ...words.split(" ")])
 
+  /** An option with which the capture program does not find its caller, as for a user who is not root. */
+  const throughDaemon = () => {
+    one.machine.run("ln -sf /run/ovl/ovl.sock /run/elsewhere.sock")
+    return "--socket /run/elsewhere.sock"
+  }
+
   const started = (captures: readonly Background[]): Promise<void> =>
     until(
       () => captures.every(({ stderr }) => ["n1", "n2"].every((name) => stderr.includes(`capturing on ${name}`))),
@@ -40,8 +46,8 @@ describeAsRoot("frames of two hosts", () => {
     "files that tshark reads, lines and JSON documents, from any node",
     async () => {
       const captures = [
-        start(one, "red icmp -c 16 -w /tmp/red.pcapng"),
-        start(two, "red --outer icmp -c 8 -w /tmp/outer.pcapng"),
+        start(one, "red icmp -c 16 -w /run/red.pcapng"),
+        start(two, "red --outer icmp -c 8 -w /run/outer.pcapng"),
         start(one, "red -c 8 src web and icmp"),
         start(two, "red icmp -c 16 --json"),
       ]
@@ -51,7 +57,7 @@ describeAsRoot("frames of two hosts", () => {
       expect([file!.status, file!.stderr]).toEqual([0, expect.stringContaining("16 frames captured, 0 dropped")])
       expect([outer!.status, outer!.stderr]).toEqual([0, expect.stringContaining("8 frames captured, 0 dropped")])
 
-      const rows = tshark(one, "/tmp/red.pcapng", "frame.time_epoch icmp.seq icmp.type frame.interface_name ip.src")
+      const rows = tshark(one, "/run/red.pcapng", "frame.time_epoch icmp.seq icmp.type frame.interface_name ip.src")
       const times = rows.map(([time]) => time!)
       expect(times).toEqual(times.toSorted())
       const path = ["web@n1", "vxlan@n1", "vxlan@n2", "db@n2"]
@@ -67,7 +73,7 @@ describeAsRoot("frames of two hosts", () => {
         ...points.map((point) => ["256", point, ...there]),
         ...points.toReversed().map((point) => ["256", point, ...there.toReversed()]),
       ]
-      const packets = tshark(two, "/tmp/outer.pcapng", "vxlan.vni frame.interface_name ip.src ip.dst")
+      const packets = tshark(two, "/run/outer.pcapng", "vxlan.vni frame.interface_name ip.src ip.dst")
       expect(packets).toEqual([...around, ...around])
 
       const addresses = `10.65.10.2 > 10.65.10.3  (${one.address} > ${two.address})`
@@ -112,11 +118,34 @@ describeAsRoot("frames of two hosts", () => {
     expect((await requests(outer)).map(({ point }) => point)).toEqual(["vxlan@n1"])
   }, 60_000)
 
+  test("a file is written by the capture program itself, and is the same as one that comes through the daemon", async () => {
+    const captures = [start(one, "red icmp -w /run/direct"), start(one, `red icmp -w /run/relayed ${throughDaemon()}`)]
+    await started(captures)
+    const open = one.machine.sh("for pid in $(pgrep -f __capture$); do ls -l /proc/$pid/fd; done")
+    expect(open.match(/direct|relayed/g)).toEqual(["direct"])
+    one.exec("web", "ping -c1 10.65.10.3")
+    for (const each of captures) each.signal("SIGINT")
+    for (const { ended } of captures) expect((await ended).stderr).toEndWith("\n8 frames captured, 0 dropped\n")
+    const read = (file: string) => one.machine.run(`tcpdump -ntx -r /run/${file}`)
+    expect(read("direct").match(/ICMP echo/g)).toHaveLength(8)
+    expect(read("relayed")).toBe(read("direct"))
+    for (const [path, code] of [
+      ["/dev/full", "ENOSPC"],
+      ["/run/no/file", "ENOENT"],
+    ])
+      expect(one.try(`capture web -w ${path}`)).toMatchObject({
+        status: 1,
+        stderr: expect.stringContaining(`${path}: ${code}`),
+      })
+    expect(one.machine.sh(`set -o pipefail; ${ovlCommand().join(" ")} capture web -w - | head -c 4`)).toBe("\n\r\r\n")
+    expect(one.machine.run("ls /run/ovl")).not.toContain("capture")
+  }, 60_000)
+
   test("--for ends by itself; a reader that stalls costs frames, which are counted, and not the daemon's memory", async () => {
     expect(one.try("capture red --for 100ms udp port 9").stderr).toEndWith("0 frames captured, 0 dropped\n")
     const residentMib = () =>
       Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${one.daemon!.pid}/status`, "utf8"))![1]) / 1_024
-    const stalled = start(one, "web -w /dev/null")
+    const stalled = start(one, `web -w /dev/null ${throughDaemon()}`)
     await until(() => stalled.stderr.includes("capturing on n1"), "it captures")
     const before = residentMib()
     stalled.signal("SIGSTOP")

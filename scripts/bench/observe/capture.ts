@@ -7,7 +7,6 @@ import { median, medianRatio } from "../statistics.ts"
 import { DB_IP, DB_PORT, withTwoHosts } from "./two-hosts.ts"
 
 const FRAMES_PER_SECOND = 100_000
-const FRAMES = 200_000
 /** Makes a frame of 60 bytes. */
 const PAYLOAD_BYTES = 18
 const TCP_ROUNDS = 3
@@ -53,7 +52,7 @@ function smallFramesRow(where: string, ovl: Captured, tcpdump: Captured): Row {
   const rate = ({ sent }: Captured) => Math.round(sent.packets / sent.seconds)
   const text = (run: Captured) => `${lost(run)} lost at ${rate(run).toLocaleString("en")}/s`
   return {
-    what: `capture of ${FRAMES.toLocaleString("en")} frames of 60 bytes ${where}`,
+    what: `capture of frames of 60 bytes ${where}`,
     ovl: text(ovl),
     reference: `${text(tcpdump)}, tcpdump`,
     comparison: "-",
@@ -91,7 +90,7 @@ async function measure(one: TestNode, two: TestNode): Promise<Row[]> {
   await startReceiver(two.machine, "ovl-db").waitForOutput("Server listening")
   const ovlOn = (node: TestNode) => ({ node, command: `${node.program.join(" ")} capture db` })
   const tcpdump = { node: two, command: `ip netns exec ${two.hidden("red")} tcpdump -n -i ${DB_PORT}` }
-  const udp = `--udp --length ${PAYLOAD_BYTES} --bitrate ${FRAMES_PER_SECOND * PAYLOAD_BYTES * 8} --blockcount ${FRAMES}`
+  const udp = `--udp --length ${PAYLOAD_BYTES} --bitrate ${FRAMES_PER_SECOND * PAYLOAD_BYTES * 8} --time 2`
   const reference = await captured(tcpdump, "udp", one, udp, TCPDUMP_DELAY_MS)
   const rows = [
     smallFramesRow("on the same node", await captured(ovlOn(two), "udp", one, udp), reference),

@@ -6,6 +6,7 @@ import type { Random } from "../../base/random.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { CaptureOrder, CapturePart, CaptureRequest } from "../../model/diagnostics/capture.ts"
+import { handoverSocket } from "../../model/diagnostics/capture-handover.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import { absenceOf } from "../queries/node-queries.ts"
@@ -26,6 +27,7 @@ const ENCRYPTED =
 export interface CapturerOptions {
   replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
   nodeId: string
+  runDir: string
   cluster: Pick<Cluster, "openCapture" | "readCapture" | "sendCapture">
   start: StartCapture
   events: Pick<EventBus, "subscribe">
@@ -52,7 +54,8 @@ export class Capturer {
    * capture_target_unknown, filter_invalid, capture_empty (conflict), capture_busy (unavailable).
    */
   async capture(request: CaptureRequest, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
-    const { replica, nodeId } = this.#o
+    const { replica, nodeId, runDir } = this.#o
+    const { handover } = request
     // A node that is cut off from the servers still captures its own frames.
     const catalog = await replica.completeCatalog(null).catch(() => replica.catalog)
     const parts = captureParts(catalog, request)
@@ -69,6 +72,7 @@ export class Capturer {
       snaplen: request.snaplen,
       count: request.count ?? null,
       forMs: request.forMs ?? null,
+      handover: handover ? { socket: handoverSocket(runDir, handover.id), maxBytes: handover.maxBytes } : null,
       comments: isEncrypted ? [...comments, ENCRYPTED] : comments,
     })
     if (remote) void remote.feed(process)
@@ -86,7 +90,7 @@ export class Capturer {
 
   async #captureFor(round: string, part: CapturePart): Promise<void> {
     const { nodeId, cluster, clock } = this.#o
-    const limits = { snaplen: part.snaplen, count: null, forMs: null }
+    const limits = { snaplen: part.snaplen, count: null, forMs: null, handover: null }
     const task = {
       node: this.#nameOf(nodeId),
       sources: captureSources(this.#here(), part),

@@ -1,43 +1,52 @@
-/** The file of a capture, and what its user is told beside the frames. */
+/** The file of a capture, and the notices beside the frames. */
 import { closeSync, openSync, writeSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import { BlockSplitter, parseBlocks } from "../../packets/pcapng/blocks.ts"
 import type { Context } from "../context.ts"
 import { plural } from "../render/text.ts"
 
-export const CAPTURE_FILE_MAX_BYTES = 1_073_741_824
+export const CAPTURE_FILE_MAX_GIB = 1
+export const CAPTURE_FILE_MAX_BYTES = CAPTURE_FILE_MAX_GIB * 2 ** 30
 
-export interface CaptureFile {
+/** Opened at its first use, so that a request that is refused leaves an existing file alone. Errors: file_unwritable. */
+export class CaptureFile {
+  #fd: number | null = null
+  #written = 0
+
+  constructor(private readonly path: string) {}
+
+  descriptor(): number {
+    // Frames contain the workloads' data.
+    this.#fd ??= this.#attempt(() => openSync(this.path, "w", 0o600))
+    return this.#fd
+  }
+
   /** Returns false where the file would exceed its limit; it then ends with the block before. */
-  write(blocks: Uint8Array): boolean
-  close(): void
-}
+  write(blocks: Uint8Array): boolean {
+    if (this.#written + blocks.length > CAPTURE_FILE_MAX_BYTES) return false
+    const fd = this.descriptor()
+    for (let at = 0; at < blocks.length; ) at += this.#attempt(() => writeSync(fd, blocks, at))
+    this.#written += blocks.length
+    return true
+  }
 
-/** Errors: file_unwritable. */
-export function openCaptureFile(path: string): CaptureFile {
-  const attempt = <T>(action: () => T): T => {
+  close(): void {
+    if (this.#fd !== null) closeSync(this.#fd)
+  }
+
+  #attempt(action: () => number): number {
     try {
       return action()
     } catch (thrown) {
-      const { code = "" } = thrown as NodeJS.ErrnoException
-      throw new OvlError("file_unwritable", `capture: cannot write ${path}: ${code}`, {
-        hint: "name another file with -w",
-        cause: thrown,
-      })
+      throw unwritable(this.path, (thrown as NodeJS.ErrnoException).code ?? "")
     }
   }
-  // Frames contain what the workloads say to each other.
-  const file = attempt(() => openSync(path, "w", 0o600))
-  let written = 0
-  return {
-    write: (blocks) => {
-      if (written + blocks.length > CAPTURE_FILE_MAX_BYTES) return false
-      for (let at = 0; at < blocks.length; ) at += attempt(() => writeSync(file, blocks, at))
-      written += blocks.length
-      return true
-    },
-    close: () => closeSync(file),
-  }
+}
+
+export function unwritable(path: string, code: string): OvlError {
+  return new OvlError("file_unwritable", `capture: cannot write ${path}: ${code}`, {
+    hint: "name another file with -w",
+  })
 }
 
 /** Counts frames and drops, and tells which nodes capture and which do not. */
@@ -48,7 +57,8 @@ export class CaptureSummary {
   readonly #nodes = new Set<string>()
   /** All frames up to this time have arrived. */
   completeUntilMs = 0
-  #frames = 0
+  /** Null: unknown, as the program that wrote them was killed. */
+  frames: number | null = 0
   #hasBegun = false
 
   constructor(context: Pick<Context, "notice">) {
@@ -58,7 +68,7 @@ export class CaptureSummary {
   /** Returns the whole blocks that are there with this chunk. */
   add(chunk: Uint8Array): Uint8Array {
     const whole = this.#stream.add(chunk)
-    for (const block of parseBlocks(whole, () => this.#frames++)) {
+    for (const block of parseBlocks(whole, () => this.frames!++)) {
       this.#hasBegun = true
       if (block.kind === "statistics") {
         this.#dropped.set(block.interface, block.dropped)
@@ -77,17 +87,14 @@ export class CaptureSummary {
     this.#context.notice(`capturing on ${node}`)
   }
 
-  /** Errors: capture_failed if the stream ended before it began. */
-  requireBegun(): void {
-    if (!this.#hasBegun)
-      throw new OvlError("capture_failed", "capture: the daemon could not start it", {
+  /** Errors: capture_failed if the capture program did not start, or did not finish. */
+  close(interrupt: AbortSignal): void {
+    const dropped = this.#dropped.values().reduce((sum, each) => sum + each, 0)
+    if (this.#hasBegun && this.frames !== null)
+      this.#context.notice(`${plural(this.frames, "frame")} captured, ${dropped} dropped`)
+    else if (!interrupt.aborted)
+      throw new OvlError("capture_failed", `capture: the daemon could not ${this.#hasBegun ? "finish" : "start"} it`, {
         hint: "the daemon's log has the reason: journalctl -u ovl",
       })
-  }
-
-  report(): void {
-    if (!this.#hasBegun) return
-    const dropped = this.#dropped.values().reduce((sum, each) => sum + each, 0)
-    this.#context.notice(`${plural(this.#frames, "frame")} captured, ${dropped} dropped`)
   }
 }

@@ -1,22 +1,17 @@
 import { CAPTURE_DURATION_MAX_MS, CAPTURE_SNAPLEN_MAX_BYTES, CAPTURE_SNAPLEN_MIN_BYTES } from "../../base/limits.ts"
-import type { CaptureOptions } from "../../model/diagnostics/capture.ts"
-import { CAPTURE_FILE_MAX_BYTES, type CaptureFile, CaptureSummary, openCaptureFile } from "../capture/output.ts"
+import { CAPTURE_FILE_MAX_GIB } from "../capture/output.ts"
 import { defineCommand } from "../command.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
-import type { Context } from "../context.ts"
 import { untilInterrupted } from "../io/interrupt.ts"
 import { usageError } from "../usage-error.ts"
 
 const CALL = "ovl capture red, or ovl capture web tcp port 80"
-const FILE_MAX_GIB = CAPTURE_FILE_MAX_BYTES / 2 ** 30
-/** Longest wait for frames after an interrupt. */
-const LAST_FRAMES_MAX_MS = 3_000
 
 export const capture = defineCommand({
   path: ["capture"],
   task: "Inspect and troubleshoot",
   summary: "Show or save the frames of networks, workloads and nodes",
-  details: `Prints a line for each frame, or writes pcapng for Wireshark and tshark with -w. A frame appears once at each point that it passes: at the workload's port (web@h1) and at the VXLAN device of its node (vxlan@h1). The filter begins with the first word that is one of its own: host, net, port, src, dst, tcp, udp, icmp, icmp6, arp, ip, ip6, not; they combine with and, or and parentheses, which a shell needs in quotes. A host is an address or a workload. Ends with Ctrl-C. A file is limited to ${FILE_MAX_GIB} GiB; for more, redirect -w -.`,
+  details: `Prints a line for each frame, or writes pcapng for Wireshark and tshark with -w. A frame appears once at each point that it passes: at the workload's port (web@h1) and at the VXLAN device of its node (vxlan@h1). The filter begins with the first word that is one of its own: host, net, port, src, dst, tcp, udp, icmp, icmp6, arp, ip, ip6, not; they combine with and, or and parentheses, which a shell needs in quotes. A host is an address or a workload. Ends with Ctrl-C. A file is limited to ${CAPTURE_FILE_MAX_GIB} GiB; for more, redirect -w -.`,
   examples: [
     { what: "What a workload sends and receives on port 80", line: "ovl capture web tcp port 80" },
     { what: "A network, live in Wireshark", line: "ovl capture red -w - | wireshark -k -i -" },
@@ -70,8 +65,9 @@ export const capture = defineCommand({
         "pipe it, or name a file",
       )
     const request = { targets, filter, outer, snaplen, count, forMs: context.options.for }
+    const { printFrames, saveFrames } = await import("../capture/run-capture.ts")
     await untilInterrupted((signal) =>
-      write === undefined ? print(context, request, signal) : save(context, write, request, signal),
+      write === undefined ? printFrames(context, request, signal) : saveFrames(context, write, request, signal),
     )
     return 0
   },
@@ -88,50 +84,3 @@ function splitTargets(words: readonly string[]): { targets: string[]; filter?: s
 
 /** As FILTER_WORDS of `packets/filter/expression.ts`, which the command need not load. */
 const FILTER_STARTS = /^(?:arp|ip|ip6|icmp|icmp6|tcp|udp|host|net|port|src|dst|not)(?: |$)|^[!(]/
-
-type Output = Pick<Context, "client" | "settings" | "notice" | "write" | "style" | "now">
-
-async function print(context: Output, request: CaptureOptions, signal: AbortSignal): Promise<void> {
-  const { FrameLines } = await import("../capture/frame-lines.ts")
-  const lines = await FrameLines.open(await context.client(), context.style, context.settings.json)
-  for await (const blocks of captured(context, request, signal)) {
-    const text = await lines.text(blocks)
-    if (text !== "") context.write(text)
-  }
-}
-
-async function save(context: Output, path: string, request: CaptureOptions, signal: AbortSignal): Promise<void> {
-  let file: CaptureFile | null = null
-  try {
-    for await (const blocks of captured(context, request, signal)) {
-      // A request that is refused leaves an existing file alone.
-      if (path !== "-") file ??= openCaptureFile(path)
-      if (file === null) context.write(blocks)
-      else if (!file.write(blocks))
-        return context.notice(`capture: ${path} has reached its limit of ${FILE_MAX_GIB} GiB`)
-    }
-  } finally {
-    file?.close()
-  }
-}
-
-/** Whole blocks of pcapng. After an interrupt, the frames from before it that are still on their way follow. */
-async function* captured(context: Output, request: CaptureOptions, interrupt: AbortSignal): AsyncGenerator<Uint8Array> {
-  const summary = new CaptureSummary(context)
-  const stop = new AbortController()
-  let endMs = Number.POSITIVE_INFINITY
-  if (interrupt.aborted) return
-  interrupt.addEventListener("abort", () => {
-    endMs = context.now()
-    setTimeout(() => stop.abort(), LAST_FRAMES_MAX_MS).unref()
-  })
-  try {
-    for await (const chunk of (await context.client()).capture(request, stop.signal)) {
-      yield summary.add(chunk)
-      if (summary.completeUntilMs > endMs) break
-    }
-  } finally {
-    summary.report()
-  }
-  if (!interrupt.aborted) summary.requireBegun()
-}

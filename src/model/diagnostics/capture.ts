@@ -24,6 +24,8 @@ export const captureRequestSchema = z.strictObject({
   count: z.int().min(1).optional(),
   /** Ends after this time, from when all nodes capture. */
   forMs: z.int().min(1).max(CAPTURE_DURATION_MAX_MS).optional(),
+  /** For callers on the node: see `capture-handover.ts`. */
+  handover: z.strictObject({ id: z.string().regex(/^[0-9a-f]{16}$/), maxBytes: z.int().min(1).nullable() }).optional(),
 })
 export type CaptureRequest = z.infer<typeof captureRequestSchema>
 export type CaptureOptions = z.input<typeof captureRequestSchema>

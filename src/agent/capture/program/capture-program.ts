@@ -1,6 +1,6 @@
 /**
  * The program that reads frames, `ovl __capture`. It is a process of its own, so that a capture neither delays the
- * daemon nor loses frames because of it. It gets its task on standard input and writes pcapng to standard output. It ends
+ * daemon nor loses frames because of it. It gets its task on standard input and writes pcapng to its output. It ends
  * when the task is done, when its reader is gone, and when the daemon closes its standard input.
  */
 import { pollReadable } from "../../../linux/libc.ts"
@@ -9,7 +9,8 @@ import { sectionBlock } from "../../../packets/pcapng/blocks.ts"
 import { InputLines } from "./input-lines.ts"
 import { FrameMerger } from "./frame-merger.ts"
 import { InterfaceTable } from "./interface-table.ts"
-import { PcapngOutput, ReaderGone } from "./pcapng-output.ts"
+import { CaptureOutput } from "./capture-output.ts"
+import { OutputEnded } from "./pcapng-output.ts"
 import { RemoteFrames } from "./remote-frames.ts"
 import type { CaptureInput, CaptureSource, CaptureTask } from "./task.ts"
 
@@ -29,17 +30,18 @@ export async function captureProgram(): Promise<number> {
   const input = new InputLines(0)
   const [task, ...early] = input.first() as [CaptureTask?, ...CaptureInput[]]
   if (task === undefined) return 1
-  const output = new PcapngOutput(1)
+  const output = new CaptureOutput(task.handover)
   const capture = new Capture(task, output)
   try {
     capture.run(input, early)
-    return 0
+    output.report(null)
   } catch (error) {
-    if (error instanceof ReaderGone) return 0
-    throw error
+    if (!(error instanceof OutputEnded)) throw error
+    output.report(error.message)
   } finally {
     capture.close()
   }
+  return 0
 }
 
 interface OpenSource extends CaptureSource {
@@ -52,14 +54,14 @@ interface OpenSource extends CaptureSource {
 
 class Capture {
   readonly #task: CaptureTask
-  readonly #output: PcapngOutput
+  readonly #output: CaptureOutput
   readonly #interfaces: InterfaceTable
   readonly #merger: FrameMerger
   readonly #remotes: RemoteFrames
   readonly #sources: OpenSource[] = []
   #statisticsAt = 0
 
-  constructor(task: CaptureTask, output: PcapngOutput) {
+  constructor(task: CaptureTask, output: CaptureOutput) {
     this.#task = task
     this.#output = output
     this.#interfaces = new InterfaceTable(output, task.snaplen)
@@ -84,9 +86,10 @@ class Capture {
       if (forMs !== null && this.#remotes.allStarted) end ??= timeIn(forMs)
       const [onInput = 0] = pollReadable(fds, this.#merger.isEmpty ? STATISTICS_MS : TICK_MS)
       if (onInput !== 0 && !input.read((line) => this.#obey(line as CaptureInput))) break
+      if (this.#output.isEndRequested() && (end === null || end > timeIn(0))) end = timeIn(0)
       until = this.#completeUntil(end)
       this.#readRings()
-      left -= this.#merger.take(until, left, (blocks) => this.#output.block(blocks))
+      left -= this.#merger.take(until, left, (blocks, frames) => this.#output.frames(blocks, frames))
       if (performance.now() >= this.#statisticsAt + STATISTICS_MS) this.#writeStatistics(until)
     }
     this.#writeStatistics(until)

@@ -50,7 +50,7 @@ export class FrameMerger {
    * Writes the first `limit` frames up to the time `until`, and returns how many. The bytes are valid only during the call
    * of `write`.
    */
-  take(until: bigint, limit: number, write: (blocks: Uint8Array) => void): number {
+  take(until: bigint, limit: number, write: (blocks: Uint8Array, frames: number) => void): number {
     const isFull = this.#slabs.filter(({ frames }) => frames > 0).length >= SLABS_MAX
     const last = isFull ? Number.POSITIVE_INFINITY : Number(until - this.#origin)
     const ready = this.#held.filter(({ time }) => time <= last).sort((a, b) => a.time - b.time)
@@ -61,7 +61,7 @@ export class FrameMerger {
       const { slab, end } = ready[at]!
       const next = at + 1 < count ? ready[at + 1] : undefined
       if (next?.slab === slab && next.start === end) continue
-      write(slab.bytes.subarray(ready[first]!.start, end))
+      write(slab.bytes.subarray(ready[first]!.start, end), at + 1 - first)
       first = at + 1
     }
     for (const { slab } of ready) slab.frames--

@@ -1,5 +1,7 @@
-/** Writes pcapng to a pipe in large pieces that end with a whole block. */
+/** Writes pcapng to a file or pipe in large pieces that end with a whole block. */
 import { writeSync } from "node:fs"
+import { enlargePipe } from "../../../linux/descriptor-passing.ts"
+import { OUTPUT_FULL } from "../../../model/diagnostics/capture-handover.ts"
 import { poll, POLLOUT } from "../../../linux/libc.ts"
 
 const BUFFER_BYTES = 1_048_576
@@ -7,26 +9,31 @@ const BUFFER_BYTES = 1_048_576
 const DIRECT_BYTES = 131_072
 const WRITE_WAIT_MS = 1_000
 
-/** The reader has closed the pipe. */
-export class ReaderGone extends Error {}
+/** Nothing more can be written. The message is `stoppedBy` of `HandoverOutcome`. */
+export class OutputEnded extends Error {}
 
 export class PcapngOutput {
   readonly #fd: number
   readonly #buffer = new Uint8Array(BUFFER_BYTES)
   #used = 0
+  #leftBytes: number
 
-  constructor(fd: number) {
+  constructor(fd: number, maxBytes: number | null) {
+    enlargePipe(fd, BUFFER_BYTES)
+    this.#leftBytes = maxBytes ?? Number.POSITIVE_INFINITY
     this.#fd = fd
   }
 
   block(bytes: Uint8Array): void {
-    if (bytes.length >= DIRECT_BYTES || this.#used + bytes.length > BUFFER_BYTES) this.flush()
+    this.#leftBytes -= bytes.length
+    if (this.#leftBytes < 0 || bytes.length >= DIRECT_BYTES || this.#used + bytes.length > BUFFER_BYTES) this.flush()
+    if (this.#leftBytes < 0) throw new OutputEnded(OUTPUT_FULL)
     if (bytes.length >= DIRECT_BYTES) return this.#write(bytes)
     this.#buffer.set(bytes, this.#used)
     this.#used += bytes.length
   }
 
-  /** Waits for a slow reader; meanwhile the kernel counts the frames that find no space. Throws `ReaderGone`. */
+  /** Waits for a slow reader; meanwhile the kernel counts the frames that find no space. Throws `OutputEnded`. */
   flush(): void {
     this.#write(this.#buffer.subarray(0, this.#used))
     this.#used = 0
@@ -38,7 +45,7 @@ export class PcapngOutput {
         at += writeSync(this.#fd, bytes, at, bytes.length - at)
       } catch (error) {
         const { code } = error as NodeJS.ErrnoException
-        if (code !== "EAGAIN") throw code === "EPIPE" || code === "ECONNRESET" ? new ReaderGone() : error
+        if (code !== "EAGAIN") throw new OutputEnded(code === "ECONNRESET" ? "EPIPE" : code)
         poll(this.#fd, POLLOUT, WRITE_WAIT_MS)
       }
     }

@@ -26,6 +26,8 @@ export interface CaptureTask {
   forMs: number | null
   /** For the reader of the file, such as the names of nodes that take no part. */
   comments: string[]
+  /** Where the caller offers its file, and the size that the file may reach. */
+  handover: { socket: string; maxBytes: number | null } | null
 }
 
 /** A line after the task. */
