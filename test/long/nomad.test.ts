@@ -79,9 +79,10 @@ describeAsRoot("a job of Nomad", () => {
       await until(answers, () => `the job answers: ${agent.stdout.slice(-3_000)}`, TIMEOUT_MS / 3)
       expect(cluster.node("n2").exec("peer", "curl -sS api.shop")).toBe("page")
       const before = owned()
-      agent.signal("SIGKILL")
+      agent.signal("SIGINT")
       await agent.ended
       await one.resume()
+      expect(answers()).toBe(true)
       await startAgent()
       expect([owned(), answers()]).toEqual([before, true])
       one.machine.run("nomad job stop -detach shop")
