@@ -5,6 +5,8 @@
 #
 #   sudo sh labs/everything/run.sh up         # then: ping, restart, down
 #
+# Remove it with the script too: `ovl lab down` does not know the containers.
+#
 #   host-1: process (published at port 8080), docker (8081), guest (8082)
 #   host-2: podman (8083), ctr (8084)
 name: everything

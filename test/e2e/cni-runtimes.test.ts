@@ -114,6 +114,17 @@ describeAsRoot("calls of CNI runtimes", () => {
     await until(() => names().length === 0, "the endpoint is freed")
   })
 
+  test.each(["true", "false"])("the OCI hook with ovl.redirect-dns=%s", async (redirects) => {
+    const task = await serve(`unshare -n ${SERVER}`)
+    const annotations = { "ovl.network": "red", "ovl.redirect-dns": redirects }
+    const hook = (status: string) =>
+      one.ovl("oci-hook", { input: JSON.stringify({ id: "box", status, pid: task.innerPid, annotations }) })
+    hook("creating")
+    const { stdout } = one.machine.try(`nsenter -t ${task.innerPid} -n busybox nslookup peer. 127.0.0.1`)
+    expect(String(stdout.includes(PEER))).toBe(redirects)
+    hook("stopped")
+  })
+
   // client/allocrunner/networking_cni.go
   test("Nomad: both protocols of each port, ADD repeated without DEL, CHECK after a restart", async () => {
     const allocation = (id: string) =>

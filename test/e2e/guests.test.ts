@@ -116,14 +116,21 @@ describeAsRoot("guests on tap devices", () => {
   test("damage is repaired while the guest runs", async () => {
     one.machine.sh(`tc qdisc del dev vm1 ingress; ip link set vm1 down
       ip netns exec ovl_tap-vm1 sh -ec 'nft flush ruleset; ip rule del priority 1; ip link del guest0; ip link del eth0'`)
-    await until(() => reached(EVERYWHERE, "-W0.3").length === EVERYWHERE.length, "everything is reachable again")
+    await until(
+      () => reached(EVERYWHERE, "-W0.3").length === EVERYWHERE.length,
+      "everything is reachable again",
+      40_000,
+    )
     expect(one.ovl("events")).toContain("ingress filters of vm1 of guest db")
     expect(guest.sh("busybox udhcpc -nq -s /bin/true 2>&1")).toContain(`lease of ${GUEST[0]} obtained`)
   })
 
   test("so is damage that the data plane does not see", async () => {
-    one.machine.run("tc qdisc del dev vm1 ingress")
+    one.ovl("attach --network red --tap vm3")
+    one.machine.sh("tc qdisc del dev vm1 ingress; ip link del vm3")
     await until(() => reached([PEER[0]], "-W1").length === 1, "the peer is reachable again", 40_000)
+    await until(() => leftOvers().includes("vm3:"), "the second device is back", 40_000)
+    one.ovl("detach vm3")
   })
 
   test("a flood of requests is cut off, and the next lease works", () => {

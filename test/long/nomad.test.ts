@@ -78,6 +78,7 @@ describeAsRoot("a job of Nomad", () => {
       one.machine.run("nomad job run -detach -", { input: JOB })
       await until(answers, () => `the job answers: ${agent.stdout.slice(-3_000)}`, TIMEOUT_MS / 3)
       expect(cluster.node("n2").exec("peer", "curl -sS api.shop")).toBe("page")
+      await until(() => one.machine.run("nomad job allocs shop").includes("running"), "Nomad has recorded the task")
       const before = owned()
       agent.signal("SIGINT")
       await agent.ended

@@ -46,7 +46,7 @@ interface Guest {
 
 export class GuestManager {
   readonly #o: GuestManagerOptions
-  /** By endpoint id. */
+  /** By endpoint id, in the order of their last checks. */
   readonly #guests = new Map<string, Guest>()
   /** Tap devices whose attach is in progress. */
   readonly #attaching = new Set<string>()
@@ -81,13 +81,19 @@ export class GuestManager {
     }
   }
 
-  /** Creates and repairs what the guests need. Call after each reconcile. Never throws; failures are in `problems()`. */
+  /** Sets up the guests that are new, have failed or lost their relay. Call after each reconcile. Never throws. */
   check(): void {
+    this.#check(
+      this.#endpoints().filter((each) => this.#guests.get(each.id)?.failure !== null || this.#hasLostRelay(each)),
+    )
+  }
+
+  #check(candidates: readonly EndpointRecord[]): void {
     // Restoring a relay causes a reconcile.
     if (this.#isChecking || this.#isClosed) return
     this.#isChecking = true
     try {
-      const endpoints = this.#endpoints().filter(({ owner }) => !this.#attaching.has(owner!.id))
+      const endpoints = candidates.filter(({ owner }) => !this.#attaching.has(owner!.id))
       this.#restoreRelays(endpoints)
       for (const endpoint of endpoints) this.#ensure(endpoint)
     } finally {
@@ -150,10 +156,14 @@ export class GuestManager {
     return ns
   }
 
+  #hasLostRelay({ netns, netnsId }: EndpointRecord): boolean {
+    return this.#o.kernel.identify(netns!) !== netnsId
+  }
+
   #restoreRelays(endpoints: readonly EndpointRecord[]): void {
-    const { kernel, restoredEndpoints, log } = this.#o
+    const { restoredEndpoints, log } = this.#o
     try {
-      const lost = endpoints.filter(({ netns, netnsId }) => kernel.identify(netns!) !== netnsId)
+      const lost = endpoints.filter((each) => this.#hasLostRelay(each))
       restoredEndpoints.rebind(
         lost.map(({ workload, owner }) => ({ name: workload, netns: this.#ensureRelay(owner!.id) })),
       )
@@ -167,6 +177,7 @@ export class GuestManager {
 
   #ensure(endpoint: EndpointRecord): Guest {
     const guest = this.#guests.get(endpoint.id) ?? { tap: endpoint.owner!.id, server: null, failure: null }
+    this.#guests.delete(endpoint.id)
     this.#guests.set(endpoint.id, guest)
     this.#scheduleCheck()
     try {
@@ -181,10 +192,15 @@ export class GuestManager {
     return guest
   }
 
+  /** One guest at a time, so that many do not block the daemon. */
   #scheduleCheck(): void {
-    this.#cancelCheck ??= this.#o.clock.after(CHECK_INTERVAL_MS, () => {
+    if (this.#guests.size === 0) return
+    this.#cancelCheck ??= this.#o.clock.after(CHECK_INTERVAL_MS / this.#guests.size, () => {
       this.#cancelCheck = null
-      this.check()
+      const [id = ""] = this.#guests.keys()
+      const endpoint = this.#o.catalog.endpoints.get(id)
+      if (endpoint) this.#check([endpoint])
+      this.#scheduleCheck()
     })
   }
 

@@ -36,7 +36,7 @@ export const CONTAINER_CODES = {
     kinds: [],
     problem: "warning",
     means: "A virtual machine asks for an address with a MAC that is not its endpoint's. It gets no answer.",
-    causes: "The hypervisor was started without the MAC that `ovl attach --tap` printed.",
+    causes: "The hypervisor was started without the MAC that `ovl attach --tap IFNAME` printed.",
     remedy: "Give the guest the endpoint's MAC, or attach again with --mac and the guest's.",
   },
   link_taken: {

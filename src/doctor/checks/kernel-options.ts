@@ -8,8 +8,9 @@ import { writeAntiSpoofTable } from "../../kernel/anti-spoof/table.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
 import { vniMatches } from "../../kernel/firewall/vni-match.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
+import { createTap } from "../../linux/tap.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { type LinkSpec, link, NetlinkSocket } from "../../netlink/index.ts"
+import { ingress, type LinkSpec, link, NetlinkSocket } from "../../netlink/index.ts"
 import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
 import { readKernelConfig } from "./kernel-config.ts"
 
@@ -65,6 +66,18 @@ const NEEDED: readonly KernelOption[] = [
     required: true,
     config: ["VETH"],
     attempt: addLink({ kind: "veth", name: "v0", peer: { name: "v1" } }),
+  },
+  {
+    name: "tap devices and tc mirred",
+    consequence: "no virtual machine can be attached",
+    required: false,
+    config: ["NET_ACT_MIRRED"],
+    attempt: () =>
+      createTap("t", 0, () => {
+        using socket = NetlinkSocket.open()
+        const index = link.indexOf(socket, "t")!
+        ingress.replace(socket, index, [{ keys: [], action: "redirect", to: index }])
+      }),
   },
   {
     name: "nf_tables for bridges",

@@ -1,11 +1,10 @@
 /** Which frames a relay passes between guest and overlay, and which it keeps for its own stack. Pure: filters as values. */
-import { getUint32 } from "../../base/bytes.ts"
 import { bareIp, type Family, familyOf, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
 import { type GuestAddress, guestAddresses, type GuestLease } from "../../model/guest.ts"
 import type { IngressFilter, U32Key } from "../../netlink/ingress.ts"
 import { DHCP_PORTS, ETHERTYPE, IP_HEADER_BYTES, PROTOCOL, routerAddress } from "../../packets/dhcp/frames.ts"
 import { ROUTER_SOLICITATION } from "../../packets/dhcp/router-advertisement.ts"
-import { type Bytes, concat, macBytes, maskBytes, uint16 } from "../../packets/fields.ts"
+import { type Bytes, macBytes, maskBytes, uint16 } from "../../packets/fields.ts"
 
 /** Offsets from the network header. */
 const ETHERNET = { destination: -14, source: -8, type: -2 } as const
@@ -97,7 +96,8 @@ function icmp(family: Family, type: number): U32Key[] {
 }
 
 function field(offset: number, value: Bytes, mask: Bytes = maskBytes(value.length * 8, value.length)): U32Key[] {
-  const word = (bytes: Bytes, at: number) => getUint32(concat(bytes, [0, 0, 0]), at)
+  const word = (bytes: Bytes, at: number) =>
+    [0, 1, 2, 3].reduce((sum, index) => sum * 256 + (bytes[at + index] ?? 0), 0)
   return Array.from({ length: Math.ceil(value.length / 4) }, (_, index) => {
     const at = index * 4
     return { offset: offset + at, mask: word(mask, at), value: word(value, at) }
