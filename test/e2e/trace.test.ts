@@ -66,7 +66,8 @@ describeAsRoot("two hosts that do not repair", () => {
       const across = "eth0 veth2 br0 vxlan1 firewall underlay underlay firewall vxlan1 br0 veth3 eth0"
       expect([await wayThere({}), await wayThere({ port: 80 }, two)]).toEqual([across, across])
       expect(await wayThere({ from: "near" })).toBe("eth0 veth4 br0 veth3 eth0")
-      expect(await wayThere({ to: "web" })).toBe("eth0 eth0")
+      expect(await wayThere({ to: "web" })).toBe("lo lo")
+      expect(await wayThere({ to: "127.0.0.1" })).toBe("lo")
       expect(await wayThere({ to: "10.65.10.1" })).toBe("eth0 veth2 br0")
       const [out, into] = ["eth1 ovlID ovl_gwbridge firewall", "ovl_gwbridge ovlID eth1"]
       expect(await wayThere({ to: OUTSIDE })).toBe(`${out} underlay`)
@@ -93,6 +94,17 @@ describeAsRoot("two hosts that do not repair", () => {
       expect(one.ovl(`trace web ${OUTSIDE}`)).toContain(`NAT 172.18.0.2 > ${OUTSIDE} becomes 192.168.1.51 > ${OUTSIDE}`)
       const lines = ["web db --port 5432", "web nobody", "web twin"]
       expect(lines.map((line) => one.try(`trace ${line}`).status)).toEqual([1, 3, 4])
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "an answer of the same address on another network is not taken for the target's",
+    async () => {
+      two.ovl("run -d --network red,green --name both")
+      const { hops } = await trace({ from: "both", to: "twin" })
+      two.ovl("rm -f both")
+      expect(hops).toMatchObject([{ ok: false, detail: expect.stringContaining("leads into red, not into green") }])
     },
     TIMEOUT_MS,
   )

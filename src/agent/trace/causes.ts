@@ -27,8 +27,8 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   if (missing) return missing
   const there = steps.filter(({ isBack }) => !isBack)
   const isReset = steps.some(({ sighting }) => sighting?.kind === "reset")
-  // A firewall may send the reset, and another program may answer at a published port.
-  const mayBeOthers = isReset || (plan.way === "egress" && plan.target !== null)
+  // A firewall may send the reset, and another holder of the address or the published port may answer.
+  const mayBeOthers = isReset || facts.target !== null
   const small = (mayBeOthers ? lossOf(there, 0) : null) ?? lossOf(steps, 0)
   if (small) return faultAround(steps, small, false) ?? withIcmpError(lostAt(facts, steps, small), facts)
   if (isReset) return refused(facts, there)

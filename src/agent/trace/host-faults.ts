@@ -56,7 +56,7 @@ function egressRouteFault({ route, endpoint, network, peerIp, ifname }: LocalEnd
     const detail = `${workload} has no route to ${peerIp}: ${why}`
     return route ? null : routeFault(detail, `ovl endpoint inspect ${endpoint.name}`)
   }
-  if (route?.device === ifname && (route.via ?? gateway) === gateway) return null
+  if (route?.device === "lo" || (route?.device === ifname && (route.via ?? gateway) === gateway)) return null
   const detail = route
     ? `the route of ${workload} is ${route.text}, but the way out is via ${gateway}`
     : `${workload} has no route to ${peerIp}`

@@ -18,7 +18,7 @@ export function placeDetails(end: LocalEnd): Places {
   const udp = `udp dport ${end.vxlanPort} passes`
   return {
     interface: {
-      at: ifname,
+      at: route?.device === "lo" ? "lo" : ifname,
       outbound: `route ${route?.text ?? "unknown"}`,
       inbound: `${endpoint.workload} has ${own}`,
     },

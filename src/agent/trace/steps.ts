@@ -44,8 +44,13 @@ export function stepsOf(facts: TraceFacts): Step[] {
 }
 
 /** From the workload outwards. */
-function placesOf({ plan }: TraceFacts): readonly TracePlace[] {
+function placesOf({ plan, source: { sightings } }: TraceFacts): readonly TracePlace[] {
   const { source, target, way, isOwnHost } = plan
+  // Answered by `lo`, or through an interface that is not ovl's.
+  const isAside =
+    sightings.some(({ inbound }) => inbound) &&
+    sightings.every(({ place, kind }) => place === "interface" && kind !== "error")
+  if (isAside && target === null) return ["interface"]
   if (way === "egress") {
     if (source.egress === null && target === null) return ["interface"]
     return TRACE_PLACES.filter((place) => place !== "vxlan" && !(isOwnHost && place === "underlay"))

@@ -59,8 +59,9 @@ function pairOrTwin(catalog: Catalog, request: TraceRequest): { pair: PingPair; 
     const isApart = error instanceof OvlError && error.code === "no_shared_network"
     const named = isApart ? catalog.findEndpoint(request.to) : undefined
     const pair = named && pairOf(catalog, { ...request, to: bareIp(named.ip) })
-    if (!named || !pair?.onLink) throw error
-    return { pair, named }
+    if (named && pair?.onLink) return { pair, named }
+    if (error instanceof OvlError) error.message = error.message.replace("cannot ping", "cannot trace")
+    throw error
   }
 }
 
