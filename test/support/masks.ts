@@ -10,6 +10,8 @@ export interface Mask {
 
 export const MASKS: readonly Mask[] = [
   { name: "time", pattern: /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g },
+  { name: "login", pattern: /(?<=#login=)[\w-]+/g },
+  { name: "handle", pattern: /(?<=\bhandle )\d+/g },
   // Ids of networks and clusters, and names of hidden namespaces, which contain them.
   { name: "id", pattern: /\b[0-9a-f]{10,64}\b/g },
   { name: "duration", pattern: /\bjust now\b|(?<![\w.])[\d./]+ (?:ms|milliseconds?|seconds?|minutes?)\b(?: ago)?/g },

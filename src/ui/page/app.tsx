@@ -59,6 +59,7 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
       if (screen !== "map") location.hash = "map"
     },
     follow: (from, to = "") => {
+      setSelection(null)
       setEnds({ from, to })
       location.hash = "trace"
     },

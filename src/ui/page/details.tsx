@@ -82,7 +82,7 @@ function HostDetails({ view, node }: { view: View; node: NodeView }) {
       <Facts
         rows={[
           ["State", state(node.state)],
-          ["No answer", activity?.failure],
+          ["No report", activity?.failure],
           ["Address", node.nat ? `${node.address}, behind NAT` : node.address],
           ["WireGuard", node.tunnel && [node.tunnel.address, pathText(node.tunnel)].filter(Boolean).join(", ")],
           ["Role", node.leader ? `${node.role}, leader` : node.role],

@@ -4,7 +4,7 @@ import { useState } from "hono/jsx/dom"
 import type { EventView } from "../../model/event.ts"
 import type { Problem } from "../../model/node.ts"
 import { Search } from "./form.tsx"
-import { Command, timeOf } from "./parts.tsx"
+import { Command, Hint, timeOf } from "./parts.tsx"
 import type { View } from "./view.ts"
 
 const EVENTS_SHOWN = 100
@@ -52,7 +52,7 @@ export function ProblemNote({ host, problem }: { host: string; problem: Problem 
   return (
     <div class={problem.level === "error" ? "note bad" : "note warning"}>
       <strong>{`${host}: ${problem.message}`}</strong>
-      <span>{problem.hint}</span>
+      <Hint text={problem.hint} />
       <Command line={`ovl explain ${problem.code}`} />
     </div>
   )

@@ -97,9 +97,10 @@ export function Legend({
 }
 
 function Tiles({ view, hosts, onOpen }: { view: View; hosts: HostModel[]; onOpen(host: string): void }) {
+  const failedFirst = hosts.toSorted((a, b) => Number(a.node.state === "alive") - Number(b.node.state === "alive"))
   return (
     <div class="tiles">
-      {hosts.slice(0, TILES_MAX).map(({ node, lanes, endpoints }) => {
+      {failedFirst.slice(0, TILES_MAX).map(({ node, lanes, endpoints }) => {
         const state = hostState(node, view.activity.hosts.get(node.name))
         return (
           <button

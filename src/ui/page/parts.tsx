@@ -60,12 +60,17 @@ export function failureOf(error: unknown): Failure {
   return { message: "The daemon does not answer.", hint: "ovl status" }
 }
 
+/** Commands stand between backticks. */
+export function Hint({ text }: { text: string }) {
+  return <span>{text.split("`").map((part, i) => (i % 2 === 1 ? <code key={i}>{part}</code> : part))}</span>
+}
+
 export function ErrorNote({ failure }: { failure: Failure | null }) {
   if (!failure) return null
   return (
     <div class="note bad" role="alert">
       <strong>{failure.message}</strong>
-      {failure.hint !== "" && <span>{failure.hint}</span>}
+      {failure.hint !== "" && <Hint text={failure.hint} />}
     </div>
   )
 }

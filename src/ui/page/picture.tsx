@@ -27,7 +27,7 @@ export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel
 /** What is remarkable about a host, with the class that colours it; null if nothing is. */
 export function hostState(node: NodeView, activity: HostActivity | undefined): { level: string; text: string } | null {
   if (node.state !== "alive") return { level: "bad", text: node.state }
-  if (activity?.failure) return { level: "warning", text: "no answer" }
+  if (activity?.failure) return { level: "warning", text: "not reporting" }
   if (activity?.problems.length) return { level: "bad", text: countOf(activity.problems.length, "problem") }
   return activity?.isRepaired ? { level: "ok", text: "repaired" } : null
 }
