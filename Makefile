@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls clean install-deps
+.PHONY: help lab test bench chaos sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls containers clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -34,6 +34,7 @@ help:
 	@echo "make dist           build packages in dist: Debian, npm, tarball; ARGS='--only x64'"
 	@echo "make dist-test      install, upgrade and remove the packages in a Debian system of their own (root)"
 	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
+	@echo "make containers     run Docker through boots, a current Compose and Podman, LXC and machinectl (root, micromamba)"
 	@echo "make clean          remove build products, labs and processes"
 	@echo "make install-deps   only install missing packages"
 
@@ -67,6 +68,15 @@ firewalls:
 	@sh scripts/unpack-packages.sh .cache/firewalls ufw firewalld dbus-daemon
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/firewalls
+
+# Debian 12 has neither Compose 2 nor a Podman with network plugins.
+containers:
+	$(call need-root,container engines in namespaces of their own)
+	@$(INSTALL) test
+	@sh scripts/unpack-packages.sh .cache/container-managers lxc systemd-container dbus-daemon
+	@[ -d .cache/conda-containers ] || micromamba create -q -y -p "$(CURDIR)/.cache/conda-containers" -c conda-forge docker-compose podman netavark crun
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/test.ts test/long/containers/
 
 lab:
 	$(call need-root,network namespaces$(comma) links and firewall rules)

@@ -15,6 +15,7 @@ import type { Benchmark, Context } from "./bench/benchmark.ts"
 import { compare, ROUNDS } from "./bench/compare.ts"
 import { daemon } from "./bench/daemon.ts"
 import { dns } from "./bench/dns.ts"
+import { docker } from "./bench/docker.ts"
 import { firstPing } from "./bench/first-ping.ts"
 import { kvGet } from "./bench/kv/get.ts"
 import { kvLatency } from "./bench/kv/latency.ts"
@@ -50,7 +51,7 @@ import { secure } from "./bench/secure.ts"
 import { throughput } from "./bench/throughput.ts"
 
 const ROOT = resolve(import.meta.dir, "..")
-const OVERLAY = [attach, runtimes, peers, throughput, secure, nat, ports, firstPing, lab, daemon, dns]
+const OVERLAY = [attach, runtimes, docker, peers, throughput, secure, nat, ports, firstPing, lab, daemon, dns]
 const OBSERVE = [capture, trace, page]
 const SCALE = [scaleHost, scaleJoin]
 const STORE = [kvPut, kvGet, kvLatency, kvWatchers, kvMillion]

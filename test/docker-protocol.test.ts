@@ -73,6 +73,7 @@ function openDriver(): PluginCalls {
     name: "h1",
     catalog: replica.catalog,
     cluster,
+    completeCatalog: async () => replica.catalog,
     waitForRevision: (revision) => replica.waitForRevision(revision),
     detach: (reference) => agent.endpoints.detach(reference),
     events: () => () => {},

@@ -34,6 +34,8 @@ export interface CleanUpOptions {
   dataDir: string
   /** Also removes the data directory. */
   all: boolean
+  /** No daemon will start again, so Docker must not keep its networks. */
+  uninstalls?: boolean
   progress: (step: string) => void
 }
 
@@ -41,7 +43,7 @@ export interface CleanUpOptions {
 export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const { runDir, dataDir, progress } = options
   await stopDaemon(runDir, progress)
-  if (options.all) await removeDockerNetworks(dataDir)
+  if (options.all || options.uninstalls) await removeDockerNetworks(dataDir)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   try {
     progress("workloads and kernel")

@@ -203,7 +203,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     ...agent,
     ...access,
     vtepProblems: () => vtepMonitor?.problems() ?? [],
-    containers: { problems: () => docker?.problems() ?? [], attach: (name, spec) => followed.attach(name, spec) },
+    containers: { problems: () => docker.problems(), attach: (name, spec) => followed.attach(name, spec) },
     backupReport: () => backups?.report() ?? null,
     identity,
     runDir,
@@ -236,8 +236,8 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     undo.add(() => networkFiles.close())
   }
 
-  const docker = options.docker ? startDockerPlugin({ ...containers, socket: options.docker, dataDir }) : null
-  undo.add(() => docker?.close())
+  const docker = startDockerPlugin({ ...containers, socket: options.docker ?? null, dataDir })
+  undo.add(() => docker.close())
   const followed = new FollowedContainers({
     ...containers,
     kernel,

@@ -55,6 +55,30 @@ class World {
   }
 }
 
+test("a name that several workloads have leaves out failed nodes, and means a local container of that name", () => {
+  const world = new World(
+    [network(RED, "red", "10.65.10.0/24")],
+    [
+      endpoint(RED, "client", "10.65.10.2"),
+      endpoint(RED, "db", "10.65.10.3", { nodeId: "n2", aliases: ["all"] }),
+      endpoint(RED, "db.n3", "10.65.10.4", { nodeId: "n3", aliases: ["db", "all"] }),
+    ],
+    [RED],
+  )
+  const addresses = (name: string) =>
+    world
+      .ask("10.65.10.2", name)
+      .match(/10\.65\.10\.\d/g)
+      ?.join()
+  for (const id of ["n2", "n3"]) world.catalog.alive.add(id)
+  expect(["db", "all"].map(addresses)).toEqual(["10.65.10.3", "10.65.10.3,10.65.10.4"])
+  world.catalog.alive.delete("n2")
+  expect(["db", "all"].map(addresses)).toEqual(["10.65.10.4", "10.65.10.4"])
+  const value = endpoint(RED, "db.n1", "10.65.10.5", { aliases: ["db"], owner: { program: "docker" } })
+  world.change({ type: "endpoint", id: value.id, value })
+  expect(addresses("db")).toBe("10.65.10.5")
+})
+
 const WEB = "10.65.10.2"
 const DB = "10.65.10.3"
 

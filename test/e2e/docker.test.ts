@@ -5,6 +5,7 @@ import { withLengthPrefix } from "../../src/dns/tcp-framing.ts"
 import { question, readable } from "../../src/dns/test-messages.ts"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import { OUTSIDE } from "../support/cluster.ts"
+import { composeOnTwoHosts } from "../support/compose.ts"
 import { type DockerHost, PAGE, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { remoteRows } from "../support/kernel-view.ts"
@@ -156,10 +157,14 @@ describe.skipIf(missing !== null)("Docker on two hosts", () => {
   })
 
   test("with ovl's IPAM named, the network keeps its id", async () => {
-    const id = two.docker(`network create -d ovl --ipam-driver ovl --ipam-opt ovl.network=kept --subnet ${SUBNET} kept`)
+    const id = two.docker(`network create -d ovl --ipam-driver ovl --subnet ${SUBNET} kept`)
+    expect(two.docker("run --rm --network kept busybox ip addr show eth0")).toContain("10.65.10.2/24")
     await one.hasNetwork("kept")
     expect(two.get("/networks/kept")).toMatchObject({ Id: id })
   })
+
+  test("a Compose file with the driver ovl is one network on two hosts", () =>
+    composeOnTwoHosts(lab, "docker-compose", '{driver: ovl, driver_opts: {mtu: "1400"}}', { waits: true }))
 
   test("what the cluster would refuse fails in docker network create", () => {
     expect(one.refusal("network create -d ovl -o mtu=9000 big")).toContain("MTU 9000")

@@ -4,38 +4,11 @@ import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
+import { preparePodman } from "../support/podman-host.ts"
 
 const PROGRAMS = ["podman", "busybox", "runc", "crun"]
 const missing = PROGRAMS.filter((program) => Bun.which(program) === null)
 if (missing.length > 0) console.log(`SKIPPED real containers: ${missing.join(", ")} missing; scripts/install.sh test`)
-
-/** Private copies of what the programs write, an image and a root file system. The machine has its own mounts. */
-const PREPARE = `set -e
-for dir in /etc/cni /opt /var/lib/containers /var/lib/cni /usr/local/libexec; do
-  mkdir -p $dir; mount -t tmpfs private $dir
-done
-mkdir -p /run/etc /run/image/bin /run/image/etc /run/image/proc /run/image/dev /run/image/sys
-cp -r /etc/containers/. /run/etc; mount --bind /run/etc /etc/containers
-mount -t cgroup2 private /sys/fs/cgroup
-cp $(command -v busybox) /run/image/bin
-for name in sh httpd sleep nslookup ip wget; do ln -s busybox /run/image/bin/$name; done
-cat > /etc/containers/containers.conf <<END
-[network]
-network_backend = "cni"
-[containers]
-cgroups = "disabled"
-[engine]
-cgroup_manager = "cgroupfs"
-events_logger = "none"
-runtime = "crun"
-END
-cat > /etc/containers/storage.conf <<END
-[storage]
-driver = "vfs"
-runroot = "/run/containers/storage"
-graphroot = "/var/lib/containers/storage"
-END
-tar -C /run/image -c . | podman import -q - box`
 
 describeAsRoot("containers of other runtimes", () => {
   if (missing.length > 0) return
@@ -47,7 +20,7 @@ describeAsRoot("containers of other runtimes", () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
     one.ovl("network create green --subnet 10.65.20.0/24")
     cluster.node("n2").ovl("run -d --network red --name peer")
-    one.machine.run(["bash", "-c", PREPARE])
+    preparePodman(one.machine, "cni")
   })
   afterAll(() => cluster.close())
 
@@ -141,6 +114,8 @@ describeAsRoot("containers of other runtimes", () => {
       subnets: [{ subnet: "10.65.40.0/24" }],
       options: {},
     }
+    const rootless = { input: JSON.stringify(asked), env: { _CONTAINERS_ROOTLESS_UID: "1000" } }
+    expect(machine.try(`${plugin} create`, rootless).stdout).toContain("run Podman as root")
     const network = call("create", asked).answer!
     expect(network).toMatchObject({ ...asked, ipam_options: { driver: "none" }, subnets: [{ gateway: "10.65.40.1" }] })
     expect(one.network("new").subnets[0]!.subnet).toBe("10.65.40.0/24")

@@ -10,17 +10,11 @@ import { DockerHost } from "../support/docker-host.ts"
 import { until } from "../support/machine.ts"
 import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot } from "../support/netns.ts"
+import { mountPackages } from "../support/unpacked-packages.ts"
 
 const PACKAGES = join(ROOT, ".cache/firewalls")
 const OBSERVED_MS = 60_000
 const TIMEOUT_MS = 240_000
-/** Gives a host its own /usr and /etc, with the unpacked packages in them. */
-const MOUNT_PACKAGES = `set -e
-for dir in usr etc; do
-  mkdir -p /run/upper/$dir /run/scratch/$dir
-  mount -t overlay -o lowerdir=${PACKAGES}/$dir:/$dir,upperdir=/run/upper/$dir,workdir=/run/scratch/$dir packages /$dir
-done
-mount -t tmpfs log /var/log`
 const FILTER_RULES = "iptables -P FORWARD DROP; iptables -I INPUT -s 198.51.100.1 -j DROP"
 
 interface Firewall {
@@ -101,7 +95,8 @@ describeAsRoot("beside other firewalls", () => {
 
   const startBoth = async ({ name, setup, start, remedy }: Firewall, order: string) => {
     const node = await cluster.addNode(`${name}-${order}`)
-    node.machine.sh(`${MOUNT_PACKAGES}\n${setup ?? ""}`)
+    mountPackages(node.machine, PACKAGES)
+    node.machine.sh(`set -e\n${setup ?? ""}`)
     if (order === "before") await start(node)
     await node.join(cluster.node("server"))
     node.ovl(`run -d --network red --name ${node.name}`)

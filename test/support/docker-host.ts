@@ -47,10 +47,12 @@ export class DockerHost {
     machine.sh(MOUNT_CONTROLLERS)
     const own = `--data-root ${this.#files.path}/data --exec-root /run/docker --pidfile /run/docker.pid`
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
-    this.#daemon = machine.start(`dockerd ${own} ${options} ${extra}`)
+    // Not a pipe: nobody reads it during synchronous commands, and the engine stops when it is full.
+    const log = join(this.#files.path, "dockerd.log")
+    this.#daemon = machine.start(["sh", "-c", `exec dockerd ${own} ${options} ${extra} >${log} 2>&1`])
     await until(
       () => machine.try("docker version", { timeoutMs: START_TIMEOUT_MS }).status === 0,
-      () => `dockerd answers; it said: ${this.#daemon?.stderr.slice(-2_000)}`,
+      () => `dockerd answers; it said: ${readFileSync(log, "utf8").slice(-2_000)}`,
       START_TIMEOUT_MS,
     )
   }
@@ -132,10 +134,14 @@ export class DockerHost {
     return find()!
   }
 
+  async stop(signal: NodeJS.Signals = "SIGTERM"): Promise<void> {
+    this.#daemon?.signal(signal)
+    await until(() => !this.#daemon?.pid, "dockerd ends", START_TIMEOUT_MS)
+  }
+
   /** Kills the engine alone, as a crash does: containerd ends with the machine. */
   async kill(): Promise<void> {
-    this.#daemon?.signal("SIGKILL")
-    await this.#daemon?.ended
+    await this.stop("SIGKILL")
     this.node.machine.sh("rm -f /run/docker.pid")
   }
 
@@ -145,8 +151,7 @@ export class DockerHost {
 
   async close(): Promise<void> {
     this.removeContainers()
-    this.#daemon?.signal("SIGTERM")
-    await this.#daemon?.ended
+    await this.stop()
     // Control groups are the kernel's and would outlive the test machine.
     this.node.machine.try(["find", "/sys/fs/cgroup", "-depth", "-path", `*/${this.#group}*`, "-type", "d", "-delete"])
     this.#files.remove()

@@ -84,10 +84,13 @@ export class EgressAddresses {
    * Assigns new addresses to endpoints of this node, through the cluster. Errors: those of `reserve` and of the
    * cluster.
    */
-  async reassign(endpoints: readonly { id: string; ifname: string; ipv6: boolean }[]): Promise<void> {
+  async reassign(
+    endpoints: readonly { id: string; ifname: string; ipv6: boolean; ports?: EndpointRecord["ports"] }[],
+  ): Promise<void> {
     const updates: { id: string; egress: Egress }[] = []
     try {
-      for (const { id, ifname, ipv6 } of endpoints) updates.push({ id, egress: this.reserve(ifname, ipv6) })
+      for (const { ifname, ipv6, ...update } of endpoints)
+        updates.push({ ...update, egress: this.reserve(ifname, ipv6) })
       const { revision } = await this.#o.cluster.updateEndpoints(updates)
       await this.#o.replica.waitForRevision(revision)
     } finally {

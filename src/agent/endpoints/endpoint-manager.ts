@@ -336,8 +336,8 @@ export class EndpointManager {
   }
 
   /**
-   * Removes one endpoint of a running workload. Its egress, and with it the default route, moves to another network of
-   * the workload that has egress.
+   * Removes one endpoint of a running workload. Its egress, with default route and published ports, moves to another
+   * network of the workload that has egress.
    */
   async disconnect(endpoint: EndpointRecord): Promise<void> {
     await this.#records.remove([endpoint])
@@ -347,7 +347,10 @@ export class EndpointManager {
     if (!successor || others.some((each) => each.egress !== null)) return
     const networks = others.flatMap((each) => this.#catalog.networks.get(each.networkId) ?? [])
     const ipv6 = this.#egress.getsIpv6(networks, endpoint.workload)
-    await this.#egress.reassign([{ id: successor.id, ifname: endpoint.egress.ifname, ipv6 }])
+    const { ports = [] } = endpoint
+    const reserved = this.#ports.reserve(endpoint.workload, ports, true)
+    const moved = { id: successor.id, ifname: endpoint.egress.ifname, ipv6, ...(ports.length > 0 ? { ports } : {}) }
+    await this.#egress.reassign([moved]).finally(reserved.release)
     const changed = this.#catalog.endpoints.get(successor.id)
     try {
       if (changed) this.#o.dataplane.attach([changed])

@@ -64,7 +64,7 @@ export const uninstall = defineCommand({
         systemd: systemdOf(io),
         async cleanUp(directories) {
           const { cleanUpHost } = await import("../../daemon/cleanup.ts")
-          await cleanUpHost({ ...directories, progress: progress.step })
+          await cleanUpHost({ ...directories, uninstalls: true, progress: progress.step })
         },
       }),
     )

@@ -96,6 +96,9 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
     if (JSON.stringify(changed) === JSON.stringify(endpoint)) continue
     compare.push({ key: keys.endpointKey(id), modRevision })
     operations.push(put(keys.endpointKey(id), changed))
+    if (changed.ports !== endpoint.ports)
+      for (const mapping of changed.ports ?? [])
+        operations.push(put(keys.portKey(changed.nodeId, mapping, id), mapping))
   }
   return { compare, operations, result: null }
 }
@@ -108,7 +111,8 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     netns = endpoint.netns,
     netnsId = endpoint.netnsId,
   } = update
-  return { ...endpoint, state, egress, ifname, netns, netnsId }
+  const ports = update.ports?.length && !endpoint.ports?.length ? { ports: update.ports } : {}
+  return { ...endpoint, state, egress, ifname, netns, netnsId, ...ports }
 }
 
 /** Missing endpoints are ignored. More than ENDPOINTS_PER_CALL_MAX are removed in several commits. */

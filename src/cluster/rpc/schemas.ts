@@ -73,6 +73,8 @@ export const endpointUpdateSchema = z.strictObject({
   ifname: textSchema.optional(),
   netns: textSchema.nullable().optional(),
   netnsId: textSchema.nullable().optional(),
+  /** Published ports of a removed endpoint that this one takes over. Only for endpoints with an owner. */
+  ports: z.array(portMappingSchema).optional(),
 })
 export type EndpointUpdate = z.infer<typeof endpointUpdateSchema>
 

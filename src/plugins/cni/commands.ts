@@ -7,6 +7,7 @@ import {
   attachContainer,
   type ContainerHost,
   detachEndpoint,
+  disconnectEndpoint,
   endpointsOfContainer,
 } from "../containers/container-attachments.ts"
 import { type CniConfig, type CniResult, parseArgs, parseConfig, publishedPorts, requestedAddresses } from "./config.ts"
@@ -67,7 +68,7 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
 
 /** Works without the namespace and after the network was removed. */
 async function remove(host: ContainerHost, call: CniCall, config: CniConfig): Promise<void> {
-  for (const endpoint of attachmentsOf(host, call, config)) await detachEndpoint(host, endpoint)
+  for (const endpoint of attachmentsOf(host, call, config)) await disconnectEndpoint(host, endpoint)
 }
 
 function attachmentsOf(host: ContainerHost, call: CniCall, config: CniConfig): EndpointRecord[] {

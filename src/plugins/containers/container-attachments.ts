@@ -17,7 +17,7 @@ import { redirectDnsQueries, setLoopbackUp } from "./container-namespace.ts"
 /** What the calls of runtimes use of their node. */
 export interface ContainerHost {
   node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision" | "detach" | "events">
-  endpoints: Pick<EndpointManager, "attach" | "resolveNetworks">
+  endpoints: Pick<EndpointManager, "attach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence">
   log: Log
 }
@@ -143,6 +143,18 @@ function namesFor({ names, owner }: ContainerNetwork, nodeId: string): string[] 
 
 function isName(text: string): boolean {
   return NAME_PATTERN.test(text)
+}
+
+/** For a container that may go on running: its other networks take over default route and ports. */
+export async function disconnectEndpoint(host: ContainerHost, endpoint: EndpointRecord): Promise<void> {
+  if (!host.dataplane.presence.hasNamespace(endpoint)) return detachEndpoint(host, endpoint)
+  await host.endpoints.disconnect(endpoint).catch((error) => {
+    if (host.node.catalog.endpoints.has(endpoint.id)) throw error
+    host.log.warn("cannot move a container's default route", {
+      endpoint: endpoint.name,
+      why: asOvlError(error).message,
+    })
+  })
 }
 
 /** Removing twice is allowed. */

@@ -83,7 +83,7 @@ export function nullIfNotFound(error: unknown): null {
 const eventSchema = z.object({
   Type: z.string(),
   Action: z.string(),
-  Actor: z.object({ ID: z.string(), Attributes: z.record(z.string(), z.string()).nullish() }),
+  Actor: z.object({ ID: z.string() }),
 })
 export type DockerEvent = z.infer<typeof eventSchema>
 
@@ -148,9 +148,11 @@ export class DockerApi {
     )
   }
 
-  /** Calls `onEvent` for removals and renames until the connection ends. `onOpen` is called when it is open. */
+  /** Calls `onEvent` for creations, removals and renames until the connection ends. `onOpen` is called when it is open. */
   async events(onOpen: () => void, onEvent: (event: DockerEvent) => void, signal: AbortSignal): Promise<void> {
-    const filters = encodeURIComponent(JSON.stringify({ type: ["network", "container"], event: ["destroy", "rename"] }))
+    const filters = encodeURIComponent(
+      JSON.stringify({ type: ["network", "container"], event: ["create", "destroy", "rename"] }),
+    )
     const response = await fetch(`http://docker/events?filters=${filters}`, { unix: this.#socket, signal })
     if (!response.ok || response.body === null) throw await refusal(response, "GET /events")
     this.hasEventStream = true

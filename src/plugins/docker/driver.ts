@@ -2,7 +2,7 @@
 import { messageOf } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 import { CONSTANT_CALLS } from "./constant-calls.ts"
-import { DRIVER, type DockerEvent, type DockerNetwork, nullIfNotFound } from "./docker-api.ts"
+import { type DockerEvent, type DockerNetwork, nullIfNotFound } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginContext } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
@@ -14,6 +14,7 @@ import { StoppedContainers } from "./stopped-containers.ts"
 /** Time between two comparisons while something is unfinished, and otherwise. */
 const UNSETTLED_INTERVAL_MS = 2_000
 const SETTLED_INTERVAL_MS = 30_000
+const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed", "node_changed", "node_removed"]
 
 export class DockerDriver {
   readonly calls: PluginCalls
@@ -35,14 +36,14 @@ export class DockerDriver {
     this.#stopped = new StoppedContainers(context)
     this.calls = {
       ...CONSTANT_CALLS,
-      ...ipamCalls(context, this.#endpoints),
-      ...networkCalls(this.#mirror, () => void this.#compare()),
+      ...ipamCalls(context, this.#mirror, this.#endpoints),
+      ...networkCalls(this.#mirror),
       ...endpointCalls(context, this.#mirror, this.#endpoints),
     }
     this.#endpoints.resolvers.update({ running: true })
     this.#unsubscribe = context.node.events(({ type }) => {
       if (type === "endpoint_gone") this.#endpoints.unbindRemoved()
-      if (type === "network_created" || type === "network_removed") void this.#compare()
+      if (COMPARED_EVENTS.includes(type)) void this.#compare()
     })
   }
 
@@ -67,8 +68,8 @@ export class DockerDriver {
   handle({ Type, Action, Actor }: DockerEvent): void {
     if (Type === "container" && Action === "destroy")
       this.#endpoints.leases.forget(({ containerId }) => containerId === Actor.ID)
-    else if (Type === "container" || Actor.Attributes?.type === DRIVER || this.#mirror.problems().length > 0)
-      void this.#compare()
+    // A network of another driver may have had a name that is needed.
+    else if (Type === "network" || Action === "rename") void this.#compare()
   }
 
   close(): void {
@@ -101,6 +102,8 @@ export class DockerDriver {
 
   async #compareOnce(): Promise<void> {
     const { api } = this.#c
+    // Its requests would slow down a replacement.
+    await this.#mirror.adoptionsDone()
     const networks: DockerNetwork[] = []
     for (const { Id } of await api.networks()) {
       const network = await api.network(Id).catch(nullIfNotFound)

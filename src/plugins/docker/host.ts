@@ -8,7 +8,10 @@ import type { DockerApi } from "./docker-api.ts"
 import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
-  node: Pick<LocalNode, "id" | "name" | "catalog" | "cluster" | "waitForRevision" | "detach" | "events">
+  node: Pick<
+    LocalNode,
+    "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision" | "detach" | "events" | "tunnel"
+  >
   endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement">
   dataplane: Pick<DataPlane, "presence">
   names: Pick<NameServers, "answerIfKnown">

@@ -1,6 +1,6 @@
 /**
- * Docker's IPAM driver. A pool's id is `<network>/<subnet>`, so identical requests have identical answers and nothing
- * has to be remembered. An address is reserved by creating the endpoint itself: no two hosts can give out the same one.
+ * Docker's IPAM driver. A pool's id is `<network>/<subnet>`; the network is empty where the user named the driver without
+ * its option. An address is reserved by creating the endpoint itself, so no two hosts can give out the same one.
  */
 import { z } from "zod"
 import { OvlError } from "../../base/errors.ts"
@@ -8,9 +8,9 @@ import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import { chooseGateway } from "../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
-import type { PluginHost } from "./host.ts"
-import { networkUnknown } from "./networks/network-mirror.ts"
-import { NETWORK_OPTION, PLACEHOLDER_SUBNET } from "./networks/network-spec.ts"
+import type { PluginContext } from "./host.ts"
+import type { NetworkMirror } from "./networks/network-mirror.ts"
+import { NETWORK_OPTION } from "./networks/network-spec.ts"
 import type { PluginCalls } from "./plugin-socket.ts"
 
 const GATEWAY_REQUEST = "com.docker.network.gateway"
@@ -22,13 +22,18 @@ const poolRequestSchema = z.object({ Pool: z.string().nullish(), Options: option
 const addressRequestSchema = z.object({ PoolID: z.string(), Address: z.string().nullish(), Options: optionsSchema })
 const releaseSchema = z.object({ PoolID: z.string(), Address: z.string() })
 
-export function ipamCalls({ node, synced }: PluginHost, endpoints: ContainerEndpoints): PluginCalls {
+export function ipamCalls(
+  { node, state, synced }: PluginContext,
+  mirror: NetworkMirror,
+  endpoints: ContainerEndpoints,
+): PluginCalls {
   const networkOf = (reference: string) => (reference === "" ? undefined : node.catalog.findNetwork(reference))
   return {
     "IpamDriver.RequestPool": (params) => {
       const { Pool, Options, V6 } = poolRequestSchema.parse(params)
       const reference = Options?.[NETWORK_OPTION] ?? ""
-      const subnet = Pool || subnetOf(networkOf(reference), V6 ?? false)
+      const network = networkOf(reference)
+      const subnet = Pool || (network || V6 ? subnetOf(network, V6 ?? false) : mirror.adoption.chooseSubnet())
       return { PoolID: `${reference}/${subnet}`, Pool: subnet, Data: {} }
     },
     "IpamDriver.RequestAddress": async (params) => {
@@ -37,9 +42,7 @@ export function ipamCalls({ node, synced }: PluginHost, endpoints: ContainerEndp
       if (Options?.RequestAddressType === GATEWAY_REQUEST)
         return { Address: withPrefix(Address || gatewayOf(networkOf(reference), subnet), subnet), Data: {} }
       await synced
-      const network = networkOf(reference)
-      if (!network) throw networkUnknown(reference || subnet)
-      const address = await endpoints.reserve(network.id, {
+      const address = await endpoints.reserve(await mirror.networkIdOfPool(reference, subnet), {
         address: Address ? bareIp(Address) : null,
         family: familyOf(subnet),
         container: Options?.[CONTAINER_NAME_OPTION] ?? null,
@@ -48,8 +51,9 @@ export function ipamCalls({ node, synced }: PluginHost, endpoints: ContainerEndp
     },
     "IpamDriver.ReleaseAddress": async (params) => {
       const { PoolID, Address } = releaseSchema.parse(params)
-      const network = networkOf(parsePool(PoolID).reference)
-      if (network) await endpoints.release(network.id, Address)
+      const { reference, subnet } = parsePool(PoolID)
+      const networkId = networkOf(reference)?.id ?? state.networks.get(state.pools.get(subnet) ?? "")
+      if (networkId) await endpoints.release(networkId, Address)
       return {}
     },
   }
@@ -57,7 +61,6 @@ export function ipamCalls({ node, synced }: PluginHost, endpoints: ContainerEndp
 
 /** For a request without a subnet. Errors: subnet_invalid. */
 function subnetOf(network: NetworkRecord | undefined, isIpv6: boolean): string {
-  if (!network && !isIpv6) return PLACEHOLDER_SUBNET
   const found = network?.subnets.find(({ subnet }) => (familyOf(subnet) === 6) === isIpv6)
   if (found) return found.subnet
   throw new OvlError("subnet_invalid", `the network has no IPv${isIpv6 ? 6 : 4} subnet`, {

@@ -44,14 +44,12 @@ const endpointCreationSchema = endpointSchema.extend({
 })
 const joinSchema = endpointSchema.extend({ SandboxKey: z.string() })
 
-/** `onCreated` is called when a new network of Docker has been dealt with. */
-export function networkCalls(mirror: NetworkMirror, onCreated: () => void): PluginCalls {
+export function networkCalls(mirror: NetworkMirror): PluginCalls {
   return {
     "NetworkDriver.CreateNetwork": async (params) => {
       const network = newNetwork(creationSchema.parse(params))
       if (mirror.adoption.takeProbe(network)) return { Err: "ovl only asked for the next default subnet; no fault" }
-      await mirror.adoption.check(network)
-      void mirror.created(network.dockerId).then(onCreated)
+      await mirror.created(network)
       return {}
     },
     "NetworkDriver.DeleteNetwork": async (params) => {

@@ -2,34 +2,44 @@
 import { existsSync } from "node:fs"
 import { join } from "node:path"
 import { messageOf } from "../../base/errors.ts"
+import { FileReplacements } from "../../linux/file-replacements.ts"
 import type { Problem } from "../../model/node.ts"
 import { DockerApi } from "./docker-api.ts"
 import { DockerDriver } from "./driver.ts"
 import type { PluginHost } from "./host.ts"
+import { removeDockerNetworks } from "./networks/network-removal.ts"
 import { PLUGIN_SOCKET, servePlugin } from "./plugin-socket.ts"
 import { DOCKER_STATE_FILE, SavedState } from "./saved-state.ts"
 
-/** How often a missing Docker is looked for, and a lost connection to it opened again. */
+/** Pause before a lost connection is opened again. A missing socket is waited for longer, as inotify reports it. */
 const CONNECT_PAUSE_MS = 1_000
+const ABSENT_PAUSE_MS = 10_000
 
 export interface DockerPluginOptions extends PluginHost {
-  /** Docker's API socket. */
-  socket: string
+  /** Docker's API socket. Null removes the networks that an earlier start has given to Docker. */
+  socket: string | null
   dataDir: string
 }
 
 export interface DockerPlugin {
   problems: () => Problem[]
-  close: () => void
+  close: () => void | Promise<void>
 }
 
 export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
   const { socket, dataDir, log } = options
+  if (socket === null) {
+    const removed = removeDockerNetworks(dataDir).catch((error) =>
+      log.warn("cannot remove the networks from Docker", { why: messageOf(error) }),
+    )
+    return { problems: () => [], close: () => removed }
+  }
   const state = new SavedState(join(dataDir, DOCKER_STATE_FILE), (error) =>
     log.warn("cannot save the state of Docker's driver", { why: messageOf(error) }),
   )
   state.socket = socket
   const api = new DockerApi(socket)
+  const changes = new FileReplacements([socket])
   const stopped = new AbortController()
   let driver: DockerDriver | null = null
   let published: { close: () => void } | null = null
@@ -47,7 +57,7 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
       // Docker asks for the driver of its networks while it starts, before its own socket answers.
       if (existsSync(socket) || (!published && state.networks.size > 0))
         await connect().catch((error) => log.debug("no connection to Docker, will retry", { why: messageOf(error) }))
-      if (!stopped.signal.aborted) await Bun.sleep(CONNECT_PAUSE_MS)
+      if (!stopped.signal.aborted) await pause(socket, changes)
     }
   }
   void follow()
@@ -55,9 +65,18 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
     problems: () => driver?.problems() ?? [],
     close: () => {
       stopped.abort()
+      changes.close()
       driver?.close()
       published?.close()
       state.close()
     },
   }
+}
+
+async function pause(socket: string, changes: FileReplacements): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>()
+  const isWatched = changes.whenReplaced(resolve)
+  const timer = setTimeout(resolve, isWatched && !existsSync(socket) ? ABSENT_PAUSE_MS : CONNECT_PAUSE_MS)
+  await promise
+  clearTimeout(timer)
 }

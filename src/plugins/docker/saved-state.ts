@@ -8,6 +8,7 @@ import { parseJsonOrNull } from "./docker-api.ts"
 
 /** In the data directory. */
 export const DOCKER_STATE_FILE = "docker.json"
+const REMOVED_NETWORKS_MAX = 256
 const SAVE_DELAY_MS = 200
 
 const bindingSchema = z.object({
@@ -31,9 +32,14 @@ const leaseSchema = z.object({
 })
 export type Lease = z.infer<typeof leaseSchema>
 
+const reconnectionSchema = z.object({ container: z.string(), network: z.string(), settings: z.looseObject({}) })
+
 const fileSchema = z.object({
   socket: z.string().nullable(),
   networks: z.record(z.string(), z.string()),
+  removed: z.record(z.string(), z.string()),
+  reconnection: reconnectionSchema.nullable(),
+  pools: z.record(z.string(), z.string()),
   bindings: z.record(z.string(), bindingSchema),
   leases: z.array(leaseSchema),
 })
@@ -44,6 +50,12 @@ export class SavedState {
   socket: string | null
   /** Ids of ovl's networks, by Docker's. */
   readonly networks: Map<string, string>
+  /** The same for the networks that Docker removed last; empty for one that was not the cluster's. */
+  readonly removed: Map<string, string>
+  /** A stopped container between its disconnection from a removed network and its connection to the new one. */
+  reconnection: z.infer<typeof reconnectionSchema> | null
+  /** Ids of Docker networks with ovl's IPAM but without its option, by subnet: their pools name no network. */
+  readonly pools: Map<string, string>
   /** By the id of Docker's endpoint. */
   readonly bindings: Map<string, Binding>
   /** The last addresses of each container on each network, oldest first. */
@@ -59,37 +71,50 @@ export class SavedState {
     const { data } = fileSchema.safeParse(parseJsonOrNull(readTextIfExists(path) ?? ""))
     this.socket = data?.socket ?? null
     this.networks = new Map(Object.entries(data?.networks ?? {}))
+    this.removed = new Map(Object.entries(data?.removed ?? {}))
+    this.reconnection = data?.reconnection ?? null
+    this.pools = new Map(Object.entries(data?.pools ?? {}))
     this.bindings = new Map(Object.entries(data?.bindings ?? {}))
     this.leases = data?.leases ?? []
   }
 
-  /** Null forgets the Docker network. */
-  setNetwork(dockerId: string, networkId: string | null): void {
-    if ((this.networks.get(dockerId) ?? null) === networkId) return
-    if (networkId === null) this.networks.delete(dockerId)
-    else this.networks.set(dockerId, networkId)
+  /** Ignored for a removed network, which an outdated answer of Docker may still show. */
+  setNetwork(dockerId: string, networkId: string): void {
+    if (this.networks.get(dockerId) === networkId || this.removed.has(dockerId)) return
+    this.networks.set(dockerId, networkId)
+    this.save()
+  }
+
+  forgetNetwork(dockerId: string): void {
+    if (this.removed.size >= REMOVED_NETWORKS_MAX) this.removed.delete(this.removed.keys().next().value!)
+    this.removed.set(dockerId, this.networks.get(dockerId) ?? "")
+    this.networks.delete(dockerId)
+    for (const [subnet, owner] of this.pools) if (owner === dockerId) this.pools.delete(subnet)
     this.save()
   }
 
   /** Call after a change. Changes that follow each other are written together, as a write waits for the disk. */
   save(): void {
-    if (!this.#closed) this.#timer ??= setTimeout(() => this.#write(), SAVE_DELAY_MS)
+    if (!this.#closed) this.#timer ??= setTimeout(() => this.flush(), SAVE_DELAY_MS)
   }
 
   /** Writes unsaved changes, and no later ones. */
   close(): void {
     this.#closed = true
-    this.#write()
+    this.flush()
   }
 
-  /** A failure is reported, and only matters at the next start. */
-  #write(): void {
+  /** Writes unsaved changes now. A failure is reported, and only matters at the next start. */
+  flush(): void {
     if (this.#timer === null) return
     clearTimeout(this.#timer)
     this.#timer = null
     const content: z.infer<typeof fileSchema> = {
       socket: this.socket,
       networks: Object.fromEntries(this.networks),
+      removed: Object.fromEntries(this.removed),
+      reconnection: this.reconnection,
+      pools: Object.fromEntries(this.pools),
       bindings: Object.fromEntries(this.bindings),
       leases: this.leases,
     }

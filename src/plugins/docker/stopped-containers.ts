@@ -1,5 +1,5 @@
 /** Repairs stopped containers that Docker would not start again by itself. */
-import { messageOf } from "../../base/errors.ts"
+import { asOvlError, messageOf } from "../../base/errors.ts"
 import { type DockerNetwork, hasRestartPolicy, type ListedContainer } from "./docker-api.ts"
 import type { PluginContext } from "./host.ts"
 import { TEMPORARY_REFUSAL } from "./plugin-socket.ts"
@@ -19,25 +19,44 @@ export class StoppedContainers {
 
   /** Takes Docker's networks of this driver, and all containers. */
   async repair(networks: readonly DockerNetwork[], containers: readonly ListedContainer[]): Promise<void> {
+    const { state } = this.#c
     const ids = new Map(networks.map(({ Name, Id }) => [Name, Id]))
     const isOurs = ({ NetworkSettings }: ListedContainer) =>
       Object.keys(NetworkSettings.Networks).some((name) => ids.has(name))
     const stopped = containers.filter((each) => each.State === "exited" && isOurs(each))
+    await this.#finishReconnection()
     for (const { Id, NetworkSettings } of stopped)
-      for (const [name, { NetworkID }] of Object.entries(NetworkSettings.Networks))
-        if (ids.has(name) && ![ids.get(name), ""].includes(NetworkID))
-          await this.#reconnect(Id, name).catch(this.#warn(Id))
+      for (const [name, { NetworkID }] of Object.entries(NetworkSettings.Networks)) {
+        const former = state.removed.get(NetworkID)
+        if (former && former === state.networks.get(ids.get(name) ?? "")) await this.#reconnect(Id, name)
+      }
     if (this.mayHaveFailed && !this.#isStarting) void this.#startFailed(stopped)
   }
 
   /** A container refers to a network by its id, and one that came back after `docker network prune` has another. */
   async #reconnect(id: string, network: string): Promise<void> {
-    const { api } = this.#c
+    const { api, state } = this.#c
     const { State, NetworkSettings } = await api.container(id)
     const attachment = NetworkSettings.Networks[network]
     if (State.Running || !attachment) return
+    state.reconnection = { container: id, network, settings: { ...attachment, NetworkID: "" } }
+    state.save()
+    state.flush()
     await api.disconnect(network, id)
-    await api.connect(network, id, { ...attachment, NetworkID: "" })
+    await this.#finishReconnection()
+  }
+
+  /** Throws if Docker does not answer; the next comparison goes on from here, also after a restart. */
+  async #finishReconnection(): Promise<void> {
+    const { api, state } = this.#c
+    if (state.reconnection === null) return
+    const { container, network, settings } = state.reconnection
+    await api.connect(network, container, settings).catch((error) => {
+      if (asOvlError(error).kind === "unavailable") throw error
+      this.#warn(container)(error)
+    })
+    state.reconnection = null
+    state.save()
   }
 
   /**

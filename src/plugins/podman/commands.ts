@@ -2,16 +2,17 @@
 import { z } from "zod"
 import { type Route, route } from "../../api/route.ts"
 import { OvlError } from "../../base/errors.ts"
-import { familyOf } from "../../model/addresses/ip.ts"
+import { ADDRESS_BITS, familyOf, formatSubnet, parseIp, subnetSize } from "../../model/addresses/ip.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
 import {
   attachContainer,
   type ContainerHost,
-  detachEndpoint,
+  disconnectEndpoint,
   findAttachment,
 } from "../containers/container-attachments.ts"
+import { specOfOptions } from "../containers/network-options.ts"
 import { hostAddress, protocolOf } from "../containers/published-ports.ts"
 import { podmanNetwork } from "./network-file.ts"
 import { PODMAN_PATH } from "./program.ts"
@@ -28,7 +29,7 @@ const networkSchema = z.looseObject({
       z.object({
         subnet: z.string(),
         gateway: z.string().nullish(),
-        lease_range: z.looseObject({}).nullish(),
+        lease_range: z.object({ start_ip: z.string(), end_ip: z.string() }).nullish(),
       }),
     )
     .nullish(),
@@ -101,25 +102,35 @@ async function createNetwork({ node }: ContainerHost, wanted: PodmanNetwork): Pr
 }
 
 function specOf({ name, subnets, internal, ipv6_enabled, labels, options }: PodmanNetwork): NetworkSpec {
-  if (subnets?.some(({ lease_range }) => lease_range))
-    throw new OvlError("container_option_unsupported", `network ${name}: --ip-range is not supported by ovl's plugin`, {
-      kind: "invalid",
-      hint: "create it with `ovl network create NAME --ip-range CIDR`",
-    })
+  const range = subnets?.find(({ lease_range }) => lease_range)?.lease_range
   const given = (subnets ?? []).map(({ subnet, gateway }) => ({ subnet, ...(gateway ? { gateway } : {}) }))
   if (ipv6_enabled && !given.some(({ subnet }) => familyOf(subnet) === 6))
     throw new OvlError("container_option_unsupported", `network ${name}: --ipv6 requires an IPv6 --subnet`, {
       kind: "invalid",
       hint: "name both subnets, such as --subnet 10.65.10.0/24 --subnet fd00:10::/64",
     })
-  const mtu = Number(options?.mtu)
   return {
     name,
     ...(given.length > 0 ? { subnets: given } : {}),
-    ...(mtu > 0 ? { mtu } : {}),
+    ...(range ? { ipRange: cidrOfRange(range.start_ip, range.end_ip) } : {}),
+    ...specOfOptions(options ?? {}),
     internal: internal ?? false,
     labels: labels ?? {},
   }
+}
+
+/** Podman passes `--ip-range CIDR` as its second and its last address. Errors: ip_range_invalid. */
+function cidrOfRange(start: string, end: string): string {
+  const [first, last] = [parseIp(start), parseIp(end)]
+  if (first && last?.family === first.family) {
+    const bits = (first.value ^ last.value).toString(2).length
+    const subnet = { family: first.family, address: first.value & ~1n, prefix: ADDRESS_BITS[first.family] - bits }
+    if (subnet.address + subnetSize(subnet) - 1n === last.value) return formatSubnet(subnet)
+  }
+  throw new OvlError("ip_range_invalid", `--ip-range ${start}-${end}: not a whole subnet`, {
+    kind: "usage",
+    hint: "write it with a prefix length, such as 10.65.10.128/25",
+  })
 }
 
 async function setup(
@@ -142,6 +153,7 @@ async function setup(
       ip6: ips.find((each) => familyOf(each) === 6),
       mac: options.static_mac ?? undefined,
       ports: portsOf(container),
+      portsAreBound: true,
     },
     signal,
   )
@@ -169,6 +181,6 @@ async function teardown(host: ContainerHost, { container_id: id, network, networ
   const record = host.node.catalog.findNetwork(network.name)
   const owner = { program: PROGRAM, id, ifname: network_options.interface_name }
   const endpoint = record && findAttachment(host, owner, record.id)
-  if (endpoint) await detachEndpoint(host, endpoint)
+  if (endpoint) await disconnectEndpoint(host, endpoint)
   return null
 }

@@ -8,6 +8,8 @@ import { callPluginRoute, readInput } from "../containers/plugin-program.ts"
 
 export const PODMAN_PATH = "/api/v1/plugins/podman"
 export const SOCKET_OPTION = "ovl.socket"
+const ROOTLESS =
+  "rootless Podman may not change the host's network: run Podman as root, or `sudo ovl attach --network NET --pid PID`"
 const CALLS = ["create", "setup", "teardown"] as const
 
 export interface PodmanCall {
@@ -31,6 +33,7 @@ export async function netavarkProgram(
     const call = CALLS.find((each) => each === word)
     if (!call) throw new Error(`${JSON.stringify(word)}: not info, ${CALLS.join(", ")}`)
     const input: unknown = JSON.parse(await readInput(stdin))
+    if (Number(process.env._CONTAINERS_ROOTLESS_UID) > 0) throw new Error(ROOTLESS)
     const body: PodmanCall = { call, netns, input }
     const result = await callPluginRoute(PODMAN_PATH, body, socketOf(input))
     if (result !== null) out(`${JSON.stringify(result)}\n`)

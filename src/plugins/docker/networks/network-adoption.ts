@@ -4,19 +4,21 @@
  */
 import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { requireFeature } from "../../../cluster/features.ts"
-import { networkNotFound } from "../../../cluster/networks/errors.ts"
+import { networkNameTaken, networkNotFound } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "../../../cluster/networks/validate.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { formatCidr, parseCidr, parseIpv4 } from "../../../model/addresses/ipv4.ts"
 import { nextDefaultSubnet } from "../../../model/addresses/network-subnets.ts"
+import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
+import { specOfOptions } from "../../containers/network-options.ts"
 import type { DockerNetwork } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
-import { isDefaultSubnet, NETWORK_OPTION, specOf, specOfOptions } from "./network-spec.ts"
+import { isDefaultSubnet, NETWORK_OPTION, specOf } from "./network-spec.ts"
 
 /** Driver option of a creation that only asks for Docker's next default subnet; its value is a network's id. */
 const PROBE_OPTION = "ovl.probe"
-const NEW_NETWORKS_MAX = 256
+const RECENT_NETWORKS_MAX = 256
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
 export interface NewNetwork {
@@ -33,6 +35,8 @@ export class NetworkAdoption {
   readonly #nextDefaults = new Map<string, string>()
   /** By the id of Docker's network. */
   readonly #running = new Map<string, Promise<NetworkRecord>>()
+  /** The number of the last subnet of `chooseSubnet`. */
+  #lastChosen: number | null = null
 
   constructor(context: PluginContext) {
     this.#c = context
@@ -42,37 +46,66 @@ export class NetworkAdoption {
   takeProbe({ options, pools }: NewNetwork): boolean {
     const dockerId = options[PROBE_OPTION]
     if (dockerId === undefined) return false
-    if (this.#nextDefaults.size >= NEW_NETWORKS_MAX) this.#nextDefaults.delete(this.#nextDefaults.keys().next().value!)
+    if (this.#nextDefaults.size >= RECENT_NETWORKS_MAX)
+      this.#nextDefaults.delete(this.#nextDefaults.keys().next().value!)
     if (pools[0]) this.#nextDefaults.set(dockerId, pools[0].subnet)
     return true
   }
 
-  /** Errors: container_option_unsupported, nodes_too_old, and those of a network's creation. */
+  /** Errors: container_option_unsupported, nodes_too_old, no_leader, and those of a network's creation. */
   async check({ dockerId, options, internal, pools }: NewNetwork): Promise<void> {
     const { api, node } = this.#c
     const subnets = pools.map(({ subnet, gateway }) => ({ subnet, gateway: bareIp(gateway) }))
     const spec = { name: "docker", subnets, internal, ...specOfOptions(options) }
-    // With ovl's IPAM it is mostly the mirror of a network that the cluster has accepted.
-    if (!pools.some(({ isOfDocker }) => isOfDocker)) return
     if (pools.some(({ hasAuxAddresses }) => hasAuxAddresses)) throw auxAddressesRefused()
     checkNetworkSpec(spec)
-    await this.#c.synced
-    requireFeature(node.catalog, "placed_endpoints", "network of Docker")
-    checkMtuFits(spec.mtu, node.catalog.nodes.values(), spec.secure ?? false)
+    await this.#checkCluster(spec)
     // Docker does not say whether a subnet was typed. The subnet that it chooses next does.
-    await api.createNetwork({ Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }).catch(() => {})
+    if (pools.some(({ isOfDocker }) => isOfDocker))
+      await api.createNetwork({ Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }).catch(() => {})
     const typed = subnets.filter(({ subnet }) => !isDefaultSubnet(subnet, this.#nextDefaults.get(dockerId) ?? null))
     checkEgressClash(spec, typed, node.catalog.nodes.values())
   }
 
-  /** The cluster's network for one of Docker, created if it is new. Errors: network_not_found if it was removed. */
+  async #checkCluster({ mtu, vni, secure = false }: NetworkSpec): Promise<void> {
+    const { cluster, catalog, tunnel } = this.#c.node
+    await this.#c.synced
+    if ((await cluster.info()).leader === null)
+      throw new OvlError("no_leader", "the cluster has no leader", { kind: "unavailable", hint: "check `ovl status`" })
+    requireFeature(catalog, "placed_endpoints", "network of Docker")
+    if (secure) tunnel?.requireWireguard("-o encrypted")
+    checkMtuFits(mtu, catalog.nodes.values(), secure)
+    const owner = catalog.networks.values().find((each) => each.vni === vni)
+    if (owner) throw new OvlError("vni_taken", `VNI ${vni}: in use by network ${owner.name}`, { kind: "conflict" })
+  }
+
+  /** Checks what `check` could not see: name and labels. Errors: name_invalid, labels_invalid, network_name_taken. */
+  checkShown(network: DockerNetwork): void {
+    checkNetworkSpec(specOf(network, null))
+    const other = this.#c.node.catalog.findNetwork(network.Name)?.name ?? network.Name
+    if (other !== network.Name && foldName(other) === foldName(network.Name)) throw networkNameTaken(network.Name)
+  }
+
+  /** The cluster's network for one of Docker, created if it is new. Errors: network_not_found if either was removed. */
   async networkOf(network: DockerNetwork): Promise<NetworkRecord> {
     const { node, state } = this.#c
-    const reference = state.networks.get(network.Id) ?? network.IPAM.Options?.[NETWORK_OPTION] ?? ""
-    const record = NETWORK_ID.test(reference) ? node.catalog.networks.get(reference) : await this.#adoptOnce(network)
+    if (state.removed.has(network.Id)) throw networkNotFound(network.Name)
+    const id = state.networks.get(network.Id) ?? network.IPAM.Options?.[NETWORK_OPTION] ?? ""
+    const record = NETWORK_ID.test(id) ? node.catalog.networks.get(id) : await this.#adoptOnce(network)
     if (!record) throw networkNotFound(network.Name)
     state.setNetwork(network.Id, record.id)
     return record
+  }
+
+  /** An IPv4 subnet that no network has, and that this host has not chosen recently. Errors: subnets_exhausted. */
+  chooseSubnet(): string {
+    const { networks, nodes } = this.#c.node.catalog
+    const subnets = [...networks.values()].flatMap((each) => each.subnets)
+    const used = subnets.flatMap(({ subnet }) => (familyOf(subnet) === 4 ? parseCidr(subnet) : []))
+    const underlay = [...nodes.values()].flatMap(({ address }) => parseIpv4(address) ?? [])
+    const { subnet, number } = nextDefaultSubnet(this.#lastChosen, used, underlay)
+    this.#lastChosen = number
+    return formatCidr(subnet)
   }
 
   #adoptOnce(network: DockerNetwork): Promise<NetworkRecord> {
@@ -90,10 +123,11 @@ export class NetworkAdoption {
       await node.waitForRevision(created.revision)
       return created.network
     } catch (error) {
+      if (asOvlError(error).code !== "network_name_taken") throw error
       // Two hosts have created it at the same time, as with one Compose file.
-      const existing = node.catalog.findNetwork(name)
-      if (asOvlError(error).code === "network_name_taken" && existing?.name === name) return existing
-      throw error
+      const existing = (await node.completeCatalog(null)).findNetwork(name)
+      if (existing?.name !== name) throw error
+      return existing
     }
   }
 
@@ -102,12 +136,7 @@ export class NetworkAdoption {
     const spec = specOf(network, this.#nextDefaults.get(network.Id) ?? null)
     const hasIpv4 = network.IPAM.Config?.some(({ Subnet }) => Subnet && familyOf(Subnet) === 4)
     if (!hasIpv4 || !spec.subnets || spec.subnets.some(({ subnet }) => familyOf(subnet) === 4)) return spec
-    const { networks, nodes } = this.#c.node.catalog
-    const subnets = [...networks.values()].flatMap((each) => each.subnets)
-    const used = subnets.flatMap(({ subnet }) => (familyOf(subnet) === 4 ? parseCidr(subnet) : []))
-    const underlay = [...nodes.values()].flatMap(({ address }) => parseIpv4(address) ?? [])
-    const { subnet } = nextDefaultSubnet(null, used, underlay)
-    return { ...spec, subnets: [{ subnet: formatCidr(subnet) }, ...spec.subnets] }
+    return { ...spec, subnets: [{ subnet: this.chooseSubnet() }, ...spec.subnets] }
   }
 }
 

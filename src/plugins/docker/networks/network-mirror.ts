@@ -3,12 +3,13 @@
  * A network that a user created with Docker's own IPAM, which knows one host only, is replaced by such a one.
  */
 import { asOvlError, messageOf, OvlError } from "../../../base/errors.ts"
+import { nodesWithout } from "../../../model/features.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
 import { DRIVER, type DockerNetwork, type ListedContainer, nullIfNotFound } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
-import { NetworkAdoption } from "./network-adoption.ts"
-import { creationOf, isCreatedByDocker, NETWORK_OPTION, PLACEHOLDER_SUBNET } from "./network-spec.ts"
+import { NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
+import { creationOf, isCreatedByDocker, NETWORK_OPTION } from "./network-spec.ts"
 import { disconnectAll } from "./network-removal.ts"
 
 /**
@@ -28,8 +29,12 @@ export class NetworkMirror {
   readonly #c: PluginContext
   /** The last change in progress, by network name. Docker before 25 accepts two concurrent creations of one name. */
   readonly #turns = new Map<string, Promise<unknown>>()
-  /** Ids of Docker networks that this class is removing. */
-  readonly #removing = new Set<string>()
+  /** Docker networks that this class is removing, by id, with what to call when their names are free. */
+  readonly #removing = new Map<string, () => void>()
+  /** The cluster's networks that this class is creating in Docker. */
+  readonly #creating: NetworkRecord[] = []
+  /** New networks of users, until they are the cluster's. */
+  readonly #adopting = new Set<Promise<void>>()
   /** When printed ids expire, on the monotonic clock. */
   readonly #printed = new Map<string, number>()
   /** Why networks differed in the last comparison, by name. */
@@ -63,28 +68,58 @@ export class NetworkMirror {
     throw networkUnknown(dockerId)
   }
 
-  /**
-   * Call while Docker creates a network. The user's next command may need the replacement, so this does not wait for
-   * Docker's event, which comes only when the user has the answer too. Never throws.
-   */
-  async created(dockerId: string): Promise<void> {
+  /** The id of the cluster's network for an address pool. Errors: those of `networkIdOf`. */
+  async networkIdOfPool(reference: string, subnet: string): Promise<string> {
+    const { node, state } = this.#c
+    const find = () => (reference === "" ? state.pools.get(subnet) : node.catalog.findNetwork(reference)?.id)
+    if (find() === undefined) await this.adoptionsDone()
+    const id = find()
+    if (id === undefined) throw networkUnknown(reference || subnet)
+    return reference === "" ? this.networkIdOf(id) : id
+  }
+
+  /** Call while Docker creates a network. Errors: those of `NetworkAdoption.check`. */
+  async created(network: NewNetwork): Promise<void> {
+    const [pool] = network.pools
+    const hasPool = ({ subnets }: NetworkRecord) => subnets.some(({ subnet }) => subnet === pool?.subnet)
+    if (!pool?.isOfDocker && this.#creating.some(hasPool)) return
+    await this.adoption.check(network)
+    // The first use of a schema compiles it. The user waits now, but not during the replacement.
+    await this.#c.api.network("none").catch(() => {})
+    const adopted = this.#adoptWhenShown(network.dockerId).then(() => void this.#adopting.delete(adopted))
+    this.#adopting.add(adopted)
+  }
+
+  /** Waits a limited time only: Docker holds a network's lock during a call, and a replacement may wait for it. */
+  async adoptionsDone(): Promise<void> {
+    if (this.#adopting.size > 0) await Promise.race([Promise.all(this.#adopting), Bun.sleep(SHOWN_TIMEOUT_MS)])
+  }
+
+  /** The user's next command may need the result, and Docker's event comes only with the user's answer. Never throws. */
+  async #adoptWhenShown(dockerId: string): Promise<void> {
     const end = performance.now() + SHOWN_TIMEOUT_MS
     try {
       while (performance.now() < end) {
         await Bun.sleep(SHOWN_PAUSE_MS)
         const network = await this.#c.api.network(dockerId).catch(nullIfNotFound)
-        if (network) return await this.#ensureManaged(network)
+        if (!network) continue
+        if (this.#isManaged(network)) await this.adoption.networkOf(network)
+        else await this.#inTurn(network.Name, () => this.#replace(network))
+        return
       }
     } catch (error) {
-      this.#c.log.debug("new network of Docker not replaced yet, will retry", { why: messageOf(error) })
+      this.#c.log.warn("cannot adopt a new network of Docker", { why: messageOf(error) })
     }
   }
 
   /** Call while Docker removes a network. One that Docker created and nobody uses goes everywhere. Never throws. */
   async removed(dockerId: string): Promise<void> {
     const { state, node, log } = this.#c
+    // A network can be removed before the answer to its creation has arrived.
+    if (!this.#removing.has(dockerId) && !state.networks.has(dockerId)) await this.adoptionsDone()
     const network = node.catalog.networks.get(state.networks.get(dockerId) ?? "")
-    state.setNetwork(dockerId, null)
+    state.forgetNetwork(dockerId)
+    this.#removing.get(dockerId)?.()
     if (this.#removing.has(dockerId) || !network || !isCreatedByDocker(network)) return
     try {
       const removal = node.cluster.removeNetwork({ id: network.id, force: false })
@@ -105,7 +140,9 @@ export class NetworkMirror {
     for (const [id, end] of this.#printed) if (end < performance.now()) this.#printed.delete(id)
     for (const network of networks) await this.#compareOne(network, containers).catch(note(network.Name))
     const names = new Set(networks.map(({ Name }) => Name))
-    for (const { id, name } of [...node.catalog.networks.values()])
+    // During an upgrade no container could use them, and a node that is taken back could not remove them.
+    const isUsable = nodesWithout(node.catalog.nodes.values(), "placed_endpoints").length === 0
+    for (const { id, name } of isUsable ? [...node.catalog.networks.values()] : [])
       if (!names.has(name)) await this.#inTurn(name, () => this.#createIfMissing(id)).catch(note(name))
     for (const [network, { message }] of failures)
       if (this.#failures.get(network)?.message !== message)
@@ -115,35 +152,48 @@ export class NetworkMirror {
 
   async #compareOne(network: DockerNetwork, containers: readonly ListedContainer[]): Promise<void> {
     const { Id, Name } = network
-    const isPrinted = PRINTED_ID.test(Name) && isManaged(network)
+    const isPrinted = PRINTED_ID.test(Name) && network.IPAM.Options?.[NETWORK_OPTION] !== undefined
     if (isPrinted && !this.#printed.has(Name) && !containers.some((each) => refersTo(each, Name)))
       return this.#remove(Id)
     try {
-      await this.#ensureManaged(network)
+      await this.adoption.networkOf(network)
+      if (!this.#isManaged(network)) await this.#inTurn(Name, () => this.#replace(network))
     } catch (error) {
       if (asOvlError(error).code !== "network_not_found") throw error
+      if (this.#c.state.removed.has(Id)) return
       // After `ovl network rm --force`, Docker still counts the containers.
       await disconnectAll(this.#c.api, network)
       await this.#remove(Id)
     }
   }
 
-  async #ensureManaged(network: DockerNetwork): Promise<void> {
-    if (isManaged(network)) await this.adoption.networkOf(network)
-    else await this.#inTurn(network.Name, () => this.#replace(network.Id))
+  /** True if the network's addresses come from the cluster. Without the option, one network can have each subnet. */
+  #isManaged({ Id, IPAM }: DockerNetwork): boolean {
+    if (IPAM.Driver !== DRIVER) return false
+    if (IPAM.Options?.[NETWORK_OPTION] !== undefined) return true
+    const { pools } = this.#c.state
+    const subnets = (IPAM.Config ?? []).flatMap(({ Subnet }) => Subnet ?? [])
+    if (subnets.some((subnet) => (pools.get(subnet) ?? Id) !== Id)) return false
+    for (const subnet of subnets) pools.set(subnet, Id)
+    return true
   }
 
-  async #replace(dockerId: string): Promise<void> {
-    const network = await this.#c.api.network(dockerId).catch(nullIfNotFound)
-    // After a replacement, Docker finds the network that has this id as its name.
-    if (network?.Id !== dockerId) return
-    const record = await this.adoption.networkOf(network)
-    if (Object.keys(network.Containers ?? {}).length > 0) throw stillUnmanaged(network.Name)
-    const replaced = this.#remove(dockerId).then(() => this.#create(record, network.Name))
-    if (network.Labels?.[COMPOSE_LABEL] !== undefined) return replaced
-    this.#printed.set(dockerId, performance.now() + PRINTED_ID_KEPT_MS)
-    // Without labels, so that filters find the network once.
-    await Promise.all([replaced, this.#create({ ...record, labels: {} }, dockerId)])
+  /** Commands fail while the name has no network, and the user's next one is near: so the steps overlap. */
+  async #replace(network: DockerNetwork): Promise<void> {
+    const { Id, Name, Labels, Containers } = network
+    if (this.#c.state.removed.has(Id)) return
+    if (Object.keys(Containers ?? {}).length > 0) throw stillUnmanaged(Name)
+    this.adoption.checkShown(network)
+    const nameIsFree = Promise.withResolvers<void>()
+    const removed = this.#remove(Id, nameIsFree.resolve)
+    const [record] = await Promise.all([this.adoption.networkOf(network), Promise.race([nameIsFree.promise, removed])])
+    const steps = [removed, this.#create(record, Name)]
+    if (Labels?.[COMPOSE_LABEL] === undefined) {
+      this.#printed.set(Id, performance.now() + PRINTED_ID_KEPT_MS)
+      // Without labels, so that filters find the network once.
+      steps.push(this.#create({ ...record, labels: {} }, Id))
+    }
+    await Promise.all(steps)
   }
 
   async #createIfMissing(networkId: string): Promise<void> {
@@ -155,11 +205,18 @@ export class NetworkMirror {
   }
 
   async #create(record: NetworkRecord, Name: string): Promise<void> {
-    await this.#c.api.createNetwork({ ...creationOf(record), Name })
+    const { api, state } = this.#c
+    this.#creating.push(record)
+    try {
+      const dockerId = await api.createNetwork({ ...creationOf(record), Name })
+      state.setNetwork(dockerId, record.id)
+    } finally {
+      this.#creating.splice(this.#creating.indexOf(record), 1)
+    }
   }
 
-  async #remove(dockerId: string): Promise<void> {
-    this.#removing.add(dockerId)
+  async #remove(dockerId: string, onNameFree = () => {}): Promise<void> {
+    this.#removing.set(dockerId, onNameFree)
     try {
       await this.#c.api.removeNetwork(dockerId).catch(nullIfNotFound)
     } finally {
@@ -178,12 +235,6 @@ export class NetworkMirror {
   }
 }
 
-/** True if the network's addresses come from the cluster. */
-function isManaged({ IPAM }: DockerNetwork): boolean {
-  const hasSubnet = !IPAM.Config?.some(({ Subnet }) => Subnet === PLACEHOLDER_SUBNET)
-  return IPAM.Driver === DRIVER && IPAM.Options?.[NETWORK_OPTION] !== undefined && hasSubnet
-}
-
 function refersTo({ NetworkSettings }: ListedContainer, printedId: string): boolean {
   return Object.entries(NetworkSettings.Networks).some(([name, { NetworkID }]) => [name, NetworkID].includes(printedId))
 }
@@ -195,7 +246,7 @@ function stillUnmanaged(name: string): OvlError {
   })
 }
 
-export function networkUnknown(id: string): OvlError {
+function networkUnknown(id: string): OvlError {
   return new OvlError("docker_network_unknown", `network ${id.slice(0, 12)} of Docker: not known to ovl yet`, {
     kind: "unavailable",
     hint: "try again in a second; `docker network ls` and `ovl network ls` list the networks",

@@ -12,7 +12,7 @@ export async function disconnectAll(api: DockerApi, { Id, Containers }: DockerNe
 }
 
 /**
- * For a host that leaves its cluster; the daemon's plugin must be closed. Where Docker does not answer, the state file
+ * For a host that leaves its cluster, or with `--docker off`; the daemon's plugin must be closed. Where Docker does not answer, the state file
  * stays, so that a further call finishes the work.
  */
 export async function removeDockerNetworks(dataDir: string): Promise<void> {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test"
 import type { NetworkRecord } from "../../../model/network.ts"
-import { creationOf, specOf, specOfOptions } from "./network-spec.ts"
+import { specOfOptions } from "../../containers/network-options.ts"
+import { creationOf, specOf } from "./network-spec.ts"
 
 const network = { Id: "d", Name: "red", Driver: "ovl", Labels: { a: "b" }, Options: { mtu: "1300" }, Internal: true }
 const specWith = (config: object, next: string | null) => specOf({ ...network, IPAM: { Config: [config] } }, next)

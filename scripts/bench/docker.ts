@@ -1,0 +1,136 @@
+/** Docker's commands on a network of ovl, alternating with a bridge network of the same engine. */
+import { bareIp } from "../../src/model/addresses/ip.ts"
+import { type DockerHost, whyNoDocker } from "../../test/support/docker-host.ts"
+import { type DockerLab, startDockerLab } from "../../test/support/docker-lab.ts"
+import { Pinger } from "../../test/support/pinger.ts"
+import type { Benchmark, Context, Row } from "./benchmark.ts"
+import { workloadNamespace } from "./nodes.ts"
+import { isAnswered } from "./ping.ts"
+import { median, medianRatio, milliseconds, timed } from "./statistics.ts"
+
+const PAIRS = 12
+const PINGS = { short: 50, long: 200 }
+const PARALLEL = 50
+const PING_TIMEOUT_MS = 1_000
+const NEW_NETWORKS = 5
+const GOALS = { run: 1.1, connect: 1.2, mirrorMs: 1_000 }
+
+async function run({ long }: Context): Promise<Row[]> {
+  const missing = whyNoDocker()
+  if (missing !== null) throw new Error(missing)
+  const lab = await startDockerLab()
+  try {
+    const { one, two } = lab
+    one.node.ovl("network create red --subnet 10.65.0.0/16")
+    two.docker("network create local")
+    for (const host of [one, two]) await host.hasNetwork("red")
+    one.node.ovl("run -d --network red --name peer")
+    for (const network of ["red", "local"]) two.run(`first-${network}`, `--network ${network}`)
+    return [
+      await runRow(two),
+      await connectRow(two),
+      await mirrorRow(lab),
+      ...(await parallelRows(lab, long ? PINGS.long : PINGS.short)),
+    ]
+  } finally {
+    await lab.close()
+  }
+}
+
+function runRow(host: DockerHost): Promise<Row> {
+  return ratioRow("docker run -d", GOALS.run, async (network) => {
+    const ms = await timed(() => host.run("timed", `--network ${network}`))
+    host.docker("rm -f timed")
+    return ms
+  })
+}
+
+/** The container has a resolver and a default route already, and keeps them: the gateway is chosen by name. */
+function connectRow(host: DockerHost): Promise<Row> {
+  host.docker("network create base")
+  host.run("connected", "--network base")
+  return ratioRow("docker network connect", GOALS.connect, async (network) => {
+    const ms = await timed(() => host.docker(`network connect ${network} connected`))
+    host.docker(`network disconnect ${network} connected`)
+    return ms
+  })
+}
+
+async function ratioRow(what: string, goal: number, measure: (network: string) => Promise<number>): Promise<Row> {
+  const pairs: [number, number][] = []
+  for (let n = 0; n < PAIRS; n++) pairs.push([await measure("red"), await measure("local")])
+  const [ovlMs, bridgeMs] = [median(pairs.map(([ms]) => ms)), median(pairs.map(([, ms]) => ms))]
+  const ratio = medianRatio(pairs)
+  return {
+    what,
+    ovl: milliseconds(ovlMs),
+    reference: `${milliseconds(bridgeMs)}, a bridge network`,
+    comparison: `${ratio.toFixed(2)} x the time`,
+    goal: `at most ${goal} x`,
+    reached: ratio <= goal,
+    figures: { ovlMs, bridgeMs, ratio },
+  }
+}
+
+async function mirrorRow({ one, two }: DockerLab): Promise<Row> {
+  const times: number[] = []
+  for (let n = 0; n < NEW_NETWORKS; n++) {
+    one.node.ovl(`network create new${n}`)
+    times.push(await timed(() => two.hasNetwork(`new${n}`)))
+    two.docker(`network rm new${n}`)
+    times.push(await timed(() => two.hasNetwork(`new${n}`)))
+  }
+  const slowestMs = Math.max(...times)
+  return {
+    what: "a network is in Docker after ovl network create on another host, or after docker network rm",
+    ovl: `${milliseconds(slowestMs)}, the slowest of ${times.length}`,
+    reference: "-",
+    comparison: "-",
+    goal: "within 1 s",
+    reached: slowestMs <= GOALS.mirrorMs,
+    figures: { slowestMs },
+  }
+}
+
+/** Starts PARALLEL containers at a time, half on each host. The other host pings each once, when its `run` returns. */
+async function parallelRows({ one, two }: DockerLab, count: number): Promise<Row[]> {
+  two.node.ovl("run -d --network red --name peer2")
+  const sides = [
+    { host: one, pinger: new Pinger(workloadNamespace(two.node, "peer2")) },
+    { host: two, pinger: new Pinger(workloadNamespace(one.node, "peer")) },
+  ]
+  const results: StartResult[] = []
+  while (results.length < count) {
+    for (const { host } of sides) host.removeContainers()
+    const starts = Array.from({ length: PARALLEL }, (_, n) => startAndPing(sides[n % 2]!, `c${results.length + n}`))
+    results.push(...(await Promise.all(starts)))
+  }
+  for (const { pinger } of sides) pinger.close()
+  const countOf = (...kinds: StartResult[]) => results.filter((each) => kinds.includes(each)).length
+  return [
+    countRow(`docker run -d on two hosts, ${PARALLEL} at a time: started`, countOf("answered", "lost"), count),
+    countRow("the first ping from another host when docker run -d returns: answered", countOf("answered"), count),
+  ]
+}
+
+type StartResult = "failed" | "lost" | "answered"
+
+async function startAndPing(
+  { host, pinger }: { host: DockerHost; pinger: Pinger },
+  name: string,
+): Promise<StartResult> {
+  const { status } = await host.node.machine.start(`docker run -d --name ${name} --network red busybox sleep 600`).ended
+  if (status !== 0) return "failed"
+  return (await isAnswered(pinger, bareIp(host.node.endpoint(name).ip), PING_TIMEOUT_MS)) ? "answered" : "lost"
+}
+
+function countRow(what: string, good: number, tries: number): Row {
+  const ovl = `${good} of ${tries}`
+  return { what, ovl, reference: "-", comparison: "-", goal: "all", reached: good === tries, figures: { good, tries } }
+}
+
+export const docker: Benchmark = {
+  name: "docker",
+  summary: "docker run and docker network connect beside a bridge network; parallel starts and their first ping",
+  run,
+}

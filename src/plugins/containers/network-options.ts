@@ -1,0 +1,40 @@
+/** The driver options of `docker network create -o` and `podman network create -o`. */
+import { OvlError } from "../../base/errors.ts"
+import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
+
+/** The first name of each is that of Docker's overlay, where it has one. */
+const NUMBER_OPTIONS = {
+  mtu: ["com.docker.network.driver.mtu", "mtu"],
+  vni: ["com.docker.network.driver.overlay.vxlanid_list", "vni"],
+} as const
+const FLAG_OPTIONS = { secure: ["encrypted", "secure"], multicast: ["multicast"], allowSpoof: ["allow-spoof"] } as const
+
+/** The options that are set, as pairs of name and value. */
+export function optionsOfNetwork(network: NetworkRecord): [string, string][] {
+  return Object.entries({ ...NUMBER_OPTIONS, ...FLAG_OPTIONS })
+    .filter(([field]) => network[field as keyof NetworkRecord])
+    .map(([field, [name]]) => [name, String(network[field as keyof NetworkRecord])])
+}
+
+/** Errors: container_option_unsupported. */
+export function specOfOptions(options: Record<string, string>): Partial<NetworkSpec> {
+  const fieldIn = (table: Record<string, readonly string[]>, name: string) =>
+    Object.keys(table).find((field) => table[field]!.includes(name))
+  const fields = Object.entries(options).flatMap(([name, value]): [string, number | boolean][] => {
+    const [number, flag] = [fieldIn(NUMBER_OPTIONS, name), fieldIn(FLAG_OPTIONS, name)]
+    if (number && /^\d+$/.test(value)) return [[number, Number(value)]]
+    if (flag && /^(|true|false|1|0)$/i.test(value)) return [[flag, !/^(false|0)$/i.test(value)]]
+    if (number || flag) throw optionRefused(`${name}=${value}: must be ${number ? "a number" : "true or false"}`)
+    // Docker adds options of its own, and the plugins read the other two.
+    if (name.startsWith("com.docker.") || ["ovl.network", "ovl.socket"].includes(name)) return []
+    throw optionRefused(`${name}: unknown`)
+  })
+  return Object.fromEntries(fields)
+}
+
+function optionRefused(why: string): OvlError {
+  return new OvlError("container_option_unsupported", `option ${why}`, {
+    kind: "invalid",
+    hint: "the options are mtu, vni, encrypted, multicast and allow-spoof",
+  })
+}

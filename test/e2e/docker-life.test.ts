@@ -1,0 +1,117 @@
+/** Containers keep their names and addresses over restarts and crashes. `make containers` has the slow cases. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test"
+import { bareIp } from "../../src/model/addresses/ip.ts"
+import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
+import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
+import { until } from "../support/machine.ts"
+
+setDefaultTimeout(DOCKER_TEST_MS)
+
+describe.skipIf(whyNoDocker() !== null)("the life of containers", () => {
+  let lab: DockerLab
+  let one: DockerHost
+  let two: DockerHost
+  const ipOf = async (name: string) => bareIp((await two.endpoint(name)).ip)
+  const names = () =>
+    one.node
+      .network("red")
+      .endpoints.map(({ name }) => name)
+      .sort()
+      .join()
+  const onlyLeft = (expected: string) =>
+    until(
+      () => names() === expected,
+      () => `endpoints are ${expected}: ${names()}`,
+    )
+
+  beforeAll(async () => {
+    lab = await startDockerLab()
+    ;({ one, two } = lab)
+    one.node.ovl("network create red --subnet 10.65.10.0/24")
+    for (const host of [one, two]) await host.hasNetwork("red")
+    one.run("peer", "--network red")
+    two.run("web", "--network red --restart always --stop-signal KILL")
+    two.run("db", "--network red --stop-signal KILL")
+    await two.endpoint("db")
+  })
+  afterAll(() => lab?.close())
+
+  test("stopped containers get their own addresses back, and a new one takes neither", async () => {
+    two.docker("stop web db")
+    expect(two.docker("run --rm --network red busybox ip addr show eth0")).toContain("10.65.10.5/24")
+    two.docker("start web db")
+    expect([await ipOf("web"), await ipOf("db")]).toEqual(["10.65.10.3", "10.65.10.4"])
+  })
+
+  test("docker restart and --restart always keep name and address", async () => {
+    two.docker("restart db")
+    const pid = two.pidOf("web")
+    two.node.machine.run(`kill -9 ${pid}`)
+    await until(() => ![0, pid].includes(two.pidOf("web")), "web runs again")
+    expect([await ipOf("web"), await ipOf("db")]).toEqual(["10.65.10.3", "10.65.10.4"])
+    expect(one.pings("peer", "web")).toBe(true)
+  })
+
+  test("attach --container keeps the endpoint over a restart of container and daemon, and ends with the container", async () => {
+    two.run("plain", "")
+    expect(two.node.ovl("attach --network red --container docker:plain")).toBe("plain")
+    const { id, ip } = two.node.endpoint("plain")
+    two.docker("stop plain")
+    await until(() => two.node.endpoint("plain").state === "pending", "the endpoint waits")
+    expect(two.node.try("attach --network red --container docker:plain --name x").status).toBe(4)
+    expect(two.node.try("attach --network red --container docker:nobody").status).toBe(3)
+    await two.node.resume()
+    two.docker("start plain")
+    await until(() => two.node.endpoint("plain").state === "up", "the endpoint is back")
+    expect(two.node.endpoint("plain")).toMatchObject({ id, ip, ifname: "eth1" })
+    expect(one.pings("peer", "plain")).toBe(true)
+    two.docker("rm -f plain")
+    await onlyLeft("db,peer,web")
+  })
+
+  test("after kill -9 of both daemons, the container with a restart policy is back and nothing is stale", async () => {
+    await two.node.stop("SIGKILL")
+    await two.kill()
+    await two.node.resume()
+    await two.start()
+    await onlyLeft("peer,web")
+    expect(await ipOf("web")).toBe("10.65.10.3")
+    expect(two.pings("web", "peer")).toBe(true)
+    two.docker("start db")
+    expect(await ipOf("db")).toBe("10.65.10.4")
+  })
+
+  test("with live-restore, containers keep endpoint and names while the engine is dead, and after it", async () => {
+    const { id } = await two.endpoint("db")
+    const pid = two.pidOf("db")
+    await two.kill()
+    const whileDead = two.node.machine.try(`nsenter -t ${pid} -m -n /bin/ping -c1 -W5 peer`)
+    await two.start("--live-restore")
+    expect(whileDead.status).toBe(0)
+    expect([two.pidOf("db"), (await two.endpoint("db")).id, two.pings("db", "peer")]).toEqual([pid, id, true])
+    two.docker("rm -f db")
+    await onlyLeft("peer,web")
+  })
+
+  test("an address whose start Docker did not finish is freed", async () => {
+    const request = JSON.stringify({ PoolID: "red/10.65.10.0/24" })
+    const call = `curl -s --unix-socket /run/docker/plugins/ovl.sock -d ${request} http://plugin/IpamDriver.RequestAddress`
+    expect(two.node.machine.run(call)).toContain("10.65.10.")
+    await onlyLeft("peer,web")
+    expect(two.node.machine.run("ip -o link")).not.toContain("ovlc")
+  })
+
+  test("a container replaces one of the same name on a host that died", async () => {
+    await two.node.stop("SIGKILL")
+    one.run("web", "--network red")
+    const { ip } = await one.endpoint("web.n1")
+    expect(one.resolves("peer", "web")).toEqual([bareIp(ip)])
+  })
+
+  test("a killed daemon leaves no socket in the folder of plugins (pain 49)", async () => {
+    // Docker connects to every socket of this folder when it lists plugins, and waits 15 s for a dead one.
+    const sockets = two.node.machine.run("find /run/docker/plugins -type s")
+    await two.node.resume()
+    expect(sockets).toBe("")
+  })
+})
