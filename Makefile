@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls containers clean install-deps
+.PHONY: help lab test bench chaos sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test containers clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -33,6 +33,7 @@ help:
 	@echo "make install        install dist/ovl to PREFIX/bin (default /usr/local), below DESTDIR (root)"
 	@echo "make dist           build packages in dist: Debian, npm, tarball; ARGS='--only x64'"
 	@echo "make dist-test      install, upgrade and remove the packages in a Debian system of their own (root)"
+	@echo "make secure-test    test the tunnel over IPv6, through restores, many rotations and a lost relay (root)"
 	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
 	@echo "make containers     run Docker through boots, a current Compose and Podman, LXC and machinectl (root, micromamba)"
 	@echo "make clean          remove build products, labs and processes"
@@ -61,6 +62,12 @@ dist-test:
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/dist.ts
 	@$(BUN) scripts/test.ts test/long/debian-package test/long/installations
+
+secure-test:
+	$(call need-root,network namespaces and WireGuard devices)
+	@$(INSTALL) test
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/test.ts test/long/secure
 
 firewalls:
 	$(call need-root,network namespaces and firewall rules)

@@ -64,13 +64,13 @@ export const OPTION_HEAD = ["Option", "Description", "Variable", "Configuration 
 
 export function optionRow(command: Command | null, name: string, option: Option): string[] {
   const key = configKeyOf(command, name, option)
-  const sources = option.commandLineOnly || option.unavailable ? "" : code(variableOf(name))
+  const sources = option.commandLineOnly ? "" : code(variableOf(name))
   const notes = optionNotes(option)
   return [
     code(optionText(name, option).trim()),
     `${prose(option.description)}${notes.length > 0 ? ` (${prose(notes.join("; "))})` : ""}`,
     sources,
-    key === null || option.unavailable ? "" : code(key),
+    key === null ? "" : code(key),
   ]
 }
 

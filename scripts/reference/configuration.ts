@@ -39,7 +39,7 @@ function rowsOf(ofCommands: boolean): string[][] {
     if (command.unavailable) continue
     for (const [name, option] of Object.entries<Option>(command.options)) {
       const key = configKeyOf(command, name, option)
-      if (key === null || option.unavailable || key.includes(".") !== ofCommands || rows.has(key)) continue
+      if (key === null || key.includes(".") !== ofCommands || rows.has(key)) continue
       const row = optionRow(command, name, option)
       rows.set(key, ofCommands ? [code(invocationOf(command)), ...row] : row)
     }

@@ -82,7 +82,6 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   const configuration = await readConfiguration(line.options, env)
   const globals = resolveOptions(GLOBAL_OPTIONS, null, line.options, env, configuration)
   const own = resolveOptions(command.options, command, line.options, env, configuration)
-  refuseUnavailable(command, own.values)
   const args = await bindArguments(command, line)
   await checkFormats(command, own, args)
   const settings = settingsOf(globals.values as GlobalValues)
@@ -130,16 +129,6 @@ async function readConfiguration(
     const { configKeys } = await import("./parse/config-keys.ts")
     return configKeys(await loadAllCommands())
   })
-}
-
-/** Errors: not_available for a planned option, whether it comes from the line, a variable or the file. */
-function refuseUnavailable(command: Command, options: Record<string, unknown>): void {
-  for (const [name, option] of Object.entries(command.options)) {
-    if (!option.unavailable) continue
-    const value = options[name]
-    const isSet = Array.isArray(value) ? value.length > 0 : value !== false && value !== undefined
-    if (isSet) throw notAvailable(`${nameOf(command)} --${name}`)
-  }
 }
 
 /** Checks the values whose declaration has a format. */

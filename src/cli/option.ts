@@ -22,8 +22,6 @@ interface OptionCommon {
   description: string
   /** Key in the configuration file, or NO_CONFIG_KEY. Default: the command's path plus the option's name. */
   config?: string
-  /** Documented, but not implemented yet: an error if given. */
-  unavailable?: boolean
   /** Has neither an environment variable nor a configuration key: `--help`. */
   commandLineOnly?: boolean
   /** Accepted for users of docker, without any effect: not in help and completion. */

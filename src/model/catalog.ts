@@ -44,6 +44,8 @@ export class Catalog {
   readonly alive = new Set<string>()
   /** Changes whenever a node record does. */
   nodesVersion = 0
+  /** Changes whenever a node gets its first endpoint on a network, or loses its last one. */
+  presenceVersion = 0
   /** Changes whenever a network record does. */
   networksVersion = 0
   readonly #endpointsOfNetwork = new EndpointIndex()
@@ -222,6 +224,7 @@ export class Catalog {
   #countNode({ networkId, nodeId }: EndpointRecord, change: 1 | -1): void {
     const counts = this.#nodesOfNetwork.get(networkId) ?? new Map<string, number>()
     const count = (counts.get(nodeId) ?? 0) + change
+    if (count > 0 !== counts.has(nodeId)) this.presenceVersion++
     if (count > 0) counts.set(nodeId, count)
     else counts.delete(nodeId)
     if (counts.size > 0) this.#nodesOfNetwork.set(networkId, counts)

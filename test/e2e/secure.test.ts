@@ -55,6 +55,7 @@ describeAsRoot("a secure network", () => {
     expect(wgShow(one, "allowed-ips")).toEqual([`${publicKey}\t${address}/32`])
     expect(one.machine.run(`bridge -n ${one.hidden("vault")} fdb show dev vxlan1`)).toContain(`0a:03 dst ${address} `)
     expect(one.machine.run(`ip -d -n ${one.hidden("vault")} link show vxlan1`)).toContain("dstport 4796")
+    one.machine.sh("nft list table inet ovl-wg | nft --check -f -")
     expect(statSync(join(two.dataDir, "wireguard.json")).mode & 0o777).toBe(0o600)
     await untilPath(two, one, "direct")
     expect(two.ovl("status")).toContain(`ovl-wg (${implementation}) at ${address}`)
@@ -96,6 +97,7 @@ describeAsRoot("a secure network", () => {
     const keys = [one, two, three].map((node) => wgShow(node, "public-key")[0]!)
     expect([status, stdout]).toEqual([0, keys.map((key, at) => `n${at + 1} ${key}\n`).join("")])
     expect(monitor.stdout).toContain(`${tunnelOf(two).address} dev ovl-wg-next`)
+    expect(one.daemon!.stderr).not.toMatch(/repaired .*ovl-wg/)
     expect(wgShow(one, "peers")).toEqual(keys.slice(1).sort())
     for (const [at, node] of [one, two, three].entries()) {
       expect(readFileSync(join(node.dataDir, "wireguard.json"), "utf8")).not.toContain(old[at]!)

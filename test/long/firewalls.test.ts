@@ -11,6 +11,7 @@ import { until } from "../support/machine.ts"
 import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { mountPackages } from "../support/unpacked-packages.ts"
+import { pings } from "../support/tunnel.ts"
 
 const PACKAGES = join(ROOT, ".cache/firewalls")
 const OBSERVED_MS = 60_000
@@ -116,6 +117,23 @@ describeAsRoot("beside other firewalls", () => {
   for (const firewall of FIREWALLS)
     for (const order of ["before", "after"])
       test(`${firewall.name}, started ${order} ovl`, () => startBoth(firewall, order), TIMEOUT_MS)
+
+  test(
+    "a secure network passes each, after the commands that doctor prints",
+    async () => {
+      const server = cluster.node("server")
+      server.ovl("network create vault --secure")
+      server.ovl("run -d --network vault --name safe")
+      for (const node of cluster.nodes.slice(1)) {
+        const name = `safe-${node.name}`
+        node.ovl(`run -d --network vault --name ${name}`)
+        const { stdout } = node.try("doctor", { timeoutMs: TIMEOUT_MS })
+        for (const command of stdout.match(/firewall-cmd .*/g) ?? []) node.machine.sh(command)
+        await until(() => pings(node, name, "safe", { waitSeconds: 2 }), `${name} reaches its peer`)
+      }
+    },
+    TIMEOUT_MS,
+  )
 
   test(
     "the number of rules is the same after a minute, and 0 after down",

@@ -54,6 +54,7 @@ export class TunnelManager {
   /** That of the catalog, null while no tunnel is used; and that of the last complete pass. */
   #topology: Topology | null = null
   #applied: Topology | null = null
+  #presenceVersion = 0
   #recheckAt = 0
   #retryMs = RETRY_MIN_MS
   #failure: OvlError | null = null
@@ -75,7 +76,9 @@ export class TunnelManager {
   /** Call with each batch before the data plane has it: containment precedes the first secure vxlan device. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { catalog, identity } = this.#o
-    if (!snapshot && changes.length === 0) return
+    const isSamePresence = catalog.presenceVersion === this.#presenceVersion
+    if (!snapshot && isSamePresence && changes.every(({ type }) => type === "endpoint")) return
+    this.#presenceVersion = catalog.presenceVersion
     if (snapshot || changes.some(({ type }) => type === "network" || type === "node"))
       this.#isUsed = clusterUsesTunnel(catalog)
     const topology = this.#isUsed ? topologyOf(catalog, identity.nodeId) : null

@@ -72,7 +72,7 @@ export const COMMAND_LINE_CODES = {
   not_available: {
     kinds: ["failed"],
     means: "The feature is planned, but this version does not have it.",
-    causes: "`--secure`, a tenant other than `default`, `trace`, `capture` and others.",
+    causes: "A tenant other than `default`.",
     remedy: "Nothing was changed. `ovl --help` lists the planned commands.",
   },
   not_root: {

@@ -127,7 +127,7 @@ async function optionOrValue(line: Line, typed: string, names: NameLookup): Prom
   }
   const offered = optionsAt(line).filter(([name, option]) => {
     const isRepeatable = option.kind === "list" || option.kind === "pair"
-    return !option.unavailable && !option.hidden && (isRepeatable || !line.given.has(name))
+    return !option.hidden && (isRepeatable || !line.given.has(name))
   })
   const candidates = offered.map(([name, { description }]) => ({ word: `--${name}`, description }))
   return { candidates: beginningWith(typed, candidates), shell: "nothing" }

@@ -173,14 +173,12 @@ export function optionText(name: string, option: Option): string {
 }
 
 function optionDescription(name: string, option: Option): string {
-  if (option.unavailable) return `${option.description} (not available in this version)`
   const notes = [...optionNotes(option), ...(option.commandLineOnly ? [] : [variableOf(name)])]
   return notes.length > 0 ? `${option.description} [${notes.join("; ")}]` : option.description
 }
 
 /** Notes on an option: choices, default, repeatable. Also for the reference pages. */
 export function optionNotes(option: Option): string[] {
-  if (option.unavailable) return ["not available in this version"]
   return [choicesText(option), defaultText(option), manyText(option)].filter((note) => note !== "")
 }
 

@@ -37,7 +37,7 @@ export function effectiveOptions(
     const { values, origins, given } = resolveOptions(table, command, line, env, configuration)
     for (const [option, declared] of Object.entries(table)) {
       const key = configKeyOf(command, option, declared)
-      if (key === null || declared.unavailable || settings.has(key)) continue
+      if (key === null || settings.has(key)) continue
       const origin = origins[option] ?? "default"
       const source = given[option] === undefined ? null : sourceOf(given[option], key)
       const value = displayValue(declared, values[option])

@@ -60,6 +60,8 @@ const CHANGES: Partial<Record<MethodName, { what: string; object: (params: unkno
   createEndpoints: { what: "endpoint create", object: (params) => each(params, (one) => field(one, "name")) },
   removeEndpoints: { what: "endpoint rm", object: (params) => each(params, String) },
   removeNode: { what: "node rm", object: (params) => field(params, "id") },
+  requestKeyRotation: { what: "node rotate-key", object: (params) => field(params, "id") },
+  setSecureByDefault: { what: "secure-by-default set", object: (params) => field(params, "enabled") },
   removeServer: { what: "raft rm", object: (params) => field(params, "id") },
   transferLeader: { what: "raft transfer", object: (params) => field(params, "nodeId") },
   createToken: { what: "token create", object: () => "" },
@@ -98,7 +100,7 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit): PeerHandler 
 /** The parameters are not validated yet. */
 function field(params: unknown, name: string): string {
   const value = typeof params === "object" && params !== null ? (params as Record<string, unknown>)[name] : undefined
-  return typeof value === "string" ? value : ""
+  return typeof value === "string" || typeof value === "boolean" ? String(value) : ""
 }
 
 function each(params: unknown, name: (one: unknown) => string): string {

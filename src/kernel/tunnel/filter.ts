@@ -56,9 +56,12 @@ function protocol(name: keyof typeof PROTOCOLS): Condition {
 
 function udpTo(first: number, last = first): Condition {
   const field = { base: "transport", offset: 2, bytes: 2 } as const
+  const value = bigEndian(first, 2)
+  // nft(8) prints a range of one port, but refuses to load it again.
+  const port = first === last ? { field, is: true, value } : { field, first: value, last: bigEndian(last, 2) }
   return {
     text: `udp dport ${first === last ? first : `${first}-${last}`}`,
-    matches: [...protocol("udp").matches, { field, first: bigEndian(first, 2), last: bigEndian(last, 2) }],
+    matches: [...protocol("udp").matches, port],
   }
 }
 

@@ -26,7 +26,8 @@ export async function create(program: string, name: string): Promise<void> {
     timeout: ANSWER_TIMEOUT_MS,
   })
   const [status, output] = await Promise.all([child.exited, new Response(child.stdout).text()])
-  if (status === 0) return
+  // The background process sets its default MTU before it answers, which must not undo the right one.
+  if (status === 0) return void (await read(name))
   const why = output.trim().replace(/^.*\d\d:\d\d:\d\d /s, "") || `exit status ${status}`
   throw new OvlError("tunnel_failed", `wireguard-go ${name}: ${why}`, {
     hint: `it needs /dev/net/tun, and ${socketOf(name)} for itself`,
