@@ -19,6 +19,7 @@ interface Activity {
 const TIMEOUT_MS = 120_000
 const FILL_WRITERS = 32
 const FILL_TOMBSTONES = 65_536
+const FILL_CATALOG_CHANGES = 4_096
 const KEYS_PER_TRANSACTION = 64
 /** Larger than the average entry of the activities, or the log would grow as theirs replace these. */
 const FILL_VALUE = "x".repeat(600)
@@ -36,7 +37,7 @@ export const ACTIVITIES: Activity[] = [
   { name: "labs", everyRounds: 293, run: useTwoLabs },
 ]
 
-/** Fills the Raft log, the history of watches and the tombstones, which grow up to their limits by design. */
+/** Fills the Raft log, the tombstones and the histories of keys and catalog, which grow up to their limits by design. */
 export async function fillHistories({ servers }: SoakCluster): Promise<void> {
   await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, (turn) => {
     const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) => `fill/${turn}/${at}`)
@@ -44,6 +45,11 @@ export async function fillHistories({ servers }: SoakCluster): Promise<void> {
     return call(servers[0]!, "PUT", "/v1/txn", operations)
   })
   await repeat(RAFT_LOG_MAX_ENTRIES, () => call(servers[0]!, "PUT", "/v1/kv/fill", FILL_VALUE))
+  await repeat(FILL_CATALOG_CHANGES / 2, async (turn) => {
+    // The network may exist from an attempt whose answer was lost.
+    await call(servers[0]!, "POST", "/api/v1/networks", { name: `fill-${turn}` }).catch(() => {})
+    await call(servers[0]!, "DELETE", `/api/v1/networks/fill-${turn}`)
+  })
 }
 
 async function repeat(times: number, write: (turn: number) => Promise<unknown>): Promise<void> {

@@ -14,6 +14,15 @@ const POLL_MS = 1_000
 const ENVIRONMENT = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive"]
 /** Without five-level paging and `rep movsb` for copies, which QEMU emulates byte by byte. */
 const CPU = "max,la57=off,erms=off,fsrm=off"
+/** An emulated server may miss ovl's limit for an answer: a command that ends as unavailable is repeated. */
+const PROLOGUE = `exec 2>&1; cd
+ovl() {
+  for _ in 1 2 3 4 5; do
+    command ovl "$@" && return || status=$?
+    [ $status = 6 ] || break
+  done
+  return $status
+}`
 const SNAPSHOT = "saved"
 
 export interface Hardware {
@@ -46,7 +55,7 @@ export class Guest {
 
   /** Runs a bash script as root and returns its output, errors included. Throws when a command fails. */
   async sh(script: string): Promise<string> {
-    const arg = ["-ec", `exec 2>&1; cd; ${script}`]
+    const arg = ["-ec", `${PROLOGUE}\n${script}`]
     const request = { path: "/bin/bash", arg, env: ENVIRONMENT, "capture-output": true }
     const started = await this.#ask<object>("guest-exec", request)
     const end = performance.now() + COMMAND_TIMEOUT_MS

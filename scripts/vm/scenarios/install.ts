@@ -2,7 +2,7 @@
 import { strict as assert } from "node:assert"
 import { pageCommand } from "../../../test/support/page-commands.ts"
 import type { Scenario } from "../scenario.ts"
-import { apt, copyFile, everythingWorks, installPackage, noFailedUnit, WEB, withoutLoss } from "./steps.ts"
+import { APP, apt, copyFile, everythingWorks, installPackage, noFailedUnit, WEB, withoutLoss } from "./steps.ts"
 
 const typed = (start: string) => pageCommand("install.md", start)
 
@@ -49,9 +49,9 @@ export const install: Scenario = {
     },
     "the first packet of a new workload arrives": async () => {
       await server.sh(`ovl network create red --subnet 10.65.10.0/24
-        ovl run -d --network red --name web --restart always -p 8080:8000 -e COLOUR=red --user www-data --workdir /etc \
+        ovl run -d --network red --name web --ip ${WEB} --restart always -p 8080:8000 -e COLOUR=red --user www-data --workdir /etc \
           --memory 256m --cpus 1.5 --pids-limit 50 -- busybox httpd -f -p 8000`)
-      await client.sh(`ovl run -d --network red --name app --restart unless-stopped -- sleep infinity
+      await client.sh(`ovl run -d --network red --name app --ip ${APP} --restart unless-stopped -- sleep infinity
         ip netns exec ovl-app ping -c1 -W20 ${WEB}`)
     },
     "full-size frames, names, egress and a published port work": () => everythingWorks(site),

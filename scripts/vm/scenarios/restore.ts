@@ -19,7 +19,7 @@ export const restore: Scenario = {
       await server.resume(site.directoryOf("booted"))
       await installPackage(server)
       for (const name of ["cluster.age", "passphrase"]) await copyFile(name, client, server)
-      const pid = await server.sh(`${typed("ovl serve --restore")} > output 2>&1 & echo $!`)
+      const pid = await server.sh(`exec ${typed("ovl serve --restore")} > output 2>&1 & echo $!`)
       await server.until("cat output; grep -q 'is ready' output")
       await server.sh(`kill ${pid}; tail --pid ${pid} -f /dev/null; ${typed("ovl install serve")}`)
     },

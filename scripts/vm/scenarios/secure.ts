@@ -11,8 +11,8 @@ const LEFT = "10.65.20.2"
 const RIGHT = "10.65.20.3"
 
 /** Sends the secret all the time, and from its first moment after a reboot. */
-function sender(name: string, target: string): string {
-  return `ovl run -d --network vault --name ${name} --restart always -- ${MARKED_PING} -q -i 0.2 ${target}`
+function sender(name: string, address: string, target: string): string {
+  return `ovl run -d --network vault --name ${name} --ip ${address} --restart always -- ${MARKED_PING} -q -i 0.2 ${target}`
 }
 
 /** Makes checks that pass if full-size frames arrive after their action, and no frame so far has had the secret. */
@@ -31,8 +31,8 @@ export const secure: Scenario = {
   checks: (site, { server, client, link } = site, sealed = sealedChecks(site)) => ({
     "a secure network uses the kernel's WireGuard, with no frame in plain": sealed(async () => {
       await healthy(site)
-      await server.sh(`ovl network create vault --secure --subnet 10.65.20.0/24; ${sender("left", RIGHT)}`)
-      await client.sh(`${sender("right", LEFT)}; ip link show type wireguard | grep ovl-wg`)
+      await server.sh(`ovl network create vault --secure --subnet 10.65.20.0/24; ${sender("left", LEFT, RIGHT)}`)
+      await client.sh(`${sender("right", RIGHT, LEFT)}; ip link show type wireguard | grep ovl-wg`)
     }),
     "none in plain and none lost during kill -9": sealed(() => {
       const kill = () => client.sh(`kill -9 $(${DAEMON_PID})`).then(() => healthy(site))

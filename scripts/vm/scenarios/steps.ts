@@ -6,7 +6,7 @@ import type { Site } from "../site.ts"
 
 /** Addresses of the workloads `web` on the server and `app` on the client. */
 export const WEB = "10.65.10.2"
-export const APP = "10.65.10.3"
+export const APP = "10.65.10.6"
 /** Followed by a path. */
 export const API = "curl -sS --fail-with-body -m 60 --unix-socket /run/ovl/ovl.sock http://localhost"
 export const IN_MEDIA = "mountpoint -q /media || mount -r /dev/vdb /media; cd /media"
@@ -37,7 +37,7 @@ export async function everythingWorks(site: Site): Promise<void> {
   await healthy(site)
   await site.client.until(`ip netns exec ovl-app ping -c1 -W5 -Mdo -s1422 ${WEB}`)
   assert.equal(await site.router.until(`curl -fsS -m 20 ${site.server.address}:8080/hostname`), "web")
-  const fetched = await site.client.until("ovl exec app curl -fsS -m 30 web:8000/hostname outside.example/hostname")
+  const fetched = await site.client.until("command ovl exec app curl -fsS -m 30 web:8000/hostname outside.example/hostname")
   assert.equal(fetched, "web\nrouter")
 }
 

@@ -5,7 +5,7 @@ import { pageCommand } from "../../../test/support/page-commands.ts"
 import type { Guest } from "../guest.ts"
 import type { Scenario } from "../scenario.ts"
 import type { Site } from "../site.ts"
-import { API, apt, copyFile, DAEMON_PID, healthy, IN_MEDIA, installPackage, withoutLoss } from "./steps.ts"
+import { API, apt, copyFile, DAEMON_PID, healthy, IN_MEDIA, installPackage, WEB, withoutLoss } from "./steps.ts"
 
 const typed = (start: string) => pageCommand("upgrade.md", start)
 
@@ -28,7 +28,7 @@ export const upgrade: Scenario = {
     "the released build runs: the server from a package, the client by ovl install": async () => {
       await installPackage(server, "released")
       await server.sh(`systemctl enable --now ovl; ovl token create > token
-        ovl network create red --subnet 10.65.10.0/24; ovl run -d --network red --name web`)
+        ovl network create red --subnet 10.65.10.0/24; ovl run -d --network red --name web --ip ${WEB}`)
       await copyFile("token", server, client)
       await client.sh(`${IN_MEDIA}/released; ./ovl install join ${server.address} --token-file ~/token`)
       await client.sh(`ovl run -d --network red --name app; (${WRITER}) > /dev/null 2>&1 &`)
