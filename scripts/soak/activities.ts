@@ -39,20 +39,21 @@ export const ACTIVITIES: Activity[] = [
 
 /** Fills the Raft log, the tombstones and the histories of keys and catalog, which grow up to their limits by design. */
 export async function fillHistories({ servers }: SoakCluster): Promise<void> {
-  await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, (turn) => {
+  await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, FILL_WRITERS, (turn) => {
     const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) => `fill/${turn}/${at}`)
     const operations = ["set", "delete"].flatMap((Verb) => keys.map((Key) => ({ KV: { Verb, Key } })))
     return call(servers[0]!, "PUT", "/v1/txn", operations)
   })
-  await repeat(RAFT_LOG_MAX_ENTRIES, () => call(servers[0]!, "PUT", "/v1/kv/fill", FILL_VALUE))
-  await repeat(FILL_CATALOG_CHANGES / 2, async (turn) => {
+  await repeat(RAFT_LOG_MAX_ENTRIES, FILL_WRITERS, () => call(servers[0]!, "PUT", "/v1/kv/fill", FILL_VALUE))
+  // The cluster creates networks one at a time.
+  await repeat(FILL_CATALOG_CHANGES / 2, 1, async (turn) => {
     // The network may exist from an attempt whose answer was lost.
     await call(servers[0]!, "POST", "/api/v1/networks", { name: `fill-${turn}` }).catch(() => {})
     await call(servers[0]!, "DELETE", `/api/v1/networks/fill-${turn}`)
   })
 }
 
-async function repeat(times: number, write: (turn: number) => Promise<unknown>): Promise<void> {
+async function repeat(times: number, writers: number, write: (turn: number) => Promise<unknown>): Promise<void> {
   let turn = 0
   const writer = async () => {
     while (turn < times) {
@@ -69,7 +70,7 @@ async function repeat(times: number, write: (turn: number) => Promise<unknown>):
       )
     }
   }
-  await Promise.all(Array.from({ length: FILL_WRITERS }, writer))
+  await Promise.all(Array.from({ length: writers }, writer))
 }
 
 function onNextNode(run: (node: TestNode, turn: number) => Promise<void> | void): Activity["run"] {

@@ -41,7 +41,7 @@ export const secure: Scenario = {
     "none in plain and none lost while both keys change": sealed(async () => {
       const keys = () => site.onHosts((host) => host.sh("wg show ovl-wg public-key"))
       const before = await keys()
-      await withoutLoss(site, () => server.sh("ovl node rotate-key --all"), { from: "right", to: LEFT })
+      await withoutLoss(site, () => server.until("ovl node rotate-key --all"), { from: "right", to: LEFT })
       assert.equal(new Set([...before, ...(await keys())]).size, 4)
     }),
     "none after the device is deleted": sealed(() => site.onHosts((host) => host.sh("ip link del ovl-wg"))),

@@ -37,7 +37,9 @@ export async function everythingWorks(site: Site): Promise<void> {
   await healthy(site)
   await site.client.until(`ip netns exec ovl-app ping -c1 -W5 -Mdo -s1422 ${WEB}`)
   assert.equal(await site.router.until(`curl -fsS -m 20 ${site.server.address}:8080/hostname`), "web")
-  const fetched = await site.client.until("command ovl exec app curl -fsS -m 30 web:8000/hostname outside.example/hostname")
+  const fetched = await site.client.until(
+    "command ovl exec app curl -fsS -m 30 web:8000/hostname outside.example/hostname",
+  )
   assert.equal(fetched, "web\nrouter")
 }
 
