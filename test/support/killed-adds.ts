@@ -35,6 +35,8 @@ export async function expectNoLeaks(node: TestNode, count: number): Promise<void
   const running: string[] = []
   let killed = 0
   for (let first = 0; first < count; first += ADDS_PER_ROUND) {
+    // Lets this process read the daemons' logs: a daemon blocks when its pipe is full.
+    await Bun.sleep(1)
     // The moments are spread over the time that a call takes under the present load.
     const start = performance.now()
     running.push(...add([`add whole${first} 60`]))
