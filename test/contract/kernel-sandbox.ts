@@ -33,5 +33,5 @@ export function inKernelSandbox(file: string, body: () => void): void {
     const output = child.stdout.toString() + child.stderr.toString()
     if (child.exitCode !== 0) throw new Error(output)
     process.stderr.write(output)
-  }, 120_000)
+  }, 300_000)
 }

@@ -12,16 +12,12 @@ import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/data
 import type { Operation } from "../../model/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
-import { hasBridgeFilters } from "../bridge-filters.ts"
 import { usesOnlyNfTables } from "../firewall/iptables.ts"
 import { isHiddenPath, type NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
-import { HIDDEN_SYSCTLS, HOST_SYSCTLS, inodeOf, isPinnedByMount, OpenSysctls, readRulesText } from "./polled-state.ts"
+import { inodeOf, isPinnedByMount, readRulesText } from "./polled-state.ts"
 import { type IsEcho, portEchoes } from "./port-echoes.ts"
-
-/** Hidden namespaces take turns: the sysctls of each are read in at least one of this many polls. */
-const POLLS_PER_SYSCTL_ROUND = 10
-const SYSCTL_NAMESPACES_PER_POLL_MIN = 2
+import { SysctlPoller } from "./sysctl-poller.ts"
 
 const isNoEcho = () => false
 
@@ -48,12 +44,9 @@ export class LinuxKernelWatch implements KernelWatch {
   private readonly followed = new Map<NamespacePath, FollowedNamespace>()
   /** Those of `followed` that every `poll` identifies; the others change only with a mount. */
   private readonly unpinned = new Set<NamespacePath>()
-  /** Of the followed hidden namespaces; those that were read longest ago come first. */
-  private readonly sysctls = new Map<NamespacePath, OpenSysctls>()
+  private readonly sysctls: SysctlPoller
   private readonly byNsid = new Map<number, NamespacePath[]>()
   private hostNsid: number | null = null
-  private host: { keys: string; sysctls: OpenSysctls }
-  private bridgeFilters = hasBridgeFilters()
   /** Namespaces written to since the last `read`, and before it: some notifications arrive late. */
   private written = new Set<NamespacePath>()
   private writtenBefore = new Set<NamespacePath>()
@@ -68,9 +61,9 @@ export class LinuxKernelWatch implements KernelWatch {
   /** `remembered`: the sysctl keys that ovl has changed. */
   constructor(
     private readonly sockets: NamespaceSockets,
-    private readonly remembered: () => readonly string[],
+    remembered: () => readonly string[],
   ) {
-    this.host = this.openHostSysctls()
+    this.sysctls = new SysctlPoller(remembered)
     this.rulesText = this.rules !== null && usesOnlyNfTables() ? null : readRulesText()
   }
 
@@ -185,14 +178,8 @@ export class LinuxKernelWatch implements KernelWatch {
   }
 
   poll(): KernelChanges {
-    const byOthers = new Set<NamespacePath>()
-    const isHostChanged = this.pollHostSysctls()
-    if (isHostChanged) byOthers.add(HOST_NAMESPACE)
-    // Loading br_netfilter adds keys to every namespace.
-    const hasNewKeys = isHostChanged && hasBridgeFilters() !== this.bridgeFilters
-    if (hasNewKeys) this.bridgeFilters = !this.bridgeFilters
-    const changed = hasNewKeys ? [...this.sysctls.keys()] : this.pollHiddenSysctls()
-    for (const path of new Set([...changed, ...this.replacedNamespaces()])) {
+    const byOthers = new Set(this.sysctls.poll())
+    for (const path of this.replacedNamespaces()) {
       byOthers.add(path)
       this.drop(path)
       this.add(path)
@@ -206,36 +193,12 @@ export class LinuxKernelWatch implements KernelWatch {
     return [...candidates].filter((path) => inodeOf(path) !== this.followed.get(path)!.inode)
   }
 
-  /** Returns the namespaces in which they have changed. */
-  private pollHiddenSysctls(): NamespacePath[] {
-    const count = Math.max(SYSCTL_NAMESPACES_PER_POLL_MIN, Math.ceil(this.sysctls.size / POLLS_PER_SYSCTL_ROUND))
-    return [...this.sysctls].slice(0, count).flatMap(([path, sysctls]) => {
-      this.sysctls.delete(path)
-      this.sysctls.set(path, sysctls)
-      return sysctls.haveChanged() ? [path] : []
-    })
-  }
-
-  /** True if they have changed. */
-  private pollHostSysctls(): boolean {
-    const { keys, sysctls } = this.host
-    if (keys === this.remembered().join() && !sysctls.haveChanged() && !sysctls.haveAppeared()) return false
-    this.host = this.openHostSysctls()
-    sysctls.close()
-    return true
-  }
-
-  private openHostSysctls(): { keys: string; sysctls: OpenSysctls } {
-    const remembered = this.remembered()
-    return { keys: remembered.join(), sysctls: new OpenSysctls(HOST_NAMESPACE, [...HOST_SYSCTLS, ...remembered]) }
-  }
-
   /** Call it before the operations are applied, so that their notifications count as own ones. */
   willApply(operations: readonly Operation[]): void {
     for (const operation of operations) {
       this.written.add(operation.ns)
       if (operation.op === "veth-add") this.written.add(operation.peer.ns)
-      if (operation.op === "bridge-add" || operation.op === "vxlan-add") this.sysctls.get(operation.ns)?.expire()
+      if (operation.op === "bridge-add" || operation.op === "vxlan-add") this.sysctls.deviceAdded(operation.ns)
     }
   }
 
@@ -255,7 +218,7 @@ export class LinuxKernelWatch implements KernelWatch {
     this.closed = true
     this.wake = null
     this.cancelWait?.()
-    this.host.sysctls.close()
+    this.sysctls.close()
     this.route.close()
     this.mounts.close()
     this.rules?.close()
@@ -265,7 +228,7 @@ export class LinuxKernelWatch implements KernelWatch {
   private add(path: NamespacePath): void {
     const inode = inodeOf(path)
     const number = inode === null ? null : this.nsidOf(path, true)
-    if (inode !== null && isHiddenPath(path)) this.sysctls.set(path, new OpenSysctls(path, HIDDEN_SYSCTLS))
+    if (inode !== null && isHiddenPath(path)) this.sysctls.add(path)
     this.followed.set(path, { nsid: number, inode, vxlan: undefined, version: ++this.versions })
     if (!isPinnedByMount(path)) this.unpinned.add(path)
     if (number !== null) this.byNsid.set(number, [...(this.byNsid.get(number) ?? []), path])
@@ -273,8 +236,7 @@ export class LinuxKernelWatch implements KernelWatch {
 
   private drop(path: NamespacePath): void {
     const { nsid: number } = this.followed.get(path)!
-    this.sysctls.get(path)?.close()
-    this.sysctls.delete(path)
+    this.sysctls.drop(path)
     this.followed.delete(path)
     this.unpinned.delete(path)
     if (number === null) return
