@@ -39,6 +39,7 @@ import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import { CatalogUpdates } from "./catalog-updates.ts"
+import { containSubnets } from "../kernel/tunnel/workload-routes.ts"
 
 /** Matches no cluster's recovery epoch. */
 const NO_EPOCH = -1
@@ -107,6 +108,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     repairsOff,
     catalog,
     egressSubnet: options.egressSubnet,
+    containSubnets: listenForNames ? containSubnets : undefined,
     onRepair: (repair) => emitRepairEvents(repair, events),
     onReconciled: () => {
       if (catalog.revision > 0) withdrawVanished()

@@ -40,7 +40,7 @@ describeAsRoot("a secure network", () => {
   test("has no tunnel before it exists, and delivers its first packet at full size (pain 23)", () => {
     expect(traces(one)).toBe("")
     for (const { machine } of [one, two]) machine.run("sysctl -qw net.ipv4.conf.all.rp_filter=1")
-    two.ovl("network create vault --secure --subnet 10.65.10.0/24")
+    two.ovl("network create vault --secure --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
     one.ovl("run -d --network vault --name a")
     // A published range must not take the tunnel's packets.
     two.ovl("run -d --network vault --name b --restart always -p 4795-4796:4795-4796/udp")
@@ -155,6 +155,19 @@ describeAsRoot("a secure network", () => {
     await two.resume()
     await background.flows()
     expect(wgShow(two, "public-key")).toEqual(key)
+  })
+
+  test("is not sent by the default route of a workload that has lost its interface", async () => {
+    // `b` has had a new namespace since the reboot.
+    for (const [node, name] of [[one, "a"], [two, "b"]] as const) {
+      const inside = `nsenter --net=${node.endpoint(name).netns}`
+      node.daemon!.signal("SIGSTOP")
+      node.machine.run(`${inside} ip link del eth0`)
+      const errors = ["10.65.10.9", "fd00:65:10::9"].map((to) => node.machine.try(`${inside} ip route get ${to}`).stderr)
+      node.daemon!.signal("SIGCONT")
+      for (const error of errors) expect(error).toContain("No route to host")
+      await background.flows()
+    }
   })
 
   test("accepts its VXLAN port from the tunnel only, and workloads cannot enter the tunnel", async () => {

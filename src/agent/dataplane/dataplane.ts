@@ -21,7 +21,7 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { desiredNetwork, localNetworkIds, type NodeView } from "../../overlay/desired-network.ts"
+import { desiredNetwork, localNetworkIds, type NodeView, subnetsOf } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import { AntiSpoofSync } from "./anti-spoof-sync.ts"
 import { Reconciler } from "./reconciler.ts"
@@ -48,6 +48,8 @@ export interface DataPlaneOptions {
   egressSubnet?: string | null
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
+  /** Keeps packets for secure subnets off the default route of a workload. Left out with a fake kernel. */
+  containSubnets?: (namespace: NamespacePath, subnets: readonly string[]) => void
   /** Called with each repaired difference. */
   onRepair: (repair: Repair) => void
   /** Called after each full reconcile, and after a partial check that repaired something. */
@@ -195,6 +197,7 @@ export class DataPlane {
     const { catalog, kernel } = this.#o
     this.#repairs.clearProblems()
     const view = this.presence.viewpoint(() => true)
+    this.#containEach(catalog.endpointsOfNode(this.#o.nodeId))
     const wanted = localNetworkIds(catalog, view)
     const egress = this.#attempt("egress", () => this.#desiredEgress(view))
     const namespaces = this.#attempt("namespaces", () => kernel.listHiddenNamespaces()) ?? []
@@ -229,6 +232,7 @@ export class DataPlane {
     if (rules) this.#repairFirewall(this.#hasNetworks, this.#hasEgress)
     const { byNamespace } = catalog.indexOfNode(nodeId)
     const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
+    this.#containEach(touched)
     const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces))
     if (!gone && this.#repairs.count === repairs) return
     this.#timer.requestReconcile()
@@ -272,6 +276,9 @@ export class DataPlane {
     if (batch.snapshot && !this.#additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
+    // A container's interface has been placed, or has a new namespace.
+    for (const { type, value } of batch.changes)
+      if (type === "endpoint" && value?.nodeId === this.#o.nodeId) this.#containEach([value])
     try {
       const operations = this.#programmed.operationsFor(batch.changes)
       if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
@@ -318,6 +325,7 @@ export class DataPlane {
       })
       this.#antiSpoof.applyAttach(plan)
       plan.recordProgrammed()
+      for (const endpoint of endpoints) this.#contain(endpoint)
       this.presence.attached(endpoints)
       this.#o.onAttached()
     } catch (error) {
@@ -333,6 +341,18 @@ export class DataPlane {
     if (!this.presence.hasNamespace(endpoint)) return false
     const check = () => isEndpointInSync(endpoint, { kernel, catalog, nodeId, programmed: this.#programmed })
     return this.#attempt(`endpoint ${endpoint.name}`, check) ?? false
+  }
+
+  #containEach(endpoints: readonly EndpointRecord[]): void {
+    for (const endpoint of endpoints)
+      if (!this.presence.isAttaching(endpoint)) this.#attempt(`endpoint ${endpoint.name}`, () => this.#contain(endpoint))
+  }
+
+  #contain(endpoint: EndpointRecord): void {
+    const { catalog, containSubnets } = this.#o
+    const { networkId, netns } = endpoint
+    if (netns && catalog.networks.get(networkId)?.secure && this.presence.hasNamespace(endpoint))
+      containSubnets?.(netns, subnetsOf(catalog, networkId))
   }
 
   get #additiveOnly(): boolean {
