@@ -40,6 +40,7 @@ import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import { CatalogUpdates } from "./catalog-updates.ts"
 import { containSubnets } from "../kernel/tunnel/workload-routes.ts"
+import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 
 /** Matches no cluster's recovery epoch. */
 const NO_EPOCH = -1
@@ -117,7 +118,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     },
     onRenamed: (id, before, after) => void endpoints.recordRename(id, before, after),
     onAttached: () => names.networksChanged(),
-    onPublished: (ports) => loopbackPorts?.update(ports),
+    onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })
   const tunnel = listenForNames ? new TunnelManager({ ...options, ...common, catalog }) : undefined
   const endpoints = new EndpointManager({ ...common, tunnel, replica, dataplane, pendingRemovals: withdrawals })

@@ -159,11 +159,16 @@ describeAsRoot("a secure network", () => {
 
   test("is not sent by the default route of a workload that has lost its interface", async () => {
     // `b` has had a new namespace since the reboot.
-    for (const [node, name] of [[one, "a"], [two, "b"]] as const) {
+    for (const [node, name] of [
+      [one, "a"],
+      [two, "b"],
+    ] as const) {
       const inside = `nsenter --net=${node.endpoint(name).netns}`
       node.daemon!.signal("SIGSTOP")
       node.machine.run(`${inside} ip link del eth0`)
-      const errors = ["10.65.10.9", "fd00:65:10::9"].map((to) => node.machine.try(`${inside} ip route get ${to}`).stderr)
+      const errors = ["10.65.10.9", "fd00:65:10::9"].map(
+        (to) => node.machine.try(`${inside} ip route get ${to}`).stderr,
+      )
       node.daemon!.signal("SIGCONT")
       for (const error of errors) expect(error).toContain("No route to host")
       await background.flows()

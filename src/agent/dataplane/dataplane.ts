@@ -345,7 +345,8 @@ export class DataPlane {
 
   #containEach(endpoints: readonly EndpointRecord[]): void {
     for (const endpoint of endpoints)
-      if (!this.presence.isAttaching(endpoint)) this.#attempt(`endpoint ${endpoint.name}`, () => this.#contain(endpoint))
+      if (!this.presence.isAttaching(endpoint))
+        this.#attempt(`endpoint ${endpoint.name}`, () => this.#contain(endpoint))
   }
 
   #contain(endpoint: EndpointRecord): void {

@@ -8,6 +8,7 @@ import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
 import { ANY_IPV6, IPV6_LOOPBACK } from "../../model/port-mapping.ts"
 import type { PublishedPort } from "../../model/dataplane.ts"
+import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 
 /** Maximum number of ports proxied on ::1. Each needs a socket, so long ranges such as TURN's are not proxied. */
 export const LOOPBACK_PORTS_MAX = 2_048
@@ -45,8 +46,8 @@ export class LoopbackPortProxy {
   }
 
   /** Forwards exactly these ports. A port that was in use is tried again with the next call. */
-  update(published: readonly PublishedPort[]): void {
-    const forwardings = published.flatMap(forwardingsOf)
+  update(published: readonly PublishedPort[], hasTunnel = false): void {
+    const forwardings = published.flatMap(forwardingsOf).filter((each) => !(hasTunnel && isWireguardPort(each)))
     const wanted = new Map(
       forwardings.slice(0, LOOPBACK_PORTS_MAX).map((forwarding) => [keyOf(forwarding), forwarding]),
     )
@@ -81,6 +82,11 @@ export class LoopbackPortProxy {
       forwarding.protocol === "tcp" ? openTcp(forwarding, failed) : openUdp(forwarding, this.#o.clock, failed),
     )
   }
+}
+
+/** WireGuard binds its ports on all addresses, which a socket on ::1 would prevent. */
+function isWireguardPort({ protocol, port }: Forwarding): boolean {
+  return protocol === "udp" && (port === TUNNEL_PORT || port === STANDBY_PORT)
 }
 
 function keyOf({ protocol, port, to }: Forwarding): string {

@@ -93,14 +93,19 @@ function routesOf(socket: NetlinkSocket, links: Link[]): string[] {
   const names = new Map(links.map((each) => [each.index, each.name]))
   return route
     .list(socket, { table: MAIN_TABLE, family: 4 })
-    .map(({ type, dst, via, index }) => type === "unreachable" ? `${type} ${dst}` : routeText(dst, via, names.get(index ?? 0) ?? "lo"))
+    .map(({ type, dst, via, index }) =>
+      type === "unreachable" ? `${type} ${dst}` : routeText(dst, via, names.get(index ?? 0) ?? "lo"),
+    )
 }
 
 function expectedRoutes({ endpoints, egress }: VerifiedWorkload): string[] {
   const own = endpoints.flatMap(({ network, endpoint }) =>
     network.subnets
       .filter(({ subnet }) => isIpv4(subnet))
-      .flatMap(({ subnet }) => [routeText(subnet, null, endpoint.ifname), ...(network.secure ? [`unreachable ${subnet}`] : [])]),
+      .flatMap(({ subnet }) => [
+        routeText(subnet, null, endpoint.ifname),
+        ...(network.secure ? [`unreachable ${subnet}`] : []),
+      ]),
   )
   if (!egress) return own
   const subnet = formatCidr(subnetOf(parseInterfaceAddress(egress.ip)))
