@@ -11,11 +11,13 @@ const GUEST = ["10.65.10.9", "fd00:65:10::9"] as const
 const DEVICE = { tap: "vm1", mac: "52:54:00:00:00:09" }
 const NODE6 = "2001:db8:1::51"
 const OUTSIDE6 = "2001:db8:1::1"
-const SOLICIT_ROUTERS = `import socket, time
+/** Sends bursts that fit every buffer, and waits for all replies to each. */
+const SOLICIT_ROUTERS = `import socket
 icmp = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
-for count in range(2000):
-    icmp.sendto(bytes([133] + 7 * [0]), ("ff02::2", 0, 0, socket.if_nametoindex("eth0")))
-    if count % 20 == 0: time.sleep(0.005)`
+icmp.settimeout(2)
+for burst in range(20):
+    for _ in range(30): icmp.sendto(bytes([133] + 7 * [0]), ("ff02::2", 0, 0, socket.if_nametoindex("eth0")))
+    for _ in range(30): icmp.recv(1500)`
 
 describeAsRoot("guests on tap devices", () => {
   let cluster: TestCluster
@@ -134,11 +136,8 @@ describeAsRoot("guests on tap devices", () => {
   })
 
   test("a flood of requests is cut off, and the next lease works", () => {
-    const replies = () => Number(guest.sh("cat /sys/class/net/eth0/statistics/rx_packets"))
-    const before = replies()
-    guest.sh(`python3 -Sc '${SOLICIT_ROUTERS}'`)
+    expect(() => guest.sh(`python3 -Sc '${SOLICIT_ROUTERS}'`)).toThrow("timed out")
     expect(guest.sh("busybox udhcpc -nq -t 20 -T 1 -s /bin/true 2>&1")).toContain(`lease of ${GUEST[0]} obtained`)
-    expect(replies() - before).toBeWithin(20, 1_000)
   })
 
   test("the device is back after a reboot, with the same address", async () => {
