@@ -68,6 +68,12 @@ describeAsRoot("two hosts that do not repair", () => {
       expect(await wayThere({ from: "near" })).toBe("eth0 veth4 br0 veth3 eth0")
       expect(await wayThere({ to: "web" })).toBe("lo lo")
       expect(await wayThere({ to: "127.0.0.1" })).toBe("lo")
+      two.machine.sh(`ip netns add own; ip -n ovl-near link add out0 up type veth peer mine0 netns own
+        ip -n ovl-near addr add 10.9.0.1/24 dev out0
+        ip -n own addr add 10.9.0.2/24 dev mine0; ip -n own link set mine0 up; ip -n own route add default via 10.9.0.1`)
+      two.ovl("attach --network green --netns /run/netns/own --name own --ip 10.65.10.50")
+      const byOwnWay = await trace({ from: "own", to: "10.9.0.1" })
+      expect(byOwnWay).toMatchObject({ ok: true, hops: [{ at: "mine0" }, { detail: "own has 10.9.0.2" }] })
       expect(await wayThere({ to: "10.65.10.1" })).toBe("eth0 veth2 br0")
       const [out, into] = ["eth1 ovlID ovl_gwbridge firewall", "ovl_gwbridge ovlID eth1"]
       expect(await wayThere({ to: OUTSIDE })).toBe(`${out} underlay`)

@@ -14,13 +14,15 @@ export function placeDetails(end: LocalEnd): Places {
   const own = addressesOf((!isOverlay && endpoint.egress) || endpoint)
     .map(bareIp)
     .join(", ")
+  // Through `lo`, or by a way out that is not ovl's, as that of Docker's containers.
+  const aside = route?.device === "lo" || (!isOverlay && endpoint.egress === null) ? route : null
   const isOpen = isOverlay && network.allowSpoof
   const udp = `udp dport ${end.vxlanPort} passes`
   return {
     interface: {
-      at: route?.device === "lo" ? "lo" : ifname,
+      at: aside?.device ?? ifname,
       outbound: `route ${route?.text ?? "unknown"}`,
-      inbound: `${endpoint.workload} has ${own}`,
+      inbound: `${endpoint.workload} has ${aside?.source ?? own}`,
     },
     port: {
       at: bridge.port,

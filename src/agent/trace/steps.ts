@@ -27,10 +27,13 @@ export interface Step {
 }
 
 export function stepsOf(facts: TraceFacts): Step[] {
-  const { source, target } = facts
+  const { plan, source, target } = facts
   const places = placesOf(facts)
   const half = (side: Side | null, inbound: boolean, isBack: boolean): Step[] => {
     if (side === null) return []
+    // A way out that is not ovl's is not followed.
+    if (side === source && plan.way === "egress" && plan.source.egress === null)
+      return [stepAt(side, "interface", inbound, isBack)]
     // Two workloads of one node have the outermost place in common.
     const own = !inbound && places.length > 1 && source.node === target?.node ? places.slice(0, -1) : places
     return (inbound ? own.toReversed() : own).map((place) => stepAt(side, place, inbound, isBack))
@@ -51,10 +54,7 @@ function placesOf({ plan, source: { sightings } }: TraceFacts): readonly TracePl
     sightings.some(({ inbound }) => inbound) &&
     sightings.every(({ place, kind }) => place === "interface" && kind !== "error")
   if (isAside && target === null) return ["interface"]
-  if (way === "egress") {
-    if (source.egress === null && target === null) return ["interface"]
-    return TRACE_PLACES.filter((place) => place !== "vxlan" && !(isOwnHost && place === "underlay"))
-  }
+  if (way === "egress") return TRACE_PLACES.filter((place) => place !== "vxlan" && !(isOwnHost && place === "underlay"))
   if (target?.id === source.id) return ["interface"]
   return target === null || target.nodeId === source.nodeId ? ["interface", "port", "bridge"] : TRACE_PLACES
 }
