@@ -2,7 +2,7 @@
  * A temporary machine for tests: network, mount, pid and UTS namespaces with an empty /run. Everything on it ends with its first
  * process, which ends when its standard input is closed, so that even a killed test leaves nothing.
  */
-import { mkdtempSync, readFileSync, rmSync } from "node:fs"
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { constants, tmpdir } from "node:os"
 import { join } from "node:path"
 
@@ -55,23 +55,22 @@ export function words(command: Words): string[] {
 export class Background {
   readonly ended: Promise<CommandResult>
   #out = ""
-  #err = ""
-  readonly #child: Bun.Subprocess<"pipe", "pipe", "pipe">
+  /** A file, not a pipe: a daemon would block in its log while a test runs synchronous commands. */
+  readonly #errFd = openUnlinkedFile()
+  #finalErr: string | null = null
+  readonly #child: Bun.Subprocess<"pipe", "pipe", number>
 
   constructor(argv: string[], env: Record<string, string>) {
-    this.#child = Bun.spawn(argv, { env, stdin: "pipe", stdout: "pipe", stderr: "pipe" })
-    const pumps = [
-      pump(this.#child.stdout, (text) => {
-        this.#out += text
-      }),
-      pump(this.#child.stderr, (text) => {
-        this.#err += text
-      }),
-    ]
+    this.#child = Bun.spawn(argv, { env, stdin: "pipe", stdout: "pipe", stderr: this.#errFd })
+    const pumped = pump(this.#child.stdout, (text) => {
+      this.#out += text
+    })
     this.ended = this.#child.exited.then(async () => {
-      // Its background processes may keep the pipes open.
-      await Promise.race([Promise.all(pumps), Bun.sleep(300)])
-      return { status: exitStatus(this.#child), stdout: this.#out, stderr: this.#err }
+      // Its background processes may keep the pipe open.
+      await Promise.race([pumped, Bun.sleep(300)])
+      this.#finalErr = this.stderr
+      closeSync(this.#errFd)
+      return { status: exitStatus(this.#child), stdout: this.#out, stderr: this.#finalErr }
     })
   }
 
@@ -80,7 +79,7 @@ export class Background {
   }
 
   get stderr(): string {
-    return this.#err
+    return this.#finalErr ?? readFileSync(`/proc/self/fd/${this.#errFd}`, "utf8")
   }
 
   get running(): boolean {
@@ -127,13 +126,20 @@ export class Background {
     await until(
       () => {
         if (typeof text === "string" ? this.#out.includes(text) : text.test(this.#out)) return true
-        if (!this.running) throw new Error(`ended without saying ${text}: ${this.#out} ${this.#err}`)
+        if (!this.running) throw new Error(`ended without saying ${text}: ${this.#out} ${this.stderr}`)
         return false
       },
-      () => `says ${text}; it said: ${this.#out} ${this.#err}`,
+      () => `says ${text}; it said: ${this.#out} ${this.stderr}`,
       timeoutMs,
     )
   }
+}
+
+function openUnlinkedFile(): number {
+  const path = join(tmpdir(), `ovl-stderr-${crypto.randomUUID()}`)
+  const fd = openSync(path, "ax", 0o600)
+  rmSync(path)
+  return fd
 }
 
 async function pump(stream: ReadableStream<Uint8Array>, take: (text: string) => void): Promise<void> {
