@@ -103,7 +103,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     clock,
     random,
     log,
-    transactions: new OptimisticTransactions(store),
+    transactions: new OptimisticTransactions(store, clock),
   }
   const record = clusterRecord(store)
   const stream = new CatalogStream(store)

@@ -10,7 +10,7 @@ import { OptimisticTransactions } from "./transactions.ts"
 
 const open = () => {
   const store = openMemoryStore({ clock: systemClock })
-  return { store, decisions: new OptimisticTransactions(store) }
+  return { store, decisions: new OptimisticTransactions(store, systemClock) }
 }
 
 const increment = (store: ReturnType<typeof open>["store"], seen: number[]) => () => {
@@ -63,13 +63,13 @@ describe("optimistic transactions", () => {
       },
     })
     let attempts = 0
-    const late = await new OptimisticTransactions(behind).run(["n"], () => {
+    const late = await new OptimisticTransactions(behind, systemClock).run(["n"], () => {
       attempts++
       if (store.get("ovl/x")) return { compare: [], operations: [], result: "now it is there" }
       throw new OvlError("network_not_found", "x: not there", { kind: "not_found" })
     })
     expect([late.result, attempts]).toEqual(["now it is there", 2])
-    const decisions = new OptimisticTransactions(store)
+    const decisions = new OptimisticTransactions(store, systemClock)
     const refused = decisions.run(["n"], () => {
       throw new OvlError("conflict", "no", { kind: "conflict" })
     })
@@ -86,4 +86,14 @@ describe("optimistic transactions", () => {
     await Promise.all(held)
     expect(await decisions.runExclusive("m", async () => 1)).toBe(1)
   })
+})
+
+test("a transaction that waited for minutes is refused, and the next one runs", async () => {
+  let now = 0
+  const transactions = new OptimisticTransactions(open().store, { monotonic: () => now })
+  const run = () => transactions.run(["n"], () => ({ compare: [], operations: [], result: "done" }))
+  const waiting = run()
+  now += 120_000
+  expect(await waiting.catch((error) => error.code)).toBe("cluster_busy")
+  expect((await run()).result).toBe("done")
 })

@@ -5,6 +5,7 @@
  * order.
  */
 import { assert } from "../base/assert.ts"
+import type { Clock } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
 import { DECISION_QUEUE_MAX_CALLS } from "./limits.ts"
 import type { Compare, Operation, Store } from "../store/store.ts"
@@ -12,6 +13,8 @@ import { OVL_PREFIX } from "./keys.ts"
 
 /** How often a transaction is repeated after conflicts. */
 export const DECISION_ATTEMPTS_MAX = 32
+/** Callers have given up long before. Carrying out their changes later would surprise them, and prolong an overload. */
+const LOCK_WAIT_MAX_MS = 60_000
 
 export interface Decision<T> {
   /** Everything that was read and that the decision depends on. */
@@ -23,12 +26,14 @@ export interface Decision<T> {
 
 export class OptimisticTransactions {
   readonly #store: Store
+  readonly #clock: Pick<Clock, "monotonic">
   /** By lock: the end of the last transaction that holds it or waits for it. */
   readonly #tails = new Map<string, Promise<void>>()
   #waiting = 0
 
-  constructor(store: Store) {
+  constructor(store: Store, clock: Pick<Clock, "monotonic">) {
     this.#store = store
+    this.#clock = clock
   }
 
   /**
@@ -37,7 +42,11 @@ export class OptimisticTransactions {
    * `cluster_busy` (unavailable).
    */
   run<T>(locks: string[], decide: () => Decision<T>): Promise<{ result: T; revision: number }> {
-    return this.#withLocks(locks, () => this.#commit(decide))
+    const deadline = this.#clock.monotonic() + LOCK_WAIT_MAX_MS
+    return this.#withLocks(locks, () => {
+      if (this.#clock.monotonic() > deadline) throw busy("earlier changes took too long")
+      return this.#commit(decide)
+    })
   }
 
   /** Runs a task that is not a transaction under a lock. Errors: `cluster_busy`. */
