@@ -85,7 +85,7 @@ export class DeviceSync {
       this.peers = new Map()
       ensureLinkSettings(host, device, settings)
     }
-    removeDevice(host, name)
+    removeDevice(host, name, { mayReturn: true })
   }
 
   async #namingPort<T>(step: () => Promise<T>): Promise<T> {

@@ -57,7 +57,7 @@ export class KeyRotation {
       this.#routed = new Set()
       this.#hasWarned = false
     } catch (error) {
-      if (!this.#hasWarned) log.warn("standby device failed, keys change in place", { why: messageOf(error) })
+      if (!this.#hasWarned) log.warn("standby device is not up, will retry", { why: messageOf(error) })
       this.#hasWarned = true
     }
   }

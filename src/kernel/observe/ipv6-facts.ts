@@ -5,10 +5,11 @@ import { link, type NetlinkSocket, route } from "../../netlink/index.ts"
 import { isErrno } from "../../linux/errno.ts"
 import { hasIptables, hasNat } from "../firewall/iptables.ts"
 import { readSysctl } from "../sysctl.ts"
+import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 
 const OFF_KEY = "net.ipv6.conf.all.disable_ipv6"
 /** Entries of /proc/sys/net/ipv6/conf to skip: they are not devices of other programs. */
-const NOT_DEVICES = ["all", "default", "lo", EGRESS_BRIDGE_NAME]
+const NOT_DEVICES = ["all", "default", "lo", EGRESS_BRIDGE_NAME, TUNNEL_DEVICE, STANDBY_DEVICE]
 
 /** Recognised by name alone (`egressDevice`), since there may be a thousand. */
 const EGRESS_PORT = /^ovl[0-9a-f]{12}$/

@@ -65,11 +65,14 @@ export function findOwnLink(host: NetlinkSocket, name: string): Link | null {
   return found && isOwn(found) ? found : null
 }
 
-/** Its addresses and routes go with it. False if there was none. */
-export function removeDevice(host: NetlinkSocket, name: string): boolean {
+/**
+ * Its addresses and routes go with it. False if there was none. With `mayReturn`, the socket of wireguard-go is left to
+ * the ending process, which would otherwise delete that of its successor.
+ */
+export function removeDevice(host: NetlinkSocket, name: string, { mayReturn = false } = {}): boolean {
   const found = findOwnLink(host, name)
   if (found) link.del(host, found.index)
-  if (found?.kind === "tun") userspace.removeSocket(name)
+  if (found?.kind === "tun" && !mayReturn) userspace.removeSocket(name)
   return found !== null
 }
 
