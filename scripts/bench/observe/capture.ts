@@ -1,14 +1,18 @@
 /** `ovl capture` beside tcpdump at the same port of the bridge. Both write into a pipe, as for Wireshark. */
+import { PacketSocket } from "../../../src/linux/packet-socket.ts"
 import type { TestNode } from "../../../test/support/cluster.ts"
 import { until } from "../../../test/support/machine.ts"
 import type { Benchmark, Row } from "../benchmark.ts"
 import { startReceiver } from "../iperf.ts"
+import { workloadNamespace } from "../nodes.ts"
 import { median, medianRatio } from "../statistics.ts"
 import { DB_IP, DB_PORT, withTwoHosts } from "./two-hosts.ts"
 
 const FRAMES_PER_SECOND = 100_000
-/** Makes a frame of 60 bytes. */
-const PAYLOAD_BYTES = 18
+const FRAMES = 200_000
+const FRAME_BYTES = 60
+/** Ethernet and IPv4 headers of a UDP packet. */
+const HEADERS = "02420a410a02 020000000001 0800 4500002e 00000000 40110000"
 const TCP_ROUNDS = 3
 const GOAL_SHARE = 0.9
 /** tcpdump receives a block that is not full only after a second. */
@@ -22,15 +26,29 @@ interface Capturer {
 interface Captured {
   frames: number
   dropped: number
-  /** What iperf3 has sent. */
   sent: { packets: number; seconds: number; bits_per_second: number }
+}
+
+/** Frames with a foreign MAC end at the port. iperf3's, which cross both hosts, cost too much to reach the rate. */
+function sendSmallFrames(node: TestNode): Captured["sent"] {
+  using socket = PacketSocket.open({ namespace: workloadNamespace(node, "db"), device: "eth0", protocol: 0x88b5 })
+  const frame = Buffer.concat([Buffer.from(HEADERS.replaceAll(" ", ""), "hex")], FRAME_BYTES)
+  const start = performance.now()
+  const seconds = () => (performance.now() - start) / 1_000
+  for (let sent = 0; sent < FRAMES; Bun.sleepSync(1))
+    for (const due = Math.min(FRAMES, seconds() * FRAMES_PER_SECOND); sent < due; sent++) socket.send(frame)
+  return { packets: FRAMES, seconds: seconds(), bits_per_second: (FRAMES * FRAME_BYTES * 8) / seconds() }
+}
+
+function sendTcp({ machine }: TestNode): Captured["sent"] {
+  const iperf = `ip netns exec ovl-web iperf3 --client ${DB_IP} --time 1 --json`
+  return machine.json<{ end: { sum_sent: Captured["sent"] } }>(iperf).end.sum_sent
 }
 
 async function captured(
   { node, command }: Capturer,
   options: string,
-  sender: TestNode,
-  load: string,
+  send: () => Captured["sent"],
   settleMs = 0,
 ): Promise<Captured> {
   const running = node.machine.start(["bash", "--norc", "-c", `exec ${command} -w - ${options} > >(cat > /dev/null)`])
@@ -38,13 +56,12 @@ async function captured(
     () => /(capturing|listening) on/.test(running.stderr),
     () => `it captures: ${running.stderr}`,
   )
-  const iperf = `ip netns exec ovl-web iperf3 --client ${DB_IP} ${load} --json`
-  const { end } = sender.machine.json<{ end: { sum_sent: Captured["sent"] } }>(iperf)
+  const sent = send()
   await Bun.sleep(settleMs)
   running.signal("SIGINT")
   const { stderr } = await running.ended
   const number = (pattern: RegExp) => Number(pattern.exec(stderr)?.[1])
-  return { frames: number(/(\d+) \w+ captured/), dropped: number(/(\d+) (?:packets? )?dropped/), sent: end.sum_sent }
+  return { frames: number(/(\d+) \w+ captured/), dropped: number(/(\d+) (?:packets? )?dropped/), sent }
 }
 
 function smallFramesRow(where: string, ovl: Captured, tcpdump: Captured): Row {
@@ -52,7 +69,7 @@ function smallFramesRow(where: string, ovl: Captured, tcpdump: Captured): Row {
   const rate = ({ sent }: Captured) => Math.round(sent.packets / sent.seconds)
   const text = (run: Captured) => `${lost(run)} lost at ${rate(run).toLocaleString("en")}/s`
   return {
-    what: `capture of frames of 60 bytes ${where}`,
+    what: `capture of ${FRAMES.toLocaleString("en")} frames of ${FRAME_BYTES} bytes ${where}`,
     ovl: text(ovl),
     reference: `${text(tcpdump)}, tcpdump`,
     comparison: "-",
@@ -90,15 +107,15 @@ async function measure(one: TestNode, two: TestNode): Promise<Row[]> {
   await startReceiver(two.machine, "ovl-db").waitForOutput("Server listening")
   const ovlOn = (node: TestNode) => ({ node, command: `${node.program.join(" ")} capture db` })
   const tcpdump = { node: two, command: `ip netns exec ${two.hidden("red")} tcpdump -n -i ${DB_PORT}` }
-  const udp = `--udp --length ${PAYLOAD_BYTES} --bitrate ${FRAMES_PER_SECOND * PAYLOAD_BYTES * 8} --time 2`
-  const reference = await captured(tcpdump, "udp", one, udp, TCPDUMP_DELAY_MS)
+  const udp = () => sendSmallFrames(two)
+  const reference = await captured(tcpdump, "udp", udp, TCPDUMP_DELAY_MS)
   const rows = [
-    smallFramesRow("on the same node", await captured(ovlOn(two), "udp", one, udp), reference),
-    smallFramesRow("from another node", await captured(ovlOn(one), "udp", one, udp), reference),
+    smallFramesRow("on the same node", await captured(ovlOn(two), "udp", udp), reference),
+    smallFramesRow("from another node", await captured(ovlOn(one), "udp", udp), reference),
   ]
   for (const [what, options] of Object.entries({ "whole frames": "", "128 bytes of each frame": "-s 128" })) {
     const pairs: [Captured, Captured][] = []
-    const during = (capturer: Capturer) => captured(capturer, options, one, "--time 1")
+    const during = (capturer: Capturer) => captured(capturer, options, () => sendTcp(one))
     for (let round = 0; round < TCP_ROUNDS; round++) pairs.push([await during(ovlOn(two)), await during(tcpdump)])
     rows.push(tcpRow(what, pairs))
   }
