@@ -81,7 +81,7 @@ containers:
 	$(call need-root,container engines in namespaces of their own)
 	@$(INSTALL) test
 	@sh scripts/unpack-packages.sh .cache/container-managers lxc systemd-container dbus-daemon
-	@[ -d .cache/conda-containers ] || micromamba create -q -y -p "$(CURDIR)/.cache/conda-containers" -c conda-forge docker-compose podman netavark crun
+	@[ -d .cache/conda-containers ] || micromamba create -q -y -p "$(CURDIR)/.cache/conda-containers" -c conda-forge docker-compose podman netavark
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/containers/
 

@@ -37,10 +37,16 @@ async function run({ long }: Context): Promise<Row[]> {
   }
 }
 
+/** Asynchronous, so that the daemons' logs are read meanwhile. */
+async function command({ node }: DockerHost, line: string): Promise<void> {
+  const { status, stderr } = await node.machine.start(`docker ${line}`).ended
+  if (status !== 0) throw new Error(`docker ${line}: ${stderr}`)
+}
+
 function runRow(host: DockerHost): Promise<Row> {
   return ratioRow("docker run -d", GOALS.run, async (network) => {
-    const ms = await timed(() => host.run("timed", `--network ${network}`))
-    host.docker("rm -f timed")
+    const ms = await timed(() => command(host, `run -d --name timed --network ${network} busybox sleep 600`))
+    await command(host, "rm -f timed")
     return ms
   })
 }
@@ -50,8 +56,8 @@ function connectRow(host: DockerHost): Promise<Row> {
   host.docker("network create base")
   host.run("connected", "--network base")
   return ratioRow("docker network connect", GOALS.connect, async (network) => {
-    const ms = await timed(() => host.docker(`network connect ${network} connected`))
-    host.docker(`network disconnect ${network} connected`)
+    const ms = await timed(() => command(host, `network connect ${network} connected`))
+    await command(host, `network disconnect ${network} connected`)
     return ms
   })
 }

@@ -4,6 +4,7 @@ import { type Check, runCheck } from "./check.ts"
 import { clock } from "./checks/clock.ts"
 import { cniRuntimes } from "./checks/cni-runtimes.ts"
 import { containerRuntimes } from "./checks/container-runtimes.ts"
+import { docker } from "./checks/docker.ts"
 import { daemon } from "./checks/daemon.ts"
 import { egress } from "./checks/egress.ts"
 import { iptablesVariant, foreignRules } from "./checks/firewall.ts"
@@ -43,6 +44,7 @@ const CHECKS: readonly Check[] = [
   paths,
   jumboFrames,
   tunnel,
+  docker,
   containerRuntimes,
   cniRuntimes,
 ]

@@ -46,6 +46,8 @@ describe.skipIf(whyNoDocker() !== null)("the life of containers", () => {
   test("docker restart and --restart always keep name and address", async () => {
     two.docker("restart db")
     const pid = two.pidOf("web")
+    // A stopped container has pid 0, which means this test's process group.
+    expect(pid).toBeGreaterThan(1)
     two.node.machine.run(`kill -9 ${pid}`)
     await until(() => ![0, pid].includes(two.pidOf("web")), "web runs again")
     expect([await ipOf("web"), await ipOf("db")]).toEqual(["10.65.10.3", "10.65.10.4"])

@@ -132,6 +132,10 @@ export class DockerApi {
     await this.#call("GET", "/_ping")
   }
 
+  async version(): Promise<{ Version: string; ApiVersion: string }> {
+    return z.object({ Version: z.string(), ApiVersion: z.string() }).parse(await this.#call("GET", "/version"))
+  }
+
   /** Stopped ones too. Does not wait for containers that are being started or stopped. */
   async containers(): Promise<ListedContainer[]> {
     return z.array(listedContainerSchema).parse(await this.#call("GET", "/containers/json?all=1"))

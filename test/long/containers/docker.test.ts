@@ -54,9 +54,19 @@ describeAsRoot("Docker", () => {
     expect(two.node.network("red").endpoints).toHaveLength(names.length)
   })
 
+  test("an encrypted network works on a host that is in a swarm, and ovl doctor finds Docker", async () => {
+    const { one, two } = lab
+    two.docker(`swarm init --advertise-addr ${two.node.address}`)
+    two.docker("network create -d ovl --ipam-driver ovl -o encrypted safe")
+    await one.hasNetwork("safe")
+    for (const host of [one, two]) host.run(`on-${host.node.name}`, "--network safe")
+    expect([one.node.network("safe").secure, two.pings("on-n2", "on-n1")]).toEqual([true, true])
+    expect(one.node.try("doctor").stdout).toContain("networks with ovl's driver")
+  })
+
   test("--docker off takes the networks out of Docker", async () => {
     await lab.one.node.resume({ extra: ["--docker", "off"] })
     await until(() => lab.one.networks().length === 0, "Docker has no network of ovl")
-    expect(lab.one.node.network("red").name).toBe("red")
+    expect(lab.one.node.network("safe").name).toBe("safe")
   })
 })
