@@ -1,5 +1,5 @@
 /** `/openapi.json`: an OpenAPI 3.1 description, generated from the route tables. */
-import { z } from "zod"
+import * as z from "zod"
 import { endpointViewSchema } from "../model/endpoint.ts"
 import { networkSpecSchema, networkViewSchema } from "../model/network.ts"
 import { nodeViewSchema, statusViewSchema, tokenCreatedSchema, tokenViewSchema } from "../model/node.ts"

@@ -2,7 +2,7 @@
  * A route of ovl's own API: method, path, access rule, schemas, audit name and handler. The application and /openapi.json
  * are both generated from these definitions.
  */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../agent/local-node.ts"
 import type { Log } from "../base/log.ts"
 import type { Requirement } from "./access.ts"

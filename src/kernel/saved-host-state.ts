@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { dirname } from "node:path"
-import { z } from "zod"
+import * as z from "zod"
 import { OvlError } from "../base/errors.ts"
 import { isErrno } from "../linux/errno.ts"
 

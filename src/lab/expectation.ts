@@ -3,7 +3,7 @@
  * 8080`, `a reaches b with 8950 bytes`, `b hears a on 239.1.1.1`, `all of red reach each other`. Pure. `file/` checks that
  * the names exist, `verify/` checks the expectations themselves.
  */
-import { z } from "zod"
+import * as z from "zod"
 
 const reachSchema = z.strictObject({
   kind: z.literal("reach"),

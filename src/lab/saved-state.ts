@@ -3,7 +3,7 @@
  * these objects when the file no longer has them, never those that were created by hand. Saved before the first change,
  * and again at the end without the removed objects.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { nameSchema } from "../model/names.ts"
 import { type Topology, topologySchema } from "./topology.ts"
 

@@ -2,7 +2,7 @@
  * A complete description of a lab: hosts on one underlay, the outside host, networks, workloads and expectations.
  * `file/` produces it from a lab file and fills in all defaults.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
 import { expectationSchema } from "./expectation.ts"

@@ -2,7 +2,7 @@
  * An endpoint: one interface of a workload on a network. `EndpointRecord` is the stored form with references by id,
  * `EndpointView` the JSON of the API with references by name.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { CONTAINER_PATTERN } from "./container-name.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { foldName, nameSchema } from "./names.ts"

@@ -1,5 +1,5 @@
 /** An event of a node, as `/api/v1/events` streams them. */
-import { z } from "zod"
+import * as z from "zod"
 
 export const eventSchema = z.object({
   time: z.string(),

@@ -1,5 +1,5 @@
 /** What `ovl lab verify` reports. */
-import { z } from "zod"
+import * as z from "zod"
 
 const labCheckSchema = z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })
 export type LabCheck = z.infer<typeof labCheckSchema>

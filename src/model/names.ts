@@ -1,5 +1,5 @@
 /** Names of networks, nodes and workloads. They are unique without regard to case. */
-import { z } from "zod"
+import * as z from "zod"
 import { NAME_MAX_CHARS, NAME_PATTERN, NAME_RULE } from "./name-rule.ts"
 
 export { checkName, NAME_PATTERN } from "./name-rule.ts"

@@ -2,7 +2,7 @@
  * A network: an isolated layer-2 segment with a VNI. `NetworkSpec` is the request, `NetworkRecord` the stored form,
  * `NetworkView` the JSON of the API.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { LABEL_MAX_CHARS, LABELS_MAX, MTU_MAX_BYTES, MTU_MIN_BYTES, VNI_MAX } from "../base/limits.ts"
 import { type EndpointView, endpointViewSchema } from "./endpoint.ts"
 import { KERNEL_OBJECTS, KERNEL_STATES, type KernelView } from "./kernel-view.ts"

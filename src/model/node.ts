@@ -1,6 +1,6 @@
 /** A node: a host that runs the daemon. Also the cluster's status and join tokens. */
 import type { ErrorCode } from "../base/codes/codes.ts"
-import { z } from "zod"
+import * as z from "zod"
 import { nameSchema } from "./names.ts"
 import { tunnelPathSchema, tunnelRecordSchema, tunnelViewSchema } from "./tunnel/schemas.ts"
 

@@ -1,5 +1,5 @@
 /** Published ports: parsing (`-p 127.0.0.1:8080:80/tcp`), validation, and conflicts between them. */
-import { z } from "zod"
+import * as z from "zod"
 import { OvlError } from "../base/errors.ts"
 import { PORT_MAX, VXLAN_PORT } from "../base/limits.ts"
 import { canonicalIp } from "./addresses/ip.ts"

@@ -1,5 +1,5 @@
 /** The Raft servers as `ovl raft ls` and `/api/v1/raft` show them, and the preview of a recovery. */
-import { z } from "zod"
+import * as z from "zod"
 
 const raftServerViewSchema = z.object({
   id: z.string(),

@@ -1,5 +1,5 @@
 /** A workload of `ovl run`: a network namespace with endpoints, with or without a command. */
-import { z } from "zod"
+import * as z from "zod"
 import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"

@@ -2,7 +2,7 @@
  * The page of a lab, on a loopback port of the machine that the lab runs on. A daemon of the lab listens there itself, so
  * there is no further process to start or to remove.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { type ApiListener, listenTcp } from "../api/http-listeners.ts"
 import type { Application } from "../api/request-context.ts"
 import { asOvlError } from "../base/errors.ts"

@@ -1,5 +1,5 @@
 /** The routes of the page: its files, the login, and a stream that reports changes of the catalog. */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../agent/local-node.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"

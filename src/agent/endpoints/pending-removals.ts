@@ -6,7 +6,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Clock } from "../../base/clock.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
-import { z } from "zod"
+import * as z from "zod"
 import type { Cluster } from "../../cluster/cluster.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 

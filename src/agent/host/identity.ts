@@ -4,7 +4,7 @@
  */
 import { chmodSync, mkdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import { z } from "zod"
+import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { parseJsonOrNull } from "../../base/json.ts"
 import { roleSchema } from "../../model/node.ts"

@@ -1,7 +1,7 @@
 /** The node's private WireGuard keys: `wireguard.json` in its data directory, readable by root only. */
 import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto"
 import { join } from "node:path"
-import { z } from "zod"
+import * as z from "zod"
 import type { Log } from "../../base/log.ts"
 import { keySchema } from "../../model/tunnel/schemas.ts"
 import { readTextIfExists, TUNNEL_KEY_FILE, writeFileAtomic } from "../host/atomic-files.ts"

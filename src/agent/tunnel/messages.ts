@@ -1,6 +1,6 @@
 /** Messages between daemons: hellos inside the tunnel, and probes that search a direct path outside of it. */
 import { createHmac, timingSafeEqual } from "node:crypto"
-import { z } from "zod"
+import * as z from "zod"
 import { PORT_MAX } from "../../base/limits.ts"
 import { parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { isInTunnelRange } from "../../model/tunnel/addresses.ts"

@@ -10,7 +10,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs"
 import { join } from "node:path"
-import { z } from "zod"
+import * as z from "zod"
 import { parseJsonOrNull } from "../../base/json.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workload.ts"

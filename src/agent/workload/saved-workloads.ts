@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { z } from "zod"
+import * as z from "zod"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { foldName } from "../../model/names.ts"

@@ -1,5 +1,5 @@
 /** `/api/v1/endpoints`: lists the endpoints of all nodes; creates and removes those of this node. */
-import { z } from "zod"
+import * as z from "zod"
 import { attachSpecSchema, type EndpointView, endpointViewSchema } from "../../model/endpoint.ts"
 import { endpointView, endpointViews } from "../../model/views.ts"
 import { endpointNotFound } from "../../cluster/endpoints/errors.ts"

@@ -2,7 +2,7 @@
  * `/api/v1/events`: events of this node as server-sent events (WHATWG HTML, section 9.2). A reader that is too slow is
  * disconnected; an EventSource reconnects by itself.
  */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import type { EventView } from "../../model/event.ts"
 import { type Route, route } from "../route.ts"

@@ -1,5 +1,5 @@
 /** `/api/v1/networks`: networks with the endpoints of all nodes, and connecting workloads to them. */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"

@@ -1,5 +1,5 @@
 /** `/api/v1/nodes`, and `/api/v1/leave`, which ends this node's membership. */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type NodeRecord, type NodeView, nodeViewSchema } from "../../model/node.ts"

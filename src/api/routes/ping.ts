@@ -1,5 +1,5 @@
 /** Pings between workloads of any nodes; the node of the source workload sends the packets. */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import {
   type PingLine,

@@ -1,5 +1,5 @@
 /** `/api/v1/probe`: whether VXLAN packets pass between this node and others, separately for each direction. */
-import { z } from "zod"
+import * as z from "zod"
 import { probeRequestSchema, probeViewSchema } from "../../model/diagnostics/probe.ts"
 import { type Route, route } from "../route.ts"
 

@@ -2,7 +2,7 @@
  * `/api/v1/raft`: the servers and their replication state, leadership transfer, removal of a server, and recovery after
  * the loss of the majority.
  */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/raft.ts"

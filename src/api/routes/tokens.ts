@@ -1,5 +1,5 @@
 /** `/api/v1/tokens`: tokens for joining nodes and for API access over TCP. The secret is returned only at creation. */
-import { z } from "zod"
+import * as z from "zod"
 import { type TokenCreated, tokenCreatedSchema, tokenSpecSchema, tokenViewSchema } from "../../model/node.ts"
 import { type Route, route } from "../route.ts"
 

@@ -1,5 +1,5 @@
 /** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
-import { z } from "zod"
+import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
-import { z } from "zod"
+import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { parseJsonOrNull } from "../../base/json.ts"

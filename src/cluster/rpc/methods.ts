@@ -3,7 +3,7 @@
  * whether it may be repeated. The `Cluster` interface, the client (`remote-cluster.ts`), the server's handler
  * (`peer-handler.ts`) and the forwarding to the leader (`leader-cluster.ts`) are derived from this table.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { PROBE_PEERS_AT_ONCE_MAX, PROBE_ROUND_MS } from "../../base/limits.ts"
 import { MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
 import { endpointOwnerSchema, endpointRecordSchema } from "../../model/endpoint.ts"

@@ -2,7 +2,7 @@
  * Schemas of the calls between nodes. Values that the cluster validates itself, with specific error codes, are checked
  * here for shape only. FRAME_MAX_BYTES bounds the length of lists that have no limit here.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { INTEREST_MAX_NETWORKS, UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
 import { egressSchema, endpointOwnerSchema, endpointStateSchema } from "../../model/endpoint.ts"
 import { networkSpecSchema } from "../../model/network.ts"

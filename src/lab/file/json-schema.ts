@@ -1,5 +1,5 @@
 /** Generates `schemas/lab.schema.json`, with which editors complete and validate lab files. */
-import { z } from "zod"
+import * as z from "zod"
 import { labFileSchema, SECTIONS } from "./schema.ts"
 
 type JsonSchema = Record<string, unknown> & { properties?: Record<string, JsonSchema> }

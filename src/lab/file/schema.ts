@@ -2,7 +2,7 @@
  * Schema of a lab file: the source of its type, its validation and `schemas/lab.schema.json`. References between entries
  * and addresses are checked by `resolve-*.ts`.
  */
-import { z } from "zod"
+import * as z from "zod"
 import {
   IFNAME_MAX_CHARS,
   MTU_MAX_BYTES,

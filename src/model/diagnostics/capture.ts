@@ -1,5 +1,5 @@
 /** Captures of frames: the request, and what each node gets of it. */
-import { z } from "zod"
+import * as z from "zod"
 import {
   CAPTURE_DURATION_MAX_MS,
   CAPTURE_FILTER_MAX_CHARACTERS,

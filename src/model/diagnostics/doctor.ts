@@ -1,5 +1,5 @@
 /** The result of `ovl doctor`. */
-import { z } from "zod"
+import * as z from "zod"
 
 /** `skipped`: the check could not run; `detail` has the reason. */
 const checkLevelSchema = z.enum(["ok", "warning", "failed", "skipped"])

@@ -1,5 +1,5 @@
 /** What one node can ask another. The leader passes queries and answers on without reading them. */
-import { z } from "zod"
+import * as z from "zod"
 import { eventSchema } from "../event.ts"
 import { networkViewSchema } from "../network.ts"
 import { problemSchema } from "../node.ts"

@@ -2,7 +2,7 @@
  * Pings between workloads: the request, the result, and the orders between nodes. An echo request is sent from inside
  * the workload's namespace, so the workload's node has to do it.
  */
-import { z } from "zod"
+import * as z from "zod"
 import {
   PING_COUNT_DEFAULT,
   PING_COUNT_MAX,

@@ -2,7 +2,7 @@
  * A probe of the VXLAN path between two nodes: each direction separately, with small and with full-size frames. Also
  * the messages about it over the control plane.
  */
-import { z } from "zod"
+import * as z from "zod"
 
 /** Null: unknown, as the other node's daemon did not take part. */
 const passedSchema = z.boolean().nullable()

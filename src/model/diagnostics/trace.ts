@@ -1,5 +1,5 @@
 /** Traces: the request, the hops, and what the two nodes on the way report. */
-import { z } from "zod"
+import * as z from "zod"
 
 export const traceRequestSchema = z.strictObject({
   /** A workload or endpoint. */

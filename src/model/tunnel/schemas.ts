@@ -1,5 +1,5 @@
 /** A node's end of the tunnel: its stored form, and the JSON of the API. */
-import { z } from "zod"
+import * as z from "zod"
 
 /** 32 bytes in base64, as `wg` prints them. */
 export const keySchema = z.string().regex(/^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/)

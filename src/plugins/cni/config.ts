@@ -1,5 +1,5 @@
 /** The network configuration of a CNI call, and what the runtime asks for in it. */
-import { z } from "zod"
+import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"

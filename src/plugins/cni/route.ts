@@ -1,5 +1,5 @@
 /** The daemon's side of the CNI plugin. */
-import { z } from "zod"
+import * as z from "zod"
 import { type Route, route } from "../../api/route.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { ContainerHost } from "../containers/container-attachments.ts"

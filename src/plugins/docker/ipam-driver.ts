@@ -2,7 +2,7 @@
  * Docker's IPAM driver. A pool's id is `<network>/<subnet>`; the network is empty where the user named the driver without
  * its option. An address is reserved by creating the endpoint itself, so no two hosts can give out the same one.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import { chooseGateway } from "../../model/addresses/network-subnets.ts"

@@ -2,7 +2,7 @@
  * Docker's network driver. Docker moves the interface into the container itself and adds its own bridge for the way out
  * and published ports, as with its own overlay.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { subnetsWithoutAddress } from "../../overlay/port-name.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { ADDRESS_SPACE } from "./constant-calls.ts"

@@ -2,7 +2,7 @@
  * What the plugin keeps on disk. Docker repeats no call after a restart of ovl, and its API does not answer while it
  * starts containers at boot.
  */
-import { z } from "zod"
+import * as z from "zod"
 import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { parseJsonOrNull } from "./docker-api.ts"
 

@@ -1,5 +1,5 @@
 /** Attaches containers of runc and crun to the networks that their annotations name. */
-import { z } from "zod"
+import * as z from "zod"
 import { type Route, route } from "../../api/route.ts"
 import { OvlError } from "../../base/errors.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"

@@ -1,5 +1,5 @@
 /** The calls of netavark and Podman, in the daemon. */
-import { z } from "zod"
+import * as z from "zod"
 import { type Route, route } from "../../api/route.ts"
 import { OvlError } from "../../base/errors.ts"
 import { ADDRESS_BITS, familyOf, formatSubnet, parseIp, subnetSize } from "../../model/addresses/ip.ts"

@@ -2,7 +2,7 @@
  * The calls `store/...` between servers. Small parameters are JSON, transactions and verbs have a binary format
  * (codec.ts).
  */
-import { z } from "zod"
+import * as z from "zod"
 
 export const STORE_METHODS = {
   transact: "store/transact",
