@@ -123,7 +123,6 @@ export function unmapMemory(memory: Uint8Array): void {
 /** poll(2), include/uapi/asm-generic/poll.h. */
 export const POLLIN = 0x1
 export const POLLOUT = 0x4
-export const POLLHUP = 0x10
 export const POLLPRI = 0x2
 export const POLLERR = 0x8
 
