@@ -76,7 +76,7 @@ export const PING_PAIRS_MAX = 1_056
 export const PING_PAIR_COUNT_MAX = 10
 export const PING_PAIR_INTERVAL_MAX_MS = 1_000
 /** Pings for other nodes that one node runs at the same time. */
-export const PING_PARTS_AT_ONCE_MAX = 16
+export const PING_ORDERS_PER_NODE_MAX = 16
 /** Longest wait for the reports of other nodes on a ping. */
 export const PING_ROUND_MAX_MS = 120_000
 /** Bytes of a frame that a capture keeps: by default and at most all of a frame that the kernel has merged. */

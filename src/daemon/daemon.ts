@@ -43,7 +43,7 @@ import { LabListener } from "../ui/lab-listener.ts"
 import { pageRoutes } from "../ui/routes.ts"
 import { type HostPort, parseAddress } from "../transport/address.ts"
 import { type Agent, assembleAgent } from "./assemble-agent.ts"
-import { type AuditSettings, type AuditTargets, openAudit, startAudit } from "./audit/audit.ts"
+import { type AuditSettings, type AuditOutputs, openAuditOutputs, startAudit } from "./audit/audit.ts"
 import { checkListenAddresses } from "./check-listen-addresses.ts"
 import { cleanUpAfterLeave } from "./cleanup.ts"
 import { type ClusterAccess, openClientAccess, serverAccess } from "./cluster-access.ts"
@@ -160,7 +160,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   const bind = parseAddress(options.bind)
   const http = parseHttpAddress(options.http ?? "off")
 
-  const { kernel, auditTargets, openFiles } = await prepareHost(options, { bind, http }, undo, stop)
+  const { kernel, auditOutputs, openFiles } = await prepareHost(options, { bind, http }, undo, stop)
   // Registered first, so that it runs when everything that writes to the data directory is closed.
   let hasLeft = false
   undo.add(async () => {
@@ -214,7 +214,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
       stop.request(0)
     },
   })
-  const audit = startAudit(auditTargets, identity.name, undo)
+  const audit = startAudit(auditOutputs, identity.name, undo)
   const containers = { ...agent, node, log }
   const lab: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
   undo.add(() => lab.close())
@@ -305,7 +305,7 @@ async function prepareHost(
   { bind, http }: { bind: HostPort; http: HttpAddress | null },
   undo: UndoStack,
   stop: Stop,
-): Promise<{ kernel: LinuxKernel; auditTargets: AuditTargets; openFiles: ReturnType<typeof raiseOpenFilesLimit> }> {
+): Promise<{ kernel: LinuxKernel; auditOutputs: AuditOutputs; openFiles: ReturnType<typeof raiseOpenFilesLimit> }> {
   const { log, runDir, dataDir } = options
   prepareRunDir(runDir)
   const lock = acquireDaemonLock(runDir)
@@ -314,7 +314,7 @@ async function prepareHost(
   const openFiles = raiseOpenFilesLimit()
   undo.add(handleStopSignals(() => stop.request(0)))
   undo.add(handleUncaughtErrors(log, stop.request))
-  const auditTargets = openAudit(options.audit, { clock: systemClock, log }, undo)
+  const auditOutputs = openAuditOutputs(options.audit, { clock: systemClock, log }, undo)
   ensurePrivateDir(dataDir)
   if (options.restore) requireEmptyDataDir(dataDir)
   const isServer = (loadIdentity(dataDir)?.role ?? roleOfNewNode(options)) === "server"
@@ -324,7 +324,7 @@ async function prepareHost(
   ])
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   undo.add(() => kernel.close())
-  return { kernel, auditTargets, openFiles }
+  return { kernel, auditOutputs, openFiles }
 }
 
 function warnAboutHost({ dataDir, log }: DaemonOptions, openFiles: ReturnType<typeof raiseOpenFilesLimit>): void {

@@ -175,7 +175,7 @@ export class DataPlane {
     this.reconcile()
   }
 
-  /** Call when the catalog is as new as the cluster's. From now on a reconcile removes objects too. */
+  /** Call when the catalog has caught up with the cluster. From now on a reconcile removes objects too. */
   catalogSynced(): void {
     if (!this.#additiveOnly) return
     this.#reconciler.additiveOnly = false

@@ -112,7 +112,7 @@ export class GuestManager {
     }
   }
 
-  /** Removes what a former daemon left without an endpoint. Call when the catalog is as new as the cluster's. */
+  /** Removes what a former daemon left without an endpoint. Call when the catalog has caught up with the cluster. */
   removeUnused(): void {
     this.#remove((tap) => !this.#isInUse(tap))
   }

@@ -4,7 +4,7 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import { PING_PARTS_AT_ONCE_MAX, PING_ROUND_MAX_MS } from "../../base/limits.ts"
+import { PING_ORDERS_PER_NODE_MAX, PING_ROUND_MAX_MS } from "../../base/limits.ts"
 import { PING_ANSWER_WAIT_MS } from "./limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
@@ -50,7 +50,7 @@ type Pace = Pick<PingTask, "count" | "intervalMs">
 
 export class Pinger {
   readonly #o: PingerOptions
-  readonly #joined = new RequestedRounds(PING_PARTS_AT_ONCE_MAX)
+  readonly #joined = new RequestedRounds(PING_ORDERS_PER_NODE_MAX)
   readonly #end = new AbortController()
   /** Pings in flight, and the callers waiting for a free slot. */
   #running = 0

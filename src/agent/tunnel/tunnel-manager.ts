@@ -92,7 +92,7 @@ export class TunnelManager {
     void this.#loop.run()
   }
 
-  /** Call when the catalog is as new as the cluster's. */
+  /** Call when the catalog has caught up with the cluster. */
   catalogSynced(): void {
     this.#isSynced = true
     void this.#loop.run()

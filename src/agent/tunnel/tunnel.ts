@@ -36,7 +36,7 @@ export interface TunnelOptions {
 export interface PassOptions {
   /** Other programs may have changed links, addresses or routes. */
   recheck: boolean
-  /** The catalog is as new as the cluster's. An older one must not undo what the devices have. */
+  /** The catalog has caught up with the cluster. An older one must not undo what the devices have. */
   isSynced: boolean
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { PING_PARTS_AT_ONCE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
+import { PING_ORDERS_PER_NODE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
 import { PING_ROUNDS_MAX, PING_ROUNDS_PER_ASKER_MAX } from "./diagnostic-rounds.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { PingRound } from "../../model/diagnostics/ping.ts"
@@ -72,7 +72,7 @@ test("pings: a node receives the oldest orders, as many as it carries out at onc
   const rounds = new DiagnosticRounds(new ManualClock())
   const all = Array.from({ length: PING_ROUNDS_MAX }, (_, number) => rounds.ping(ping(number, "b")))
   const received = () => rounds.ordersFor("b").pings.map(({ round }) => Number.parseInt(round, 16))
-  const from = (first: number) => Array.from({ length: PING_PARTS_AT_ONCE_MAX }, (_, at) => first + at)
+  const from = (first: number) => Array.from({ length: PING_ORDERS_PER_NODE_MAX }, (_, at) => first + at)
   expect(received()).toEqual(from(0))
   rounds.reportPing(pingReport("b", 0))
   expect(received()).toEqual(from(1))

@@ -4,7 +4,7 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
-import { PING_PARTS_AT_ONCE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
+import { PING_ORDERS_PER_NODE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
 import type { PingOrder, PingReport } from "../../model/diagnostics/ping.ts"
 import type { ProbeOrder, ProbeReport } from "../../model/diagnostics/probe.ts"
 import type { QueryOrder, QueryReport } from "../../model/diagnostics/node-queries.ts"
@@ -31,7 +31,7 @@ export class DiagnosticRounds {
     this.#pings = new Rounds(clock, {
       rounds: PING_ROUNDS_MAX,
       perAsker: PING_ROUNDS_PER_ASKER_MAX,
-      ordersPerNode: PING_PARTS_AT_ONCE_MAX,
+      ordersPerNode: PING_ORDERS_PER_NODE_MAX,
     })
     this.#queries = new Rounds(clock, {
       rounds: QUERY_ROUNDS_MAX,
@@ -99,7 +99,7 @@ export class DiagnosticRounds {
 interface RoundLimits {
   rounds: number
   perAsker: number
-  /** A node receives no more orders at once than it carries out at once. All of them would not fit into one answer. */
+  /** Orders in one response: as many as a node runs at a time. This bounds the size of the response. */
   ordersPerNode: number
 }
 
@@ -186,7 +186,7 @@ function probeBusy(): OvlError {
 }
 
 function queryBusy(): OvlError {
-  return new OvlError("trace_busy", "too many traces and pages ask other nodes", {
+  return new OvlError("trace_busy", "too many queries of other nodes are running, by traces or the web page", {
     kind: "unavailable",
     hint: "try again in a few seconds",
   })

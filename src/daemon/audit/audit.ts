@@ -1,5 +1,5 @@
 /**
- * Targets of the audit: the daemon's log (lines `audit` of level info) and an optional file. A server also audits changes
+ * Outputs of the audit: the daemon's log (lines `audit` of level info) and an optional file. A server also audits changes
  * that other nodes request by calls, independently of the audit on those nodes.
  */
 import { Audit, type AuditScope, type AuditSink, outcomeOf } from "../../api/audit.ts"
@@ -18,11 +18,11 @@ export interface AuditSettings {
 }
 
 /** Errors: audit_log_unwritable (usage). */
-export function openAudit(
+export function openAuditOutputs(
   { scope, file }: AuditSettings,
   dependencies: { clock: Clock; log: Log },
   undo: UndoStack,
-): AuditTargets {
+): AuditOutputs {
   const { clock, log } = dependencies
   const sinks: AuditSink[] = [logSink(log)]
   if (file !== null) {
@@ -33,14 +33,14 @@ export function openAudit(
   return { scope, sinks, clock }
 }
 
-export interface AuditTargets {
+export interface AuditOutputs {
   scope: AuditScope
   sinks: readonly AuditSink[]
   clock: Clock
 }
 
 /** Starts the audit as soon as the node's name is known. */
-export function startAudit(targets: AuditTargets, node: string, undo: UndoStack): Audit {
+export function startAudit(targets: AuditOutputs, node: string, undo: UndoStack): Audit {
   const audit = new Audit({ ...targets, node })
   undo.add(() => audit.close())
   return audit
@@ -88,7 +88,7 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit): PeerHandler 
         audit.write(caller, { what: change.what, object }, revision === undefined ? {} : { revision }, null)
         return answer
       } catch (error) {
-        // Refused joins are rate-limited: anybody can send them.
+        // Lines about refused joins are rate-limited: anybody can send them.
         const { outcome, limitClass } = outcomeOf(error)
         audit.write(caller, { what: change.what, object }, outcome, peer === undefined ? "refused" : limitClass)
         throw error

@@ -1,4 +1,4 @@
-/** Rules of iptables-legacy, which only iptables itself can read. Its tables contain no rules of other kinds. */
+/** Rules of iptables-legacy, which only iptables itself can read. Its tables cannot contain native nf_tables rules. */
 import { restoreLegacyRules, saveLegacyRules } from "./iptables.ts"
 import { emptyTable, type InstalledTables, type RulesBackend } from "./installed-rules.ts"
 import { CHAIN_PREFIX, TABLES } from "./rules.ts"

@@ -15,9 +15,6 @@ const JUMP = 0x05 // BPF_JMP | BPF_JA
 const JUMP_EQUAL = 0x15 // BPF_JMP | BPF_JEQ | BPF_K
 const RETURN = 0x06 // BPF_RET | BPF_K
 
-/** BPF_MAXINSNS */
-export const PROGRAM_MAX_INSTRUCTIONS = 4_096
-
 /** Offsets from here count from the network header; a load from the other one gives the EtherType. */
 const SKF_NET_OFF = -0x100000
 const SKF_AD_PROTOCOL = -0x1000

@@ -11,7 +11,7 @@ const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed"
 
 export interface NetworkFilesSyncOptions {
   node: Pick<LocalNode, "catalog" | "events">
-  /** Resolves when the catalog is as new as the cluster's. */
+  /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
   integrations: readonly NetworkFiles[]
   /** Of the daemon's API. */

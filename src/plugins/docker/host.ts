@@ -15,7 +15,7 @@ export interface PluginHost {
   endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement">
   dataplane: Pick<DataPlane, "presence">
   names: Pick<NameServers, "answerIfKnown">
-  /** Resolves when the catalog is as new as the cluster's. */
+  /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
   log: Log
 }

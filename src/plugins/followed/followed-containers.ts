@@ -1,6 +1,6 @@
 /**
  * `ovl attach --container NAME`: endpoints that follow their container into each new namespace. While the container is
- * stopped, the endpoint is `pending` and keeps its name and address. The record says whom to follow, so nothing else
+ * stopped, the endpoint is `pending` and keeps its name and address. The endpoint's record names the container, so nothing else
  * has to survive a restart of the daemon or the host.
  */
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
@@ -17,7 +17,7 @@ import { type ContainerManager, findRunning } from "./container-managers.ts"
 /** Time between two checks of the namespaces. There is no timer without followed endpoints. */
 const CHECK_INTERVAL_MS = 250
 /** The manager of a stopped container is asked after a tenth of the time since its end, and at least this often. */
-const ASK_PAUSE_SHARE = 0.1
+const POLL_BACKOFF_FACTOR = 0.1
 const ASK_PAUSE_MAX_MS = 5_000
 
 export interface FollowedContainersOptions {
@@ -26,7 +26,7 @@ export interface FollowedContainersOptions {
   dataplane: Pick<DataPlane, "presence" | "reconcile">
   kernel: Pick<Kernel, "identify" | "observeWorkload">
   managers: readonly ContainerManager[]
-  /** Resolves when the catalog is as new as the cluster's. */
+  /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
   log: Log
 }
@@ -46,7 +46,9 @@ export class FollowedContainers {
   /** Errors: netns_ambiguous, those of `findRunning` and of an attach. */
   async attach(container: string, spec: AttachSpec): Promise<EndpointRecord> {
     if (spec.netns !== undefined || spec.pid !== undefined)
-      throw new OvlError("netns_ambiguous", "cannot attach: container excludes netns and pid", { kind: "usage" })
+      throw new OvlError("netns_ambiguous", "cannot attach: container cannot be combined with netns or pid", {
+        kind: "usage",
+      })
     const { program, name, pid } = await findRunning(this.#o.managers, container)
     const owner = { program, id: name, ifname: spec.ifname ?? "", followed: true }
     const endpoint = await this.#o.endpoints.attach({ ...spec, name: spec.name ?? name, pid, owner })
@@ -90,7 +92,9 @@ export class FollowedContainers {
         if (why !== reported) log.warn("cannot follow a container, will retry", { endpoint: endpoint.name, why })
         reported = why
       }
-      await Bun.sleep(Math.min(CHECK_INTERVAL_MS + (performance.now() - endedAt) * ASK_PAUSE_SHARE, ASK_PAUSE_MAX_MS))
+      await Bun.sleep(
+        Math.min(CHECK_INTERVAL_MS + (performance.now() - endedAt) * POLL_BACKOFF_FACTOR, ASK_PAUSE_MAX_MS),
+      )
     }
   }
 
@@ -118,8 +122,8 @@ export class FollowedContainers {
     const { kernel, node } = this.#o
     const namespace = resolveNamespace({ network: networkId, pid }, kernel)
     const taken = kernel.observeWorkload(namespace.path)?.interfaces ?? []
-    const ofOthers = [...node.catalog.endpointsOfWorkload(workload)].map((each) => each.ifname)
-    const free = taken.includes(ifname) ? nextFreeIfname([...taken, ...ofOthers]) : ifname
+    const workloadIfnames = [...node.catalog.endpointsOfWorkload(workload)].map((each) => each.ifname)
+    const free = taken.includes(ifname) ? nextFreeIfname([...taken, ...workloadIfnames]) : ifname
     await this.#update({ id, netns: namespace.path, netnsId: namespace.id, ifname: free, state: "up" })
   }
 

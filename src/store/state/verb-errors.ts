@@ -1,4 +1,4 @@
-/** Messages for problems of Consul's verbs. They are Consul's own, because its clients match them. */
+/** Error messages of failed operations in a KV transaction. They are Consul's own, because its clients match them. */
 import type { KvProblem, KvVerb } from "../store.ts"
 import type { Problem } from "./verbs.ts"
 
@@ -23,7 +23,7 @@ function messageOf({ code, verb, found }: Problem, key: string): string {
     case "not_held":
       return `failed to unlock key ${key}, lock isn't held, or is held by another session`
     case "key_missing":
-      return `${missingFor(verb)}key ${key} doesn't exist`
+      return `${missingKeyPrefix(verb)}key ${key} doesn't exist`
     case "key_exists":
       return `key ${key} exists`
     case "mismatch":
@@ -39,7 +39,7 @@ function messageOf({ code, verb, found }: Problem, key: string): string {
   }
 }
 
-function missingFor(verb: KvVerb): string {
+function missingKeyPrefix(verb: KvVerb): string {
   if (verb.verb === "check-session") return "failed to check session, "
   return verb.verb === "check-index" ? "failed to check index, " : ""
 }
@@ -51,7 +51,7 @@ function mismatch(verb: KvVerb, key: string, found: string | number | undefined)
   return `failed index check for key ${key}, current modify index ${found} != ${wanted}`
 }
 
-/** Like %q in Go. */
+/** Escapes quotes and backslashes, as %q in Go does. */
 function quote(text: string): string {
   return `"${text.replace(/["\\]/g, "\\$&")}"`
 }
