@@ -2,7 +2,7 @@
  * `ovl down`: removes everything that ovl created on this host, whether or not the daemon is running. The node remains a
  * member of the cluster: its next start withdraws vanished endpoints and restores namespaces that still exist.
  */
-import { rmdirSync, rmSync } from "node:fs"
+import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { CATALOG_CACHE_FILE, TUNNEL_KEY_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
 import { runningDaemon } from "../agent/host/daemon-lock.ts"
@@ -82,13 +82,14 @@ export function removeHostState(runDir: string, kernel: Kernel): string[] {
   const own = [socketPath(runDir), kernelStateFile(runDir), dataDirFile(runDir)]
   for (const path of [...own, join(runDir, "ovl.pid"), join(runDir, "tmp")])
     rmSync(path, { recursive: true, force: true })
+  removeEntries(runDir, (name) => /^capture-[0-9a-f]{16}\.sock$/.test(name))
   removeIfEmpty(runDir)
   return removed
 }
 
 /** Removes ovl's own files only; a directory with other files is kept. */
 function removeNodeData(dataDir: string): void {
-  for (const name of [
+  const own = [
     "node.json",
     TUNNEL_KEY_FILE,
     "store",
@@ -96,9 +97,15 @@ function removeNodeData(dataDir: string): void {
     CATALOG_CACHE_FILE,
     WITHDRAWALS_FILE,
     SAVED_WORKLOADS_DIRECTORY,
-  ])
-    rmSync(join(dataDir, name), { recursive: true, force: true })
+  ]
+  for (const name of own) rmSync(join(dataDir, name), { recursive: true, force: true })
+  // An interrupted `writeFileAtomic` leaves its temporary file, which may hold a private key.
+  removeEntries(dataDir, (name) => own.includes(name.replace(/\.\d+\.new$/, "")))
   removeIfEmpty(dataDir)
+}
+
+function removeEntries(dir: string, matches: (name: string) => boolean): void {
+  if (existsSync(dir)) for (const name of readdirSync(dir).filter(matches)) rmSync(join(dir, name), { force: true })
 }
 
 /** Keeps a directory that holds other files or is a mount point. */

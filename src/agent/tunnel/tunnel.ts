@@ -90,7 +90,6 @@ export class Tunnel {
   async pass(topology: Topology, { recheck, isSynced }: PassOptions): Promise<TunnelFacts> {
     const main = this.#main
     const { index } = await main.syncLink(mainSettings(topology), recheck)
-    await this.#sockets.ensure(topology.self)
     if (isSynced) await this.#rotation.syncStandby(topology)
     const nextKey = isSynced ? this.#rotation.advance(topology) : null
     await main.read()
@@ -98,6 +97,8 @@ export class Tunnel {
     const { privateKey, publicKey } = this.#keys.current
     const hasMoved = recheck && topology.self.nat === true
     if (isSynced || main.peers.size === 0) await main.syncPeers(privateKey, this.#desiredPeers(topology), hasMoved)
+    // After the peers: a port that another program holds must not keep a removed node's key in force.
+    await this.#sockets.ensure(topology.self)
     this.#recordSessions(topology)
     this.#hellos.tick(topology)
     return { publicKey, nextKey, instance: `${this.#bootId}/${index}` }
