@@ -9,12 +9,9 @@ import { join, resolve } from "node:path"
 const ROOT = resolve(import.meta.dir, "..")
 const PAGE = "docs/pains.md"
 const PAINS = 50
-const ABSENT = "not in this version"
 
 interface Row {
   number: number
-  /** What the last column says. */
-  proof: string
   tests: { file: string; title: string }[]
 }
 
@@ -27,7 +24,7 @@ function rowsOf(page: string): Row[] {
       file: file!,
       title: title!,
     }))
-    return [{ number: Number(number), proof, tests }]
+    return [{ number: Number(number), tests }]
   })
 }
 
@@ -57,8 +54,8 @@ describe("docs/pains.md", () => {
     expect(rows.map(({ number }) => number)).toEqual(Array.from({ length: PAINS }, (_, i) => i + 1))
   })
 
-  test("names a test for each, or says that it is not in this version", () => {
-    const undecided = rows.filter(({ proof, tests }) => tests.length > 0 === proof.includes(ABSENT))
+  test("names a test for each", () => {
+    const undecided = rows.filter(({ tests }) => tests.length === 0)
     expect(undecided.map(({ number }) => number)).toEqual([])
   })
 

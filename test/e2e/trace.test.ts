@@ -61,7 +61,7 @@ describeAsRoot("two hosts that do not repair", () => {
   }
 
   test(
-    "every hop to another host, on one host, to the gateway, to the outside and to a published port",
+    "every hop to another host, on one host, to the gateway, to the outside and to a published port (pain 46)",
     async () => {
       const across = "eth0 veth2 br0 vxlan1 firewall underlay underlay firewall vxlan1 br0 veth3 eth0"
       expect([await wayThere({}), await wayThere({ port: 80 }, two)]).toEqual([across, across])
