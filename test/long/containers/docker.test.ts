@@ -36,8 +36,8 @@ describeAsRoot("Docker", () => {
   ])("Compose %s with the network %s", (_, network, program) => composeOnTwoHosts(lab, program, network))
 
   test.each([
-    ["ovl", ["a"]],
-    ["Docker", ["a", "b"]],
+    ["ovl", ["web"]],
+    ["Docker", ["web", "db"]],
   ])("after a boot with %s first, containers have their names and addresses", async (first, names) => {
     const { two } = lab
     const addresses = async () => (await Promise.all(names.map((name) => two.endpoint(name)))).map(({ ip }) => ip)
