@@ -24,7 +24,7 @@ import {
   NUMBERS_KEY,
 } from "./raft-rows.ts"
 
-/** Largest entry that is committed synchronously, and the average duration up to which that is done. */
+/** Largest batch that is committed synchronously, and the average duration up to which that is done. */
 const COMMIT_INLINE_MAX_BYTES = 65_536
 const COMMIT_INLINE_MAX_MS = 2
 /** On a slow disk, one of so many small batches is committed synchronously to measure the disk again. */
@@ -173,7 +173,7 @@ export class BackendDisk implements RaftDisk {
    */
   #canCommitSync({ isUrgent: urgent, largeCommand: heavy, installState: install, entries }: WriteBatch): boolean {
     if (!urgent || heavy || install || this.#backend.isBusy) return false
-    if (!entries.every(({ data }) => data.length <= COMMIT_INLINE_MAX_BYTES)) return false
+    if (entries.reduce((sum, { data }) => sum + data.length, 0) > COMMIT_INLINE_MAX_BYTES) return false
     if (this.#syncCommitMs <= COMMIT_INLINE_MAX_MS) return true
     return ++this.#skippedSyncCommits >= COMMIT_INLINE_PROBE_ROUNDS
   }

@@ -42,7 +42,7 @@ export interface WriteBatch {
   readonly members: Members | undefined
   /** Deletes log entries up to and including this index; 0 deletes none. */
   readonly compactTo: number
-  /** A client waits for this small batch alone: a fast disk may write it before `write` returns. */
+  /** Nothing else needs the event loop meanwhile: a fast disk may write this batch before `write` returns. */
   readonly isUrgent: boolean
 }
 

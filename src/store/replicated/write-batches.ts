@@ -112,7 +112,9 @@ export class BatchPlanner {
     const compactTo = compactionIndex(this.#disk, this.#state.flushedEntry.index)
     if (!this.#pending.mustSync && !flushes && compactTo === 0 && !this.#disk.hasStaleRows) return null
     const { entries, hardState, messages } = this.#takePending()
-    const isUrgent = entries.length <= 1 && !flushes && compactTo === 0
+    // A single server has no heartbeats to send and no followers to feed while it waits for its disk.
+    const isAlone = this.#state.members.nodes.size === 1
+    const isUrgent = (entries.length <= 1 || isAlone) && !flushes && compactTo === 0
     const batch = writeBatch({ entries, hardState, compactTo, isUrgent })
     if (!flushes) return { batch, messages }
     // A flush that failed is repeated unchanged, before anything else is applied on disk.
