@@ -76,6 +76,7 @@ export class AgentClient extends Client {
   start(): Promise<void> {
     const { identity, directory, layout } = this
     const kernel = this.#kernel
+    this.host.takesImmediates = true
     mkdirSync(join(directory, "workloads"), { recursive: true })
     kernel.apply(
       layout.endpoints.map(({ netns }) => ({ op: "netns-add", ns: netns! })),

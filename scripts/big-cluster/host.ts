@@ -32,6 +32,8 @@ export class Host {
   readonly name: string
   /** Whether tasks take their processor time. Otherwise they take only what is passed to `spend`. */
   isTimed = false
+  /** Whether `setImmediate` adds a task of this host. Not on servers, where LMDB needs the real one. */
+  takesImmediates = false
   readonly usage = { busyMs: 0, sentBytes: 0, receivedBytes: 0, writes: 0 }
   /** False: no task runs any more. */
   isOn = true

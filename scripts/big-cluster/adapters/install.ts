@@ -1,5 +1,6 @@
 /** Replaces the modules by which a daemon reaches its host, while this process loads them. All other code is the product's. */
 import { join } from "node:path"
+import { Host } from "../host.ts"
 
 const ADAPTERS = {
   "linux/system-clock.ts": "clock.ts",
@@ -13,6 +14,9 @@ const ADAPTERS = {
 
 /** Must be called before any of these modules is imported. Throws if one of them has moved. */
 export function installAdapters(): void {
+  const real = setImmediate
+  const simulated = (task: () => void) => (Host.current.takesImmediates ? Host.current.soon(task) : real(task))
+  Object.assign(globalThis, { setImmediate: simulated })
   Bun.plugin({
     name: "adapters",
     setup(build) {
