@@ -1,4 +1,4 @@
-/** Waits at the leader for what other nodes ask of this one, and has it carried out. */
+/** Long-polls the leader for other nodes' requests to this node, and dispatches them. */
 import type { LocalNode } from "../agent/local-node.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
@@ -7,7 +7,7 @@ import { ORDERS_WAIT_MS } from "../cluster/rpc/methods.ts"
 import type { Agent } from "./assemble-agent.ts"
 
 export interface FollowedOrders {
-  /** Call with the answer to each heartbeat. It shows that there is a leader, so a wait that has failed begins again. */
+  /** Call with each heartbeat response. A response implies a leader, so a failed long poll is restarted. */
   afterHeartbeat(orders: NodeOrders): void
   stop(): void
 }

@@ -22,14 +22,14 @@ export function sendDescriptor(connection: number, fd: number): void {
   check(libc().calls.sendmsg(connection, messageWith(fd).header, 0), "send a descriptor")
 }
 
-/** Waits for it. Null if the other side has closed the connection instead. */
+/** Blocks until a descriptor arrives. Null if the peer closes the connection first. */
 export function receiveDescriptor(connection: number): number | null {
   const { header, control } = messageWith(-1)
   check(libc().calls.recvmsg(connection, header, 0), "receive a descriptor")
   return control[DESCRIPTOR_AT]! < 0 ? null : control[DESCRIPTOR_AT]!
 }
 
-/** `struct msghdr`. What it points to lies behind it: `struct iovec`, one byte of data, and the control message. */
+/** Builds a `struct msghdr`, followed in memory by its `struct iovec`, one data byte and the control message. */
 function messageWith(fd: number): { header: Uint8Array; control: Int32Array } {
   const header = new Uint8Array(new ArrayBuffer(104))
   const [vector, data, control] = [56, 72, 80]

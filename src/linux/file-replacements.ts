@@ -11,7 +11,7 @@ const EVENTS_BYTES = 4_096
 
 export class FileReplacements {
   readonly #paths: readonly string[]
-  /** Stays open between waits: closing it waits for the kernel. */
+  /** Stays open between waits, since closing an inotify descriptor blocks. */
   #fd: number | null = null
   #cancelWait: () => void = () => {}
 

@@ -57,7 +57,7 @@ export function replace(target: RequestTarget, index: number, filters: readonly 
   target.end()
   putHeader(target.begin(RTM_DELTFILTER, 0), index)
   target.end()
-  // A priority each: a frame that is too short for a key ends the search within one (net/sched/cls_u32.c).
+  // One priority per filter: a frame too short for a key ends the search of its priority (net/sched/cls_u32.c).
   for (const [at, filter] of filters.entries()) add(target, index, at + 1, filter)
 }
 

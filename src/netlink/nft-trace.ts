@@ -14,11 +14,11 @@ const TRACE = { table: 1, chain: 2, handle: 3, verdict: 5, id: 6, network: 8, tr
 const VERDICT_CODE = 1
 const VERDICTS: Record<number, RuleVerdict["verdict"]> = { 0: "drop", 1: "accept" }
 const FAMILIES: Record<number, string> = { 1: "inet", 2: "ip", 5: "netdev", 7: "bridge", 10: "ip6" }
-/** Others may trace at the same time, and at any rate. */
+/** Bounds a read: other programs may trace at the same time, at any rate. */
 const DATAGRAMS_MAX = 2_048
 
 export interface RuleVerdict {
-  /** A rule that translates addresses accepts. */
+  /** A NAT rule is reported as `accept`. */
   verdict: "accept" | "drop"
   /** As `nft` names them. */
   family: string

@@ -37,7 +37,7 @@ export class LabListener {
   }
 
   #listen([port = 0, ...others]: readonly number[]): ApiListener {
-    // The machine's users are not the lab host's: they need a token for the keys too.
+    // Treated as not loopback, so that the machine's users need a token for the KV store too.
     const listener = { kind: "tcp", loopback: false, scheme: "http" } as const
     const guarded: Application = { fetch: (request, bindings) => this.app.fetch(request, { ...bindings, listener }) }
     try {

@@ -7,7 +7,10 @@
 import type { Clock } from "../../base/clock.ts"
 
 export const ENDPOINTS_PER_SCRUB = 8
-/** A network counts as its remote endpoints plus ROWS_PER_NETWORK. After a larger one, later scrubs compare none. */
+/**
+ * Row budget of one scrub. A network costs its remote endpoints plus ROWS_PER_NETWORK; an excess is charged to the
+ * following scrubs.
+ */
 export const ROWS_PER_SCRUB = 200
 const ROWS_PER_NETWORK = 100
 /** A slice starts no further comparison after this time. Other work runs in the pause between two slices. */
@@ -17,7 +20,7 @@ const SLICE_PAUSE_MS = 1
 /** True if the kernel is as desired. An error counts as a difference. */
 export type Comparison = () => boolean
 
-/** One of the things that take turns. It may be gone when its turn comes. */
+/** One kind of object that is compared round-robin. An object may be removed before it is compared. */
 export interface ScrubbedObjects {
   ids: () => Iterable<string>
   matches: (id: string) => boolean
@@ -84,9 +87,9 @@ export function cpuMsSince(before: NodeJS.CpuUsage): number {
   return (user + system) / 1_000
 }
 
-/** Hands out objects in turn, as many as `budget` pays for on average (deficit round robin). */
+/** Selects objects round-robin, at an average cost of `budget` per call (deficit round robin). */
 class Rotation {
-  /** Ids that are left of the present round. */
+  /** Ids not yet compared in this round. */
   #waiting: string[] = []
   #credit = 0
 

@@ -3,7 +3,7 @@
  * themselves, from what has arrived while the event loop was busy.
  */
 
-/** Endpoints in one batch, which keeps the event loop for some milliseconds each. A larger call runs alone. */
+/** Maximum endpoints in a batch; each blocks the event loop for some milliseconds. A larger call runs alone. */
 export const BATCH_ITEMS_MAX = 16
 
 export interface CallBatcherOptions<Item, Result> {

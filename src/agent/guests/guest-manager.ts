@@ -30,7 +30,7 @@ export interface GuestManagerOptions {
   kernel: Pick<Kernel, "apply" | "identify">
   endpoints: Pick<EndpointManager, "attach" | "detach">
   restoredEndpoints: RestoredEndpoints
-  /** Of the data plane. */
+  /** Reconciles the data plane. */
   reconcile: () => void
   searchDomains: () => readonly string[]
   events: EventBus

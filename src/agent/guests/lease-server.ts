@@ -18,7 +18,7 @@ const ADVERTISEMENT_INTERVAL_MS = 600_000
 
 export class LeaseServer {
   readonly state: GuestState
-  /** The sender of requests, as long as the guest has not asked with the endpoint's MAC. */
+  /** Source MAC of the last request if it is not the endpoint's; null once a request has been answered. */
   wrongMac: string | null = null
   /** False after `close`, and after the interface went down. */
   isOpen = true
@@ -87,7 +87,7 @@ export class LeaseServer {
     try {
       this.#socket.send(frame)
     } catch (error) {
-      // As a frame that is lost: the guest asks again.
+      // Treat a failed send as packet loss: the guest retransmits.
       if (!(error instanceof LinuxError)) throw error
     }
   }

@@ -69,7 +69,7 @@ export class NodeQueries {
     return new Map(nodeIds.map((id) => [id, resultOf(name, outcomes.get(id) ?? missing(id))]))
   }
 
-  /** `silence`: why there are no reports. */
+  /** Runs a query round on the leader. On failure, `silence` has the reason. */
   #askLeader(round: Params<"queryRound">): Promise<{ reports?: QueryReport[]; silence?: string }> {
     const { cluster, clock } = this.#o
     return new Promise((resolve) => {

@@ -1,4 +1,4 @@
-/** Warnings about what runs out on a host over the years: disk space, and the validity of the certificates. */
+/** Warnings about a full disk and expiring certificates. */
 import { X509Certificate } from "node:crypto"
 import { statfsSync } from "node:fs"
 import type { Clock } from "../../base/clock.ts"

@@ -9,7 +9,7 @@ import { subnetOf } from "./trace-plan.ts"
 export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
   /** Index of the broken step. */
   step: number
-  /** Set: the broken hop is none of the steps, and lies before `step`. */
+  /** Set if the broken hop is not one of the steps; it then precedes `step`. */
   beyond?: { node: string; at: string }
   /** The faults that explain it. */
   faults?: readonly TraceFault[]
@@ -21,7 +21,7 @@ export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
 export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | null {
   const { plan } = facts
   if (plan.twin?.isNamed) return otherNetwork(facts, steps)
-  // A deleted namespace still forwards for the moment that the kernel takes to destroy it.
+  // A deleted namespace keeps forwarding until the kernel has destroyed it.
   const deleted = steps.findIndex(({ side, place }) => place === "bridge" && !side.watched.includes("port"))
   const missing = ofFaults(deleted, steps[deleted]?.side.faults.filter(({ place }) => place === "bridge") ?? [])
   if (missing) return missing
@@ -39,8 +39,8 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
 }
 
 /**
- * Looks from the place where the packet was seen last to the one that it did not reach, then at the places before. A packet
- * that has not left its workload waits for ARP, which any later place can stop.
+ * Searches for a fault between the packet's last sighting and the next watched step, then in earlier steps. If the
+ * packet never left its workload, all later steps are searched too: any of them can block ARP.
  */
 function faultAround(steps: readonly Step[], { last, next }: Loss, isLarge: boolean): Cause | null {
   const hasLeft = steps[next]!.inbound || steps[next]!.place !== "interface"
@@ -57,12 +57,12 @@ function faultAround(steps: readonly Step[], { last, next }: Loss, isLarge: bool
       ) ?? []
     )
   })
-  // A device that is missing takes the workload's routes with it.
+  // Missing routes can be the result of a missing device, so prefer other causes.
   const nearest = causes.filter(({ step }) => steps[step]!.side === steps[causes[0]!.step]!.side)
   return nearest.find(({ code }) => code !== "trace_route") ?? nearest[0] ?? null
 }
 
-/** The first fault of a place names the break; the hint mends the rows of that place together. */
+/** Uses the first fault as the cause. The hint also repairs the other rows of the same step. */
 function ofFaults(step: number, faults: readonly TraceFault[]): Cause | null {
   const [first, ...others] = faults
   if (!first) return null
@@ -71,7 +71,7 @@ function ofFaults(step: number, faults: readonly TraceFault[]): Cause | null {
   return { step, code: first.code, detail: first.detail, hint, faults }
 }
 
-/** Without a fault, the two places around the loss say what is known. */
+/** Describes a loss that no fault explains, from the steps before and after it. */
 function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss): Cause {
   const { plan } = facts
   const { side, place, inbound, isBack } = steps[next]!

@@ -1,4 +1,4 @@
-/** What of ovl's own objects on the way of a trace is not as it should be: the repair that the daemon would make. */
+/** Reports ovl's kernel objects on the path of a trace that differ from the desired state, with repair commands. */
 import { HOST_NAMESPACE, type ObservedInterface, type PortState, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { type Operation, renderOperation } from "../../model/operation.ts"
@@ -9,7 +9,7 @@ import { planNetwork } from "../../overlay/plan-network.ts"
 import { type Finding, findingsByOperation, type ObservedState } from "../dataplane/repair-findings.ts"
 import { commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
 
-/** Mends what no single command can: a starting daemon creates all that is missing, and workloads keep running. */
+/** Hint for faults that no single command repairs. A restart recreates missing objects; workloads keep running. */
 const RESTART = "systemctl restart ovl"
 const CREATIONS: ReadonlySet<string> = new Set(["netns-add", "bridge-add", "vxlan-add", "veth-add"])
 
@@ -61,7 +61,7 @@ function observeWorkload(kernel: TraceHost["kernel"], port: PortState | undefine
 
 function faultsOf(plan: readonly Operation[], observed: ObservedState, end: LocalEnd): TraceFault[] {
   const findings = [...findingsByOperation(plan, observed)]
-  // The ports of a missing bridge differ too, which follows from it.
+  // Differences of the ports are only a consequence of a missing bridge.
   const bridge = findings.filter(([{ op }]) => op === "bridge-add")
   return (bridge.length > 0 ? bridge : findings).map(([operation, finding]) => ({
     ...effectOf(operation, end),

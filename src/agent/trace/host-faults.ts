@@ -108,7 +108,7 @@ function conntrackFault(): TraceFault | null {
   return { place: "firewall", stops: "all", code: "conntrack_full", detail, hint }
 }
 
-/** A program of the host that listens on a published port gets its connections as soon as the NAT rule is passed by. */
+/** Reports a host process that listens on a published port: it receives connections that bypass the NAT rule. */
 function heldPortFault({ role, task, endpoint }: LocalEnd): TraceFault | null {
   if (role !== "target" || task.way !== "egress" || task.ports === null) return null
   const { called } = task.ports

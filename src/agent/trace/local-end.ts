@@ -50,7 +50,7 @@ export interface LocalEnd {
   /** The network's namespace before the first packet. */
   observed: ObservedNetwork | null
   vxlanPort: number
-  /** Of the workload to `peerIp`, and of the host to the next host. */
+  /** The workload's route to `peerIp`, and the host's route to the next host. */
   route: FoundRoute | null
   hostRoute: FoundRoute | null
   /** The address that the host sends to; null if the packet stays here. */

@@ -1,4 +1,4 @@
-/** What decides at each place of one end of a trace, as it was read from the kernel. */
+/** Describes the kernel state that determines forwarding at each hop of one end of a trace. */
 import { bareIp } from "../../model/addresses/ip.ts"
 import { VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TraceEnd } from "../../model/diagnostics/trace.ts"
@@ -14,7 +14,7 @@ export function placeDetails(end: LocalEnd): Places {
   const own = addressesOf((!isOverlay && endpoint.egress) || endpoint)
     .map(bareIp)
     .join(", ")
-  // Through `lo`, or by a way out that is not ovl's, as that of Docker's containers.
+  // The packet uses `lo`, or an egress interface that ovl does not manage, such as Docker's.
   const aside = route?.device === "lo" || (!isOverlay && endpoint.egress === null) ? route : null
   const isOpen = isOverlay && network.allowSpoof
   const udp = `udp dport ${end.vxlanPort} passes`

@@ -59,7 +59,7 @@ export class RuleWatch {
   }
 }
 
-/** The token in echo packets; the sequence number of the SYN, and its acknowledgement. Both also inside of VXLAN. */
+/** Matches a trace's packets, also inside VXLAN: echoes by token, TCP by sequence or acknowledgement number. */
 function matchesOf({ task, tunnelPath }: LocalEnd): NftMatch[][] {
   const word = Buffer.from(task.token, "hex").readUInt32BE(0)
   const at = (offset: number, number: number, bytes = 4): NftMatch[] => {

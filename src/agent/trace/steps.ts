@@ -10,7 +10,7 @@ export interface Side extends TraceEnd {
 export interface TraceFacts {
   plan: TracePlan
   source: Side
-  /** Null: the address is no endpoint's, or its node takes no part. */
+  /** Null if the address belongs to no endpoint, or its node does not participate. */
   target: Side | null
   /** The target's node, if it takes no part. */
   silent: { node: string; why: string } | null
@@ -31,7 +31,7 @@ export function stepsOf(facts: TraceFacts): Step[] {
   const places = placesOf(facts)
   const half = (side: Side | null, inbound: boolean, isBack: boolean): Step[] => {
     if (side === null) return []
-    // A way out that is not ovl's is not followed.
+    // Egress that ovl does not manage is not traced.
     if (side === source && plan.way === "egress" && plan.source.egress === null)
       return [stepAt(side, "interface", inbound, isBack)]
     // Two workloads of one node have the outermost place in common.

@@ -16,7 +16,7 @@ const READ_MS = 10
 const SEND_MS = 200
 /** Closing a packet socket waits for the kernel's readers, so the report is sent first. */
 const CLOSE_DELAY_MS = 50
-/** Of one end; those that can stop packets come first. */
+/** Maximum faults reported for one end; those that can drop packets come first. */
 const FAULTS_MAX = 16
 
 export class TraceWatches {
@@ -52,7 +52,7 @@ class Watch {
   constructor(host: TraceHost, task: TraceTask, onClosed: () => void) {
     this.#host = host
     const ends = localEnds(host, task)
-    // Before the first packet: the daemon repairs within a moment.
+    // Collect faults before the first packet is sent, since the daemon may repair them at any moment.
     this.#ends = ends.map((end) => ({ end, faults: [...driftFaults(host, end), ...hostFaults(host.catalog, end)] }))
     this.#points = new ObservationPoints(ends)
     this.#rules = new Map(task.withRules ? ends.map((end) => [end, new RuleWatch(end)]) : [])

@@ -78,7 +78,7 @@ export class DeviceSync {
 
   remove(): void {
     const { host, name } = this.#o
-    // Routes first: a device that is being deleted drops what they still lead to it.
+    // Remove the routes first: a device that is being deleted drops packets routed to it.
     if (this.device && this.#settings) {
       const [device, settings] = [this.device, { ...this.#settings, routes: [] }]
       this.device = this.#settings = null

@@ -6,7 +6,7 @@ import type { ObservedPeer, PeerConfig } from "../../model/tunnel/wireguard.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
 
 export const SECOND_TURN_MS = 400
-/** A node behind NAT has all turns: these times after its first. */
+/** Retry times after the first attempt, for a node behind NAT whose peer cannot initiate. */
 export const RESTARTS_AFTER_MS = [400, 1_200, 3_000]
 
 interface Attempt {
@@ -18,7 +18,7 @@ interface Attempt {
 export class HandshakeTurns {
   #attempts = new Map<string, Attempt>()
 
-  /** The peers as they are to be configured now, and the keys of those to create again. `now` is monotonic. */
+  /** Returns the peer configurations to apply, and the keys of peers to recreate. `now` is monotonic. */
   apply(desired: readonly DesiredPeer[], observed: ReadonlyMap<string, ObservedPeer>, now: number) {
     const before = this.#attempts
     this.#attempts = new Map()
@@ -29,7 +29,7 @@ export class HandshakeTurns {
       const known = present && before.get(peer.publicKey)
       const attempt = known?.instance === peer.instance ? known : { since: now, restarts: 0, instance: peer.instance }
       this.#attempts.set(peer.publicKey, attempt)
-      // A new device of the peer knows neither the session nor this node's endpoint.
+      // A peer whose device was recreated has lost the session and this node's endpoint.
       if (peer.turn === "only" && known && (known !== attempt || takeRestart(attempt, present, now)))
         restart.add(peer.publicKey)
       const waits = peer.turn === "second" && !present?.keepaliveSeconds && now - attempt.since < SECOND_TURN_MS

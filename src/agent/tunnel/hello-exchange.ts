@@ -9,9 +9,9 @@ import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts
 import type { NatTraversal } from "./nat-traversal.ts"
 
 const HELLO_INTERVAL_MS = 9_000
-/** After a hello without an answer, and during NAT traversal. */
+/** Hello interval after an unanswered hello, and during NAT traversal. */
 const HELLO_RETRY_MS = 900
-/** Hellos in a row without an answer from which a path counts as broken. */
+/** A path counts as broken after this many consecutive unanswered hellos. */
 const HELLOS_LOST_MAX = 4
 /** VXLAN and Ethernet headers: with them a hello is as large as a frame of the network's MTU. */
 const FRAME_HEADER_BYTES = 22

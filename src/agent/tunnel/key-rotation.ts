@@ -1,8 +1,8 @@
 /**
- * Changes keys without loss. WireGuard gives an address to one peer only, so a device cannot accept a node's old and new
- * key at once. Both ends therefore raise a standby device for the new key and route over it after its handshake. Then
- * the idle main devices change the key, routes return after their handshake, and the standby devices go.
- * The step follows from the node's record and its key file, so a restarted daemon continues.
+ * Rotates keys without packet loss. WireGuard assigns an allowed IP to one peer only, so a device cannot accept a
+ * node's old and new key at once. Both ends therefore create a standby device for the new key and route over it after
+ * its handshake. Then the idle main devices change the key, routes move back after their handshake, and the standby
+ * devices are deleted. The current step is derived from the node's record and key file, so a restarted daemon resumes.
  */
 import type { Clock } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
@@ -14,9 +14,9 @@ import type { KeyFile } from "./key-file.ts"
 
 /** A step's condition must hold this long: packets in flight arrive, and peers move their routes. */
 const DRAIN_MS = 500
-/** A step ends after this time whatever peers do: a key that may be stolen must not stay because a path is blocked. */
+/** A step ends after this time regardless of peers: a blocked path must not keep a compromised key in use. */
 const STEP_TIMEOUT_MS = 12_000
-/** WireGuard's keepalive. */
+/** Size of a WireGuard keepalive message. */
 const KEEPALIVE_BYTES = 32
 
 export interface KeyRotationOptions {

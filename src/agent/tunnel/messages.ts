@@ -33,7 +33,7 @@ const helloSchema = z.object({
   kind: kindSchema,
   /** Padded to the size of a full frame, as its answer is. */
   full: z.boolean(),
-  /** From a public node: the endpoint that it sees of the receiver. */
+  /** Sent by public nodes: the receiver's endpoint as the sender observes it. */
   seen: candidateSchema.optional(),
   /** Between nodes behind NAT. */
   offer: offerSchema.optional(),

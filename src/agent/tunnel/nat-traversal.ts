@@ -18,8 +18,8 @@ export const SEARCH_MS = 8_000
 /** Longer than the 30 s for which a Linux NAT remembers an unanswered packet. */
 export const SEARCH_PAUSE_MS = 45_000
 /**
- * Passes this node's router and expires before the peer's. A packet that reached a Linux NAT before its own host has
- * sent one would occupy the port that the host needs.
+ * TTL of hole-punching packets: they pass the local NAT and expire before the peer's. At a Linux NAT, an inbound packet
+ * that precedes the first outbound one would occupy the port that the peer needs.
  */
 const OPENING_TTL = 2
 
@@ -70,7 +70,10 @@ export class NatTraversal {
     return pair.offer === null || (pair.direct === null && this.#o.clock.monotonic() < pair.searchUntil)
   }
 
-  /** Call at least once a second. `endpointOf` is the device's, so that a restarted daemon keeps a direct path. */
+  /**
+   * Call at least once a second. `endpointOf` returns the endpoint configured on the device, so that a direct path
+   * survives a daemon restart.
+   */
   tick(topology: Topology, endpointOf: (peer: TunnelPeer) => string | null): void {
     const peers = topology.peers.filter((peer) => peer.active && needsTraversal(topology, peer))
     const pairOf = (peer: TunnelPeer) =>
@@ -103,7 +106,7 @@ export class NatTraversal {
     pair.searchUntil = this.#o.clock.monotonic() + SEARCH_MS
   }
 
-  /** Call with the endpoint that the relay sees of this node. */
+  /** Call with this node's endpoint as the relay observes it. */
   setPublicEndpoint(endpoint: string): void {
     if (endpoint === this.#publicEndpoint) return
     this.#publicEndpoint = endpoint

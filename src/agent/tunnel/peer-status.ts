@@ -15,7 +15,7 @@ export interface PeerStatus {
   /** How long the active peer has been without a session; null: it has one. */
   waitedMs: number | null
   loss: "all" | "full-size" | null
-  /** Since the daemon's start. */
+  /** Handshakes since the daemon started. */
   handshakes: number
 }
 
@@ -45,7 +45,7 @@ export function peerView(topology: Topology, status: PeerStatus): TunnelPeerView
   }
 }
 
-/** Nodes that are down have a problem of their own in `status`. */
+/** Skips nodes that are down: `status` reports them separately. */
 export function peerProblems(topology: Topology, statuses: readonly PeerStatus[]): Problem[] {
   const missing = topology.unreachable.map(
     (name): Problem => ({

@@ -51,7 +51,7 @@ export class TunnelManager {
   #isUsed = false
   #isSynced = false
   #isContained = false
-  /** That of the catalog, null while no tunnel is used; and that of the last complete pass. */
+  /** The catalog's topology (null while no tunnel is used), and the one that the last complete pass applied. */
   #topology: Topology | null = null
   #applied: Topology | null = null
   #presenceVersion = 0
@@ -73,7 +73,7 @@ export class TunnelManager {
     this.#tunnel?.close()
   }
 
-  /** Call with each batch before the data plane has it: containment precedes the first secure vxlan device. */
+  /** Call before the data plane applies the batch: containment must exist before the first secure VXLAN device. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { catalog, identity } = this.#o
     const isSamePresence = catalog.presenceVersion === this.#presenceVersion
@@ -126,7 +126,7 @@ export class TunnelManager {
     })
   }
 
-  /** Gives new sessions with the nodes of these networks time, so that the first packet arrives. Never rejects. */
+  /** Waits a limited time for handshakes with the networks' nodes, so that the first packet arrives. Never rejects. */
   async awaitHandshakes(networkIds: readonly string[]): Promise<void> {
     if (this.#topology === null) return
     const nodes = new Set(networkIds.flatMap((id) => [...this.#o.catalog.nodesOf(id)]))
@@ -181,7 +181,7 @@ export class TunnelManager {
     this.#applied = topology
     this.#failure = null
     this.#retryMs = RETRY_MIN_MS
-    // Facts that follow from an older record could end a rotation that was requested since.
+    // Do not report facts based on an outdated record: they could cancel a newly requested rotation.
     if (isSynced && Bun.deepEquals(topology.self, this.#topology?.self)) this.#report(facts)
     return this.#tunnel.nextPassMs(topology)
   }
@@ -194,7 +194,7 @@ export class TunnelManager {
     this.#isContained = true
   }
 
-  /** The identity's format goes back last: it also marks that something may be left to remove. */
+  /** Removes the tunnel. The identity's format is reset last, since format 2 also marks unfinished cleanup. */
   #remove(): number | null {
     const { identity, dataDir, catalog } = this.#o
     const isRecorded = catalog.nodes.get(identity.nodeId)?.tunnel != null
@@ -209,7 +209,7 @@ export class TunnelManager {
     return isRecorded ? this.#backOff() : null
   }
 
-  /** In the background, so that passes continue without a leader. The next pass repeats a report that failed. */
+  /** Reports in the background, so that passes continue without a leader. The next pass retries after a failure. */
   #report(facts: TunnelFacts | null): void {
     const { catalog, cluster, identity } = this.#o
     const record = catalog.nodes.get(identity.nodeId)?.tunnel

@@ -8,7 +8,7 @@ import { vxlanOverhead } from "../../model/views.ts"
 import { deviceWithAddress } from "./choose-vtep.ts"
 
 const JUMBO_MTU_BYTES = 9_000
-/** Some clouds stop a little below 9000; the rest would gain nothing. */
+/** Smallest MTU that counts as jumbo. Some clouds allow slightly less than 9000, which performs the same. */
 const JUMBO_MTU_MIN_BYTES = 8_500
 const NAMED_NODES_MAX = 3
 

@@ -98,7 +98,7 @@ export class WorkloadLifecycle {
   async stop(record: WorkloadRecord, options: { graceMs: number }): Promise<void> {
     if (record.status === "exited") return
     const folded = foldName(record.name)
-    // Saved first: a power cut from here on does not bring it back.
+    // Save first, so that the workload is not restored after a power cut.
     this.#saved.save(record, "stopped")
     this.#stopping.add(folded)
     try {

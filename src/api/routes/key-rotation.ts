@@ -8,7 +8,7 @@ import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"
 import { type Route, route } from "../route.ts"
 import { findNode } from "./find.ts"
 
-/** More than a rotation takes whose steps both time out. */
+/** Longer than a rotation in which both steps time out. */
 const ROTATION_WAIT_MS = 40_000
 const POLL_MS = 50
 

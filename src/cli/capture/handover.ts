@@ -13,8 +13,8 @@ export class Handover {
   #stopListening = () => {}
 
   /**
-   * `open` is called when the program has connected. Without the right to listen in `runDir`, or if that is not the daemon's,
-   * it never does, and the frames come in the response.
+   * `open` is called when the capture program connects. If `runDir` is not writable or not the daemon's, the program
+   * never connects and the frames arrive in the HTTP response.
    */
   constructor(runDir: string, open: () => number) {
     const path = handoverSocket(runDir, this.id)
@@ -36,18 +36,18 @@ export class Handover {
         rmSync(path, { force: true })
       }
     } catch {
-      // Not root.
+      // Listening requires root; the frames then arrive in the HTTP response.
     } finally {
       process.umask(umask)
     }
   }
 
-  /** Settled when the response has begun. */
+  /** True if the capture program has connected. Final once the response has begun. */
   get isTaken(): boolean {
     return this.#program !== null
   }
 
-  /** The program ends when it has written the frames up to now. */
+  /** Requests the capture program to write its pending frames and exit. */
   requestEnd(): void {
     this.#program?.write("\n")
   }

@@ -55,7 +55,7 @@ export async function saveFrames(
   summary.close(interrupt)
 }
 
-/** Whole blocks of pcapng. After an interrupt, the frames from before it that are still on their way follow. */
+/** Yields whole pcapng blocks. After an interrupt, frames captured before it are still delivered. */
 async function* response(
   context: Output,
   request: CaptureOptions,

@@ -1,15 +1,15 @@
-/** Nodes that wait at the leader for orders, so that a ping, a trace or a capture begins at once on all of its nodes. */
+/** Long polls of nodes for orders at the leader, so that a ping, trace or capture starts on all nodes at once. */
 import type { Clock } from "../../base/clock.ts"
 
 /**
- * Half of the calls that one connection carries: a follower forwards those of all its clients. Further nodes receive their
- * orders with their heartbeats.
+ * Half the call limit of one connection, since a follower forwards all its clients' calls over one. Further nodes
+ * receive their orders in heartbeat responses.
  */
 export const ORDER_WAITERS_MAX = 2_048
 
 export class OrderWaiters {
   readonly #clock: Clock
-  /** By node: ends its wait. */
+  /** Callbacks that end a wait, by node id. */
   readonly #waiting = new Map<string, (again: boolean) => void>()
   /** Nodes that got an order between two waits. */
   readonly #missed = new Set<string>()

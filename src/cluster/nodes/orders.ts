@@ -1,6 +1,6 @@
 /**
- * What nodes ask of each other, at the leader. The leader cannot call nodes: each one waits in `awaitOrders`, and its
- * heartbeats are answered with the same orders, which is the only way to nodes of version 0.1.
+ * Relays requests between nodes at the leader. The leader cannot call nodes, so each long-polls `awaitOrders`.
+ * Heartbeat responses carry the same orders; nodes of version 0.1 receive them only there.
  */
 import type { Clock } from "../../base/clock.ts"
 import type { Replication } from "../../store/replication.ts"

@@ -100,7 +100,7 @@ function checkKeysFree({ publicKey, nextKey }: TunnelFacts, others: readonly Nod
   })
 }
 
-/** In order, so that the address of a removed node is not reused soon. */
+/** Allocates in ascending order, so that the address of a removed node is not reused soon. */
 function nextNumber(last: number, others: readonly NodeRecord[]): number {
   const taken = new Set(others.map(({ tunnel }) => tunnel?.address))
   for (let step = 0; step < TUNNEL_NUMBER_MAX; step++) {

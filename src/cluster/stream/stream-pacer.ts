@@ -6,12 +6,12 @@
 import type { Clock } from "../../base/clock.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 
-/** A server with at most so many streams holds nothing. */
+/** Pacing is off up to this many streams. */
 export const UNPACED_STREAMS_MAX = 64
-/** In each turn, the streams that have waited longest send what they hold. */
+/** Interval at which the longest-waiting streams are flushed. */
 export const PACER_TURN_MS = 40
 export const STREAMS_PER_TURN = 10
-/** A stream that holds so many changes sends them. */
+/** A stream is flushed when it holds this many changes. */
 export const HELD_CHANGES_MAX = 1_024
 
 export interface PacedStream {

@@ -7,7 +7,7 @@ import { PLUGIN_SOCKET } from "../../plugins/docker/plugin-socket.ts"
 import { DOCKER_STATE_FILE, SavedState } from "../../plugins/docker/saved-state.ts"
 import { type Check, type Finding, ok, skipped, warning } from "../check.ts"
 
-/** Of Docker 20.10. */
+/** The API version of Docker 20.10. */
 const API_VERSION_MIN = 1.41
 
 export const docker: Check = {

@@ -13,7 +13,10 @@ import {
 } from "../../netlink/nfnetlink.ts"
 import { commentText, newChain, newTable, type NftChain } from "../../netlink/nft-rules.ts"
 
-/** One transaction. No chains: removes the table. False if it was as wanted; null on a kernel without the family. */
+/**
+ * Replaces the table in one transaction, or removes it if `chains` is empty. Returns false if it already matched, null
+ * if the kernel lacks the family.
+ */
 export function applyInetTable(table: string, chains: readonly NftChain[]): boolean | null {
   return withTables((socket) => {
     const exists = socket.dump(GET_CHAIN, [], FAMILY_INET).some((chain) => textOf(attributesOf(chain).get(1)) === table)

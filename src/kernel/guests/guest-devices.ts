@@ -48,7 +48,7 @@ export function ensureGuest(state: GuestState): string[] {
   const created = ensure([tapDevice(host, state), vethPair(host, relay, state)])
   const [tap, guest] = [requireLink(host, state.tap), requireLink(relay, GUEST_DEVICE)]
   const hostEnd = requireLink(host, guest.link!)
-  // The filters come before the links are up.
+  // Install the filters before setting the links up.
   const configured = ensure([
     filters(host, tap, [redirectAll(hostEnd.index)]),
     filters(host, hostEnd, [redirectAll(tap.index)]),
@@ -96,7 +96,7 @@ function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, 
     name: `link ${name}`,
     isCorrect: () => link.get(host, name)?.alias === alias && link.get(relay, GUEST_DEVICE)?.mac === gatewayMac,
     write: () => {
-      // The pair of a deleted relay lasts until the kernel has destroyed that namespace.
+      // The veth pair of a deleted relay exists until the kernel has destroyed its namespace.
       deleteLinks([
         { socket: host, names: [name] },
         { socket: relay, names: [GUEST_DEVICE] },

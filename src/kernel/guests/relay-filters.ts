@@ -22,7 +22,7 @@ export function redirectAll(to: number): IngressFilter {
   return { keys: [], action: "redirect", to }
 }
 
-/** For frames of the guest. What goes to `overlay`, an interface index, meets the network's anti-spoofing rules. */
+/** Filters for frames from the guest. Frames sent to `overlay`, an interface index, are subject to anti-spoofing. */
 export function filtersFromGuest(lease: GuestLease, overlay: number): IngressFilter[] {
   const router = ipBytes(routerAddress(lease))
   const toRouter = [

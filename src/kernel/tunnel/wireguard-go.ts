@@ -26,7 +26,7 @@ export async function create(program: string, name: string): Promise<void> {
     timeout: ANSWER_TIMEOUT_MS,
   })
   const [status, output] = await Promise.all([child.exited, new Response(child.stdout).text()])
-  // The background process sets its default MTU before it answers, which must not undo the right one.
+  // Wait until the process answers: it sets its default MTU first, which would otherwise overwrite ovl's.
   if (status === 0) return void (await read(name))
   const why = output.trim().replace(/^.*\d\d:\d\d:\d\d /s, "") || `exit status ${status}`
   throw new OvlError("tunnel_failed", `wireguard-go ${name}: ${why}`, {

@@ -66,8 +66,8 @@ export function findOwnLink(host: NetlinkSocket, name: string): Link | null {
 }
 
 /**
- * Its addresses and routes go with it. False if there was none. With `mayReturn`, the socket of wireguard-go is left to
- * the ending process, which would otherwise delete that of its successor.
+ * Deletes the device with its addresses and routes; false if it did not exist. With `mayReturn`, the exiting
+ * wireguard-go process removes its own socket; it could otherwise delete its successor's.
  */
 export function removeDevice(host: NetlinkSocket, name: string, { mayReturn = false } = {}): boolean {
   const found = findOwnLink(host, name)

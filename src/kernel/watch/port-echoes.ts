@@ -1,4 +1,4 @@
-/** Tells the notifications that ovl's own new ports cause from all others. */
+/** Identifies the notifications caused by ports that ovl has just added. */
 import type { NamespacePath } from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
 import { link, type Notification, type NotificationKind } from "../../netlink/index.ts"

@@ -13,7 +13,7 @@ import { BRIDGE_FILTER_KEYS, hasBridgeFilters } from "../bridge-filters.ts"
 import { EGRESS_ACCEPT_RA_KEY, ROUTE_LOCALNET_KEY } from "../observe/egress-bridge.ts"
 import { readSysctlValue, sysctlPath } from "../sysctl.ts"
 
-/** Hidden namespaces take turns: each is read in at least one of this many polls. */
+/** Hidden namespaces are read round-robin, each at least once in this many polls. */
 const POLLS_PER_ROUND = 10
 const NAMESPACES_PER_POLL_MIN = 2
 
@@ -45,7 +45,7 @@ export class SysctlPoller {
     this.#host = this.#openHost()
   }
 
-  /** Follows a hidden namespace from its present values on. */
+  /** Starts polling a hidden namespace, with its current values as the baseline. */
   add(path: NamespacePath): void {
     this.drop(path)
     this.#hidden.set(path, new OpenSysctls(path, HIDDEN_SYSCTLS))

@@ -25,7 +25,7 @@ const activitySchema = z.object({
   readAtMs: z.number(),
   traffic: z.array(trafficSchema),
   events: z.array(eventSchema),
-  /** Of the node's own kernel, paths and names. */
+  /** Problems of the node's own kernel, paths and DNS. */
   problems: z.array(problemSchema),
 })
 export type Activity = z.infer<typeof activitySchema>

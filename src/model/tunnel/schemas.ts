@@ -17,7 +17,7 @@ export type TunnelFacts = z.infer<typeof tunnelFactsSchema>
 export const tunnelRecordSchema = tunnelFactsSchema.extend({
   /** Assigned by the cluster. */
   address: z.string(),
-  /** From the request for a new key until the node has withdrawn `nextKey`. */
+  /** True from the request for a new key until the node has cleared `nextKey`. */
   rotating: z.boolean(),
 })
 export type TunnelRecord = z.infer<typeof tunnelRecordSchema>

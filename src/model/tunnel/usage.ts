@@ -32,7 +32,7 @@ export function vxlanPortOf({ secure }: Network): number {
   return secure ? SECURE_VXLAN_PORT : VXLAN_PORT
 }
 
-/** What FDB rows and firewall rules need of a node on the underlay, for comparison. */
+/** A comparison key of the node's fields on which FDB rows and firewall rules depend. */
 export function addressingOf({ state, address, nat }: NodeRecord): string {
   return `${state} ${nat ? "nat" : address}`
 }

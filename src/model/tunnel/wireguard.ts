@@ -23,7 +23,7 @@ export interface ObservedDevice {
   peers: ObservedPeer[]
 }
 
-/** What is left out stays as it is. An unknown peer is created. */
+/** Omitted fields are unchanged. An unknown peer is created. */
 export type PeerChange = Pick<PeerConfig, "publicKey"> & Partial<PeerConfig> & { remove?: true }
 
 export interface DeviceChange {

@@ -22,13 +22,13 @@ const MAIN_METRIC = 20
 const STANDBY_METRIC = 10
 
 export interface DesiredPeer extends PeerConfig {
-  /** This node's turn to begin the handshake. `only`: the peer cannot reach this node before that. */
+  /** When this node initiates the handshake. `only`: the peer cannot reach this node, so it cannot initiate. */
   turn: "first" | "second" | "only"
-  /** Of the peer's device. */
+  /** Instance id of the peer's device. */
   instance: string
 }
 
-/** What the catalog does not know. */
+/** Path state that is local to this node and not in the catalog. */
 export interface PathFacts {
   /** The verified direct endpoint of a peer behind NAT. */
   directEndpoint(nodeId: string): string | null

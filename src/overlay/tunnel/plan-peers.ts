@@ -1,14 +1,14 @@
-/** The changes that turn a device's peers into the desired ones. A peer that is right keeps its session. */
+/** The changes that turn a device's peers into the desired ones. Unchanged peers keep their sessions. */
 import type { ObservedPeer, PeerChange, PeerConfig } from "../../model/tunnel/wireguard.ts"
 
 export interface PlanOptions {
   /** Keys of peers to create again, which permits a new handshake at once. */
   restart: ReadonlySet<string>
-  /** Writes endpoints that are right too, which makes WireGuard choose its source address again. */
+  /** Also rewrites unchanged endpoints, which makes WireGuard select its source address again. */
   rewriteEndpoints: boolean
 }
 
-/** Removals come last: an address moves from a node's old key to its new one without a moment of having neither. */
+/** Removals come last, so that an allowed IP moves from a node's old key to its new one without a gap. */
 export function planPeers(
   desired: readonly PeerConfig[],
   observed: readonly ObservedPeer[],

@@ -8,14 +8,14 @@ import { networkMtu } from "../../model/views.ts"
 export interface TunnelPeer {
   id: string
   name: string
-  /** On the underlay. */
+  /** The peer's underlay address. */
   address: string
-  /** The same, or from behind NAT its public address. */
+  /** The address to send to: the peer's public address if it has one and this node is behind NAT, else `address`. */
   reachedAt: string
   nat: boolean
   alive: boolean
   tunnel: TunnelRecord
-  /** The largest MTU of the shared networks that use the tunnel; 0: there is none. */
+  /** The largest MTU of the shared networks that use the tunnel; 0 without such a network. */
   mtu: number
   /** The session is kept up and checked: the two share such a network, or one is behind NAT and the other a server. */
   active: boolean
@@ -24,7 +24,7 @@ export interface TunnelPeer {
 export interface Topology {
   self: NodeRecord
   peers: TunnelPeer[]
-  /** The server between nodes behind NAT, which may be this node; null: no server has a tunnel. */
+  /** The server that relays between nodes behind NAT, possibly this node; null if no server has a tunnel. */
   relayId: string | null
   hasNat: boolean
   /** Names of the nodes that need a tunnel to this one and have none. */

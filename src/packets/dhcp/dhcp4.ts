@@ -6,7 +6,7 @@ import { dhcpFrame } from "./frames.ts"
 import { domainList, INFINITE } from "./options.ts"
 
 const TYPE = { discover: 1, offer: 2, request: 3, ack: 5, nak: 6, inform: 8 } as const
-/** RFC 2132; 119 is of RFC 3397, 121 of RFC 3442. */
+/** Option codes of RFC 2132, RFC 3397 (119) and RFC 3442 (121). */
 const OPTION = {
   pad: 0,
   subnetMask: 1,

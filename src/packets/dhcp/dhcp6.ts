@@ -16,7 +16,7 @@ const TYPE = {
   decline: 9,
   informationRequest: 11,
 } as const
-/** 23 and 24 are of RFC 3646, 39 of RFC 4704. */
+/** Option codes of RFC 8415, RFC 3646 (23, 24) and RFC 4704 (39). */
 const OPTION = {
   clientId: 1,
   serverId: 2,

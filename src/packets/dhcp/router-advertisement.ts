@@ -7,7 +7,7 @@ import { INFINITE } from "./options.ts"
 
 export const ROUTER_SOLICITATION = 133
 const ROUTER_ADVERTISEMENT = 134
-/** 25 is of RFC 8106. */
+/** Option types of RFC 4861 and RFC 8106 (25). */
 const OPTION = { sourceMac: 1, prefix: 3, mtu: 5, nameServers: 25 } as const
 const MANAGED_AND_OTHER_FLAGS = 0xc0
 /** Without the flag "autonomous": anti-spoofing would drop packets from an address that the guest chose. */

@@ -17,7 +17,7 @@ import type { CniCall } from "./program.ts"
 import { resultOf } from "./result.ts"
 
 const PROGRAM = "cni"
-/** Time for a repair in progress before CHECK fails, and the pause between two looks. */
+/** How long CHECK waits for a repair in progress, and its polling interval. */
 const CHECK_WAIT_MS = 3_000
 const CHECK_PAUSE_MS = 100
 
@@ -58,7 +58,8 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
       ...requestedAddresses(config, args),
       ports: publishedPorts(config),
       portsAreBound: args.has(NERDCTL_HOSTNAME),
-      // ctr and nerdctl call with a process that has its /etc already; runtimes that use the result pin a namespace first.
+      // ctr and nerdctl pass a path below /proc, and the container's resolv.conf is already written. Runtimes that
+      // apply the result's DNS settings pass a pinned namespace.
       redirectsDns: config.redirectDns ?? (call.netns.startsWith("/proc/") && !args.has("K8S_POD_NAME")),
     },
     signal,

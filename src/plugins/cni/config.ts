@@ -55,7 +55,7 @@ const configSchema = z.object({
   /** Name or id of ovl's network. Left out: the name of the configuration. */
   network: z.string().min(1).nullish(),
   dns: dnsSchema.nullish(),
-  /** Sends the container's DNS queries to the gateway. Left out: for runtimes that ignore `dns` of the result. */
+  /** Redirects the container's DNS queries to the gateway. Default: on for runtimes that ignore the result's `dns`. */
   redirectDns: z.boolean().nullish(),
   /** CONVENTIONS.md of the specification; `cni-args` of Multus. */
   args: z.object({ cni: z.object({ ips: texts, mac: z.string().nullish() }).nullish() }).nullish(),

@@ -7,7 +7,7 @@ export const NERDCTL_HOSTNAME = "NERDCTL_CNI_DHCP_HOSTNAME"
 const DEFAULT_NAMESPACE = /^default-/
 
 export interface ContainerNames {
-  /** For the workload, best first. */
+  /** Candidates for the workload's name, in order of preference. */
   names: string[]
   /** Shared with others: all allocations of a Nomad group answer to the group's name. */
   aliases: string[]

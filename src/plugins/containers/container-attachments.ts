@@ -14,7 +14,7 @@ import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { redirectDnsQueries, setLoopbackUp } from "./container-namespace.ts"
 
-/** What the calls of runtimes use of their node. */
+/** The node's services that runtime calls depend on. */
 export interface ContainerHost {
   node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision" | "detach" | "events">
   endpoints: Pick<EndpointManager, "attach" | "disconnect" | "resolveNetworks">
@@ -132,7 +132,7 @@ async function attachWithFreeName(
   throw new OvlError("internal", `container ${owner.id}: no name`)
 }
 
-/** The last one is unique in the cluster. Ids that users choose are not, so they are hashed with the node's. */
+/** Candidate names; the last is unique in the cluster. User-chosen ids are not, so they are hashed with the node id. */
 function namesFor({ names, owner }: ContainerNetwork, nodeId: string): string[] {
   const digits = RANDOM_ID.exec(owner.id)?.[0] ?? Bun.SHA256.hash(`${nodeId}/${owner.id}`, "hex")
   const id = digits.slice(0, SHORT_ID_CHARS)
@@ -145,7 +145,7 @@ function isName(text: string): boolean {
   return NAME_PATTERN.test(text)
 }
 
-/** For a container that may go on running: its other networks take over default route and ports. */
+/** Detaches a container that may keep running: its other networks take over the default route and ports. */
 export async function disconnectEndpoint(host: ContainerHost, endpoint: EndpointRecord): Promise<void> {
   if (!host.dataplane.presence.hasNamespace(endpoint)) return detachEndpoint(host, endpoint)
   await host.endpoints.disconnect(endpoint).catch((error) => {

@@ -1,4 +1,4 @@
-/** What a container needs in its network namespace besides interfaces. It ends with the namespace. */
+/** Settings of a container's network namespace besides interfaces. They need no cleanup. */
 import { writeSysctl } from "../../kernel/sysctl.ts"
 import { ipBytes } from "../../model/addresses/ip.ts"
 import { link, NetlinkSocket } from "../../netlink/index.ts"

@@ -14,7 +14,7 @@ export interface NetworkFilesSyncOptions {
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
   integrations: readonly NetworkFiles[]
-  /** Of the daemon's API. */
+  /** Path of the daemon's API socket. */
   socket: string
   log: Log
 }

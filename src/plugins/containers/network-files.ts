@@ -18,7 +18,7 @@ export interface NetworkFiles {
   link: string
   directory: string
   nameOf: (network: string) => string
-  /** `socket` is left out for that of the default run directory. */
+  /** `socket` is omitted if it is the default one. */
   textOf: (network: DescribedNetwork, socket?: string) => string
   /** True for files that ovl, or the runtime for ovl's driver, has written. Others are never changed. */
   isOurs: (name: string, text: string) => boolean
@@ -32,7 +32,7 @@ export interface ChangedFile {
 }
 
 export interface SyncOptions {
-  /** Of the daemon's API. */
+  /** Path of the daemon's API socket. */
   socket: string
   /** Prepended to all paths; empty for this host. */
   root?: string

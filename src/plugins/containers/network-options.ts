@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 
-/** The first name of each is that of Docker's overlay, where it has one. */
+/** Accepted names of each option. The name that Docker's overlay driver uses, if any, comes first. */
 const NUMBER_OPTIONS = {
   mtu: ["com.docker.network.driver.mtu", "mtu"],
   vni: ["com.docker.network.driver.overlay.vxlanid_list", "vni"],

@@ -1,8 +1,8 @@
-/** What the programs that runtimes start have in common: their input, and the call to the daemon. They must load little. */
+/** Input and daemon calls shared by the plugin programs. Keep imports small: runtimes start a process per call. */
 import { OvlError } from "../../base/errors.ts"
 import { type DaemonAddress, request } from "../../client/http.ts"
 
-/** Of the default run directory. */
+/** The API socket in the default run directory. */
 export const DEFAULT_SOCKET = "/run/ovl/ovl.sock"
 /** A call ends within 10 s, including the start of the program. */
 const CALL_TIMEOUT_MS = 9_000
@@ -38,7 +38,7 @@ function inputInvalid(why: string): OvlError {
 }
 
 export interface PluginCallOptions {
-  /** Of the daemon's API; default: that of the default run directory. */
+  /** Path of the daemon's API socket; default DEFAULT_SOCKET. */
   socket?: string
   /** Waits for a daemon that restarts; default true. */
   waits?: boolean

@@ -1,4 +1,4 @@
-/** The answers that need no cluster. They are enough for Docker to load the driver and to remove what it has of it. */
+/** Responses that need no cluster. They suffice for Docker to load the driver and to remove its objects. */
 import type { PluginCalls } from "./plugin-socket.ts"
 
 export const ADDRESS_SPACE = "ovl-local"

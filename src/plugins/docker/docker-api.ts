@@ -4,7 +4,7 @@ import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 
 export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
-/** One event of Docker is a few hundred bytes; longer lines are not for us. */
+/** Bounds a line of the event stream. Relevant events have a few hundred bytes. */
 const EVENT_MAX_CHARS = 1_048_576
 
 const labelsSchema = z.record(z.string(), z.string()).nullish()

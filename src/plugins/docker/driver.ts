@@ -1,4 +1,4 @@
-/** The driver's parts together: the calls of Docker, and the comparison that repairs what calls have missed. */
+/** Assembles the driver: handlers for Docker's calls, and the periodic comparison that makes up for missed calls. */
 import { messageOf } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 import { CONSTANT_CALLS } from "./constant-calls.ts"
@@ -51,7 +51,7 @@ export class DockerDriver {
     return [...this.#mirror.problems(), ...this.#endpoints.resolvers.problems()]
   }
 
-  /** Call when the event stream has been opened: anything may have happened before. */
+  /** Call when the event stream opens: earlier events may have been missed. */
   connected(): void {
     this.#stopped.mayHaveFailed = true
     void this.#compare()
@@ -68,7 +68,7 @@ export class DockerDriver {
   handle({ Type, Action, Actor }: DockerEvent): void {
     if (Type === "container" && Action === "destroy")
       this.#endpoints.leases.forget(({ containerId }) => containerId === Actor.ID)
-    // A network of another driver may have had a name that is needed.
+    // Removing another driver's network may free a name that ovl needs.
     else if (Type === "network" || Action === "rename") void this.#compare()
   }
 
@@ -83,7 +83,7 @@ export class DockerDriver {
     if (!isSettled || performance.now() >= this.#dueAt) void this.#compare()
   }
 
-  /** Calls during a comparison lead to one more. */
+  /** Calls during a comparison are coalesced into one further comparison. */
   async #compare(): Promise<void> {
     this.#isRequested = true
     if (this.#isComparing) return
@@ -102,7 +102,7 @@ export class DockerDriver {
 
   async #compareOnce(): Promise<void> {
     const { api } = this.#c
-    // Its requests would slow down a replacement.
+    // The comparison's API requests would delay a network replacement in progress.
     await this.#mirror.adoptionsDone()
     const networks: DockerNetwork[] = []
     for (const { Id } of await api.networks()) {

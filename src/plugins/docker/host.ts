@@ -1,4 +1,4 @@
-/** What the plugin uses of its node. */
+/** The node's services that the Docker plugin depends on. */
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"

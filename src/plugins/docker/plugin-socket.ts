@@ -10,7 +10,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 
 export const PLUGIN_SOCKET = "/run/docker/plugins/ovl.sock"
-/** Marks refusals that a later try may not get. Docker keeps the text as the container's error. */
+/** Marks errors that a retry may resolve. Docker stores the text as the container's error. */
 export const TEMPORARY_REFUSAL = "temporarily unavailable"
 
 /** Docker waits for a plugin without limit. */
@@ -59,7 +59,7 @@ export function servePlugin(path: string, handler: PluginHandler, log: Log): { c
   }
 }
 
-/** Exported for tests: what one HTTP request of Docker gets. */
+/** Handles one HTTP request of Docker. Exported for tests. */
 export async function answer(request: Request, handler: PluginHandler, log: Log): Promise<Response> {
   const { calls } = handler
   // Docker's Host header is the path of the socket, so the URL may have no valid host.
@@ -87,7 +87,7 @@ export async function answer(request: Request, handler: PluginHandler, log: Log)
   }
 }
 
-/** A connection that broke is repeated by Docker, possibly with a part of the body. */
+/** Docker retries a request after a broken connection, possibly with a partial body. */
 function parse(name: string, text: string): unknown {
   try {
     return JSON.parse(text)

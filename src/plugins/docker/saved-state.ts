@@ -12,7 +12,7 @@ const REMOVED_NETWORKS_MAX = 256
 const SAVE_DELAY_MS = 200
 
 const bindingSchema = z.object({
-  /** Of ovl's endpoint. */
+  /** The id of ovl's endpoint. */
   id: z.string(),
   dockerNetwork: z.string(),
   /** Path of the container's network namespace, from Join to Leave. */
@@ -50,7 +50,7 @@ export class SavedState {
   socket: string | null
   /** Ids of ovl's networks, by Docker's. */
   readonly networks: Map<string, string>
-  /** The same for the networks that Docker removed last; empty for one that was not the cluster's. */
+  /** As `networks`, for recently removed ones. The value is empty if the network was not the cluster's. */
   readonly removed: Map<string, string>
   /** A stopped container between its disconnection from a removed network and its connection to the new one. */
   reconnection: z.infer<typeof reconnectionSchema> | null

@@ -4,7 +4,7 @@ import { type DockerNetwork, hasRestartPolicy, type ListedContainer } from "./do
 import type { PluginContext } from "./host.ts"
 import { TEMPORARY_REFUSAL } from "./plugin-socket.ts"
 
-/** Docker's errors for a driver that is missing or does not answer, and ovl's own for a cluster that does not. */
+/** Matches Docker's errors for a missing or unresponsive driver, and ovl's for an unavailable cluster. */
 const DRIVER_WAS_DOWN = new RegExp(`plugin "ovl" not found|ovl\\.sock|ovl: .*${TEMPORARY_REFUSAL}`)
 
 export class StoppedContainers {
@@ -33,7 +33,7 @@ export class StoppedContainers {
     if (this.mayHaveFailed && !this.#isStarting) void this.#startFailed(stopped)
   }
 
-  /** A container refers to a network by its id, and one that came back after `docker network prune` has another. */
+  /** Containers refer to networks by id, and a network that is recreated after `docker network prune` has a new one. */
   async #reconnect(id: string, network: string): Promise<void> {
     const { api, state } = this.#c
     const { State, NetworkSettings } = await api.container(id)
@@ -60,8 +60,8 @@ export class StoppedContainers {
   }
 
   /**
-   * A restart policy ends at the first start that fails, as at a boot where Docker comes before ovl
-   * (moby/libnetwork#813). One after another, so that each gets its former address.
+   * Docker abandons a restart policy after a failed start, as when it boots before ovl (moby/libnetwork#813).
+   * Containers are started one at a time, so that each gets its former address.
    */
   async #startFailed(stopped: readonly ListedContainer[]): Promise<void> {
     this.mayHaveFailed = false

@@ -4,7 +4,7 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import { DockerApi, nullIfNotFound } from "../docker/docker-api.ts"
 
 const COMMAND_TIMEOUT_MS = 10_000
-/** Time to create a container again under its name. */
+/** Grace period in which a removed container may be recreated with the same name. */
 const RECREATED_WITHIN_MS = 5_000
 /** systemd-machined does not know stopped machines. */
 const MACHINE_RESTARTED_WITHIN_MS = 600_000
@@ -57,7 +57,7 @@ function docker(socket: string): ContainerManager {
 
 interface ManagerCommand {
   program: string
-  /** The container's name follows. */
+  /** The container's name is appended as the last argument. */
   command: [string, ...string[]]
   /** The error for a container that does not exist. */
   unknown: RegExp

@@ -176,7 +176,7 @@ function portsOf({ port_mappings }: PodmanContainer): PortMapping[] {
   )
 }
 
-/** Works twice, and after the network was removed. */
+/** Idempotent; also succeeds after the network was removed. */
 async function teardown(host: ContainerHost, { container_id: id, network, network_options }: PodmanContainer) {
   const record = host.node.catalog.findNetwork(network.name)
   const owner = { program: PROGRAM, id, ifname: network_options.interface_name }

@@ -1,4 +1,4 @@
-/** Which way of using ovl the installed Podman has. */
+/** Detects the installed Podman's version and network backend. */
 import { readdirSync, readFileSync } from "node:fs"
 
 /** The first Podman whose netavark has plugins. */

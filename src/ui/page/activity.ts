@@ -1,4 +1,4 @@
-/** Rates, events and problems of the nodes. Those that are drawn are asked all the time, the others in turn. */
+/** Rates, events and problems of the nodes. Visible nodes are polled with each request, the others round-robin. */
 import type { QueryResult } from "../../agent/queries/node-queries.ts"
 import type { Activity, QueryParams, Traffic } from "../../model/diagnostics/node-queries.ts"
 import type { EventView } from "../../model/event.ts"
@@ -6,13 +6,13 @@ import type { NodeView, Problem } from "../../model/node.ts"
 
 /** Events that the page keeps. */
 const EVENTS_MAX = 500
-/** Nodes that are not drawn, in one request. */
+/** Number of nodes that are not drawn to include in one request. */
 const OTHERS_AT_ONCE = 20
 /** A rate is the mean over this many intervals, so that one ping a second gives a steady figure. */
 const READINGS_KEPT = 4
 /** A host shows a repair for this time. */
 const REPAIRED_MS = 5_000
-/** Every node reports these; the page takes them from its own. */
+/** Every node reports these events; only those of the page's own node are used. */
 const CLUSTER_EVENT = /^(network|node)_/
 
 /** Bytes per second. */
@@ -98,7 +98,7 @@ export class ActivityTracker {
   }
 }
 
-/** A new device starts its counters again, and a restarted daemon its clock: neither gives a rate. */
+/** Gives no rate across a counter reset (new device) or a clock reset (daemon restart). */
 function ratesBetween(before: Activity, now: Activity): Map<string, Rate> {
   const keyOf = ({ network, endpoint, way }: Traffic) => rateKey(network, endpoint, way)
   const earlier = new Map(before.traffic.map((row) => [keyOf(row), row]))

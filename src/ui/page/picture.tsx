@@ -24,7 +24,7 @@ export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel
   )
 }
 
-/** What is remarkable about a host, with the class that colours it; null if nothing is. */
+/** A host's status label and its CSS class; null if the host is in its normal state. */
 export function hostState(node: NodeView, activity: HostActivity | undefined): { level: string; text: string } | null {
   if (node.state !== "alive") return { level: "bad", text: node.state }
   if (activity?.failure) return { level: "warning", text: "not reporting" }

@@ -10,24 +10,24 @@ import type { CaptureTask } from "./task.ts"
 const STDOUT = 1
 
 export class CaptureOutput {
-  /** The first one takes the frames. */
+  /** Frames go to the first output only. */
   readonly #outputs = [new PcapngOutput(STDOUT, null)]
   readonly #caller: number | null
   #frames = 0
 
-  /** Waits for the descriptor, if the caller can be reached. */
+  /** With a handover, blocks until the caller has sent its descriptor, unless the caller is unreachable. */
   constructor(handover: CaptureTask["handover"]) {
     this.#caller = handover && connectUnix(handover.socket)
     const fd = this.#caller === null ? null : receiveDescriptor(this.#caller)
     if (handover && fd !== null) this.#outputs.unshift(new PcapngOutput(fd, handover.maxBytes))
   }
 
-  /** Whether the caller has sent a byte since the last call, or has left. */
+  /** True if the caller has sent a byte since the last call, or has disconnected. */
   isEndRequested(): boolean {
     return this.#caller !== null && recv(this.#caller, new Uint8Array(1), MSG_DONTWAIT) >= 0
   }
 
-  /** Any block but a frame. */
+  /** Writes a pcapng block that is not a frame. */
   block(bytes: Uint8Array): void {
     for (const output of this.#outputs) output.block(bytes)
   }

@@ -31,7 +31,7 @@ export const nodeRotateKey = defineCommand({
       throw usageError("options_conflict", "node rotate-key: both NAME and --all are given", "give one of them")
     const client = await context.client()
     const nodes = all ? (await client.nodes()).filter(({ tunnel }) => tunnel) : []
-    // A failed node is refused, which must not keep the others from their new keys.
+    // Rotation is refused for a failed node, which must not block the other nodes.
     const names = nodes
       .sort((a, b) => Number(a.state !== "alive") - Number(b.state !== "alive"))
       .map((node) => node.name)

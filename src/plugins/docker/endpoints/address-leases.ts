@@ -15,8 +15,8 @@ const LEASES_MAX = 4_096
 /** Stopped containers of a network that are inspected for one request: those that ran last. */
 const INSPECTED_MAX = 32
 /**
- * An inspection counts as blocked after this many later calls were answered, with a pause after each: a busy engine
- * then gets more time. With several blocked ones, the others may only be stopping and get further rounds.
+ * An inspection counts as blocked after this many pings of the engine, so a busy engine gets more time. If several are
+ * blocked, more rounds follow, since some of the containers may only be stopping.
  */
 const ROUNDS_FOR_ONE = 8
 const ROUNDS_FOR_SEVERAL = 24

@@ -87,8 +87,8 @@ export class ContainerEndpoints {
   }
 
   /**
-   * Binds Docker's endpoint to the reserved one. That is created again where it differs, as after `--mac-address`, or
-   * is missing, as where Docker's own IPAM chose the address. Errors: address_taken, and those of `createPlaced`.
+   * Binds Docker's endpoint to the reserved endpoint, which is recreated if it differs (`--mac-address`) or created if
+   * it is missing (Docker's own IPAM). Errors: address_taken, and those of `createPlaced`.
    */
   async bind({ networkId, dockerNetwork, dockerEndpoint, addresses, mac }: EndpointRequest): Promise<EndpointRecord> {
     const { state } = this.#c
@@ -142,12 +142,12 @@ export class ContainerEndpoints {
       if (!this.#endpointOf(dockerEndpoint)) this.#unbind(dockerEndpoint)
   }
 
-  /** False while an endpoint is on its way to a container, or may be an orphan. */
+  /** False while an endpoint is being joined to a container, or may be an orphan. */
   get isSettled(): boolean {
     return this.#missingSince.size === 0 && this.#own().every(isRecorded)
   }
 
-  /** Takes all of Docker's networks, with their containers. Completes records, and frees what Docker has forgotten. */
+  /** Takes all of Docker's networks with their containers. Completes records and frees orphaned endpoints. */
   async compare(networks: readonly DockerNetwork[]): Promise<void> {
     this.unbindRemoved()
     const shown = new Set<string>()
@@ -169,11 +169,11 @@ export class ContainerEndpoints {
     return hasSandbox && isRecorded(endpoint) && endpoint.workload === name
   }
 
-  /** The saved state lacks the last moments before a crash. */
+  /** Restores a binding that was not yet saved when the daemon crashed. */
   #rebind(dockerNetwork: string, dockerEndpoint: string, address: string): EndpointRecord | undefined {
     const { state } = this.#c
     const [endpoint] = this.#unbound(state.networks.get(dockerNetwork) ?? "", [address])
-    // Any other one is reserved for a container that restarts now, and Docker's answer is older than it.
+    // An endpoint created since the daemon's start is reserved for a restarting container; Docker's answer is stale.
     if (!endpoint || !this.#inherited.delete(endpoint.id)) return undefined
     state.bindings.set(dockerEndpoint, { id: endpoint.id, dockerNetwork, sandbox: null })
     return endpoint

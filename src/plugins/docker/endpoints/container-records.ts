@@ -1,4 +1,4 @@
-/** Records which container an endpoint belongs to. No call of the driver says that; Docker's API shows it after Join. */
+/** Records an endpoint's container. Driver calls do not identify it; Docker's API does after Join. */
 import { asOvlError, messageOf } from "../../../base/errors.ts"
 import type { EndpointOwner } from "../../../model/endpoint.ts"
 import { NAME_PATTERN } from "../../../model/name-rule.ts"
@@ -49,7 +49,7 @@ export class ContainerRecords {
     return found?.Name ?? null
   }
 
-  /** The inspection is answered after the start. A repair of the interface before that would make the start fail. */
+  /** The inspection blocks until the container has started. Repairing the interface earlier would fail the start. */
   async #recordStarted(dockerEndpoint: string, binding: Binding, name: string): Promise<void> {
     const { api, node, endpoints } = this.#c
     const before = node.catalog.endpoints.get(binding.id)

@@ -1,6 +1,6 @@
 /**
- * Makes a network of `docker network create -d ovl` a network of the cluster. The driver's call has no name, and the
- * API shows the network only after that call. So the call checks what it can, while an error still reaches the user.
+ * Creates the cluster's network for `docker network create -d ovl`. CreateNetwork does not pass the name, and Docker's
+ * API lists the network only afterwards. Everything else is validated during the call, where errors reach the user.
  */
 import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { requireFeature } from "../../../cluster/features.ts"
@@ -42,7 +42,7 @@ export class NetworkAdoption {
     this.#c = context
   }
 
-  /** True for the creation that `check` has asked for. The driver must refuse it. */
+  /** True for the probe network that `check` creates; records its subnet. The driver must refuse its creation. */
   takeProbe({ options, pools }: NewNetwork): boolean {
     const dockerId = options[PROBE_OPTION]
     if (dockerId === undefined) return false
@@ -60,7 +60,7 @@ export class NetworkAdoption {
     if (pools.some(({ hasAuxAddresses }) => hasAuxAddresses)) throw auxAddressesRefused()
     checkNetworkSpec(spec)
     await this.#checkCluster(spec)
-    // Docker does not say whether a subnet was typed. The subnet that it chooses next does.
+    // Docker does not report whether the user specified a subnet. Infer it from Docker's next default subnet.
     if (pools.some(({ isOfDocker }) => isOfDocker))
       await api.createNetwork({ Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }).catch(() => {})
     const typed = subnets.filter(({ subnet }) => !isDefaultSubnet(subnet, this.#nextDefaults.get(dockerId) ?? null))

@@ -33,7 +33,7 @@ export class NetworkMirror {
   readonly #removing = new Map<string, () => void>()
   /** The cluster's networks that this class is creating in Docker. */
   readonly #creating: NetworkRecord[] = []
-  /** New networks of users, until they are the cluster's. */
+  /** Adoptions of user-created networks that are in progress. */
   readonly #adopting = new Set<Promise<void>>()
   /** When printed ids expire, on the monotonic clock. */
   readonly #printed = new Map<string, number>()
@@ -84,7 +84,7 @@ export class NetworkMirror {
     const hasPool = ({ subnets }: NetworkRecord) => subnets.some(({ subnet }) => subnet === pool?.subnet)
     if (!pool?.isOfDocker && this.#creating.some(hasPool)) return
     await this.adoption.check(network)
-    // The first use of a schema compiles it. The user waits now, but not during the replacement.
+    // Compile the response schema now, so that its first use does not delay the replacement.
     await this.#c.api.network("none").catch(() => {})
     const adopted = this.#adoptWhenShown(network.dockerId).then(() => void this.#adopting.delete(adopted))
     this.#adopting.add(adopted)
@@ -95,7 +95,10 @@ export class NetworkMirror {
     if (this.#adopting.size > 0) await Promise.race([Promise.all(this.#adopting), Bun.sleep(SHOWN_TIMEOUT_MS)])
   }
 
-  /** The user's next command may need the result, and Docker's event comes only with the user's answer. Never throws. */
+  /**
+   * Polls for the new network and adopts it. Docker's event would come too late for the user's next command. Never
+   * throws.
+   */
   async #adoptWhenShown(dockerId: string): Promise<void> {
     const end = performance.now() + SHOWN_TIMEOUT_MS
     try {
@@ -112,7 +115,10 @@ export class NetworkMirror {
     }
   }
 
-  /** Call while Docker removes a network. One that Docker created and nobody uses goes everywhere. Never throws. */
+  /**
+   * Call while Docker removes a network. If it was created through Docker and is unused, it is removed from the cluster
+   * too. Never throws.
+   */
   async removed(dockerId: string): Promise<void> {
     const { state, node, log } = this.#c
     // A network can be removed before the answer to its creation has arrived.
@@ -140,7 +146,7 @@ export class NetworkMirror {
     for (const [id, end] of this.#printed) if (end < performance.now()) this.#printed.delete(id)
     for (const network of networks) await this.#compareOne(network, containers).catch(note(network.Name))
     const names = new Set(networks.map(({ Name }) => Name))
-    // During an upgrade no container could use them, and a node that is taken back could not remove them.
+    // In a mixed-version cluster containers cannot use the networks, and a downgraded node cannot remove them.
     const isUsable = nodesWithout(node.catalog.nodes.values(), "placed_endpoints").length === 0
     for (const { id, name } of isUsable ? [...node.catalog.networks.values()] : [])
       if (!names.has(name)) await this.#inTurn(name, () => this.#createIfMissing(id)).catch(note(name))
@@ -167,7 +173,7 @@ export class NetworkMirror {
     }
   }
 
-  /** True if the network's addresses come from the cluster. Without the option, one network can have each subnet. */
+  /** True if the cluster assigns the network's addresses. Without NETWORK_OPTION, a subnet identifies one network. */
   #isManaged({ Id, IPAM }: DockerNetwork): boolean {
     if (IPAM.Driver !== DRIVER) return false
     if (IPAM.Options?.[NETWORK_OPTION] !== undefined) return true
@@ -178,7 +184,7 @@ export class NetworkMirror {
     return true
   }
 
-  /** Commands fail while the name has no network, and the user's next one is near: so the steps overlap. */
+  /** Recreates the network with ovl's IPAM. The steps overlap, since user commands fail until it exists again. */
   async #replace(network: DockerNetwork): Promise<void> {
     const { Id, Name, Labels, Containers } = network
     if (this.#c.state.removed.has(Id)) return

@@ -12,8 +12,8 @@ export async function disconnectAll(api: DockerApi, { Id, Containers }: DockerNe
 }
 
 /**
- * For a host that leaves its cluster, or with `--docker off`; the daemon's plugin must be closed. Where Docker does not answer, the state file
- * stays, so that a further call finishes the work.
+ * Call when the host leaves its cluster or with `--docker off`, after closing the plugin. If Docker does not answer,
+ * the state file is kept for a later call.
  */
 export async function removeDockerNetworks(dataDir: string): Promise<void> {
   const file = join(dataDir, DOCKER_STATE_FILE)
