@@ -36,11 +36,11 @@ export interface TunnelOptions {
 export interface PassOptions {
   /** Other programs may have changed links, addresses or routes. */
   recheck: boolean
-  /** The catalog has caught up with the cluster. An older one must not undo what the devices have. */
+  /** The catalog has caught up with the cluster. A stale catalog must not revert the devices' configuration. */
   isSynced: boolean
 }
 
-/** Times are monotonic, but for `lastHandshake`. */
+/** Times are monotonic, except `lastHandshake`. */
 interface SessionHistory {
   lastHandshake: number
   handshakes: number
@@ -86,7 +86,7 @@ export class Tunnel {
     this.#host.close()
   }
 
-  /** One at a time. Returns what the node's record should say; the device has that key by then. */
+  /** Calls must not overlap. Returns the facts for the node's record; the device already uses the returned key. */
   async pass(topology: Topology, { recheck, isSynced }: PassOptions): Promise<TunnelFacts> {
     const main = this.#main
     const { index } = await main.syncLink(mainSettings(topology), recheck)
@@ -128,7 +128,7 @@ export class Tunnel {
     }
   }
 
-  /** Of the topology of the last pass, as all that follow. */
+  /** This method and the following ones expect the topology of the last pass. */
   statuses({ peers }: Topology): PeerStatus[] {
     const now = this.#o.clock.monotonic()
     return peers.map((peer) => {
