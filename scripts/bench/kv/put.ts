@@ -10,7 +10,8 @@ const GOAL_PER_SECOND = 22_000
 function run(context: Context): Promise<Row[]> {
   return withStore(context, { etcd: !context.trackedOnly }, async (measured) => {
     const rates = inTurns(context, () => measured.node.machine, "put", ["ovl", "etcd-v3", "etcd-v2"])
-    const { length } = readBack(measured, "bench/000001")
+    // wrk only inspects the first request of its script, and does not send it.
+    const { length } = readBack(measured, "bench/000002")
     if (length !== VALUE_BYTES) throw new Error(`a value of ${length} bytes came back`)
     return [row(ratesOf(rates, "ovl"), ratesOf(rates, "etcd-v3"), ratesOf(rates, "etcd-v2"))]
   })
