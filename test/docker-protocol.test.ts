@@ -2,11 +2,12 @@
  * Docker's driver over a node in memory, called as each engine from 20.10 to 29 does.
  * test/e2e/docker.test.ts has the real engine.
  */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test"
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import type { Identity } from "../src/agent/host/identity.ts"
+import { OvlError } from "../src/base/errors.ts"
 import { silentLog } from "../src/base/log.ts"
 import { createClusterIfNew } from "../src/cluster/bootstrap.ts"
 import { type LocalCluster, openCluster } from "../src/cluster/local-cluster.ts"
@@ -139,6 +140,30 @@ describe("the driver", () => {
     const names = Array.from({ length: 20 }, (_, index) => `c${index}`)
     const started = await Promise.all(names.map((name) => engine.start(DOCKER_NETWORK, pool, name)))
     expect(new Set(started.map(({ address }) => address)).size).toBe(20)
+  })
+
+  test("starts a container although the cluster is unavailable for a moment", async () => {
+    const engine = new DockerEngine("28", calls)
+    const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
+    const refusal = new OvlError("no_leader", "no leader", { kind: "unavailable" })
+    spyOn(agent.endpoints, "createPlaced").mockImplementationOnce(() => Promise.reject(refusal))
+    expect((await engine.start(DOCKER_NETWORK, pool, "one")).address).toBe("10.65.10.2/24")
+  })
+
+  test("refuses containers on a network with -o encrypted if the cluster's is not encrypted", async () => {
+    const Id = "e".repeat(64)
+    const shown = {
+      Id,
+      Name: "red",
+      Driver: "ovl",
+      Options: { encrypted: "" },
+      IPAM: { Options: { "ovl.network": red.id } },
+    }
+    const inspect = spyOn(DockerApi.prototype, "network").mockResolvedValue(shown)
+    const endpoint = { NetworkID: Id, EndpointID: "1", Interface: { Address: "10.65.10.5/24" } }
+    const refusal = await new DockerEngine("28", calls).call("NetworkDriver.CreateEndpoint", endpoint).catch(String)
+    inspect.mockRestore()
+    expect(refusal).toContain("network red: exists without encryption")
   })
 
   test("refuses an address that another container has, with its name", async () => {

@@ -125,8 +125,13 @@ async function startAndPing(
   { host, pinger }: { host: DockerHost; pinger: Pinger },
   name: string,
 ): Promise<StartResult> {
-  const { status } = await host.node.machine.start(`docker run -d --name ${name} --network red busybox sleep 600`).ended
-  if (status !== 0) return "failed"
+  const { status, stderr } = await host.node.machine.start(
+    `docker run -d --name ${name} --network red busybox sleep 600`,
+  ).ended
+  if (status !== 0) {
+    console.error(stderr.trim())
+    return "failed"
+  }
   return (await isAnswered(pinger, bareIp(host.node.endpoint(name).ip), PING_TIMEOUT_MS)) ? "answered" : "lost"
 }
 

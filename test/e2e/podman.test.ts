@@ -116,6 +116,8 @@ describeAsRoot("containers of other runtimes", () => {
     }
     const rootless = { input: JSON.stringify(asked), env: { _CONTAINERS_ROOTLESS_UID: "1000" } }
     expect(machine.try(`${plugin} create`, rootless).stdout).toContain("run Podman as root")
+    const encrypted = { ...asked, name: "red", options: { encrypted: "true" } }
+    expect(call("create", encrypted).answer!.error).toContain("exists without encryption")
     const network = call("create", asked).answer!
     expect(network).toMatchObject({ ...asked, ipam_options: { driver: "none" }, subnets: [{ gateway: "10.65.40.1" }] })
     expect(one.network("new").subnets[0]!.subnet).toBe("10.65.40.0/24")

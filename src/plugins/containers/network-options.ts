@@ -32,6 +32,15 @@ export function specOfOptions(options: Record<string, string>): Partial<NetworkS
   return Object.fromEntries(fields)
 }
 
+/** Call before an existing network stands for one with these options. Errors: network_name_taken (conflict). */
+export function checkEncryption(options: Record<string, string>, { name, secure }: NetworkRecord): void {
+  if (secure || !specOfOptions(options).secure) return
+  throw new OvlError("network_name_taken", `network ${name}: exists without encryption`, {
+    kind: "conflict",
+    hint: "choose another name for the encrypted network",
+  })
+}
+
 function optionRefused(why: string): OvlError {
   return new OvlError("container_option_unsupported", `option ${why}`, {
     kind: "invalid",

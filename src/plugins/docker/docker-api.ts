@@ -1,5 +1,5 @@
 /** The calls of Docker's API that the plugin makes, over Docker's Unix socket. */
-import { z } from "zod"
+import * as z from "zod"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 
 export const DRIVER = "ovl"

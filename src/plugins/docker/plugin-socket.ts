@@ -5,7 +5,7 @@
  */
 import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs"
 import { basename, dirname, join } from "node:path"
-import { ZodError } from "zod"
+import * as z from "zod"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 
@@ -77,7 +77,7 @@ export async function answer(request: Request, handler: PluginHandler, log: Log)
     log.debug("call of Docker", { call: name })
     return reply(200, result)
   } catch (error) {
-    const { message, hint, kind } = error instanceof ZodError ? incomplete(name, error) : asOvlError(error)
+    const { message, hint, kind } = error instanceof z.ZodError ? incomplete(name, error) : asOvlError(error)
     log.warn("call of Docker refused", { call: name, why: message })
     handler.refused?.()
     const why = kind === "unavailable" ? `${TEMPORARY_REFUSAL}: ${message}` : message
@@ -96,7 +96,7 @@ function parse(name: string, text: string): unknown {
   }
 }
 
-function incomplete(name: string, { issues }: ZodError): OvlError {
+function incomplete(name: string, { issues }: z.ZodError): OvlError {
   const fields = issues.map(({ path }) => path.join(".") || "the request").join(", ")
   return new OvlError("docker_call_invalid", `${name}: missing or malformed: ${fields}`, { kind: "usage" })
 }

@@ -12,7 +12,7 @@ import {
   disconnectEndpoint,
   findAttachment,
 } from "../containers/container-attachments.ts"
-import { specOfOptions } from "../containers/network-options.ts"
+import { checkEncryption, specOfOptions } from "../containers/network-options.ts"
 import { hostAddress, protocolOf } from "../containers/published-ports.ts"
 import { podmanNetwork } from "./network-file.ts"
 import { PODMAN_PATH } from "./program.ts"
@@ -97,6 +97,7 @@ async function createNetwork({ node }: ContainerHost, wanted: PodmanNetwork): Pr
     await node.waitForRevision(created.revision)
     network = created.network
   }
+  checkEncryption(wanted.options ?? {}, network)
   // Podman accepts neither another id nor another name or driver.
   return { ...wanted, ...podmanNetwork(network), id: wanted.id, options: wanted.options ?? {} }
 }
@@ -140,6 +141,7 @@ async function setup(
   signal: AbortSignal,
 ): Promise<object> {
   const { container_id: id, container_name: name, network, network_options: options } = container
+  checkEncryption(network.options ?? {}, host.endpoints.resolveNetworks([network.name])[0]!)
   const ips = options.static_ips ?? []
   const endpoint = await attachContainer(
     host,

@@ -22,9 +22,12 @@ describeAsRoot("Docker", () => {
   test("create is followed at once by a create of the same subnet, and by run with the name or the printed id", () => {
     const create = "docker network create -d ovl --subnet 10.65.10.0/24"
     const show = "busybox ip -o -4 addr show eth0"
-    const shown = lab.two.node.machine.sh(`set -e; ${create} red; ${create} green
+    const shown = lab.two.node.machine.sh(
+      `set -e; ${create} red; ${create} green
       docker run --rm --network green ${show}; docker run --rm --network $(${create} blue) ${show}
-      docker network rm green blue`)
+      docker network rm green blue`,
+      { timeoutMs: DOCKER_TEST_MS },
+    )
     expect(shown.match(/inet \S+/g)).toEqual(["inet 10.65.10.2/24", "inet 10.65.10.2/24"])
   })
 

@@ -14,6 +14,9 @@ import { ContainerRecords } from "./container-records.ts"
 
 /** An endpoint that Docker does not show for this long is freed. Docker shows a new one after CreateEndpoint. */
 const ORPHAN_AFTER_MS = 4_000
+/** Leaves time for one more try within the limit of Docker's call. */
+const CREATE_RETRIED_MS = 6_000
+const CREATE_PAUSE_MS = 200
 
 export interface AddressRequest {
   /** Null: any. */
@@ -223,8 +226,17 @@ export class ContainerEndpoints {
     return this.#detach(this.#own().filter((each) => each.networkId === networkId && !presence.hasNamespace(each)))
   }
 
-  #create(network: string, wanted: { ip?: string; ip6?: string; mac?: string }): Promise<EndpointRecord> {
-    return this.#c.endpoints.createPlaced({ program: PROGRAM, network, ...wanted })
+  /** Docker does not repeat a refused call, so a short election or a slow server must not fail the start. */
+  async #create(network: string, wanted: { ip?: string; ip6?: string; mac?: string }): Promise<EndpointRecord> {
+    const lastTryAt = performance.now() + CREATE_RETRIED_MS
+    for (;;) {
+      try {
+        return await this.#c.endpoints.createPlaced({ program: PROGRAM, network, ...wanted })
+      } catch (error) {
+        if (asOvlError(error).kind !== "unavailable" || performance.now() > lastTryAt) throw error
+        await Bun.sleep(CREATE_PAUSE_MS)
+      }
+    }
   }
 
   async #detach(endpoints: readonly EndpointRecord[]): Promise<void> {

@@ -11,7 +11,7 @@ import { formatCidr, parseCidr, parseIpv4 } from "../../../model/addresses/ipv4.
 import { nextDefaultSubnet } from "../../../model/addresses/network-subnets.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
-import { specOfOptions } from "../../containers/network-options.ts"
+import { checkEncryption, specOfOptions } from "../../containers/network-options.ts"
 import type { DockerNetwork } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import { isDefaultSubnet, NETWORK_OPTION, specOf } from "./network-spec.ts"
@@ -93,6 +93,7 @@ export class NetworkAdoption {
     const id = state.networks.get(network.Id) ?? network.IPAM.Options?.[NETWORK_OPTION] ?? ""
     const record = NETWORK_ID.test(id) ? node.catalog.networks.get(id) : await this.#adoptOnce(network)
     if (!record) throw networkNotFound(network.Name)
+    checkEncryption(network.Options ?? {}, record)
     state.setNetwork(network.Id, record.id)
     return record
   }

@@ -6,6 +6,7 @@ import { asOvlError, messageOf, OvlError } from "../../../base/errors.ts"
 import { nodesWithout } from "../../../model/features.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
+import { specOfOptions } from "../../containers/network-options.ts"
 import { DRIVER, type DockerNetwork, type ListedContainer, nullIfNotFound } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import { NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
@@ -190,6 +191,8 @@ export class NetworkMirror {
     if (this.#c.state.removed.has(Id)) return
     if (Object.keys(Containers ?? {}).length > 0) throw stillUnmanaged(Name)
     this.adoption.checkShown(network)
+    // If the cluster refuses it, the name must not pass to a network without encryption.
+    if (specOfOptions(network.Options ?? {}).secure) await this.adoption.networkOf(network)
     const nameIsFree = Promise.withResolvers<void>()
     const removed = this.#remove(Id, nameIsFree.resolve)
     const [record] = await Promise.all([this.adoption.networkOf(network), Promise.race([nameIsFree.promise, removed])])
