@@ -104,10 +104,11 @@ function readArguments() {
   }
 }
 
-/** Continues after a benchmark that fails. */
+/** Shows the rows of each benchmark when it ends, and continues after one that fails. */
 async function runAll<Row>(
   chosen: readonly Benchmark[],
   measure: (benchmark: Benchmark) => Promise<Row[]>,
+  cellsOf: (rows: Row[]) => Cells,
 ): Promise<{ rows: Row[]; failed: string[] }> {
   const rows: Row[] = []
   const failed: string[] = []
@@ -115,7 +116,9 @@ async function runAll<Row>(
     const { name, summary } = benchmark
     console.error(`bench: ${name}: ${summary}`)
     try {
-      rows.push(...(await measure(benchmark)))
+      const measured = await measure(benchmark)
+      rows.push(...measured)
+      console.error(textTable(cellsOf(measured).slice(1)))
     } catch (error) {
       failed.push(name)
       console.error(`bench: ${name}: ${error instanceof Error ? error.message : error}`)
@@ -134,14 +137,18 @@ interface Results {
 }
 
 async function besideReferences(chosen: readonly Benchmark[], context: Context): Promise<Results> {
-  const { rows, failed } = await runAll(chosen, ({ run }) => run(context))
+  const { rows, failed } = await runAll(chosen, ({ run }) => run(context), resultCells)
   return { rows, failed, cells: resultCells(rows), mark: "bench", method: "Medians of one run of `make bench`." }
 }
 
 async function besideReleased(chosen: readonly Benchmark[], context: Context): Promise<Results> {
   const program = releasedProgram()
   if ("missing" in program) throw new Error(program.missing)
-  const { rows, failed } = await runAll(chosen, (benchmark) => compare(benchmark, context, program.path))
+  const { rows, failed } = await runAll(
+    chosen,
+    (benchmark) => compare(benchmark, context, program.path),
+    comparisonCells,
+  )
   const method = `Of ${ROUNDS} rounds, each row shows the one with the lowest gain.`
   return { rows, failed, cells: comparisonCells(rows), mark: "released", method }
 }

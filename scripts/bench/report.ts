@@ -53,7 +53,7 @@ function figureText({ value, unit }: TrackedFigure): string {
 }
 
 export function textTable(table: Cells): string {
-  const widths = table[0]!.map((_, column) => Math.max(...table.map((line) => line[column]!.length)))
+  const widths = (table[0] ?? []).map((_, column) => Math.max(...table.map((line) => line[column]!.length)))
   const padded = (line: string[]) => line.map((cell, column) => cell.padEnd(widths[column]!))
   return table.map((line) => padded(line).join("  ").trimEnd()).join("\n")
 }
