@@ -32,7 +32,7 @@ export interface BackupInfo extends Record<keyof typeof COUNTED, number> {
   revision: number
   time: number
   sessions: number
-  /** Without the encryption. */
+  /** Size before encryption. */
   bytes: number
   /** The servers that were members. */
   servers: NodeRecord[]

@@ -33,7 +33,7 @@ export class EndpointIndex {
     else this.#groups.set(key, new Map([group, endpoint].map((one) => [one.id, one])))
   }
 
-  /** Removes empty groups, so that the index does not grow over the years. */
+  /** Removes the endpoint, and the key if it was its last. */
   remove(key: string, { id }: EndpointRecord): void {
     const group = this.#groups.get(key)
     if (group instanceof Map) {

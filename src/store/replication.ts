@@ -48,7 +48,7 @@ export interface ReplicationStatus {
  * Changes of servers are made by the leader, one at a time, and are idempotent. They reject with `not_leader`
  * (unavailable), `member_change_busy` (conflict: another change is in progress, or the leader is too new),
  * `member_unknown` (not_found), `member_removed` (conflict: an id is never used again), `quorum_would_be_lost`
- * (conflict), and like `Store.transact`.
+ * (conflict), and with the errors of `Store.transact`.
  */
 export interface Replication {
   status(): ReplicationStatus

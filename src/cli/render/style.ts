@@ -9,7 +9,7 @@ export interface Style {
 }
 
 /**
- * A non-empty NO_COLOR and `TERM=dumb` disable colours. The escape codes are written out (ECMA-48, SGR): packages for them load
+ * A non-empty NO_COLOR and `TERM=dumb` disable colours. The escape codes are hard-coded (ECMA-48, SGR): packages for them load
  * Bun's `tty` module, which takes a third of the time of a short command.
  */
 export function styleFor(isTerminal: boolean, noColor: boolean, env: Record<string, string | undefined>): Style {

@@ -17,7 +17,7 @@ import { initiates, needsTraversal, type Topology, type TunnelPeer } from "./top
 const KEEPALIVE_SECONDS = 25
 /** From behind NAT: each keepalive shows the peer this node's present public address. */
 const ROAMING_KEEPALIVE_SECONDS = 2
-/** The standby device's routes win. */
+/** During a key rotation, the lower metric of the standby device takes the traffic. */
 const MAIN_METRIC = 20
 const STANDBY_METRIC = 10
 
@@ -44,7 +44,7 @@ export function mainPeer(topology: Topology, peer: TunnelPeer, paths: PathFacts)
   return paths.isRelayUp ? desired : { ...desired, keepaliveSeconds: 0 }
 }
 
-/** Nodes behind NAT use the relay for the seconds of a rotation. */
+/** Nodes behind NAT use the relay during a key rotation. */
 export function standbyPeer(topology: Topology, peer: TunnelPeer): DesiredPeer {
   const publicKey = peer.tunnel.nextKey ?? peer.tunnel.publicKey
   return { ...desiredPeer(topology, peer, STANDBY_PORT), publicKey, keepaliveSeconds: KEEPALIVE_SECONDS }
@@ -70,7 +70,7 @@ function desiredPeer(topology: Topology, peer: TunnelPeer, port: number): Desire
 function allowedIps({ self, relayId }: Topology, peer: TunnelPeer): string[] {
   const prefixes = [`${peer.tunnel.address}/32`]
   if (peer.nat && self.role === "server") prefixes.push(`${relayedAddress(peer.tunnel.address)}/32`)
-  // A public node's vxlan device of a plain network has the underlay address as its source, also in the tunnel.
+  // On plain networks, a peer without NAT sends VXLAN from its underlay address, also through WireGuard.
   if (self.nat && !peer.nat && !isInTunnelRange(peer.address)) prefixes.push(`${peer.address}/32`)
   if (self.nat && peer.id === relayId) prefixes.push(RELAYED_RANGE)
   return prefixes

@@ -54,7 +54,7 @@ export class MemoryStorage implements Storage {
     return this.lastSnapshot
   }
 
-  /** Replaces everything by a snapshot; false, without any change, when the present snapshot is as new. */
+  /** Replaces everything by a snapshot; false, without any change, when the present snapshot has the same or a higher index. */
   applySnapshot(snapshot: Snapshot): boolean {
     // A snapshot at index 0 only holds the initial members.
     if (this.lastSnapshot.index !== 0 && this.lastSnapshot.index >= snapshot.index) return false
