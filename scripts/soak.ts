@@ -61,6 +61,7 @@ function save(directory: string, cluster: SoakCluster, sampler: Sampler): void {
 }
 
 async function soak(cluster: SoakCluster, { durationMs, roundMs, keep }: Settings): Promise<boolean> {
+  console.log("soak: filling the bounded histories first; this takes minutes")
   await fillHistories(cluster)
   const sampler = new Sampler(cluster)
   const start = performance.now()
