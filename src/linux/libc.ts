@@ -282,7 +282,7 @@ const MOVE_MOUNT_F_EMPTY_PATH = 0x4
 const MOVE_MOUNT_T_EMPTY_PATH = 0x40
 
 /**
- * A detached bind mount of `path` as a detached mount. Unlike a path, it can be carried into another mount namespace and
+ * A detached bind mount of `path`. Unlike a path, it can be carried into another mount namespace and
  * attached there with `moveMount` (open_tree(2)).
  */
 export function openTree(path: string): number {
