@@ -82,7 +82,7 @@ export const fullDisk: Scenario = {
     },
     "a full server refuses writes, and status says why": async () => {
       await server.sh(`${API}/v1/kv/before -X PUT -d kept; head -c 400000 /dev/zero > /run/value; ${FILL_DISK}`)
-      await server.until(`${API}/v1/kv/large/$RANDOM-[1-10] -T /run/value | grep -i 'full'`)
+      await server.until(`${API}/v1/kv/large/$RANDOM-[1-10] -T /run/value | grep 'no space left'`)
       assert.match(await server.sh("ovl status || true"), /disk.*full/)
     },
     "both daemons restart on full disks; reads work and no packet is lost": () =>
