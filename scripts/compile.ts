@@ -68,7 +68,7 @@ const ADDON_LOADER = `
         if (!existsSync(path) || !bytes.equals(readFileSync(path))) {
           // By rename: a running daemon may have mapped the former file.
           const fresh = directory + "/lmdb-" + process.pid + ".node"
-          writeFileSync(fresh, bytes, { mode: 0o700 })
+          writeFileSync(fresh, bytes, { mode: 0o600 })
           renameSync(fresh, path)
         }
         const addon = { exports: {} }
