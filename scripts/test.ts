@@ -9,8 +9,7 @@
  *
  *   bun scripts/test.ts [TEXT...]      only files whose path contains one of the texts, once, and no checks
  *
- * OVL_TEST_JOBS is how many processes run at a time: by default one for each processor, and one more since most of them
- * wait.
+ * OVL_TEST_JOBS is how many processes run at a time: by default two for each processor, since they wait half of the time.
  */
 import { readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
@@ -25,7 +24,7 @@ import { guestKernel } from "./vm/kernel.ts"
 const TEST_TIMEOUT_MS = 60_000
 const PROCESS_TIMEOUT_MS = 900_000
 const JOBS_MAX = 4
-const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() + 1, JOBS_MAX))
+const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() * 2, JOBS_MAX))
 /** Files that take minutes and run only when they are named, as by `make dist-test`. */
 const LONG = "test/long/"
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m

@@ -160,7 +160,7 @@ describeAsRoot("objects made by the library, as ip and bridge show them", () => 
     const any = { device: null, mark: 0, mask: 0 }
     expect(found).toEqual([
       { ...any, source: "192.0.2.0/24", table: 1000, priority: 10, bySourceOnly: true },
-      { ...any, source: "192.0.2.1/32", table: 7, priority: 11, bySourceOnly: false },
+      { ...any, source: "192.0.2.1/32", dst: "198.51.100.0/24", table: 7, priority: 11, bySourceOnly: false },
       { ...own, source: null, bySourceOnly: false },
     ])
     expect(host.run("ip rule show pref 12")).toContain("fwmark 0x20000000/0xf0000000 iif eth9")

@@ -217,8 +217,12 @@ export const SURROUNDINGS: Break[] = [
   {
     what: "a full conntrack table",
     on: "n2",
-    harm: "$CONNTRACK fill",
-    undo: "$CONNTRACK flush",
+    // Filling begins with a flush, after which the connection between the daemons would get no entry.
+    harm: `nft 'table ip peers {
+      chain in { type filter hook prerouting priority raw; tcp dport 8300 notrack; }
+      chain out { type filter hook output priority raw; tcp sport 8300 notrack; }
+    }' && $CONNTRACK fill`,
+    undo: "$CONNTRACK flush; nft delete table ip peers",
     named: "conntrack_full firewall@n2",
     isAdvice: true,
   },
