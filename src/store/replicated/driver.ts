@@ -147,7 +147,10 @@ export class RaftDriver {
       if (this.raft.lead === NONE) this.#node.campaign()
     }
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
-    for (const id of this.raft.tracker.ids) this.#snapshotPins.acknowledged(id, this.raft.tracker.get(id)!.match)
+    for (const id of this.raft.tracker.ids) {
+      // If the log was compacted past the snapshot meanwhile, the core sends nothing more until it gets this report.
+      if (this.#snapshotPins.acknowledged(id, this.raft.tracker.get(id)!.match)) this.#node.reportSnapshot(id, true)
+    }
     for (const id of this.#snapshotPins.tick(this.#tick)) this.#node.reportSnapshot(id, false)
   }
 

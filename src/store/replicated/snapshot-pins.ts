@@ -53,13 +53,17 @@ export class SnapshotPins {
     return this.#offered.delete(to)
   }
 
-  /** A server has acknowledged the log up to `match`. Releases the state that it was offered, unless another needs it. */
-  acknowledged(by: NodeId, match: number): void {
+  /**
+   * A server has acknowledged the log up to `match`. Returns whether this ends its transfer; then the state is released,
+   * unless another server needs it.
+   */
+  acknowledged(by: NodeId, match: number): boolean {
     const index = this.#offered.get(by)
-    if (index === undefined || match < index) return
+    if (index === undefined || match < index) return false
     this.#offered.delete(by)
     const state = this.#states.get(index)
     if (state && ![...this.#offered.values()].includes(index)) this.#drop(index, state)
+    return true
   }
 
   /** Releases states that are not fetched any more. Returns the servers to which they were offered. */
