@@ -34,7 +34,11 @@ describeAsRoot("a rolling restart of three servers", () => {
 
   test("loses no acknowledged write, and writes pause only briefly", async () => {
     const load = new Load([...servers, client], "rolling")
-    await restartAll((node) => node.resume())
+    await load.writes(20, client)
+    await restartAll(async (node) => {
+      await node.resume()
+      await load.writes(20, client)
+    })
     const { acknowledged, longestGapMs } = await load.stop()
     expect(acknowledged.length).toBeGreaterThan(50)
     expect(longestGapMs).toBeLessThan(MOMENT_MS)

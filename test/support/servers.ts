@@ -156,6 +156,14 @@ export class Load {
     })
   }
 
+  /** Resolves when the node has `count` more of the keys. */
+  async writes(count: number, node: TestNode): Promise<void> {
+    const stored = async () =>
+      (JSON.parse((await http(node, "GET", `/v1/kv/${this.#prefix}/?keys`)) || "[]") as string[]).length
+    const goal = (await stored()) + count
+    await until(`${count} more writes`, async () => (await stored()) >= goal, SETTLE_TIMEOUT_MS)
+  }
+
   async stop(): Promise<LoadResult> {
     void this.#program.stdin.end()
     this.result = JSON.parse(await new Response(this.#program.stdout).text()) as LoadResult
