@@ -37,6 +37,7 @@ describeAsRoot("snapshots of three servers", () => {
     const load = new Load([stays!, leader], "meanwhile")
     await away!.resume()
     await allVote(servers)
+    await load.writes(12, leader)
     expect((await load.stop()).acknowledged.length).toBeGreaterThan(10)
     await dumpsEqual(servers)
     expect(await load.missingAt(away!)).toEqual([])

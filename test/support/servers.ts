@@ -1,5 +1,6 @@
 /** Clusters of several servers: starting them, and reading their state. */
 import { join } from "node:path"
+import { eventually } from "../../scripts/chaos/eventually.ts"
 import type { RaftView } from "../../src/model/raft.ts"
 import { TestCluster, type TestNode } from "./cluster.ts"
 import { type CommandResult, until } from "./machine.ts"
@@ -161,7 +162,7 @@ export class Load {
     const stored = async () =>
       (JSON.parse((await http(node, "GET", `/v1/kv/${this.#prefix}/?keys`)) || "[]") as string[]).length
     const goal = (await stored()) + count
-    await until(`${count} more writes`, async () => (await stored()) >= goal, SETTLE_TIMEOUT_MS)
+    await eventually(`${count} more writes`, async () => (await stored()) >= goal, SETTLE_TIMEOUT_MS)
   }
 
   async stop(): Promise<LoadResult> {

@@ -44,7 +44,8 @@ class Watchers {
     const index = last.headers.get("x-consul-index")!
     while (this.#connections.length < WATCHERS) {
       const opened = Array.from({ length: OPENED_AT_ONCE }, () => new HttpConnection({ namespace: null, port }))
-      await Promise.all(opened.map((connection) => connection.connect()))
+      // Only a response shows that a connection has left the backlog.
+      await Promise.all(opened.map((connection) => connection.ask("GET", "/v1/kv/watched/0")))
       for (const connection of opened) this.#watch(connection, index)
     }
     await Bun.sleep(SETTLE_MS)
