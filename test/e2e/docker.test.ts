@@ -135,11 +135,16 @@ describe.skipIf(missing !== null)("Docker on two hosts", () => {
     one.docker("network connect dual web")
     expect(one.pings("web", "fd00:66::77")).toBe(true)
     expect(one.resolves("web", "fixed", "aaaa")).toEqual(["fd00:66::77"])
-    await two.endpoint("web.dual")
+    const { ip } = await two.endpoint("web.dual")
     expect([two.pings("fixed", "-4 web"), one.pings("web", "namespace_03")]).toEqual([true, true])
     one.docker("network disconnect dual web")
     expect(one.node.network("dual").endpoints.map(({ name }) => name)).toEqual(["fixed"])
     expect(one.pings("web", "namespace_03")).toBe(true)
+    const saved = () => one.node.machine.read(`${one.node.dataDir}/docker.json`)
+    await until(() => !saved().includes(`"${ip.split("/")[0]}"`), "the disconnect has ended the lease")
+    one.docker("network connect dual web")
+    expect((await one.endpoint("web.dual")).ip).not.toBe(ip)
+    one.docker("network disconnect dual web")
   })
 
   test("ovl network rm names the container that uses the network; --force removes it from Docker too", async () => {

@@ -7,7 +7,7 @@
  */
 import { bareIp } from "../../../model/addresses/ip.ts"
 import type { EndpointRecord } from "../../../model/endpoint.ts"
-import { type DockerContainer, hasRestartPolicy, nullIfNotFound } from "../docker-api.ts"
+import { type DockerContainer, hasRestartPolicy, type ListedContainer, nullIfNotFound } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import type { Lease } from "../saved-state.ts"
 
@@ -54,6 +54,17 @@ export class AddressLeases {
     if (!state.leases.some(isMeant)) return
     state.leases = state.leases.filter((each) => !isMeant(each))
     state.save()
+  }
+
+  /** Takes all containers. One that runs without a network has been disconnected from it, and keeps no claim there. */
+  forgetDisconnected(containers: readonly ListedContainer[]): void {
+    const { state, node } = this.#c
+    const running = new Map(containers.filter(({ State }) => State === "running").map((each) => [each.Id, each]))
+    this.forget(({ containerId, endpointId, networkId }) => {
+      const attachments = running.get(containerId)?.NetworkSettings.Networks
+      if (!attachments || node.catalog.endpoints.has(endpointId)) return false
+      return !Object.values(attachments).some(({ NetworkID }) => state.networks.get(NetworkID) === networkId)
+    })
   }
 
   /** Null for a new container, and where several containers start together on an engine that does not name them. */
