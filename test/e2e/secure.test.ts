@@ -119,12 +119,18 @@ describeAsRoot("a secure network", () => {
     await background.flows()
   })
 
-  test("cuts a removed node off everywhere", async () => {
+  test("cuts a removed node off everywhere, also where the filter cannot be repaired", async () => {
     await three.stop("SIGKILL")
     const ping = `nsenter --net=${one.endpoint("c").netns} ping -c1 -W1 10.65.10.3`
     await until(() => three.machine.try(ping).status === 0, "the node's kernel still forwards")
+    const takeTable = "delete table inet ovl-wg; add table inet ovl-wg { flags owner; }"
+    const holder = two.machine.start(["sh", "-c", `{ echo '${takeTable}'; until [ -e /run/done ]; do sleep 0.1; done; } | nft -i`])
+    await until(() => problemOf(two, "tunnel_failed") !== undefined, "the repair fails")
     one.ovl("node rm n3")
     for (const node of [one, two]) await until(() => wgShow(node, "peers").length === 1, "the peer is gone")
+    two.machine.run("touch /run/done")
+    await holder.ended
+    await until(() => problemOf(two, "tunnel_failed") === undefined, "the filter is back")
     expect(three.machine.try(ping).status).toBe(1)
     three.ovl("down --all")
     expect([traces(three), existsSync(three.dataDir)]).toEqual(["", false])

@@ -173,7 +173,13 @@ export class TunnelManager {
     const recheck = clock.monotonic() >= this.#recheckAt
     if (recheck) {
       this.#recheckAt = clock.monotonic() + RECHECK_INTERVAL_MS
-      this.#contain()
+      try {
+        this.#contain()
+      } catch (error) {
+        // A removed node's key must not stay in force meanwhile.
+        if (isSynced) await this.#tunnel?.syncPeers(topology)
+        throw error
+      }
     }
     const callbacks = { onRepair: this.#repaired.bind(this), wake: () => void this.#loop.run() }
     this.#tunnel ??= new Tunnel({ ...this.#o, ...callbacks, nodeId: identity.nodeId })

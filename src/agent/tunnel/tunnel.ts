@@ -104,6 +104,13 @@ export class Tunnel {
     return { publicKey, nextKey, instance: `${this.#bootId}/${index}` }
   }
 
+  /** Instead of a pass, while no device may be created: updates the peers of the one that exists. */
+  async syncPeers(topology: Topology): Promise<void> {
+    if (this.#main.device === null) return
+    await this.#main.read()
+    await this.#main.syncPeers(this.#keys.current.privateKey, this.#desiredPeers(topology))
+  }
+
   #desiredPeers(topology: Topology) {
     const relay = topology.peers.find(({ id }) => id === topology.relayId)
     const paths = {
