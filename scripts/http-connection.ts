@@ -66,11 +66,6 @@ export class HttpConnection {
     })
   }
 
-  /** Connects without sending a request. */
-  async connect(): Promise<void> {
-    if (this.#socket === null) await this.#connect()
-  }
-
   /** As `request`, for a status of 200; returns the body. Throws for any other status. */
   async ask(method: string, target: string, body = "", timeoutMs = ASK_TIMEOUT_MS): Promise<string> {
     const response = await this.request({ method, target, body }, timeoutMs)

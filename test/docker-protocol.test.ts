@@ -178,7 +178,11 @@ describe("the driver", () => {
   test("gives a container that joins before the replacement Docker's own address, unless it is in use", async () => {
     const engine = new DockerEngine("20.10", calls)
     const create = (EndpointID: string) =>
-      engine.call("NetworkDriver.CreateEndpoint", { NetworkID: DOCKER_NETWORK, EndpointID, Interface: { Address: "10.65.10.5/24" } })
+      engine.call("NetworkDriver.CreateEndpoint", {
+        NetworkID: DOCKER_NETWORK,
+        EndpointID,
+        Interface: { Address: "10.65.10.5/24" },
+      })
     await create("1")
     expect(await create("2").catch(String)).toContain("address 10.65.10.5: in use by")
     expect(addressesInUse()).toEqual(["10.65.10.5/24"])

@@ -42,10 +42,11 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
     progress("namespaces and links")
     if (nodes.removed.length > 0) await removeNodes(paths, before!, topology, nodes, progress)
     // Removed nodes are forgotten now; everything else stays in the saved state until the end, in case of an interruption.
-    const beforeNow = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
-    paths.saveState(stateOf(topology, beforeNow))
+    const remaining = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
+    paths.saveState(stateOf(topology, remaining))
     const hostsChanged = await makeHosts(paths, topology)
-    const changed = await makeCluster(paths, topology, nodes, beforeNow, progress)
+    const changed = await makeCluster(paths, topology, nodes, remaining, progress)
+    // The links that the file cuts go down last: every node must be reachable while the cluster is changed.
     const disconnects = planDisconnects(desiredUnderlay(topology), observeUnderlay(paths))
     applySteps(paths, disconnects)
     paths.saveState(stateOf(topology, null))
@@ -99,7 +100,7 @@ async function makeCluster(
   before: LabState | null,
   progress: Progress,
 ): Promise<boolean> {
-  removeRenamedOutside(paths, topology)
+  removeUnlistedHosts(paths, topology)
   const missing = topology.hosts.filter((host) => findDaemon(paths, host.name) === null)
   const reconnect = () => applySteps(paths, planReconnects(observeUnderlay(paths)))
   if (missing.length > 0) progress(`nodes ${missing.map((host) => host.name).join(", ")}`)
@@ -112,8 +113,8 @@ async function makeCluster(
   return true
 }
 
-/** Removes the outside host if it was renamed. */
-function removeRenamedOutside(paths: LabPaths, topology: Topology): void {
+/** Removed nodes are gone already; this finds the host that stands for the internet, if it was renamed. */
+function removeUnlistedHosts(paths: LabPaths, topology: Topology): void {
   const names = new Set([...topology.hosts, topology.outside].map((host) => host.name))
   for (const name of observeUnderlay(paths).hosts.keys()) if (!names.has(name)) removeHost(paths, name)
 }

@@ -1,4 +1,4 @@
-/** Passes an open file to another process over a Unix socket (SCM_RIGHTS in unix(7)). */
+/** Passes an open file to another process over a Unix socket (SCM_RIGHTS in unix(7)), which Bun cannot do. */
 import { addressOf, check, cstring, libc } from "./ffi.ts"
 import { AF_UNIX, close, SOCK_CLOEXEC, SOL_SOCKET, socket } from "./libc.ts"
 
@@ -6,10 +6,12 @@ const SOCK_STREAM = 1
 const SCM_RIGHTS = 1
 /** `struct cmsghdr` with one descriptor, without its padding. */
 const CONTROL_BYTES = 20
-const DESCRIPTOR_AT = 4
-const F_SETPIPE_SZ = 1_031
+/** The descriptor's index among the control message's 32-bit words. */
+const DESCRIPTOR_WORD = 4
+/** Offsets in a message, on a 64-bit machine: `struct msghdr`, `struct iovec`, one data byte, the control message. */
+const [IOVEC_AT, DATA_AT, CONTROL_AT, MESSAGE_BYTES] = [56, 72, 80, 104]
 
-/** A blocking socket; null if nothing listens at the path. */
+/** A blocking socket; null if the connection fails for any reason. */
 export function connectUnix(path: string): number | null {
   const fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0)
   const address = Uint8Array.from([AF_UNIX, 0, ...cstring(path)])
@@ -19,28 +21,23 @@ export function connectUnix(path: string): number | null {
 }
 
 export function sendDescriptor(connection: number, fd: number): void {
-  check(libc().calls.sendmsg(connection, messageWith(fd).header, 0), "send a descriptor")
+  check(libc().calls.sendmsg(connection, messageWith(fd).message, 0), "send a descriptor")
 }
 
-/** Blocks until a descriptor arrives. Null if the peer closes the connection first. */
+/** Blocks until a descriptor arrives. Null if the peer closes the connection or sends data without one. */
 export function receiveDescriptor(connection: number): number | null {
-  const { header, control } = messageWith(-1)
-  check(libc().calls.recvmsg(connection, header, 0), "receive a descriptor")
-  return control[DESCRIPTOR_AT]! < 0 ? null : control[DESCRIPTOR_AT]!
+  const { message, control } = messageWith(-1)
+  check(libc().calls.recvmsg(connection, message, 0), "receive a descriptor")
+  return control[DESCRIPTOR_WORD]! < 0 ? null : control[DESCRIPTOR_WORD]!
 }
 
-/** Builds a `struct msghdr`, followed in memory by its `struct iovec`, one data byte and the control message. */
-function messageWith(fd: number): { header: Uint8Array; control: Int32Array } {
-  const header = new Uint8Array(new ArrayBuffer(104))
-  const [vector, data, control] = [56, 72, 80]
-  const at = (offset: number) => addressOf(header) + BigInt(offset)
-  new BigUint64Array(header.buffer).set([0n, 0n, at(vector), 1n, at(control), 24n, 0n, at(data), 1n])
-  const words = new Int32Array(header.buffer, control)
-  words.set([CONTROL_BYTES, 0, SOL_SOCKET, SCM_RIGHTS, fd])
-  return { header, control: words }
-}
-
-/** Lets a pipe hold this many bytes, so that its ends wake each other less often. Other files stay as they are. */
-export function enlargePipe(fd: number, bytes: number): void {
-  libc().calls.fcntl(fd, F_SETPIPE_SZ, bytes)
+function messageWith(fd: number): { message: Uint8Array; control: Int32Array } {
+  const message = new Uint8Array(new ArrayBuffer(MESSAGE_BYTES))
+  const at = (offset: number) => addressOf(message) + BigInt(offset)
+  const control = new Int32Array(message.buffer, CONTROL_AT)
+  // msg_name, msg_namelen, msg_iov, msg_iovlen, msg_control, msg_controllen, msg_flags
+  new BigUint64Array(message.buffer).set([0n, 0n, at(IOVEC_AT), 1n, at(CONTROL_AT), BigInt(control.byteLength), 0n])
+  new BigUint64Array(message.buffer, IOVEC_AT).set([at(DATA_AT), 1n])
+  control.set([CONTROL_BYTES, 0, SOL_SOCKET, SCM_RIGHTS, fd])
+  return { message, control }
 }

@@ -1,6 +1,6 @@
 /**
- * Writes to several descriptors in parallel, for writes that mostly wait in the kernel. The threads belong to the C
- * library (aio(7), lio_listio(3)), run no JavaScript and end when idle.
+ * Writes to several sockets in parallel, for netlink requests that mostly wait in the kernel, such as deleting a link.
+ * The threads belong to the C library (aio(7), lio_listio(3)), run no JavaScript and end when idle.
  */
 import { LinuxError } from "./errno.ts"
 import { addressOf, aioCalls } from "./ffi.ts"
@@ -11,7 +11,7 @@ export interface PendingWrite {
   readonly bytes: Uint8Array
 }
 
-/** `struct aiocb` has 168 bytes in glibc. glibc and musl agree on the fields that the caller fills in. */
+/** Room for `struct aiocb`, 168 bytes in glibc. glibc and musl agree on the fields that the caller fills in. */
 const AIOCB_BYTES = 256
 const OPCODE_AT = 4
 const BUFFER_AT = 16
@@ -21,7 +21,7 @@ const LIO_WAIT = 0
 
 /**
  * Returns when all writes have finished; their order is undefined. Without aio in the C library they run one after
- * another. Throws `LinuxError` for the first write that failed or was incomplete, after the others.
+ * another. Throws `LinuxError` for the first write that failed; the others may have been carried out.
  */
 export function writeInParallel(writes: readonly PendingWrite[]): void {
   const calls = writes.length > 1 ? aioCalls() : null
@@ -41,7 +41,7 @@ export function writeInParallel(writes: readonly PendingWrite[]): void {
     view.setBigUint64(at + LENGTH_AT, BigInt(bytes.length), true)
     list[index] = start + BigInt(at)
   }
-  // Its result covers all writes and interrupting signals, so each write is checked separately.
+  // Its result does not say which write failed, and a signal ends it early, so each write is checked below.
   calls.lio_listio(LIO_WAIT, list, writes.length, null)
   let failure: LinuxError | null = null
   for (const [index, { fd, bytes }] of writes.entries()) {

@@ -1,5 +1,6 @@
 /**
- * The state of a server as text, in the format of etcd's raft library: for transcripts and for debugging simulations.
+ * Raft's state and messages as text, for debugging simulations. The format is exactly that of etcd's raft library, with
+ * its mix of decimal and hexadecimal ids, so that tests can compare with that library's expected outputs.
  */
 import { decodeConfChange, type SingleChange } from "./confchange/change.ts"
 import type { Message } from "./message.ts"

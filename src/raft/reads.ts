@@ -1,4 +1,6 @@
-/** Read requests on a leader: accepting, confirming and answering them (thesis 6.4). */
+/**
+ * Read requests on a leader (Ongaro's thesis, 6.4). The answer is a log index; the caller reads once that is applied.
+ */
 import { type Message, message } from "./message.ts"
 import type { Raft } from "./raft.ts"
 import { broadcastHeartbeat, committedInOwnTerm } from "./replication.ts"
@@ -24,6 +26,7 @@ export function releasePendingReads(raft: Raft): void {
   confirm(raft, requests)
 }
 
+/** Starts the heartbeats that show that this server still leads. */
 function confirm(raft: Raft, requests: readonly Message[]): void {
   const { committed } = raft.log
   if (raft.config.readOnly === "leaseBased") {

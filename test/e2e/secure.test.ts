@@ -124,7 +124,11 @@ describeAsRoot("a secure network", () => {
     const ping = `nsenter --net=${one.endpoint("c").netns} ping -c1 -W1 10.65.10.3`
     await until(() => three.machine.try(ping).status === 0, "the node's kernel still forwards")
     const takeTable = "delete table inet ovl-wg; add table inet ovl-wg { flags owner; }"
-    const holder = two.machine.start(["sh", "-c", `{ echo '${takeTable}'; until [ -e /run/done ]; do sleep 0.1; done; } | nft -i`])
+    const holder = two.machine.start([
+      "sh",
+      "-c",
+      `{ echo '${takeTable}'; until [ -e /run/done ]; do sleep 0.1; done; } | nft -i`,
+    ])
     await until(() => problemOf(two, "tunnel_failed") !== undefined, "the repair fails")
     one.ovl("node rm n3")
     for (const node of [one, two]) await until(() => wgShow(node, "peers").length === 1, "the peer is gone")

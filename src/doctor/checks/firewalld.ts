@@ -5,12 +5,14 @@ export const firewalld: Check = {
   name: "firewalld",
   run(context): Finding[] {
     const blocked = context.blockedByFirewalld
+    // firewalld does not run here.
     if (blocked === null) return []
     if (blocked.remedy === "") return [ok("accepts VXLAN and the traffic of workloads")]
     const what = [
       ...(blocked.vxlan ? ["VXLAN from other nodes"] : []),
       ...(blocked.egress ? ["the traffic of workloads to the outside"] : []),
-    ]
-    return [(blocked.isCertain ? failed : warning)(`blocks ${what.join(" and ")}`, blocked.remedy)]
+    ].join(" and ")
+    if (blocked.isCertain) return [failed(`blocks ${what}`, blocked.remedy)]
+    return [warning(`blocks ${what}, unless the zone's further rules allow it`, blocked.remedy)]
   },
 }

@@ -24,7 +24,7 @@ export const leftOvers: Check = {
           "start the daemon again to keep them, or end them and remove everything with `ovl down`",
         ),
       ]
-    return [warning(text, "start the daemon again to reuse it, or remove it with `ovl doctor --fix`")]
+    return [warning(text, "start the daemon again to reuse them, or remove them with `ovl doctor --fix`")]
   },
 }
 
@@ -43,7 +43,7 @@ function leftOversOf({ kernel, options }: DoctorContext): string[] {
   ]
 }
 
-/** Workloads with a running process. They survive the daemon and are not left-overs. */
+/** Workloads with a running process. They survive the daemon, so nothing is removed while they run. */
 function runningWorkloads(runDir: string): string[] {
   return loadRecords(runDir)
     .filter(({ netns }) => processesIn(netns).length > 0)
@@ -51,8 +51,8 @@ function runningWorkloads(runDir: string): string[] {
 }
 
 /**
- * Removes only what carries ovl's mark and returns a line for each object. Does nothing while a daemon runs. Errors:
- * workloads_running (conflict) if a workload still has a process.
+ * Removes what ovl created, restores the sysctls, and returns a line for each. Does nothing while a daemon runs. Errors:
+ * not_permitted; workloads_running (conflict) if a workload still has a process.
  */
 export function removeLeftOvers(context: DoctorContext): string[] {
   const { runDir } = context.options

@@ -1,14 +1,14 @@
-/** MTU, sysctls, addresses and routes of a tunnel device, repaired by difference. */
+/** MTU, sysctls, addresses and routes of a WireGuard device, repaired by difference. The tunnel carries only IPv4. */
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { LinkSettings } from "../../model/tunnel/wireguard.ts"
 import { addr, link, type NetlinkSocket, route } from "../../netlink/index.ts"
 import { writeSysctl } from "../sysctl.ts"
 import type { WireguardDevice } from "./wireguard.ts"
 
-/** Packets arrive on either device during a rotation. The kernel uses the higher of this value and that of `all`. */
+/** During a key rotation, packets arrive on two devices. The kernel uses the higher of this value and that of `all`. */
 const RP_FILTER_LOOSE = "2"
 
-/** Returns the names of the objects that were changed. */
+/** Returns the names of the changed addresses and routes, or only the link's if that was down or had another MTU. */
 export function ensureLinkSettings(
   host: NetlinkSocket,
   { name, index }: WireguardDevice,

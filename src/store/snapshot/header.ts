@@ -29,6 +29,7 @@ export async function snapshotHeader(
 
 /**
  * The same snapshot with a revision that is higher by `ahead`. A store that restores it continues above that revision.
+ * The checksum is replaced unread, so the caller must have verified the snapshot.
  */
 export async function* withHigherRevision(
   chunks: AsyncIterable<Uint8Array>,
@@ -36,20 +37,20 @@ export async function* withHigherRevision(
 ): AsyncGenerator<Uint8Array> {
   const digest = createHash("sha256")
   const { header, all } = await snapshotHeader(chunks)
-  // The last bytes are the former checksum.
   let held: Uint8Array = new Uint8Array()
-  let isFirst = true
+  let isInHeader = true
   for await (const chunk of all) {
     held = Buffer.concat([held, chunk])
-    const end = isFirst ? headerIn(held)?.end : 0
+    const end = isInHeader ? headerIn(held)?.end : 0
     if (end === undefined) continue
-    if (isFirst) {
+    if (isInHeader) {
       const start = Buffer.concat([MAGIC, encodeRow("h", encodeJson({ ...header, revision: header.revision + ahead }))])
       digest.update(start)
       yield start
-      isFirst = false
+      isInHeader = false
       held = held.subarray(end)
     }
+    // Holds back what may be the former checksum.
     const ready = held.subarray(0, Math.max(0, held.length - DIGEST_BYTES))
     held = held.subarray(ready.length)
     if (ready.length === 0) continue

@@ -10,7 +10,8 @@ export const kvDel = defineCommand({
   aliases: [["kv", "delete"]],
   task: "Keys and values",
   summary: "Delete a key, or all keys with a prefix",
-  details: "Deleting a missing key is not an error. Network records are never deleted.",
+  details:
+    "Deleting a missing key is not an error. A prefix is plain text: config matches configuration too. ovl's own read-only keys stay.",
   examples: [
     { what: "One key", line: "ovl kv del config/web/port" },
     { what: "All keys below config/", line: "ovl kv del --recurse config/" },
