@@ -21,7 +21,8 @@ const FILL_WRITERS = 32
 const FILL_TOMBSTONES = 65_536
 const FILL_CATALOG_CHANGES = 4_096
 const KEYS_PER_TRANSACTION = 64
-/** Larger than the average entry of the activities, or the log would grow as theirs replace these. */
+/** Larger than the average key and entry of the activities, or tombstones and log would grow as theirs replace these. */
+const FILL_KEY_BYTES = 128
 const FILL_VALUE = "x".repeat(600)
 
 /** The periods are prime, so that the activities meet in every combination. */
@@ -39,10 +40,12 @@ export const ACTIVITIES: Activity[] = [
 
 /** Fills the Raft log, the tombstones and the histories of keys and catalog, which grow up to their limits by design. */
 export async function fillHistories({ servers }: SoakCluster): Promise<void> {
-  await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, FILL_WRITERS, (turn) => {
-    const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) => `fill/${turn}/${at}`)
-    const operations = ["set", "delete"].flatMap((Verb) => keys.map((Key) => ({ KV: { Verb, Key } })))
-    return call(servers[0]!, "PUT", "/v1/txn", operations)
+  await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, FILL_WRITERS, async (turn) => {
+    const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) => `fill/${turn}/${at}-`.padEnd(FILL_KEY_BYTES, "x"))
+    const sets = keys.map((Key) => ({ KV: { Verb: "set", Key } }))
+    await call(servers[0]!, "PUT", "/v1/txn", sets)
+    // A key that is set and deleted in one transaction leaves no tombstone.
+    await call(servers[0]!, "DELETE", `/v1/kv/fill/${turn}/?recurse`)
   })
   await repeat(RAFT_LOG_MAX_ENTRIES, FILL_WRITERS, () => call(servers[0]!, "PUT", "/v1/kv/fill", FILL_VALUE))
   // The cluster creates networks one at a time.
