@@ -119,14 +119,14 @@ class Client {
     if (request.call.op !== "get") return this.#ask({ ...request, consistency: "default" })
     const { recorder } = this.#options
     const { key } = request.call
-    const { source } = this.#node
+    const { source, isClient: isForwarded = false } = this.#node
     const invokedAt = recorder.line
     const outcome = await this.#send(request, () => {})
     if (outcome.type !== "ok") return false
     // The node restarted meanwhile: the answer cannot be compared with earlier ones.
     if (source !== this.#node.source) return true
     const { value = null, revision = null } = outcome.answer
-    recorder.staleRead({ source, key, value, revision, index: outcome.index, invokedAt, returnedAt: recorder.line })
+    recorder.staleRead({ source, isForwarded, key, value, revision, index: outcome.index, invokedAt, returnedAt: recorder.line })
     return true
   }
 

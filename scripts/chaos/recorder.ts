@@ -7,10 +7,12 @@ import type { Outcome } from "./store-api.ts"
 
 const HEADER = JSON.stringify({ history: "kv", version: 1 })
 
-/** A read that a node answered from its own state. Positions are lines of the history. */
+/** A read that a server answered from its own state. Positions are lines of the history. */
 export interface StaleRead {
   /** Node and run of its process. */
   source: string
+  /** The node is a client, which may have changed to a server with an older state since its last read. */
+  isForwarded: boolean
   key: string
   value: string | null
   /** Revision of the value; null if the key does not exist. */
