@@ -126,7 +126,16 @@ class Client {
     // The node restarted meanwhile: the answer cannot be compared with earlier ones.
     if (source !== this.#node.source) return true
     const { value = null, revision = null } = outcome.answer
-    recorder.staleRead({ source, isForwarded, key, value, revision, index: outcome.index, invokedAt, returnedAt: recorder.line })
+    recorder.staleRead({
+      source,
+      isForwarded,
+      key,
+      value,
+      revision,
+      index: outcome.index,
+      invokedAt,
+      returnedAt: recorder.line,
+    })
     return true
   }
 

@@ -41,7 +41,9 @@ export const ACTIVITIES: Activity[] = [
 /** Fills the Raft log, the tombstones and the histories of keys and catalog, which grow up to their limits by design. */
 export async function fillHistories({ servers }: SoakCluster): Promise<void> {
   await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, FILL_WRITERS, async (turn) => {
-    const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) => `fill/${turn}/${at}-`.padEnd(FILL_KEY_BYTES, "x"))
+    const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) =>
+      `fill/${turn}/${at}-`.padEnd(FILL_KEY_BYTES, "x"),
+    )
     const sets = keys.map((Key) => ({ KV: { Verb: "set", Key } }))
     await call(servers[0]!, "PUT", "/v1/txn", sets)
     // A key that is set and deleted in one transaction leaves no tombstone.

@@ -9,6 +9,9 @@ import { type Answer, FOLLOW_METHOD, METHODS, type MethodName, type Params, wire
 import { batchAssembler } from "./batch-messages.ts"
 import type { FollowParams } from "./schemas.ts"
 
+/** A server gets this long to answer even if the budget is used up, as when this process was blocked meanwhile. */
+const ANSWER_MIN_MS = 500
+
 export interface RemoteClusterOptions {
   /** A connection to any server, existing or new. The provider also reconnects. */
   connection: () => PeerConnection | Promise<PeerConnection>
@@ -72,7 +75,7 @@ async function call<N extends MethodName>(
   for (let mayRepeat = METHODS[name].repeatable ?? false; ; mayRepeat = false) {
     const connection = await connect(options, leftMs())
     try {
-      return await callServer(connection, name, params, leftMs())
+      return await callServer(connection, name, params, Math.max(ANSWER_MIN_MS, leftMs()))
     } catch (thrown) {
       const { code } = asOvlError(thrown)
       if (code === "no_leader" || code === "peer_timeout") options.switchServer?.(connection)
