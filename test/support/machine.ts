@@ -2,7 +2,7 @@
  * A temporary machine for tests: network, mount, pid and UTS namespaces with an empty /run. Everything on it ends with its first
  * process, which ends when its standard input is closed, so that even a killed test leaves nothing.
  */
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
+import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { constants, tmpdir } from "node:os"
 import { join } from "node:path"
 
@@ -284,12 +284,15 @@ function isAlive(pid: number): boolean {
   return /^State:\s+[^ZX]/m.test(readIfExists(`/proc/${pid}/status`))
 }
 
+const REMOVE_TRIES = 5
+
 /** A temporary directory that is removed at the end of the process at the latest. */
 export function scratchDirectory(): { path: string; remove: () => void } {
   const path = mkdtempSync(join(tmpdir(), "ovl-e2e-"))
   const remove = () => {
     process.off("exit", remove)
-    rmSync(path, { recursive: true, force: true })
+    // After a signal the daemons still run, and a file that one of them renames meanwhile ends a removal early.
+    for (let tries = 0; tries < REMOVE_TRIES && existsSync(path); tries++) rmSync(path, { recursive: true, force: true })
   }
   process.on("exit", remove)
   return { path, remove }
