@@ -292,7 +292,8 @@ export function scratchDirectory(): { path: string; remove: () => void } {
   const remove = () => {
     process.off("exit", remove)
     // After a signal the daemons still run, and a file that one of them renames meanwhile ends a removal early.
-    for (let tries = 0; tries < REMOVE_TRIES && existsSync(path); tries++) rmSync(path, { recursive: true, force: true })
+    for (let tries = 0; tries < REMOVE_TRIES && existsSync(path); tries++)
+      rmSync(path, { recursive: true, force: true })
   }
   process.on("exit", remove)
   return { path, remove }

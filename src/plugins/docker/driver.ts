@@ -111,7 +111,6 @@ export class DockerDriver {
     }
     const containers = await api.containers()
     await this.#mirror.compare(networks, containers)
-    this.#endpoints.leases.forgetDisconnected(containers)
     await this.#endpoints.compare(networks)
     await this.#stopped.repair(networks, containers)
   }

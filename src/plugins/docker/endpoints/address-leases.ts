@@ -7,7 +7,7 @@
  */
 import { bareIp } from "../../../model/addresses/ip.ts"
 import type { EndpointRecord } from "../../../model/endpoint.ts"
-import { type DockerContainer, hasRestartPolicy, type ListedContainer, nullIfNotFound } from "../docker-api.ts"
+import { type DockerContainer, hasRestartPolicy, nullIfNotFound } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import type { Lease } from "../saved-state.ts"
 
@@ -56,15 +56,19 @@ export class AddressLeases {
     state.save()
   }
 
-  /** Takes all containers. One that runs without a network has been disconnected from it, and keeps no claim there. */
-  forgetDisconnected(containers: readonly ListedContainer[]): void {
-    const { state, node } = this.#c
-    const running = new Map(containers.filter(({ State }) => State === "running").map((each) => [each.Id, each]))
-    this.forget(({ containerId, endpointId, networkId }) => {
-      const attachments = running.get(containerId)?.NetworkSettings.Networks
-      if (!attachments || node.catalog.endpoints.has(endpointId)) return false
-      return !Object.values(attachments).some(({ NetworkID }) => state.networks.get(NetworkID) === networkId)
-    })
+  /**
+   * Call while Docker deletes an endpoint; the inspection waits until it is done. A container that runs on without the
+   * network was disconnected, and keeps no claim there. Never throws.
+   */
+  async forgetIfDisconnected(endpointId: string): Promise<void> {
+    const { api, state } = this.#c
+    const lease = state.leases.find((each) => each.endpointId === endpointId)
+    const container = lease && (await api.container(lease.containerId).catch(() => null))
+    if (!lease || !container?.State.Running) return
+    const networkIds = Object.values(container.NetworkSettings.Networks).map(({ NetworkID }) =>
+      state.networks.get(NetworkID),
+    )
+    if (!networkIds.includes(lease.networkId)) this.forget((each) => each === lease)
   }
 
   /** Null for a new container, and where several containers start together on an engine that does not name them. */

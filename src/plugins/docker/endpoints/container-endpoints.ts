@@ -136,7 +136,9 @@ export class ContainerEndpoints {
   async remove(dockerEndpoint: string): Promise<void> {
     const endpoint = this.#endpointOf(dockerEndpoint)
     this.#unbind(dockerEndpoint)
-    if (endpoint) await this.#detach([endpoint])
+    if (!endpoint) return
+    await this.#detach([endpoint])
+    void this.leases.forgetIfDisconnected(endpoint.id)
   }
 
   /** Call when endpoints may have been removed without Docker: an open listener would keep the namespace alive. */
