@@ -17,6 +17,8 @@ const STATUS_POLL_MS = 250
 const SAMPLED_BEFORE_MS = 50
 const SAMPLED_MS = 700
 const SAMPLE_PAUSE_MS = 0.1
+/** The system call in which the event loop waits; its number is the same on all architectures. */
+const EPOLL_PWAIT2 = 441
 
 /** One period of the daemon's timer. */
 interface Period {
@@ -63,7 +65,7 @@ function longestPiece(pid: number): number {
     Atomics.wait(sleeper, 0, 0, SAMPLE_PAUSE_MS)
     const now = mainThreadMs(pid)
     longest = Math.max(longest, now - atLastWait)
-    if (/ep_?poll/.test(readFileSync(`/proc/${pid}/wchan`, "latin1"))) atLastWait = now
+    if (readFileSync(`/proc/${pid}/syscall`, "latin1").startsWith(`${EPOLL_PWAIT2} `)) atLastWait = now
   }
   return longest
 }
