@@ -11,7 +11,8 @@ import { inParallel } from "./in-parallel.ts"
 import { runWorker } from "./sim/worker-process.ts"
 import { MUTANTS } from "./sim/mutants.ts"
 
-const SEEDS = 3_000
+/** Most mutants are caught within a hundred seeds; the rarest needs about ten thousand. */
+const SEEDS = 20_000
 const JOBS = 2
 
 const { values: options, positionals } = parseArgs({

@@ -44,6 +44,8 @@ export class Network {
   private readonly recorded: RecordedMessage[] = []
   /** Kept apart: they are rare, and would be displaced by the others. */
   private readonly snapshots: RecordedMessage[] = []
+  /** Answers to reads, by receiver and request number. */
+  private readonly readAnswers = new Map<string, Message>()
   /** Additional delay of everything sent to a server, in ms. */
   readonly slow = new Map<NodeId, number>()
   private faultsStopped = false
@@ -55,6 +57,7 @@ export class Network {
   send(message: Message): void {
     const { random, plan, situations, incarnation } = this.options
     this.record({ message, incarnation: incarnation(message.from) })
+    this.replayReadAnswer(message)
     const path = this.path(message.from, message.to)
     if (path.cut) return
     if (path.filtered === message.type) {
@@ -98,6 +101,15 @@ export class Network {
     if (entry.message.type === "MsgSnap") this.snapshots.push(entry)
     else if (this.recorded.length < MEMORY_MAX_MESSAGES) this.recorded.push(entry)
     else if (this.options.random.happens(0.1)) this.recorded[this.options.random.below(this.recorded.length)] = entry
+  }
+
+  /** An old answer does harm only just after a request with the same number, a moment that `replay` rarely hits. */
+  private replayReadAnswer(message: Message): void {
+    const { type, from, to, context } = message
+    if (this.faultsStopped || this.options.plan.staleEveryMs === 0) return
+    if (type === "MsgReadIndexResp") this.readAnswers.set(`${to} ${context}`, message)
+    const old = type === "MsgReadIndex" ? this.readAnswers.get(`${from} ${context}`) : undefined
+    if (old) this.transmit(old, this.path(old.from, old.to))
   }
 
   /** Delivers one of the recorded messages again. */
