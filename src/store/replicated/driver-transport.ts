@@ -58,7 +58,7 @@ export class DriverTransport implements ReplicationTransport {
     for (;;) {
       const step = steps.next()
       if (step.done) return step.value
-      await this.#consensus.yieldToClients()
+      await this.#backend.endOfTurn()
     }
   }
 

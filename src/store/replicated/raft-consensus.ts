@@ -23,7 +23,6 @@ import type { RaftRole, SnapshotOffer } from "./driver-environment.ts"
 
 /** How long a server that is being closed waits for the results of its proposals. */
 const RAFT_CLOSE_TICKS = 20
-const BACKGROUND_PAUSE_MS = 2
 
 export interface RaftConsensusOptions {
   backend: Backend
@@ -171,13 +170,6 @@ export class RaftConsensus implements Consensus {
       this.driver.process()
       this.#scheduleTick()
     })
-  }
-
-  /** A pause of background work. It takes longer while a write is in progress, but never waits for its end. */
-  async yieldToClients(): Promise<void> {
-    await this.#backend.endOfTurn()
-    if (this.#pendingProposals > 0)
-      await new Promise<void>((resolve) => this.#clock.after(BACKGROUND_PAUSE_MS, resolve))
   }
 
   waitOneTick(): Promise<void> {
