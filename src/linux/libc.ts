@@ -81,12 +81,12 @@ export function setSocketFilter(fd: number, program: Uint8Array): void {
 const credentials = new Int32Array(3)
 const credentialsBytes = new Uint32Array([credentials.byteLength])
 
-/** SO_PEERCRED (socket(7)) of a Unix socket; null for other descriptors. */
+/** SO_PEERCRED (socket(7)) of a Unix socket; null for other descriptors. The pid is 0 outside this pid namespace. */
 export function peerCredentials(fd: number): { pid: number; uid: number } | null {
   const SO_PEERCRED = 17
   if (libc().calls.getsockopt(fd, SOL_SOCKET, SO_PEERCRED, credentials, credentialsBytes) !== 0) return null
   const [pid, uid] = credentials
-  return pid! > 0 ? { pid: pid!, uid: uid! >>> 0 } : null
+  return uid === -1 ? null : { pid: pid!, uid: uid! >>> 0 }
 }
 
 /** The first `length` bytes of the address that the kernel assigned to the socket. */

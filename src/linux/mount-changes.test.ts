@@ -13,7 +13,7 @@ test("reports a change after it was closed", () => {
   expect(changes.hasChanged()).toBe(true)
 })
 
-test.skipIf(!isRoot)("reports a mount and an unmount once each, also after a search of all descriptors", () => {
+test.skipIf(!isRoot)("reports a mount and an unmount once each, also after a search for the connected user", () => {
   const directory = mkdtempSync(join(tmpdir(), "ovl-mounts-"))
   const program = join(import.meta.dir, "mount-changes.ts")
   const script = `

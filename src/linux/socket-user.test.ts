@@ -3,6 +3,8 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { userOfSocket } from "./socket-user.ts"
 
+const isRoot = process.getuid?.() === 0
+
 test("names the connected user, and nobody while several are connected", async () => {
   // Not below TMPDIR, which may be closed to other users.
   const dir = mkdtempSync("/tmp/ovl-user-")
@@ -25,7 +27,6 @@ test("names the connected user, and nobody while several are connected", async (
   }
   const own = asUser()
   while (seen.length < 1) await Bun.sleep(5)
-  const isRoot = process.getuid?.() === 0
   expect(seen[0]).toBe(isRoot ? "root" : expect.any(String))
   const other = isRoot ? asUser(65_534) : null
   if (other) {
@@ -37,4 +38,34 @@ test("names the connected user, and nobody while several are connected", async (
   await Promise.all([own.exited, other?.exited])
   await server.stop(true)
   rmSync(dir, { recursive: true })
+})
+
+/** Runs a server in a process of its own, and returns the user that it names for a request of this one. */
+async function userSeenBy(wrapper: string[], prelude = ""): Promise<string> {
+  const dir = mkdtempSync("/tmp/ovl-user-")
+  const path = join(dir, "s")
+  const script = `
+    const { userOfSocket } = await import(${JSON.stringify(join(import.meta.dir, "socket-user.ts"))})
+    const unix = ${JSON.stringify(path)}
+    ${prelude}
+    Bun.serve({ unix, fetch: () => new Response(String(userOfSocket(unix))) })
+    console.log("ready")`
+  const server = Bun.spawn([...wrapper, process.execPath, "-e", script])
+  try {
+    await server.stdout.getReader().read()
+    return await (await fetch("http://x/", { unix: path })).text()
+  } finally {
+    server.kill("SIGKILL")
+    await server.exited
+    rmSync(dir, { recursive: true })
+  }
+}
+
+test.skipIf(!isRoot)("names a user outside the server's pid namespace", async () => {
+  expect(await userSeenBy(["unshare", "--pid", "--kill-child", "--mount-proc"])).toBe("root")
+})
+
+test.skipIf(!isRoot)("names the user while the server has the open files of hundreds of networks", async () => {
+  const prelude = `for (let i = 0; i < 3000; i++) require("node:fs").openSync("/dev/null", "r")`
+  expect(await userSeenBy([], prelude)).toBe("root")
 })

@@ -1,5 +1,6 @@
 /** The user that is connected to a Unix socket of this process. Bun does not expose the connection of a request. */
-import { readdirSync, readFileSync } from "node:fs"
+import { readFileSync } from "node:fs"
+import { descriptorsOfEpoll, epollInstances } from "./epoll-descriptors.ts"
 import { getsockname, peerCredentials } from "./libc.ts"
 
 /** Beyond this number of descriptors the search would delay requests. */
@@ -7,9 +8,16 @@ const DESCRIPTORS_MAX = 1_024
 /** `struct sockaddr_un`: the family, and 108 bytes for the path. */
 const ADDRESS_BYTES = 110
 
-/** Undefined while several users are connected, or none from another process. */
+/** The main event loop is among them, and lasts as long as the process. */
+let eventLoops: number[] | undefined
+
+/**
+ * Call when a request arrives, before any `await`: its connection is then one that the event loop waits for. Undefined
+ * while several users are connected, or none from another process.
+ */
 export function userOfSocket(path: string): string | undefined {
-  const descriptors = readdirSync("/proc/self/fd").map(Number)
+  eventLoops ??= epollInstances()
+  const descriptors = eventLoops.flatMap(descriptorsOfEpoll)
   if (descriptors.length > DESCRIPTORS_MAX) return undefined
   const uids = new Set<number>()
   for (const fd of descriptors) {
