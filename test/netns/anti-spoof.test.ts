@@ -45,6 +45,18 @@ describeAsRoot("the anti-spoof table", () => {
     expect(() => changeAntiSpoofPorts(path, [], [port(2)])).toThrow("nf_tables")
   })
 
+  test.skipIf(Bun.which("nft") === null)("nft shows its sets as names, MACs and addresses", () => {
+    const namespace = box.namespace("shown")
+    writeAntiSpoofTable(namespace.path, overlay([port(2)]))
+    const shown = namespace.run("nft list table bridge ovl")
+    expect(shown.match(/(?<=elements = ).*/g)).toEqual([
+      '{ "veth2" }',
+      '{ "veth2" . 02:42:0a:41:0a:02 }',
+      '{ "veth2" . 02:42:0a:41:0a:02 . 10.65.10.2 }',
+      '{ "veth2" . 02:42:0a:41:0a:02 . fd00:65:10::2 }',
+    ])
+  })
+
   test("holds a thousand ports with all their addresses", () => {
     const { path } = box.namespace("many")
     const ports = Array.from({ length: 1000 }, (_, i) => ({

@@ -5,11 +5,16 @@
 import { parseIp } from "../../model/addresses/ip.ts"
 import { type AntiSpoofPort, type AntiSpoofState, BRIDGE_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
 import { deviceNameBytes, type NftChain, type NftField, type NftMatch, type NftRule } from "../../netlink/nft-rules.ts"
+import type { NftSetKey } from "../../netlink/nft-sets.ts"
 
 export type SetName = "ports" | "macs" | "ipv4" | "ipv6"
 
-/** Key lengths in bytes; each part of a key starts at a multiple of four. */
-export const SETS: Readonly<Record<SetName, number>> = { ports: 16, macs: 24, ipv4: 28, ipv6: 40 }
+export const SETS: Readonly<Record<SetName, NftSetKey>> = {
+  ports: ["ifname"],
+  macs: ["ifname", "ether_addr"],
+  ipv4: ["ifname", "ether_addr", "ipv4_addr"],
+  ipv6: ["ifname", "ether_addr", "ipv6_addr"],
+}
 
 const IIFNAME: NftField = { meta: "iifname" }
 const OIFNAME: NftField = { meta: "oifname" }

@@ -15,15 +15,14 @@ import {
   GET_RULE,
   isUnsupported,
   NEW_ELEMENT,
-  NEW_SET,
   NetfilterSocket,
   type NftChange,
   nested,
-  number,
   text,
   textOf,
 } from "../../netlink/nfnetlink.ts"
 import { commentText, LIST_ELEMENT, newChain, newTable } from "../../netlink/nft-rules.ts"
+import { newSet } from "../../netlink/nft-sets.ts"
 import { antiSpoofChains, elementsOf, SETS, type SetName } from "./rules.ts"
 
 const TABLE = "ovl"
@@ -53,7 +52,7 @@ function replaceTable(ns: NamespacePath, state: AntiSpoofState): void {
       changes.push({ type: DELETE_TABLE, attributes: [text(1, TABLE)] })
     }
     changes.push(newTable(TABLE))
-    for (const name of SET_NAMES) changes.push(newSet(name, changes.length))
+    for (const name of SET_NAMES) changes.push(newSet(TABLE, name, SETS[name], changes.length))
     for (const chain of antiSpoofChains(state)) changes.push(...newChain(TABLE, chain))
     socket.commit([...changes, ...elementChanges(NEW_ELEMENT, state.ports)])
   })
@@ -115,13 +114,6 @@ function keyOf(element: Buffer): string {
 function ruleText(object: Buffer): string[] {
   const found = attributesOf(object)
   return textOf(found.get(1)) === TABLE ? [`${textOf(found.get(2))} ${commentText(found.get(7))}`] : []
-}
-
-function newSet(name: SetName, id: number): NftChange {
-  return {
-    type: NEW_SET,
-    attributes: [text(1, TABLE), text(2, name), number(3, 0), number(4, 0), number(5, SETS[name]), number(10, id)],
-  }
 }
 
 function elementChanges(type: number, ports: readonly AntiSpoofPort[]): NftChange[] {
