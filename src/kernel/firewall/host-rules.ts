@@ -36,6 +36,9 @@ interface FamilyChange {
   changes: Map<TableName, TableChange>
 }
 
+/** Null if nothing differed; else whether source NAT was in place before. */
+type Applied = "source-nat" | "no-source-nat" | null
+
 export class HostRules {
   /** The implementation that the rules of a family were last written with. */
   private readonly backends = new Map<Family, RulesBackend>()
@@ -92,8 +95,7 @@ export class HostRules {
     return { installed, wanted, changes }
   }
 
-  /** Null if nothing differed; else whether source NAT was in place before. */
-  private applyFamily(state: FirewallState, family: Family): "source-nat" | "no-source-nat" | null {
+  private applyFamily(state: FirewallState, family: Family, isRetry = false): Applied {
     const { installed, wanted, changes } = this.compare(state, family)
     if ([...changes.values()].every(({ differences }) => differences.length === 0)) return null
     const hadSourceNat = this.hasSourceNat(family, installed.get("nat"))
@@ -104,13 +106,24 @@ export class HostRules {
       try {
         restoreRules(family, text)
       } catch (error) {
-        if (!this.matchesVnis || !text.includes(VNI_MATCH)) throw error
-        this.matchesVnis = false
-        return this.applyFamily(state, family)
+        if (!text.includes(VNI_MATCH)) throw error
+        // The messages of iptables do not tell a missing module from a passing fault, such as a held lock.
+        return isRetry ? this.applyWithoutVnis(state, family) : this.applyFamily(state, family, true)
       }
     }
     this.cleanUp(family, wanted, changes)
     return hadSourceNat ? "source-nat" : "no-source-nat"
+  }
+
+  private applyWithoutVnis(state: FirewallState, family: Family): Applied {
+    this.matchesVnis = false
+    try {
+      return this.applyFamily(state, family)
+    } catch (error) {
+      // The match was not the cause.
+      this.matchesVnis = true
+      throw error
+    }
   }
 
   /** False if others have changed or removed the rules. */
