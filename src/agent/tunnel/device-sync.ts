@@ -85,7 +85,7 @@ export class DeviceSync {
       this.peers = new Map()
       ensureLinkSettings(host, device, settings)
     }
-    removeDevice(host, name, { mayReturn: true })
+    removeDevice(host, name)
   }
 
   async #namingPort<T>(step: () => Promise<T>): Promise<T> {

@@ -5,11 +5,13 @@
 import { OvlError } from "../../base/errors.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE, TUNNEL_RANGE } from "../../model/tunnel/addresses.ts"
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
-import { type NetlinkSocket, route, rule } from "../../netlink/index.ts"
+import { link, type NetlinkSocket, route, rule } from "../../netlink/index.ts"
 import { applyInetTable } from "../firewall/inet-table.ts"
 import { FILTER_TABLE, filterChains } from "./filter.ts"
 import { removeDevice } from "./wireguard.ts"
+import { removeSocket } from "./wireguard-go.ts"
 
+const DEVICES = [STANDBY_DEVICE, TUNNEL_DEVICE]
 const UNREACHABLE = { dst: TUNNEL_RANGE, type: "unreachable" } as const
 /** VPN clients and hosts with several uplinks have rules that send everything to a table with a default route. */
 const RULE = { dst: TUNNEL_RANGE, table: RT_TABLE_MAIN, priority: 100 }
@@ -42,7 +44,10 @@ export function ensureContainment(host: NetlinkSocket): string[] {
 
 /** Removes the devices and then their containment. Returns a line for each object. */
 export function removeTunnel(host: NetlinkSocket): string[] {
-  const removed = [STANDBY_DEVICE, TUNNEL_DEVICE].flatMap((name) => (removeDevice(host, name) ? [`link ${name}`] : []))
+  const removed = DEVICES.flatMap((name) => (removeDevice(host, name) ? [`link ${name}`] : []))
+  // A killed wireguard-go leaves its socket. Without device and route, a socket is that of another namespace's daemon.
+  if (removed.length > 0 || hasRoute(host))
+    for (const name of DEVICES) if (link.get(host, name) === null) removeSocket(name)
   if (applyInetTable(FILTER_TABLE, [])) removed.push(NAMES.filter)
   if (rule.list(host, 4).some(isOwnRule)) {
     rule.del(host, RULE)

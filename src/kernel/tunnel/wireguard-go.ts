@@ -42,7 +42,10 @@ export async function configure(name: string, change: DeviceChange): Promise<voi
   await exchange(name, setRequest(change))
 }
 
-/** Call after the link was deleted: the process would remove its socket a moment later, and never the directory. */
+/**
+ * Call after the link was deleted for good: the process removes its socket a moment later, which could then be its
+ * successor's, and never the directory.
+ */
 export function removeSocket(name: string): void {
   rmSync(socketOf(name), { force: true })
   try {

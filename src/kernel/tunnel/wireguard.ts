@@ -65,14 +65,10 @@ export function findOwnLink(host: NetlinkSocket, name: string): Link | null {
   return found && isOwn(found) ? found : null
 }
 
-/**
- * Deletes the device with its addresses and routes; false if it did not exist. With `mayReturn`, the exiting
- * wireguard-go process removes its own socket; it could otherwise delete its successor's.
- */
-export function removeDevice(host: NetlinkSocket, name: string, { mayReturn = false } = {}): boolean {
+/** Deletes the device with its addresses and routes; false if it did not exist. */
+export function removeDevice(host: NetlinkSocket, name: string): boolean {
   const found = findOwnLink(host, name)
   if (found) link.del(host, found.index)
-  if (found?.kind === "tun" && !mayReturn) userspace.removeSocket(name)
   return found !== null
 }
 

@@ -1,0 +1,53 @@
+/** The programs that the daemon runs fail or are killed. */
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { until } from "../support/machine.ts"
+import { describeAsRoot } from "../support/netns.ts"
+
+/** Refuses rules with `-m bpf` as often as /run/refusals says. */
+const IPTABLES_RESTORE = `#!/bin/sh
+rules=$(cat) left=$(cat /run/refusals)
+if [ $left -gt 0 ] && echo "$rules" | grep -q 'm bpf'; then echo $((left - 1)) > /run/refusals; exit 4; fi
+echo "$rules" | /usr/sbin/iptables-restore "$@"`
+
+describeAsRoot("failing programs", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  beforeEach(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"], start: false })
+    node = cluster.node("n1")
+  })
+  afterEach(() => cluster.close())
+
+  async function vxlanRuleAfter(refusals: number): Promise<string> {
+    const install = `mkdir /run/bin; cat > /run/bin/iptables-restore; chmod +x /run/bin/*; echo ${refusals} > /run/refusals`
+    node.machine.sh(install, { input: IPTABLES_RESTORE })
+    await node.serve({ env: { PATH: `/run/bin:${process.env.PATH}` } })
+    node.ovl("network create red")
+    node.ovl("run -d --network red")
+    expect(Number(node.machine.read("/run/refusals"))).toBeLessThan(refusals)
+    return node.machine.sh("iptables -S OVL-INPUT | grep 'j OVL-VXLAN'")
+  }
+
+  test("one failure of iptables does not extend the filter to the VXLAN of other programs", async () => {
+    expect(await vxlanRuleAfter(1)).toContain("-m bpf")
+  })
+
+  test("without the match bpf, all VXLAN is filtered", async () => {
+    expect(await vxlanRuleAfter(1_000)).not.toContain("-m bpf")
+  })
+
+  test.skipIf(Bun.which("wireguard-go") === null)("down removes the socket of a killed wireguard-go", async () => {
+    const { machine } = node
+    await node.serve()
+    node.ovl("network create vault --secure")
+    node.ovl("run -d --network vault")
+    await node.stop()
+    // There is no process where the kernel has WireGuard.
+    const pid = /ovl-wg\.sock.*pid=(\d+)/.exec(machine.run("ss --unix --listening --processes"))?.[1]
+    machine.sh(pid ? `kill -9 ${pid}` : "ip link del ovl-wg")
+    await until(() => machine.try("ip link show ovl-wg").status !== 0, "the device is gone")
+    node.ovl("down")
+    expect(machine.run("find /run -name ovl-wg*")).toBe("")
+  })
+})
