@@ -9,6 +9,7 @@ import { ovlCommand } from "../test/support/cluster.ts"
 import { Runner } from "./vm/runner.ts"
 import { dhcp, firewalls } from "./vm/scenarios/host-network.ts"
 import { boot, install, remove } from "./vm/scenarios/install.ts"
+import { nspawn } from "./vm/scenarios/nspawn.ts"
 import { powerCut, reboot } from "./vm/scenarios/reboot.ts"
 import { restore } from "./vm/scenarios/restore.ts"
 import { nat, secure } from "./vm/scenarios/secure.ts"
@@ -17,7 +18,7 @@ import { upgrade } from "./vm/scenarios/upgrade.ts"
 import { Site } from "./vm/site.ts"
 
 const SCENARIOS = [
-  ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat],
+  ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, nspawn],
   ...[clock, certificate, fullDisk, logRotation],
 ]
 
