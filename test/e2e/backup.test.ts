@@ -48,7 +48,8 @@ describeAsRoot("a cluster in one file", () => {
     const [yaml] = blocks("yaml") as [string]
     const recipient = await identityToRecipient(await generateIdentity())
     writeFileSync(config, yaml.replace("/var/backups/ovl", scheduled).replace("age1...", recipient))
-    await s1.serve({ extra: ["--config", config] })
+    // The variable is for manual backups, and must not affect the scheduled ones.
+    await s1.serve({ extra: ["--config", config], env: { OVL_PASSPHRASE_FILE: "/etc/ovl/passphrase" } })
     await Promise.all([c1.join(s1), c2.join(s1)])
     s1.ovl("network create red --subnet 10.65.10.0/24")
     c1.ovl("run -d --network red --name w1")

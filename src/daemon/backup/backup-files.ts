@@ -1,8 +1,9 @@
 /**
  * The files of scheduled backups. A name has the cluster and the planned time, so that servers with a shared directory
- * write one file for each time: `ovl-1f0c2a9b-20260102T030000Z.age`.
+ * write one file for each time: `ovl-1f0c2a9b-20260102T030000Z.age`. All access is asynchronous, one call at a time:
+ * the directory may be on a file server that does not answer.
  */
-import { readdirSync, rmSync, statSync } from "node:fs"
+import { readdir, rm, stat } from "node:fs/promises"
 import { join } from "node:path"
 
 const CLUSTER_DIGITS = 8
@@ -24,32 +25,40 @@ export class BackupFiles {
     return join(this.#dir, `${this.#prefix}${text}.age`)
   }
 
+  async has(time: number): Promise<boolean> {
+    return (await writtenAt(this.path(time))) !== null
+  }
+
   /** When the newest file was written, in milliseconds since the epoch; null without one. */
-  newest(): number | null {
-    const last = this.#names(".age").at(-1)
-    return last === undefined ? null : (statSync(join(this.#dir, last), { throwIfNoEntry: false })?.mtimeMs ?? null)
+  async newest(now: number): Promise<number | null> {
+    const last = (await this.#backupsUntil(now)).at(-1)
+    return last === undefined ? null : writtenAt(last)
   }
 
   /** Deletes all but the newest `keep` backups, and abandoned unfinished files. */
-  prune(keep: number, now: number): void {
-    const old = this.#names(".age").slice(0, -keep)
-    const abandoned = this.#names(".part").filter((name) => {
-      const written = statSync(join(this.#dir, name), { throwIfNoEntry: false })?.mtimeMs ?? now
-      return now - written > ABANDONED_MS
-    })
-    for (const name of [...old, ...abandoned]) rmSync(join(this.#dir, name), { force: true })
+  async prune(keep: number, now: number): Promise<void> {
+    for (const path of (await this.#backupsUntil(now)).slice(0, -keep)) await rm(path, { force: true })
+    for (const path of await this.#paths(".part"))
+      if (now - ((await writtenAt(path)) ?? now) > ABANDONED_MS) await rm(path, { force: true })
   }
 
-  /** Names in the order of their times. Other files in the directory are left alone. */
-  #names(ending: string): string[] {
+  /** A later file means that a clock is or was wrong. It is kept, and does not displace the current ones. */
+  async #backupsUntil(now: number): Promise<string[]> {
+    const latest = this.path(now)
+    return (await this.#paths(".age")).filter((path) => path <= latest)
+  }
+
+  /** In the order of their times. Other files in the directory are left alone. */
+  async #paths(ending: string): Promise<string[]> {
     const isOurs = (name: string) =>
       name.startsWith(this.#prefix) &&
       /^\d{8}T\d{6}Z\.age(\.[0-9a-f]+\.part)?$/.test(name.slice(this.#prefix.length)) &&
       name.endsWith(ending)
-    try {
-      return readdirSync(this.#dir).filter(isOurs).sort()
-    } catch {
-      return []
-    }
+    const names = await readdir(this.#dir).catch(() => [])
+    return names.filter(isOurs).sort().map((name) => join(this.#dir, name))
   }
+}
+
+async function writtenAt(path: string): Promise<number | null> {
+  return (await stat(path).catch(() => null))?.mtimeMs ?? null
 }

@@ -26,26 +26,34 @@ afterEach(() => {
   rmSync(dir, { recursive: true })
 })
 
-function start(isLeader: boolean, by: string): BackupScheduler {
+async function start(isLeader: boolean, by: string): Promise<BackupScheduler> {
   const save = async (path: string) => {
     if (failure) throw failure
     writeFileSync(path, by)
     saved.push(by)
   }
   const common = { everyMs: HOUR, dir, keep: 2, seal: [], clusterId: "1f0c2a9b77", clock, log: silentLog }
+  const timers = clock.timers
   const scheduler = new BackupScheduler({ ...common, isLeader: () => isLeader, save })
   schedulers.push(scheduler)
+  await settle(timers + 1)
   return scheduler
 }
 
 async function pass(ms: number): Promise<void> {
+  const timers = clock.timers
   clock.advance(ms)
-  for (let turn = 0; turn < 10; turn++) await Promise.resolve()
+  await settle(timers)
+}
+
+/** Each scheduler has one timer, except while it works. */
+async function settle(timers: number): Promise<void> {
+  while (clock.timers < timers) await Bun.sleep(1)
 }
 
 test("servers with a shared directory write one file for each time, the leader first", async () => {
-  start(false, "follower")
-  const leader = start(true, "leader")
+  await start(false, "follower")
+  const leader = await start(true, "leader")
   await pass(0)
   await pass(LEADER_DELAY_MS)
   await pass(FOLLOWER_DELAY_MS)
@@ -60,7 +68,7 @@ test("servers with a shared directory write one file for each time, the leader f
 test("the newest files are kept, and files of others left alone", async () => {
   for (const name of ["notes.txt", "ovl-00000000-20200101T000000Z.age"]) writeFileSync(join(dir, name), "")
   writeFileSync(join(dir, "ovl-1f0c2a9b-19600101T000000Z.age"), "")
-  start(true, "leader")
+  await start(true, "leader")
   await pass(0)
   for (let hour = 0; hour < 4; hour++) {
     await pass(LEADER_DELAY_MS)
@@ -75,7 +83,7 @@ test("the newest files are kept, and files of others left alone", async () => {
 
 test("a failure is a warning until the next backup succeeds", async () => {
   failure = new Error("the disk is full")
-  const scheduler = start(true, "leader")
+  const scheduler = await start(true, "leader")
   await pass(0)
   await pass(LEADER_DELAY_MS)
   expect(scheduler.report()).toMatchObject({
@@ -86,4 +94,20 @@ test("a failure is a warning until the next backup succeeds", async () => {
   await pass(RETRY_MS)
   await pass(LEADER_DELAY_MS)
   expect(scheduler.report()).toEqual({ newest: expect.any(String), problems: [] })
+})
+
+test("files from a clock that was ahead do not displace the current backup", async () => {
+  const future = ["ovl-1f0c2a9b-20990101T000000Z.age", "ovl-1f0c2a9b-20990101T010000Z.age"]
+  for (const name of future) writeFileSync(join(dir, name), "")
+  await start(true, "leader")
+  await pass(LEADER_DELAY_MS)
+  expect(readdirSync(dir).sort()).toEqual(["ovl-1f0c2a9b-19700101T000000Z.age", ...future])
+})
+
+test("a backup that does not finish is a warning", async () => {
+  const scheduler = await start(true, "leader")
+  clock.advance(HOUR)
+  expect(scheduler.report().problems).toMatchObject([{ message: expect.stringContaining("has not finished") }])
+  await settle(1)
+  expect(scheduler.report().problems).toEqual([])
 })

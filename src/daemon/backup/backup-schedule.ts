@@ -2,7 +2,7 @@
  * Saves backups at fixed times. Every server does it, so that no failure of a single one stops them. The leader begins, and
  * the others skip a time for which the file exists: with a shared directory there is one for each time.
  */
-import { existsSync, mkdirSync } from "node:fs"
+import { mkdir } from "node:fs/promises"
 import type { BackupReport } from "../../agent/status/status-facts.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
@@ -22,6 +22,8 @@ export const LEADER_DELAY_MS = 2_000
 export const FOLLOWER_DELAY_MS = 30_000
 /** A failed backup is tried again after this time, or at the next planned one. */
 export const RETRY_MS = 300_000
+/** A backup that takes longer is reported. */
+const OVERDUE_MINUTES = 10
 
 export interface BackupSchedulerOptions extends BackupSchedule {
   clusterId: string
@@ -36,23 +38,39 @@ export class BackupScheduler {
   readonly #o: BackupSchedulerOptions
   readonly #files: BackupFiles
   #failure: string | null = null
+  /** When the newest file was written, as of the last run. */
+  #newest: number | null = null
+  /** Monotonic time at which the current work began; null between two runs. */
+  #busySince: number | null = null
   #cancel: () => void = () => {}
   #closed = false
 
   constructor(options: BackupSchedulerOptions) {
     this.#o = options
     this.#files = new BackupFiles(options.dir, options.clusterId)
-    this.#schedule(0)
+    void this.#start()
   }
 
   /** For `ovl status`. */
   report(): BackupReport {
-    const newest = this.#files.newest()
-    const message = `the last backup failed: ${this.#failure}`
-    const hint = `it is tried again within five minutes; \`ovl explain backup_failed\``
+    const problem = this.#problem()
     return {
-      newest: newest === null ? null : new Date(newest).toISOString(),
-      problems: this.#failure === null ? [] : [{ code: "backup_failed", message, hint, level: "warning" }],
+      newest: this.#newest === null ? null : new Date(this.#newest).toISOString(),
+      problems: problem === null ? [] : [{ code: "backup_failed", ...problem, level: "warning" }],
+    }
+  }
+
+  #problem(): { message: string; hint: string } | null {
+    const { clock, dir } = this.#o
+    if (this.#busySince !== null && clock.monotonic() - this.#busySince > OVERDUE_MINUTES * 60_000)
+      return {
+        message: `the current backup has not finished within ${OVERDUE_MINUTES} minutes`,
+        hint: `check that the file system of ${dir} answers`,
+      }
+    if (this.#failure === null) return null
+    return {
+      message: `the last backup failed: ${this.#failure}`,
+      hint: "it is tried again within five minutes; `ovl explain backup_failed`",
     }
   }
 
@@ -61,8 +79,15 @@ export class BackupScheduler {
     this.#cancel()
   }
 
+  async #start(): Promise<void> {
+    this.#busySince = this.#o.clock.monotonic()
+    this.#newest = await this.#files.newest(this.#o.clock.now())
+    this.#schedule(0)
+  }
+
   #schedule(ms: number): void {
     const { clock, isLeader } = this.#o
+    this.#busySince = null
     if (this.#closed) return
     this.#cancel = clock.after(ms, () => {
       this.#cancel = clock.after(isLeader() ? LEADER_DELAY_MS : FOLLOWER_DELAY_MS, () => void this.#run())
@@ -71,21 +96,24 @@ export class BackupScheduler {
 
   async #run(): Promise<void> {
     const { dir, everyMs, keep, seal, save, clock, log } = this.#o
+    this.#busySince = clock.monotonic()
     const planned = Math.floor(clock.now() / everyMs) * everyMs
     const path = this.#files.path(planned)
     try {
-      if (!existsSync(path)) {
-        mkdirSync(dir, { recursive: true, mode: 0o700 })
+      if (!(await this.#files.has(planned))) {
+        await mkdir(dir, { recursive: true, mode: 0o700 })
         await save(path, seal)
         log.info("saved a backup", { path })
       }
       this.#failure = null
-      this.#files.prune(keep, clock.now())
+      await this.#files.prune(keep, clock.now())
     } catch (error) {
       this.#failure = error instanceof Error ? error.message : String(error)
       log.warn("scheduled backup failed", { path, why: this.#failure })
     }
-    const untilNext = Math.max(0, planned + everyMs - clock.now())
+    this.#newest = await this.#files.newest(clock.now())
+    // The clock may have been set back meanwhile.
+    const untilNext = Math.min(everyMs, Math.max(0, planned + everyMs - clock.now()))
     this.#schedule(this.#failure === null ? untilNext : Math.min(untilNext, RETRY_MS))
   }
 }
