@@ -16,7 +16,7 @@ export type Secret = { passphrase: string } | { identities: readonly string[] }
  * line is the passphrase. Errors: `passphrase_missing` (usage) for an empty one.
  */
 export function parseSecret(text: string, source: string): Secret {
-  const identities = text.match(/^AGE-SECRET-KEY-(PQ-)?1[A-Z0-9]+\s*$/gm)
+  const identities = text.match(/^[ \t]*AGE-SECRET-KEY-\S+/gm)
   if (identities) return { identities: identities.map((line) => line.trim()) }
   const passphrase = text.split(/\r?\n/, 1)[0]!
   if (passphrase !== "") return { passphrase }
@@ -26,10 +26,30 @@ export function parseSecret(text: string, source: string): Secret {
   })
 }
 
+/** First lines that others know or can guess. */
+const NOT_SECRET: [pattern: RegExp, what: string][] = [
+  [/^\s*(#? ?public key: )?age1[a-z0-9]{50,}\s/i, "a public key"],
+  [/^(ssh-|ecdsa-sha2-)\S+ AAAA/, "a public key of SSH"],
+  [/^-----BEGIN /, "the header of a key file"],
+  [/^#( .*)?\n\s*\S/, "a comment"],
+]
+
+/** Call before a backup is sealed with the first line of this text. Errors: `passphrase_missing` (usage). */
+export function requireSecretLine(text: string, source: string): void {
+  const found = NOT_SECRET.find(([pattern]) => pattern.test(`${text}\n`))
+  if (!found) return
+  throw new OvlError("passphrase_missing", `cannot use ${source}: its first line is ${found[1]}, not a passphrase`, {
+    kind: "usage",
+    hint: "write the passphrase into the first line, or encrypt to a public key of age: --recipient age1...",
+  })
+}
+
 /** Errors: `recipient_invalid` (usage). */
 export function checkRecipient(text: string): string {
   if (/^age1[a-z0-9]{50,}$/.test(text)) return text
-  throw new OvlError("recipient_invalid", `recipient ${JSON.stringify(text.slice(0, 80))}: not a public key of age`, {
+  // A private key must not reach a log.
+  const shown = text.replace(/(AGE-SECRET-KEY-).*/is, "$1...").slice(0, 80)
+  throw new OvlError("recipient_invalid", `recipient ${JSON.stringify(shown)}: not a public key of age`, {
     kind: "usage",
     hint: "`age-keygen -o key.txt` prints one; it begins with age1",
   })

@@ -34,6 +34,10 @@ async function unlock({ bytes, sealedWith }: AgeHeader, secret: Secret): Promise
   try {
     if ("passphrase" in secret) decrypter.addPassphrase(secret.passphrase)
     else for (const identity of secret.identities) decrypter.addIdentity(identity)
+  } catch {
+    throw wrongSecret(`the ${supplied} is mistyped or incomplete`)
+  }
+  try {
     return await decrypter.decryptHeader(bytes)
   } catch (cause) {
     if (/no identity matched/.test(messageOf(cause))) throw wrongSecret(`the ${supplied} is wrong`)

@@ -2,8 +2,9 @@
  * Reads the passphrase or key that encrypts or decrypts a backup. It is never a command-line argument, which other
  * users could see.
  */
-import { statSync } from "node:fs"
+import { accessSync, constants, statSync } from "node:fs"
 import type { Seal, Secret } from "../backup/keys.ts"
+import { decodeTextFile } from "../base/text-file.ts"
 import type { Io } from "./io/io.ts"
 import { fileError, readInput, sourceName } from "./io/read-input.ts"
 import { usageError } from "./usage-error.ts"
@@ -14,11 +15,15 @@ export const PASSPHRASE_FILE_OPTION = {
   description: "File with the passphrase on its first line, or with age private keys; - is standard input",
 } as const
 
-/** Errors: file_not_found, file_unreadable, passphrase_missing. */
+/** Errors: file_not_found, file_unreadable, text_undecodable, passphrase_missing. */
 export async function readSecret(io: Io, file: string): Promise<Secret> {
-  const { KEY_FILE_MAX_BYTES, parseSecret } = await import("../backup/keys.ts")
-  const bytes = readInput(io, file, KEY_FILE_MAX_BYTES, "passphrase file")
-  return parseSecret(new TextDecoder().decode(bytes), sourceName(file))
+  const { parseSecret } = await import("../backup/keys.ts")
+  return parseSecret(await readSecretText(io, file), sourceName(file))
+}
+
+async function readSecretText(io: Io, file: string): Promise<string> {
+  const { KEY_FILE_MAX_BYTES } = await import("../backup/keys.ts")
+  return decodeTextFile(sourceName(file), readInput(io, file, KEY_FILE_MAX_BYTES, "passphrase file"))
 }
 
 /** Errors: passphrase_missing, passphrases_differ (usage), interrupted. */
@@ -36,7 +41,7 @@ export async function readSeal(
   io: Io,
   { recipients, file }: { recipients: readonly string[]; file: string | undefined },
 ): Promise<Seal> {
-  const { checkRecipient } = await import("../backup/keys.ts")
+  const { checkRecipient, parseSecret, requireSecretLine } = await import("../backup/keys.ts")
   if (recipients.length > 0 && file !== undefined)
     throw usageError(
       "options_conflict",
@@ -51,8 +56,12 @@ export async function readSeal(
       "a backup needs a passphrase or a recipient, as it contains the cluster's private key",
       "name a file with a passphrase: --passphrase-file FILE",
     )
-  const secret = await readSecret(io, file)
-  if ("passphrase" in secret) return secret
+  const text = await readSecretText(io, file)
+  const secret = parseSecret(text, sourceName(file))
+  if ("passphrase" in secret) {
+    requireSecretLine(text, sourceName(file))
+    return secret
+  }
   throw usageError(
     "recipient_invalid",
     `${sourceName(file)} has a private key, which can only decrypt backups`,
@@ -60,12 +69,41 @@ export async function readSeal(
   )
 }
 
-/** Errors: file_not_found, file_unreadable. */
-export function backupFile(path: string): Blob {
+/** Refuses to replace a passphrase file by the backup that it opens. Errors: options_conflict (usage). */
+export function requireDistinctFiles(output: string, secretFile: string | undefined): void {
+  const identity = fileIdentity(output)
+  if (secretFile === undefined || identity === null || identity !== fileIdentity(secretFile)) return
+  throw usageError(
+    "options_conflict",
+    `cannot write ${output}: it is the passphrase file`,
+    "name another file for the backup",
+  )
+}
+
+function fileIdentity(path: string): string | null {
   try {
-    if (statSync(path).isDirectory()) throw Object.assign(new Error(), { code: "EISDIR" })
+    const { dev, ino } = statSync(path, { bigint: true })
+    return `${dev}:${ino}`
+  } catch {
+    return null
+  }
+}
+
+/** Errors: file_not_found, file_unreadable, file_special (usage). */
+export function backupFile(path: string): Blob {
+  if (path !== "-" && isRegularFile(path)) return Bun.file(path)
+  throw usageError(
+    "file_special",
+    `cannot read a backup from ${sourceName(path)}: not a regular file`,
+    "a backup is read more than once: copy it into a file, and name that",
+  )
+}
+
+function isRegularFile(path: string): boolean {
+  try {
+    accessSync(path, constants.R_OK)
+    return statSync(path).isFile()
   } catch (thrown) {
     throw fileError(path, "backup", thrown)
   }
-  return Bun.file(path)
 }

@@ -21,3 +21,15 @@ export function requireTerminal(io: Io, command: string, tty: boolean): void {
     "leave out -t; -i alone passes standard input on",
   )
 }
+
+/** For `ovl backup save -` and `ovl snapshot save -`. Errors: stdout_taken (usage). */
+export function requireFreeStdout(
+  { io, settings }: { io: Io; settings: { json: boolean } },
+  what: "backup" | "snapshot",
+): void {
+  if (!io.stdoutIsTerminal && !settings.json) return
+  throw new OvlError("stdout_taken", `${what} save -: standard output is used for the ${what}`, {
+    kind: "usage",
+    hint: settings.json ? "leave out --json, or name a file" : "pipe it, or name a file",
+  })
+}

@@ -23,8 +23,8 @@ export const BACKUP_CODES = {
   },
   passphrase_missing: {
     kinds: ["usage"],
-    means: "The file with the passphrase is empty.",
-    causes: "A wrong file, or an empty first line.",
+    means: "The first line of the passphrase file is not a passphrase.",
+    causes: "An empty line, a comment, or a wrong file, such as a public key.",
     remedy: "Write the passphrase into its first line.",
   },
   passphrase_wrong: {

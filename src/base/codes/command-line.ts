@@ -101,7 +101,7 @@ export const COMMAND_LINE_CODES = {
   },
   stdout_taken: {
     kinds: ["usage"],
-    means: "`ovl snapshot save -` writes the snapshot to standard output, which is also needed for something else.",
+    means: "`save -` writes the snapshot or backup to standard output, which is also needed for something else.",
     causes: "--json was given, or standard output is a terminal.",
     remedy: "Name a file, or pipe the output into a program.",
   },

@@ -53,7 +53,7 @@ export const FILE_CODES = {
   },
   file_special: {
     kinds: ["usage"],
-    means: "The output file is a device, a pipe or a socket, which cannot be replaced atomically.",
+    means: "The file is a device, a pipe or a socket, which cannot be replaced atomically or read twice.",
     causes: "`/dev/stdout` as a file name, for example.",
     remedy: "Name a regular file, or `-` for standard output.",
   },

@@ -9,7 +9,7 @@ import { sealBackup } from "../../backup/seal.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
-import { ovl } from "../testing.ts"
+import { ovl, ovlBytes } from "../testing.ts"
 
 const dir = mkdtempSync(join(tmpdir(), "ovl-backup-command-"))
 const [file, key, empty] = ["cluster.age", "key.txt", "empty"].map((name) => join(dir, name)) as [
@@ -86,4 +86,47 @@ test("inspect shows what is readable without a key, and everything with it", asy
   const snapshot = await ovl(["backup", "inspect", key])
   expect([snapshot.status, snapshot.stderr]).toEqual([2, expect.stringContaining("it is not a backup of ovl")])
   expect((await ovl(["backup", "inspect", join(dir, "none")])).status).toBe(3)
+})
+
+test.each([
+  ["UTF-16", (text: string) => Buffer.from(`\ufeff${text}`, "utf16le")],
+  ["indented", (text: string) => `  # created: today\n  ${text}`],
+])("a key file is read: %s", async (_, saved) => {
+  const stdin = saved(readFileSync(key, "utf8"))
+  expect(await ovl(["backup", "inspect", file, "--passphrase-file", "-"], { stdin })).toMatchObject({ status: 0 })
+})
+
+test("a mistyped key is not blamed on the backup", async () => {
+  const stdin = readFileSync(key, "utf8").slice(0, -3)
+  const { status, stderr } = await ovl(["backup", "inspect", file, "--passphrase-file", "-"], { stdin })
+  expect([status, stderr]).toEqual([5, expect.stringContaining("the key is mistyped")])
+})
+
+test.each([
+  ["the byte 0xe4 is not UTF-8", Buffer.from("äöü", "latin1")],
+  ["a public key", `age1${"q".repeat(58)}`],
+  ["a public key of SSH", "ssh-ed25519 AAAAC3Nz root@host\n"],
+  ["the header of a key file", "-----BEGIN PRIVATE KEY-----\nabc\n"],
+  ["a comment", "# for backups\nsecret\n"],
+])("save refuses a passphrase that would protect nothing: %s", async (why, stdin) => {
+  const { status, stderr } = await ovl(["backup", "save", join(dir, "new"), "--passphrase-file", "-"], { stdin })
+  expect([status, stderr]).toEqual([2, expect.stringContaining(why)])
+})
+
+test("save does not replace its passphrase file", async () => {
+  const { stderr } = await ovl(["backup", "save", empty, "--passphrase-file", empty], { files: { [empty]: "secret" } })
+  expect(stderr).toContain("it is the passphrase file")
+})
+
+test("- is standard output for save, and refused by inspect", async () => {
+  const piped = join(dir, "piped")
+  writeFileSync(piped, await ovlBytes(["backup", "save", "-", "--recipient", recipient], world()), "latin1")
+  expect((await ovl(["backup", "inspect", piped, "--passphrase-file", key], world())).status).toBe(0)
+  expect((await ovl(["backup", "save", "-"], { terminal: true })).stderr).toContain("standard output is used")
+  expect((await ovl(["backup", "inspect", "-"])).stderr).toContain("standard input: not a regular file")
+})
+
+test("a schedule with a private key as recipient is refused at once, without showing the key", async () => {
+  const line = "serve --backup-every 1h --backup-dir /b --backup-recipient AGE-SECRET-KEY-1ABC"
+  expect((await ovl(line.split(" "))).stderr).toContain('recipient "AGE-SECRET-KEY-...": not a public key')
 })

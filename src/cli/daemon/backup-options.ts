@@ -1,5 +1,6 @@
 /** The options of scheduled backups, shared by the commands that start or install a node. */
 import { resolve } from "node:path"
+import { checkRecipient } from "../../backup/keys.ts"
 import type { BackupSchedule } from "../../daemon/backup/backup-schedule.ts"
 import type { OptionTable, OptionValues } from "../option.ts"
 import { usageError } from "../usage-error.ts"
@@ -41,7 +42,7 @@ export const BACKUP_OPTIONS = {
   },
 } as const satisfies OptionTable
 
-/** Null without --backup-every. Errors: option_missing, options_conflict (usage). */
+/** Null without --backup-every. Errors: option_missing, options_conflict, recipient_invalid (usage). */
 export function backupSchedule(options: OptionValues<typeof BACKUP_OPTIONS>): BackupSchedule | null {
   const { "backup-every": everyMs, "backup-dir": dir, "backup-keep": keep } = options
   const [passphraseFile, recipient] = [options["backup-passphrase-file"], options["backup-recipient"]]
@@ -55,10 +56,14 @@ export function backupSchedule(options: OptionValues<typeof BACKUP_OPTIONS>): Ba
       "leave one of them out",
     )
   if (passphraseFile !== undefined) return { everyMs, dir, keep, seal: ["--passphrase-file", resolve(passphraseFile)] }
-  if (recipient !== undefined) return { everyMs, dir, keep, seal: ["--recipient", recipient] }
+  if (recipient !== undefined) return { everyMs, dir, keep, seal: recipientOptions(recipient) }
   throw usageError(
     "option_missing",
     "--backup-every: a passphrase or recipient is missing, as a backup contains the cluster's private key",
     "name a file with a passphrase: --backup-passphrase-file FILE",
   )
+}
+
+function recipientOptions(list: string): string[] {
+  return list.split(",").flatMap((each) => ["--recipient", checkRecipient(each.trim())])
 }

@@ -1,13 +1,13 @@
 /** Asks for a passphrase on the terminal, without showing it. */
 import { OvlError } from "../../base/errors.ts"
 
-const [CTRL_C, CTRL_D, BACKSPACE, DELETE] = ["\x03", "\x04", "\b", "\x7f"]
+const [CTRL_C, CTRL_D, CTRL_U, BACKSPACE, DELETE] = ["\x03", "\x04", "\x15", "\b", "\x7f"]
 
 /** Resolves to the typed line. Errors: `interrupted` after Ctrl-C. */
 export async function askPassphrase(question: string): Promise<string> {
   const { stdin, stderr } = process
-  stderr.write(question)
   stdin.setRawMode(true)
+  stderr.write(question)
   try {
     return await typedLine(stdin)
   } finally {
@@ -17,7 +17,8 @@ export async function askPassphrase(question: string): Promise<string> {
   }
 }
 
-function typedLine(stdin: NodeJS.ReadStream): Promise<string> {
+/** Exported for tests. */
+export function typedLine(stdin: NodeJS.ReadableStream): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>()
   let line = ""
   const take = (chunk: Buffer | string) => {
@@ -32,6 +33,7 @@ function typedLine(stdin: NodeJS.ReadStream): Promise<string> {
         return resolve(line)
       }
       if (character === BACKSPACE || character === DELETE) line = [...line].slice(0, -1).join("")
+      else if (character === CTRL_U) line = ""
       else line += character
     }
   }

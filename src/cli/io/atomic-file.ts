@@ -11,20 +11,21 @@ const PRIVATE = 0o600
  * `write` receives a function that appends to the file, and a signal that aborts on SIGINT. If it rejects, the old file
  * stays. Errors: file_special (usage), folder_not_found (not_found), file_unwritable, interrupted, those of `write`.
  */
-export async function writeAtomically(
+export async function writeAtomically<T>(
   path: string,
-  write: (put: Put, signal: AbortSignal) => Promise<void>,
-): Promise<void> {
+  write: (put: Put, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
   const target = await resolveTarget(path)
   const draft = `${target}.${randomBytes(6).toString("hex")}.part`
   const interrupted = new AbortController()
   const stop = () => interrupted.abort()
   for (const signal of SIGNALS) process.once(signal, stop)
   try {
-    await writeDraft(draft, path, (put) => write(put, interrupted.signal))
+    const result = await writeDraft(draft, path, (put) => write(put, interrupted.signal))
     await rename(draft, target).catch((thrown) => {
       throw unwritable(path, thrown)
     })
+    return result
   } catch (thrown) {
     await rm(draft, { force: true })
     if (interrupted.signal.aborted) throw new OvlError("interrupted", `cannot write ${path}: interrupted`)
@@ -52,13 +53,14 @@ async function resolveTarget(path: string): Promise<string> {
   })
 }
 
-async function writeDraft(draft: string, path: string, write: (put: Put) => Promise<void>): Promise<void> {
+async function writeDraft<T>(draft: string, path: string, write: (put: Put) => Promise<T>): Promise<T> {
   const file = await open(draft, "wx", PRIVATE).catch((thrown) => {
     throw unwritable(path, thrown)
   })
   try {
-    await write((bytes) => writeAll(file, bytes).catch((thrown) => Promise.reject(unwritable(path, thrown))))
+    const result = await write((bytes) => writeAll(file, bytes).catch((thrown) => Promise.reject(unwritable(path, thrown))))
     await file.sync()
+    return result
   } finally {
     await file.close()
   }

@@ -1,5 +1,7 @@
-import { PASSPHRASE_FILE_OPTION, readSeal } from "../../backup-secret.ts"
+import { PASSPHRASE_FILE_OPTION, readSeal, requireDistinctFiles } from "../../backup-secret.ts"
 import { defineCommand } from "../../command.ts"
+import type { Put } from "../../io/atomic-file.ts"
+import { requireFreeStdout } from "../../preconditions.ts"
 import { withProgress } from "../../render/progress.ts"
 import { plural } from "../../render/text.ts"
 
@@ -16,27 +18,25 @@ export const backupSave = defineCommand({
       line: "ovl backup save cluster.age --recipient age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p",
     },
   ],
-  arguments: { file: { name: "FILE", description: "Output file", required: true, takes: "one" } },
+  arguments: { file: { name: "FILE", description: "Output file; - is standard output", required: true, takes: "one" } },
   options: {
     "passphrase-file": PASSPHRASE_FILE_OPTION,
-    recipient: { kind: "list", value: "KEY", description: "Encrypt to this age public key (repeatable)" },
+    recipient: { kind: "list", value: "KEY", description: "Encrypt to this age public key" },
   },
   async run(context) {
     const { file } = context.arguments
     const { options, io, settings } = context
+    if (file === "-") requireFreeStdout(context, "backup")
+    else requireDistinctFiles(file, options["passphrase-file"])
     const seal = await readSeal(io, { recipients: options.recipient, file: options["passphrase-file"] })
     const client = await context.client()
     const { cluster } = await client.status()
     const { sealBackup } = await import("../../../backup/seal.ts")
     const { writeAtomically } = await import("../../io/atomic-file.ts")
-    const save = async () => {
-      let info: Awaited<ReturnType<typeof sealBackup>>
-      await writeAtomically(file, async (put, signal) => {
-        info = await sealBackup(await client.backup({ signal }), { seal, cluster: cluster.id, put })
-      })
-      return info!
-    }
-    const info = await withProgress(context, save(), "reading the store")
+    const write = async (put: Put, signal?: AbortSignal) =>
+      sealBackup(await client.backup({ signal }), { seal, cluster: cluster.id, put })
+    const saving = file === "-" ? write(async (bytes) => context.write(bytes)) : writeAtomically(file, write)
+    const info = await withProgress(context, saving, "reading the store")
     const { backupDocument } = await import("../../backup-document.ts")
     if (settings.json) context.writeJson({ file, ...backupDocument(info) })
     else

@@ -5,7 +5,7 @@ import { withProgress } from "../../render/progress.ts"
 import type { Context } from "../../context.ts"
 import { plural } from "../../render/text.ts"
 import { inspect, snapshotDocument } from "../../snapshot-file.ts"
-import { usageError } from "../../usage-error.ts"
+import { requireFreeStdout } from "../../preconditions.ts"
 
 export const snapshotSave = defineCommand({
   path: ["snapshot", "save"],
@@ -23,17 +23,11 @@ export const snapshotSave = defineCommand({
   options: {},
   async run(context) {
     const { file } = context.arguments
-    const { io, settings } = context
-    if (file === "-" && (io.stdoutIsTerminal || settings.json))
-      throw usageError(
-        "stdout_taken",
-        "snapshot save -: standard output is used for the snapshot",
-        settings.json ? "leave out --json, or name a file" : "pipe it, or name a file",
-      )
+    if (file === "-") requireFreeStdout(context, "snapshot")
     const { kv } = await context.client()
     const info =
       file === "-" ? await toStdout(context, kv) : await withProgress(context, toFile(file, kv), "reading the store")
-    if (settings.json) context.writeJson({ file, ...snapshotDocument(info) })
+    if (context.settings.json) context.writeJson({ file, ...snapshotDocument(info) })
     else
       context.notice(
         `saved ${plural(info.keys, "key")} and ${plural(info.sessions, "session")} at index ${info.revision}`,
@@ -52,12 +46,10 @@ async function toStdout(context: Pick<Context, "write">, kv: KvClient): Promise<
 
 async function toFile(file: string, kv: KvClient): Promise<SnapshotInfo> {
   const { writeAtomically } = await import("../../io/atomic-file.ts")
-  let info: SnapshotInfo | undefined
-  await writeAtomically(file, async (put, signal) => {
+  return writeAtomically(file, async (put, signal) => {
     const { chunks } = await kv.saveSnapshot({ signal })
-    info = await inspect(teeChunks(chunks, put), file)
+    return inspect(teeChunks(chunks, put), file)
   })
-  return info!
 }
 
 /** Yields each chunk after writing it. */
