@@ -174,6 +174,13 @@ export function open(path: string, flags: number, mode = 0): number {
   return check(libc().calls.open(cstring(path), flags | O_CLOEXEC, mode), `open ${path}`)
 }
 
+/** Both ends are closed by `execve`. */
+export function pipe(): { reader: number; writer: number } {
+  const ends = new Int32Array(2)
+  check(libc().calls.pipe2(ends, O_CLOEXEC), "pipe2")
+  return { reader: ends[0]!, writer: ends[1]! }
+}
+
 /** Duplicates `fd` onto `target`, which is closed first if open. Programs started by `execve` inherit it. */
 export function dup2(fd: number, target: number): void {
   check(libc().calls.dup2(fd, target), `dup2 descriptor ${fd}`)

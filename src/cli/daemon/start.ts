@@ -1,6 +1,7 @@
 /** Starts the daemon for `serve` and `join`. Everything large is imported after the options have been checked. */
+import { resolve } from "node:path"
 import { OvlError } from "../../base/errors.ts"
-import { journalLog, jsonLog, lineLog } from "../../base/log.ts"
+import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
 import type { Context } from "../context.ts"
 import type { RestoreRequest } from "../../daemon/restore/restore-backup.ts"
 import { backupSchedule } from "./backup-options.ts"
@@ -8,6 +9,8 @@ import { requireRoot } from "../preconditions.ts"
 import type { TokenSource } from "./join-token.ts"
 import { isJournal } from "./journal.ts"
 import { checkDaemonOptions, checkJoin, type DaemonValues } from "./options.ts"
+
+const STDERR = 2
 
 export interface DaemonRequest {
   mode: "serve" | "join"
@@ -40,13 +43,17 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const { ensureUnpackDirectory } = await import("./unpack-directory.ts")
   await ensureUnpackDirectory(context.settings.runDir, options["data-dir"])
   const { startDaemon } = await importDaemon()
+  const log = await openLog(context, options)
+  if (options["backup-dir"] !== undefined && options["backup-every"] === undefined)
+    log.warn("no backups are scheduled: --backup-dir is set without --backup-every")
   const daemon = await startDaemon({
     mode,
     name: options.name ?? null,
     advertise: options.advertise ?? null,
     egressSubnet: options["egress-subnet"] ?? null,
     dataDir: options["data-dir"],
-    runDir: context.settings.runDir,
+    // Supervisors and callers of `exec` receive paths below it, and have other working directories.
+    runDir: resolve(context.settings.runDir),
     http: options.http === "off" ? null : options.http,
     bind: options.bind,
     kvPrefix: request.kvPrefix,
@@ -62,11 +69,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     consul: { valueMaxBytes: options["kv-max-value"], sessionTtlMinMs: options["session-ttl-min"] },
     audit: { scope: options.audit === "all" ? "all" : "changes", file: options["audit-log"] ?? null },
     out: (line: string) => context.writeLine(line),
-    log: logFormat(context, options["log-format"] === "json" ? jsonLog : lineLog)(
-      (line) => context.io.stderr(line),
-      logLevel(context),
-      () => new Date(context.now()).toISOString(),
-    ),
+    log,
   })
   // The executable starts with raised thresholds of the JIT compiler (scripts/compile.ts).
   Bun.unsafe.setJITPolicy(1)
@@ -95,8 +98,17 @@ async function disableService({ io }: DaemonContext): Promise<void> {
   await disableOwnUnit(systemdOf(io))
 }
 
-function logFormat({ io }: DaemonContext, format: typeof lineLog): typeof lineLog {
-  return isJournal(io.env.JOURNAL_STREAM) ? journalLog(format) : format
+async function openLog(context: DaemonContext, options: DaemonValues): Promise<Log> {
+  const { LogOutput } = await import("./log-output.ts")
+  const output = new LogOutput(STDERR, (lines) => log.warn("log lines dropped: stderr was not writable", { lines }))
+  process.once("exit", () => output.drain())
+  const format = options["log-format"] === "json" ? jsonLog : lineLog
+  const log: Log = (isJournal(context.io.env.JOURNAL_STREAM) ? journalLog(format) : format)(
+    (line) => output.write(line),
+    logLevel(context),
+    () => new Date(context.now()).toISOString(),
+  )
+  return log
 }
 
 /** A node that resumes needs no token. If there is one, it must not be another cluster's. */

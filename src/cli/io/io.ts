@@ -43,9 +43,8 @@ export const systemIo: Io = {
   stderr: (text) => {
     try {
       writeAll(2, text)
-    } catch (error) {
+    } catch {
       // There is nowhere to report it.
-      if (!(error instanceof BrokenPipe)) throw error
     }
   },
   get stdoutIsTerminal() {

@@ -1,0 +1,66 @@
+/** Writes the daemon's log without blocking or failing: a stalled reader or a full disk must not stop the node. */
+import { writeSync } from "node:fs"
+import { POLLOUT, poll } from "../../linux/libc.ts"
+
+const QUEUE_MAX_BYTES = 1_048_576
+/** PIPE_BUF: a pipe that poll(2) reports as writable takes this much without blocking. */
+const WRITE_MAX_BYTES = 4_096
+const RETRY_MS = 50
+const DRAIN_MS = 1_000
+
+export class LogOutput {
+  readonly #fd: number
+  readonly #onDropped: (lines: number) => void
+  readonly #queue: Uint8Array[] = []
+  #queuedBytes = 0
+  #dropped = 0
+  #retry: Timer | undefined
+
+  /** `onDropped` is called when the descriptor has taken all queued lines, and others were lost. */
+  constructor(fd: number, onDropped: (lines: number) => void) {
+    this.#fd = fd
+    this.#onDropped = onDropped
+  }
+
+  write(line: string): void {
+    if (this.#queuedBytes >= QUEUE_MAX_BYTES) this.#dropped++
+    else {
+      const bytes = Buffer.from(line)
+      this.#queue.push(bytes)
+      this.#queuedBytes += bytes.length
+    }
+    this.#flush(0)
+  }
+
+  /** Call before the process exits: blocks for up to a second while lines are queued. */
+  drain(): void {
+    this.#flush(DRAIN_MS)
+  }
+
+  #flush(waitMs: number): void {
+    clearTimeout(this.#retry)
+    try {
+      this.#writeUntil(performance.now() + waitMs)
+    } catch {
+      // A full disk or a closed pipe. The next line tries again.
+      return
+    }
+    if (this.#queue.length > 0) this.#retry = setTimeout(() => this.#flush(0), RETRY_MS).unref()
+    else if (this.#dropped > 0) {
+      const lines = this.#dropped
+      this.#dropped = 0
+      this.#onDropped(lines)
+    }
+  }
+
+  /** Polls, because O_NONBLOCK would also affect the other processes that share the descriptor. */
+  #writeUntil(deadline: number): void {
+    for (let [first] = this.#queue; first !== undefined; [first] = this.#queue) {
+      if (poll(this.#fd, POLLOUT, Math.max(0, Math.floor(deadline - performance.now()))) === 0) return
+      const written = writeSync(this.#fd, first.subarray(0, WRITE_MAX_BYTES))
+      this.#queuedBytes -= written
+      if (written === first.length) this.#queue.shift()
+      else this.#queue[0] = first.subarray(written)
+    }
+  }
+}
