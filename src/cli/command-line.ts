@@ -103,7 +103,10 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
     if (thrown instanceof BrokenPipe) return 0
     const { isOwnDaemonMissing, labsUnknown, withLabHint } = await import("./lab/no-daemon-hint.ts")
     const mayBeLabs = runtime.io.isRoot && isOwnDaemonMissing(thrown, settings.socket)
-    context.reportError(mayBeLabs ? withLabHint(thrown, await runtime.labs().catch(labsUnknown)) : thrown)
+    const { withVersionHint } = await import("./version-hint.ts")
+    context.reportError(
+      mayBeLabs ? withLabHint(thrown, await runtime.labs().catch(labsUnknown)) : await withVersionHint(thrown, context),
+    )
     return asOvlError(thrown).exitStatus
   }
 }

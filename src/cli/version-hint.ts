@@ -1,0 +1,20 @@
+/** Explains the refusals of a daemon that was not restarted after its executable was replaced. */
+import { OvlError } from "../base/errors.ts"
+import { VERSION } from "../base/version.ts"
+import type { Context } from "./context.ts"
+
+/** Replaces the hint if the daemon lacks a route or a field, and has another version. */
+export async function withVersionHint(thrown: unknown, context: Pick<Context, "client">): Promise<unknown> {
+  if (!(thrown instanceof OvlError)) return thrown
+  const { code, message, kind } = thrown
+  if (code !== "path_unknown" && !(code === "request_invalid" && message.includes("unknown field"))) return thrown
+  const version = await daemonVersion(context).catch(() => VERSION)
+  if (version === VERSION) return thrown
+  const hint = `the daemon runs ovl ${version}, and this program is ${VERSION}: upgrade and restart the daemon`
+  return OvlError.received({ code, message, kind, hint })
+}
+
+async function daemonVersion(context: Pick<Context, "client">): Promise<string> {
+  const client = await context.client()
+  return (await client.status()).node.version
+}
