@@ -200,8 +200,9 @@ export function checkDaemonOptions(
 }
 
 function checkEgressSubnet(source: string, text: string): void {
-  const [address = "", prefix = ""] = text.split("/")
+  const [address = "", prefix = "", ...rest] = text.split("/")
   if (
+    rest.length === 0 &&
     isIP(address) === 4 &&
     /^\d+$/.test(prefix) &&
     Number(prefix) >= EGRESS_PREFIX_MIN &&

@@ -61,3 +61,8 @@ test("invalid arguments are refused", () => {
   expect(start("serve", { line: { server: true } })).toBe("install serve: --server belongs to join")
   expect(start("join a", { line: { "kv-prefix": "x" } })).toBe("install join: --kv-prefix belongs to serve")
 })
+
+test("Docker's socket becomes an absolute path, unless it is off", () => {
+  expect(start("serve", { line: { docker: "d.sock" } })).toBe("serve --docker=/root/d.sock")
+  expect(start("serve", { line: { docker: "off" } })).toBe("serve --docker=off")
+})

@@ -5,7 +5,7 @@ import { DAEMON_OPTIONS, KV_PREFIX_OPTION, splitServers } from "../daemon/option
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import type { Origin } from "../option.ts"
 import { usageError } from "../usage-error.ts"
-import { durationText } from "../parse/convert.ts"
+import { durationText, isPath } from "../parse/convert.ts"
 import { JOIN_TOKEN_PATH } from "./unit-files.ts"
 
 /** The options of `ovl install` that are passed to the daemon. */
@@ -15,9 +15,6 @@ const PASSED_OPTIONS: OptionTable = {
   ...DAEMON_OPTIONS,
   "kv-prefix": KV_PREFIX_OPTION,
 }
-
-/** Made absolute, since the service has another working directory. */
-const PATHS = ["run-dir", "config", "data-dir", "audit-log", "backup-dir", "backup-passphrase-file"]
 
 export interface StartChoice {
   /** `serve`, `join`, or nothing. */
@@ -72,7 +69,9 @@ function optionWords({ values, origins, cwd }: StartChoice): string[] {
     const value = values[name]
     if ((origins[name] !== "line" && origins[name] !== "variable") || value === undefined) return []
     if (option.kind === "duration") return [`--${name}=${durationText(value as number)}`]
-    return [`--${name}=${PATHS.includes(name) ? resolve(cwd, String(value)) : value}`]
+    // The service has another working directory.
+    const isFile = isPath(option) && !(name === "docker" && value === "off")
+    return [`--${name}=${isFile ? resolve(cwd, String(value)) : value}`]
   })
 }
 
