@@ -77,10 +77,19 @@ export function messageOf(thrown: unknown): string {
 /** Converts anything that was thrown. Unexpected errors get the code `internal` and keep their message. */
 export function asOvlError(thrown: unknown, what = "internal error"): OvlError {
   if (thrown instanceof OvlError) return thrown
+  if (isDiskFull(thrown))
+    return new OvlError("disk_full", "cannot write a file: no space left on the device", {
+      hint: "free some space; `df /run /var/lib` shows the file systems of the default directories",
+      cause: thrown,
+    })
   return new OvlError("internal", `${what}: ${messageOf(thrown)}`, { cause: thrown })
 }
 
 /** For planned features, which must not be ignored silently. */
 export function notAvailable(what: string): OvlError {
   return new OvlError("not_available", `${what}: not available in this version`)
+}
+
+function isDiskFull(thrown: unknown): boolean {
+  return thrown instanceof Error && "code" in thrown && (thrown.code === "ENOSPC" || thrown.code === "EDQUOT")
 }

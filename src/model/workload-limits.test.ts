@@ -14,6 +14,10 @@ test.each([
   expect(parseMemory(text)).toBe(bytes)
 })
 
+test("memory as Kubernetes writes it", () => {
+  expect(parseMemory("512Mi")).toBe(536_870_912)
+})
+
 test.each(["", "m", "5m", "0", "-1", "512x", "1e9", "512 m", "9999999p", "0x600000"])("refuses memory %j", (text) => {
   expect(() => parseMemory(text)).toThrow(`memory ${text}: not`)
 })

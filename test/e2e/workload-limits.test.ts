@@ -66,6 +66,11 @@ describeAsRoot("limits of workloads", () => {
     await until(() => !existsSync(groupOf("pids")), "the group is removed with the workload")
   })
 
+  limited("pids", "a limit changes no variable, and works for a workload named like a control file", async () => {
+    const shown = node.ovl("run --network red --name pids.max --pids-limit 9 -e node.name=a -- printenv node.name")
+    expect(shown).toBe("a")
+  })
+
   limited("cpu", "--cpus: a busy command is held back, and `exec` counts too", async () => {
     run("--cpus 0.2", "while :; do :; done")
     const stat = () => readFileSync(join(groupOf("cpu"), "cpu.stat"), "utf8")

@@ -147,6 +147,7 @@ describeAsRoot("workloads come back", () => {
   test.each([
     ["--restart sometimes", "restart_policy_invalid", 2],
     ["--memory 1m", "limit_invalid", 2],
+    ["--alias a/b", "name_invalid", 2],
     ["--cpus none", "limit_invalid", 2],
     ["--user no_such_user", "user_unknown", 3],
     ["--workdir /no/such/dir", "workdir_not_found", 3],

@@ -12,11 +12,15 @@ export class BoundedLog {
     this.#size = fstatSync(this.#fd).size
   }
 
+  /** Drops output that the file system has no space for, so that the command continues. */
   append(chunk: Uint8Array): void {
     const kept = chunk.length > this.#maxBytes / 2 ? chunk.subarray(chunk.length - this.#maxBytes / 2) : chunk
-    if (this.#size + kept.length > this.#maxBytes) this.#dropOlderHalf()
-    writeSync(this.#fd, kept)
-    this.#size += kept.length
+    try {
+      if (this.#size + kept.length > this.#maxBytes) this.#dropOlderHalf()
+      this.#size += writeSync(this.#fd, kept)
+    } catch {
+      this.#size = fstatSync(this.#fd).size
+    }
   }
 
   close(): void {
@@ -32,7 +36,6 @@ export class BoundedLog {
     const rest = lineEnd < 0 ? tail : tail.subarray(lineEnd + 1)
     // The file is open for appending, so writes continue at the new end.
     ftruncateSync(this.#fd, 0)
-    writeSync(this.#fd, rest)
-    this.#size = rest.length
+    this.#size = writeSync(this.#fd, rest)
   }
 }

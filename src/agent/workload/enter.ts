@@ -9,9 +9,11 @@ import { becomeUser, close, ioctl, mount, O_RDONLY, open, sethostname } from "..
 import { mountTmpfs, unmount } from "../../linux/mounts.ts"
 import { checkProgram, ExecError, enterNetwork, enterProcess, execProgram, newNamespaces } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
+import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 import { joinCgroups, openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, type EtcSources, openEtcMounts } from "./etc-mounts.ts"
+import { protectFromShell } from "./shell-environment.ts"
 
 /** Input of `ovl __enter`, passed in the environment variable TASK_VARIABLE. */
 export interface EnterTask {
@@ -20,6 +22,8 @@ export interface EnterTask {
   cwd: string
   /** Descriptor for a `StartFailure` as JSON. It is closed without one when the command has started. */
   reportFd?: number
+  /** The command has run before. */
+  isRestart?: boolean
 }
 
 /** Clears close-on-exec (include/uapi/asm-generic/ioctls.h). */
@@ -125,27 +129,31 @@ export function execIn(enter: EnterSpec, command: string[], options: { interacti
   return enterAndExec({ enter, command, cwd: process.cwd() })
 }
 
-function enterAndExec({ enter, command, cwd }: EnterTask): never {
+function enterAndExec({ enter, command, cwd, isRestart = false }: EnterTask): never {
   const [program, ...args] = command
   if (program === undefined) throw new OvlError("command_missing", "no command to run", { kind: "usage" })
   const cgroups = openCgroups(enter.cgroups ?? [])
   enterWorkload(enter)
-  changeDirectory(enter.workdir, cwd)
+  changeDirectory(enter.workdir, cwd, isRestart)
   const env = insideEnvironment(enter)
   if (enter.user) becomeUser(enter.user)
   if (cgroups.length === 0) return execProgram([program, ...args], env)
   checkProgram(program, env.PATH)
-  return execProgram(joinCgroups(cgroups, [program, ...args]), env, cgroups)
+  const wrapped = protectFromShell(command, env)
+  return execProgram(joinCgroups(cgroups, wrapped.command), wrapped.env, cgroups)
 }
 
 /** Errors: `workdir_not_found`, for a directory that was asked for. */
-function changeDirectory(workdir: string | undefined, callers: string): void {
+function changeDirectory(workdir: string | undefined, callers: string, isRestart: boolean): void {
   try {
     process.chdir(workdir ?? callers)
   } catch (cause) {
     if (workdir !== undefined) throw workdirNotFound(workdir, cause)
     // The caller's directory does not exist inside.
-    process.chdir("/")
+    if (!isRestart) return process.chdir("/")
+    // A command that serves or cleans its directory must not continue with the host's root. `hide` has emptied this one.
+    writeSync(2, `ovl: working directory ${callers} is missing: starting in an empty one\n`)
+    process.chdir(NETNS_DIRECTORY)
   }
 }
 

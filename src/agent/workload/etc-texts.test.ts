@@ -49,6 +49,7 @@ test("aliases and the lines of --add-host are in hosts", () => {
 test("--add-host takes a name and an address of either family", () => {
   expect(parseAddedHost("a:10.0.0.1")).toEqual({ name: "a", address: "10.0.0.1" })
   expect(parseAddedHost("a.example:[FD00::1]")).toEqual({ name: "a.example", address: "fd00::1" })
+  expect(parseAddedHost("db=fd00::1")).toEqual({ name: "db", address: "fd00::1" })
   for (const bad of ["a", ":10.0.0.1", "a:b", "a b:10.0.0.1"]) expect(() => parseAddedHost(bad)).toThrow("--add-host")
 })
 

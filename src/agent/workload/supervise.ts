@@ -3,10 +3,10 @@
  * log, starts the command again as its restart policy says, writes its exit status to a file, and notifies the daemon.
  * It works without a daemon too. SIGTERM ends the command without a restart.
  */
-import { closeSync, readFileSync } from "node:fs"
+import { closeSync, fchownSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { send } from "../../client/http.ts"
-import { kill } from "../../linux/libc.ts"
+import { kill, pipe } from "../../linux/libc.ts"
 import { processesIn } from "../../linux/namespace-processes.ts"
 import { processStartTime } from "../../linux/process.ts"
 import { systemClock } from "../../linux/system-clock.ts"
@@ -82,10 +82,8 @@ class SupervisedCommand {
     const { enter, restored } = this.#task
     await this.#lastOutput()
     const oomKills = countOomKills(enter.cgroups ?? [])
-    const { argv, env } = enterCommand({ ...this.#task, reportFd: REPORT_FD })
-    const child = Bun.spawn(argv, { stdio: ["ignore", "pipe", "pipe", "pipe"], env })
+    const child = this.#spawn(restored === true || this.#hasReported)
     this.#child = child
-    this.#output = Promise.allSettled([pump(child.stdout, this.#log), pump(child.stderr, this.#log)])
     const failure = await readReport(child.stdio[REPORT_FD] as number)
     const running = { pid: child.pid, startTime: processStartTime(child.pid) ?? 0 }
     if (failure !== null && !restored && !this.#hasReported) {
@@ -101,6 +99,18 @@ class SupervisedCommand {
     if (failure !== null) return { exitCode: failure.status, reason: failure.message }
     const exitCode = exitStatusOf(child)
     return { exitCode, reason: exitCode !== 0 && countOomKills(enter.cgroups ?? []) > oomKills ? "oom" : null }
+  }
+
+  #spawn(isRestart: boolean): Bun.Subprocess {
+    const { argv, env } = enterCommand({ ...this.#task, reportFd: REPORT_FD, isRestart })
+    // Programs open /dev/stdout. That requires a pipe that their user owns; Bun's "pipe" is a socket (ENXIO).
+    const { reader, writer } = pipe()
+    const { user } = this.#task.enter
+    if (user) fchownSync(writer, user.uid, user.gid)
+    const child = Bun.spawn(argv, { stdio: ["ignore", writer, writer, "pipe"], env })
+    closeSync(writer)
+    this.#output = pump(reader, this.#log)
+    return child
   }
 
   async close(): Promise<void> {
@@ -127,8 +137,9 @@ async function readReport(fd: number): Promise<StartFailure | null> {
   return text === "" ? null : (JSON.parse(text) as StartFailure)
 }
 
-async function pump(stream: ReadableStream<Uint8Array>, log: BoundedLog): Promise<void> {
-  for await (const chunk of stream) log.append(chunk)
+async function pump(fd: number, log: BoundedLog): Promise<void> {
+  for await (const chunk of Bun.file(fd).stream()) log.append(chunk)
+  closeSync(fd)
 }
 
 /** Best effort: without a daemon, its next start reads the exit file. */

@@ -11,6 +11,9 @@ import { SavedWorkloads } from "./saved-workloads.ts"
 import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
 
+/** As for networks. A short name such as `db` must not select another workload by its id. */
+const ID_PREFIX_MIN_DIGITS = 4
+
 export class WorkloadManager {
   readonly #options: WorkloadOptions
   readonly #records = new Map<string, WorkloadRecord>()
@@ -69,6 +72,7 @@ export class WorkloadManager {
         kind: "conflict",
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
+    this.#requireOwnFiles(record.name)
     await this.#lifecycle.start(record, spec)
     return { workload: workloadView(record, this.#options), enter: enterSpec(record, this.#options.runDir) }
   }
@@ -149,9 +153,26 @@ export class WorkloadManager {
     for (const record of this.#records.values()) if (record.status === "running") this.#etcFiles.refresh(record)
   }
 
+  /** The log of `web` and the directory of `web.log` have the same path. */
+  #requireOwnFiles(name: string): void {
+    const folded = foldName(name)
+    const other = this.#records.get(`${folded}.log`) ?? this.#records.get(folded.replace(/\.log$/, ""))
+    if (!other) return
+    throw new OvlError("name_taken", `cannot run ${name}: its files would replace those of workload ${other.name}`, {
+      kind: "conflict",
+      hint: "choose a --name that differs by more than .log",
+    })
+  }
+
+  #findById(prefix: string): WorkloadRecord | undefined {
+    if (prefix.length < ID_PREFIX_MIN_DIGITS) return undefined
+    const found = [...this.#records.values()].filter(({ id }) => id.startsWith(prefix))
+    return found.length === 1 ? found[0] : undefined
+  }
+
   #find(name: string): WorkloadRecord {
     const folded = foldName(name)
-    const record = this.#records.get(folded) ?? [...this.#records.values()].find((each) => each.id.startsWith(folded))
+    const record = this.#records.get(folded) ?? this.#findById(folded)
     if (record) return record
     const suggestion = nearest(
       name,

@@ -85,6 +85,7 @@ export const run = defineCommand({
       kind: "list",
       value: "NAME",
       description: "Additional DNS name on the workload's networks",
+      format: "host",
     },
     "add-host": {
       kind: "list",

@@ -12,7 +12,10 @@ test.each([
   ["serve --bind 0.0.0.0:x", 'ovl: --bind: "0.0.0.0:x" is not ADDR:PORT'],
   ["serve --advertise eth0", 'ovl: --advertise: "eth0" is not an IP address'],
   ["serve --advertise 192.168.1.51/24", 'ovl: --advertise: "192.168.1.51/24" is not an IP address'],
-  ["install serve --dry-run --egress-subnet 10.9.0.0/16/3", 'ovl: --egress-subnet: "10.9.0.0/16/3" is not an IPv4 subnet of length 8 to 28'],
+  [
+    "install serve --dry-run --egress-subnet 10.9.0.0/16/3",
+    'ovl: --egress-subnet: "10.9.0.0/16/3" is not an IPv4 subnet of length 8 to 28',
+  ],
   ["serve --kv-prefix /x", 'ovl: --kv-prefix: "/x" is not a key prefix'],
   ["serve --socket /x", "ovl: --socket: a daemon's socket is always ovl.sock in its run directory"],
   ["serve --name -x", "ovl: --name: the option requires a value (NAME)"],

@@ -58,7 +58,9 @@ async function writeDraft<T>(draft: string, path: string, write: (put: Put) => P
     throw unwritable(path, thrown)
   })
   try {
-    const result = await write((bytes) => writeAll(file, bytes).catch((thrown) => Promise.reject(unwritable(path, thrown))))
+    const result = await write((bytes) =>
+      writeAll(file, bytes).catch((thrown) => Promise.reject(unwritable(path, thrown))),
+    )
     await file.sync()
     return result
   } finally {

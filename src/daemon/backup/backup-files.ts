@@ -55,7 +55,10 @@ export class BackupFiles {
       /^\d{8}T\d{6}Z\.age(\.[0-9a-f]+\.part)?$/.test(name.slice(this.#prefix.length)) &&
       name.endsWith(ending)
     const names = await readdir(this.#dir).catch(() => [])
-    return names.filter(isOurs).sort().map((name) => join(this.#dir, name))
+    return names
+      .filter(isOurs)
+      .sort()
+      .map((name) => join(this.#dir, name))
   }
 }
 
