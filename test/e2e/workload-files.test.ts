@@ -53,6 +53,11 @@ describeAsRoot("files of workloads", () => {
     node.ovl("rm --force site")
   })
 
+  test("a command line of more than 128 KiB arrives whole", () => {
+    const words = ["😀", "ä", "x"].map((character) => character.repeat(25_000))
+    expect(node.ovl(["run", "--network", "red", "--", "echo", ...words])).toBe(words.join(" "))
+  })
+
   test("a full run directory costs output, not the command", async () => {
     const wait = (file: string) => `until [ -e /run/${file} ]; do sleep 0.05; done`
     const script = `${wait("full")}; seq 200000 && touch /run/written; ${wait("free")}; echo alive`

@@ -144,6 +144,28 @@ describeAsRoot("workloads come back", () => {
     expect(two.get<WorkloadView[]>("workloads")).toEqual([])
   }, 60_000)
 
+  test("a script that signals its process group is restarted", async () => {
+    run("--name group --restart on-failure:1", "kill 0")
+    await becomes("group", { status: "exited", exitCode: 143, restartCount: 1 })
+  })
+
+  test("comes back after it has left the network of its --ip", async () => {
+    two.ovl("network create blue")
+    run("--name moved --restart always --ip 10.65.10.77", "exec sleep 1000")
+    two.ovl("network connect blue moved")
+    two.ovl("network disconnect red moved")
+    two.ovl("stop moved")
+    await two.stop()
+    await two.resume()
+    await isRunning("moved")
+    expect(find("moved")?.networks).toEqual(["blue"])
+  })
+
+  test("a default policy does not apply in the foreground", () => {
+    const command = ["env", "OVL_RESTART=always", ...two.program, ..."run --network red -- echo once".split(" ")]
+    expect(two.machine.run(command)).toContain("once")
+  })
+
   test.each([
     ["--restart sometimes", "restart_policy_invalid", 2],
     ["--memory 1m", "limit_invalid", 2],

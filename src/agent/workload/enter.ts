@@ -15,7 +15,7 @@ import { joinCgroups, openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, type EtcSources, openEtcMounts } from "./etc-mounts.ts"
 import { protectFromShell } from "./shell-environment.ts"
 
-/** Input of `ovl __enter`, passed in the environment variable TASK_VARIABLE. */
+/** Input of `ovl __enter`, passed in the environment variables of `taskVariables`. */
 export interface EnterTask {
   enter: EnterSpec
   command: string[]
@@ -34,12 +34,23 @@ const PASSED_ON = ["PATH", "HOME", "TERM", "LANG", "LC_ALL", "USER", "SHELL"]
 
 /** Command line and environment of a process that enters the workload and becomes the command. */
 export function enterCommand(task: EnterTask): { argv: string[]; env: Record<string, string> } {
-  return { argv: selfCommand(["__enter"]), env: { ...ownEnvironment(), [TASK_VARIABLE]: JSON.stringify(task) } }
+  return { argv: selfCommand(["__enter"]), env: { ...ownEnvironment(), ...taskVariables(task) } }
+}
+
+/** The task as JSON, in parts: one variable holds 128 KiB (MAX_ARG_STRLEN, execve(2)), and a character has up to 4 bytes. */
+function taskVariables(task: EnterTask | RestoreTask): Record<string, string> {
+  const parts = JSON.stringify(task).match(/.{1,32000}/gsu) ?? []
+  return Object.fromEntries(parts.map((text, part) => [taskVariable(part), text]))
+}
+
+function taskVariable(part: number): string {
+  return part === 0 ? TASK_VARIABLE : `${TASK_VARIABLE}_${part}`
 }
 
 /** `ovl __enter`. Returns only for a `RestoreTask`, with the exit status. */
 export function runEnterTask(): number {
-  const text = process.env[TASK_VARIABLE]
+  let text = ""
+  for (let part = 0; process.env[taskVariable(part)]; part++) text += process.env[taskVariable(part)]
   if (!text) throw new OvlError("task_missing", `__enter: ${TASK_VARIABLE} is not set`, { kind: "usage" })
   const task = JSON.parse(text) as EnterTask | RestoreTask
   if ("restore" in task) return restoreEtcMounts(task)
@@ -69,7 +80,7 @@ export interface RestoreTask {
 
 /** Command line and environment of a process that carries out the task; a process of its own, because it changes namespaces. */
 export function restoreCommand(task: RestoreTask): { argv: string[]; env: Record<string, string> } {
-  return { argv: selfCommand(["__enter"]), env: { ...ownEnvironment(), [TASK_VARIABLE]: JSON.stringify(task) } }
+  return { argv: selfCommand(["__enter"]), env: { ...ownEnvironment(), ...taskVariables(task) } }
 }
 
 function restoreEtcMounts({ restore }: RestoreTask): number {

@@ -107,7 +107,8 @@ class SupervisedCommand {
     const { reader, writer } = pipe()
     const { user } = this.#task.enter
     if (user) fchownSync(writer, user.uid, user.gid)
-    const child = Bun.spawn(argv, { stdio: ["ignore", writer, writer, "pipe"], env })
+    // In a session of its own: a script's `kill 0` would otherwise stop this supervisor too.
+    const child = Bun.spawn(argv, { stdio: ["ignore", writer, writer, "pipe"], env, detached: true })
     closeSync(writer)
     this.#output = pump(reader, this.#log)
     return child

@@ -138,6 +138,8 @@ export class WorkloadManager {
     const ids = new Set([...catalog.endpointsOfWorkload(record.name)].map((endpoint) => endpoint.networkId))
     const kept = record.networks.filter(({ id }) => ids.delete(id))
     const added = [...ids].map((id) => ({ id, name: catalog.networks.get(id)?.name ?? id }))
+    // The requested addresses belong to the first network.
+    if (kept[0] !== record.networks[0]) record.requested = { ip: null, ip6: null, mac: null }
     record.networks = [...kept, ...added]
     saveRecord(runDir, record)
     this.#saved.save(record, null)

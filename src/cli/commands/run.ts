@@ -153,7 +153,8 @@ export const run = defineCommand({
         `run: ${options.publish.length} ports to publish: the maximum is ${PORT_MAPPINGS_PER_WORKLOAD_MAX}`,
         "publish ranges: -p 8000-8099:8000-8099",
       )
-    if (options.restart !== undefined && options.restart !== "no" && !options.detach)
+    // A policy from the configuration file or the environment is a default for detached workloads.
+    if (context.origins.restart === "line" && options.restart !== "no" && !options.detach)
       throw usageError(
         "options_conflict",
         "run: --restart needs -d: a command in the foreground ends with its caller",
@@ -177,7 +178,7 @@ export const run = defineCommand({
       command,
       detach: options.detach,
       cwd: io.cwd(),
-      restart: options.restart,
+      restart: options.detach ? options.restart : undefined,
       limits: limitsOf({
         memoryBytes: options.memory === undefined ? undefined : parseMemory(options.memory),
         cpus: options.cpus === undefined ? undefined : parseCpus(options.cpus),
