@@ -6,10 +6,11 @@ import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { nearest } from "../../base/nearest.ts"
 import { filterText, parseFilter } from "../../packets/filter/expression.ts"
+import { startsFilter } from "../../packets/filter/start.ts"
 
 /**
  * The part of each node, by node id. `catalog` has all endpoints. Errors: capture_target_unknown (not_found),
- * filter_invalid (usage).
+ * filter_invalid, argument_missing (usage).
  */
 export function captureParts(catalog: Catalog, request: CaptureRequest): Map<string, CapturePart> {
   const { outer, snaplen } = request
@@ -47,6 +48,11 @@ function endpointsNamed(catalog: Catalog, reference: string): EndpointRecord[] |
 }
 
 function unknownTarget(catalog: Catalog, target: string): OvlError {
+  if (startsFilter(target))
+    return new OvlError("argument_missing", "capture: NETWORK, WORKLOAD or NODE is missing", {
+      kind: "usage",
+      hint: "ovl capture red, or ovl capture web tcp port 80",
+    })
   const names = (["networks", "endpoints", "nodes"] as const).flatMap((kind) => catalog.namesOf(kind))
   const similar = nearest(target, names)
   return new OvlError("capture_target_unknown", `capture: no network, workload or node is called ${target}`, {

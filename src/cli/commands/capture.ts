@@ -1,17 +1,16 @@
 import { CAPTURE_DURATION_MAX_MS, CAPTURE_SNAPLEN_MAX_BYTES, CAPTURE_SNAPLEN_MIN_BYTES } from "../../base/limits.ts"
+import { splitTargets } from "../../packets/filter/start.ts"
 import { CAPTURE_FILE_MAX_GIB } from "../capture/output.ts"
 import { defineCommand } from "../command.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { untilInterrupted } from "../io/interrupt.ts"
 import { usageError } from "../usage-error.ts"
 
-const CALL = "ovl capture red, or ovl capture web tcp port 80"
-
 export const capture = defineCommand({
   path: ["capture"],
   task: "Inspect and troubleshoot",
   summary: "Show or save the frames of networks, workloads and nodes",
-  details: `Prints a line for each frame, or writes pcapng for Wireshark and tshark with -w. A frame appears once at each point that it passes: at the workload's port (web@h1) and at the VXLAN device of its node (vxlan@h1). The filter begins with the first word that is one of its own: host, net, port, src, dst, tcp, udp, icmp, icmp6, arp, ip, ip6, not; they combine with and, or and parentheses, which a shell needs in quotes. A host is an address or a workload. Ends with Ctrl-C. A file is limited to ${CAPTURE_FILE_MAX_GIB} GiB; for more, redirect -w -.`,
+  details: `Prints a line for each frame, or writes pcapng for Wireshark and tshark with -w. A frame appears once at each point that it passes: at the workload's port (web@h1) and at the VXLAN device of its node (vxlan@h1). After the first name, the filter begins with the first word that is one of its own: host, net, port, src, dst, tcp, udp, icmp, icmp6, arp, ip, ip6, not; they combine with and, or and parentheses, which a shell needs in quotes. A host is an address or a workload. Ends with Ctrl-C. A file is limited to ${CAPTURE_FILE_MAX_GIB} GiB; for more, redirect -w -.`,
   examples: [
     { what: "What a workload sends and receives on port 80", line: "ovl capture web tcp port 80" },
     { what: "A network, live in Wireshark", line: "ovl capture red -w - | wireshark -k -i -" },
@@ -72,15 +71,3 @@ export const capture = defineCommand({
     return 0
   },
 })
-
-/** A filter may also be one argument, in quotes. */
-function splitTargets(words: readonly string[]): { targets: string[]; filter?: string } {
-  const isFilter = (word: string) => FILTER_STARTS.test(word)
-  const at = words.findIndex(isFilter)
-  if (at === 0) throw usageError("argument_missing", "capture: NETWORK, WORKLOAD or NODE is missing", CALL)
-  if (at < 0) return { targets: [...words] }
-  return { targets: words.slice(0, at), filter: words.slice(at).join(" ") }
-}
-
-/** As FILTER_WORDS of `packets/filter/expression.ts`, which the command need not load. */
-const FILTER_STARTS = /^(?:arp|ip|ip6|icmp|icmp6|tcp|udp|host|net|port|src|dst|not)(?: |$)|^[!(]/

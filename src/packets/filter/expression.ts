@@ -20,9 +20,6 @@ export type Expression =
 /** Protocols, hosts, networks and ports in one filter. The kernel accepts programs of up to 4,096 instructions. */
 export const FILTER_TERMS_MAX = 32
 
-/** The first word of every filter is one of these, `!` or `(`; a capture's targets end there. */
-export const FILTER_WORDS: readonly string[] = [...PROTOCOLS, "host", "net", "port", "src", "dst", "not"]
-
 /** The addresses of a workload, to which `host NAME` refers; null if there is none. */
 export type ResolveHost = (name: string) => readonly string[] | null
 
@@ -32,11 +29,22 @@ export function parseFilter(text: string, resolve: ResolveHost = () => null): Ex
   return parser.whole()
 }
 
+const OPERATORS = ["and", "&&", "or", "||"] as const
+
+/** The words before a value. */
+interface Qualifiers {
+  protocol: Protocol | null
+  side: Side
+  what: "host" | "net" | "port"
+}
+
 class Parser {
   readonly #words: readonly string[]
   readonly #resolve: ResolveHost
   #at = 0
   #terms = 0
+  /** Of the last term. They also apply to a value that follows alone, as in `port 80 or 443`. */
+  #qualifiers: Qualifiers | null = null
 
   constructor(words: readonly string[], resolve: ResolveHost) {
     this.#words = words
@@ -44,52 +52,59 @@ class Parser {
   }
 
   whole(): Expression {
-    const expression = this.#either()
+    const expression = this.#sequence()
     if (this.#at < this.#words.length) throw invalid(`unexpected ${JSON.stringify(this.#words[this.#at])}`)
     return expression
   }
 
-  #either(): Expression {
-    return this.#list("or", ["or", "||"], () => this.#all())
-  }
-
-  #all(): Expression {
-    return this.#list("and", ["and", "&&"], () => this.#one())
-  }
-
-  #list(kind: "and" | "or", separators: readonly string[], next: () => Expression): Expression {
-    const parts = [next()]
-    while (this.#take(separators) !== null) parts.push(next())
-    return parts.length === 1 ? parts[0]! : { kind, parts }
+  /** `and` and `or` have the same precedence and associate to the left, as in pcap-filter(7). */
+  #sequence(): Expression {
+    let left = this.#one()
+    for (let word = this.#take(OPERATORS); word !== null; word = this.#take(OPERATORS))
+      left = { kind: word === "and" || word === "&&" ? "and" : "or", parts: [left, this.#one()] }
+    return left
   }
 
   #one(): Expression {
     if (this.#take(["not", "!"]) !== null) return { kind: "not", part: this.#one() }
-    if (this.#take(["("]) !== null) {
-      const inside = this.#either()
-      if (this.#take([")"]) === null) throw invalid("a parenthesis is not closed")
-      return inside
-    }
-    if (++this.#terms > FILTER_TERMS_MAX) throw invalid(`more than ${FILTER_TERMS_MAX} terms`)
-    const protocol = this.#take(PROTOCOLS)
-    if (protocol === null) return this.#addressOrPort()
-    const isPrefix = ["src", "dst", "host", "net", "port"].includes(this.#words[this.#at] ?? "")
-    const first: Expression = { kind: "protocol", protocol }
-    return isPrefix ? { kind: "and", parts: [first, this.#addressOrPort()] } : first
+    if (this.#take(["("]) === null) return this.#term()
+    const outside = this.#qualifiers
+    const inside = this.#sequence()
+    if (this.#take([")"]) === null) throw invalid("a parenthesis is not closed")
+    this.#qualifiers = outside
+    return inside
   }
 
-  /** `src host 10.0.0.2`, `port 80`. `src` and `dst` alone mean a host, as in pcap-filter(7). */
-  #addressOrPort(): Expression {
+  /** `icmp`, `tcp dst port 80`, or a value alone. `src` and `dst` alone mean a host. */
+  #term(): Expression {
+    const protocol = this.#take(PROTOCOLS)
     const side = this.#take(["src", "dst"] as const) ?? "either"
     const what = this.#take(["host", "net", "port"] as const) ?? (side === "either" ? null : "host")
+    if (what !== null) this.#qualifiers = { protocol, side, what }
+    else if (protocol !== null) {
+      this.#qualifiers = null
+      return this.#counted({ kind: "protocol", protocol })
+    }
     const value = this.#words[this.#at++]
-    if (what === null)
-      throw invalid(value === undefined ? "it ends too early" : `unknown word ${JSON.stringify(value)}`)
-    if (value === undefined) throw invalid(`${what} needs a value`)
-    if (what === "port") return { kind: "port", side, port: portOf(value) }
-    if (what === "net") return { kind: "net", side, subnet: parseSubnet(value) }
-    const hosts = this.#hosts(value).map((ip): Expression => ({ kind: "net", side, subnet: hostSubnet(ip) }))
-    return hosts.length === 1 ? hosts[0]! : { kind: "or", parts: hosts }
+    if (value === undefined) throw invalid(what === null ? "it ends too early" : `${what} needs a value`)
+    if (this.#qualifiers === null) throw invalid(`unknown word ${JSON.stringify(value)}`)
+    return this.#comparison(this.#qualifiers, value)
+  }
+
+  #comparison({ protocol, side, what }: Qualifiers, value: string): Expression {
+    if (protocol !== null) {
+      const rest = this.#comparison({ protocol: null, side, what }, value)
+      return { kind: "and", parts: [this.#counted({ kind: "protocol", protocol }), rest] }
+    }
+    if (what === "port") return this.#counted({ kind: "port", side, port: portOf(value) })
+    const subnets = what === "net" ? [parseSubnet(value)] : this.#hosts(value).map(hostSubnet)
+    const parts = subnets.map((subnet) => this.#counted({ kind: "net", side, subnet }))
+    return parts.length === 1 ? parts[0]! : { kind: "or", parts }
+  }
+
+  #counted(term: Expression): Expression {
+    if (++this.#terms > FILTER_TERMS_MAX) throw invalid(`more than ${FILTER_TERMS_MAX} terms`)
+    return term
   }
 
   #hosts(value: string): Ip[] {

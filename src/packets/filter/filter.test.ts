@@ -192,10 +192,28 @@ test("filters in the words of pcap-filter(7)", () => {
   const hosts: Record<string, string[]> = { web: ["10.0.0.2", "fd00::2"] }
   const text = (given: string) => filterText(parseFilter(given, (name) => hosts[name] ?? null))
   expect(text("tcp port 80 and not host 10.0.0.2")).toBe("((tcp and port 80) and not net 10.0.0.2/32)")
-  expect(text("icmp or arp && src 10.0.0.3")).toBe("(icmp or (arp and src net 10.0.0.3/32))")
   expect(text("!(udp||dst net 10.0.0.0/8)")).toBe("not (udp or dst net 10.0.0.0/8)")
   expect(text("host web")).toBe("(net 10.0.0.2/32 or net fd00::2/128)")
   expect(text(text("src web and ip6"))).toBe(text("src web and ip6"))
+})
+
+test.each([
+  ["icmp or arp && src 10.0.0.3", "((icmp or arp) and src net 10.0.0.3/32)"],
+  ["tcp and port 80 or udp and ip", "(((tcp and port 80) or udp) and ip)"],
+  ["tcp dst port 80 or 443", "((tcp and dst port 80) or (tcp and dst port 443))"],
+  ["not host 10.0.0.2 and 10.0.0.3", "(not net 10.0.0.2/32 and net 10.0.0.3/32)"],
+  ["port 80 and not (81 or 82)", "(port 80 and not (port 81 or port 82))"],
+  ["src port 80 and (dst port 81) or 82", "((src port 80 and dst port 81) or src port 82)"],
+])("%s means what it means to tcpdump", (given, meaning) => {
+  expect(filterText(parseFilter(given))).toBe(meaning)
+})
+
+test("terms are counted as in the text that other nodes receive", () => {
+  for (const term of ["tcp port 80", "host web"]) {
+    const parse = (times: number) => parseFilter(Array(times).fill(term).join(" or "), () => ["10.0.0.2", "fd00::2"])
+    expect(() => parseFilter(filterText(parse(FILTER_TERMS_MAX / 2)))).not.toThrow()
+    expect(() => parse(FILTER_TERMS_MAX / 2 + 1)).toThrow(`more than ${FILTER_TERMS_MAX} terms`)
+  }
 })
 
 test("a wrong filter names the wrong word", () => {
