@@ -214,6 +214,11 @@ describeAsRoot("frames of two hosts", () => {
     180_000,
   )
 
+  test("a name may be a word of filters, and a filter needs no spaces", () => {
+    one.ovl("run -d --network red --name src")
+    expect(one.try("capture --for 1ms src icmp||arp")).toMatchObject({ status: 0 })
+  }, 30_000)
+
   test("unknown names and wrong filters", () => {
     const answers = ["capture nobody", "capture red port http", "capture tcp"].map((line) => {
       const { status, stderr } = one.try(line)
@@ -225,4 +230,14 @@ describeAsRoot("frames of two hosts", () => {
       "2 ovl: capture: NETWORK, WORKLOAD or NODE is missing",
     ])
   }, 30_000)
+
+  test("a node that fails before or during a capture is named", async () => {
+    const running = start(one, "red -w /run/lost.pcapng")
+    await started([running])
+    await two.stop("SIGKILL")
+    const late = await start(one, "red --for 1ms").ended
+    // The second text applies once the cluster has noticed the failure.
+    expect(late.stderr).toMatch(/node n2 (did not start to capture|is not captured)/)
+    await until(() => running.stderr.includes("node n2 stopped sending"), "the running capture says so")
+  }, 60_000)
 })

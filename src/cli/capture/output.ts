@@ -2,6 +2,7 @@
 import { closeSync, openSync, writeSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import { BlockSplitter, parseBlocks } from "../../packets/pcapng/blocks.ts"
+import { MISSING_POINT_PREFIX } from "../../packets/pcapng/missing-point.ts"
 import type { Context } from "../context.ts"
 import { plural } from "../render/text.ts"
 
@@ -73,14 +74,15 @@ export class CaptureSummary {
       if (block.kind === "statistics") {
         this.#dropped.set(block.interface, block.dropped)
         this.completeUntilMs = Number(block.time / 1_000_000n)
-      } else if (block.kind === "interface") this.#noticeNode(block.name)
+      } else if (block.kind === "interface") this.#noticeNode(block.name, block.description)
       else if (block.kind === "section" && block.comment !== null) this.#context.notice(block.comment)
     }
     return whole
   }
 
   /** A node declares its first point as soon as it captures. */
-  #noticeNode(point: string): void {
+  #noticeNode(point: string, description: string | null): void {
+    if (point.startsWith(MISSING_POINT_PREFIX)) return this.#context.notice(description ?? point)
     const node = point.slice(point.lastIndexOf("@") + 1)
     if (this.#nodes.has(node)) return
     this.#nodes.add(node)

@@ -88,6 +88,7 @@ class Capture {
       if (onInput !== 0 && !input.read((line) => this.#obey(line as CaptureInput))) break
       if (this.#output.isEndRequested() && (end === null || end > timeIn(0))) end = timeIn(0)
       until = this.#completeUntil(end)
+      this.#remotes.reportSilent(timeIn(-REMOTE_HOLD_MS))
       this.#readRings()
       left -= this.#merger.take(until, left, (blocks, frames) => this.#output.frames(blocks, frames))
       if (performance.now() >= this.#statisticsAt + STATISTICS_MS) this.#writeStatistics(until)

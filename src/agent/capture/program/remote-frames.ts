@@ -1,7 +1,11 @@
 /** The pcapng streams of other nodes, which become interfaces and frames of this one. */
 import { BlockSplitter, parseBlocks } from "../../../packets/pcapng/blocks.ts"
+import { MISSING_POINT_PREFIX } from "../../../packets/pcapng/missing-point.ts"
 import type { FrameMerger } from "./frame-merger.ts"
 import type { InterfaceTable } from "./interface-table.ts"
+
+const NOT_STARTED = "did not start to capture: it is down, or its log has the reason"
+const STOPPED = "stopped sending: frames of it may be missing"
 
 interface Remote {
   stream: BlockSplitter
@@ -9,6 +13,8 @@ interface Remote {
   interfaces: number[]
   /** It has sent all its frames up to this time. */
   sentUntil: bigint
+  /** When its last chunk arrived, by this host's clock. */
+  receivedAt: bigint
 }
 
 export class RemoteFrames {
@@ -36,14 +42,30 @@ export class RemoteFrames {
   }
 
   end(node: string): void {
-    this.#awaited.delete(node)
-    this.#remotes.delete(node)
+    if (this.#awaited.delete(node)) this.#reportMissing(node, NOT_STARTED)
+    if (this.#remotes.delete(node)) this.#reportMissing(node, STOPPED)
+  }
+
+  /** Reports the nodes that have sent nothing since this time. A node without frames still sends statistics. */
+  reportSilent(since: bigint): void {
+    for (const [node, { receivedAt }] of this.#remotes) if (receivedAt < since) this.#reportMissing(node, STOPPED)
+  }
+
+  /** Once for each node and reason. */
+  #reportMissing(node: string, why: string): void {
+    this.#interfaces.indexOf(`${MISSING_POINT_PREFIX}${node}`, `node ${node} ${why}`)
   }
 
   /** Frames of a clock that is ahead count as those of `now`, so that they are not held back. */
   add(node: string, chunk: Uint8Array, now: bigint): void {
     this.#awaited.delete(node)
-    const remote = this.#remotes.get(node) ?? { stream: new BlockSplitter(), interfaces: [], sentUntil: 0n }
+    const remote = this.#remotes.get(node) ?? {
+      stream: new BlockSplitter(),
+      interfaces: [],
+      sentUntil: 0n,
+      receivedAt: now,
+    }
+    remote.receivedAt = now
     this.#remotes.set(node, remote)
     for (const block of parseBlocks(remote.stream.add(chunk))) {
       if (block.kind === "interface") remote.interfaces.push(this.#interfaces.indexOf(block.name, block.description))
