@@ -10,7 +10,6 @@ export interface ListeningPort {
 }
 
 export interface ListeningSocket extends ListeningPort {
-  /** 0 for a socket of the kernel itself, such as that of a VXLAN device. */
   inode: number
 }
 
@@ -19,7 +18,7 @@ export interface ListeningProcess {
   pid: number | null
   /** The program's short name. */
   program: string | null
-  /** The kernel itself has the socket, as for VXLAN devices. */
+  /** A UDP socket for which root finds no process: that of a VXLAN or WireGuard device. */
   kernel: boolean
 }
 
@@ -34,10 +33,11 @@ export function readListeningSockets(): ListeningSocket[] {
 /** The processes that listen on a port, whatever the address, in this thread's network namespace; one for each socket. */
 export function listeningProcesses(protocol: "tcp" | "udp", port: number): ListeningProcess[] {
   const inodes = readProtocol(protocol).flatMap((socket) => (socket.port === port ? [socket.inode] : []))
-  const pids = pidsOf(new Set(inodes.filter((inode) => inode !== 0)))
+  const pids = pidsOf(new Set(inodes))
   return inodes.map((inode) => {
     const pid = pids.get(inode) ?? null
-    return { pid, program: pid === null ? null : programOf(pid), kernel: inode === 0 }
+    const kernel = pid === null && protocol === "udp" && process.geteuid?.() === 0
+    return { pid, program: pid === null ? null : programOf(pid), kernel }
   })
 }
 

@@ -93,6 +93,16 @@ describeAsRoot("doctor on a host without a daemon", () => {
     })
   })
 
+  test("warns of a device that has a port of the tunnel", () => {
+    node.machine.run("ip link add other up type vxlan id 1 dstport 4795")
+    const { view } = examine(node)
+    node.machine.run("ip link del other")
+    expect(named(view, "port 4795/udp")).toMatchObject({
+      level: "warning",
+      detail: expect.stringContaining("in use by a device of the kernel"),
+    })
+  })
+
   test("the text output has a line for each check, hints, and totals", () => {
     const done = node.try("doctor --advertise 192.168.9.9")
     expect(done.status).toBe(7)
@@ -198,6 +208,7 @@ describeAsRoot("doctor on two hosts with daemons", () => {
     two.ovl("run -d --network red --name busy -- sleep 1000")
     await two.stop("SIGKILL")
     const busy = examine(two)
+    expect(named(busy.view, "port 4789/udp").detail).toBe("in use by the kernel for VXLAN devices")
     expect(named(busy.view, "left-overs").detail).toMatch(
       /^no daemon runs, but it left 2 workloads, 1 namespace, .*; still running: busy$/,
     )

@@ -2,8 +2,18 @@
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { type ListeningProcess, listeningProcesses } from "../../linux/listening-sockets.ts"
 import { parseHttpAddress } from "../../api/http-address.ts"
+import {
+  HELLO_PORT,
+  SECURE_VXLAN_PORT,
+  STANDBY_DEVICE,
+  STANDBY_PORT,
+  TUNNEL_DEVICE,
+  TUNNEL_PORT,
+} from "../../model/tunnel/addresses.ts"
+import { findOwnLink } from "../../kernel/tunnel/wireguard.ts"
+import { NetlinkSocket } from "../../netlink/index.ts"
 import { parseAddress } from "../../transport/address.ts"
-import { type Check, type Finding, failed, ok } from "../check.ts"
+import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 import type { DoctorContext } from "../context.ts"
 
 export const ports: Check = {
@@ -43,6 +53,7 @@ export const ports: Check = {
         ),
       ),
       vxlanPort(pid),
+      ...tunnelPorts(pid),
     ]
   },
 }
@@ -50,6 +61,21 @@ export const ports: Check = {
 function vxlanPort(daemon: number | null): Finding {
   const wanted = { protocol: "udp", port: VXLAN_PORT, what: "VXLAN" } as const
   return portFinding(wanted, listeningProcesses("udp", VXLAN_PORT), daemon, "the port of VXLAN cannot be changed")
+}
+
+/** Only warns, since most clusters need no tunnel. One that fails is among the daemon's problems. */
+function tunnelPorts(daemon: number | null): Finding[] {
+  using host = NetlinkSocket.open()
+  const taken = [TUNNEL_PORT, STANDBY_PORT, SECURE_VXLAN_PORT, HELLO_PORT].flatMap((port) => {
+    const device = port === STANDBY_PORT ? STANDBY_DEVICE : TUNNEL_DEVICE
+    const isOwn = ({ pid, program }: ListeningProcess) =>
+      pid === null || program === "wireguard-go" ? findOwnLink(host, device) !== null : pid === daemon
+    const other = listeningProcesses("udp", port).find((holder) => !isOwn(holder))
+    if (!other) return []
+    const detail = `in use by ${describe(other)}: not available for secure networks and nodes behind NAT`
+    return [warning(detail, "give it another port; those of the tunnel cannot be changed", `port ${port}/udp`)]
+  })
+  return taken.length > 0 ? taken : [ok("available for the tunnel", `port ${TUNNEL_PORT}-${HELLO_PORT}/udp`)]
 }
 
 /** Clients do not listen for other nodes. An unreadable identity is treated as a server's. */
@@ -80,6 +106,7 @@ export function portFinding(
   return ok(holders.length > 0 ? `in use by the daemon (pid ${daemon}) for ${what}` : `free, for ${what}`, name)
 }
 
-function describe({ pid, program }: ListeningProcess): string {
+function describe({ pid, program, kernel }: ListeningProcess): string {
+  if (kernel) return "a device of the kernel"
   return pid === null ? "a program of another user" : `${program ?? "a program"} (pid ${pid})`
 }
