@@ -71,6 +71,19 @@ describeAsRoot("nodes behind NAT", () => {
     expect(home.ovl("metrics")).toContain('ovl_tunnel_peers{path="relay"} 1')
   })
 
+  test("are not mistaken for each other by doctor, although they have one address", () => {
+    const { stdout } = laptop.try("doctor")
+    expect(stdout).toMatch(/ egress +a packet from laptop to 192.168.1.51 /)
+    expect(stdout).toMatch(/^skipped +clock .*behind NAT/m)
+  })
+
+  test("trace a port that they publish themselves up to its workload", () => {
+    laptop.ovl("run -d --network open --name shop -p 8080:80")
+    const { stderr } = laptop.try(`trace laptop ${HOME_ADDRESS} --port 8080`)
+    laptop.ovl("rm -f shop")
+    expect(stderr).toContain("no program in shop listens on TCP port 80")
+  })
+
   test("are relayed sealed, and without the server's daemon", async () => {
     const stream = new PingStream(home, "home", "laptop")
     await hub.stop("SIGKILL")

@@ -30,7 +30,7 @@ export function planTrace(catalog: Catalog, request: TraceRequest): TracePlan {
   const source = onLink ? pair.source : (withEgress ?? pair.source)
   const network = catalog.networks.get(source.networkId)!
   const vtep = catalog.nodes.get(source.nodeId)?.address ?? ""
-  const published = onLink || request.port === undefined ? null : publishedAt(catalog, to, request.port)
+  const published = onLink || request.port === undefined ? null : publishedAt(catalog, source, to, request.port)
   const owner = sides.to.name === null ? null : (catalog.findEndpoint(sides.to.name) ?? null)
   const twin = named ?? (onLink && !owner ? catalog.endpoints.values().find((each) => hasAddress(each, to)) : null)
   const large = request.port === undefined ? [request.size ?? networkMtu(catalog, network)] : []
@@ -70,8 +70,10 @@ function hasAddress(endpoint: EndpointRecord, ip: string): boolean {
 }
 
 /** The endpoint that has published this TCP port at a node's address, and its own port. */
-function publishedAt(catalog: Catalog, address: string, hostPort: number) {
-  const node = catalog.nodes.values().find((each) => each.state === "member" && !each.nat && each.address === address)
+function publishedAt(catalog: Catalog, source: EndpointRecord, address: string, hostPort: number) {
+  const owners = [...catalog.nodes.values()].filter((each) => each.state === "member" && each.address === address)
+  // The address of a node behind NAT is not unique, and identifies it only to itself.
+  const node = owners.find(({ id }) => id === source.nodeId) ?? owners.find(({ nat }) => !nat)
   const called = { protocol: "tcp", address, hostPort, count: 1 } as const
   for (const endpoint of node ? catalog.endpointsOfNode(node.id) : []) {
     const mapping = endpoint.ports?.find((each) => mappingsOverlap(each, called))

@@ -14,7 +14,11 @@ export const clock: Check = {
   name: "clock",
   async run(context): Promise<Finding[]> {
     const answers = await context.daemonAnswers()
-    if (!(answers instanceof OvlError)) return [clockFinding(answers.paths instanceof OvlError ? [] : answers.paths)]
+    if (!(answers instanceof OvlError)) {
+      const paths = answers.paths instanceof OvlError ? [] : answers.paths
+      const isUnprobed = paths.length === 0 && answers.nodes.some(({ nat }) => nat)
+      return [isUnprobed ? skipped("not checked: clocks of nodes behind NAT are not compared") : clockFinding(paths)]
+    }
     const certificate = context.identity()?.certPem
     if (certificate === undefined) return [skipped("not checked: this host does not belong to a cluster yet")]
     const validFrom = Date.parse(new X509Certificate(certificate).validFrom)

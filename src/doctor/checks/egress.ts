@@ -66,8 +66,8 @@ function hasEgress(endpoint: EndpointView, self: string): boolean {
 }
 
 /**
- * Exported for tests. The address of another node if there is one, else the default gateway. An address in a subnet of the
- * workload's own networks does not lead to the host's network: the check of the routes reports such a subnet.
+ * Exported for tests. The address of another node that is not behind NAT, else the default gateway. An address in a subnet of
+ * the workload's own networks does not lead to the host's network: the check of the routes reports such a subnet.
  */
 export function destination(
   { nodes, status, networks, endpoints }: Pick<DaemonAnswers, "nodes" | "status" | "networks" | "endpoints">,
@@ -77,7 +77,9 @@ export function destination(
   const names = endpoints.filter((each) => each.netns === netns).map((each) => each.network)
   const own = networks.filter(({ name }) => names.includes(name)).flatMap(({ subnets }) => subnets)
   const others = nodes
-    .filter(({ id, state, address }) => id !== status.node.id && state === "alive" && familyOf(address) === 4)
+    .filter(
+      ({ id, state, address, nat }) => id !== status.node.id && !nat && state === "alive" && familyOf(address) === 4,
+    )
     .map(({ address }) => address)
   const gateways = routes.flatMap(({ dst, via }) => (dst === "default" && via !== null ? [via] : []))
   return [...others, ...gateways].find(
