@@ -3,13 +3,20 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { existsSync, readFileSync, statSync } from "node:fs"
 import { join } from "node:path"
 import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { reboot } from "../support/reboot.ts"
+import { TapGuest } from "../support/tap-guest.ts"
 import { PingStream, pings, SECRET, UnderlayTap, untilPath, wgShow } from "../support/tunnel.ts"
 
 setDefaultTimeout(120_000)
+
+const HOLD_HELLO_PORT = `import signal, socket
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.bind(("", 4797))
+print("bound")
+signal.pause()`
 
 describeAsRoot("a secure network", () => {
   let cluster: TestCluster
@@ -185,6 +192,29 @@ describeAsRoot("a secure network", () => {
     }
   })
 
+  test("is not routed to the outside for a guest, whatever its relay has lost", async () => {
+    one.ovl("attach --network vault --tap vm1")
+    const guest = await TapGuest.start(one.machine, { tap: "vm1", mac: one.endpoint("vm1").mac })
+    await guest.lease(4)
+    const ping = `ping -c1 -p ${Buffer.from(SECRET).toString("hex")} 10.65.10.3`
+    guest.sh(`${ping} -W10; ping -c1 -W10 ${OUTSIDE}`)
+    guest.sh("ip neigh change 10.65.10.1 dev eth0 nud permanent; ip route add 10.65.10.3 via 10.65.10.1")
+    one.daemon!.signal("SIGSTOP")
+    for (const damage of [
+      "true",
+      "tc qdisc del dev guest0 ingress",
+      "ip link del eth0",
+      "nft flush chain inet ovl forward",
+    ]) {
+      one.machine.run(`ip netns exec ovl_tap-vm1 ${damage}`)
+      guest.sh(`${ping} -W0.1 || true`)
+    }
+    one.daemon!.signal("SIGCONT")
+    await guest.stop()
+    one.ovl("detach vm1")
+    expect(await tap.contains(SECRET)).toBe(false)
+  })
+
   test("accepts its VXLAN port from the tunnel only, and workloads cannot enter the tunnel", async () => {
     const received = () => Number(/packets (\d+)/.exec(two.machine.run("nft list table ip count"))![1])
     two.machine.sh(
@@ -237,6 +267,21 @@ describeAsRoot("a secure network", () => {
     two.ovl("leave")
     await two.daemon!.ended
     expect([await tap.contains("marked-as-public"), await tap.contains(SECRET)]).toEqual([true, false])
+  })
+
+  test("names a program that has the port of hellos, and removes peers meanwhile", async () => {
+    await three.join(one)
+    await until(() => wgShow(one, "peers").join() === three.status().tunnel?.publicKey, "the node is a peer")
+    await Promise.all([one.stop(), three.stop()])
+    const holder = one.machine.start(["python3", "-uSc", HOLD_HELLO_PORT])
+    await holder.waitForOutput("bound")
+    await one.resume()
+    one.ovl("node rm n3")
+    await until(() => wgShow(one, "peers").join() === "", "the peer is gone")
+    await until(() => problemOf(one, "tunnel_failed") !== undefined, "status reports it")
+    expect(problemOf(one, "tunnel_failed")?.message).toBe("ovl-wg: UDP port 4797 is in use")
+    expect(one.try("doctor").stdout.match(/^warning +port .*/gm)).toEqual([expect.stringMatching(/4797.*python3/)])
+    holder.signal("SIGKILL")
   })
 
   test("leaves nothing behind on a node that left, or when the last one is removed", async () => {

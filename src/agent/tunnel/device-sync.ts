@@ -1,14 +1,13 @@
 /** Keeps one WireGuard device as desired, by difference. */
 import type { Clock } from "../../base/clock.ts"
-import { OvlError } from "../../base/errors.ts"
 import { ensureLinkSettings } from "../../kernel/tunnel/link-settings.ts"
 import { ensureDevice, removeDevice, type WireguardDevice } from "../../kernel/tunnel/wireguard.ts"
-import { isErrno } from "../../linux/errno.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import type { NetlinkSocket } from "../../netlink/index.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
 import { planPeers } from "../../overlay/tunnel/plan-peers.ts"
 import { HandshakeTurns } from "./handshake-turns.ts"
+import { namingPort } from "./port-in-use.ts"
 
 export interface DeviceSyncOptions {
   name: string
@@ -48,7 +47,7 @@ export class DeviceSync {
     const device = await ensureDevice(host, name)
     if (device.index !== this.device?.index) this.peers = new Map()
     this.device = device
-    const changed = await this.#namingPort(async () => ensureLinkSettings(host, device, settings))
+    const changed = await namingPort(this.#o, () => ensureLinkSettings(host, device, settings))
     this.#settings = settings
     if (isSame && changed.length > 0) onRepair(changed)
     return device
@@ -72,7 +71,7 @@ export class DeviceSync {
       this.#staleHandshakes = new Map(observed.peers.map((peer) => [peer.publicKey, peer.lastHandshake]))
     }
     if (change.peers.length === 0 && !change.port && !change.privateKey) return
-    await this.#namingPort(() => this.device!.configure(change))
+    await namingPort(this.#o, () => this.device!.configure(change))
     await this.read()
   }
 
@@ -86,16 +85,5 @@ export class DeviceSync {
       ensureLinkSettings(host, device, settings)
     }
     removeDevice(host, name)
-  }
-
-  async #namingPort<T>(step: () => Promise<T>): Promise<T> {
-    const { name, port } = this.#o
-    return step().catch((cause) => {
-      if (!isErrno(cause, "EADDRINUSE")) throw cause
-      throw new OvlError("tunnel_failed", `${name}: UDP port ${port} is in use`, {
-        hint: `stop the program that has it: ss -ulpn 'sport = ${port}'`,
-        cause,
-      })
-    })
   }
 }

@@ -5,9 +5,10 @@ import { openUdpCapture, type UdpCapture } from "../../linux/udp-capture.ts"
 import { sendFromPort, sendUnfragmented } from "../../linux/udp-send.ts"
 import { ipBytes } from "../../model/addresses/ip.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import { HELLO_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { formatEndpoint, splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import { PROBE_MAGIC } from "./messages.ts"
+import { namingPort } from "./port-in-use.ts"
 
 const PROBE_BUFFER_BYTES = 131_072
 
@@ -30,11 +31,13 @@ export class TunnelSockets {
   async ensure({ tunnel, nat }: NodeRecord): Promise<void> {
     if (nat) this.#probes ??= this.#openProbes()
     if (!tunnel || tunnel.address === this.#hellos?.address) return
-    const socket = await Bun.udpSocket({
-      hostname: tunnel.address,
-      port: HELLO_PORT,
-      socket: { data: (_socket, bytes, _port, address) => this.#o.onHello(bytes, address) },
-    })
+    const socket = await namingPort({ name: TUNNEL_DEVICE, port: HELLO_PORT }, () =>
+      Bun.udpSocket({
+        hostname: tunnel.address,
+        port: HELLO_PORT,
+        socket: { data: (_socket, bytes, _port, address) => this.#o.onHello(bytes, address) },
+      }),
+    )
     this.#hellos?.socket.close()
     this.#hellos = { address: tunnel.address, socket }
   }
