@@ -176,6 +176,21 @@ describeAsRoot("the page of a lab", () => {
     await screenshot(page, "keys")
   })
 
+  test("saving a key keeps its flags, and the command that is shown writes the same", async () => {
+    const stored = () => on(1, "curl -s 127.0.0.1:8500/v1/kv/-k")
+    const flags = "18446744073709551615"
+    on(1, `ovl kv put --flags ${flags} -- -k old`)
+    await page.getByLabel("Key", { exact: true }).fill("-k")
+    for (const value of ["- a\n- b", "@é", "-", ""]) {
+      await page.getByLabel("Value", { exact: true }).fill(value)
+      await Promise.all([page.waitForResponse(/\?keys/), button("Save").click()])
+      const saved = stored()
+      expect(saved).toContain(`"Flags":${flags},`)
+      sh((await commandsIn("main"))[0]!)
+      expect(stored()).toBe(saved)
+    }
+  })
+
   test("reconnects after a restart of the daemon, and each screen fits a phone", async () => {
     await go("Map")
     on(1, "sh -c 'kill -9 $(cat /run/ovl/ovl.pid)'")

@@ -43,7 +43,8 @@ export async function logOut(): Promise<void> {
   await revoked?.catch(() => {})
 }
 
-async function send(method: string, target: string, body?: unknown, signal?: AbortSignal): Promise<Response> {
+/** Rejects with an ApiError unless the status is 2xx. */
+export async function send(method: string, target: string, body?: unknown, signal?: AbortSignal): Promise<Response> {
   const headers: Record<string, string> = {}
   const token = sessionStorage.getItem(TOKEN_KEY)
   if (token !== null) headers.Authorization = `Bearer ${token}`

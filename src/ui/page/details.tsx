@@ -112,7 +112,9 @@ function Tunnels({ view, tunnels }: { view: View; tunnels: Tunnel[] }) {
             {node.state === "alive" ? <small>{node.address}</small> : <em>{node.state}</em>}
             <span>
               {networks.map((name) => (
-                <i key={name} class="dot" title={name} style={hueStyle(view.hues.get(name))} />
+                <small key={name}>
+                  <i class="dot" style={hueStyle(view.hues.get(name))} /> {name}
+                </small>
               ))}
             </span>
           </li>

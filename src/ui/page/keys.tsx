@@ -2,7 +2,7 @@
 /** Browses and changes the key-value store, a folder at a time. */
 import { useEffect, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
-import { ApiError, request } from "./api.ts"
+import { ApiError, request, send } from "./api.ts"
 import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
 import { Command, ErrorNote } from "./parts.tsx"
 
@@ -33,6 +33,31 @@ async function textOf(key: string): Promise<string> {
   }
 }
 
+/** Read from the answer's text, since flags have 64 bits. "0" for a new key. */
+async function flagsOf(key: string): Promise<string> {
+  try {
+    return /"Flags":(\d+)/.exec(await (await send("GET", target(key))).text())![1]!
+  } catch (error) {
+    if (error instanceof ApiError && error.status === 404) return "0"
+    throw error
+  }
+}
+
+/** The command line refuses empty arguments, and takes those with a leading dash for options. */
+function kvLine(command: string, ...given: string[]): string {
+  const words = given.filter((word) => word !== "")
+  const separator = words.some((word) => word.startsWith("-")) ? ["--"] : []
+  return ["ovl kv", command, ...separator, ...words.map(shellWord)].join(" ")
+}
+
+function putLine(key: string, value: string, flags: string): string {
+  const put = flags === "0" ? "put" : `put --flags ${flags}`
+  const namesInput = value === "-" || value.startsWith("@")
+  if (!namesInput) return kvLine(put, key, value)
+  const bytes = Array.from(new TextEncoder().encode(value), (byte) => String.fromCharCode(byte))
+  return kvLine(`${put} --base64`, key, btoa(bytes.join("")))
+}
+
 export function Keys() {
   const [folder, setFolder] = useState("")
   const [keys, setKeys] = useState<string[]>([])
@@ -47,11 +72,11 @@ export function Keys() {
   useEffect(() => void action.run(() => load("")), [])
   const open = (name: string) => {
     if (name === "" || name.endsWith("/")) {
-      setLine(`ovl kv ls ${shellWord(name)}`.replace(/ ''$/, ""))
+      setLine(kvLine("ls", name))
       void action.run(() => load(name))
       return
     }
-    setLine(`ovl kv get ${shellWord(name)}`)
+    setLine(kvLine("get", name))
     void action.run(async () => {
       setValue(await textOf(name))
       setKey(name)
@@ -59,14 +84,15 @@ export function Keys() {
   }
   const save = (event: Event) => {
     event.preventDefault()
-    setLine(`ovl kv put ${shellWord(key)} ${shellWord(value)}`)
     void action.run(async () => {
-      await request("PUT", target(key), value)
+      const flags = await flagsOf(key)
+      setLine(putLine(key, value, flags))
+      await request("PUT", `${target(key)}?flags=${flags}`, value)
       await load(folder)
     })
   }
   const remove = (name: string) => {
-    setLine(`ovl kv del ${shellWord(name)}`)
+    setLine(kvLine("del", name))
     void action.run(async () => {
       await request("DELETE", target(name))
       await load(folder)

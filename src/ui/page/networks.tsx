@@ -54,7 +54,10 @@ export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): vo
         row={(network) => (
           <>
             <b>{network.name}</b>
-            <span>{network.subnets.map((one) => one.subnet).join(", ")}</span>
+            <span>
+              {network.subnets.map((one) => one.subnet).join(", ")}
+              {network.secure && " · encrypted"}
+            </span>
             <small>{countOf(network.endpoints.length, "endpoint")}</small>
             <RemoveButton name={network.name} disabled={action.busy} onRemove={() => void remove(network)} />
           </>
