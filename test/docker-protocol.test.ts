@@ -29,6 +29,7 @@ const DOCKER_NETWORK = "d".repeat(64)
 
 let dir: string
 let cluster: LocalCluster
+let kernel: FakeKernel
 let agent: Agent
 let driver: DockerDriver
 let state: SavedState
@@ -44,7 +45,7 @@ beforeEach(async () => {
   await createClusterIfNew(store, { ...where, kvPrefix: "ovl", self: { ...self, ...facts } })
   cluster = openCluster({ store, replication: new FakeReplication(SELF), ...where, log: silentLog, self: SELF })
   const identity = { nodeId: SELF, name: "h1", role: "server", clusterId: "c", servers: [] as string[] } as Identity
-  const kernel = new FakeKernel({
+  kernel = new FakeKernel({
     facts: {
       links: [{ name: "e0", mtu: 1500, up: true }],
       routes: [{ dst: "default", via: "192.168.1.1", device: "e0" }],
@@ -81,7 +82,7 @@ function openDriver(): PluginCalls {
   }
   state = new SavedState(join(dir, "docker.json"), () => {})
   // No engine listens here: names come later.
-  driver = new DockerDriver({ ...agent, node, state, api: new DockerApi(join(dir, "none.sock")), log: silentLog })
+  driver = new DockerDriver({ ...agent, kernel, node, state, api: new DockerApi(join(dir, "none.sock")), log: silentLog })
   return driver.calls
 }
 
@@ -164,6 +165,22 @@ describe("the driver", () => {
     const refusal = await new DockerEngine("28", calls).call("NetworkDriver.CreateEndpoint", endpoint).catch(String)
     inspect.mockRestore()
     expect(refusal).toContain("network red: exists without encryption")
+  })
+
+  test("writes the rule for a new VNI after a replacement, or before the network's first endpoint", async () => {
+    const attach = (network: string) => agent.endpoints.createPlaced({ program: "docker", network })
+    const create = async (name: string) => agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
+    const writes = spyOn(kernel, "applyFirewall")
+    const vnis = () => writes.mock.lastCall?.[0].vxlan?.vnis
+    await attach("red")
+    await agent.dataplane.deferVniRules(async () => {
+      await create("green")
+      expect(vnis()).toEqual([256])
+      await attach("green")
+      await create("blue")
+      expect(vnis()).toEqual([256, 257])
+    })
+    expect(vnis()).toEqual([256, 257, 258])
   })
 
   test("refuses an address that another container has, with its name", async () => {

@@ -236,7 +236,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     undo.add(() => networkFiles.close())
   }
 
-  const docker = startDockerPlugin({ ...containers, socket: options.docker ?? null, dataDir })
+  const docker = startDockerPlugin({ ...containers, kernel, socket: options.docker ?? null, dataDir })
   undo.add(() => docker.close())
   const followed = new FollowedContainers({
     ...containers,

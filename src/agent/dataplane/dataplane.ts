@@ -76,6 +76,9 @@ export class DataPlane {
   #conflicts: Problem[] = []
   /** The desired state of the last reconcile. The firewall covers all of it, even parts that could not be created. */
   #wanted = { networks: false, egress: false }
+  /** Calls of `deferVniRules` in progress. */
+  #deferrals = 0
+  #isClosed = false
 
   constructor(options: DataPlaneOptions) {
     this.#o = options
@@ -162,6 +165,7 @@ export class DataPlane {
   }
 
   close(): void {
+    this.#isClosed = true
     this.#timer.close()
     this.#antiSpoof.close()
   }
@@ -283,7 +287,8 @@ export class DataPlane {
       const operations = this.#programmed.operationsFor(batch.changes)
       if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
       this.#antiSpoof.operationsApplied(operations)
-      this.#firewall.ensure(this.#hasNetworks, this.#hasEgress)
+      const isDeferred = this.#deferrals > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
+      if (!isDeferred) this.#firewall.ensure(this.#hasNetworks, this.#hasEgress)
     } catch (error) {
       this.#o.log.error("cannot apply a change to the kernel", {
         revision: batch.revision,
@@ -291,6 +296,24 @@ export class DataPlane {
       })
       this.reconcile()
     }
+  }
+
+  /**
+   * Adds the VNIs of new networks to the firewall after `urgent` instead of during it, as iptables blocks the daemon.
+   * Such a network has no VXLAN device here before its first attach, which writes the rules first.
+   */
+  async deferVniRules(urgent: () => Promise<void>): Promise<void> {
+    this.#deferrals++
+    try {
+      await urgent()
+    } finally {
+      if (--this.#deferrals === 0 && !this.#isClosed)
+        this.#attempt("firewall", () => this.#firewall.ensure(this.#hasNetworks, this.#hasEgress))
+    }
+  }
+
+  #onlyAddsVni({ type, id, value }: Change): boolean {
+    return type === "network" && value !== null && !value.secure && !this.#programmed.networks.has(id)
   }
 
   /** Remote endpoints that came or went before a snapshot are changes; a reconcile would report them as repairs. */

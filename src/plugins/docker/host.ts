@@ -4,6 +4,7 @@ import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { LocalNode } from "../../agent/local-node.ts"
 import type { Log } from "../../base/log.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
 import type { DockerApi } from "./docker-api.ts"
 import type { SavedState } from "./saved-state.ts"
 
@@ -13,7 +14,8 @@ export interface PluginHost {
     "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision" | "detach" | "events" | "tunnel"
   >
   endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement">
-  dataplane: Pick<DataPlane, "presence">
+  dataplane: Pick<DataPlane, "presence" | "deferVniRules">
+  kernel: Pick<Kernel, "hostFacts">
   names: Pick<NameServers, "answerIfKnown">
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>

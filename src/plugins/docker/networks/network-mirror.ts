@@ -87,7 +87,10 @@ export class NetworkMirror {
     await this.adoption.check(network)
     // Compile the response schema now, so that its first use does not delay the replacement.
     await this.#c.api.network("none").catch(() => {})
-    const adopted = this.#adoptWhenShown(network.dockerId).then(() => void this.#adopting.delete(adopted))
+    // Compose starts containers when all its networks are created. In turn, only the last replacement races with that.
+    const end = performance.now() + SHOWN_TIMEOUT_MS
+    while (pool?.isOfDocker && this.#adopting.size > 0 && performance.now() < end) await this.adoptionsDone()
+    const adopted = this.#c.dataplane.deferVniRules(() => this.#adoptWhenShown(network.dockerId)).then(() => void this.#adopting.delete(adopted))
     this.#adopting.add(adopted)
   }
 
