@@ -174,6 +174,16 @@ describe.skipIf(missing !== null)("Docker on two hosts", () => {
   test("what the cluster would refuse fails in docker network create", () => {
     expect(one.refusal("network create -d ovl -o mtu=9000 big")).toContain("MTU 9000")
     expect(one.refusal("network create -d ovl -o encrypt typo")).toContain("option encrypt: unknown")
+    expect(one.refusal("network create -d ovl --ipam-driver null bare")).toContain("use --ipam-driver ovl")
+  })
+
+  test("a network that overlaps docker_gwbridge is reported", async () => {
+    const subnet = one.node.machine.json<{ dst: string }[]>("ip -j route show dev docker_gwbridge")[0]!.dst
+    const isReported = () => one.node.status().problems.some(({ code }) => code === "docker_gwbridge_overlap")
+    one.node.ovl(`network create clash --subnet ${subnet}`)
+    await until(isReported, "reported")
+    one.node.ovl("network rm clash")
+    await until(() => !isReported(), "no longer reported")
   })
 
   test("a bridge network of the same name is reported until it is removed", async () => {

@@ -46,6 +46,13 @@ export const DOCKER_CODES = {
     causes: "Docker has a network of that name with another driver, or the cluster refused the name or a label.",
     remedy: "Remove the network that is in the way with `docker network rm`. ovl tries again by itself.",
   },
+  docker_gwbridge_overlap: {
+    kinds: [],
+    problem: "warning",
+    means: "A network overlaps this host's docker_gwbridge, so Docker cannot give its containers both interfaces.",
+    causes: "The subnet is in Docker's default pools, from which each host takes the one for docker_gwbridge.",
+    remedy: "Create the network again with a subnet outside these pools, such as one of 10.0.0.0/8.",
+  },
   container_not_found: {
     kinds: ["not_found"],
     means: "No container manager of this host has the container of `attach --container`.",

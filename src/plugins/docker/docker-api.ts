@@ -105,6 +105,12 @@ export class DockerApi {
     return z.array(dockerNetworkSchema).parse(await this.#call("GET", `/networks?filters=${filters}`))
   }
 
+  /** The subnets of all networks, of any driver. */
+  async subnets(): Promise<string[]> {
+    const networks = z.array(dockerNetworkSchema).parse(await this.#call("GET", "/networks"))
+    return networks.flatMap(({ IPAM }) => IPAM.Config ?? []).flatMap(({ Subnet }) => Subnet ?? [])
+  }
+
   /** One network with its containers. */
   async network(id: string): Promise<DockerNetwork> {
     return dockerNetworkSchema.parse(await this.#call("GET", `/networks/${encodeURIComponent(id)}`))

@@ -7,6 +7,7 @@ import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginContext } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
 import { endpointCalls, networkCalls } from "./network-driver.ts"
+import { gwbridgeOverlaps } from "./networks/gwbridge-overlap.ts"
 import { NetworkMirror } from "./networks/network-mirror.ts"
 import type { PluginCalls } from "./plugin-socket.ts"
 import { StoppedContainers } from "./stopped-containers.ts"
@@ -28,6 +29,7 @@ export class DockerDriver {
   #dueAt = 0
   #isComparing = false
   #isRequested = false
+  #overlaps: Problem[] = []
 
   constructor(context: PluginContext) {
     this.#c = context
@@ -48,7 +50,7 @@ export class DockerDriver {
   }
 
   problems(): Problem[] {
-    return [...this.#mirror.problems(), ...this.#endpoints.resolvers.problems()]
+    return [...this.#mirror.problems(), ...this.#overlaps, ...this.#endpoints.resolvers.problems()]
   }
 
   /** Call when the event stream opens: earlier events may have been missed. */
@@ -101,7 +103,7 @@ export class DockerDriver {
   }
 
   async #compareOnce(): Promise<void> {
-    const { api } = this.#c
+    const { api, node, kernel } = this.#c
     // The comparison's API requests would delay a network replacement in progress.
     await this.#mirror.adoptionsDone()
     const networks: DockerNetwork[] = []
@@ -113,5 +115,6 @@ export class DockerDriver {
     await this.#mirror.compare(networks, containers)
     await this.#endpoints.compare(networks)
     await this.#stopped.repair(networks, containers)
+    this.#overlaps = gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts())
   }
 }

@@ -20,7 +20,7 @@ const poolsSchema = z
     z.object({
       AddressSpace: z.string(),
       Pool: z.string(),
-      Gateway: z.string(),
+      Gateway: z.string().nullish(),
       AuxAddresses: z.record(z.string(), z.unknown()).nullish(),
     }),
   )
@@ -48,7 +48,7 @@ export function networkCalls(mirror: NetworkMirror): PluginCalls {
   return {
     "NetworkDriver.CreateNetwork": async (params) => {
       const network = newNetwork(creationSchema.parse(params))
-      if (mirror.adoption.takeProbe(network)) return { Err: "ovl only asked for the next default subnet; no fault" }
+      if (mirror.adoption.defaultSubnets.observe(network.options, network.pools[0]?.subnet)) return { Err: "ovl only asked for the next default subnet; no fault" }
       await mirror.created(network)
       return {}
     },
@@ -66,7 +66,7 @@ function newNetwork({ NetworkID, Options, IPv4Data, IPv6Data }: z.infer<typeof c
     internal: Options?.["com.docker.network.internal"] ?? false,
     pools: [...(IPv4Data ?? []), ...(IPv6Data ?? [])].map(({ AddressSpace, Pool, Gateway, AuxAddresses }) => ({
       subnet: Pool,
-      gateway: Gateway,
+      gateway: Gateway ?? "",
       hasAuxAddresses: Object.keys(AuxAddresses ?? {}).length > 0,
       isOfDocker: AddressSpace !== ADDRESS_SPACE,
     })),

@@ -14,11 +14,9 @@ import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
 import { checkEncryption, specOfOptions } from "../../containers/network-options.ts"
 import type { DockerNetwork } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
-import { isDefaultSubnet, NETWORK_OPTION, specOf } from "./network-spec.ts"
+import { DefaultSubnets } from "./default-subnets.ts"
+import { NETWORK_OPTION, specOf } from "./network-spec.ts"
 
-/** Driver option of a creation that only asks for Docker's next default subnet; its value is a network's id. */
-const PROBE_OPTION = "ovl.probe"
-const RECENT_NETWORKS_MAX = 256
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
 export interface NewNetwork {
@@ -30,9 +28,8 @@ export interface NewNetwork {
 }
 
 export class NetworkAdoption {
+  readonly defaultSubnets: DefaultSubnets
   readonly #c: PluginContext
-  /** Docker's next default subnet when a network was created, by the network's id. */
-  readonly #nextDefaults = new Map<string, string>()
   /** By the id of Docker's network. */
   readonly #running = new Map<string, Promise<NetworkRecord>>()
   /** The number of the last subnet of `chooseSubnet`. */
@@ -40,30 +37,20 @@ export class NetworkAdoption {
 
   constructor(context: PluginContext) {
     this.#c = context
-  }
-
-  /** True for the probe network that `check` creates; records its subnet. The driver must refuse its creation. */
-  takeProbe({ options, pools }: NewNetwork): boolean {
-    const dockerId = options[PROBE_OPTION]
-    if (dockerId === undefined) return false
-    if (this.#nextDefaults.size >= RECENT_NETWORKS_MAX)
-      this.#nextDefaults.delete(this.#nextDefaults.keys().next().value!)
-    if (pools[0]) this.#nextDefaults.set(dockerId, pools[0].subnet)
-    return true
+    this.defaultSubnets = new DefaultSubnets(context)
   }
 
   /** Errors: container_option_unsupported, nodes_too_old, no_leader, and those of a network's creation. */
   async check({ dockerId, options, internal, pools }: NewNetwork): Promise<void> {
-    const { api, node } = this.#c
+    const { node } = this.#c
+    if (pools.some(({ gateway }) => gateway === "")) throw ipamRefused()
     const subnets = pools.map(({ subnet, gateway }) => ({ subnet, gateway: bareIp(gateway) }))
     const spec = { name: "docker", subnets, internal, ...specOfOptions(options) }
     if (pools.some(({ hasAuxAddresses }) => hasAuxAddresses)) throw auxAddressesRefused()
     checkNetworkSpec(spec)
     await this.#checkCluster(spec)
-    // Docker does not report whether the user specified a subnet. Infer it from Docker's next default subnet.
-    if (pools.some(({ isOfDocker }) => isOfDocker))
-      await api.createNetwork({ Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }).catch(() => {})
-    const typed = subnets.filter(({ subnet }) => !isDefaultSubnet(subnet, this.#nextDefaults.get(dockerId) ?? null))
+    if (pools[0]?.isOfDocker) await this.defaultSubnets.inquire(dockerId, pools[0].subnet)
+    const typed = subnets.filter(({ subnet }) => subnet !== this.defaultSubnets.chosenFor(dockerId))
     checkEgressClash(spec, typed, node.catalog.nodes.values())
   }
 
@@ -134,11 +121,18 @@ export class NetworkAdoption {
 
   /** The cluster chooses an IPv4 subnet only for a network without any subnet. */
   #specOf(network: DockerNetwork): NetworkSpec {
-    const spec = specOf(network, this.#nextDefaults.get(network.Id) ?? null)
+    const spec = specOf(network, this.defaultSubnets.chosenFor(network.Id))
     const hasIpv4 = network.IPAM.Config?.some(({ Subnet }) => Subnet && familyOf(Subnet) === 4)
     if (!hasIpv4 || !spec.subnets || spec.subnets.some(({ subnet }) => familyOf(subnet) === 4)) return spec
     return { ...spec, subnets: [{ subnet: this.chooseSubnet() }, ...spec.subnets] }
   }
+}
+
+function ipamRefused(): OvlError {
+  return new OvlError("container_option_unsupported", "--ipam-driver: the driver assigns no addresses", {
+    kind: "invalid",
+    hint: "use --ipam-driver ovl",
+  })
 }
 
 function auxAddressesRefused(): OvlError {

@@ -4,7 +4,7 @@ import { specOfOptions } from "../../containers/network-options.ts"
 import { creationOf, specOf } from "./network-spec.ts"
 
 const network = { Id: "d", Name: "red", Driver: "ovl", Labels: { a: "b" }, Options: { mtu: "1300" }, Internal: true }
-const specWith = (config: object, next: string | null) => specOf({ ...network, IPAM: { Config: [config] } }, next)
+const specWith = (config: object, chosen: string | null) => specOf({ ...network, IPAM: { Config: [config] } }, chosen)
 
 describe("a network of `docker network create`", () => {
   test("has its subnet, options, labels and --internal on every host", () => {
@@ -15,14 +15,10 @@ describe("a network of `docker network create`", () => {
     expect([Labels, Options, Internal, IPAM?.Config]).toEqual([{ a: "b" }, { mtu: "1300" }, true, [config]])
   })
 
-  test.each([
-    ["Docker's choice", { Subnet: "172.20.0.0/16", Gateway: "172.20.0.1" }, "172.21.0.0/16", false],
-    ["Docker's choice from pools of daemon.json", { Subnet: "10.9.3.0/24", Gateway: "10.9.3.1" }, "10.9.5.0/24", false],
-    ["a typed subnet without a gateway", { Subnet: "172.20.0.0/16" }, "172.21.0.0/16", true],
-    ["a typed subnet of Docker's pools", { Subnet: "172.28.0.0/16", Gateway: "172.28.0.1" }, "172.18.0.0/16", true],
-    ["a typed subnet of another size", { Subnet: "172.18.0.0/24", Gateway: "172.18.0.1" }, "172.19.0.0/16", true],
-  ])("keeps only typed subnets: %s", (_, config, next, isKept) => {
-    expect(specWith(config, next).subnets?.[0]?.subnet).toBe(isKept ? config.Subnet : undefined)
+  test("leaves out the subnet that Docker chose, unless the missing gateway shows that it was typed", () => {
+    const Subnet = "172.20.0.0/16"
+    expect(specWith({ Subnet, Gateway: "172.20.0.1" }, Subnet).subnets).toBeUndefined()
+    expect(specWith({ Subnet }, Subnet).subnets).toEqual([{ subnet: Subnet }])
   })
 
   test("takes the options of Docker's overlay, and refuses what it would ignore", () => {

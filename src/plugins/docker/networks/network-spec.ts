@@ -1,5 +1,5 @@
 /** Translates between a network of the cluster and a network of Docker. Pure. */
-import { bareIp, familyOf, parseSubnet, subnetContainsSubnet, subnetSize } from "../../../model/addresses/ip.ts"
+import { bareIp, familyOf, parseSubnet, subnetContainsSubnet } from "../../../model/addresses/ip.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
 import { optionsOfNetwork, specOfOptions } from "../../containers/network-options.ts"
 import { DRIVER, type DockerNetwork, type NetworkCreation } from "../docker-api.ts"
@@ -10,8 +10,6 @@ export const NETWORK_OPTION = "ovl.network"
 const CREATED_BY_LABEL = "ovl.created-by"
 /** Driver options are kept as labels: Compose refuses a network whose options differ from its file. */
 const OPTION_LABEL_PREFIX = "ovl.docker-option."
-/** The next free default subnet is at most this many after the last one that Docker chose. */
-const POOL_DISTANCE_MAX = 16n
 
 export function isCreatedByDocker({ labels }: NetworkRecord): boolean {
   return labels[CREATED_BY_LABEL] === "docker"
@@ -46,14 +44,11 @@ function optionsOf(network: NetworkRecord): [string, string][] {
   return optionsOfNetwork(network)
 }
 
-/**
- * What the user asked Docker for. A subnet that Docker chose is free on this host only, and is left out. `nextDefault`
- * is the subnet that Docker would have chosen next, if known.
- */
-export function specOf(network: DockerNetwork, nextDefault: string | null): NetworkSpec {
+/** What the user asked Docker for. `chosen`, a subnet that Docker chose, is free on this host only and is left out. */
+export function specOf(network: DockerNetwork, chosen: string | null): NetworkSpec {
   // Before Docker 29 a gateway is shown only if it was typed, or chosen together with the subnet.
   const typed = (network.IPAM.Config ?? []).filter(
-    ({ Subnet, Gateway, IPRange }) => Subnet && !(Gateway && !IPRange && isDefaultSubnet(Subnet, nextDefault)),
+    ({ Subnet, Gateway, IPRange }) => Subnet && !(Gateway && !IPRange && Subnet === chosen),
   )
   const subnets = typed.map(({ Subnet, Gateway }) => ({
     subnet: Subnet!,
@@ -69,12 +64,4 @@ export function specOf(network: DockerNetwork, nextDefault: string | null): Netw
     internal: network.Internal ?? false,
     labels: { ...network.Labels, ...Object.fromEntries(options), [CREATED_BY_LABEL]: "docker" },
   }
-}
-
-/** Docker gives out its default subnets in ascending order. */
-export function isDefaultSubnet(text: string, nextDefault: string | null): boolean {
-  if (nextDefault === null || familyOf(text) !== 4) return false
-  const [subnet, next] = [parseSubnet(text), parseSubnet(nextDefault)]
-  const distance = (next.address - subnet.address) / subnetSize(subnet)
-  return subnet.prefix === next.prefix && distance > 0n && distance <= POOL_DISTANCE_MAX
 }

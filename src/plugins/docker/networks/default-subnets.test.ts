@@ -1,0 +1,37 @@
+import { expect, test } from "bun:test"
+import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
+import { DockerApi } from "../docker-api.ts"
+import { DefaultSubnets } from "./default-subnets.ts"
+
+/** A host with a route to 172.24.0.0/16 and a Docker network 172.25.0.0/16. Its probes get the subnets `next`. */
+function onHost(...next: string[]): DefaultSubnets {
+  const kernel = new FakeKernel({ facts: { routes: [{ dst: "172.24.0.0/16", via: null, device: "e0" }] } })
+  const api = new DockerApi("")
+  const subnets = new DefaultSubnets({ api, kernel })
+  api.subnets = async () => ["172.25.0.0/16", "10.1.1.1/8", "fd00::/64"]
+  api.createNetwork = async ({ Options }) => {
+    subnets.observe(Options!, next.shift())
+    throw new Error("refused")
+  }
+  return subnets
+}
+
+test.each([
+  ["directly before the next default", "172.20.0.0/16", "172.21.0.0/16", true],
+  ["of a pool of daemon.json", "10.9.3.0/24", "10.9.4.0/24", true],
+  ["before a route and a network", "172.23.0.0/16", "172.26.0.0/16", true],
+  ["before a free subnet", "172.22.0.0/16", "172.26.0.0/16", false],
+  ["after the next default", "172.28.0.0/16", "172.18.0.0/16", false],
+  ["of another size", "172.18.0.0/24", "172.19.0.0/16", false],
+])("a subnet %s, %s with %s next, is Docker's choice: %p", async (_, subnet, next, isChosen) => {
+  const subnets = onHost(next)
+  await subnets.inquire("a", subnet)
+  expect(subnets.chosenFor("a")).toBe(isChosen ? subnet : null)
+})
+
+test("networks that are created together, as by Compose, leave no free subnet between them", async () => {
+  const subnets = onHost("172.20.0.0/16", "172.21.0.0/16")
+  const given = ["172.18.0.0/16", "172.19.0.0/16"]
+  await Promise.all(given.map((subnet) => subnets.observe({}, subnet) || subnets.inquire(subnet, subnet)))
+  expect(given.map((id) => subnets.chosenFor(id))).toEqual(given)
+})
