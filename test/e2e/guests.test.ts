@@ -4,7 +4,7 @@ import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { reboot } from "../support/reboot.ts"
-import { TapGuest } from "../support/tap-guest.ts"
+import { sendSegment, TapGuest } from "../support/tap-guest.ts"
 
 const PEER = ["10.65.10.2", "fd00:65:10::2"] as const
 const GUEST = ["10.65.10.9", "fd00:65:10::9"] as const
@@ -133,6 +133,16 @@ describeAsRoot("guests on tap devices", () => {
     await until(() => reached([PEER[0]], "-W1").length === 1, "the peer is reachable again", 40_000)
     await until(() => leftOvers().includes("vm3:"), "the second device is back", 40_000)
     one.ovl("detach vm3")
+  })
+
+  test("guests of one host exchange large segments without checksums, if the receiver has offloads", () => {
+    const ends = ["vm4", "vm5"].map((tap) => one.endpoint(one.ovl(`attach --network red --tap ${tap}`)))
+    const arrived = [true, false].map((offloads) => sendSegment(one.machine, ends, { bytes: 60_000, offloads }))
+    for (const { name } of ends) one.ovl(`detach ${name}`)
+    expect(arrived).toEqual([
+      { bytes: 60_000, hasChecksum: false },
+      { bytes: 1_000, hasChecksum: true },
+    ])
   })
 
   test("a flood of requests is cut off, and the next lease works", () => {

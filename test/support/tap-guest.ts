@@ -2,6 +2,8 @@
  * A guest that costs no boot: a namespace whose `eth0` is joined to a tap device by a process that copies frames, as a
  * hypervisor does. ISC's dhclient and the kernel configure it.
  */
+import { bareIp } from "../../src/model/addresses/ip.ts"
+import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { Background, Machine } from "./machine.ts"
 
 /** Opens the tap devices of its two arguments. */
@@ -15,6 +17,41 @@ while True:
     for fd in select.select(taps, [], [])[0]:
         frame = os.read(fd, 65536)
         with contextlib.suppress(OSError): os.write(sum(taps) - fd, frame)`
+
+/** Arguments: offloads of the receiver, bytes, then device, MAC and address of sender and receiver. */
+const SEND_SEGMENT = `
+import fcntl, os, select, socket, struct, sys
+TUNSETIFF, TUNSETOFFLOAD, IFF_TAP_NO_PI_VNET_HDR = 0x400454CA, 0x400454D0, 0x5002
+NEEDS_CSUM, GSO_TCPV4, VNET_BYTES, HEADER_BYTES = 1, 1, 10, 54
+offloads, size = map(int, sys.argv[1:3])
+def guest(name, mac, address):
+    fd = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(fd, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TAP_NO_PI_VNET_HDR))
+    fcntl.ioctl(fd, TUNSETOFFLOAD, offloads)
+    return fd, bytes.fromhex(mac.replace(":", "")), socket.inet_aton(address)
+(sender, from_mac, from_ip), (receiver, to_mac, to_ip) = guest(*sys.argv[3:6]), guest(*sys.argv[6:9])
+ip = bytearray(struct.pack("!BBHIBBH", 0x45, 0, 40 + size, 0, 64, 6, 0) + from_ip + to_ip)
+ip[10:12] = (-int.from_bytes(ip, "big") % 0xFFFF).to_bytes(2, "big")
+tcp = struct.pack("!HHIIBBHI", 1000, 1000, 1, 1, 0x50, 0x10, 1000, 0)
+vnet = struct.pack("BBHHHH", NEEDS_CSUM, GSO_TCPV4, HEADER_BYTES, 1000, 34, 16)
+while True:
+    # A device that was just opened drops frames for a moment.
+    os.write(sender, vnet + to_mac + from_mac + bytes([8, 0]) + ip + tcp + bytes(size))
+    frame = os.read(receiver, 70000) if select.select([receiver], [], [], 0.1)[0] else b""
+    if from_mac in frame: break
+print(len(frame) - VNET_BYTES - HEADER_BYTES, frame[0] & NEEDS_CSUM)`
+const TUN_F_CSUM_TSO4 = 3
+
+/**
+ * Sends TCP data with an MSS of 1,000 and no checksum in one frame, as virtio-net does, between two endpoints that are
+ * named like their devices. Describes the first frame that arrives.
+ */
+export function sendSegment(machine: Machine, ends: EndpointView[], sent: { bytes: number; offloads: boolean }) {
+  const guests = ends.flatMap(({ name, mac, ip }) => [name, mac, bareIp(ip)])
+  const args = [`${sent.offloads ? TUN_F_CSUM_TSO4 : 0}`, `${sent.bytes}`, ...guests]
+  const [bytes, needsChecksum] = machine.run(["python3", "-Sc", SEND_SEGMENT, ...args]).split(" ").map(Number)
+  return { bytes, hasChecksum: !needsChecksum }
+}
 
 /** dhclient's own script would change files of the machine. */
 const PRINT_LEASE = "/usr/bin/env"
