@@ -82,7 +82,14 @@ function openDriver(): PluginCalls {
   }
   state = new SavedState(join(dir, "docker.json"), () => {})
   // No engine listens here: names come later.
-  driver = new DockerDriver({ ...agent, kernel, node, state, api: new DockerApi(join(dir, "none.sock")), log: silentLog })
+  driver = new DockerDriver({
+    ...agent,
+    kernel,
+    node,
+    state,
+    api: new DockerApi(join(dir, "none.sock")),
+    log: silentLog,
+  })
   return driver.calls
 }
 
@@ -169,7 +176,8 @@ describe("the driver", () => {
 
   test("writes the rule for a new VNI after a replacement, or before the network's first endpoint", async () => {
     const attach = (network: string) => agent.endpoints.createPlaced({ program: "docker", network })
-    const create = async (name: string) => agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
+    const create = async (name: string) =>
+      agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
     const writes = spyOn(kernel, "applyFirewall")
     const vnis = () => writes.mock.lastCall?.[0].vxlan?.vnis
     await attach("red")

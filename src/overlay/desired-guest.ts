@@ -1,5 +1,6 @@
 /** The state that a guest's tap device and relay should have, as a function of the catalog. */
-import { bareIp, type Family, familyOf, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
+import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
+import { subnetOfAddress } from "../model/addresses/network-subnets.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import type { GuestAddress, GuestState } from "../model/guest.ts"
@@ -37,7 +38,7 @@ function addressOf(endpoint: EndpointRecord, network: NetworkRecord, family: Fam
     .find((each) => familyOf(each) === family)
   if (address === undefined) return null
   const subnets = network.subnets.filter(({ subnet }) => familyOf(subnet) === family)
-  const own = subnets.find(({ subnet }) => subnetContains(parseSubnet(subnet), parseIp(address)!))
+  const own = subnetOfAddress(subnets, address)
   if (!own) return null
   return {
     address,

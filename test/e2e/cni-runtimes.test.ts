@@ -88,6 +88,32 @@ describeAsRoot("calls of CNI runtimes", () => {
     expect(names()).toEqual([])
   })
 
+  test("redirected DNS covers IPv6, and an interface that was repaired", async () => {
+    const task = await serve(`unshare -n ${SERVER}`)
+    const container = { id: "default-asker", netns: `/proc/${task.innerPid}/ns/net`, ifname: "eth0" }
+    red.add(container)
+    const resolvesAt = (server: string) =>
+      one.machine.try(`nsenter --net=${container.netns} busybox nslookup -type=a peer. ${server}`).stdout.includes(PEER)
+    try {
+      expect(resolvesAt("fd00:65:10::53")).toBe(true)
+      expect(() => inside(container, "busybox nc -w5 ::1 53")).toThrow("refused")
+      inside(container, "ip link del eth0")
+      await until(() => resolvesAt("127.0.0.1"), "names resolve again", 40_000)
+    } finally {
+      red.del(container)
+      task.signal("SIGKILL")
+    }
+  })
+
+  test("the result has the gateway of the address's own subnet", () => {
+    one.ovl("network create wide --subnet 10.66.0.0/24 --subnet 10.66.1.0/24")
+    const wide = new CniNetwork(one.machine, '{"cniVersion":"1.0.0","name":"wide","plugins":[{"type":"ovl"}]}')
+    const container = sandbox("second", { args: { IP: "10.66.1.7" } })
+    const { ips } = wide.add(container)
+    wide.del(container)
+    expect(ips).toMatchObject([{ address: "10.66.1.7/24", gateway: "10.66.1.1" }])
+  })
+
   test("redirected DNS does not open the container's loopback addresses to the network", async () => {
     const task = await serve(`unshare -n ${SERVER}`)
     const container = { id: "default-task", netns: `/proc/${task.innerPid}/ns/net`, ifname: "eth0" }

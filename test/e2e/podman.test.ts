@@ -46,6 +46,9 @@ describeAsRoot("containers of other runtimes", () => {
     expect(fromPeer("web")).toBe("from podman")
     expect(cluster.outside.run(`curl -s http://${one.address}:8080/`)).toBe("from podman\n")
     expect(machine.run("podman exec web nslookup peer")).toContain("10.65.10.")
+    // Podman listens on the published port by now.
+    machine.run("podman network reload web")
+    expect(cluster.outside.run(`curl -s http://${one.address}:8080/`)).toBe("from podman\n")
     machine.run("podman network connect green web")
     machine.run("podman restart -t0 web")
     expect(
@@ -121,6 +124,14 @@ describeAsRoot("containers of other runtimes", () => {
     const network = call("create", asked).answer!
     expect(network).toMatchObject({ ...asked, ipam_options: { driver: "none" }, subnets: [{ gateway: "10.65.40.1" }] })
     expect(one.network("new").subnets[0]!.subnet).toBe("10.65.40.0/24")
+    expect(call("create", asked).status).toBe(0)
+    for (const [option, other] of Object.entries({
+      "--internal": { internal: true },
+      "--subnet": { subnets: [{ subnet: "10.65.41.0/24" }] },
+      "--gateway": { subnets: [{ subnet: "10.65.40.0/24", gateway: "10.65.40.254" }] },
+      "-o": { options: { mtu: "1300" } },
+    }))
+      expect(call("create", { ...asked, ...other }).answer!.error).toContain(`differs in ${option}`)
 
     machine.run("ip netns add pod")
     const container = {
@@ -140,5 +151,14 @@ describeAsRoot("containers of other runtimes", () => {
     expect(call("teardown /run/netns/pod", container)).toEqual({ status: 0, answer: null })
     expect(call("teardown /run/netns/pod", container)).toEqual({ status: 0, answer: null })
     expect(endpoints()).toEqual([])
+  })
+
+  test("a Podman that has plugins but is set to CNI gets the CNI plugin", () => {
+    one.machine.sh(
+      "mkdir /opt/bin; printf '#!/bin/sh\\necho podman version 4.9.3' >/opt/bin/podman; chmod +x /opt/bin/*",
+    )
+    const options = { env: { PATH: `/opt/bin:${process.env.PATH}` } }
+    expect(one.try("doctor", options).stdout).toContain("podman: version 4.9.3 uses no plugins of netavark")
+    expect(one.ovl("install podman", options)).toContain("99-ovl-red.conflist")
   })
 })

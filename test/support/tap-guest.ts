@@ -49,7 +49,10 @@ const TUN_F_CSUM_TSO4 = 3
 export function sendSegment(machine: Machine, ends: EndpointView[], sent: { bytes: number; offloads: boolean }) {
   const guests = ends.flatMap(({ name, mac, ip }) => [name, mac, bareIp(ip)])
   const args = [`${sent.offloads ? TUN_F_CSUM_TSO4 : 0}`, `${sent.bytes}`, ...guests]
-  const [bytes, needsChecksum] = machine.run(["python3", "-Sc", SEND_SEGMENT, ...args]).split(" ").map(Number)
+  const [bytes, needsChecksum] = machine
+    .run(["python3", "-Sc", SEND_SEGMENT, ...args])
+    .split(" ")
+    .map(Number)
   return { bytes, hasChecksum: !needsChecksum }
 }
 

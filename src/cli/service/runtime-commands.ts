@@ -3,7 +3,7 @@ import { existsSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import type { ChangedFile } from "../../plugins/containers/network-files.ts"
-import { hasPlugins, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
+import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
 import type { Context } from "../context.ts"
 import { requireRoot } from "../preconditions.ts"
 import { fileLines, rootOf } from "./file-lines.ts"
@@ -22,8 +22,8 @@ const CNI_BACKEND =
 export async function installRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<number> {
   const { root, dryRun } = await placesOf(context, "install")
   const version = runtime === "podman" && root === "" ? podmanVersion() : null
-  const isOldPodman = version !== null && !hasPlugins(version)
-  const files = integrationFor(isOldPodman ? "cni" : runtime)
+  const isByCni = version !== null && needsCni(version)
+  const files = integrationFor(isByCni ? "cni" : runtime)
   const networks = root === "" ? await networksOrNull(context) : null
   const changes = installIntegration(files, programPath(root), networks, {
     root,
@@ -31,7 +31,7 @@ export async function installRuntime(context: RuntimeContext, runtime: RuntimeNa
     socket: context.settings.socket,
   })
   report(context, changes, dryRun)
-  if (isOldPodman && networkBackend() !== "cni")
+  if (isByCni && networkBackend() !== "cni")
     context.notice(`Podman ${version} has no network plugins, so it uses ovl by CNI: ${CNI_BACKEND}`)
   if (networks === null) context.notice("the daemon writes a file for each network when it runs")
   return 0

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs"
 import { INTEGRATIONS } from "../../plugins/containers/integrations.ts"
 import { isInstalled, type NetworkFiles } from "../../plugins/containers/network-files.ts"
-import { hasPlugins, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
+import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 
 export const containerRuntimes: Check = {
@@ -22,13 +22,12 @@ function findingOf({ runtime, link, directory }: NetworkFiles): Finding {
 /** Reports an integration that the installed Podman does not use. */
 function podmanFindings(installed: readonly NetworkFiles[]): Finding[] {
   const version = podmanVersion()
-  if (version === null) return []
-  const backend = networkBackend()
-  const isInstalledFor = (runtime: NetworkFiles["runtime"]) => installed.some((each) => each.runtime === runtime)
-  if (isInstalledFor("podman") && !hasPlugins(version))
-    return [warning(`podman: version ${version} has no network plugins`, "run `ovl install podman`: it uses CNI then")]
-  if (isInstalledFor("podman") || backend === "cni") return []
-  if (hasPlugins(version)) return []
+  if (version === null || !needsCni(version)) return []
+  if (!installed.some(({ runtime }) => runtime === "cni"))
+    return [
+      warning(`podman: version ${version} uses no plugins of netavark`, "run `ovl install podman`: it uses CNI then"),
+    ]
+  if (networkBackend() === "cni") return []
   return [
     warning(
       `podman: version ${version} sees the networks only by CNI, which it does not use`,

@@ -2,6 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { SUBNETS_PER_NETWORK_MAX } from "../../base/limits.ts"
 import {
+  bareIp,
   type Family,
   familyOf,
   firstHostIp,
@@ -196,3 +197,8 @@ function gatewaySubnet(requested: readonly RequestedSubnet[], gateway: string): 
 
 type RequestedSubnet = NonNullable<NetworkSpec["subnets"]>[number]
 export type SubnetSettings = Pick<NetworkRecord, "subnets" | "ipRange">
+
+/** The subnet that contains a valid address, which may have a prefix length. */
+export function subnetOfAddress(subnets: NetworkRecord["subnets"], address: string) {
+  return subnets.find(({ subnet }) => subnetContains(parseSubnet(subnet), parseIp(bareIp(address))!))
+}

@@ -57,7 +57,7 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
       aliases: [...aliases, ...(config.runtimeConfig?.aliases?.[config.name] ?? [])],
       ...requestedAddresses(config, args),
       ports: publishedPorts(config),
-      portsAreBound: args.has(NERDCTL_HOSTNAME),
+      portsAreBound: bindsHostPorts(args),
       // ctr and nerdctl pass a path below /proc, and the container's resolv.conf is already written. Runtimes that
       // apply the result's DNS settings pass a pinned namespace.
       redirectsDns: config.redirectDns ?? (call.netns.startsWith("/proc/") && !args.has("K8S_POD_NAME")),
@@ -65,6 +65,11 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
     signal,
   )
   return resultOf(host.node.catalog, endpoint, { ...call, config })
+}
+
+/** nerdctl and Podman reserve published ports by listening on them. Podman passes a pod's name without a namespace. */
+function bindsHostPorts(args: ReadonlyMap<string, string>): boolean {
+  return args.has(NERDCTL_HOSTNAME) || (args.has("K8S_POD_NAME") && !args.has("K8S_POD_NAMESPACE"))
 }
 
 /** Works without the namespace and after the network was removed. */

@@ -1,5 +1,6 @@
 /** The result of ADD, in the form of the configuration's version. */
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { networkMtu } from "../../model/views.ts"
@@ -36,7 +37,7 @@ export function resultOf(
     ips: [
       ...(before.ips ?? []),
       ...addressesOf(endpoint).map((address) => {
-        const gateway = gateways.find((each) => familyOf(each) === familyOf(address))
+        const gateway = subnetOfAddress(network?.subnets ?? [], address)?.gateway
         return {
           ...(isOld ? { version: String(familyOf(address)) } : {}),
           address,

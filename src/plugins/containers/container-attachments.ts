@@ -7,8 +7,8 @@ import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { familyOf } from "../../model/addresses/ip.ts"
-import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
@@ -88,9 +88,9 @@ export async function attachContainer(
     if (signal.aborted) throw attachCancelled(request.owner)
     setLoopbackUp(request.netns)
     // The gateway of one network answers for all networks of a workload.
-    const gateway = network.subnets.find((each) => familyOf(each.gateway) === 4)?.gateway
-    if (request.redirectsDns && gateway && others.length === 0)
-      redirectDnsQueries(request.netns, endpoint.ifname, gateway)
+    if (request.redirectsDns && others.length === 0)
+      for (const address of addressesOf(endpoint))
+        redirectDnsQueries(request.netns, subnetOfAddress(network.subnets, address)!.gateway)
     return endpoint
   } catch (error) {
     await detachEndpoint(host, endpoint)

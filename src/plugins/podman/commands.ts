@@ -3,6 +3,7 @@ import * as z from "zod"
 import { type Route, route } from "../../api/route.ts"
 import { OvlError } from "../../base/errors.ts"
 import { ADDRESS_BITS, familyOf, formatSubnet, parseIp, subnetSize } from "../../model/addresses/ip.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
@@ -87,7 +88,7 @@ export function podmanRoute(host: ContainerHost): Route {
   })
 }
 
-/** A network that the cluster has already is taken as it is. Errors: those of a network's creation. */
+/** A network that the cluster has already is taken if it fits. Errors: those of a network's creation. */
 async function createNetwork({ node }: ContainerHost, wanted: PodmanNetwork): Promise<object> {
   const known = node.catalog.findNetwork(wanted.name)
   let network: NetworkRecord
@@ -98,8 +99,29 @@ async function createNetwork({ node }: ContainerHost, wanted: PodmanNetwork): Pr
     network = created.network
   }
   checkEncryption(wanted.options ?? {}, network)
+  if (network === known) checkFits(specOf(wanted), network)
   // Podman accepts neither another id nor another name or driver.
   return { ...wanted, ...podmanNetwork(network), id: wanted.id, options: wanted.options ?? {} }
+}
+
+/** `podman network rm` leaves the cluster's network, so a `create` after it may ask for other settings. */
+function checkFits(spec: NetworkSpec, network: NetworkRecord): void {
+  const fits = (field: keyof NetworkSpec & keyof NetworkRecord) => !spec[field] || spec[field] === network[field]
+  const hasEach = (field: "subnet" | "gateway") =>
+    (spec.subnets ?? []).every((each) => !each[field] || network.subnets.some((own) => own[field] === each[field]))
+  const [option] =
+    Object.entries({
+      "--internal": spec.internal === network.internal,
+      "--subnet": hasEach("subnet"),
+      "--gateway": hasEach("gateway"),
+      "--ip-range": fits("ipRange"),
+      "-o": (["mtu", "vni", "multicast", "allowSpoof"] as const).every(fits),
+    }).find(([, isSame]) => !isSame) ?? []
+  if (option === undefined) return
+  throw new OvlError("network_name_taken", `network ${network.name}: exists in the cluster and differs in ${option}`, {
+    kind: "conflict",
+    hint: `remove it first: ovl network rm ${network.name}`,
+  })
 }
 
 function specOf({ name, subnets, internal, ipv6_enabled, labels, options }: PodmanNetwork): NetworkSpec {
@@ -141,7 +163,8 @@ async function setup(
   signal: AbortSignal,
 ): Promise<object> {
   const { container_id: id, container_name: name, network, network_options: options } = container
-  checkEncryption(network.options ?? {}, host.endpoints.resolveNetworks([network.name])[0]!)
+  const record = host.endpoints.resolveNetworks([network.name])[0]!
+  checkEncryption(network.options ?? {}, record)
   const ips = options.static_ips ?? []
   const endpoint = await attachContainer(
     host,
@@ -159,13 +182,12 @@ async function setup(
     },
     signal,
   )
-  const gateways = host.node.catalog.networks.get(endpoint.networkId)?.subnets.map(({ gateway }) => gateway) ?? []
   const subnets = addressesOf(endpoint).map((ipnet) => {
-    return { ipnet, gateway: gateways.find((each) => familyOf(each) === familyOf(ipnet)) }
+    return { ipnet, gateway: subnetOfAddress(record.subnets, ipnet)?.gateway }
   })
   return {
     interfaces: { [options.interface_name]: { mac_address: endpoint.mac, subnets } },
-    dns_server_ips: gateways.slice(0, 1),
+    dns_server_ips: record.subnets.slice(0, 1).map(({ gateway }) => gateway),
     dns_search_domains: [],
   }
 }

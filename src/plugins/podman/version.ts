@@ -16,7 +16,12 @@ export function podmanVersion(): string | null {
   return /\d+\.\d+[^\s]*/.exec(stdout.toString())?.[0] ?? null
 }
 
-export function hasPlugins(version: string): boolean {
+/** True if Podman is too old for plugins of netavark, or is set to use CNI. */
+export function needsCni(version: string): boolean {
+  return !hasPlugins(version) || networkBackend() === "cni"
+}
+
+function hasPlugins(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number)
   return major > FIRST_WITH_PLUGINS[0] || (major === FIRST_WITH_PLUGINS[0] && minor >= FIRST_WITH_PLUGINS[1])
 }
