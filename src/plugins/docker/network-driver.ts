@@ -48,9 +48,10 @@ export function networkCalls(mirror: NetworkMirror): PluginCalls {
   return {
     "NetworkDriver.CreateNetwork": async (params) => {
       const network = newNetwork(creationSchema.parse(params))
-      if (mirror.adoption.defaultSubnets.observe(network.options, network.pools[0]?.subnet))
+      const { defaultSubnets } = mirror.adoption
+      if (defaultSubnets.observe(network.options, network.pools[0]?.subnet))
         return { Err: "ovl only asked for the next default subnet; no fault" }
-      await mirror.created(network)
+      await mirror.created(network).finally(() => defaultSubnets.answered(network.dockerId))
       return {}
     },
     "NetworkDriver.DeleteNetwork": async (params) => {

@@ -35,3 +35,14 @@ test("networks that are created together, as by Compose, leave no free subnet be
   await Promise.all(given.map((subnet) => subnets.observe({}, subnet) || subnets.inquire(subnet, subnet)))
   expect(given.map((id) => subnets.chosenFor(id))).toEqual(given)
 })
+
+test.each([false, true])(
+  "the subnet of another creation is taken until its answer; answered: %p",
+  async (isAnswered) => {
+    const subnets = onHost("172.20.0.0/16", "172.20.0.0/16")
+    await subnets.inquire("other", "172.19.0.0/16")
+    if (isAnswered) subnets.answered("other")
+    await subnets.inquire("a", "172.18.0.0/16")
+    expect(subnets.chosenFor("a")).toBe(isAnswered ? null : "172.18.0.0/16")
+  },
+)

@@ -35,21 +35,22 @@ export class DefaultSubnets {
     return PROBE_OPTION in options
   }
 
-  /** Call while Docker creates a network with its own IPAM. Errors: those of Docker's API. */
+  /** Call while Docker creates a network with its own IPAM, before `answered`. Errors: those of Docker's API. */
   async inquire(dockerId: string, subnet: string): Promise<void> {
     const concurrent = new Set([subnet, ...this.#inquiries.values().flatMap((each) => each.concurrent)])
     const inquiry: Inquiry = { next: undefined, concurrent: [...concurrent] }
     this.#inquiries.set(dockerId, inquiry)
-    try {
-      const probe = { Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }
-      await this.#c.api.createNetwork(probe).catch(() => {})
-      const skipped = inquiry.next === undefined ? null : subnetsBetween(subnet, inquiry.next)
-      if (skipped === null || !(await this.#areTaken(skipped, inquiry))) return
-      if (this.#chosen.size >= RECENT_NETWORKS_MAX) this.#chosen.delete(this.#chosen.keys().next().value!)
-      this.#chosen.set(dockerId, subnet)
-    } finally {
-      this.#inquiries.delete(dockerId)
-    }
+    const probe = { Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }
+    await this.#c.api.createNetwork(probe).catch(() => {})
+    const skipped = inquiry.next === undefined ? null : subnetsBetween(subnet, inquiry.next)
+    if (skipped === null || !(await this.#areTaken(skipped, inquiry))) return
+    if (this.#chosen.size >= RECENT_NETWORKS_MAX) this.#chosen.delete(this.#chosen.keys().next().value!)
+    this.#chosen.set(dockerId, subnet)
+  }
+
+  /** Call when a creation is answered. Until then Docker holds its subnet without listing it. */
+  answered(dockerId: string): void {
+    this.#inquiries.delete(dockerId)
   }
 
   /** The subnet that Docker has chosen for a recently created network, or null. */
