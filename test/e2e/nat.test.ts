@@ -146,6 +146,10 @@ describeAsRoot("nodes behind NAT", () => {
     await new PingStream(hub, "hub", "laptop").stop()
   })
 
+  test.each(["0.0.0.0", "127.0.0.1", "224.0.0.1"])("are never told the public address %s", (address) => {
+    expect(hub.try(`serve --public-address ${address}`).stderr).toContain("that other hosts can reach")
+  })
+
   test("have sent nothing in plain", async () => {
     expect(await tap.contains(SECRET)).toBe(false)
   })

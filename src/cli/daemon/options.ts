@@ -188,15 +188,22 @@ export function checkDaemonOptions(
       `${sources.advertise ?? "--advertise"}: "${options.advertise}" is not an IP address`,
       "write the address alone, such as 192.168.1.51",
     )
-  if (options["public-address"] !== undefined && isIP(options["public-address"]) !== 4)
-    throw usageError(
-      "option_value_invalid",
-      `${sources["public-address"] ?? "--public-address"}: "${options["public-address"]}" is not an IPv4 address`,
-      "write the address alone, such as 203.0.113.10",
-    )
+  const publicAddress = options["public-address"]
+  if (publicAddress !== undefined) checkPublicAddress(sources["public-address"] ?? "--public-address", publicAddress)
   backupSchedule(options)
   const subnet = options["egress-subnet"]
   if (subnet !== undefined) checkEgressSubnet(sources["egress-subnet"] ?? "--egress-subnet", subnet)
+}
+
+function checkPublicAddress(source: string, address: string): void {
+  const first = Number.parseInt(address, 10)
+  // Excludes "this network", loopback, multicast and the reserved range.
+  if (isIP(address) === 4 && first !== 0 && first !== 127 && first < 224) return
+  throw usageError(
+    "option_value_invalid",
+    `${source}: "${address}" is not an IPv4 address that other hosts can reach`,
+    "write the address alone, such as 203.0.113.10",
+  )
 }
 
 function checkEgressSubnet(source: string, text: string): void {
