@@ -43,6 +43,8 @@ export interface TextOption extends OptionCommon {
   /** Placeholder of the value in help: `PATH`. */
   value: string
   default?: string
+  /** Takes `off`. The other words for false become `off`, those for true the default. */
+  canBeOff?: boolean
   choices?: readonly string[]
 }
 

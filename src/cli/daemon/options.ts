@@ -54,6 +54,7 @@ export const DAEMON_OPTIONS = {
     value: "ADDR:PORT",
     config: "http",
     default: "127.0.0.1:8500",
+    canBeOff: true,
     description: "TCP address of the HTTP API, besides the socket; off for none",
   },
   bind: {
@@ -84,6 +85,7 @@ export const DAEMON_OPTIONS = {
     value: "PATH",
     config: "docker",
     default: "/run/docker.sock",
+    canBeOff: true,
     description: "Docker's socket; if it exists, the cluster's networks are created in Docker; off to disable",
   },
   "kv-max-value": {

@@ -125,3 +125,10 @@ test("files in UTF-16, with a byte order mark, and with CR line ends", async () 
     rmSync(dir, { recursive: true })
   }
 })
+
+test("a second document, and a command's key at the top level, are named", async () => {
+  expect(await parsed("name: a\n---\nname: b\n")).toEndWith("c.yaml:2: the file must have a single YAML document")
+  expect(() => parseConfiguration("c.yaml", "server: true", configKeys(COMMANDS))).toThrow(
+    expect.objectContaining({ hint: expect.stringContaining('"join.server"') }),
+  )
+})

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
 import type { Option } from "../option.ts"
-import { checkDaemonOptions, type DaemonValues } from "../daemon/options.ts"
+import { checkDaemonOptions, DAEMON_OPTIONS, type DaemonValues } from "../daemon/options.ts"
 import { addressAndPort, convert, durationText } from "./convert.ts"
 
 function value(option: Partial<Option> & { kind: Option["kind"] }, ...texts: string[]): unknown {
@@ -90,4 +90,26 @@ test("addresses with a port", () => {
   expect(() => checkDaemonOptions({ origins: {}, sources: {} }, { http: "off", bind: "8300" } as DaemonValues)).toThrow(
     expect.objectContaining({ hint: "write it as 0.0.0.0:8300 or [::]:8300" }),
   )
+})
+
+test("options that take off also take the other words for true and false", () => {
+  for (const option of [DAEMON_OPTIONS.docker, DAEMON_OPTIONS.http]) {
+    for (const word of ["false", "no", "OFF", "0"]) expect(value(option, word)).toBe("off")
+    for (const word of ["true", "on"]) expect(value(option, word)).toBe(option.default)
+  }
+})
+
+test("a switch, a variable and a user's home are not taken for relative paths", () => {
+  expect(value(DAEMON_OPTIONS["audit-log"], "false")).toBe('--it: a path is required, not "false"')
+  expect(value(DAEMON_OPTIONS["backup-dir"], "off")).toBe('--it: a path is required, not "off"')
+  for (const path of ["$HOME/ovl", "~admin/ovl"])
+    expect(value(DAEMON_OPTIONS["data-dir"], path)).toEndWith("which only shells replace")
+  for (const path of ["./off", "1"]) expect(value(DAEMON_OPTIONS["data-dir"], path)).toBe(path)
+})
+
+test("a final line end is dropped, except from a workload's variables", () => {
+  expect(value(DAEMON_OPTIONS["data-dir"], "/srv/ovl\r")).toBe("/srv/ovl")
+  expect(value({ kind: "text" }, "token\n")).toBe("token")
+  expect(value({ kind: "integer" }, "1400\r\n")).toBe(1400)
+  expect(value({ kind: "pair", inherit: true }, "A=1\n")).toEqual(["A=1\n"])
 })

@@ -7,13 +7,16 @@ import { nearest, usageError } from "../usage-error.ts"
 type Value = boolean | number | string | string[]
 
 /** `env` is for options that inherit values from the caller's environment. Errors: option_value_invalid. */
-export function convert(option: Option, { given, texts }: GivenTexts, env: Record<string, string | undefined>): Value {
+export function convert(option: Option, input: GivenTexts, env: Record<string, string | undefined>): Value {
+  const { given } = input
+  // YAML's block scalars and environment files with CRLF leave a line end. The value of a pair may be any text.
+  const texts = option.kind === "pair" ? input.texts : input.texts.map((text) => text.replace(/\r?\n?$/, ""))
   for (const text of texts) checkText(option, given, text)
   switch (option.kind) {
     case "flag":
       return parseFlag(given, texts.at(-1)!)
     case "text":
-      return parseChoice(option, given, texts.at(-1)!)
+      return parseText(option, given, texts.at(-1)!)
     case "integer":
       return checkBounds(option, given, integer(given, texts.at(-1)!))
     case "duration":
@@ -35,11 +38,11 @@ function checkText(option: Option, source: string, text: string): void {
   const byte = foreignByte(text)
   if (byte !== null && !(option.kind === "pair" && option.inherit))
     throw invalidValue(source, `the byte ${byte} is not UTF-8`, "use a terminal and an editor with UTF-8")
-  // Only shells expand it, and not in `--data-dir=~/ovl`. It would become a directory called `~`.
-  if (isPath(option) && /^~(\/|$)/.test(text))
+  // Only shells expand these, and not in `--data-dir=~/ovl`. It would become a directory called `~` or `$HOME`.
+  if (isPath(option) && /^(~$|~[\w.-]*\/|\$[{A-Za-z_])/.test(text))
     throw invalidValue(
       source,
-      `"${text}" begins with ~, which only shells replace`,
+      `"${text}" begins with ${text[0]}, which only shells replace`,
       "write the path in full, such as /root/ovl",
     )
 }
@@ -56,6 +59,16 @@ function parseFlag(source: string, text: string): boolean {
   if (TRUE.includes(word)) return true
   if (FALSE.includes(word)) return false
   throw invalidValue(source, `"${text}" is neither true nor false`, "write true or false")
+}
+
+function parseText(option: TextOption, source: string, text: string): string {
+  const word = text.toLowerCase()
+  if (option.canBeOff && FALSE.includes(word)) return "off"
+  if (option.canBeOff && TRUE.includes(word)) return option.default ?? text
+  // `audit-log: false` would write a file called `false`.
+  if (isPath(option) && option.config && /^(true|false|yes|no|on|off)$/.test(word))
+    throw invalidValue(source, `a path is required, not "${text}"`, "write the path in full, or leave the option out")
+  return parseChoice(option, source, text)
 }
 
 function parseChoice(option: TextOption, source: string, text: string): string {

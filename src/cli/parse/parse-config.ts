@@ -36,6 +36,8 @@ class ConfigParser {
   parse(): Map<string, GivenTexts> {
     const document = parseDocument(this.#text, { lineCounter: this.#counter })
     const [syntax] = document.errors
+    if (syntax?.code === "MULTIPLE_DOCS")
+      throw this.#error(this.#placeOf(syntax.pos), "the file must have a single YAML document", "remove the separator")
     if (syntax) {
       const why = syntax.message.split("\n")[0]!.replace(/ at line \d+, column \d+:?$/, "")
       throw this.#error(this.#placeOf(syntax.pos), why, "correct the YAML in this line")
@@ -59,18 +61,20 @@ class ConfigParser {
     const isGroup = [...this.#keys.keys()].some((known) => known.startsWith(`${name}.`))
     // `token` is an option and also the name of a command group: a mapping is for the group.
     if (isGroup && (!option || isMap(value))) return this.#readMap(value, `${name}.`)
-    if (!option) {
-      const suggestion = nearest(name, this.#keys.keys())
-      const hint = suggestion
-        ? `did you mean "${suggestion}"?`
-        : "keys are the long options of `ovl serve --help`, without dashes"
-      throw this.#errorAt(key, `unknown key "${name}"`, hint)
-    }
+    if (!option) throw this.#errorAt(key, `unknown key "${name}"`, this.#unknownKeyHint(name))
     // YAML reads `~` as null, but for a path it means the home directory.
     const isHome = isPath(option) && isScalar(value) && value.source === "~"
     if (isNull(value) && !isHome) return
     const texts = isHome ? ["~"] : this.#texts(option, name, value)
     this.#found.set(name, { given: `${this.#path}:${this.#placeOf(rangeOf(key)).line}: ${name}`, texts })
+  }
+
+  #unknownKeyHint(name: string): string {
+    const nested = [...this.#keys.keys()].filter((known) => known.endsWith(`.${name}`))
+    const suggestion = nested.length > 0 ? nested.join('" or "') : nearest(name, this.#keys.keys())
+    return suggestion
+      ? `did you mean "${suggestion}"?`
+      : "keys are the long options of `ovl serve --help`, without dashes"
   }
 
   #texts(option: Option, key: string, node: unknown): string[] {

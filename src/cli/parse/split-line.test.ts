@@ -82,3 +82,14 @@ test("unknown options", () => {
   expect(split("--__proto__=1")).toBe("error: it: unknown option --__proto__")
   expect(split("--constructor x")).toBe("error: it: unknown option --constructor")
 })
+
+test.each([
+  ["-detach", "did you mean --detach?"],
+  ["-name=a", "did you mean --name?"],
+  ["-Xmx1g", "put -- before"],
+  ["-----BEGIN", "put -- before"],
+])("%s is refused with the hint: %s", (word, hint) => {
+  expect(() => splitLine([word], [OPTIONS], null, "ovl it")).toThrow(
+    expect.objectContaining({ code: "unknown_option", hint: expect.stringContaining(hint) }),
+  )
+})

@@ -85,7 +85,7 @@ function takeLong(
   const known = findLong(tables, name)
   if (!known) {
     const positive = name.startsWith("no-") ? findLong(tables, name.slice(3)) : undefined
-    if (positive?.option.kind !== "flag" || value !== undefined) throw unknownOption(`--${name}`, tables, call)
+    if (positive?.option.kind !== "flag" || value !== undefined) throw unknownOption(`--${name}`, word, tables, call)
     add(into, positive, `--${name}`, "false")
     return 0
   }
@@ -104,10 +104,13 @@ function takeShort(
   tables: readonly OptionTable[],
   call: string,
 ): number {
+  // Consul's long options have one dash, and `-detach` would be read as `-d -e tach`. `-ip` is `-i -p`.
+  const name = word.slice(1).split("=")[0]!
+  if (name.length > 2 && findLong(tables, name)) throw unknownOption(`-${name}`, word, tables, call)
   for (let i = 1; i < word.length; i++) {
     const spelling = `-${word[i]}`
     const known = findShort(tables, word[i]!)
-    if (!known) throw unknownOption(spelling, tables, call)
+    if (!known) throw unknownOption(spelling, word, tables, call)
     if (known.option.kind === "flag") {
       add(into, known, spelling, "true")
       continue
@@ -147,10 +150,15 @@ function findShort(tables: readonly OptionTable[], letter: string): Known | unde
   return undefined
 }
 
-function unknownOption(spelling: string, tables: readonly OptionTable[], call: string): Error {
+/** Other words with a leading dash, such as `-Xmx1g`, are more likely arguments. */
+const OPTION_SHAPE = /^(-[a-zA-Z]+|--\w[\w-]*)(=|$)/
+
+/** `spelling` is the unknown part of `word`. */
+function unknownOption(spelling: string, word: string, tables: readonly OptionTable[], call: string): Error {
   const names = tables.flatMap((table) => Object.keys(table)).map((name) => `--${name}`)
-  const meant = spelling.startsWith("--") ? nearest(spelling, names) : undefined
-  const help = `\`${call} --help\` lists the options`
+  const meant = spelling.length > 2 ? nearest(spelling, names) : undefined
+  const asArgument = OPTION_SHAPE.test(word) ? "" : "put -- before an argument that begins with a dash; "
+  const help = `${asArgument}\`${call} --help\` lists the options`
   const alternative = Object.hasOwn(DOCKER_OPTIONS, spelling) ? DOCKER_OPTIONS[spelling] : undefined
   const hint = alternative ? `${alternative}; ${help}` : meant ? `did you mean ${meant}? ${help}` : help
   const where = call.replace(/^ovl ?/, "")
