@@ -174,3 +174,13 @@ function hintOf(work: () => unknown): string {
     return (error as OvlError).hint
   }
 }
+
+test("a running workload that was made by hand is not replaced by a new one of its name", () => {
+  const withGuest = (node: string) => changed(["workloads:", `workloads:\n  guest: { node: ${node}, network: red }`])
+  expect(() => plan(withGuest("n1"), made(withGuest("n3")))).toThrow(
+    expect.objectContaining({
+      code: "name_taken",
+      hint: expect.stringContaining("`ovl lab exec --name lab n3 -- ovl rm --force guest`"),
+    }),
+  )
+})

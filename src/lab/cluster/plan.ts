@@ -78,7 +78,8 @@ function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
 
 /**
  * Steps for networks and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
- * if a network that must be removed or replaced has endpoints that do not belong to the lab.
+ * if a network that must be removed or replaced has endpoints that do not belong to the lab; name_taken (conflict) if
+ * a new workload would replace a running one that was created by hand.
  */
 export function planCluster(
   before: LabState | null,
@@ -163,10 +164,19 @@ function workloadRemovals(
         (own === undefined || own.asked === desired.get(name)) &&
         isAttached(workload, host, live) &&
         !workload.networks.some((network) => outdated.includes(network))
-      if (!isRight) removals.push({ name, host })
+      if (isRight) continue
+      if (own === undefined && isRunning) throw nameTaken(wanted.name, name, host)
+      removals.push({ name, host })
     }
   }
   return removals
+}
+
+function nameTaken(lab: string, workload: string, host: string): OvlError {
+  return new OvlError("name_taken", `lab ${lab}: a workload ${workload} that was created by hand runs on ${host}`, {
+    kind: "conflict",
+    hint: `choose another name in the file, or remove it: \`ovl lab exec --name ${lab} ${host} -- ovl rm --force ${workload}\``,
+  })
 }
 
 /** After a node joined again, its workloads still run, but their endpoints are no longer in the cluster. */
