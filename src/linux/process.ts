@@ -170,6 +170,9 @@ export function execProgram(
     else if (name !== "ENOENT" && name !== "ENOTDIR") denied ??= errno
   }
   if (denied !== null) throw new ExecError(program, 126, errnoText(denied) || errnoName(denied))
+  // execve(2) reports a missing interpreter or dynamic loader as ENOENT too.
+  if (files.some((file) => existsSync(file)))
+    throw new ExecError(program, 127, "its interpreter does not exist, or its #! line ends with CRLF")
   throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
 }
 

@@ -71,6 +71,16 @@ describeAsRoot("limits of workloads", () => {
     expect(shown).toBe("a")
   })
 
+  limited("pids", "the group of a workload that ended after a crash of the daemon is removed", async () => {
+    run("--pids-limit 9", "exec sleep 1000")
+    const pid = found()?.pid
+    await node.stop("SIGKILL")
+    node.machine.run(`kill -9 ${pid}`)
+    expect(existsSync(groupOf("pids"))).toBe(true)
+    await node.resume()
+    await until(() => !existsSync(groupOf("pids")), "the group is removed")
+  })
+
   limited("cpu", "--cpus: a busy command is held back, and `exec` counts too", async () => {
     run("--cpus 0.2", "while :; do :; done")
     const stat = () => readFileSync(join(groupOf("cpu"), "cpu.stat"), "utf8")

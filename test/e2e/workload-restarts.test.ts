@@ -67,6 +67,8 @@ describeAsRoot("workloads come back", () => {
       () => descriptors() <= before + 1,
       () => `the descriptors are closed between two runs: ${descriptors()}, ${before} before`,
     )
+    // A stop during a run would end it with 143.
+    await becomes("loop", { restarting: true })
     two.ovl("stop loop")
     expect(find("loop")).toMatchObject({ status: "exited", pid: null, exitCode: 0 })
     expect(two.machine.try(`kill -0 ${pid}`).status).not.toBe(0)
@@ -159,6 +161,23 @@ describeAsRoot("workloads come back", () => {
     await two.resume()
     await isRunning("moved")
     expect(find("moved")?.networks).toEqual(["blue"])
+  })
+
+  test("comes back on a network that was removed and created again", async () => {
+    two.ovl("network rm --force blue")
+    two.ovl("stop moved")
+    await two.stop()
+    await two.resume()
+    await until(() => find("moved")?.reason != null, "waits for its network")
+    expect(find("moved")?.reason).toContain("blue")
+    two.ovl("network create blue --subnet 10.65.99.0/24")
+    await isRunning("moved")
+    expect(two.exec("moved", "cat /etc/resolv.conf")).toContain("nameserver 10.65.99.1")
+  })
+
+  test("a script with CRLF line ends is not reported as missing", () => {
+    two.machine.sh("printf '#!/bin/sh\\r\\n' > /run/crlf.sh; chmod +x /run/crlf.sh")
+    expect(two.try("run -d --network red -- /run/crlf.sh").stderr).toContain("its interpreter does not exist")
   })
 
   test("a default policy does not apply in the foreground", () => {

@@ -5,6 +5,7 @@
 import { existsSync, writeSync } from "node:fs"
 import { constants as system } from "node:os"
 import { messageOf, OvlError } from "../../base/errors.ts"
+import { shellWord } from "../../base/shell-word.ts"
 import { becomeUser, close, ioctl, mount, O_RDONLY, open, sethostname } from "../../linux/libc.ts"
 import { mountTmpfs, unmount } from "../../linux/mounts.ts"
 import { checkProgram, ExecError, enterNetwork, enterProcess, execProgram, newNamespaces } from "../../linux/process.ts"
@@ -171,7 +172,7 @@ function changeDirectory(workdir: string | undefined, callers: string, isRestart
 export function workdirNotFound(workdir: string, cause?: unknown): OvlError {
   return new OvlError("workdir_not_found", `--workdir ${workdir}: no such directory`, {
     kind: "not_found",
-    hint: `create it: mkdir -p ${workdir}`,
+    hint: `create it: mkdir -p ${shellWord(workdir)}`,
     cause,
   })
 }

@@ -89,3 +89,9 @@ test("with several subnets, uses the gateway of the workload's own", () => {
 test("without a known gateway there is no file", () => {
   expect(resolvConfText(catalog, { ...workload, networks: [{ id: "0".repeat(64), name: "gone" }] }, [])).toBeNull()
 })
+
+test("--add-host takes names as long as those of DNS", () => {
+  const name = `${"a".repeat(60)}.eu-central-1.example.com`
+  expect(parseAddedHost(`${name}:10.0.0.1`).name).toBe(name)
+  expect(() => parseAddedHost(`${name.repeat(3)}:10.0.0.1`)).toThrow("--add-host")
+})

@@ -198,6 +198,15 @@ export class WorkloadLifecycle {
     })
   }
 
+  /** A network that was removed is looked up by name, because it may have been created again with another id. */
+  async #recreateEndpoints(record: WorkloadRecord): Promise<void> {
+    const { catalog, endpoints } = this.#options
+    const references = record.networks.map(({ id, name }) => (catalog.networks.has(id) ? id : name))
+    record.networks = endpoints.resolveNetworks(references).map(({ id, name }) => ({ id, name }))
+    if (record.networks.some(({ id }) => !references.includes(id))) this.#saved.save(record, null)
+    await this.#createEndpoints(record)
+  }
+
   async #startCommand(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
     const { runDir } = this.#options
     const { process, supervisor } = await startSupervisor(runDir, record, enterSpec(record, runDir), options)
@@ -219,7 +228,7 @@ export class WorkloadLifecycle {
     try {
       if (!this.hasNamespace(record)) kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
       this.restoreEndpoints()
-      if (restoredEndpoints.of(record.name).length === 0) await this.#createEndpoints(record)
+      if (restoredEndpoints.of(record.name).length === 0) await this.#recreateEndpoints(record)
       else void restoredEndpoints.record(record.name)
       if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits)
       record.reason = null

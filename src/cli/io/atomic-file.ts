@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto"
 import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises"
 import { dirname } from "node:path"
 import { OvlError } from "../../base/errors.ts"
+import { shellWord } from "../../base/shell-word.ts"
 import { usageError } from "../usage-error.ts"
 
 const PRIVATE = 0o600
@@ -49,7 +50,7 @@ async function resolveTarget(path: string): Promise<string> {
   if ((await stat(folder).catch(() => null))?.isDirectory()) return path
   throw new OvlError("folder_not_found", `cannot write ${path}: there is no directory ${folder}`, {
     kind: "not_found",
-    hint: `create it with mkdir -p ${folder}`,
+    hint: `create it with mkdir -p ${shellWord(folder)}`,
   })
 }
 

@@ -1,6 +1,7 @@
 import { bytesFromText } from "../../../base/byte-text.ts"
 import { OvlError } from "../../../base/errors.ts"
 import { STORE_VALUE_MAX_BYTES } from "../../../base/limits.ts"
+import { shellWord } from "../../../base/shell-word.ts"
 import type { KvCondition } from "../../../client/kv.ts"
 import { defineCommand } from "../../command.ts"
 import { readInput } from "../../io/read-input.ts"
@@ -129,12 +130,12 @@ function refusal(key: string, condition: KvCondition): OvlError {
   if (condition.acquire !== undefined)
     return new OvlError("lock_not_acquired", `kv put ${key}: locked by another session, or in its lock-delay`, {
       kind: "conflict",
-      hint: `\`ovl kv get ${key} --detailed\` shows the session`,
+      hint: `\`ovl kv get ${shellWord(key)} --detailed\` shows the session`,
     })
   if (condition.release !== undefined)
     return new OvlError("lock_not_held", `kv put ${key}: not locked by session ${condition.release}`, {
       kind: "conflict",
-      hint: `\`ovl kv get ${key} --detailed\` shows the session that holds the lock`,
+      hint: `\`ovl kv get ${shellWord(key)} --detailed\` shows the session that holds the lock`,
     })
   return casFailed(`kv put ${key}`, key)
 }
@@ -142,6 +143,6 @@ function refusal(key: string, condition: KvCondition): OvlError {
 export function casFailed(what: string, key: string): OvlError {
   return new OvlError("cas_failed", `${what}: its ModifyIndex has changed`, {
     kind: "conflict",
-    hint: `\`ovl kv get ${key} --detailed\` shows it`,
+    hint: `\`ovl kv get ${shellWord(key)} --detailed\` shows it`,
   })
 }
