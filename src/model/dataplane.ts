@@ -385,6 +385,10 @@ export interface HostFacts {
   routes: { dst: string; via: string | null; device: string | null; source?: string | null }[]
   /** Devices of the IPv4 routes of all tables. Left out: those of `routes`. */
   uplinks?: string[]
+  /** `dst` of the IPv4 routes of all tables but the main one, such as a VPN's. Left out: none. */
+  policyDestinations?: string[]
+  /** The device to which another table than the main one routes the egress subnet. Null or left out: none does. */
+  egressDivertedTo?: string | null
   /** Left out: none. */
   replyTables?: ReplyTable[]
   /** net.ipv4.ip_forward. */

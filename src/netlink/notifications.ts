@@ -31,6 +31,7 @@ import {
   RTNLGRP_IPV4_IFADDR,
   RTNLGRP_IPV4_NETCONF,
   RTNLGRP_IPV4_ROUTE,
+  RTNLGRP_IPV4_RULE,
   RTNLGRP_IPV6_IFADDR,
   RTNLGRP_IPV6_NETCONF,
   RTNLGRP_IPV6_ROUTE,
@@ -66,6 +67,7 @@ const ROUTE_GROUPS = [
   RTNLGRP_IPV6_IFADDR,
   RTNLGRP_IPV4_ROUTE,
   RTNLGRP_IPV6_ROUTE,
+  RTNLGRP_IPV4_RULE,
   RTNLGRP_IPV4_NETCONF,
   RTNLGRP_IPV6_NETCONF,
 ]
@@ -77,6 +79,8 @@ const KINDS: ReadonlyMap<number, NotificationKind> = new Map([
   [20, "addr"],
   [24, "route"],
   [28, "neigh"],
+  // Routing rules; `fib_rule_hdr` has the layout of `rtmsg`.
+  [32, "route"],
   [80, "sysctl"],
   // A deleted nexthop object takes its IPv4 routes along without notifications (net/ipv4/nexthop.c).
   [NEXTHOP, "route"],

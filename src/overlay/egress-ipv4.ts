@@ -38,13 +38,14 @@ export const CATCH_ALL_PREFIX_MAX = 1
  * `egress_subnet_taken` (conflict) if none is free.
  */
 export function chooseEgressAddress(
-  facts: Pick<HostFacts, "routes" | "addresses">,
+  facts: Pick<HostFacts, "routes" | "addresses" | "policyDestinations">,
   catalog: Pick<Catalog, "networks">,
   current: string | null,
   chosen: string | null = null,
 ): string {
   if (current !== null) return current
-  const routes = facts.routes.filter(({ device }) => device !== EGRESS_BRIDGE_NAME).flatMap(({ dst }) => subnetsIn(dst))
+  const main = facts.routes.filter(({ device }) => device !== EGRESS_BRIDGE_NAME).map(({ dst }) => dst)
+  const routes = [...main, ...(facts.policyDestinations ?? [])].flatMap(subnetsIn)
   const addresses = facts.addresses.filter(({ device }) => device !== EGRESS_BRIDGE_NAME)
   const networks = [...catalog.networks.values()].flatMap((network) => network.subnets.map(({ subnet }) => subnet))
   const taken = [...addresses.map(({ address }) => address), ...networks].flatMap(subnetsIn)

@@ -63,6 +63,29 @@ describeAsRoot("unusual hosts", () => {
     one.ovl("rm --force b")
   }, 30_000)
 
+  test("a VPN's own routing table: its subnets are avoided, its default route is reported with a remedy", async () => {
+    one.machine.sh(`ip rule add priority 5270 lookup 52; ip route add 172.16.0.0/12 via ${OUTSIDE_UNDERLAY} table 52`)
+    one.ovl("run -d --network red --name vpn")
+    expect(one.endpoint("vpn").egress!.gateway).toBe("10.0.0.1")
+    expect(reaches(one, "vpn", OUTSIDE)).toBe(true)
+
+    one.machine.sh(`ip route add throw 192.168.1.0/24 table 52; ip route add default via ${OUTSIDE_UNDERLAY} table 52`)
+    await until(() => clash() !== undefined, "the status reports the table")
+    const { hint } = one.status().problems.find(({ code }) => code === "egress_subnet_clash")!
+    one.machine.sh(hint!.split("`")[1]!)
+    expect(reaches(one, "vpn", OUTSIDE)).toBe(true)
+    await until(() => clash() === undefined, "the problem is gone")
+    one.machine.run("ip rule del priority 5270")
+    one.ovl("rm --force vpn")
+  }, 30_000)
+
+  test("hints quote keys and paths for the shell", () => {
+    const hint = (...words: string[]) => one.try(words).stderr
+    expect(hint("kv", "put", "a b;c", "1", "--cas", "--modify-index", "9")).toContain("ovl kv get 'a b;c' --detailed")
+    expect(hint("snapshot", "save", "/run/a b/c")).toContain("mkdir -p '/run/a b'")
+    expect(hint("run", "-d", "--network", "red", "--workdir", "/run/a b")).toContain("mkdir -p '/run/a b'")
+  })
+
   test("a namespace that a process holds open does not block the name, network and VNI of its workload (pain 48)", async () => {
     one.ovl("network create green --subnet 10.65.20.0/24")
     const { vni } = one.network("green")

@@ -1,13 +1,28 @@
 /** Problems of the egress network that other programs have caused on this host and that ovl must not repair. Pure. */
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
-import { overlaps, parseInterfaceAddress, parseIpv4, subnetOf } from "../../model/addresses/ipv4.ts"
+import { formatCidr, overlaps, parseInterfaceAddress, parseIpv4, subnetOf } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME, type HostFacts, type Ipv6Facts } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
 import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
 
 /** Foreign routes that overlap the subnet of the egress bridge, whose address is for example `172.18.0.1/16`. */
-export function egressConflicts(facts: Pick<HostFacts, "routes">, address: string): Problem[] {
+export function egressConflicts(facts: Pick<HostFacts, "routes" | "egressDivertedTo">, address: string): Problem[] {
+  const diverted = facts.egressDivertedTo ? [divertedReplies(facts.egressDivertedTo, address)] : []
+  return [...overlappingRoutes(facts, address), ...diverted]
+}
+
+function divertedReplies(device: string, address: string): Problem {
+  const subnet = formatCidr(subnetOf(parseInterfaceAddress(address)))
+  return {
+    code: "egress_subnet_clash",
+    message: `a routing rule sends packets for the egress subnet ${subnet} to ${device}: workloads get no replies`,
+    hint: `exempt the subnet: \`ip rule add to ${subnet} lookup main priority 1\``,
+    level: "warning",
+  }
+}
+
+function overlappingRoutes(facts: Pick<HostFacts, "routes">, address: string): Problem[] {
   const subnet = subnetOf(parseInterfaceAddress(address))
   return facts.routes.flatMap(({ dst, via, device }): Problem[] => {
     if (device === EGRESS_BRIDGE_NAME) return []
@@ -28,7 +43,7 @@ export function egressConflicts(facts: Pick<HostFacts, "routes">, address: strin
   })
 }
 
-/** The same for IPv6; the address is for example `fd6f:766c:6777:12::1/64`. */
+/** Foreign routes that overlap its IPv6 subnet; the address is for example `fd6f:766c:6777:12::1/64`. */
 export function ipv6Conflicts({ routes }: Pick<Ipv6Facts, "routes">, address: string): Problem[] {
   const own = egressIpv6Subnet(address)
   return routes.flatMap(({ dst, via, device }): Problem[] => {

@@ -62,9 +62,10 @@ export const HEALTH_CODES = {
   egress_subnet_clash: {
     kinds: [],
     problem: "warning",
-    means: "A route of this host overlaps the egress subnet.",
+    means: "A route of this host overlaps the egress subnet, or a routing rule diverts it.",
     causes: "A VPN, or a network that was added later.",
-    remedy: "Remove the route. ovl chooses another subnet when no workload with egress runs.",
+    remedy:
+      "Remove the route, or add the rule of the hint. ovl chooses another subnet when no workload with egress runs.",
   },
   names_not_served: {
     kinds: [],

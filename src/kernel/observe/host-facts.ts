@@ -1,5 +1,6 @@
 /** Reads the routes, forwarding settings and path MTUs of the host's own namespace. */
 import { parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
+import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME, type HostFacts, type PathMtu, type ReplyTable } from "../../model/dataplane.ts"
 import {
   type Address,
@@ -31,7 +32,10 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
   const nameOf = namesOf(links)
   const uplinks = new Set(unicast.flatMap(({ index }) => nameOf(index) ?? []))
   const devices = new Set(uplinks)
-  if (link.indexOf(socket, EGRESS_BRIDGE_NAME) !== null) devices.add(EGRESS_BRIDGE_NAME)
+  const bridge = link.indexOf(socket, EGRESS_BRIDGE_NAME)
+  if (bridge !== null) devices.add(EGRESS_BRIDGE_NAME)
+  const gateway = addresses.find(({ index, family }) => index === bridge && family === 4)
+  const policyRoutes = unicast.filter(({ table, index }) => table !== RT_TABLE_MAIN && index !== bridge)
   return {
     links: links.map(({ name, mtu, maxMtu, up }) => ({ name, mtu, maxMtu, up })),
     addresses: addresses.map((one) => ({
@@ -42,6 +46,8 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
       .filter(({ table }) => table === RT_TABLE_MAIN)
       .map(({ dst, via, index, source }) => ({ dst, via, device: nameOf(index), source })),
     uplinks: [...uplinks].sort(),
+    policyDestinations: policyRoutes.map(({ dst }) => dst),
+    egressDivertedTo: gateway ? nameOf(divertingLink(socket, gateway, policyRoutes)) : null,
     replyTables: replyTables(socket, addresses),
     forwarding: readSysctl("net.ipv4.ip_forward") === "1",
     bridgesFiltered: readSysctl("net.bridge.bridge-nf-call-iptables") === "1",
@@ -49,6 +55,13 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
     ipv6Switched: remembered.includes("net.ipv6.conf.all.forwarding"),
     switchedDevices: remembered.flatMap((key) => switchedDevice(key) ?? []).sort(),
   }
+}
+
+/** Looks up the address after the bridge's own, so that the kernel evaluates the rules. Returns an interface index. */
+function divertingLink(socket: NetlinkSocket, gateway: Address, policyRoutes: readonly Route[]): number | null {
+  if (policyRoutes.length === 0) return null
+  const path = route.get(socket, formatIpv4(parseIpv4(gateway.address)! + 1), null)
+  return policyRoutes.find(({ index }) => index === path?.index)?.index ?? null
 }
 
 /** The first rule for an address applies. */
