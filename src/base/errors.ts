@@ -45,8 +45,7 @@ export class OvlError<Code extends ErrorCode = ErrorCode> extends Error {
   }
 
   get httpStatus(): number {
-    // 501 Not Implemented; clients read it as kind `failed`, with exit status 1.
-    return this.code === "not_available" ? 501 : statusesOf(this.kind).http
+    return statusesOf(this.kind).http
   }
 
   get exitStatus(): number {

@@ -67,7 +67,7 @@ describe("networks", () => {
     const { client } = fixture
     await client.createNetwork({ name: "taken" })
     expect(await refusal(client.createNetwork({ name: "TAKEN" }))).toBe("409 network_name_taken")
-    expect(await refusal(client.createNetwork({ name: "x", tenant: "blue" }))).toBe("501 not_available")
+    expect(await refusal(client.createNetwork({ name: "x", tenant: "blue" }))).toBe("500 not_available")
     expect(await refusal(client.network("none"))).toBe("404 network_not_found")
     await expect(client.network("taekn")).rejects.toMatchObject({
       hint: "did you mean taken? ovl network ls shows all",

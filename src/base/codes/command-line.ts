@@ -68,7 +68,6 @@ export const COMMAND_LINE_CODES = {
     causes: "An unset variable in a script.",
     remedy: "Check the variables in the line.",
   },
-  // Over HTTP the status is 501 (`OvlError.httpStatus`).
   not_available: {
     kinds: ["failed"],
     means: "The feature is planned, but this version does not have it.",
