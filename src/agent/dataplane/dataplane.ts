@@ -341,7 +341,7 @@ export class DataPlane {
         catalog,
         nodeId,
         programmed: this.#programmed,
-        absent: () => this.presence.othersAttaching(endpoints),
+        absent: () => this.presence.othersAbsent(endpoints),
         kernel,
         egressAddress: this.egress.address,
         egressIpv6: this.egress.wantedIpv6,

@@ -6,7 +6,8 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NodeView } from "../../overlay/desired-network.ts"
-import { type PendingEndpoint, PendingAttaches } from "./pending-attaches.ts"
+
+type PendingEndpoint = Pick<EndpointRecord, "id">
 
 export interface EndpointPresenceOptions {
   kernel: Pick<Kernel, "identify">
@@ -16,7 +17,8 @@ export interface EndpointPresenceOptions {
 
 export class EndpointPresence {
   readonly #o: EndpointPresenceOptions
-  readonly #expected = new PendingAttaches()
+  /** By id: an attach that will be refused may have the name of a working endpoint. */
+  readonly #attaching = new Set<string>()
   /** New namespaces of restored workloads, by endpoint, which the endpoints' records may not have yet. */
   readonly #rebound = new Map<string, string>()
 
@@ -26,16 +28,17 @@ export class EndpointPresence {
 
   /** Excludes these endpoints from reconciles until `attached` or `settle` is called. */
   beginAttach(specs: readonly PendingEndpoint[]): { settle: () => void } {
-    return this.#expected.add(specs)
+    for (const { id } of specs) this.#attaching.add(id)
+    return { settle: () => this.attached(specs) }
   }
 
   /** Call when the endpoints are in the kernel. */
   attached(endpoints: readonly PendingEndpoint[]): void {
-    this.#expected.remove(endpoints)
+    for (const { id } of endpoints) this.#attaching.delete(id)
   }
 
   isAttaching(endpoint: PendingEndpoint): boolean {
-    return this.#expected.has(endpoint)
+    return this.#attaching.has(endpoint.id)
   }
 
   /** From now on, the endpoint belongs to this namespace too. */
@@ -62,9 +65,9 @@ export class EndpointPresence {
     return { nodeId: this.#o.nodeId, absent }
   }
 
-  /** Other endpoints that are being attached at the same time. */
-  othersAttaching(endpoints: readonly EndpointRecord[]): Set<string> {
-    const { absent } = this.viewpoint(() => false)
+  /** Other endpoints that are being attached at the same time, or are on the same networks and have no namespace. */
+  othersAbsent(endpoints: readonly EndpointRecord[]): Set<string> {
+    const { absent } = this.viewpoint(({ networkId }) => endpoints.some((each) => each.networkId === networkId))
     for (const endpoint of endpoints) absent.delete(endpoint.id)
     return absent
   }

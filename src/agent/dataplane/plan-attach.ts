@@ -32,7 +32,7 @@ export interface AttachTask {
   catalog: Catalog
   nodeId: string
   programmed: ProgrammedState
-  /** Other endpoints of this node that are being attached. Called only when a network is new here. */
+  /** Other endpoints of this node that do not belong in the kernel now. Called only when a network is new here. */
   absent: () => ReadonlySet<string>
   kernel: Kernel
   egressAddress: () => string
