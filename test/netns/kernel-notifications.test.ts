@@ -1,12 +1,12 @@
 /** Which changes of the real kernel the watch is notified of. */
-import { writeFileSync } from "node:fs"
+import { statSync, writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { expect, test } from "bun:test"
 import { NamespaceSockets } from "../../src/kernel/namespace-sockets.ts"
 import { interfacesOf } from "../../src/kernel/observe/interfaces.ts"
 import { LinuxKernelWatch } from "../../src/kernel/watch/linux-kernel-watch.ts"
 import { decodeNamespaceDump, dumpNamespace } from "../../src/netlink/index.ts"
-import { describeAsRoot, inNamespace, sandbox } from "../support/netns.ts"
+import { describeAsRoot, inNamespace, run, sandbox } from "../support/netns.ts"
 
 /**
  * A namespace without notifications is hardly ever read, so the kernel must report every change that a reconcile would
@@ -37,6 +37,11 @@ const CHANGES = `
   ip link del eth7`
 
 const TRIES = 100
+/** The kernel frees a namespace a moment after its last use. Another test may take its inode number meanwhile. */
+const NAMESPACE_FREED_MS = 150
+const INODE_TRIES = 10
+/** Set elements whose notifications exceed the socket's buffer. */
+const FLOOD_ELEMENTS = 200_000
 
 const KERNEL = resolve(import.meta.dir, "../../src/kernel")
 /** Runs in a network namespace of its own. */
@@ -54,6 +59,39 @@ const TAKEN_AWAY = `
 describeAsRoot("kernel notifications", () => {
   const box = sandbox()
 
+  function watchOf(host: string): LinuxKernelWatch {
+    return inNamespace(host, () => {
+      const sockets = new NamespaceSockets()
+      const watch = new LinuxKernelWatch(sockets, () => [])
+      box.onCleanup(() => sockets.close())
+      box.onCleanup(() => watch.close())
+      return watch
+    })
+  }
+
+  test("come from a new namespace that has the path and inode number of an old one", () => {
+    const watch = watchOf(box.namespace("first-host").path)
+    const path = join(box.directory, "replaced")
+    writeFileSync(path, "")
+    run(`unshare --net=${path} true`)
+    box.onCleanup(() => run(`umount -l ${path}`))
+    watch.follow(new Set([path]))
+    for (let tries = 0; tries < INODE_TRIES; tries++) {
+      const { ino } = statSync(path)
+      run(`umount -l ${path}`)
+      Bun.sleepSync(NAMESPACE_FREED_MS)
+      watch.willApply([{ op: "netns-add", ns: path }])
+      run(`unshare --net=${path} true`)
+      watch.poll()
+      if (statSync(path).ino === ino) break
+    }
+    watch.read()
+    const before = watch.versionOf(path)
+    run("ip link set lo up", { namespace: path })
+    watch.read()
+    expect(watch.versionOf(path)).not.toBe(before)
+  }, 30_000)
+
   test("report changed anti-spoofing rules, whatever the back end of iptables", () => {
     for (const backend of ["nf_tables", "legacy"]) {
       for (const program of ["iptables-save", "iptables-restore", "ip6tables-save", "ip6tables-restore"])
@@ -66,6 +104,16 @@ describeAsRoot("kernel notifications", () => {
     }
   })
 
+  test("that are lost on the socket of nf_tables may be of any namespace", () => {
+    const host = box.namespace("flooded-host")
+    const watch = watchOf(host.path)
+    const file = join(box.directory, "flood.nft")
+    const elements = Array.from({ length: FLOOD_ELEMENTS }, (_, n) => `${n} comment "${"x".repeat(120)}"`)
+    writeFileSync(file, `table ip flood { set blocked { type mark; elements = { ${elements} }; }; }\n`)
+    host.run(`nft -f ${file}`)
+    expect(watch.read()).toMatchObject({ rules: "others", eventsLost: true })
+  }, 30_000)
+
   test("report any change in a workload", () => {
     const [host, workload] = [box.namespace("host"), box.namespace("workload")]
     host.run("ip link add port type veth peer name eth0")
@@ -75,12 +123,7 @@ describeAsRoot("kernel notifications", () => {
     host.run("ip link set port up")
     workload.run("ip nexthop add id 1 via 10.9.0.1 dev eth0")
     workload.run("ip nexthop add id 2 via fd00::1 dev eth0")
-    const { sockets, watch } = inNamespace(host.path, () => {
-      const opened = new NamespaceSockets()
-      return { sockets: opened, watch: new LinuxKernelWatch(opened, () => []) }
-    })
-    box.onCleanup(() => sockets.close())
-    box.onCleanup(() => watch.close())
+    const watch = watchOf(host.path)
     watch.follow(new Set([workload.path]))
     const version = () => {
       watch.readPending()

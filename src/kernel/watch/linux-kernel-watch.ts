@@ -44,6 +44,11 @@ export class LinuxKernelWatch implements KernelWatch {
   private readonly followed = new Map<NamespacePath, FollowedNamespace>()
   /** Those of `followed` that every `poll` identifies; the others change only with a mount. */
   private readonly unpinned = new Set<NamespacePath>()
+  /**
+   * Those of `followed` that were created or got an interface since the last `poll`. A new namespace often has the
+   * inode number of the one that it replaces, so their nsid is compared too.
+   */
+  private readonly rebuilt = new Set<NamespacePath>()
   private readonly sysctls: SysctlPoller
   private readonly byNsid = new Map<number, NamespacePath[]>()
   private hostNsid: number | null = null
@@ -173,7 +178,8 @@ export class LinuxKernelWatch implements KernelWatch {
       else for (const path of this.byNsid.get(number!) ?? []) note(path, notice)
     })
     if (rulesLost) taken.rules = "others"
-    taken.eventsLost ||= lost
+    // The anti-spoof tables of all networks are reported on the socket of the rules.
+    taken.eventsLost ||= lost || rulesLost === true
     if (lost) for (const followed of this.followed.values()) followed.version = ++this.versions
   }
 
@@ -188,9 +194,12 @@ export class LinuxKernelWatch implements KernelWatch {
     return { byOthers, byUs: new Set(), rules: this.rulesDiffer() ? "others" : null, eventsLost: false }
   }
 
-  private replacedNamespaces(): NamespacePath[] {
+  private replacedNamespaces(): Set<NamespacePath> {
     const candidates = this.mounts.hasChanged() ? this.followed.keys() : this.unpinned
-    return [...candidates].filter((path) => inodeOf(path) !== this.followed.get(path)!.inode)
+    const replaced = new Set([...candidates].filter((path) => inodeOf(path) !== this.followed.get(path)!.inode))
+    for (const path of this.rebuilt) if (this.nsidOf(path, false) !== this.followed.get(path)!.nsid) replaced.add(path)
+    this.rebuilt.clear()
+    return replaced
   }
 
   /** Call it before the operations are applied, so that their notifications count as own ones. */
@@ -198,8 +207,14 @@ export class LinuxKernelWatch implements KernelWatch {
     for (const operation of operations) {
       this.written.add(operation.ns)
       if (operation.op === "veth-add") this.written.add(operation.peer.ns)
+      if (operation.op === "veth-add") this.noteRebuilt(operation.peer.ns)
+      if (operation.op === "netns-add") this.noteRebuilt(operation.ns)
       if (operation.op === "bridge-add" || operation.op === "vxlan-add") this.sysctls.deviceAdded(operation.ns)
     }
+  }
+
+  private noteRebuilt(path: NamespacePath): void {
+    if (this.followed.has(path)) this.rebuilt.add(path)
   }
 
   /** Call it before the anti-spoof table of a namespace is written. */
@@ -239,6 +254,7 @@ export class LinuxKernelWatch implements KernelWatch {
     this.sysctls.drop(path)
     this.followed.delete(path)
     this.unpinned.delete(path)
+    this.rebuilt.delete(path)
     if (number === null) return
     const others = this.byNsid.get(number)!.filter((other) => other !== path)
     if (others.length > 0) this.byNsid.set(number, others)
