@@ -360,9 +360,9 @@ export class EndpointManager {
     }
   }
 
-  /** Withdraws all endpoints of a workload of this node; there may be none. */
+  /** Withdraws all endpoints of a workload of `run`; there may be none, and an attach may have its name by now. */
   async withdrawWorkload(workload: string): Promise<void> {
-    await this.#records.remove(this.#ownOf(workload))
+    await this.#records.remove(this.#ownOf(workload).filter(({ origin }) => origin === "run"))
   }
 
   /**

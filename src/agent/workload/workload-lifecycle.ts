@@ -56,6 +56,8 @@ export class WorkloadLifecycle {
   readonly #records: Map<string, WorkloadRecord>
   readonly #saved: SavedWorkloads
   readonly #etcFiles: EtcFiles
+  /** Starts in progress. The promises never reject. */
+  readonly #starting = new Map<WorkloadRecord, Promise<void>>()
   /** Workloads that are being ended, so that each ends once. */
   readonly #ending = new Map<string, Promise<void>>()
   readonly #cancels = new Set<() => void>()
@@ -80,22 +82,32 @@ export class WorkloadLifecycle {
   async start(record: WorkloadRecord, spec: RunSpec): Promise<void> {
     const folded = foldName(record.name)
     this.#records.set(folded, record)
+    const settled = Promise.withResolvers<void>()
+    this.#starting.set(record, settled.promise)
     try {
       await this.#create(record, spec)
     } catch (error) {
+      record.status = "exited"
       this.#records.delete(folded)
       this.#deleteNamespace(record)
       removeCgroups(record.cgroups)
       this.#saved.delete(record.name)
       deleteRecord(this.#options.runDir, record.name)
+      // A connect may have added an endpoint meanwhile.
+      await this.#options.endpoints.withdrawWorkload(record.name)
       throw error
+    } finally {
+      this.#starting.delete(record)
+      settled.resolve()
     }
     this.watch(record)
     this.#prepareNext()
     this.#options.events.emit("workload_started", `workload ${record.name} started`, { workload: record.name })
   }
 
+  /** Waits for a start in progress, whose endpoints and process would otherwise outlive the workload. */
   async stop(record: WorkloadRecord, options: { graceMs: number }): Promise<void> {
+    await this.#starting.get(record)
     if (record.status === "exited") return
     const folded = foldName(record.name)
     // Save first, so that the workload is not restored after a power cut.
@@ -268,6 +280,8 @@ export class WorkloadLifecycle {
     killProcesses([...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
     await this.#options.endpoints.withdrawWorkload(record.name)
     this.#deleteNamespace(record)
+    // A connect or a restore may have added an endpoint meanwhile. Later ones fail, as the namespace is gone.
+    await this.#options.endpoints.withdrawWorkload(record.name)
     await this.#removeCgroups(record)
     record.status = "exited"
     record.exitCode = exit?.exitCode ?? null
@@ -302,6 +316,8 @@ export class WorkloadLifecycle {
   }
 
   forget(record: WorkloadRecord): void {
+    // The name and its files may belong to a newer workload by now.
+    if (this.#records.get(foldName(record.name)) !== record) return
     this.#records.delete(foldName(record.name))
     this.#saved.delete(record.name)
     deleteRecord(this.#options.runDir, record.name)
