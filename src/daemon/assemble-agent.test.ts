@@ -168,6 +168,22 @@ describe("a new daemon with an existing kernel state", () => {
     expect(again.agent.workloads.list().map((each) => [each.name, each.status])).toEqual([["w1", "running"]])
   })
 
+  test("connects a restored workload whose new namespace has the identity of its old one", async () => {
+    const [h1] = await twoNodes()
+    const { kernel } = h1
+    const identify = kernel.identify.bind(kernel)
+    const ns = "/run/netns/ovl-w1"
+    kernel.identify = (path) => (path === ns && identify(path) !== null ? "4:4026532000" : identify(path))
+    await cluster.createNetwork({ name: "red" })
+    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
+    h1.agent.close()
+    kernel.apply([{ op: "netns-del", ns }], "all-or-nothing")
+    const again = await start(h1.id, "h1", kernel)
+    again.agent.workloads.restoreNamespaces()
+    await again.agent.workloads.resume()
+    expect(kernel.observeInterface(ns, "eth0")).not.toBeNull()
+  })
+
   test("repairs only what was removed", async () => {
     const [h1, h2] = await twoNodes()
     const { network } = await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })

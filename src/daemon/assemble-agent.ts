@@ -144,8 +144,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     searchDomains,
     saveCatalog: async () => cache?.flush(),
   })
-  const reconcile = () => dataplane.reconcile()
-  const guests = new GuestManager({ ...common, catalog, endpoints, restoredEndpoints, searchDomains, reconcile })
+  const guests = new GuestManager({ ...common, catalog, endpoints, restoredEndpoints, searchDomains })
   const connections = new NetworkConnections({
     catalog,
     nodeId,

@@ -36,10 +36,13 @@ export class RestoredEndpoints {
     )
   }
 
-  /** Connects the endpoints of these workloads with the namespaces that are now at their paths. Idempotent. */
-  rebind(workloads: readonly { name: string; netns: string }[]): void {
-    const { kernel, dataplane } = this.#o
-    let isChanged = false
+  /**
+   * Connects the endpoints of these workloads with the namespaces that are now at their paths. Idempotent.
+   * `hasNewNamespace`: the caller has just created one. Its identity may not show that, as the kernel reuses them.
+   */
+  rebind(workloads: readonly { name: string; netns: string }[], hasNewNamespace: boolean): void {
+    const { kernel, catalog, dataplane } = this.#o
+    let isChanged = hasNewNamespace
     for (const { name, netns } of workloads) {
       const netnsId = kernel.identify(netns)
       if (netnsId === null) continue
@@ -49,7 +52,8 @@ export class RestoredEndpoints {
         isChanged = true
       }
     }
-    if (isChanged) dataplane.reconcile()
+    // A reconcile without a catalog would remove everything.
+    if (isChanged && catalog.revision > 0) dataplane.reconcile()
   }
 
   /**

@@ -30,8 +30,6 @@ export interface GuestManagerOptions {
   kernel: Pick<Kernel, "apply" | "identify">
   endpoints: Pick<EndpointManager, "attach" | "detach">
   restoredEndpoints: RestoredEndpoints
-  /** Reconciles the data plane. */
-  reconcile: () => void
   searchDomains: () => readonly string[]
   events: EventBus
   clock: Clock
@@ -166,9 +164,8 @@ export class GuestManager {
       const lost = endpoints.filter((each) => this.#hasLostRelay(each))
       restoredEndpoints.rebind(
         lost.map(({ workload, owner }) => ({ name: workload, netns: this.#ensureRelay(owner!.id) })),
+        lost.length > 0,
       )
-      // The kernel reuses the identities of namespaces; `rebind` sees no change then.
-      if (lost.length > 0) this.#o.reconcile()
       for (const { workload } of lost) void restoredEndpoints.record(workload)
     } catch (error) {
       log.error("cannot restore the namespace of a tap device", { why: messageOf(error) })

@@ -122,13 +122,13 @@ export class WorkloadLifecycle {
   }
 
   restoreNamespaces(): void {
-    const { runDir, kernel, log } = this.#options
+    const { runDir, log } = this.#options
+    let hasNewNamespace = false
     for (const record of restorable(this.#saved.load(), (name) => this.#records.get(foldName(name)))) {
       this.#records.set(foldName(record.name), record)
       try {
         saveRecord(runDir, record)
-        if (record.status === "running" && !this.hasNamespace(record))
-          kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
+        if (record.status === "running" && this.#ensureNamespace(record)) hasNewNamespace = true
       } catch (error) {
         log.warn("cannot restore the namespace of a workload", {
           workload: record.name,
@@ -136,11 +136,12 @@ export class WorkloadLifecycle {
         })
       }
     }
-    this.restoreEndpoints()
+    this.restoreEndpoints(hasNewNamespace)
   }
 
-  restoreEndpoints(): void {
-    this.#options.restoredEndpoints.rebind([...this.#records.values()].filter(({ status }) => status === "running"))
+  restoreEndpoints(hasNewNamespace = false): void {
+    const running = [...this.#records.values()].filter(({ status }) => status === "running")
+    this.#options.restoredEndpoints.rebind(running, hasNewNamespace)
   }
 
   async resume(): Promise<void> {
@@ -234,12 +235,11 @@ export class WorkloadLifecycle {
    * are retried with backoff until the workload is stopped or removed.
    */
   async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
-    const { runDir, kernel, restoredEndpoints, events, log, clock } = this.#options
+    const { runDir, restoredEndpoints, events, log, clock } = this.#options
     const isWanted = () => this.#records.get(foldName(record.name)) === record && record.status === "running"
     if (!isWanted()) return
     try {
-      if (!this.hasNamespace(record)) kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
-      this.restoreEndpoints()
+      this.restoreEndpoints(this.#ensureNamespace(record))
       if (restoredEndpoints.of(record.name).length === 0) await this.#recreateEndpoints(record)
       else void restoredEndpoints.record(record.name)
       if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits)
@@ -309,6 +309,13 @@ export class WorkloadLifecycle {
 
   hasNamespace(record: WorkloadRecord): boolean {
     return this.#options.kernel.identify(record.netns) !== null
+  }
+
+  /** True if it had to be created. */
+  #ensureNamespace(record: WorkloadRecord): boolean {
+    if (this.hasNamespace(record)) return false
+    this.#options.kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
+    return true
   }
 
   #deleteNamespace(record: WorkloadRecord): void {
