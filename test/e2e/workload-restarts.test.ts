@@ -67,7 +67,9 @@ describeAsRoot("workloads come back", () => {
       () => descriptors() <= before + 1,
       () => `the descriptors are closed between two runs: ${descriptors()}, ${before} before`,
     )
-    // A stop during a run would end it with 143.
+    // A stop during a run would end it with 143, so it must come at the start of a pause.
+    const { restartCount = 0 } = find("loop")!
+    await until(() => (find("loop")?.restartCount ?? 0) > restartCount, "restarted once more")
     await becomes("loop", { restarting: true })
     two.ovl("stop loop")
     expect(find("loop")).toMatchObject({ status: "exited", pid: null, exitCode: 0 })

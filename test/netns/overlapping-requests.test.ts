@@ -28,7 +28,12 @@ describeAsRoot("overlapping requests", () => {
     const results: Promise<string>[] = []
     server.signal("SIGSTOP")
     for (const step of steps) {
-      results.push(step().then(() => "done", ({ code }: OvlError) => code))
+      results.push(
+        step().then(
+          () => "done",
+          ({ code }: OvlError) => code,
+        ),
+      )
       await Bun.sleep(STEP_MS)
     }
     server.signal("SIGCONT")
@@ -52,7 +57,11 @@ describeAsRoot("overlapping requests", () => {
   }, 60_000)
 
   test("a workload that is removed while it starts keeps its name until both have ended", async () => {
-    const [started, removed, again] = await overlap(() => run("web"), () => remove("web"), () => run("web"))
+    const [started, removed, again] = await overlap(
+      () => run("web"),
+      () => remove("web"),
+      () => run("web"),
+    )
     const left = again === "done" ? ["web"] : []
     expect(endpointsOf("red")).toEqual(left)
     expect(node.get<{ name: string }[]>("workloads").map(({ name }) => name)).toEqual(left)
@@ -61,7 +70,10 @@ describeAsRoot("overlapping requests", () => {
 
   test("a workload that is removed while it is connected leaves no endpoint", async () => {
     await run("job")
-    const [, removed] = await overlap(() => client.connect("green", { workload: "job" }), () => remove("job"))
+    const [, removed] = await overlap(
+      () => client.connect("green", { workload: "job" }),
+      () => remove("job"),
+    )
     expect(removed).toBe("done")
     expect(endpointsOf("green")).not.toContain("job.green")
   }, 60_000)
@@ -70,7 +82,11 @@ describeAsRoot("overlapping requests", () => {
     await run("task")
     await client.disconnect("red", "task")
     const connect = () => client.connect("green", { workload: "task" })
-    const [, , again] = await overlap(connect, () => remove("task"), () => run("task", "green"))
+    const [, , again] = await overlap(
+      connect,
+      () => remove("task"),
+      () => run("task", "green"),
+    )
     if (again === "done") await remove("task")
     expect(endpointsOf("green")).not.toContain("task")
   }, 60_000)
