@@ -1,4 +1,5 @@
 /** The operations that turn the egress bridge's observed state into the wanted one. */
+import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import {
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
@@ -10,14 +11,16 @@ import {
 import type { Operation } from "../model/operation.ts"
 import { addEgressIpv6, egressIpv6Addresses, repairEgressIpv6, enableIpv6Forwarding } from "./egress-ipv6.ts"
 import { planPorts } from "./plan-ports.ts"
-import { addEgress, addEgressPort, isIpv6Text, removeEgress, enableForwarding, setRouteLocalnet } from "./operations.ts"
+import { addEgress, addEgressPort, addRoute, isIpv6Text, removeEgress, enableForwarding, setRouteLocalnet } from "./operations.ts"
 import { NOT_OBSERVED, type ObservedInterfaces, changeOf, planAddresses } from "./plan-links.ts"
+
+type RouteFacts = Pick<HostFacts, "addresses" | "routes">
 
 /** As `planNetwork`, for the egress bridge. A null `desired` removes everything and restores the saved sysctls. */
 export function planEgress(
   desired: EgressState | null,
   observed: ObservedEgress | null,
-  facts: Pick<HostFacts, "forwarding" | "forwardingDevices" | "switchedDevices" | "ipv6Switched">,
+  facts: Pick<HostFacts, "forwarding" | "forwardingDevices" | "switchedDevices" | "ipv6Switched"> & RouteFacts,
   interfaces: ObservedInterfaces = NOT_OBSERVED,
 ): Operation[] {
   if (desired === null) {
@@ -33,7 +36,8 @@ export function planEgress(
     return [...make(), ...forwarding, ...[...desired.ports.values()].flatMap(addEgressPort)]
   }
   const bridge = observed.bridge.kind === null ? make() : repairEgress(desired, observed)
-  return [...bridge, ...forwarding, ...planPorts(ports, desired.ports, observed.ports, interfaces)]
+  const route = observed.bridge.up ? repairSubnetRoute(desired.address, facts) : []
+  return [...bridge, ...route, ...forwarding, ...planPorts(ports, desired.ports, observed.ports, interfaces)]
 }
 
 function repairEgress(desired: EgressState, observed: ObservedEgress): Operation[] {
@@ -48,6 +52,14 @@ function repairEgress(desired: EgressState, observed: ObservedEgress): Operation
     ...(observed.loopback === desired.loopback ? [] : [setRouteLocalnet(desired.loopback)]),
     ...planAddresses(ns, EGRESS_BRIDGE_NAME, addresses, present),
   ]
+}
+
+/** The kernel adds this route only when the bridge gets its address or goes up. */
+function repairSubnetRoute(address: string, { addresses, routes }: RouteFacts): Operation[] {
+  const dst = formatCidr(subnetOf(parseInterfaceAddress(address)))
+  const hasAddress = addresses.some((each) => each.device === EGRESS_BRIDGE_NAME && each.address === address)
+  const hasRoute = routes.some((each) => each.device === EGRESS_BRIDGE_NAME && each.dst === dst)
+  return hasAddress && !hasRoute ? [addRoute(HOST_NAMESPACE, EGRESS_BRIDGE_NAME, { dst, via: null })] : []
 }
 
 function isOurs(port: { endpointId: string | null }): boolean {

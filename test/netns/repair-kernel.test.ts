@@ -154,6 +154,11 @@ describeAsRoot("changes by others in the kernel", () => {
       "route default of eth1 in ovl-w_n1: expected default via 172.18.0.1, found nothing",
     ],
     [
+      "the host's route to the egress subnet",
+      () => "ip route del 172.18.0.0/16",
+      "route 172.18.0.0/16 of ovl_gwbridge in the host: expected 172.18.0.0/16",
+    ],
+    [
       "the egress bridge",
       () => "ip link del ovl_gwbridge",
       "link ovl_gwbridge in the host: expected a bridge, found nothing",
