@@ -11,7 +11,15 @@ import {
 import type { Operation } from "../model/operation.ts"
 import { addEgressIpv6, egressIpv6Addresses, repairEgressIpv6, enableIpv6Forwarding } from "./egress-ipv6.ts"
 import { planPorts } from "./plan-ports.ts"
-import { addEgress, addEgressPort, addRoute, isIpv6Text, removeEgress, enableForwarding, setRouteLocalnet } from "./operations.ts"
+import {
+  addEgress,
+  addEgressPort,
+  addRoute,
+  isIpv6Text,
+  removeEgress,
+  enableForwarding,
+  setRouteLocalnet,
+} from "./operations.ts"
 import { NOT_OBSERVED, type ObservedInterfaces, changeOf, planAddresses } from "./plan-links.ts"
 
 type RouteFacts = Pick<HostFacts, "addresses" | "routes">
