@@ -49,8 +49,8 @@ describeAsRoot("overlapping requests", () => {
     const attach = (netns: string) => client.attach({ network: "green", name: "db", netns: `/run/netns/${netns}` })
     await attach("holder")
     const { repairs } = node.status().kernel
-    // Each change of the host has its egress bridge compared.
-    const changes = [1, 2, 3, 4].map((n) => async () => node.machine.run(`ip addr add 10.99.0.${n}/32 dev lo`))
+    // Each change of the host has its egress bridge compared. Waiting for it could let the attach time out.
+    const changes = [1, 2, 3, 4].map((n) => () => node.machine.start(`ip addr add 10.99.0.${n}/32 dev lo`).ended)
     expect((await overlap(() => attach("other"), ...changes))[0]).toBe("name_taken")
     expect(node.machine.run("ip -n holder -br link")).toMatch(/eth0.*eth1/s)
     expect(node.status().kernel.repairs).toBe(repairs)
