@@ -89,6 +89,7 @@ export function notAvailable(what: string): OvlError {
   return new OvlError("not_available", `${what}: not available in this version`)
 }
 
-function isDiskFull(thrown: unknown): boolean {
+/** For errors of `node:fs`. An exceeded quota counts too. */
+export function isDiskFull(thrown: unknown): boolean {
   return thrown instanceof Error && "code" in thrown && (thrown.code === "ENOSPC" || thrown.code === "EDQUOT")
 }

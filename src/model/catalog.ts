@@ -5,6 +5,7 @@
 import { unreachable } from "../base/assert.ts"
 import type { EndpointRecord } from "./endpoint.ts"
 import { EndpointIndex, NodeIndex } from "./endpoint-index.ts"
+import { findByIdPrefix } from "./id-prefix.ts"
 import { DEFAULT_TENANT, foldName } from "./names.ts"
 import type { NetworkRecord } from "./network.ts"
 import type { NodeRecord } from "./node.ts"
@@ -89,9 +90,7 @@ export class Catalog {
     if (byId) return byId
     const byName = this.#networkByName.get(`${tenant}/${foldName(reference)}`)
     if (byName) return this.networks.get(byName)
-    if (!/^[0-9a-f]{4,63}$/.test(reference)) return undefined
-    const matches = [...this.networks.values()].filter((n) => n.id.startsWith(reference))
-    return matches.length === 1 ? matches[0] : undefined
+    return findByIdPrefix(this.networks.values(), reference)
   }
 
   findNode(reference: string): NodeRecord | undefined {

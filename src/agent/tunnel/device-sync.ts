@@ -7,7 +7,7 @@ import type { NetlinkSocket } from "../../netlink/index.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
 import { planPeers } from "../../overlay/tunnel/plan-peers.ts"
 import { HandshakeTurns } from "./handshake-turns.ts"
-import { namingPort } from "./port-in-use.ts"
+import { explainPortInUse } from "./port-in-use.ts"
 
 export interface DeviceSyncOptions {
   name: string
@@ -47,7 +47,7 @@ export class DeviceSync {
     const device = await ensureDevice(host, name)
     if (device.index !== this.device?.index) this.peers = new Map()
     this.device = device
-    const changed = await namingPort(this.#o, () => ensureLinkSettings(host, device, settings))
+    const changed = await explainPortInUse(this.#o, () => ensureLinkSettings(host, device, settings))
     this.#settings = settings
     if (isSame && changed.length > 0) onRepair(changed)
     return device
@@ -71,7 +71,7 @@ export class DeviceSync {
       this.#staleHandshakes = new Map(observed.peers.map((peer) => [peer.publicKey, peer.lastHandshake]))
     }
     if (change.peers.length === 0 && !change.port && !change.privateKey) return
-    await namingPort(this.#o, () => this.device!.configure(change))
+    await explainPortInUse(this.#o, () => this.device!.configure(change))
     await this.read()
   }
 

@@ -3,7 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
 
 /** Runs a step that binds the port for the device `name`. Errors: tunnel_failed in place of EADDRINUSE. */
-export async function namingPort<T>(
+export async function explainPortInUse<T>(
   { name, port }: { name: string; port: number },
   step: () => T | Promise<T>,
 ): Promise<T> {

@@ -8,7 +8,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { formatEndpoint, splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import { PROBE_MAGIC } from "./messages.ts"
-import { namingPort } from "./port-in-use.ts"
+import { explainPortInUse } from "./port-in-use.ts"
 
 const PROBE_BUFFER_BYTES = 131_072
 
@@ -31,7 +31,7 @@ export class TunnelSockets {
   async ensure({ tunnel, nat }: NodeRecord): Promise<void> {
     if (nat) this.#probes ??= this.#openProbes()
     if (!tunnel || tunnel.address === this.#hellos?.address) return
-    const socket = await namingPort({ name: TUNNEL_DEVICE, port: HELLO_PORT }, () =>
+    const socket = await explainPortInUse({ name: TUNNEL_DEVICE, port: HELLO_PORT }, () =>
       Bun.udpSocket({
         hostname: tunnel.address,
         port: HELLO_PORT,

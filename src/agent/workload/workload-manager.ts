@@ -1,6 +1,7 @@
 /** Validates requests about the workloads of `ovl run` and finds them by name. `WorkloadLifecycle` starts and ends them. */
 import { OvlError } from "../../base/errors.ts"
 import { nearest } from "../../base/nearest.ts"
+import { findByIdPrefix } from "../../model/id-prefix.ts"
 import { foldName } from "../../model/names.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/attach-target.ts"
@@ -10,9 +11,6 @@ import { loadRecords, readExit, saveRecord, WorkloadPaths, type WorkloadRecord }
 import { SavedWorkloads } from "./saved-workloads.ts"
 import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
-
-/** As for networks. A short name such as `db` must not select another workload by its id. */
-const ID_PREFIX_MIN_DIGITS = 4
 
 export class WorkloadManager {
   readonly #options: WorkloadOptions
@@ -166,15 +164,9 @@ export class WorkloadManager {
     })
   }
 
-  #findById(prefix: string): WorkloadRecord | undefined {
-    if (prefix.length < ID_PREFIX_MIN_DIGITS) return undefined
-    const found = [...this.#records.values()].filter(({ id }) => id.startsWith(prefix))
-    return found.length === 1 ? found[0] : undefined
-  }
-
   #find(name: string): WorkloadRecord {
     const folded = foldName(name)
-    const record = this.#records.get(folded) ?? this.#findById(folded)
+    const record = this.#records.get(folded) ?? findByIdPrefix(this.#records.values(), folded)
     if (record) return record
     const suggestion = nearest(
       name,

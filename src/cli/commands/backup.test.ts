@@ -127,6 +127,6 @@ test("- is standard output for save, and refused by inspect", async () => {
 })
 
 test("a schedule with a private key as recipient is refused at once, without showing the key", async () => {
-  const line = "serve --backup-every 1h --backup-dir /b --backup-recipient AGE-SECRET-KEY-1ABC"
+  const line = "install serve --dry-run --backup-every 1h --backup-dir /b --backup-recipient AGE-SECRET-KEY-1ABC"
   expect((await ovl(line.split(" "))).stderr).toContain('recipient "AGE-SECRET-KEY-...": not a public key')
 })

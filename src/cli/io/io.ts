@@ -2,7 +2,7 @@
 import { closeSync, fstatSync, openSync, readdirSync, readSync, writeSync } from "node:fs"
 import { basename, delimiter, join, relative } from "node:path"
 import { bytesFromText } from "../../base/byte-text.ts"
-import { OvlError } from "../../base/errors.ts"
+import { isDiskFull, OvlError } from "../../base/errors.ts"
 import { losslessEnvironment } from "./arguments.ts"
 
 export interface Io {
@@ -123,7 +123,7 @@ function writeAll(fd: number, chunk: string | Uint8Array): void {
 
 function outputUnwritable(thrown: unknown): OvlError {
   const { code = "", message } = thrown as NodeJS.ErrnoException
-  const why = code === "ENOSPC" || code === "EDQUOT" ? "no space left on device" : code || message
+  const why = isDiskFull(thrown) ? "no space left on device" : code || message
   return new OvlError("output_unwritable", `cannot write to standard output: ${why}`, {
     hint: "only the output is incomplete: the command itself may have succeeded",
     cause: thrown,

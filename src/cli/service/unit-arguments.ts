@@ -70,7 +70,8 @@ function optionWords({ values, origins, cwd }: StartChoice): string[] {
     if ((origins[name] !== "line" && origins[name] !== "variable") || value === undefined) return []
     if (option.kind === "duration") return [`--${name}=${durationText(value as number)}`]
     // The service has another working directory.
-    const isFile = isPath(option) && !(name === "docker" && value === "off")
+    const isOff = option.kind === "text" && option.canBeOff && value === "off"
+    const isFile = isPath(option) && !isOff
     return [`--${name}=${isFile ? resolve(cwd, String(value)) : value}`]
   })
 }

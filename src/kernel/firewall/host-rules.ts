@@ -107,7 +107,7 @@ export class HostRules {
         restoreRules(family, text)
       } catch (error) {
         if (!text.includes(VNI_MATCH)) throw error
-        // The messages of iptables do not tell a missing module from a passing fault, such as a held lock.
+        // The messages of iptables do not distinguish a missing module from a transient fault, such as a held lock.
         return isRetry ? this.applyWithoutVnis(state, family) : this.applyFamily(state, family, true)
       }
     }

@@ -43,8 +43,8 @@ export async function configure(name: string, change: DeviceChange): Promise<voi
 }
 
 /**
- * Call after the link was deleted for good: the process removes its socket a moment later, which could then be its
- * successor's, and never the directory.
+ * Removes the socket, and its directory if that is empty. Do not call it for a device that is created again: the exiting
+ * process also unlinks this path, and would then remove the new socket.
  */
 export function removeSocket(name: string): void {
   rmSync(socketOf(name), { force: true })

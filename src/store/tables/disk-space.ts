@@ -5,10 +5,10 @@
  */
 import { closeSync, fsyncSync, openSync, statfsSync, statSync, truncateSync, unlinkSync, writeSync } from "node:fs"
 import { join } from "node:path"
-import type { OvlError } from "../../base/errors.ts"
+import { isDiskFull, type OvlError } from "../../base/errors.ts"
 import { STORE_RESERVE_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
-import { errorCode, isNoSpace, storeFull } from "./store-directory.ts"
+import { storeFull } from "./store-directory.ts"
 
 /** A commit that fails with less free space than this failed for lack of space. */
 const STORE_FREE_MIN_BYTES = 2_097_152
@@ -67,7 +67,7 @@ export class DiskSpace {
       if (size() < STORE_RESERVE_BYTES) writeZeros(this.#reserve, STORE_RESERVE_BYTES)
       return true
     } catch (thrown) {
-      if (!isNoSpace(errorCode(thrown))) this.#log.warn("cannot create the disk reserve", { error: String(thrown) })
+      if (!isDiskFull(thrown)) this.#log.warn("cannot create the disk reserve", { error: String(thrown) })
       if (size() >= STORE_RESERVE_BYTES / 4) return true
       truncateSync(this.#reserve, 0)
       return false
@@ -80,7 +80,7 @@ export class DiskSpace {
       writeZeros(path, PROBE_BYTES)
       return true
     } catch (thrown) {
-      return !isNoSpace(errorCode(thrown))
+      return !isDiskFull(thrown)
     } finally {
       try {
         unlinkSync(path)

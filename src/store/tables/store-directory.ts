@@ -6,7 +6,7 @@
 import { chmodSync, fsyncSync, ftruncateSync, mkdirSync, openSync, readFileSync, writeSync } from "node:fs"
 import { closeSync, existsSync } from "node:fs"
 import { join } from "node:path"
-import { OvlError } from "../../base/errors.ts"
+import { isDiskFull, OvlError } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { close, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
 
@@ -96,16 +96,12 @@ export function explainFileError(dataDir: string, thrown: unknown): unknown {
       hint: "make it writable for the user that runs the daemon, or choose another --data-dir",
       cause: thrown,
     })
-  if (isNoSpace(code)) return storeFull(dataDir)
+  if (isDiskFull(thrown)) return storeFull(dataDir)
   return new OvlError("data_unusable", `cannot open the store in ${dataDir}: ${message}`, { cause: thrown })
 }
 
-export function errorCode(thrown: unknown): string {
+function errorCode(thrown: unknown): string {
   return thrown instanceof Error && "code" in thrown ? String(thrown.code) : ""
-}
-
-export function isNoSpace(code: string): boolean {
-  return code === "ENOSPC" || code === "EDQUOT"
 }
 
 export function storeFull(directory: string): OvlError {
