@@ -9,7 +9,7 @@
 import { existsSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { parseArgs } from "node:util"
-import { releasedProgram } from "../test/compat/released.ts"
+import { LAST_RELEASE, releasedProgram } from "../test/compat/released.ts"
 import { attach } from "./bench/attach.ts"
 import type { Benchmark, Context } from "./bench/benchmark.ts"
 import { compare, ROUNDS } from "./bench/compare.ts"
@@ -142,7 +142,7 @@ async function besideReferences(chosen: readonly Benchmark[], context: Context):
 }
 
 async function besideReleased(chosen: readonly Benchmark[], context: Context): Promise<Results> {
-  const program = releasedProgram()
+  const program = releasedProgram(LAST_RELEASE)
   if ("missing" in program) throw new Error(program.missing)
   const { rows, failed } = await runAll(
     chosen,

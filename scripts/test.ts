@@ -14,7 +14,7 @@
 import { readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { join } from "node:path"
-import { releasedProgram } from "../test/compat/released.ts"
+import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { ROOT } from "./compile.ts"
 import { inParallel } from "./in-parallel.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
@@ -91,7 +91,8 @@ async function main(wanted: readonly string[]): Promise<Tally> {
   const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
   const runsAlone = (file: string) => RUNS_ALONE.test(sourceOf(file))
   // Prepared here: they may need a package registry, which an isolated process cannot reach.
-  if (isRoot && spanning.some((file) => sourceOf(file).includes("releasedProgram"))) releasedProgram()
+  if (isRoot && spanning.some((file) => sourceOf(file).includes("releasedProgram")))
+    for (const release of RELEASES) releasedProgram(release)
   if (isRoot && spanning.includes("test/e2e/everything.test.ts")) guestKernel()
   const again: (() => Promise<void>)[] = []
   const task = (title: string, files: string[], isolated: boolean) => {

@@ -1,7 +1,7 @@
-/** The disk with what a user would download: package and executable of this build, and of the released one. */
+/** The disk with what a user would download: package and executable of this build, and of the last release. */
 import { copyFileSync, mkdirSync, readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { releasedProgram } from "../../test/compat/released.ts"
+import { LAST_RELEASE, releasedProgram } from "../../test/compat/released.ts"
 import { debianPackage } from "../packaging/debian-package.ts"
 import { run } from "../packaging/platforms.ts"
 import { cachedDirectory, dropOutdated } from "./cache.ts"
@@ -14,7 +14,7 @@ export function packageMedia(program: string): { id: string; disk: string } {
   const id = Bun.hash(readFileSync(program)).toString(16)
   dropOutdated("media", id)
   const directory = cachedDirectory(`media-${id}`, (into) => {
-    const released = releasedProgram()
+    const released = releasedProgram(LAST_RELEASE)
     if ("missing" in released) throw new Error(released.missing)
     const files = join(into, "files")
     addRelease(program, files)

@@ -13,7 +13,7 @@ import { CLIENT, type Fixture, nodesOf, readCluster, REMOVED, SERVERS } from "./
 import { openFixture, SNAPSHOT } from "./cluster-fixture.ts"
 import { lostFrom } from "./json-fields.ts"
 
-const FOLDER = join(import.meta.dir, "testdata")
+const FOLDER = join(import.meta.dir, "testdata/0.1.0")
 const NEW = "new"
 
 describeAsRoot("data of the released build", () => {

@@ -13,7 +13,7 @@ import { lostFrom } from "./json-fields.ts"
 import { releasedProgram } from "./released.ts"
 
 const SETTLE_TIMEOUT_MS = 20_000
-const released = isRoot ? releasedProgram() : { missing: "needs root" }
+const released = isRoot ? releasedProgram("0.1.0") : { missing: "needs root" }
 const title = "a cluster of the released build and this one"
 
 if ("missing" in released) {

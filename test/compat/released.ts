@@ -1,5 +1,5 @@
 /**
- * The released build, as an executable: programs, data and clusters that it made must go on with this one. It is built
+ * The releases, as executables: programs, data and clusters that they made must go on with this build. Each is built
  * from the history once, and kept in `.cache`.
  */
 import { spawnSync } from "node:child_process"
@@ -7,20 +7,34 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, s
 import { join } from "node:path"
 import { ROOT } from "../../scripts/compile.ts"
 
-export const RELEASED_COMMIT = "cf1b6838c90cdbb671b087dfcbddfec322a4d98c"
+/** Oldest first. */
+const COMMITS = {
+  "0.1.0": "cf1b6838c90cdbb671b087dfcbddfec322a4d98c",
+  "0.2.0": "ce68d0a1776aa162040e32e3bc875157883eb4a1",
+} as const
 
-const CACHED = join(ROOT, ".cache/released", RELEASED_COMMIT)
+export type Release = keyof typeof COMMITS
+
+export const RELEASES = Object.keys(COMMITS) as Release[]
+export const LAST_RELEASE = RELEASES.at(-1)!
+
+/** The folder with the surface of a release and the data of a cluster that it made. */
+export function fixturesOf(release: Release): string {
+  return join(import.meta.dir, "testdata", release)
+}
 
 /** The path of the executable, or why there is none. Throws when the sources are there and cannot be built. */
-export function releasedProgram(): { path: string } | { missing: string } {
-  const path = join(CACHED, "ovl")
+export function releasedProgram(release: Release): { path: string } | { missing: string } {
+  const commit = COMMITS[release]
+  const cached = join(ROOT, ".cache/released", commit)
+  const path = join(cached, "ovl")
   if (existsSync(path)) return { path }
-  const missing = missingCommit()
+  const missing = missingCommit(commit)
   if (missing !== null) return { missing }
-  mkdirSync(CACHED, { recursive: true })
-  const tree = mkdtempSync(join(CACHED, "tree-"))
+  mkdirSync(cached, { recursive: true })
+  const tree = mkdtempSync(join(cached, "tree-"))
   try {
-    run(["sh", "-c", `git -c safe.directory='*' -C "$0" archive ${RELEASED_COMMIT} | tar -x -C "$1"`, ROOT, tree], tree)
+    run(["sh", "-c", `git -c safe.directory='*' -C "$0" archive ${commit} | tar -x -C "$1"`, ROOT, tree], tree)
     installPackages(tree)
     run([process.execPath, "scripts/build.ts"], tree)
     // Moved there whole: another process may be building it too.
@@ -32,12 +46,12 @@ export function releasedProgram(): { path: string } | { missing: string } {
 }
 
 /** Null when the history has the commit, which a shallow clone fetches first. */
-function missingCommit(): string | null {
+function missingCommit(commit: string): string | null {
   const git = (...args: string[]) => spawnSync("git", ["-c", "safe.directory=*", "-C", ROOT, ...args])
-  const isThere = () => git("cat-file", "-e", `${RELEASED_COMMIT}^{commit}`).status === 0
+  const isThere = () => git("cat-file", "-e", `${commit}^{commit}`).status === 0
   if (isThere()) return null
-  git("fetch", "--quiet", "--depth=1", "origin", RELEASED_COMMIT)
-  return isThere() ? null : `the released commit ${RELEASED_COMMIT.slice(0, 7)} is not in this history`
+  git("fetch", "--quiet", "--depth=1", "origin", commit)
+  return isThere() ? null : `the released commit ${commit.slice(0, 7)} is not in this history`
 }
 
 /** This checkout's packages if they include those that the released build was made with, else exactly those. */

@@ -6,7 +6,7 @@ import { isRoot } from "../support/netns.ts"
 import { loadIdentity } from "../../src/agent/host/identity.ts"
 import { releasedProgram } from "./released.ts"
 
-const released = isRoot ? releasedProgram() : { missing: "needs root" }
+const released = isRoot ? releasedProgram("0.1.0") : { missing: "needs root" }
 const before = "path" in released ? [released.path] : []
 
 test.skipIf("missing" in released)(

@@ -7,7 +7,7 @@ import { describeAsRoot } from "../support/netns.ts"
 import { brokenPromises, REQUIRED } from "./facts.ts"
 import { surfaceOf } from "./surface.ts"
 
-const released = readFileSync(join(import.meta.dir, "testdata/surface.txt"), "utf8")
+const released = readFileSync(join(import.meta.dir, "testdata/0.1.0/surface.txt"), "utf8")
   .trim()
   .split("\n")
 

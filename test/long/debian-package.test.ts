@@ -4,8 +4,9 @@
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
+import { version } from "../../package.json"
 import { ROOT } from "../../scripts/compile.ts"
-import { releasedProgram } from "../compat/released.ts"
+import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
@@ -36,13 +37,13 @@ describeAsRoot("the Debian package", () => {
   }
 
   beforeAll(async () => {
-    const released = releasedProgram()
+    const released = releasedProgram(LAST_RELEASE)
     if ("missing" in released) throw new Error(released.missing)
     cluster = await TestCluster.start({ nodes: ["n1", "n2"], start: false })
     server = cluster.node("n1")
     node = cluster.node("n2")
-    before = pack(released.path, "0.1.0")
-    now = pack(ovlCommand()[0]!, "0.2.0")
+    before = pack(released.path, LAST_RELEASE)
+    now = pack(ovlCommand()[0]!, version)
     await server.serve()
     node.machine.sh(OVERLAYS)
     replaceSystemctl(node.machine, join(cluster.scratch, "n2", "bin"))
@@ -60,7 +61,7 @@ describeAsRoot("the Debian package", () => {
 
   test("installing starts nothing and leaves no file below /etc", () => {
     dpkg(`-i ${before}`)
-    expect(node.ovl("version")).toStartWith("ovl 0.1.0")
+    expect(node.ovl("version")).toStartWith(`ovl ${LAST_RELEASE}`)
     expect(sh("cat /run/systemctl.log")).not.toMatch(/start/)
     expect(sh("find /run/own/etc -name '*ovl*' ! -type c")).toBe("")
   }, 120_000)
@@ -78,8 +79,8 @@ describeAsRoot("the Debian package", () => {
 
   test("an upgrade replaces the running daemon, and keeps data and settings", () => {
     dpkg(`-i ${now}`)
-    expect(node.ovl("version")).toStartWith("ovl 0.2.0")
-    expect(node.json<{ node: object }>("status").node).toMatchObject({ name: "n2", version: "0.2.0", state: "alive" })
+    expect(node.ovl("version")).toStartWith(`ovl ${version}`)
+    expect(node.json<{ node: object }>("status").node).toMatchObject({ name: "n2", version, state: "alive" })
     expect(node.json<{ name: string }[]>("ps").map(({ name }) => name)).toEqual(["b"])
     expect(sh("tail -n 1 /etc/ovl/config.yaml")).toBe("# mine")
   }, 120_000)
@@ -106,7 +107,7 @@ describeAsRoot("the Debian package", () => {
 
   test("`ovl uninstall` leaves the package's files", () => {
     node.ovl("uninstall", { timeoutMs: 60_000 })
-    expect(node.ovl("version")).toStartWith("ovl 0.2.0")
+    expect(node.ovl("version")).toStartWith(`ovl ${version}`)
     expect(sh("dpkg -V ovl")).toBe("")
   }, 120_000)
 
