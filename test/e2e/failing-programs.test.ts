@@ -1,5 +1,6 @@
 /** The programs that the daemon runs fail or are killed. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
+import { generateIdentity, identityToRecipient } from "age-encryption"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
@@ -35,6 +36,17 @@ describeAsRoot("failing programs", () => {
 
   test("without the match bpf, all VXLAN is filtered", async () => {
     expect(await vxlanRuleAfter(1_000)).not.toContain("-m bpf")
+  })
+
+  test("a scheduled backup that cannot be written is a problem in status", async () => {
+    node.machine.sh("mkdir /run/backups && mount -t tmpfs -o ro none /run/backups")
+    const recipient = await identityToRecipient(await generateIdentity())
+    await node.serve({
+      extra: ["--backup-every", "1h", "--backup-dir", "/run/backups", "--backup-recipient", recipient],
+    })
+    const problem = () => node.status().problems.find(({ code }) => code === "backup_failed")
+    await until(() => problem() !== undefined, "status reports the failure", 30_000)
+    expect(problem()?.message).toEndWith("the disk is read-only")
   })
 
   test.skipIf(Bun.which("wireguard-go") === null)("down removes the socket of a killed wireguard-go", async () => {

@@ -1,4 +1,4 @@
-import { afterAll, expect, test } from "bun:test"
+import { afterAll, expect, spyOn, test } from "bun:test"
 import {
   mkdirSync,
   mkdtempSync,
@@ -9,6 +9,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs"
+import { type FileHandle, open } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
@@ -45,6 +46,19 @@ test("a failure leaves the old file", async () => {
   expect(await failing.catch((each: OvlError) => each.code)).toBe("internal")
   expect(readFileSync(path, "utf8")).toBe("before")
   expect(readdirSync(dir).filter((name) => name.includes("part"))).toEqual([])
+})
+
+test("a disk that is found full only by the flush, as with NFS, leaves the old file", async () => {
+  const path = join(dir, "unflushed")
+  writeFileSync(path, "before")
+  await using handle = await open(path)
+  const full = Object.assign(new Error("fsync"), { code: "ENOSPC" })
+  using _ = spyOn(Object.getPrototypeOf(handle) as FileHandle, "sync").mockImplementation(() => Promise.reject(full))
+  await expect(writeAtomically(path, (put) => put(bytes))).rejects.toMatchObject({
+    code: "file_unwritable",
+    message: `cannot write ${path}: the disk is full`,
+  })
+  expect(readFileSync(path, "utf8")).toBe("before")
 })
 
 test("an interrupt removes the temporary file", async () => {

@@ -28,7 +28,8 @@ export async function writeAtomically<T>(
     })
     return result
   } catch (thrown) {
-    await rm(draft, { force: true })
+    // On a read-only disk this fails too, and must not replace the first error.
+    await rm(draft, { force: true }).catch(() => {})
     if (interrupted.signal.aborted) throw new OvlError("interrupted", `cannot write ${path}: interrupted`)
     throw thrown
   } finally {
@@ -55,14 +56,11 @@ async function resolveTarget(path: string): Promise<string> {
 }
 
 async function writeDraft<T>(draft: string, path: string, write: (put: Put) => Promise<T>): Promise<T> {
-  const file = await open(draft, "wx", PRIVATE).catch((thrown) => {
-    throw unwritable(path, thrown)
-  })
+  const fail = (thrown: unknown) => Promise.reject(unwritable(path, thrown))
+  const file = await open(draft, "wx", PRIVATE).catch(fail)
   try {
-    const result = await write((bytes) =>
-      writeAll(file, bytes).catch((thrown) => Promise.reject(unwritable(path, thrown))),
-    )
-    await file.sync()
+    const result = await write((bytes) => writeAll(file, bytes).catch(fail))
+    await file.sync().catch(fail)
     return result
   } finally {
     await file.close()
