@@ -2,10 +2,13 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { parseHttpAddress } from "../../src/api/http-address.ts"
 import { createApp } from "../../src/api/app.ts"
+import { answerForwarded } from "../../src/api/forward.ts"
 import { listenTcp } from "../../src/api/http-listeners.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { createClient } from "../../src/client/client.ts"
 import { ROUTES } from "../../src/api/routes/table.ts"
+import { LabListener } from "../../src/ui/lab-listener.ts"
+import { pageRoutes } from "../../src/ui/routes.ts"
 import { selfSigned } from "./api-certificate.ts"
 import { type Fixture, openFixture, rawRequest } from "./api-fixture.ts"
 
@@ -105,6 +108,33 @@ test("no writing route is open, and no route under /api is open at all", () => {
   }
 })
 
+test("another node may forward Consul's paths, and none of the routes that act on this host", async () => {
+  const app = createApp(fixture.node, { log: silentLog })
+  const forwarded = async (method: string, target: string) => {
+    const caller = { client: "swarm-02", signal: new AbortController().signal }
+    return (await answerForwarded(app, { method, target, headers: [], body: new Uint8Array() }, caller)).status
+  }
+  expect(await forwarded("GET", "/v1/status/leader")).toBe(200)
+  expect(await forwarded("GET", "/api/v1/workloads")).toBe(404)
+  expect(await forwarded("POST", "/api/v1/workloads")).toBe(404)
+})
+
+test("a login code of the page, which yields a server's token, is not given out over TCP", async () => {
+  const lab = new LabListener(createApp(fixture.node, { log: silentLog }))
+  const queries = { ask: () => Promise.reject(new Error("no node is asked")) }
+  const pluginRoutes = pageRoutes({ http: null, lab, queries, now: Date.now })
+  const listener = listenTcp(
+    createApp(fixture.node, { log: silentLog, pluginRoutes }),
+    parseHttpAddress("127.0.0.1:0")!,
+  )
+  const { client, server } = fixture.tokens
+  const got = await Promise.all(
+    [undefined, client, server].map((token) => outcome(`http://${listener.address}`, "POST", "/ui/logins", token)),
+  )
+  await listener.close()
+  expect(got).toEqual(["403", "403", "403"])
+})
+
 test("other spellings of a path are 404", async () => {
   expect((await fetch(`${fixture.url}/%61pi/v1/networks`)).status).toBe(404)
   const doubled = await rawRequest(fixture.url, ["GET //api/v1/networks HTTP/1.1", "Host: localhost"])
@@ -174,6 +204,8 @@ describe("Host and Origin", () => {
     "evil@localhost",
   ])("Host %j is refused", async (host) => {
     expect(await get("/v1/kv/none", `Host: ${host}`)).toBe(403)
+    // Only a single key without a query takes the fast path.
+    expect(await get("/v1/kv/?recurse", `Host: ${host}`)).toBe(403)
     expect(await get("/healthz", `Host: ${host}`)).toBe(403)
     expect(await get("/nothing", `Host: ${host}`)).toBe(403)
   })

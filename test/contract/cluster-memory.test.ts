@@ -83,6 +83,28 @@ describe("rights of a client", () => {
     await h.close()
   })
 
+  test("a client cannot set or remove the WireGuard key of another node", async () => {
+    const { cluster, otherNode, close } = await remoteHarness()
+    const own = { publicKey: Buffer.alloc(32, 1).toString("base64"), nextKey: null, instance: "" }
+    for (const facts of [own, null])
+      expect(await outcome(cluster.updateTunnel({ id: otherNode, facts }))).toStartWith("forbidden forbidden")
+    await close()
+  })
+
+  test("a removed client cannot follow the catalog again", async () => {
+    const { cluster, local, node, close } = await remoteHarness()
+    await local.removeNode({ id: node, leave: false })
+    const first = await new Promise<string>((resolve) =>
+      cluster.follow(
+        0,
+        () => resolve("a batch"),
+        ({ code }) => resolve(code),
+      ),
+    )
+    expect(first).toBe("not_member")
+    await close()
+  })
+
   test("malformed calls are refused", async () => {
     const { local, node, close } = await onMemory()
     const handler = clusterHandler(local)

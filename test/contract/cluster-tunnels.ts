@@ -27,6 +27,16 @@ export function tunnelsContract(harness: () => Harness): void {
     expect(await outcome(cluster.setSecureByDefault({ enabled: true }))).toContain("nodes_too_old")
   })
 
+  test("a lost secure network does not return while a node would send it in plain", async () => {
+    const { cluster, node } = await upgraded()
+    const { network } = await cluster.createNetwork(networkSpec("vault", "10.1.0.0/24", { secure: true }))
+    await cluster.removeNetwork({ id: network.id, force: false })
+    await cluster.updateNode({ id: node, facts: { version: "0.1.0" } })
+    expect(await outcome(cluster.restoreNetwork({ network }))).toContain("nodes_too_old")
+    await upgraded()
+    await cluster.restoreNetwork({ network })
+  })
+
   test("keys are unique, one live node at a time changes its key, and keeps its address", async () => {
     const { cluster, local, store, node, otherNode } = await upgraded()
     await local.updateTunnel({ id: otherNode, facts: facts(1) })

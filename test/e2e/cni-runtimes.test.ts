@@ -152,6 +152,15 @@ describeAsRoot("calls of CNI runtimes", () => {
   })
 
   // client/allocrunner/networking_cni.go
+  test("an OCI hook that fails at its second network leaves no endpoint on the first", async () => {
+    const task = await serve(`unshare -n ${SERVER}`)
+    const before = names()
+    const state = { id: "half", status: "creating", pid: task.innerPid, annotations: { "ovl.network": "red,nowhere" } }
+    const { status, stderr } = one.try("oci-hook", { input: JSON.stringify(state) })
+    expect([status === 0, stderr]).toEqual([false, expect.stringContaining("nowhere")])
+    expect(names()).toEqual(before)
+  })
+
   test("Nomad: both protocols of each port, ADD repeated without DEL, CHECK after a restart", async () => {
     const allocation = (id: string) =>
       sandbox(id, {

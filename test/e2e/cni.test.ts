@@ -165,6 +165,19 @@ describeAsRoot("the CNI plugin", () => {
     one.machine.run("ip netns del c2-again")
   })
 
+  test("CHECK fails for another address than that of ADD, and for an interface that cannot be repaired", () => {
+    container("c5")
+    const prevResult = succeed("ADD", { id: "c5" })
+    const other = { ips: [{ address: "10.65.10.200/24" }] }
+    expect(fail("CHECK", { id: "c5", config: { prevResult: other } }).msg).toContain("not in prevResult")
+    one.daemon!.signal("SIGSTOP")
+    one.machine.sh("ip -n c5 link del eth0; ip -n c5 link add eth0 type bridge")
+    one.daemon!.signal("SIGCONT")
+    expect(fail("CHECK", { id: "c5", config: { prevResult } }).msg).toContain("eth0 is missing or was changed")
+    succeed("DEL", { id: "c5" })
+    one.machine.run("ip netns del c5")
+  })
+
   test("address, MAC, DNS and names that the runtime asks for", () => {
     container("c3")
     const runtimeConfig = {

@@ -35,6 +35,12 @@ describeAsRoot("files of workloads", () => {
     await logs("web", "one\ntwo\nthree")
   })
 
+  test("--user drops the supplementary groups of root", () => {
+    const withGroups = (...command: string[]) => node.machine.run(["setpriv", "--groups", "6,42", ...command]).trim()
+    expect(withGroups("id", "-G")).toBe("0 6 42")
+    expect(withGroups(...node.program, ..."run --network red --user 1234:5 -- id -G".split(" "))).toBe("5")
+  })
+
   test("a workload cannot take the path of another's log", () => {
     expect(node.try(runWords("--name web.log", "true")).status).toBe(4)
     expect(node.ovl("logs web")).toContain("three")

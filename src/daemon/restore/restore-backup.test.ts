@@ -8,7 +8,7 @@ import { sealBackup } from "../../backup/seal.ts"
 import { silentLog } from "../../base/log.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { type ClusterRecord, clusterRecord } from "../../cluster/context.ts"
-import { nodeKey } from "../../cluster/keys.ts"
+import { nodeAddressKey, nodeKey } from "../../cluster/keys.ts"
 import { openCluster } from "../../cluster/local-cluster.ts"
 import { put, read } from "../../cluster/records.ts"
 import { FakeReplication } from "../../cluster/servers/replication-fake.ts"
@@ -24,19 +24,29 @@ const secret = { passphrase: "correct horse" }
 
 let file: Blob
 let cluster: ClusterRecord
+/** The peer port of the backup's second server. Nothing listens there, unless a test does. */
+let secondPort: number
 let dir: string
 let dataDir: string
 
+const listenAsSecond = (port: number) => Bun.listen({ hostname: "127.0.0.52", port, socket: { data() {} } })
+
 beforeAll(async () => {
+  using free = listenAsSecond(0)
+  secondPort = free.port
   const store = openMemoryStore({ clock: systemClock })
   const facts = { version: "1", underlayMtu: 1500, bootId: "b" }
   // Port 9 of the loopback address: nothing listens there.
   const self = { id: S1, name: "s1", address: "127.0.0.51", peerAddress: "127.0.0.51:9", ...facts }
   cluster = (await createClusterIfNew(store, { ...where, kvPrefix: "ovl", self })).cluster
-  const second = { ...self, id: S2, name: "s2", address: "127.0.0.52", peerAddress: "127.0.0.52:9" }
+  const second = { ...self, id: S2, name: "s2", address: "127.0.0.52", peerAddress: `127.0.0.52:${secondPort}` }
   const other: NodeRecord = { ...second, role: "server", voter: true, state: "member", joined: cluster.created }
   await store.transact({
-    operations: [put(nodeKey(S2), other), { op: "put", key: "kv/a", value: new Uint8Array([7]) }],
+    operations: [
+      put(nodeKey(S2), other),
+      put(nodeAddressKey(other.address), S2),
+      { op: "put", key: "kv/a", value: new Uint8Array([7]) },
+    ],
   })
   const open = openCluster({ ...where, store, replication: new FakeReplication(S1), self: S1 })
   const { network } = await open.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
@@ -110,6 +120,14 @@ test("this node continues as the server with its name or address", async () => {
   await expect(restore({ name: "s3" })).rejects.toMatchObject({ code: "node_not_found" })
 }, 20_000)
 
+test("the restored server does not take the address of another node", async () => {
+  await restore({ name: "s1", address: "127.0.0.52" })
+  const { store } = await openEmbeddedStore({ ...where, dir: dataDir, self: S1, joined: false })
+  const found = [read<string>(store, nodeAddressKey("127.0.0.52")), read<NodeRecord>(store, nodeKey(S1))?.address]
+  await store.close()
+  expect(found).toEqual([S2, "127.0.0.51"])
+})
+
 test("an interrupted restore is repeated", async () => {
   await restore()
   // The process ended before the node had its identity, and another time while the store was built.
@@ -128,6 +146,18 @@ test("a refusal changes nothing", async () => {
   writeFileSync(join(dataDir, "node.json"), "{}")
   await expect(restore()).rejects.toMatchObject({ code: "data_not_empty", kind: "conflict" })
   expect(readdirSync(dataDir)).toEqual(["node.json"])
+})
+
+test("a restore is refused while a server of the cluster answers, and works once that has stopped", async () => {
+  using server = listenAsSecond(secondPort)
+  await expect(restore()).rejects.toMatchObject({
+    code: "cluster_running",
+    message: `cannot restore: server s2 of this cluster answers at 127.0.0.52:${secondPort}`,
+  })
+  expect(readdirSync(dataDir)).toEqual([])
+  server.stop(true)
+  await restore()
+  expect(readdirSync(dataDir)).toContain("store")
 })
 
 test("a store without an identity is not overwritten, unless it is an unfinished restore", async () => {

@@ -1,0 +1,42 @@
+/** A runtime's folder has the user's own networks too. */
+import { afterAll, describe, expect, test } from "bun:test"
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { networkRecord, RED } from "../../overlay/fixture.ts"
+import { CNI_FILES } from "../cni/network-file.ts"
+import { PODMAN_FILES } from "../podman/network-file.ts"
+import { syncNetworkFiles } from "./network-files.ts"
+
+const FOREIGN = '{ "driver": "bridge" }\n'
+const red = networkRecord(RED, 256, { name: "red" })
+
+const dir = mkdtempSync(join(tmpdir(), "ovl-network-files-"))
+afterAll(() => rmSync(dir, { recursive: true }))
+
+describe.each([CNI_FILES, PODMAN_FILES])("files of $runtime", (files) => {
+  /** A host on which another program has written the file of this network. */
+  function hostWithForeign(network: string) {
+    const root = mkdtempSync(join(dir, "host-"))
+    const folder = join(root, files.directory)
+    mkdirSync(folder, { recursive: true })
+    writeFileSync(join(folder, files.nameOf(network)), FOREIGN)
+    return {
+      sync: (...networks: (typeof red)[]) =>
+        syncNetworkFiles(files, networks, { socket: "/run/other.sock", root }).map(({ action }) => action),
+      texts: () => readdirSync(folder).map((name) => readFileSync(join(folder, name), "utf8")),
+    }
+  }
+
+  test("only ovl's own are removed", () => {
+    const { sync, texts } = hostWithForeign("mine")
+    expect([sync(red), sync()]).toEqual([["added"], ["removed"]])
+    expect(texts()).toEqual([FOREIGN])
+  })
+
+  test("a foreign one with a network's name is kept and reported", () => {
+    const { sync, texts } = hostWithForeign("red")
+    expect(sync(red)).toEqual(["kept"])
+    expect(texts()).toEqual([FOREIGN])
+  })
+})

@@ -1,0 +1,53 @@
+/** The source filter alone on the real kernel: it drops what source NAT has left out, here every packet. */
+import { beforeAll, expect, test } from "bun:test"
+import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
+import type { FirewallState } from "../../src/model/dataplane.ts"
+import { isDropped } from "../support/datagrams.ts"
+import { describeAsRoot, inNamespace, sandbox, type TestNamespace } from "../support/netns.ts"
+
+const EGRESS: FirewallState["egress"] = {
+  subnet: "172.18.0.0/16",
+  guarded: [],
+  vxlanPort: 4789,
+  published: [],
+  ipv6: { subnet: "fd00:18::/64", guarded: false, bridgesFiltered: false },
+}
+
+describeAsRoot("the source filter", () => {
+  const box = sandbox()
+  let host: TestNamespace
+  let workload: TestNamespace
+  let outside: TestNamespace
+
+  beforeAll(() => {
+    host = box.namespace("host")
+    workload = box.namespace("workload")
+    outside = box.namespace("outside")
+    for (const each of [host, workload, outside]) each.run("sysctl -qw net.ipv6.conf.default.accept_dad=0")
+    host.run("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
+    for (const [device, far, ipv4, ipv6] of [
+      ["ovl_gwbridge", workload, "172.18.0.", "fd00:18::"],
+      ["uplink", outside, "203.0.113.", "2001:db8::"],
+    ] as const) {
+      host.run(`ip link add ${device} up type veth peer eth0 netns ${far.path}`)
+      far.run("ip link set eth0 up")
+      for (const [prefix, length] of [
+        [ipv4, 24],
+        [ipv6, 64],
+      ]) {
+        host.run(`ip addr add ${prefix}1/${length} dev ${device}`)
+        far.run(`ip addr add ${prefix}2/${length} dev eth0`)
+        far.run(`ip route add default via ${prefix}1`)
+      }
+    }
+  })
+
+  test.each([
+    ["172.18.0.2", "172.18.0.1", "203.0.113.2"],
+    ["fd00:18::2", "fd00:18::1", "2001:db8::2"],
+  ])("no packet leaves with the workload's address %s", async (source, gateway, destination) => {
+    const apply = (egress: FirewallState["egress"]) => inNamespace(host.path, () => applySourceFilter(egress))
+    apply(EGRESS)
+    expect(await isDropped({ from: workload, source, gateway, to: outside, destination }, () => apply(null))).toBe(true)
+  })
+})
