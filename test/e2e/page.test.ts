@@ -180,8 +180,11 @@ describeAsRoot("the page of a lab", () => {
     const stored = () => on(1, "curl -s 127.0.0.1:8500/v1/kv/-k")
     const flags = "18446744073709551615"
     on(1, `ovl kv put --flags ${flags} -- -k old`)
-    await page.getByLabel("Key", { exact: true }).fill("-k")
-    for (const value of ["- a\n- b", "@é", "-", ""]) {
+    await page.reload()
+    await button("-k").click()
+    await see("ovl kv get -- -k")
+    await page.waitForFunction(() => document.querySelector("textarea")?.value === "old")
+    for (const value of ["- a\n- b", "@é", "-", "a\tb  c", ""]) {
       await page.getByLabel("Value", { exact: true }).fill(value)
       await Promise.all([page.waitForResponse(/\?keys/), button("Save").click()])
       const saved = stored()

@@ -14,6 +14,21 @@ export class ApiError extends Error {
   }
 }
 
+/** An error that the page itself finds. */
+export function refusal(message: string, hint = ""): ApiError {
+  return new ApiError(0, "", message, hint)
+}
+
+/** Removes an object by its id, so never another one that has taken its name. */
+export async function removeById(target: string, name: string): Promise<void> {
+  try {
+    await send("DELETE", target)
+  } catch (error) {
+    const isGone = error instanceof ApiError && error.status === 404
+    throw isGone ? refusal(`${name} was removed or replaced meanwhile. Nothing was changed.`) : error
+  }
+}
+
 export function hasToken(): boolean {
   return sessionStorage.getItem(TOKEN_KEY) !== null
 }

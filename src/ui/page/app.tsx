@@ -5,6 +5,7 @@ import type { ClusterActivity } from "./activity.ts"
 import { hasToken, logOut as revokeToken, setToken } from "./api.ts"
 import { type Cluster, ClusterFollower } from "./cluster.ts"
 import { networkHues } from "./colours.ts"
+import { forgetDrafts } from "./drafts.ts"
 import { Health, problemsOf } from "./health.tsx"
 import { Keys } from "./keys.tsx"
 import { Lesson } from "./lesson.tsx"
@@ -27,6 +28,8 @@ export function App({ refused }: { refused: Failure | null }) {
   const [failure, setFailure] = useState(refused)
   const logOut = (why: Failure | null) => {
     void revokeToken()
+    // After an expired login the user continues.
+    if (why === null) forgetDrafts()
     setFailure(why)
     setLoggedIn(false)
   }

@@ -1,7 +1,7 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Fields, and the state of a request that a form or a button makes. */
 import type { Child } from "hono/jsx"
-import { useState } from "hono/jsx/dom"
+import { useRef, useState } from "hono/jsx/dom"
 import { type Failure, failureOf } from "./parts.tsx"
 
 export interface Action {
@@ -14,8 +14,11 @@ export interface Action {
 export function useAction(): Action {
   const [busy, setBusy] = useState(false)
   const [failure, setFailure] = useState<Failure | null>(null)
+  // `busy` changes only with the next drawing.
+  const isRunning = useRef(false)
   const run = async (work: () => Promise<unknown>) => {
-    if (busy) return false
+    if (isRunning.current) return false
+    isRunning.current = true
     setBusy(true)
     setFailure(null)
     try {
@@ -25,6 +28,7 @@ export function useAction(): Action {
       setFailure(failureOf(error))
       return false
     } finally {
+      isRunning.current = false
       setBusy(false)
     }
   }
@@ -36,6 +40,8 @@ interface FieldProps {
   value: string
   onValue(value: string): void
   placeholder?: string
+  /** Fixed text before the typed one. */
+  prefix?: string
   /** Offered while typing. */
   suggests?: readonly string[]
   required?: boolean
@@ -45,24 +51,31 @@ interface FieldProps {
 /** Suggestions in the page at a time; a browser is slow with thousands. */
 const SUGGESTIONS_MAX = 50
 
-export function Field({ label, value, onValue, placeholder, suggests, required, pattern }: FieldProps) {
-  const id = `field-${label.toLowerCase().replaceAll(/\W+/g, "-")}`
+function fieldId(label: string): string {
+  return `field-${label.toLowerCase().replaceAll(/\W+/g, "-")}`
+}
+
+export function Field({ label, value, onValue, placeholder, prefix, suggests, required, pattern }: FieldProps) {
+  const id = fieldId(label)
   const typed = value.toLowerCase()
   const offered = suggests?.filter((text) => text.toLowerCase().includes(typed)).slice(0, SUGGESTIONS_MAX)
   return (
     <div class="field">
       <label for={id}>{label}</label>
-      <input
-        id={id}
-        value={value}
-        placeholder={placeholder ?? ""}
-        required={required ?? false}
-        pattern={pattern}
-        autocapitalize="off"
-        autocomplete="off"
-        list={offered ? `${id}-list` : undefined}
-        onInput={(event: Event) => onValue((event.target as HTMLInputElement).value)}
-      />
+      <div class="prefixed">
+        {prefix && <code>{prefix}</code>}
+        <input
+          id={id}
+          value={value}
+          placeholder={placeholder ?? ""}
+          required={required ?? false}
+          pattern={pattern}
+          autocapitalize="off"
+          autocomplete="off"
+          list={offered ? `${id}-list` : undefined}
+          onInput={(event: Event) => onValue((event.target as HTMLInputElement).value)}
+        />
+      </div>
       {offered && (
         <datalist id={`${id}-list`}>
           {offered.map((text) => (
@@ -70,6 +83,33 @@ export function Field({ label, value, onValue, placeholder, suggests, required, 
           ))}
         </datalist>
       )}
+    </div>
+  )
+}
+
+interface TextAreaProps extends Pick<FieldProps, "label" | "value" | "placeholder"> {
+  rows: number
+  onValue(value: string, caret: number): void
+}
+
+/** For text that may have several lines: an `input` joins those that are pasted. */
+export function TextArea({ label, value, onValue, placeholder, rows }: TextAreaProps) {
+  const onInput = (event: Event) => {
+    const area = event.target as HTMLTextAreaElement
+    onValue(area.value, area.selectionEnd)
+  }
+  return (
+    <div class={rows > 1 ? "field wide" : "field"}>
+      <label for={fieldId(label)}>{label}</label>
+      <textarea
+        id={fieldId(label)}
+        rows={rows}
+        value={value}
+        placeholder={placeholder ?? ""}
+        autocapitalize="off"
+        spellcheck={false}
+        onInput={onInput}
+      />
     </div>
   )
 }
@@ -95,11 +135,13 @@ interface RowsProps<Item> {
   /** `networks`. */
   noun: string
   items: readonly Item[]
+  /** A row's pending confirmation does not pass to an item with another id. */
+  idOf(item: Item): string
   nameOf(item: Item): string
   row(item: Item): Child
 }
 
-export function Rows<Item>({ noun, items, nameOf, row }: RowsProps<Item>) {
+export function Rows<Item>({ noun, items, idOf, nameOf, row }: RowsProps<Item>) {
   const [filter, setFilter] = useState("")
   const found = items.filter((item) => nameOf(item).toLowerCase().includes(filter.trim().toLowerCase()))
   return (
@@ -109,32 +151,11 @@ export function Rows<Item>({ noun, items, nameOf, row }: RowsProps<Item>) {
       )}
       <ul class={`rows ${noun}`}>
         {found.slice(0, ROWS_MAX).map((item) => (
-          <li key={nameOf(item)}>{row(item)}</li>
+          <li key={idOf(item)}>{row(item)}</li>
         ))}
       </ul>
       {found.length === 0 && <p class="empty">No {noun}.</p>}
       {found.length > ROWS_MAX && <p class="empty">and {found.length - ROWS_MAX} more</p>}
     </div>
-  )
-}
-
-/** Asks for a second press before it acts. */
-export function RemoveButton({ name, onRemove, disabled }: { name: string; onRemove(): void; disabled: boolean }) {
-  const [asked, setAsked] = useState(false)
-  const press = () => {
-    setAsked(!asked)
-    if (asked) onRemove()
-  }
-  return (
-    <button
-      type="button"
-      class={asked ? "remove asked" : "remove"}
-      disabled={disabled}
-      onClick={press}
-      onBlur={() => setAsked(false)}
-      aria-label={asked ? `Confirm: remove ${name}` : `Remove ${name}`}
-    >
-      {asked ? "Confirm" : "Remove"}
-    </button>
   )
 }

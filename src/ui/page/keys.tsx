@@ -1,47 +1,24 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Browses and changes the key-value store, a folder at a time. */
-import { useEffect, useState } from "hono/jsx/dom"
+import { useEffect, useRef, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
-import { ApiError, request, send } from "./api.ts"
-import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
+import { refusal } from "./api.ts"
+import { ConfirmButton } from "./confirm.tsx"
+import { useDraft } from "./drafts.ts"
+import { Field, Rows, TextArea, useAction } from "./form.tsx"
+import {
+  draftOf,
+  emptyDraft,
+  inFolder,
+  isUnsaved,
+  type KeyDraft,
+  type KeyDrafts,
+  keyOf,
+  withForm,
+} from "./key-drafts.ts"
+import { deleteKey, type Listing, listKeys, readKey, readListedKey, type StoredKey, writeKey } from "./key-requests.ts"
+import { edit, exactText } from "./line-ends.ts"
 import { Command, ErrorNote } from "./parts.tsx"
-
-/** A path below `/v1/kv/`; the slashes between its segments stay. */
-function target(key: string): string {
-  // The browser would resolve them, and reach another key or route.
-  if (/(^|\/)\.\.?(\/|$)/.test(key)) throw new ApiError(0, "", "A key cannot have . or .. between slashes.", "")
-  return `/v1/kv/${key.split("/").map(encodeURIComponent).join("/")}`
-}
-
-async function keysOf(folder: string): Promise<string[]> {
-  try {
-    return await request<string[]>("GET", `${target(folder)}?keys&separator=/`)
-  } catch (error) {
-    if ((error as { status?: number }).status === 404) return []
-    throw error
-  }
-}
-
-async function textOf(key: string): Promise<string> {
-  const [entry] = await request<{ Value: string | null }[]>("GET", target(key))
-  const bytes = Uint8Array.from(atob(entry?.Value ?? ""), (char) => char.charCodeAt(0))
-  try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes)
-  } catch {
-    // Shown with replacement characters, it would be saved with them.
-    throw new ApiError(0, "", `The value is not text: ${bytes.length} bytes.`, "The command line reads it unchanged.")
-  }
-}
-
-/** Read from the answer's text, since flags have 64 bits. "0" for a new key. */
-async function flagsOf(key: string): Promise<string> {
-  try {
-    return /"Flags":(\d+)/.exec(await (await send("GET", target(key))).text())![1]!
-  } catch (error) {
-    if (error instanceof ApiError && error.status === 404) return "0"
-    throw error
-  }
-}
 
 /** The command line refuses empty arguments, and takes those with a leading dash for options. */
 function kvLine(command: string, ...given: string[]): string {
@@ -53,93 +30,193 @@ function kvLine(command: string, ...given: string[]): string {
 function putLine(key: string, value: string, flags: string): string {
   const put = flags === "0" ? "put" : `put --flags ${flags}`
   const namesInput = value === "-" || value.startsWith("@")
-  if (!namesInput) return kvLine(put, key, value)
+  // A terminal changes or drops control characters that are pasted.
+  if (!namesInput && !/(?!\n)[\p{Cc}\ufeff]/u.test(value)) return kvLine(put, key, value)
   const bytes = Array.from(new TextEncoder().encode(value), (byte) => String.fromCharCode(byte))
   return kvLine(`${put} --base64`, key, btoa(bytes.join("")))
 }
 
-export function Keys() {
-  const [folder, setFolder] = useState("")
-  const [keys, setKeys] = useState<string[]>([])
-  const [key, setKey] = useState("")
-  const [value, setValue] = useState("")
+/** A save that the store has refused. */
+interface Conflict {
+  key: string
+  isNew: boolean
+  /** Null if the key was removed. */
+  stored: StoredKey | null
+}
+
+/** The state of the screen, and its actions. */
+function useKeys() {
+  const [drafts, changeDrafts] = useDraft<KeyDrafts>("keys", { form: emptyDraft(""), unsaved: [] })
+  const [listing, setListing] = useState<Listing>({ folder: "", keys: [], index: 0 })
+  const [conflict, setConflict] = useState<Conflict | null>(null)
   const [line, setLine] = useState("ovl kv ls")
+  /** The index at which the user last saw a key; that of the listing for the others. */
+  const seen = useRef(new Map<string, number>()).current!
   const action = useAction()
-  const load = async (next: string) => {
-    setKeys(await keysOf(next))
-    setFolder(next)
-  }
-  useEffect(() => void action.run(() => load("")), [])
-  const open = (name: string) => {
-    if (name === "" || name.endsWith("/")) {
-      setLine(kvLine("ls", name))
-      void action.run(() => load(name))
-      return
-    }
-    setLine(kvLine("get", name))
-    void action.run(async () => {
-      setValue(await textOf(name))
-      setKey(name)
+  const { form } = drafts
+  const changeForm = (change: (current: KeyDraft) => Partial<KeyDraft>) =>
+    changeDrafts((all) => ({ ...all, form: { ...all.form, ...change(all.form) } }))
+  const run = (command: string, work: () => Promise<void>) =>
+    void action.run(() => {
+      setLine(command)
+      setConflict(null)
+      return work()
+    })
+
+  const list = (folder: string, change: (all: KeyDrafts) => KeyDrafts) =>
+    run(kvLine("ls", folder), async () => {
+      setListing(await listKeys(folder))
+      changeDrafts(change)
+    })
+  const openFolder = (folder: string) => list(folder, (all) => inFolder(all, folder))
+  useEffect(() => {
+    if (!isUnsaved(form)) changeForm(() => emptyDraft(""))
+    list(isUnsaved(form) ? form.folder : "", (all) => all)
+  }, [])
+
+  const open = (key: string) =>
+    run(kvLine("get", key), async () => {
+      const stored = await readListedKey(listing, key)
+      seen.set(key, stored.index)
+      if (stored.text === null)
+        throw refusal(`The value of ${key} is not text.`, "The command line reads it unchanged.")
+      changeDrafts((all) => withForm(all, draftOf(listing.folder, stored)))
+    })
+
+  const save = (replaced: StoredKey | null) => {
+    const [key, text] = [keyOf(form), exactText(form.value)]
+    run(putLine(key, text, replaced?.flags ?? "0"), async () => {
+      const isWritten = await writeKey(key, text, replaced)
+      const stored = await readKey(key)
+      if (stored) seen.set(key, stored.index)
+      // Another write may have followed this one; the next save must not pass over it.
+      if (isWritten && stored?.text === text) changeForm(() => ({ opened: stored }))
+      else setConflict({ key, isNew: !isWritten && replaced === null, stored })
+      setListing(await listKeys(form.folder))
     })
   }
-  const save = (event: Event) => {
-    event.preventDefault()
-    void action.run(async () => {
-      const flags = await flagsOf(key)
-      setLine(putLine(key, value, flags))
-      await request("PUT", `${target(key)}?flags=${flags}`, value)
-      await load(folder)
+
+  const remove = (key: string) =>
+    run(kvLine("del", key), async () => {
+      try {
+        const stored = await readListedKey(listing, key)
+        const isKnown = stored.index <= (seen.get(key) ?? listing.index)
+        seen.set(key, stored.index)
+        if (!isKnown || !(await deleteKey(stored)))
+          throw refusal(`${key} has changed, and was not removed.`, "Open it to see its value, or remove it again.")
+        seen.delete(key)
+        changeForm(({ opened }) => (opened?.key === key ? { opened: null } : {}))
+      } finally {
+        setListing(await listKeys(listing.folder))
+      }
     })
+
+  const discard = () => {
+    setConflict(null)
+    changeForm(({ folder }) => emptyDraft(folder))
   }
-  const remove = (name: string) => {
-    setLine(kvLine("del", name))
-    void action.run(async () => {
-      await request("DELETE", target(name))
-      await load(folder)
-    })
-  }
+  const resume = (draft: KeyDraft) => list(draft.folder, (all) => withForm(all, draft))
+  return { drafts, listing, conflict, line, action, changeForm, openFolder, open, save, remove, discard, resume }
+}
+
+type KeysState = ReturnType<typeof useKeys>
+
+export function Keys() {
+  const state = useKeys()
+  const { drafts, listing, conflict, action, openFolder } = state
+  const { folder } = listing
   const parent = folder.replace(/[^/]*\/$/, "")
+  const isFolder = (key: string) => key.endsWith("/") && key !== folder
   return (
     <div class="screen">
       <section class="panel">
         <h2>Keys{folder !== "" && `: ${folder}`}</h2>
-        <form class="fields" onSubmit={save}>
-          <Field label="Key" value={key} onValue={setKey} required />
-          <div class="field wide">
-            <label for="value">Value</label>
-            <textarea
-              id="value"
-              rows={3}
-              value={value}
-              onInput={(event: Event) => setValue((event.target as HTMLTextAreaElement).value)}
-            />
-          </div>
-          <button type="submit" class="primary" disabled={action.busy}>
-            Save
-          </button>
-        </form>
-        <Command line={line} />
+        <KeyForm state={state} />
+        <Command line={state.line} />
         <ErrorNote failure={action.failure} />
+        {conflict?.key === keyOf(drafts.form) && <ConflictNote conflict={conflict} state={state} />}
+        {drafts.unsaved.length > 0 && (
+          <p class="unsaved">
+            Not saved:
+            {drafts.unsaved.map((draft) => (
+              <button type="button" class="link once" onClick={() => state.resume(draft)}>
+                draft of {keyOf(draft) || "a new key"}
+              </button>
+            ))}
+          </p>
+        )}
         {folder !== "" && (
-          <button type="button" class="link" onClick={() => open(parent)}>
+          <button type="button" class="link once" onClick={() => openFolder(parent)}>
             ← {parent || "All keys"}
           </button>
         )}
         <Rows
           key={folder}
           noun="keys"
-          items={keys}
-          nameOf={(name) => name}
-          row={(name) => (
+          items={[...new Set(listing.keys)]}
+          idOf={(key) => key}
+          nameOf={(key) => key}
+          row={(key) => (
             <>
-              <button type="button" class="link" onClick={() => open(name)}>
-                {name.slice(folder.length) || "."}
+              <button type="button" class="link once" onClick={() => (isFolder(key) ? openFolder : state.open)(key)}>
+                {key.slice(folder.length) || folder}
               </button>
-              {!name.endsWith("/") && <RemoveButton name={name} disabled={action.busy} onRemove={() => remove(name)} />}
+              {!isFolder(key) && (
+                <ConfirmButton verb="Remove" name={key} disabled={action.busy} onConfirm={() => state.remove(key)} />
+              )}
             </>
           )}
         />
       </section>
+    </div>
+  )
+}
+
+function KeyForm({ state: { drafts, action, changeForm, save, discard } }: { state: KeysState }) {
+  const { form } = drafts
+  const replaced = form.opened?.key === keyOf(form) ? form.opened : null
+  const submit = (event: Event) => {
+    event.preventDefault()
+    save(replaced)
+  }
+  return (
+    <form class="fields" onSubmit={submit}>
+      <Field
+        label="Key"
+        prefix={form.folder}
+        value={form.name}
+        onValue={(name) => changeForm(() => ({ name }))}
+        required={replaced === null}
+      />
+      <TextArea
+        label="Value"
+        rows={3}
+        value={form.value.shown}
+        onValue={(shown, caret) => changeForm(({ value }) => ({ value: edit(value, shown, caret) }))}
+      />
+      <button type="submit" class="primary" disabled={action.busy}>
+        Save
+      </button>
+      <ConfirmButton verb="Discard" name="the text" disabled={action.busy || !isUnsaved(form)} onConfirm={discard} />
+    </form>
+  )
+}
+
+function ConflictNote({ conflict: { key, isNew, stored }, state }: { conflict: Conflict; state: KeysState }) {
+  const happened = isNew ? "already exists" : "has changed since it was opened"
+  return (
+    <div class="note bad conflict" role="alert">
+      <strong>
+        {key} {stored ? happened : "was removed meanwhile"}. Your text is not saved.
+      </strong>
+      {stored && <span>{stored.text === null ? "Its value is not text." : "Its value is now:"}</span>}
+      {stored && stored.text !== null && <pre>{stored.text}</pre>}
+      <ConfirmButton
+        verb={stored ? "Replace" : "Create"}
+        name={key}
+        disabled={state.action.busy}
+        onConfirm={() => state.save(stored)}
+      />
     </div>
   )
 }

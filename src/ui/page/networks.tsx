@@ -2,15 +2,17 @@
 /** Creates and removes networks. */
 import { useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
-import { request } from "./api.ts"
+import { removeById, request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
-import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
+import { ConfirmButton } from "./confirm.tsx"
+import { useDraft } from "./drafts.ts"
+import { Field, Rows, useAction } from "./form.tsx"
 import { Command, countOf, ErrorNote } from "./parts.tsx"
 
 export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): void }) {
-  const [name, setName] = useState("")
-  const [subnet, setSubnet] = useState("")
-  const [secure, setSecure] = useState(false)
+  const [spec, changeSpec] = useDraft("network", { name: "", subnet: "", secure: false })
+  const { name, subnet, secure } = spec
+  const set = (change: Partial<typeof spec>) => changeSpec((current) => ({ ...current, ...change }))
   const [last, setLast] = useState<string | null>(null)
   const action = useAction()
   const line = `ovl network create ${shellWord(name.trim() || "NAME")}${subnet.trim() && ` --subnet ${shellWord(subnet.trim())}`}${secure ? " --secure" : ""}`
@@ -24,22 +26,22 @@ export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): vo
     )
       return
     setLast(line)
-    setName("")
-    setSubnet("")
+    // What was typed during the request stays.
+    changeSpec((current) => (current === spec ? { name: "", subnet: "", secure } : current))
     refresh()
   }
   const remove = async (network: { id: string; name: string }) => {
     setLast(`ovl network rm ${shellWord(network.name)}`)
-    if (await action.run(() => request("DELETE", `/api/v1/networks/${network.id}`))) refresh()
+    if (await action.run(() => removeById(`/api/v1/networks/${network.id}`, network.name))) refresh()
   }
   return (
     <section class="panel" aria-label="Networks">
       <h2>Networks</h2>
       <form class="fields" onInput={() => setLast(null)} onSubmit={(event: Event) => void submit(event)}>
-        <Field label="Network name" value={name} onValue={setName} required />
-        <Field label="Subnet" value={subnet} onValue={setSubnet} placeholder="chosen by ovl" />
+        <Field label="Network name" value={name} onValue={(name) => set({ name })} required />
+        <Field label="Subnet" value={subnet} onValue={(subnet) => set({ subnet })} placeholder="chosen by ovl" />
         <label class="check">
-          <input type="checkbox" checked={secure} onChange={() => setSecure(!secure)} /> Encrypted
+          <input type="checkbox" checked={secure} onChange={() => set({ secure: !secure })} /> Encrypted
         </label>
         <button type="submit" class="primary" disabled={action.busy}>
           Create
@@ -50,6 +52,7 @@ export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): vo
       <Rows
         noun="networks"
         items={cluster.networks}
+        idOf={({ id }) => id}
         nameOf={({ name }) => name}
         row={(network) => (
           <>
@@ -59,7 +62,12 @@ export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): vo
               {network.secure && " · encrypted"}
             </span>
             <small>{countOf(network.endpoints.length, "endpoint")}</small>
-            <RemoveButton name={network.name} disabled={action.busy} onRemove={() => void remove(network)} />
+            <ConfirmButton
+              verb="Remove"
+              name={network.name}
+              disabled={action.busy}
+              onConfirm={() => void remove(network)}
+            />
           </>
         )}
       />

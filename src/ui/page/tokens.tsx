@@ -3,7 +3,8 @@
 import { useEffect, useState } from "hono/jsx/dom"
 import type { TokenCreated, TokenView } from "../../model/node.ts"
 import { request } from "./api.ts"
-import { RemoveButton, Rows, useAction } from "./form.tsx"
+import { ConfirmButton } from "./confirm.tsx"
+import { Rows, useAction } from "./form.tsx"
 import { Command, ErrorNote } from "./parts.tsx"
 
 export function Tokens() {
@@ -32,7 +33,7 @@ export function Tokens() {
   return (
     <section class="panel" aria-label="Tokens">
       <h2>Tokens to join</h2>
-      <button type="button" class="primary" onClick={create} disabled={action.busy}>
+      <button type="button" class="primary once" onClick={create} disabled={action.busy}>
         Create a token
       </button>
       <Command line={line} />
@@ -46,13 +47,19 @@ export function Tokens() {
       <Rows
         noun="tokens"
         items={tokens}
+        idOf={({ id }) => id}
         nameOf={({ id }) => id}
         row={(token) => (
           <>
             <b>{token.id}</b>
             <span>{token.role}</span>
             <small>until {new Date(token.expires).toLocaleString()}</small>
-            <RemoveButton name={`token ${token.id}`} disabled={action.busy} onRemove={() => remove(token.id)} />
+            <ConfirmButton
+              verb="Remove"
+              name={`token ${token.id}`}
+              disabled={action.busy}
+              onConfirm={() => remove(token.id)}
+            />
           </>
         )}
       />

@@ -3,9 +3,11 @@
 import { useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
-import { request } from "./api.ts"
+import { removeById, request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
-import { Field, RemoveButton, Rows, useAction } from "./form.tsx"
+import { ConfirmButton } from "./confirm.tsx"
+import { useDraft } from "./drafts.ts"
+import { Field, Rows, TextArea, useAction } from "./form.tsx"
 import { Command, ErrorNote } from "./parts.tsx"
 
 interface Spec {
@@ -40,24 +42,24 @@ function bodyOf({ name, network, publish, command }: Spec) {
 }
 
 export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): void }) {
-  const [spec, setSpec] = useState(EMPTY)
+  const [spec, changeSpec] = useDraft("workload", EMPTY)
   const [last, setLast] = useState<string | null>(null)
   const action = useAction()
   const set = (field: keyof Spec) => (value: string) => {
     setLast(null)
-    setSpec({ ...spec, [field]: value })
+    changeSpec((current) => ({ ...current, [field]: value }))
   }
   const submit = async (event: Event) => {
     event.preventDefault()
     if (!(await action.run(() => request("POST", "/api/v1/workloads", bodyOf(spec))))) return
     setLast(runLine(spec))
-    setSpec({ ...EMPTY, network: spec.network })
+    // What was typed during the request stays.
+    changeSpec((current) => (current === spec ? { ...EMPTY, network: spec.network } : current))
     refresh()
   }
-  const remove = async (name: string) => {
+  const remove = async ({ id, name }: { id: string; name: string }) => {
     setLast(`ovl rm -f ${shellWord(name)}`)
-    const target = `/api/v1/workloads/${encodeURIComponent(name)}?force=true`
-    if (await action.run(() => request("DELETE", target))) refresh()
+    if (await action.run(() => removeById(`/api/v1/workloads/${id}?force=true`, name))) refresh()
   }
   const networks = cluster.networks.map(({ name }) => name)
   return (
@@ -67,7 +69,7 @@ export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): v
         <Field label="On network" value={spec.network} onValue={set("network")} suggests={networks} required />
         <Field label="Workload name" value={spec.name} onValue={set("name")} placeholder="chosen by ovl" />
         <Field label="Published ports" value={spec.publish} onValue={set("publish")} placeholder="8080:80, 53:53/udp" />
-        <Field label="Shell command" value={spec.command} onValue={set("command")} placeholder="none" />
+        <TextArea label="Shell command" rows={1} value={spec.command} onValue={set("command")} placeholder="none" />
         <button type="submit" class="primary" disabled={action.busy}>
           Run
         </button>
@@ -77,17 +79,27 @@ export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): v
       <Rows
         noun="workloads"
         items={cluster.workloads}
+        idOf={({ id }) => id}
         nameOf={({ name }) => name}
         row={(workload) => (
           <>
             <b>{workload.name}</b>
             <span>
-              {[...workload.networks, ...workload.ports.map(formatPortMapping), workload.command.join(" ")]
+              {[
+                ...workload.networks,
+                ...workload.ports.map(formatPortMapping),
+                workload.command.map(shellWord).join(" "),
+              ]
                 .filter(Boolean)
                 .join(" · ")}
             </span>
             <small>{workload.status === "exited" ? `exited ${workload.exitCode ?? ""}` : workload.status}</small>
-            <RemoveButton name={workload.name} disabled={action.busy} onRemove={() => void remove(workload.name)} />
+            <ConfirmButton
+              verb="Remove"
+              name={workload.name}
+              disabled={action.busy}
+              onConfirm={() => void remove(workload)}
+            />
           </>
         )}
       />

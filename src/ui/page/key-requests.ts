@@ -1,0 +1,77 @@
+/** The page's requests to `/v1/kv`. Every change is a check-and-set. */
+import { ApiError, refusal, request, send } from "./api.ts"
+
+export interface StoredKey {
+  key: string
+  /** ModifyIndex. */
+  index: number
+  /** Decimal, since flags have 64 bits. */
+  flags: string
+  /** Null if the value is not UTF-8: shown with replacement characters, it would be saved with them. */
+  text: string | null
+}
+
+export interface Listing {
+  folder: string
+  keys: string[]
+  /** Of the last change below the folder. */
+  index: number
+}
+
+/** Slashes are encoded too, and one goes first, which the daemon drops: the browser would resolve `.` and `..`. */
+function target(key: string): string {
+  if (key.startsWith("/")) throw refusal(`The page cannot reach ${key}: it begins with a slash.`, "Use `/v1/txn`.")
+  return `/v1/kv/${encodeURIComponent(/^\.\.?$/.test(key) ? `/${key}` : key)}`
+}
+
+/** Null for 404. */
+async function get(path: string): Promise<Response | null> {
+  try {
+    return await send("GET", path)
+  } catch (error) {
+    if (error instanceof ApiError && error.status === 404) return null
+    throw error
+  }
+}
+
+export async function listKeys(folder: string): Promise<Listing> {
+  const response = await get(`${target(folder)}?keys&separator=/`)
+  if (!response) return { folder, keys: [], index: 0 }
+  return { folder, keys: (await response.json()) as string[], index: Number(response.headers.get("X-Consul-Index")) }
+}
+
+/** Null if the key does not exist. */
+export async function readKey(key: string): Promise<StoredKey | null> {
+  const json = await (await get(target(key)))?.text()
+  if (json === undefined) return null
+  const [{ ModifyIndex, Value }] = JSON.parse(json) as [{ ModifyIndex: number; Value: string | null }]
+  return { key, index: ModifyIndex, flags: /,"Flags":(\d+)/.exec(json)![1]!, text: textOf(Value ?? "") }
+}
+
+/** Reads a key of a listing. Rejects if it is gone, or if its name may stand for another key. */
+export async function readListedKey({ keys }: Listing, key: string): Promise<StoredKey> {
+  const stored = await readKey(key)
+  if (stored && keys.indexOf(key) === keys.lastIndexOf(key)) return stored
+  // JSON shows the bytes of a name that are not UTF-8 as U+FFFD.
+  if (!key.includes("\ufffd")) throw refusal(`${key} does not exist any more.`)
+  throw refusal(`The page cannot reach ${key}: its name is not UTF-8.`, "Percent-encode its bytes in `/v1/kv/KEY`.")
+}
+
+function textOf(base64: string): string | null {
+  const bytes = Uint8Array.from(atob(base64), (char) => char.charCodeAt(0))
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes)
+  } catch {
+    return null
+  }
+}
+
+/** False if the key is no longer as `replaced`; null stands for a key that does not exist. The flags stay. */
+export function writeKey(key: string, text: string, replaced: StoredKey | null): Promise<boolean> {
+  return request<boolean>("PUT", `${target(key)}?cas=${replaced?.index ?? 0}&flags=${replaced?.flags ?? 0}`, text)
+}
+
+/** False if the key has changed. */
+export function deleteKey({ key, index }: StoredKey): Promise<boolean> {
+  return request<boolean>("DELETE", `${target(key)}?cas=${index}`)
+}

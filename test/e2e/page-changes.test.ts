@@ -1,0 +1,297 @@
+/** The page loses nothing, in Debian's Chromium: no overwritten change, no skipped confirmation, no altered text. */
+import { afterAll, afterEach, beforeAll, beforeEach, expect, setDefaultTimeout, test as anyTest } from "bun:test"
+import type { Locator, Page } from "playwright-core"
+import type { WorkloadView } from "../../src/model/workload.ts"
+import { CHROMIUM, screenshot, startBrowser, type TestBrowser } from "../support/browser.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/netns.ts"
+
+const test = anyTest.skipIf(!CHROMIUM)
+setDefaultTimeout(120_000)
+
+describeAsRoot("changes on the page", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  let browser: TestBrowser
+  let page: Page
+  /** The page's requests that change something, as `METHOD path`. */
+  let changes: string[]
+  const button = (name: string) => page.getByRole("button", { name, exact: true })
+  const field = (label: string) => page.getByLabel(label, { exact: true })
+  const see = (text: string | RegExp) => page.getByText(text).first().waitFor()
+  const go = (screen: string) => page.getByRole("navigation").getByRole("link", { name: screen }).click()
+  const url = (key: string) => `http://127.0.0.1:8500/v1/kv/${encodeURIComponent(key)}`
+  const put = (key: string, input: string, query = "") =>
+    node.machine.run(["curl", "-sf", "-XPUT", "--data-binary", "@-", url(key) + query], { input })
+  const stored = (key: string) => {
+    const json = node.machine.run(["curl", "-s", url(key)])
+    return json === "" ? null : Buffer.from(JSON.parse(json)[0].Value ?? "", "base64").toString()
+  }
+  const workloads = () => node.json<WorkloadView[]>("ps")
+  /** Waits until the screen Keys has finished what `act` starts. */
+  const settled = async (act: () => Promise<unknown>) => {
+    await Promise.all([page.waitForResponse(/\/v1\/kv\//), act()])
+    await page.locator("button[type=submit]:enabled").waitFor()
+  }
+  const press = (name: string) => settled(() => button(name).click())
+  const showKeys = () => settled(() => go("Keys"))
+  const confirm = async (verb: string, name: string) => {
+    await button(`${verb} ${name}`).click()
+    await button(`Confirm: ${verb.toLowerCase()} ${name}`).click()
+  }
+  const type = async (position: "Home" | "End", text: string) => {
+    await field("Value").press(`Control+${position}`)
+    await page.keyboard.type(text)
+  }
+  const centreOf = async (target: Locator) => {
+    const { x, y, width, height } = (await target.boundingBox())!
+    return [x + width / 2, y + height / 2] as const
+  }
+  const confirmationIsReady = () => page.locator(".asked:not([aria-disabled])").waitFor()
+
+  beforeAll(async () => {
+    if (!CHROMIUM) return
+    cluster = await TestCluster.start({ nodes: ["n1"] })
+    node = cluster.node("n1")
+    node.ovl("network create red")
+    browser = await startBrowser(node.machine)
+    page = await browser.open()
+    page.on("request", (request) => {
+      const { pathname } = new URL(request.url())
+      if (request.method() !== "GET" && !pathname.startsWith("/ui/")) changes.push(`${request.method()} ${pathname}`)
+    })
+    await page.goto(node.ovl("ui --no-open").trim())
+    await go("Health")
+  })
+  beforeEach(async () => {
+    changes = []
+    node.machine.run("curl -sf -XDELETE http://127.0.0.1:8500/v1/kv/?recurse")
+    await go("Health")
+    await page.evaluate(() => {
+      for (const key of Object.keys(sessionStorage)) if (key.includes("draft")) sessionStorage.removeItem(key)
+    })
+    await page.reload()
+  })
+  afterEach(() => expect(browser.faults.splice(0)).toEqual([]))
+  afterAll(async () => {
+    await browser?.close()
+    await cluster?.close()
+  })
+
+  test("a key is added in the open folder, and replaces an existing one only after a confirmation", async () => {
+    put("port", "80")
+    put("app/host", "db", "?flags=18446744073709551615")
+    await showKeys()
+    await press("app/")
+    await field("Key").fill("port")
+    await field("Value").fill("5432")
+    await press("Save")
+    expect([stored("port"), stored("app/port")]).toEqual(["80", "5432"])
+    await button("Remove app/port").waitFor()
+
+    await field("Key").fill("host")
+    await press("Save")
+    await see("app/host already exists")
+    expect(stored("app/host")).toBe("db")
+    await screenshot(page, "key-exists")
+    await settled(() => confirm("Replace", "app/host"))
+    expect(stored("app/host")).toBe("5432")
+    expect(node.machine.run(["curl", "-s", url("app/host")])).toContain('"Flags":18446744073709551615,')
+  })
+
+  test("Save does not overwrite a newer value or revive a removed key, and keeps the typed text", async () => {
+    put("limit", "1")
+    await showKeys()
+    await press("limit")
+    put("limit", "2")
+    await field("Value").fill("10")
+    await press("Save")
+    expect(stored("limit")).toBe("2")
+    await see("limit has changed")
+    await press("Save")
+    expect([stored("limit"), await field("Value").inputValue()]).toEqual(["2", "10"])
+    put("limit", "3")
+    await settled(() => confirm("Replace", "limit"))
+    expect([stored("limit"), await page.locator(".conflict pre").textContent()]).toEqual(["3", "3"])
+    node.ovl("kv del limit")
+    await press("Save")
+    await see("limit was removed meanwhile")
+    expect(stored("limit")).toBeNull()
+  })
+
+  test("an edit keeps CRLF, mixed line ends, a BOM, NUL and spaces", async () => {
+    const mixed = "\ufeff a\r\nb\nc\rd\0\r\n\t "
+    put("ini", "a=1\r\nb=2\r\n")
+    put("mixed", mixed)
+    await showKeys()
+    await press("ini")
+    await type("End", "c=3")
+    await press("Save")
+    expect(stored("ini")).toBe("a=1\r\nb=2\r\nc=3")
+    await press("mixed")
+    await type("Home", "1")
+    await type("End", "\n2 ")
+    await press("Save")
+    expect(stored("mixed")).toBe(`1${mixed}\r\n2 `)
+  })
+
+  test("a double click, two quick presses or a held Enter remove nothing", async () => {
+    put("doomed", "x")
+    node.ovl("network create spare")
+    node.ovl("run -d --network red --name web")
+    const token = node.json<{ id: string }>("token create").id
+    const gestures = async (name: string) => {
+      await button(`Remove ${name}`).dblclick()
+      expect(changes).toEqual([])
+      // A slow double click, and a key that is still held.
+      await confirmationIsReady()
+      await page.mouse.down({ clickCount: 2 })
+      await page.mouse.up({ clickCount: 2 })
+      await page.keyboard.press("Tab")
+      await button(`Remove ${name}`).focus()
+      await page.keyboard.down("Enter")
+      await confirmationIsReady()
+      for (let repeat = 0; repeat < 3; repeat++) await page.keyboard.down("Enter")
+      await page.keyboard.up("Enter")
+      await page.keyboard.press("Tab")
+      await button(`Remove ${name}`).evaluate(async (element: HTMLElement) => {
+        element.click()
+        await new Promise((resolve) => setTimeout(resolve))
+        element.click()
+      })
+      await button(`Confirm: remove ${name}`).waitFor()
+    }
+    await showKeys()
+    await gestures("doomed")
+    await go("Manage")
+    for (const name of ["spare", "web", `token ${token}`]) await gestures(name)
+    expect([changes, stored("doomed")]).toEqual([[], "x"])
+    await confirmationIsReady()
+    await button(`Confirm: remove token ${token}`).press("Space")
+    await page.getByText(token, { exact: true }).waitFor({ state: "detached" })
+  })
+
+  test("a double click or a held Enter creates one object", async () => {
+    await go("Manage")
+    await button("Create a token").click()
+    await see("The token is not shown again")
+    await button("Create a token").hover()
+    await page.mouse.down({ clickCount: 2 })
+    await page.mouse.up({ clickCount: 2 })
+    await field("On network").fill("red")
+    await page.keyboard.down("Enter")
+    await page.locator("section[aria-label=Workloads] button[type=submit]:enabled").waitFor()
+    await page.keyboard.down("Enter")
+    await page.keyboard.up("Enter")
+    await showKeys()
+    expect(changes).toEqual(["POST /api/v1/tokens", "POST /api/v1/workloads"])
+  })
+
+  test("a key that has changed since it was listed is not removed", async () => {
+    put("job", "done")
+    await showKeys()
+    put("job", "running")
+    await settled(() => confirm("Remove", "job"))
+    expect(stored("job")).toBe("running")
+    await see("job has changed, and was not removed")
+    await settled(() => confirm("Remove", "job"))
+    expect(stored("job")).toBeNull()
+  })
+
+  test("a confirmation does not pass to a workload that took the name, or to a row that moved", async () => {
+    const replace = () => {
+      node.ovl("rm --force job")
+      node.ovl("run -d --network red --name job")
+    }
+    node.ovl("run -d --network red --name job")
+    await go("Manage")
+    await page.route("**/workloads/*", (route) => {
+      replace()
+      return route.continue()
+    })
+    await confirm("Remove", "job")
+    await see("job was removed or replaced meanwhile")
+    await page.unrouteAll()
+    expect(workloads().map(({ name }) => name)).toContain("job")
+
+    await page.reload()
+    changes = []
+    await button("Remove job").click()
+    await confirmationIsReady()
+    node.ovl("network create above")
+    await button("Remove above").waitFor()
+    await button("Confirm: remove job").scrollIntoViewIfNeeded()
+    await page.mouse.click(...(await centreOf(button("Confirm: remove job"))))
+    await confirmationIsReady()
+    await screenshot(page, "confirmation")
+    replace()
+    await button("Remove job").waitFor()
+    expect(changes).toEqual([])
+  })
+
+  test("names with characters of URLs and with spaces reach their own key", async () => {
+    await showKeys()
+    for (const key of ["a%2Fb", "50%", "q?x=1#y", "a/./b", "a//b", " a+b  ", "a..b", "é"]) {
+      await field("Key").fill(key)
+      await field("Value").fill(`of ${key}`)
+      await press("Save")
+      expect(stored(key)).toBe(`of ${key}`)
+    }
+    await field("Key").fill("x/../y")
+    await press("Save")
+    await see("'..' is not allowed")
+    expect([stored("a/b"), stored("y"), await field("Key").inputValue()]).toEqual([null, null, "x/../y"])
+  })
+
+  test("a value that is not text is not opened", async () => {
+    node.ovl("kv put --base64 blob /wD+")
+    await showKeys()
+    await press("blob")
+    await see("The value of blob is not text")
+    await field("Key").fill("blob")
+    await press("Save")
+    await see("blob already exists")
+    expect(node.machine.run(["curl", "-s", url("blob")])).toContain('"/wD+"')
+  })
+
+  test("a shell command keeps its lines and spaces", async () => {
+    const command = "echo 'a  b' # first\nsleep 600"
+    await go("Manage")
+    for (const [label, text] of Object.entries({
+      "On network": "red",
+      "Workload name": "two",
+      "Shell command": command,
+    }))
+      await field(label).fill(text)
+    await button("Run").click()
+    await button("Remove two").waitFor()
+    expect(workloads().find(({ name }) => name === "two")?.command).toEqual(["sh", "-c", command])
+    await screenshot(page, "command")
+  })
+
+  test("typed text outlives another key, another screen, a reload and a new login, but not Log out", async () => {
+    put("app/one", "1")
+    put("app/two", "2")
+    await go("Manage")
+    await field("Network name").fill("half")
+    await showKeys()
+    await press("app/")
+    await press("one")
+    await type("End", " and more")
+    await press("two")
+    await screenshot(page, "unsaved")
+    await go("Manage")
+    const loginId = await page.evaluate(() => sessionStorage.getItem("ovl-token-id"))
+    node.ovl(`token rm ${loginId}`)
+    await see("Or use a token")
+    await page.goto(node.ovl("ui --no-open").trim())
+    await go("Manage")
+    expect(await field("Network name").inputValue()).toBe("half")
+    await showKeys()
+    await press("draft of app/one")
+    await press("Save")
+    expect(stored("app/one")).toBe("1 and more")
+    await button("Log out").click()
+    expect(await page.evaluate(() => Object.keys(sessionStorage))).toEqual([])
+  })
+})
