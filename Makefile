@@ -19,7 +19,7 @@ endef
 help:
 	@echo "make lab            start and verify a lab: two hosts, two networks with the same subnet (root)"
 	@echo "make test           run all checks and tests; kernel tests need root"
-	@echo "make bench          run the benchmarks, each beside its reference (root)"
+	@echo "make bench          run the benchmarks of docs/benchmarks.md (root)"
 	@echo "make chaos          apply faults to a real cluster and check its guarantees (root); ARGS='--servers 5 --seconds 300'"
 	@echo "make sim            simulate thousands of clusters with faults; ARGS='--seed N' repeats one"
 	@echo "make sim-mutants    simulate with known bugs, all of which must be caught"

@@ -1,17 +1,18 @@
 /**
- * Runs the benchmarks. Each figure stands beside a reference measured in the same run.
+ * Runs the benchmarks.
  *
  *     bun scripts/bench.ts [NAME...] [--json] [--profile] [--long] [--released] [--write-docs]
  *
- * Runs all benchmarks unless names are given. The exit status is 1 only if a measurement failed, not if a goal was missed. A new
- * benchmark is a file in scripts/bench/ and a line below.
+ * Runs all benchmarks unless names are given. The exit status is 1 if a measurement failed.
+ * A new benchmark is a file in scripts/bench/ and an entry in GROUPS.
  */
 import { existsSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { parseArgs } from "node:util"
+import { VERSION } from "../src/base/version.ts"
 import { LAST_RELEASE, releasedProgram } from "../test/compat/released.ts"
 import { attach } from "./bench/attach.ts"
-import type { Benchmark, Context } from "./bench/benchmark.ts"
+import type { Benchmark, Context, Row } from "./bench/benchmark.ts"
 import { compare, ROUNDS } from "./bench/compare.ts"
 import { daemon } from "./bench/daemon.ts"
 import { dns } from "./bench/dns.ts"
@@ -34,15 +35,7 @@ import { replicatedFailover } from "./bench/replicated/failover.ts"
 import { replicatedFollowers } from "./bench/replicated/followers.ts"
 import { replicatedGet } from "./bench/replicated/get.ts"
 import { replicatedPut } from "./bench/replicated/put.ts"
-import {
-  type Cells,
-  comparisonCells,
-  describeHost,
-  resultCells,
-  textTable,
-  thisHost,
-  writeTable,
-} from "./bench/report.ts"
+import { describeHost, type Section, textTable, writeDocs } from "./bench/report.ts"
 import { runtimes } from "./bench/runtimes.ts"
 import { scaleHost } from "./bench/scale/host.ts"
 import { scaleJoin } from "./bench/scale/join.ts"
@@ -51,29 +44,26 @@ import { secure } from "./bench/secure.ts"
 import { throughput } from "./bench/throughput.ts"
 
 const ROOT = resolve(import.meta.dir, "..")
-const OVERLAY = [attach, runtimes, docker, peers, throughput, secure, nat, ports, firstPing, lab, daemon, dns]
-const OBSERVE = [capture, trace, page]
-const SCALE = [scaleHost, scaleJoin]
-const STORE = [kvPut, kvGet, kvLatency, kvWatchers, kvMillion]
-const REPLICATED = [
-  replicatedPut,
-  replicatedGet,
-  replicatedFailover,
-  replicatedCalm,
-  replicatedCatchUp,
-  replicatedFollowers,
-  replicatedDark,
-]
-const BENCHMARKS: Benchmark[] = [...OVERLAY, ...OBSERVE, ...SCALE, ...STORE, ...REPLICATED]
-/** The benchmarks with tracked figures. */
-const TRACKED: Benchmark[] = [attach, ...SCALE, kvPut, replicatedPut, replicatedCatchUp, daemon, lab]
+/** By the headings of docs/benchmarks.md. */
+const GROUPS: Record<string, Benchmark[]> = {
+  "Connecting a workload": [firstPing, attach, runtimes, docker],
+  Traffic: [throughput, ports, secure, nat, dns],
+  "Start and memory": [daemon, lab],
+  "Many endpoints": [scaleHost, scaleJoin, peers, replicatedFollowers],
+  "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
+  "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],
+  "Capture, trace and the web page": [capture, trace, page],
+}
+const BENCHMARKS = Object.values(GROUPS).flat()
+/** Those that `--released` runs. */
+const COMPARED = [attach, daemon, lab, scaleHost, scaleJoin, kvPut, replicatedPut, replicatedCatchUp]
 
 const USAGE = `usage: bench.ts [NAME...] [--json] [--profile] [--long] [--released] [--write-docs]
   --json          one JSON document on stdout
   --profile       also print where time and memory are spent, if the benchmark supports it
-  --long          full length: 50 failovers, 10 minutes of load, 60 s without servers
-  --released      compares the released build with this one, ${ROUNDS} rounds in turn
-  --write-docs    writes the table to docs/benchmarks.md
+  --long          larger samples, such as 50 failovers, 10 minutes of load, 60 s without servers
+  --released      ovl ${LAST_RELEASE} is the reference, in ${ROUNDS} runs in turn
+  --write-docs    writes the tables of docs/benchmarks.md and README.md, if no benchmark failed
 ${BENCHMARKS.map(({ name, summary }) => `  ${name.padEnd(20)}  ${summary}`).join("\n")}`
 
 class UsageError extends Error {}
@@ -92,65 +82,47 @@ function readArguments() {
         help: { type: "boolean", default: false },
       },
     })
-    const offered = values.released ? TRACKED : BENCHMARKS
+    const offered = values.released ? COMPARED : BENCHMARKS
     const unknown = positionals.filter((name) => !offered.some((each) => each.name === name))
     if (unknown.length > 0) throw new UsageError(`unknown benchmark ${unknown.join(", ")}`)
     const chosen = offered.filter(({ name }) => positionals.length === 0 || positionals.includes(name))
     if (values["write-docs"] && chosen.length < offered.length)
       throw new UsageError("--write-docs requires all benchmarks, so that the table is one run")
+    if (values["write-docs"] && values.released) throw new UsageError("--write-docs and --released exclude each other")
     return { ...values, chosen }
   } catch (error) {
     throw error instanceof UsageError ? error : new UsageError((error as Error).message)
   }
 }
 
+type Measure = (benchmark: Benchmark) => Promise<Row[]>
+
 /** Shows the rows of each benchmark when it ends, and continues after one that fails. */
-async function runAll<Row>(
-  chosen: readonly Benchmark[],
-  measure: (benchmark: Benchmark) => Promise<Row[]>,
-  cellsOf: (rows: Row[]) => Cells,
-): Promise<{ rows: Row[]; failed: string[] }> {
-  const rows: Row[] = []
+async function runAll(chosen: readonly Benchmark[], measure: Measure) {
+  const measured = new Map<Benchmark, Row[]>()
   const failed: string[] = []
   for (const benchmark of chosen) {
     const { name, summary } = benchmark
     console.error(`bench: ${name}: ${summary}`)
     try {
-      const measured = await measure(benchmark)
-      rows.push(...measured)
-      console.error(textTable(cellsOf(measured).slice(1)))
+      const rows = await measure(benchmark)
+      console.error(textTable(rows))
+      measured.set(benchmark, rows)
     } catch (error) {
       failed.push(name)
       console.error(`bench: ${name}: ${error instanceof Error ? error.message : error}`)
     }
   }
-  return { rows, failed }
+  const sections: Section[] = Object.entries(GROUPS)
+    .map(([title, group]) => ({ title, rows: group.flatMap((benchmark) => measured.get(benchmark) ?? []) }))
+    .filter(({ rows }) => rows.length > 0)
+  return { sections, failed }
 }
 
-interface Results {
-  rows: unknown[]
-  failed: string[]
-  cells: Cells
-  /** Names the table in docs/benchmarks.md. */
-  mark: string
-  method: string
-}
-
-async function besideReferences(chosen: readonly Benchmark[], context: Context): Promise<Results> {
-  const { rows, failed } = await runAll(chosen, ({ run }) => run(context), resultCells)
-  return { rows, failed, cells: resultCells(rows), mark: "bench", method: "Medians of one run of `make bench`." }
-}
-
-async function besideReleased(chosen: readonly Benchmark[], context: Context): Promise<Results> {
+function besideLastRelease(context: Context): Measure {
   const program = releasedProgram(LAST_RELEASE)
   if ("missing" in program) throw new Error(program.missing)
-  const { rows, failed } = await runAll(
-    chosen,
-    (benchmark) => compare(benchmark, context, program.path),
-    comparisonCells,
-  )
-  const method = `Of ${ROUNDS} rounds, each row shows the one with the lowest gain.`
-  return { rows, failed, cells: comparisonCells(rows), mark: "released", method }
+  return (benchmark) => compare(benchmark, context, { version: LAST_RELEASE, path: program.path })
 }
 
 async function main(): Promise<number> {
@@ -167,14 +139,15 @@ async function main(): Promise<number> {
     console.error("bench: dist/ovl is missing\nhint: make build")
     return 1
   }
-  const context: Context = { profile, long, trackedOnly: released, say: (line) => console.error(line) }
-  const { rows, failed, cells, mark, method } = await (released ? besideReleased : besideReferences)(chosen, context)
-  const host = thisHost()
-  const date = new Date().toISOString().slice(0, 10)
-  if (json) console.log(JSON.stringify({ date, host, rows, failed }, null, 2))
-  else console.log(`${textTable(cells)}\n\n${describeHost(host)}`)
-  if (options["write-docs"] && failed.length === 0)
-    writeTable(join(ROOT, "docs/benchmarks.md"), mark, cells, `Measured on ${date}: ${describeHost(host)}. ${method}`)
+  const context: Context = { profile, long, say: (line) => console.error(line) }
+  const { sections, failed } = await runAll(chosen, released ? besideLastRelease(context) : ({ run }) => run(context))
+  const [date, host] = [new Date().toISOString().slice(0, 10), describeHost()]
+  const method = released ? `Medians of ${ROUNDS} runs` : `One run of \`make bench${long ? " ARGS=--long" : ""}\``
+  const caption = `${method} with ovl ${VERSION}, on ${date}: ${host}.`
+  const tables = sections.map(({ title, rows }) => `${title}\n${textTable(rows)}`)
+  console.log(json ? JSON.stringify({ date, host, sections, failed }, null, 2) : [...tables, caption].join("\n\n"))
+  if (failed.length > 0) console.error(`bench: failed: ${failed.join(" ")}`)
+  else if (options["write-docs"]) writeDocs(ROOT, sections, caption)
   return failed.length === 0 ? 0 : 1
 }
 

@@ -7,12 +7,13 @@ import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { ATTACH_SCRIPT, buildEgress, buildNetwork } from "./hand-built.ts"
 import { clientOf, withCluster } from "./nodes.ts"
 import { profileAttach } from "./attach-profile.ts"
+import { type Pair, pairedRow } from "./rows.ts"
 import { Shell } from "./shell.ts"
-import { median, medianRatio, milliseconds, quantile, timed, times } from "./statistics.ts"
+import { timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
 
 const ROUNDS = 50
 const WARM_UP_ROUNDS = 10
-const GOAL_MS = 4
 
 async function run(context: Context): Promise<Row[]> {
   return withCluster({ nodes: ["ovl"] }, async (cluster) => {
@@ -21,11 +22,12 @@ async function run(context: Context): Promise<Row[]> {
     await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     // Keeps the network and the egress bridge, on both sides.
     await client.run({ networks: ["red"], name: "keeper", detach: true })
-    const byHand = context.trackedOnly ? PAUSE : await scripted(cluster)
+    const byHand = await scripted(cluster)
     try {
       const pairs = await measure(client, byHand)
       if (context.profile) await profileAttach(node, client, context.say)
-      return [row(pairs)]
+      const script = `a shell script with ${versioned("iproute2", ["ip", "-V"])}`
+      return [pairedRow("one attach through the API, new namespace included", "ms", script, pairs)]
     } finally {
       await byHand.close()
     }
@@ -37,9 +39,6 @@ interface Scripted {
   detach: (round: number) => Promise<void>
   close: () => Promise<void>
 }
-
-/** Stands in for the script, during which the kernel finishes the last removal. */
-const PAUSE: Scripted = { attach: () => Bun.sleep(20), detach: async () => {}, close: async () => {} }
 
 /** An equal machine on which the script runs. */
 async function scripted(cluster: TestCluster): Promise<Scripted> {
@@ -61,8 +60,8 @@ async function scripted(cluster: TestCluster): Promise<Scripted> {
   }
 }
 
-async function measure(client: Client, byHand: Scripted): Promise<[number, number][]> {
-  const pairs: [number, number][] = []
+async function measure(client: Client, byHand: Scripted): Promise<Pair[]> {
+  const pairs: Pair[] = []
   for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) {
     const name = `w${round}`
     const ovl = await timed(() => client.run({ networks: ["red"], name, detach: true }))
@@ -71,32 +70,9 @@ async function measure(client: Client, byHand: Scripted): Promise<[number, numbe
     await client.removeWorkload(name, { force: true })
     const script = await timed(() => byHand.attach(round))
     await byHand.detach(round)
-    if (round >= WARM_UP_ROUNDS) pairs.push([script, ovl])
+    if (round >= WARM_UP_ROUNDS) pairs.push([ovl, script])
   }
   return pairs
-}
-
-function row(pairs: [number, number][]): Row {
-  const [script, ovl] = [median(pairs.map(([one]) => one)), median(pairs.map(([, other]) => other))]
-  const factor = medianRatio(pairs)
-  return {
-    what: "one endpoint attached through the API, namespace included",
-    ovl: milliseconds(ovl),
-    reference: `${milliseconds(script)}, a script of ip`,
-    comparison: times(factor),
-    goal: `at most ${GOAL_MS} ms`,
-    reached: ovl <= GOAL_MS,
-    tracked: [{ what: "attach through the API", value: ovl, unit: "ms", better: "lower" }],
-    figures: {
-      ovlMs: ovl,
-      ovlP95Ms: quantile(
-        pairs.map(([, other]) => other),
-        0.95,
-      ),
-      referenceMs: script,
-      factor,
-    },
-  }
 }
 
 export const attach: Benchmark = {

@@ -1,33 +1,28 @@
 /**
- * A benchmark returns rows of the result table. Each row has a reference, measured in the same run if possible (alternating, so
- * that disturbances affect both), otherwise a recorded figure with its source. Missed goals are shown, not asserted: a busy
- * machine is no bug.
+ * A benchmark returns rows of the result table: numbers, which figures.ts formats. A reference is measured in the same run if
+ * possible, in turn with ovl so that disturbances affect both. No figure is asserted: a busy machine is no bug.
  */
 
+/** Rates are better when higher, all others when lower; so a `count` is one of faults. */
+export type Unit = "ms" | "s" | "/s" | "Mbit/s" | "Gbit/s" | "kB" | "MiB" | "%" | "% of a core" | "count"
+
 export interface Row {
+  /** States the sample that was taken: how many, how long, which statistic. */
   what: string
-  /** The formatted result: `2.9 ms`. */
-  ovl: string
-  /** The formatted reference: `31 ms, an ip script`, or `-`. */
-  reference: string
-  /** The comparison: `10.7 x`, or `-`. */
-  comparison: string
-  /** The goal: `at least 6 x`. */
-  goal: string
-  reached: boolean
-  /** All measured values for programs, with the unit in the name (`ovlMs`). */
-  figures: Record<string, number>
-  /** The figures that `--released` compares between builds. */
-  tracked?: TrackedFigure[]
+  /** Of both figures. */
+  unit: Unit
+  ovl: number
+  reference?: Reference
+  /** The README repeats the row. */
+  isHeadline?: boolean
 }
 
-export interface TrackedFigure {
-  /** The same text in every run. */
-  what: string
+export interface Reference {
+  /** With its version, if it is another program. */
+  name: string
   value: number
-  /** `ms`, `/s`. */
-  unit: string
-  better: "lower" | "higher"
+  /** For a value that is not from this run: where and how it was measured. */
+  recorded?: string
 }
 
 export interface Context {
@@ -35,10 +30,8 @@ export interface Context {
   say: (line: string) => void
   /** Also print where time is spent, if supported. */
   profile: boolean
-  /** Full length; rows contain the actual length. */
+  /** Larger samples. */
   long: boolean
-  /** Only tracked figures are read, so references and other rows may be left out. */
-  trackedOnly: boolean
 }
 
 export interface Benchmark {

@@ -1,35 +1,27 @@
-/** Runs benchmarks with the released build and with this one in turn, and keeps the round that favours this one least. */
-import type { Benchmark, Context, TrackedFigure } from "./benchmark.ts"
+/** Runs a benchmark with a released build and with this one in turn; the released build is the reference of every row. */
+import type { Benchmark, Context, Row } from "./benchmark.ts"
+import { median } from "./statistics.ts"
 
 export const ROUNDS = 3
 
-/** One figure of both builds, from the same round. */
-export interface Comparison {
-  released: TrackedFigure
-  current: TrackedFigure
-}
-
-/** Above 1 if this build is better. */
-export function gain({ released, current }: Comparison): number {
-  return current.better === "lower" ? released.value / current.value : current.value / released.value
-}
-
-/** For each figure, the comparison with the lowest gain. */
-export function leastGains(comparisons: readonly Comparison[]): Comparison[] {
-  const byFigure = Map.groupBy(comparisons, ({ current }) => current.what)
-  return [...byFigure.values()].map((rounds) => rounds.toSorted((a, b) => gain(a) - gain(b))[0]!)
-}
-
-/** `program` is the path of the released executable. */
-export async function compare(benchmark: Benchmark, context: Context, program: string): Promise<Comparison[]> {
-  const measure = async () => (await benchmark.run(context)).flatMap(({ tracked }) => tracked ?? [])
-  const comparisons: Comparison[] = []
+/** Each figure is the median of ROUNDS runs; the titles are those of this build's first run. */
+export async function compare(
+  benchmark: Benchmark,
+  context: Context,
+  released: { version: string; path: string },
+): Promise<Row[]> {
+  const [before, now]: [Row[][], Row[][]] = [[], []]
   for (let round = 0; round < ROUNDS; round++) {
-    const before = await withProgram(program, measure)
-    const now = await measure()
-    comparisons.push(...now.map((current, index) => ({ released: before[index]!, current })))
+    before.push(await withProgram(released.path, () => benchmark.run(context)))
+    now.push(await benchmark.run(context))
   }
-  return leastGains(comparisons)
+  const medianAt = (runs: Row[][], index: number) => median(runs.map((rows) => rows[index]!.ovl))
+  return now[0]!.map(({ what, unit }, index) => ({
+    what,
+    unit,
+    ovl: medianAt(now, index),
+    reference: { name: `ovl ${released.version}`, value: medianAt(before, index) },
+  }))
 }
 
 /** Test clusters start `program` in place of this build while `work` runs. */

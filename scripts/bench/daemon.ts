@@ -1,116 +1,127 @@
-/** The daemon alone: time from start to first answer, and memory. */
-import { readFileSync, rmSync } from "node:fs"
-import type { TestNode } from "../../test/support/cluster.ts"
-import { ovlCommand } from "../../test/support/cluster.ts"
+/** The daemon alone, beside dockerd on an equal machine: time from start to first answer, and memory. */
+import { readdirSync, readFileSync, rmSync } from "node:fs"
+import { ovlCommand, type TestNode } from "../../test/support/cluster.ts"
+import { DockerHost, whyNoDocker } from "../../test/support/docker-host.ts"
+import type { Background } from "../../test/support/machine.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
-import { clientOf, withCluster } from "./nodes.ts"
-import { median, milliseconds } from "./statistics.ts"
+import { startEtcd } from "./kv/store.ts"
+import { clientOf, mebibytesOf, withCluster } from "./nodes.ts"
+import { headline, type Pair, pairedRow } from "./rows.ts"
+import { versioned } from "./versions.ts"
 
 const STARTS = 5
-const START_TIMEOUT_MS = 15_000
+const START_TIMEOUT_MS = 60_000
 const IDLE_MS = 10_000
 const SETTLE_MS = 2_000
 const WORKLOADS = 20
-const GOAL_START_MS = 150
-const GOAL_MEBIBYTES = 60
-/** dockerd, containerd and etcd together, idle; and dockerd from its start to its answer. */
-const DOCKER_MEBIBYTES = 138
-const DOCKER_START_MS = [480, 630] as const
 
 async function run(context: Context): Promise<Row[]> {
-  return withCluster({ nodes: ["idle"], start: false }, async (cluster) => {
-    const node = cluster.node("idle")
-    const [fresh, again]: [number[], number[]] = [[], []]
-    for (let start = 0; start < STARTS; start++) {
-      rmSync(node.dataDir, { recursive: true, force: true })
-      fresh.push(await startToReady(node))
-      await node.stop()
-      again.push(await startToReady(node))
-      if (start < STARTS - 1) await node.stop()
-    }
-    await Bun.sleep(IDLE_MS)
-    const idle = memory(node)
-    await makeWorkloads(node)
-    await Bun.sleep(SETTLE_MS)
-    const busy = memory(node)
-    if (context.profile)
-      context.say(`daemon: memory in MiB, idle ${JSON.stringify(idle)}, after ${JSON.stringify(busy)}`)
-    return [startRow(fresh, again), memoryRow(idle, busy)]
+  const missing = whyNoDocker()
+  if (missing !== null) throw new Error(missing)
+  return withCluster({ nodes: ["ovl", "docker"], start: false }, async (cluster) => {
+    const [node, other] = [cluster.node("ovl"), cluster.node("docker")]
+    const starts = await startRows(node, other)
+    const idle = await withDocker(other, (docker) => idleRow(node, docker, cluster.scratch))
+    if (context.profile) context.say(`daemon: heap and stacks: ${mebibytesOf(node.daemon!.pid!, "RssAnon")} MiB`)
+    return [...starts, headline(idle), await busyRow(node)]
   })
 }
 
-/** From the start of the process to the first answer of its API, in ms. */
-async function startToReady(node: TestNode): Promise<number> {
+/** Runs `use` with an engine that has no data and is not started yet. */
+async function withDocker<T>(node: TestNode, use: (docker: DockerHost) => Promise<T>): Promise<T> {
+  const docker = new DockerHost(node)
+  try {
+    return await use(docker)
+  } finally {
+    await docker.close()
+  }
+}
+
+async function startRows(node: TestNode, other: TestNode): Promise<Row[]> {
+  const [fresh, again]: [Pair[], Pair[]] = [[], []]
+  for (let round = 0; round < STARTS; round++) {
+    rmSync(node.dataDir, { recursive: true, force: true })
+    await withDocker(other, async (docker) => {
+      for (const pairs of [fresh, again]) {
+        const ovlMs = await startOvl(node)
+        await node.stop()
+        pairs.push([ovlMs, await untilDockerAnswers(other, docker.launch())])
+        await docker.stop()
+      }
+    })
+  }
+  const dockerd = `${versioned("dockerd")}, which starts containerd`
+  return [
+    headline(pairedRow("the daemon's first start, until its API answers", "ms", dockerd, fresh)),
+    pairedRow("a second start on the same data", "ms", dockerd, again),
+  ]
+}
+
+function startOvl(node: TestNode): Promise<number> {
   const client = clientOf(node)
+  node.daemon = node.machine.start([...ovlCommand(), "serve", "--name", node.name, "--advertise", node.address])
+  return untilAnswer("ovl", node.daemon, () => client.status())
+}
+
+function untilDockerAnswers({ machine }: TestNode, dockerd: Background): Promise<number> {
+  return untilAnswer("dockerd", dockerd, async () => {
+    const response = await fetch("http://docker/_ping", { unix: machine.file("/run/docker.sock"), keepalive: false })
+    if ((await response.text()) !== "OK") throw new Error(`status ${response.status}`)
+  })
+}
+
+/** Milliseconds until `ask` succeeds. Call it as soon as the daemon's process is started. */
+async function untilAnswer(name: string, daemon: Background, ask: () => Promise<unknown>): Promise<number> {
   const start = performance.now()
-  const words = ["serve", "--name", node.name, "--advertise", node.address]
-  node.daemon = node.machine.start([...ovlCommand(), ...words])
   for (;;) {
     try {
-      await client.status()
+      await ask()
       return performance.now() - start
     } catch (error) {
-      const waited = performance.now() - start
-      if (waited > START_TIMEOUT_MS || !node.daemon.running)
-        throw new Error(`no daemon: ${node.daemon.stderr}`, { cause: error })
+      if (performance.now() - start > START_TIMEOUT_MS || !daemon.running)
+        throw new Error(`${name} does not answer: ${error} ${daemon.stderr}`, { cause: error })
     }
     await Bun.sleep(1)
   }
 }
 
-async function makeWorkloads(node: TestNode): Promise<void> {
-  const client = clientOf(node)
-  await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
-  for (let n = 0; n < WORKLOADS; n++) await client.run({ networks: ["red"], name: `w${n}`, detach: true })
-}
-
-interface Memory {
-  /** Resident memory, pages of the executable included. */
-  resident: number
-  /** Its private part: heap and stacks. */
-  anonymous: number
-}
-
-/** In MiB (proc_pid_status(5)). */
-function memory(node: TestNode): Memory {
-  const status = readFileSync(`/proc/${node.daemon!.pid}/status`, "utf8")
-  const mebibytes = (field: string) => Number(new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(status)?.[1]) / 1024
-  return { resident: mebibytes("VmRSS"), anonymous: mebibytes("RssAnon") }
-}
-
-function startRow(fresh: number[], again: number[]): Row {
-  const [first, resumed] = [median(fresh), median(again)]
-  const ms = Math.max(first, resumed)
+/** The daemon is a server, with the store, so etcd counts on the other side. It keeps running. */
+async function idleRow(node: TestNode, docker: DockerHost, scratch: string): Promise<Row> {
+  const etcd = await startEtcd({ node: docker.node, scratch })
+  const dockerd = docker.launch()
+  await untilDockerAnswers(docker.node, dockerd)
+  await startOvl(node)
+  await Bun.sleep(IDLE_MS)
+  const pids = [dockerd.pid!, containerdOf(dockerd.pid!), etcd.pid!]
   return {
-    what: "daemon: from start to its first answer, on new data / on old data",
-    ovl: `${milliseconds(first)} / ${milliseconds(resumed)}`,
-    reference: `${DOCKER_START_MS.join("-")} ms: dockerd (recorded)`,
-    comparison: `${(DOCKER_START_MS[0] / ms).toFixed(1)}-${(DOCKER_START_MS[1] / ms).toFixed(1)} x`,
-    goal: `under ${GOAL_START_MS} ms`,
-    reached: ms < GOAL_START_MS,
-    tracked: [{ what: "daemon: from start to its first answer", value: ms, unit: "ms", better: "lower" }],
-    figures: { ovlNewDataMs: first, ovlOldDataMs: resumed, recordedMs: DOCKER_START_MS[0] },
-  }
-}
-
-function memoryRow(idle: Memory, busy: Memory): Row {
-  const most = Math.max(idle.resident, busy.resident)
-  return {
-    what: `daemon: resident memory, idle / with ${WORKLOADS} workloads`,
-    ovl: `${Math.round(idle.resident)} / ${Math.round(busy.resident)} MiB (${Math.round(idle.anonymous)} / ${Math.round(busy.anonymous)} of its own)`,
-    reference: `${DOCKER_MEBIBYTES} MiB: dockerd, containerd, etcd (recorded)`,
-    comparison: `${(most / DOCKER_MEBIBYTES).toFixed(2)}`,
-    goal: `under ${GOAL_MEBIBYTES} MiB when idle`,
-    reached: idle.resident < GOAL_MEBIBYTES,
-    tracked: [{ what: "daemon: resident memory, idle", value: idle.resident, unit: "MiB", better: "lower" }],
-    figures: {
-      idleMebibytes: idle.resident,
-      idleAnonymousMebibytes: idle.anonymous,
-      busyMebibytes: busy.resident,
-      busyAnonymousMebibytes: busy.anonymous,
-      recordedMebibytes: DOCKER_MEBIBYTES,
+    what: `resident memory of the daemon, a server, after ${IDLE_MS / 1_000} s idle`,
+    unit: "MiB",
+    ovl: mebibytesOf(node.daemon!.pid!, "VmRSS"),
+    reference: {
+      name: ["dockerd", "containerd", "etcd"].map((program) => versioned(program)).join(" + "),
+      value: pids.reduce((sum, pid) => sum + mebibytesOf(pid, "VmRSS"), 0),
     },
   }
 }
 
-export const daemon: Benchmark = { name: "daemon", summary: "start to first answer, and memory", run }
+/** Any thread of dockerd may have started it. */
+function containerdOf(dockerd: number): number {
+  const tasks = `/proc/${dockerd}/task`
+  const children = readdirSync(tasks).flatMap(
+    (id) => readFileSync(`${tasks}/${id}/children`, "utf8").match(/\d+/g) ?? [],
+  )
+  const found = children.find((pid) => readFileSync(`/proc/${pid}/comm`, "utf8") === "containerd\n")
+  if (found === undefined) throw new Error("dockerd has not started containerd")
+  return Number(found)
+}
+
+async function busyRow(node: TestNode): Promise<Row> {
+  const client = clientOf(node)
+  await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+  for (let n = 0; n < WORKLOADS; n++) await client.run({ networks: ["red"], name: `w${n}`, detach: true })
+  await Bun.sleep(SETTLE_MS)
+  const what = `resident memory of the daemon, ${SETTLE_MS / 1_000} s after ${WORKLOADS} attaches`
+  return { what, unit: "MiB", ovl: mebibytesOf(node.daemon!.pid!, "VmRSS") }
+}
+
+export const daemon: Benchmark = { name: "daemon", summary: "start to first answer, and memory, beside dockerd", run }

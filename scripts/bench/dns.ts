@@ -13,7 +13,6 @@ const GATEWAY = "10.65.0.1"
 const WORKLOADS = 50
 const WARM_MS = 1_000
 const MEASURED_MS = 4_000
-const GOAL_PER_CORE = 20_000
 
 interface LoadResult {
   answered: number
@@ -31,20 +30,9 @@ async function run(context: Context): Promise<Row[]> {
     const before = processorMs(node)
     const asked = await runLoad(node, MEASURED_MS)
     const used = (processorMs(node) - before) / 1_000
-    const [perCore, perSecond] = [asked.answered / used, asked.answered / asked.seconds]
     if (context.profile) context.say(`dns: ${JSON.stringify({ ...asked, used })}`)
-    const thousands = (value: number) => Math.round(value).toLocaleString("en")
-    return [
-      {
-        what: `names: questions by UDP for a second of one core, ${WORKLOADS} workloads`,
-        ovl: `${thousands(perCore)} (${thousands(perSecond)} a second just then)`,
-        reference: "-",
-        comparison: "-",
-        goal: `at least ${thousands(GOAL_PER_CORE)}`,
-        reached: perCore >= GOAL_PER_CORE,
-        figures: { perCoreSecond: perCore, perSecond, processorSeconds: used, ...asked },
-      },
-    ]
+    const what = `DNS answers by UDP per second of the daemon's processor time, ${WORKLOADS} workloads, one run of ${MEASURED_MS / 1_000} s`
+    return [{ what, unit: "/s", ovl: asked.answered / used }]
   })
 }
 
@@ -59,4 +47,4 @@ async function runLoad(node: TestNode, ms: number): Promise<LoadResult> {
   return JSON.parse(said) as LoadResult
 }
 
-export const dns: Benchmark = { name: "dns", summary: "questions for names a second on one core", run }
+export const dns: Benchmark = { name: "dns", summary: "DNS answers per second of processor time", run }

@@ -6,14 +6,15 @@ import { Pinger } from "../../test/support/pinger.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { workloadNamespace } from "./nodes.ts"
 import { isAnswered } from "./ping.ts"
-import { median, medianRatio, milliseconds, timed } from "./statistics.ts"
+import { faultRow, type Pair, pairedRow, slowestRow } from "./rows.ts"
+import { timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
 
 const PAIRS = 12
 const PINGS = { short: 50, long: 200 }
 const PARALLEL = 50
 const PING_TIMEOUT_MS = 1_000
 const NEW_NETWORKS = 5
-const GOALS = { run: 1.1, connect: 1.2, mirrorMs: 1_000 }
 
 async function run({ long }: Context): Promise<Row[]> {
   const missing = whyNoDocker()
@@ -44,7 +45,7 @@ async function command({ node }: DockerHost, line: string): Promise<void> {
 }
 
 function runRow(host: DockerHost): Promise<Row> {
-  return ratioRow("docker run -d", GOALS.run, async (network) => {
+  return besideBridge("`docker run -d`", async (network) => {
     const ms = await timed(() => command(host, `run -d --name timed --network ${network} busybox sleep 600`))
     await command(host, "rm -f timed")
     return ms
@@ -55,27 +56,17 @@ function runRow(host: DockerHost): Promise<Row> {
 function connectRow(host: DockerHost): Promise<Row> {
   host.docker("network create base")
   host.run("connected", "--network base")
-  return ratioRow("docker network connect", GOALS.connect, async (network) => {
+  return besideBridge("`docker network connect`", async (network) => {
     const ms = await timed(() => command(host, `network connect ${network} connected`))
     await command(host, `network disconnect ${network} connected`)
     return ms
   })
 }
 
-async function ratioRow(what: string, goal: number, measure: (network: string) => Promise<number>): Promise<Row> {
-  const pairs: [number, number][] = []
+async function besideBridge(what: string, measure: (network: string) => Promise<number>): Promise<Row> {
+  const pairs: Pair[] = []
   for (let n = 0; n < PAIRS; n++) pairs.push([await measure("red"), await measure("local")])
-  const [ovlMs, bridgeMs] = [median(pairs.map(([ms]) => ms)), median(pairs.map(([, ms]) => ms))]
-  const ratio = medianRatio(pairs)
-  return {
-    what,
-    ovl: milliseconds(ovlMs),
-    reference: `${milliseconds(bridgeMs)}, a bridge network`,
-    comparison: `${ratio.toFixed(2)} x the time`,
-    goal: `at most ${goal} x`,
-    reached: ratio <= goal,
-    figures: { ovlMs, bridgeMs, ratio },
-  }
+  return pairedRow(what, "ms", `a bridge network of ${versioned("Docker", ["dockerd", "--version"])}`, pairs)
 }
 
 async function mirrorRow({ one, two }: DockerLab): Promise<Row> {
@@ -86,16 +77,8 @@ async function mirrorRow({ one, two }: DockerLab): Promise<Row> {
     two.docker(`network rm new${n}`)
     times.push(await timed(() => two.hasNetwork(`new${n}`)))
   }
-  const slowestMs = Math.max(...times)
-  return {
-    what: "a network is in Docker after ovl network create on another host, or after docker network rm",
-    ovl: `${milliseconds(slowestMs)}, the slowest of ${times.length}`,
-    reference: "-",
-    comparison: "-",
-    goal: "within 1 s",
-    reached: slowestMs <= GOALS.mirrorMs,
-    figures: { slowestMs },
-  }
+  const what = "until Docker lists a network, after `ovl network create` on another host or after `docker network rm`"
+  return slowestRow(what, "ms", times)
 }
 
 /** Starts PARALLEL containers at a time, half on each host. The other host pings each once, when its `run` returns. */
@@ -112,10 +95,15 @@ async function parallelRows({ one, two }: DockerLab, count: number): Promise<Row
     results.push(...(await Promise.all(starts)))
   }
   for (const { pinger } of sides) pinger.close()
-  const countOf = (...kinds: StartResult[]) => results.filter((each) => kinds.includes(each)).length
+  const countOf = (kind: StartResult) => results.filter((each) => each === kind).length
+  const failed = countOf("failed")
   return [
-    countRow(`docker run -d on two hosts, ${PARALLEL} at a time: started`, countOf("answered", "lost"), count),
-    countRow("the first ping from another host when docker run -d returns: answered", countOf("answered"), count),
+    faultRow(`failed \`docker run -d\`, ${PARALLEL} at a time on two hosts`, failed, results.length),
+    faultRow(
+      "first pings from the other host to these containers that were lost",
+      countOf("lost"),
+      results.length - failed,
+    ),
   ]
 }
 
@@ -133,11 +121,6 @@ async function startAndPing(
     return "failed"
   }
   return (await isAnswered(pinger, bareIp(host.node.endpoint(name).ip), PING_TIMEOUT_MS)) ? "answered" : "lost"
-}
-
-function countRow(what: string, good: number, tries: number): Row {
-  const ovl = `${good} of ${tries}`
-  return { what, ovl, reference: "-", comparison: "-", goal: "all", reached: good === tries, figures: { good, tries } }
 }
 
 export const docker: Benchmark = {

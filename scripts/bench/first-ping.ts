@@ -4,17 +4,21 @@
  */
 import type { TestNode } from "../../test/support/cluster.ts"
 import type { Client } from "../../src/client/client.ts"
-import type { Benchmark, Row } from "./benchmark.ts"
+import type { Benchmark, Reference, Row } from "./benchmark.ts"
 import { clientOf, withCluster, workloadNamespace } from "./nodes.ts"
 import { Pinger } from "../../test/support/pinger.ts"
 import { isAnswered } from "./ping.ts"
-import { median, milliseconds, quantile } from "./statistics.ts"
+import { faultRow, headline, medianRow } from "./rows.ts"
 
 const TRIES = 200
 const PING_TIMEOUT_MS = 1_000
-const GOAL_MS = 15
-/** Docker 20.10 with etcd, the same lab: the first packet is always lost, and ping sends the next one after a second. */
-const DOCKER_FIRST_PING_MS = 1_020
+/** Not measured here: Docker 23 and later have no overlay driver that works with etcd. */
+const DOCKER: Reference = {
+  name: "Docker 20.10.24's overlay driver with etcd 3.4",
+  value: 1_020,
+  recorded:
+    "on two hosts in network namespaces, two cores, Linux 6.18.\nIt is the time from the return of `docker network connect` until ping's first answer; the first packet was lost in 20 of 20 tries",
+}
 
 /** One host attaches, the other one pings. */
 interface Turn {
@@ -38,7 +42,11 @@ async function run(): Promise<Row[]> {
       if (ms !== null) answered.push(ms)
     }
     for (const pinger of pingers) pinger.close()
-    return [row(answered)]
+    const row = medianRow("an attach, until a ping from another host is answered", "ms", answered)
+    return [
+      headline({ ...row, reference: DOCKER }),
+      faultRow("first pings after an attach that were lost", TRIES - answered.length, TRIES),
+    ]
   })
 }
 
@@ -55,20 +63,6 @@ async function attachAndPing({ client, pinger }: Turn, name: string, ip: string)
   const ms = performance.now() - start
   await client.removeWorkload(name, { force: true })
   return answered ? ms : null
-}
-
-function row(answered: number[]): Row {
-  const lost = TRIES - answered.length
-  const ms = median(answered)
-  return {
-    what: "attach on one host until the first ping from another is answered",
-    ovl: `${milliseconds(ms)}, ${lost} of ${TRIES} lost`,
-    reference: "1.02 s and the packet lost: Docker (recorded)",
-    comparison: `${Math.round(DOCKER_FIRST_PING_MS / ms)} x`,
-    goal: `under ${GOAL_MS} ms, none lost`,
-    reached: ms < GOAL_MS && lost === 0,
-    figures: { ovlMs: ms, ovlP95Ms: quantile(answered, 0.95), lost, tries: TRIES, recordedMs: DOCKER_FIRST_PING_MS },
-  }
 }
 
 export const firstPing: Benchmark = {

@@ -1,11 +1,11 @@
 /** TCP throughput through ovl and through an equal hand-built path: one iperf3 stream over each, alternating. */
 import type { Background, Machine } from "../../test/support/machine.ts"
 import type { Row } from "./benchmark.ts"
-import { median, medianRatio } from "./statistics.ts"
+import { type Pair, pairedRow } from "./rows.ts"
 
 /** Many short runs, so that disturbances affect both paths. */
 const ROUNDS = 15
-const SECONDS = 1
+export const IPERF_SECONDS = 1
 /** Default port of iperf3. */
 export const IPERF_PORT = 5201
 
@@ -23,8 +23,8 @@ export function startReceiver(machine: Machine, netns: string): Background {
 }
 
 /** Gbit/s of both paths, a pair for each round. */
-export function inPairs(ovl: Path, byHand: Path): [number, number][] {
-  const pairs: [number, number][] = []
+export function inPairs(ovl: Path, byHand: Path): Pair[] {
+  const pairs: Pair[] = []
   for (let round = 0; round < ROUNDS; round++) {
     // Alternates which path goes first.
     const [one, other] = round % 2 === 0 ? [ovl, byHand] : [byHand, ovl]
@@ -37,26 +37,15 @@ export function inPairs(ovl: Path, byHand: Path): [number, number][] {
 /** Measured by the receiver. */
 export function gigabits({ sender, netns, to, port }: Path): number {
   const inside = netns === null ? "" : `ip netns exec ${netns} `
-  const command = `${inside}iperf3 --client ${to} --port ${port} --time ${SECONDS} --json`
+  const command = `${inside}iperf3 --client ${to} --port ${port} --time ${IPERF_SECONDS} --json`
   const { end } = sender.json<{ end: { sum_received: { bits_per_second: number } } }>(command)
   return end.sum_received.bits_per_second / 1e9
 }
 
-/** `beside` names the reference, such as `a DNAT rule`; the goal is `goalShare` of its throughput. */
-export function throughputRow(what: string, beside: string, pairs: [number, number][], goalShare: number): Row {
-  const [ovl, byHand] = [median(pairs.map(([one]) => one)), median(pairs.map(([, other]) => other))]
-  const share = medianRatio(pairs)
-  return {
-    what: `${what}, one stream`,
-    ovl: rateText(ovl),
-    reference: `${rateText(byHand)}, ${beside} by hand`,
-    comparison: share.toFixed(2),
-    goal: `at least ${goalShare}`,
-    reached: share >= goalShare,
-    figures: { ovlGbitPerSecond: ovl, referenceGbitPerSecond: byHand, share },
-  }
-}
-
-function rateText(gbitPerSecond: number): string {
-  return gbitPerSecond < 1 ? `${Math.round(gbitPerSecond * 1_000)} Mbit/s` : `${gbitPerSecond.toFixed(1)} Gbit/s`
+/** `pairs` are in Gbit/s; `name` is that of the reference. */
+export function throughputRow(what: string, name: string, pairs: readonly Pair[]): Row {
+  const title = `${what}, one stream for ${IPERF_SECONDS} s`
+  if (pairs.flat().some((rate) => rate >= 1)) return pairedRow(title, "Gbit/s", name, pairs)
+  const megabits = pairs.map(([ovl, reference]): Pair => [ovl * 1_000, reference * 1_000])
+  return pairedRow(title, "Mbit/s", name, megabits)
 }

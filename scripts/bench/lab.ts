@@ -2,10 +2,10 @@
 import { ovlCommand } from "../../test/support/cluster.ts"
 import { Machine, scratchDirectory } from "../../test/support/machine.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
-import { median, timed } from "./statistics.ts"
+import { medianRow } from "./rows.ts"
+import { timed } from "./statistics.ts"
 
 const ROUNDS = 3
-const GOAL_SECONDS = 1
 const TIMEOUT_MS = 60_000
 
 async function run(): Promise<Row[]> {
@@ -14,14 +14,16 @@ async function run(): Promise<Row[]> {
   try {
     // The lab keeps its data below /var/lib: a private directory on the real disk.
     machine.run(`mount --bind ${scratch.path} /var/lib`)
-    const ups: number[] = []
-    const verifies: number[] = []
+    const seconds: number[] = []
     for (let round = 0; round < ROUNDS; round++) {
-      ups.push((await timed(() => ovl(machine, "lab up"))) / 1000)
-      verifies.push((await timed(() => ovl(machine, "lab verify"))) / 1000)
+      const ms = await timed(() => {
+        ovl(machine, "lab up")
+        ovl(machine, "lab verify")
+      })
+      seconds.push(ms / 1000)
       ovl(machine, "lab down")
     }
-    return [row(ups, verifies)]
+    return [medianRow("`ovl lab up` and `ovl lab verify`", "s", seconds)]
   } finally {
     await machine.close()
     scratch.remove()
@@ -31,21 +33,6 @@ async function run(): Promise<Row[]> {
 /** Throws unless the exit status is 0. */
 function ovl(machine: Machine, line: string): void {
   machine.run([...ovlCommand(), ...line.split(" ")], { timeoutMs: TIMEOUT_MS })
-}
-
-function row(ups: number[], verifies: number[]): Row {
-  const [up, verify] = [median(ups), median(verifies)]
-  const both = median(ups.map((one, i) => one + verifies[i]!))
-  return {
-    what: "`ovl lab up` from nothing to verified",
-    ovl: `${both.toFixed(2)} s (up ${up.toFixed(2)}, verify ${verify.toFixed(2)})`,
-    reference: "-",
-    comparison: "-",
-    goal: `under ${GOAL_SECONDS} s`,
-    reached: both < GOAL_SECONDS,
-    figures: { ovlSeconds: both, upSeconds: up, verifySeconds: verify },
-    tracked: [{ what: "`ovl lab up`, verified", value: both, unit: "s", better: "lower" }],
-  }
 }
 
 export const lab: Benchmark = { name: "lab", summary: "`ovl lab up` from nothing to verified", run }

@@ -3,9 +3,9 @@ import { OUTSIDE_UNDERLAY, type TestNode } from "../../test/support/cluster.ts"
 import { PingStream, putBehindNat, readdress, untilPath } from "../../test/support/tunnel.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { withCluster } from "./nodes.ts"
+import { slowestRow } from "./rows.ts"
 import { timed } from "./statistics.ts"
 
-const GOAL_MS = 5_000
 const MOVES = 3
 
 async function run(): Promise<Row[]> {
@@ -24,18 +24,8 @@ async function run(): Promise<Row[]> {
       readdress(router, `192.168.1.${70 + move}`, OUTSIDE_UNDERLAY)
       outages.push(await timed(() => Promise.all(streams.map((stream) => stream.flows(2)))))
     }
-    const longestMs = Math.max(...outages)
-    return [
-      {
-        what: `a node behind NAT gets a new public address: until all reach it again, longest of ${MOVES}`,
-        ovl: `${(longestMs / 1_000).toFixed(1)} s`,
-        reference: "-",
-        comparison: "-",
-        goal: `at most ${GOAL_MS / 1_000} s`,
-        reached: longestMs <= GOAL_MS,
-        figures: { longestMs },
-      },
-    ]
+    const what = "a node behind NAT gets a new public address, until both other nodes reach it again"
+    return [slowestRow(what, "ms", outages)]
   })
 }
 

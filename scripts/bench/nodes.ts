@@ -33,6 +33,12 @@ export function processorMs(node: TestNode): number {
   return (Number(fields[11]) + Number(fields[12])) * MS_PER_TICK
 }
 
+/** A part of a process's memory in MiB: all resident pages, heap and stacks, or pages of files (proc_pid_status(5)). */
+export function mebibytesOf(pid: number, field: "VmRSS" | "RssAnon" | "RssFile"): number {
+  const status = readFileSync(`/proc/${pid}/status`, "utf8")
+  return Number(new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(status)?.[1]) / 1024
+}
+
 /** As `processorMs`, to the nanosecond, but only of the main thread (Documentation/scheduler/sched-stats.rst). */
 export function mainThreadMs(pid: number): number {
   return Number.parseInt(readFileSync(`/proc/${pid}/schedstat`, "latin1"), 10) / 1e6

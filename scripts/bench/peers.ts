@@ -4,11 +4,13 @@ import { join } from "node:path"
 import { fdb, link, neigh } from "../../src/netlink/index.ts"
 import { looseSandbox, type Sandbox, type TestNamespace } from "../../test/support/netns.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
-import { median, medianRatio, milliseconds, timed, times } from "./statistics.ts"
+import { grouped } from "./figures.ts"
+import { type Pair, pairedRow } from "./rows.ts"
+import { timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
 
 const PEERS = 10_000
 const ROUNDS = 7
-const GOAL_FACTOR = 2.5
 
 interface Peer {
   ip: string
@@ -21,13 +23,14 @@ async function run(): Promise<Row[]> {
   try {
     const peers = Array.from({ length: PEERS }, (_, i) => peer(i))
     const files = batchFiles(box, peers)
-    const pairs: [number, number][] = []
+    const pairs: Pair[] = []
     for (let round = 0; round < ROUNDS; round++) {
       const tools = await timed(onFreshVxlan(box, (namespace) => byTools(namespace, files)))
       const ours = await timed(onFreshVxlan(box, (namespace) => byNetlink(namespace, peers)))
-      pairs.push([tools, ours])
+      pairs.push([ours, tools])
     }
-    return [row(pairs)]
+    const what = `FDB and neighbour rows of ${grouped(PEERS)} peers, written by ovl's netlink code without a daemon`
+    return [pairedRow(what, "ms", `batch files for ${versioned("iproute2", ["ip", "-V"])}`, pairs)]
   } finally {
     box.cleanup()
   }
@@ -80,20 +83,6 @@ function batchFiles(box: Sandbox, peers: readonly Peer[]): BatchFiles {
 function byTools(namespace: TestNamespace, files: BatchFiles): void {
   namespace.run(["bridge", "-batch", files.bridge])
   namespace.run(["ip", "-batch", files.ip])
-}
-
-function row(pairs: [number, number][]): Row {
-  const [tools, ours] = [median(pairs.map(([one]) => one)), median(pairs.map(([, other]) => other))]
-  const factor = medianRatio(pairs)
-  return {
-    what: "10,000 peers programmed, FDB and neighbour rows",
-    ovl: milliseconds(ours),
-    reference: `${milliseconds(tools)}, bridge -batch and ip -batch`,
-    comparison: times(factor),
-    goal: `at least ${GOAL_FACTOR} x`,
-    reached: factor >= GOAL_FACTOR,
-    figures: { ovlMs: ours, referenceMs: tools, factor },
-  }
 }
 
 export const peers: Benchmark = {

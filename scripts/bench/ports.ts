@@ -5,7 +5,6 @@ import { buildEgress } from "./hand-built.ts"
 import { IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
 import { clientOf, withCluster } from "./nodes.ts"
 
-const GOAL_SHARE = 0.95
 const HOST_PORT = 8201
 const WORKLOAD_IP = "172.18.0.2"
 
@@ -26,7 +25,7 @@ async function run(): Promise<Row[]> {
       port: HOST_PORT,
     })
     const pairs = inPairs(pathTo(published), pathTo(byHand))
-    return [throughputRow("TCP from outside to a published port", "a DNAT rule", pairs, GOAL_SHARE)]
+    return [throughputRow("TCP from outside to a published port", "a DNAT rule written by hand", pairs)]
   })
 }
 

@@ -1,72 +1,57 @@
-/** Prints benchmark results as a table, for the terminal and for docs/benchmarks.md, with the hardware. */
+/** Lays out the rows of a run: for the terminal, for docs/benchmarks.md and for the README. */
 import { readFileSync, writeFileSync } from "node:fs"
 import { cpus, release } from "node:os"
-import type { Row, TrackedFigure } from "./benchmark.ts"
-import { type Comparison, gain } from "./compare.ts"
+import { join } from "node:path"
+import type { Row } from "./benchmark.ts"
+import { cellsOf, HEADINGS } from "./figures.ts"
 
-/** The lines of a table, the headings first. */
-export type Cells = string[][]
+const START_MARK = "<!-- bench:start -->"
+const END_MARK = "<!-- bench:end -->"
 
-export interface Host {
-  cpu: string
-  cores: number
-  kernel: string
+export interface Section {
+  title: string
+  rows: Row[]
 }
 
-export function thisHost(): Host {
+export function describeHost(): string {
   const all = cpus()
-  return { cpu: all[0]?.model.trim() ?? "unknown", cores: all.length, kernel: release() }
+  return `${all[0]?.model.trim() ?? "unknown processor"}, ${all.length} cores, Linux ${release()}`
 }
 
-export function describeHost({ cpu, cores, kernel }: Host): string {
-  return `${cpu}, ${cores} cores, Linux ${kernel}`
-}
-
-export function resultCells(rows: readonly Row[]): Cells {
-  return [
-    ["what", "ovl", "beside it", "compared", "to reach", ""],
-    ...rows.map((row) => [
-      row.what,
-      row.ovl,
-      row.reference,
-      row.comparison,
-      row.goal,
-      row.reached ? "reached" : "missed",
-    ]),
-  ]
-}
-
-export function comparisonCells(comparisons: readonly Comparison[]): Cells {
-  return [
-    ["what", "released build", "this build", "gain"],
-    ...comparisons.map((each) => [
-      each.current.what,
-      figureText(each.released),
-      figureText(each.current),
-      `${gain(each).toFixed(2)} x`,
-    ]),
-  ]
-}
-
-function figureText({ value, unit }: TrackedFigure): string {
-  return `${value.toLocaleString("en-US", { maximumSignificantDigits: 3 })}${unit.startsWith("/") ? "" : " "}${unit}`
-}
-
-export function textTable(table: Cells): string {
-  const widths = (table[0] ?? []).map((_, column) => Math.max(...table.map((line) => line[column]!.length)))
+export function textTable(rows: readonly Row[]): string {
+  const table = [HEADINGS, ...rows.map(cellsOf)]
+  const widths = HEADINGS.map((_, column) => Math.max(...table.map((line) => line[column]!.length)))
   const padded = (line: string[]) => line.map((cell, column) => cell.padEnd(widths[column]!))
-  return table.map((line) => padded(line).join("  ").trimEnd()).join("\n")
+  return [...table.map((line) => padded(line).join("  ").trimEnd()), ...recordedNotes(rows)].join("\n")
 }
 
-function markdownTable([headings = [], ...lines]: Cells): string {
-  return [headings, headings.map(() => "---"), ...lines].map((line) => `| ${line.join(" | ")} |`).join("\n")
+function markdownTable(rows: readonly Row[]): string {
+  const lines = [HEADINGS, HEADINGS.map(() => "---"), ...rows.map(cellsOf)]
+  const table = lines.map((line) => `| ${line.join(" | ")} |`).join("\n")
+  return [table, ...recordedNotes(rows)].join("\n\n")
 }
 
-/** Replaces the text between `<!-- MARK:start -->` and `<!-- MARK:end -->` of a page. Throws if they are missing. */
-export function writeTable(path: string, mark: string, table: Cells, caption: string): void {
-  const [startMark, endMark] = [`<!-- ${mark}:start -->`, `<!-- ${mark}:end -->`]
+function recordedNotes(rows: readonly Row[]): string[] {
+  return rows.flatMap(({ reference }) =>
+    reference?.recorded === undefined ? [] : `Recorded, not from this run: ${reference.name}, ${reference.recorded}.`,
+  )
+}
+
+/** Writes all rows to docs/benchmarks.md and the headline rows to README.md, or throws and writes neither. */
+export function writeDocs(root: string, sections: readonly Section[], caption: string): void {
+  const tables = sections.map(({ title, rows }) => `## ${title}\n\n${markdownTable(rows)}`)
+  const headlines = sections.flatMap(({ rows }) => rows.filter((row) => row.isHeadline))
+  const pages = [
+    { path: join(root, "docs/benchmarks.md"), blocks: [caption, ...tables] },
+    { path: join(root, "README.md"), blocks: [markdownTable(headlines)] },
+  ].map(({ path, blocks }) => ({ path, text: withMarkedPart(path, blocks.join("\n\n")) }))
+  for (const { path, text } of pages) writeFileSync(path, text)
+}
+
+/** The text of a page, with `part` between its marks. */
+function withMarkedPart(path: string, part: string): string {
   const text = readFileSync(path, "utf8")
-  const [start, end] = [text.indexOf(startMark), text.indexOf(endMark)]
-  if (start < 0 || end < start) throw new Error(`${path}: ${startMark} and ${endMark} are missing`)
-  writeFileSync(path, `${text.slice(0, start)}${startMark}\n${markdownTable(table)}\n\n${caption}\n${text.slice(end)}`)
+  const [start, end] = [text.indexOf(START_MARK), text.indexOf(END_MARK)]
+  if (start < 0 || end < start) throw new Error(`${path}: ${START_MARK} and ${END_MARK} are missing`)
+  return `${text.slice(0, start)}${START_MARK}\n${part}\n${text.slice(end)}`
 }

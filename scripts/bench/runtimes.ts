@@ -3,8 +3,10 @@ import { writeFileSync } from "node:fs"
 import type { TestNode } from "../../test/support/cluster.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { withCluster } from "./nodes.ts"
+import { type Pair, pairedRow } from "./rows.ts"
 import { Shell } from "./shell.ts"
-import { median, medianRatio, milliseconds, timed } from "./statistics.ts"
+import { timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
 
 const ROUNDS = 40
 const WARM_UP_ROUNDS = 10
@@ -34,9 +36,10 @@ function run(): Promise<Row[]> {
         adding(other, otherShell, `${PLUGINS}/bridge`, BRIDGE),
       )
       const starts = await alternate(start(`${ovl} version`), start("docker --version"))
+      const plugins = versioned("CNI plugins", ["dpkg-query", "--show", "containernetworking-plugins"])
       return [
-        row("CNI ADD, the whole process", "bridge plugin with NAT", 1.5, adds),
-        row("`ovl version`", "`docker --version`", 0.8, starts),
+        pairedRow("CNI ADD, the whole process", "ms", `\`bridge\` with NAT, of ${plugins}`, adds),
+        pairedRow("`ovl version`, the whole process", "ms", `\`--version\` of ${versioned("docker")}`, starts),
       ]
     } finally {
       await Promise.all([shell.close(), otherShell.close()])
@@ -58,24 +61,10 @@ function adding({ machine }: TestNode, shell: Shell, plugin: string, config: obj
   }
 }
 
-async function alternate(ovl: Measurement, reference: Measurement): Promise<[number, number][]> {
-  const pairs: [number, number][] = []
+async function alternate(ovl: Measurement, reference: Measurement): Promise<Pair[]> {
+  const pairs: Pair[] = []
   for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) pairs.push([await ovl(round), await reference(round)])
   return pairs.slice(WARM_UP_ROUNDS)
-}
-
-function row(what: string, reference: string, goal: number, pairs: [number, number][]): Row {
-  const [ovlMs, referenceMs] = [median(pairs.map(([one]) => one)), median(pairs.map(([, other]) => other))]
-  const ratio = medianRatio(pairs)
-  return {
-    what,
-    ovl: milliseconds(ovlMs),
-    reference: `${milliseconds(referenceMs)}, ${reference}`,
-    comparison: `${ratio.toFixed(2)} of its time`,
-    goal: `at most ${goal}`,
-    reached: ratio <= goal,
-    figures: { ovlMs, referenceMs, ratio },
-  }
 }
 
 export const runtimes: Benchmark = {

@@ -4,10 +4,10 @@ import { addressOf, PingStream } from "../../test/support/tunnel.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
 import { withCluster } from "./nodes.ts"
-import { median, medianRatio, timed } from "./statistics.ts"
+import { faultRow, type Pair, pairedRow } from "./rows.ts"
+import { median, timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
 
-const THROUGHPUT_GOAL = 0.9
-const LATENCY_GOAL = 1.2
 const LATENCY_ROUNDS = 15
 const PINGS_PER_ROUND = 50
 const BARE_PORT = 51_820
@@ -20,17 +20,18 @@ async function run(): Promise<Row[]> {
     sender.ovl("run -d --network vault --name sender")
     receiver.ovl("run -d --network vault --name receiver")
     const { implementation } = sender.status().tunnel!
-    buildBareTunnel([sender, receiver], implementation === "kernel")
+    const inKernel = implementation === "kernel"
+    buildBareTunnel([sender, receiver], inKernel)
     await startReceiver(receiver.machine, "ovl-receiver").waitForOutput("Server listening")
     await receiver.machine.start(`iperf3 --server --forceflush --port ${IPERF_PORT}`).waitForOutput("Server listening")
     const from = { sender: sender.machine, port: IPERF_PORT }
     const secure: Path = { ...from, netns: "ovl-sender", to: addressOf(sender, "receiver") }
     const bare: Path = { ...from, netns: null, to: bareAddress(1) }
-    const beside = `a bare tunnel (${implementation})`
+    const beside = `a bare tunnel of ${inKernel ? "the kernel's WireGuard" : versioned("wireguard-go")}`
     return [
-      throughputRow("TCP through a secure network", beside, inPairs(secure, bare), THROUGHPUT_GOAL),
+      throughputRow("TCP through a secure network", beside, inPairs(secure, bare)),
       latencyRow(secure, bare, beside),
-      await rotationRow(sender),
+      ...(await rotationRows(sender)),
     ]
   })
 }
@@ -56,34 +57,19 @@ function roundTripMs({ sender, netns, to }: Path): number {
 }
 
 function latencyRow(secure: Path, bare: Path, beside: string): Row {
-  const pairs = Array.from({ length: LATENCY_ROUNDS }, () => [roundTripMs(secure), roundTripMs(bare)] as const)
-  const [ovlMs, referenceMs] = [median(pairs.map(([ms]) => ms)), median(pairs.map(([, ms]) => ms))]
-  const ratio = medianRatio(pairs)
-  return {
-    what: "round trip through a secure network",
-    ovl: `${ovlMs.toFixed(3)} ms`,
-    reference: `${referenceMs.toFixed(3)} ms, ${beside} by hand`,
-    comparison: ratio.toFixed(2),
-    goal: `at most ${LATENCY_GOAL}`,
-    reached: ratio <= LATENCY_GOAL,
-    figures: { ovlMs, referenceMs, ratio },
-  }
+  const pairs = Array.from({ length: LATENCY_ROUNDS }, (): Pair => [roundTripMs(secure), roundTripMs(bare)])
+  return pairedRow(`round trip through a secure network, in runs of ${PINGS_PER_ROUND} pings`, "ms", beside, pairs)
 }
 
-async function rotationRow(sender: TestNode): Promise<Row> {
+async function rotationRows(sender: TestNode): Promise<Row[]> {
   const stream = new PingStream(sender, "sender", "receiver")
   await stream.flows()
   const ms = await timed(() => sender.ovl("node rotate-key --all"))
-  const lost = (await stream.stop()).length
-  return {
-    what: "new keys for two nodes under 100 pings a second",
-    ovl: `${lost} lost, in ${(ms / 1_000).toFixed(1)} s`,
-    reference: "-",
-    comparison: "-",
-    goal: "none lost",
-    reached: lost === 0,
-    figures: { lost, ms },
-  }
+  const lost = await stream.stop()
+  return [
+    { what: "`ovl node rotate-key --all` with two nodes, once", unit: "s", ovl: ms / 1_000 },
+    faultRow("pings lost during that key rotation", lost.length, stream.requests),
+  ]
 }
 
 export const secure: Benchmark = {

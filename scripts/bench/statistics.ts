@@ -14,19 +14,6 @@ export function median(values: readonly number[]): number {
   return quantile(values, 0.5)
 }
 
-/** The median of the quotients of pairs; a disturbance of both values of a pair cancels out. */
-export function medianRatio(pairs: readonly (readonly [number, number])[]): number {
-  return median(pairs.map(([above, below]) => above / below))
-}
-
-export function milliseconds(value: number): string {
-  return value < 10 ? `${value.toFixed(1)} ms` : `${Math.round(value)} ms`
-}
-
-export function times(factor: number): string {
-  return `${factor.toFixed(1)} x`
-}
-
 /** The duration of each of `count` calls in sequence, in ms. */
 export async function timeEach(count: number, work: (index: number) => unknown): Promise<number[]> {
   const durations: number[] = []

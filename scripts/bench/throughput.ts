@@ -7,11 +7,9 @@ import type { Benchmark, Row } from "./benchmark.ts"
 import { addWorkload, buildNetwork } from "./hand-built.ts"
 import { gigabits, IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
 import { clientOf, withCluster } from "./nodes.ts"
-import { median, times } from "./statistics.ts"
+import { headline, type Pair } from "./rows.ts"
 
-const GOAL_SHARE = 0.97
 const JUMBO_ROUNDS = 3
-const JUMBO_GOAL_FACTOR = 2
 const SENDER_IP = "10.65.10.11"
 const RECEIVER_IP = "10.65.10.12"
 
@@ -22,15 +20,15 @@ async function run(): Promise<Row[]> {
     const byHand = await handBuiltPath(cluster, receivers)
     for (const receiver of receivers) await receiver.waitForOutput("Server listening")
     const what = "TCP through the overlay between two hosts"
-    const plain = throughputRow(what, "a VXLAN built", inPairs(overlay, byHand), GOAL_SHARE)
-    return [plain, await jumboRow(cluster, overlay)]
+    const plain = throughputRow(what, "a VXLAN built by hand", inPairs(overlay, byHand))
+    return [headline(plain), await jumboRow(cluster, overlay)]
   })
 }
 
 /** A veth pair passes 64 KiB at once whatever its MTU; without segmentation offload it carries frames, as a wire does. */
 async function jumboRow(cluster: TestCluster, overlay: Path): Promise<Row> {
   const nodes = [cluster.node("ovl-1"), cluster.node("ovl-2")]
-  const measure = () => median(Array.from({ length: JUMBO_ROUNDS }, () => gigabits(overlay)))
+  const measure = () => Array.from({ length: JUMBO_ROUNDS }, () => gigabits(overlay))
   for (const { machine } of nodes) machine.run("ip link set eth0 gso_max_segs 1")
   const plain = measure()
   for (const { machine, address } of nodes) {
@@ -38,16 +36,9 @@ async function jumboRow(cluster: TestCluster, overlay: Path): Promise<Row> {
     machine.run("ip link set eth0 mtu 9000")
   }
   await until(() => nodes.every((node) => node.network("red").mtu === 8950), "the network has MTU 8950")
-  const jumbo = measure()
-  return {
-    what: "TCP through the overlay, underlay with MTU 9000 and without offloads",
-    ovl: `${jumbo.toFixed(1)} Gbit/s`,
-    reference: `${plain.toFixed(1)} Gbit/s, with MTU 1500`,
-    comparison: times(jumbo / plain),
-    goal: `at least ${JUMBO_GOAL_FACTOR} x`,
-    reached: jumbo >= JUMBO_GOAL_FACTOR * plain,
-    figures: { ovlGbitPerSecond: jumbo, referenceGbitPerSecond: plain },
-  }
+  const pairs = measure().map((jumbo, round): Pair => [jumbo, plain[round]!])
+  const what = "TCP through the overlay, underlay with MTU 9000 and without segmentation offload"
+  return throughputRow(what, "ovl with MTU 1500", pairs)
 }
 
 async function overlayPath(cluster: TestCluster, receivers: Background[]): Promise<Path> {

@@ -1,4 +1,4 @@
-/** What a simulation is given and what it measures. Times are simulated; one that is infinite was not reached. */
+/** What a simulation is given and what it measures. Times are simulated; one is infinite if its operation failed or timed out. */
 
 export interface Size {
   /** Clients, of which `agents` run the whole agent. */
@@ -34,7 +34,7 @@ export interface Results {
 }
 
 const time = (ms: number) =>
-  Number.isFinite(ms) ? (ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(1)} s`) : "not reached"
+  Number.isFinite(ms) ? (ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(1)} s`) : "failed or timed out"
 const megabytes = (bytes: number) => (bytes / 1e6).toFixed(bytes < 1e7 ? 2 : 0)
 const percent = (share: number) => `${Math.round(100 * share)} %`
 const load = ({ busy, sentBytes, receivedBytes }: Load) =>

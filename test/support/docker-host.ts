@@ -31,6 +31,7 @@ export function whyNoDocker(): string | null {
 export class DockerHost {
   readonly node: TestNode
   readonly #files = scratchDirectory()
+  readonly #log = join(this.#files.path, "dockerd.log")
   #daemon: Background | null = null
 
   readonly #group: string
@@ -40,19 +41,24 @@ export class DockerHost {
     this.#group = `ovl-test-${process.pid}-${node.name}`
   }
 
-  /** `extra`: further options of dockerd. */
-  async start(extra = ""): Promise<void> {
+  /** Starts dockerd without waiting for it. `extra`: further options. */
+  launch(extra = ""): Background {
     const { machine } = this.node
     machine.sh("mkdir -p /etc/docker && { mountpoint -q /etc/docker || mount -t tmpfs docker /etc/docker; }")
     machine.sh(MOUNT_CONTROLLERS)
     const own = `--data-root ${this.#files.path}/data --exec-root /run/docker --pidfile /run/docker.pid`
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
     // Not a pipe: nobody reads it during synchronous commands, and the engine stops when it is full.
-    const log = join(this.#files.path, "dockerd.log")
-    this.#daemon = machine.start(["sh", "-c", `exec dockerd ${own} ${options} ${extra} >${log} 2>&1`])
+    this.#daemon = machine.start(["sh", "-c", `exec dockerd ${own} ${options} ${extra} >${this.#log} 2>&1`])
+    return this.#daemon
+  }
+
+  /** As `launch`, and waits until dockerd answers. */
+  async start(extra = ""): Promise<void> {
+    this.launch(extra)
     await until(
-      () => machine.try("docker version", { timeoutMs: START_TIMEOUT_MS }).status === 0,
-      () => `dockerd answers; it said: ${readFileSync(log, "utf8").slice(-2_000)}`,
+      () => this.node.machine.try("docker version", { timeoutMs: START_TIMEOUT_MS }).status === 0,
+      () => `dockerd answers; it said: ${readFileSync(this.#log, "utf8").slice(-2_000)}`,
       START_TIMEOUT_MS,
     )
   }

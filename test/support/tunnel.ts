@@ -36,6 +36,8 @@ export class UnderlayTap {
 /** Pings from a workload until it is stopped. */
 export class PingStream {
   readonly #ping: Background
+  /** The number of requests that `stop()` has checked. */
+  requests = 0
 
   constructor(node: TestNode, from: string, to: string, { payload = SECRET, perSecond = 100 } = {}) {
     const pattern = Buffer.from(payload).toString("hex")
@@ -59,6 +61,7 @@ export class PingStream {
   async stop(): Promise<number[]> {
     await this.flows()
     const last = Math.max(...this.#answered())
+    this.requests = last
     await this.flows(20)
     this.#ping.signal("SIGKILL")
     const answered = new Set(this.#answered())

@@ -3,7 +3,7 @@ import { statfsSync } from "node:fs"
 import { loadavg } from "node:os"
 import { join, resolve } from "node:path"
 import type { TestNode } from "../../../test/support/cluster.ts"
-import { until } from "../../../test/support/machine.ts"
+import { type Background, until } from "../../../test/support/machine.ts"
 import type { Context, Row } from "../benchmark.ts"
 import { withCluster } from "../nodes.ts"
 
@@ -21,7 +21,7 @@ export interface Measured {
   scratch: string
 }
 
-/** Runs `use` on a new store. Prints the load average before, and adds it to the figures of every row. */
+/** Runs `use` on a new store. Prints the load average before. */
 export async function withStore(
   context: Context,
   options: { etcd: boolean },
@@ -29,18 +29,17 @@ export async function withStore(
 ): Promise<Row[]> {
   const [load = 0] = loadavg()
   context.say(`bench:   load average ${load.toFixed(2)} before it`)
-  const rows = await withCluster({ nodes: ["ovl"] }, async (cluster) => {
+  return withCluster({ nodes: ["ovl"] }, async (cluster) => {
     if (statfsSync(cluster.scratch).type === TMPFS_MAGIC)
       throw new Error(`${cluster.scratch} is memory and no disk: set TMPDIR to a directory on a disk`)
     const measured = { node: cluster.node("ovl"), scratch: cluster.scratch }
     if (options.etcd) await startEtcd(measured)
     return use(measured)
   })
-  return rows.map((row) => ({ ...row, figures: { ...row.figures, loadAverageBefore: load } }))
 }
 
 /** Both APIs enabled; every write is durable before it is acknowledged, which is the default. */
-async function startEtcd({ node: { machine }, scratch }: Measured): Promise<void> {
+export async function startEtcd({ node: { machine }, scratch }: Measured): Promise<Background> {
   const client = `http://127.0.0.1:${ETCD_PORT}`
   const peer = `http://127.0.0.1:${ETCD_PEER_PORT}`
   const etcd = machine.start([
@@ -53,6 +52,7 @@ async function startEtcd({ node: { machine }, scratch }: Measured): Promise<void
     return machine.try(["curl", "-sf", `${client}/health`]).stdout.includes("true")
   }
   await until(healthy, "etcd is healthy", ETCD_READY_MS)
+  return etcd
 }
 
 /** Runs one of `programs/` on the machine, and returns the JSON that it printed. */

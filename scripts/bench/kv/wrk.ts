@@ -1,11 +1,14 @@
 /** Runs wrk on one of the stores, with equivalent requests for each API: put.lua and get.lua. */
 import { resolve } from "node:path"
 import type { Machine } from "../../../test/support/machine.ts"
-import type { Context, TrackedFigure } from "../benchmark.ts"
-import { median, medianRatio } from "../statistics.ts"
+import type { Context, Row } from "../benchmark.ts"
+import { type Pair, pairedRow } from "../rows.ts"
+import { versioned } from "../versions.ts"
 import { ETCD_PORT, OVL_PORT } from "./store.ts"
 
-const CONNECTIONS = 64
+export const CONNECTIONS = 64
+/** As in put.lua. */
+export const VALUE_BYTES = 128
 /** Many short runs, so that disturbances affect all stores. */
 const SHORT = { rounds: 3, seconds: 1 }
 const LONG = { rounds: 7, seconds: 2 }
@@ -15,32 +18,42 @@ const WARM_UP_SECONDS = { ovl: 2, etcd: 1 }
 /** Additional time for wrk itself. */
 const SPARE_MS = 20_000
 
-export type Target = "ovl" | "ovl-consistent" | "etcd-v3" | "etcd-v2"
+type OvlTarget = "ovl" | "ovl-consistent"
+type EtcdTarget = "etcd-v3" | "etcd-v2"
+export type Target = OvlTarget | EtcdTarget
 
-/** Requests per second of each target, one value per round. */
-export type Rates = Partial<Record<Target, number[]>>
+const ETCD_APIS: Record<EtcdTarget, string> = { "etcd-v3": "v3 JSON API", "etcd-v2": "v2 API" }
 
-/** Alternates the targets, each on its own machine over loopback. With `trackedOnly`, etcd's rates are NaN. */
-export function inTurns(
-  { long, trackedOnly }: Context,
-  machineOf: (target: Target) => Machine,
-  script: "put" | "get",
-  all: readonly Target[],
-): Rates {
-  const targets = all.filter((target) => !trackedOnly || isOvl(target))
-  const rates: Rates = {}
+export interface Load {
+  what: string
+  script: "put" | "get"
+  ovl: OvlTarget
+  etcd: readonly EtcdTarget[]
+  /** wrk runs there, and reaches the target over loopback. */
+  machines: { ovl: Machine; etcd: Machine }
+}
+
+export function etcdName(target: EtcdTarget): string {
+  return `${versioned("etcd")}, ${ETCD_APIS[target]}`
+}
+
+/** Alternates the targets; returns a row of requests per second for each API of etcd. */
+export function rateRows({ long }: Context, { what, script, ovl, etcd, machines }: Load): Row[] {
   const { rounds, seconds } = long ? LONG : SHORT
+  const targets = [ovl, ...etcd]
+  const sideOf = (target: Target) => (isOvl(target) ? "ovl" : "etcd")
   let runs = 0
-  for (const target of targets)
-    wrk(machineOf(target), script, target, ++runs, WARM_UP_SECONDS[isOvl(target) ? "ovl" : "etcd"])
-  for (let round = 0; round < rounds; round++) {
-    for (const target of round % 2 === 0 ? targets : [...targets].reverse()) {
-      const rate = wrk(machineOf(target), script, target, ++runs, seconds)
-      rates[target] = [...(rates[target] ?? []), rate]
-    }
-  }
-  for (const target of all) rates[target] ??= Array(rounds).fill(Number.NaN)
-  return rates
+  const measure = (target: Target, duration: number) => wrk(machines[sideOf(target)], script, target, ++runs, duration)
+  for (const target of targets) measure(target, WARM_UP_SECONDS[sideOf(target)])
+  const rates = Array.from({ length: rounds }, (_, round) => {
+    const order = round % 2 === 0 ? targets : targets.toReversed()
+    return new Map(order.map((target) => [target, measure(target, seconds)]))
+  })
+  const title = `${what}, ${VALUE_BYTES} bytes, ${CONNECTIONS} connections for ${seconds} s`
+  return etcd.map((target) => {
+    const pairs = rates.map((round): Pair => [round.get(ovl)!, round.get(target)!])
+    return pairedRow(title, "/s", etcdName(target), pairs)
+  })
 }
 
 function isOvl(target: Target): boolean {
@@ -66,33 +79,4 @@ export function rateOf(target: Target, said: string): number {
   const rate = Number(/^Requests\/sec:\s+([\d.]+)/m.exec(said)?.[1])
   if (!(rate > 0) || /Non-2xx|Socket errors/.test(said)) throw new Error(`wrk on ${target}: ${said.trim()}`)
   return rate
-}
-
-export function ratesOf(rates: Rates, target: Target): number[] {
-  const found = rates[target]
-  if (!found) throw new Error(`${target} was not measured`)
-  return found
-}
-
-/**
- * The ratio of two rates, by their medians and by the median of the quotients of each round. On a machine with changing speed the
- * two differ; the smaller one counts.
- */
-export function compareRates(ovl: readonly number[], other: readonly number[]) {
-  const byMedians = median(ovl) / median(other)
-  const byRounds = medianRatio(ovl.map((rate, round) => [rate, other[round]!] as const))
-  return { factor: Math.min(byMedians, byRounds), byMedians, byRounds }
-}
-
-/** The values of all rounds, as `ovlRound1PerSecond`. */
-export function roundsOf(name: string, rates: readonly number[]): Record<string, number> {
-  return Object.fromEntries(rates.map((rate, round) => [`${name}Round${round + 1}PerSecond`, Math.round(rate)]))
-}
-
-export function trackedRate(what: string, rates: readonly number[]): TrackedFigure {
-  return { what, value: median(rates), unit: "/s", better: "higher" }
-}
-
-export function perSecond(rates: readonly number[]): string {
-  return `${Math.round(median(rates)).toLocaleString("en")}/s`
 }

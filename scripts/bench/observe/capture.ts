@@ -3,9 +3,11 @@ import { PacketSocket } from "../../../src/linux/packet-socket.ts"
 import type { TestNode } from "../../../test/support/cluster.ts"
 import { until } from "../../../test/support/machine.ts"
 import type { Benchmark, Row } from "../benchmark.ts"
-import { startReceiver } from "../iperf.ts"
+import { grouped } from "../figures.ts"
+import { IPERF_SECONDS, startReceiver, throughputRow } from "../iperf.ts"
 import { workloadNamespace } from "../nodes.ts"
-import { median, medianRatio } from "../statistics.ts"
+import { faultRow, type Pair, pairedRow } from "../rows.ts"
+import { versioned } from "../versions.ts"
 import { DB_IP, DB_PORT, withTwoHosts } from "./two-hosts.ts"
 
 const FRAMES_PER_SECOND = 100_000
@@ -14,7 +16,6 @@ const FRAME_BYTES = 60
 /** Ethernet and IPv4 headers of a UDP packet. */
 const HEADERS = "02420a410a02 020000000001 0800 4500002e 00000000 40110000"
 const TCP_ROUNDS = 3
-const GOAL_SHARE = 0.9
 /** tcpdump receives a block that is not full only after a second. */
 const TCPDUMP_DELAY_MS = 1_100
 
@@ -41,7 +42,7 @@ function sendSmallFrames(node: TestNode): Captured["sent"] {
 }
 
 function sendTcp({ machine }: TestNode): Captured["sent"] {
-  const iperf = `ip netns exec ovl-web iperf3 --client ${DB_IP} --time 1 --json`
+  const iperf = `ip netns exec ovl-web iperf3 --client ${DB_IP} --time ${IPERF_SECONDS} --json`
   return machine.json<{ end: { sum_sent: Captured["sent"] } }>(iperf).end.sum_sent
 }
 
@@ -66,41 +67,21 @@ async function captured(
 
 function smallFramesRow(where: string, ovl: Captured, tcpdump: Captured): Row {
   const lost = ({ frames, sent }: Captured) => Math.max(0, sent.packets - frames)
-  const rate = ({ sent }: Captured) => Math.round(sent.packets / sent.seconds)
-  const text = (run: Captured) => `${lost(run)} lost at ${rate(run).toLocaleString("en")}/s`
-  return {
-    what: `capture of ${FRAMES.toLocaleString("en")} frames of ${FRAME_BYTES} bytes ${where}`,
-    ovl: text(ovl),
-    reference: `${text(tcpdump)}, tcpdump`,
-    comparison: "-",
-    goal: `none lost at ${FRAMES_PER_SECOND.toLocaleString("en")}/s where tcpdump loses none`,
-    reached: lost(ovl) <= lost(tcpdump) && rate(ovl) >= 0.99 * FRAMES_PER_SECOND,
-    figures: {
-      ovlLost: lost(ovl),
-      ovlPerSecond: rate(ovl),
-      referenceLost: lost(tcpdump),
-      referencePerSecond: rate(tcpdump),
-    },
-  }
+  const rate = ({ sent }: Captured) => `${grouped(Math.round(sent.packets / sent.seconds))}/s`
+  const what = `frames of ${FRAME_BYTES} bytes at ${rate(ovl)} that \`ovl capture\` ${where} lost`
+  const reference = { name: `${versioned("tcpdump")} on the same node at ${rate(tcpdump)}`, value: lost(tcpdump) }
+  return { ...faultRow(what, lost(ovl), ovl.sent.packets), reference }
 }
 
-function tcpRow(what: string, pairs: [Captured, Captured][]): Row {
-  const gigabits = ({ sent }: Captured) => sent.bits_per_second / 1e9
-  const share = medianRatio(pairs.map(([ovl, tcpdump]) => [gigabits(ovl), gigabits(tcpdump)]))
-  const text = (side: 0 | 1) => {
-    const runs = pairs.map((pair) => pair[side])
-    const dropped = median(runs.map((run) => (100 * run.dropped) / (run.frames + run.dropped)))
-    return `${median(runs.map(gigabits)).toFixed(1)} Gbit/s, ${dropped.toFixed(0)}% not captured`
-  }
-  return {
-    what: `TCP during a capture of ${what}`,
-    ovl: text(0),
-    reference: `${text(1)}, tcpdump`,
-    comparison: share.toFixed(2),
-    goal: `at least ${GOAL_SHARE}`,
-    reached: share >= GOAL_SHARE,
-    figures: { share },
-  }
+function tcpRows(what: string, runs: [Captured, Captured][]): Row[] {
+  const pairsOf = (figure: (run: Captured) => number) => runs.map(([ovl, other]): Pair => [figure(ovl), figure(other)])
+  const gigabits = pairsOf(({ sent }) => sent.bits_per_second / 1e9)
+  const percent = pairsOf(({ frames, dropped }) => (100 * dropped) / (frames + dropped))
+  const tcpdump = versioned("tcpdump")
+  return [
+    throughputRow(`TCP during a capture of ${what}`, tcpdump, gigabits),
+    pairedRow("frames that this capture dropped", "%", tcpdump, percent),
+  ]
 }
 
 async function measure(one: TestNode, two: TestNode): Promise<Row[]> {
@@ -117,7 +98,7 @@ async function measure(one: TestNode, two: TestNode): Promise<Row[]> {
     const pairs: [Captured, Captured][] = []
     const during = (capturer: Capturer) => captured(capturer, options, () => sendTcp(one))
     for (let round = 0; round < TCP_ROUNDS; round++) pairs.push([await during(ovlOn(two)), await during(tcpdump)])
-    rows.push(tcpRow(what, pairs))
+    rows.push(...tcpRows(what, pairs))
   }
   return rows
 }

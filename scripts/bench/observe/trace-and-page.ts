@@ -2,18 +2,15 @@
 import type { Page } from "playwright-core"
 import { startBrowser } from "../../../test/support/browser.ts"
 import type { TestNode } from "../../../test/support/cluster.ts"
-import { mockLargeCluster } from "../../../test/support/large-cluster.ts"
+import { ENDPOINTS_PER_NETWORK, HOSTS, mockLargeCluster, NETWORKS } from "../../../test/support/large-cluster.ts"
 import type { Benchmark, Row } from "../benchmark.ts"
+import { grouped } from "../figures.ts"
 import { clientOf } from "../nodes.ts"
-import { median, timed, timeEach } from "../statistics.ts"
+import { medianRow } from "../rows.ts"
+import { timed, timeEach } from "../statistics.ts"
 import { withTwoHosts } from "./two-hosts.ts"
 
 const ROUNDS = 5
-
-function limitRow(what: string, value: number, limit: number, unit: "ms" | "kB"): Row {
-  const [ovl, goal] = [`${Math.round(value)} ${unit}`, `at most ${limit} ${unit}`]
-  return { what, ovl, reference: "-", comparison: "-", goal, reached: value <= limit, figures: { [unit]: value } }
-}
 
 async function traceRows(one: TestNode, two: TestNode): Promise<Row[]> {
   const whole = await timeEach(ROUNDS, () => one.ovl("trace web db"))
@@ -24,13 +21,13 @@ async function traceRows(one: TestNode, two: TestNode): Promise<Row[]> {
     if (!stderr.includes("chain INPUT")) throw new Error(`the rule was not named: ${stderr}`)
   })
   return [
-    limitRow("`ovl trace` to another host", median(whole), 2_000, "ms"),
-    limitRow("`ovl trace` names the rule that drops VXLAN on the other host", median(broken), 2_000, "ms"),
+    medianRow("`ovl trace` to another host", "ms", whole),
+    medianRow("`ovl trace` names the rule that drops VXLAN on the other host", "ms", broken),
   ]
 }
 
 /** From the start of the navigation, login included, to the frame after the one that has the hosts. */
-async function firstPictureMs(page: Page, node: TestNode): Promise<number> {
+async function firstPictureMs(page: Page, node: TestNode): Promise<number[]> {
   const times: number[] = []
   for (let round = 0; round < ROUNDS; round++) {
     await page.goto("about:blank")
@@ -38,7 +35,7 @@ async function firstPictureMs(page: Page, node: TestNode): Promise<number> {
     await page.goto(`${http}/ui/#login=${code}`, { waitUntil: "commit" })
     times.push(await drawnAt(page, ".host, .tile", 1))
   }
-  return median(times)
+  return times
 }
 
 function drawnAt(page: Page, selector: string, count: number): Promise<number> {
@@ -72,17 +69,14 @@ async function pageRows(one: TestNode, two: TestNode): Promise<Row[]> {
     await mockLargeCluster(page, one.nodes()[0]!, one.network("red"))
     const size = (file: string) =>
       Number(one.machine.run(`curl -sfo /dev/null --compressed -w %{size_download} 127.0.0.1:8500/ui/${file}`))
+    const large = `${HOSTS} hosts and ${grouped(NETWORKS * ENDPOINTS_PER_NETWORK)} endpoints`
+    const bytes = size("") + size("page.js") + size("page.css")
     return [
-      limitRow("first picture of the page", small, 300, "ms"),
-      limitRow(
-        "the same with 200 hosts and 5,000 endpoints, whose lists are mocked",
-        await firstPictureMs(page, one),
-        1_000,
-        "ms",
-      ),
-      limitRow("a workload on another host is started and drawn", median(changes), 1_000, "ms"),
-      limitRow("a device on another host is damaged, and its repair drawn", repair, 1_000, "ms"),
-      limitRow("the page's files, compressed", (size("") + size("page.js") + size("page.css")) / 1_000, 200, "kB"),
+      medianRow("first picture of the web page in Chromium, two hosts", "ms", small),
+      medianRow(`the same with ${large}, whose lists are mocked`, "ms", await firstPictureMs(page, one)),
+      medianRow("a workload on another host is started and drawn", "ms", changes),
+      { what: "a device on another host is damaged, and its repair drawn, once", unit: "ms", ovl: repair },
+      { what: "the page's files, compressed", unit: "kB", ovl: bytes / 1_000 },
     ]
   } finally {
     await browser.close()

@@ -3,9 +3,10 @@ import { HttpConnection } from "../../http-connection.ts"
 import type { OvlMember } from "../../chaos/ovl-cluster.ts"
 import { eventually } from "../../chaos/eventually.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
+import { grouped } from "../figures.ts"
 import { OVL_PORT, runProgramWithin } from "../kv/store.ts"
-import { median, milliseconds, quantile } from "../statistics.ts"
-import { leaderOf, withServers } from "./cluster.ts"
+import { quantile } from "../statistics.ts"
+import { leaderOf, SERVERS, withServers } from "./cluster.ts"
 
 const WRITERS = 8
 /** A moderate load, so that latency is measured and not queueing. */
@@ -15,8 +16,6 @@ const LONG = { keys: 1_000_000, warmUpMs: 3_000, beforeMs: 10_000 }
 const FILL_TIMEOUT_MS = 600_000
 const CATCH_UP_TIMEOUT_MS = 120_000
 const REQUEST_TIMEOUT_MS = 10_000
-const GOAL_KEYS_PER_SECOND = 50_000
-const GOAL_FACTOR = 1.3
 
 function run(context: Context): Promise<Row[]> {
   return withServers(context, { clients: 0 }, async (ovl) => {
@@ -37,7 +36,8 @@ function run(context: Context): Promise<Row[]> {
     const seconds = (performance.now() - start) / 1000
     const meanwhile = writers.taken.splice(0)
     await writers.stop()
-    return [timeRow(keys, seconds), writersRow(before, meanwhile)]
+    const what = `a new server joins ${SERVERS} others and catches up with ${grouped(keys)} keys, once`
+    return [{ what, unit: "s", ovl: seconds }, writersRow(before, meanwhile)]
   })
 }
 
@@ -90,47 +90,12 @@ class Writers {
   }
 }
 
-function timeRow(keys: number, seconds: number): Row {
-  const goalSeconds = keys / GOAL_KEYS_PER_SECOND
-  return {
-    what: `three servers: a new one catches up with ${keys.toLocaleString("en")} keys`,
-    ovl: `${seconds.toFixed(1)} s`,
-    reference: "-",
-    comparison: "-",
-    goal: `under ${goalSeconds} s`,
-    reached: seconds < goalSeconds,
-    tracked: [{ what: "a new server catches up", value: seconds, unit: "s", better: "lower" }],
-    figures: { seconds, keys },
-  }
-}
-
 function writersRow(before: number[], meanwhile: number[]): Row {
-  const [calm, busy] = [quantile(before, 0.99), quantile(meanwhile, 0.99)]
-  const factor = busy / calm
   return {
-    what: `three servers: ${WRITERS} writers' p99 while a new one catches up`,
-    ovl: milliseconds(busy),
-    reference: `${milliseconds(calm)}, before`,
-    comparison: `${factor.toFixed(2)} x`,
-    goal: `at most ${GOAL_FACTOR} x`,
-    reached: factor <= GOAL_FACTOR,
-    tracked: [
-      {
-        what: "writers' p99 while a new server catches up, over that before",
-        value: factor,
-        unit: "x",
-        better: "lower",
-      },
-    ],
-    figures: {
-      ovlP99Ms: busy,
-      ovlMs: median(meanwhile),
-      ovlWorstMs: Math.max(...meanwhile),
-      referenceP99Ms: calm,
-      referenceMs: median(before),
-      referenceWorstMs: Math.max(...before),
-      factor,
-    },
+    what: `a PUT of ${WRITERS} writers meanwhile, 99th percentile of ${grouped(meanwhile.length)}`,
+    unit: "ms",
+    ovl: quantile(meanwhile, 0.99),
+    reference: { name: `ovl in ${grouped(before.length)} PUTs before`, value: quantile(before, 0.99) },
   }
 }
 

@@ -10,7 +10,7 @@ export const SERVERS = 3
 /** statfs(2). */
 const TMPFS_MAGIC = 0x01021994
 
-/** Runs `use` on new servers. Prints the load average before, and adds it to the figures of every row. */
+/** Runs `use` on new servers. Prints the load average before. */
 export async function withServers(
   context: Context,
   options: { clients: number },
@@ -23,8 +23,7 @@ export async function withServers(
     const { scratch } = ovl.machines
     if (statfsSync(scratch).type === TMPFS_MAGIC)
       throw new Error(`${scratch} is memory and no disk: set TMPDIR to a directory on a disk`)
-    const rows = await use(ovl)
-    return rows.map((row) => ({ ...row, figures: { ...row.figures, loadAverageBefore: load } }))
+    return await use(ovl)
   } finally {
     await ovl.close()
   }

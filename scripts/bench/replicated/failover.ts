@@ -2,8 +2,8 @@
 import { HttpConnection, NoResponse } from "../../http-connection.ts"
 import type { OvlCluster } from "../../chaos/ovl-cluster.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
-import { median, milliseconds, quantile } from "../statistics.ts"
-import { leaderOf, withServers } from "./cluster.ts"
+import { medianRow, slowestRow } from "../rows.ts"
+import { leaderOf, SERVERS, withServers } from "./cluster.ts"
 
 const TRIES = 50
 const SHORT_TRIES = 5
@@ -11,7 +11,6 @@ const RETRY_MS = 5
 const TRY_TIMEOUT_MS = 30_000
 const REQUEST_TIMEOUT_MS = 5_000
 const CALM_MS = 500
-const GOAL_MS = 2_000
 
 function run(context: Context): Promise<Row[]> {
   return withServers(context, { clients: 0 }, async (ovl) => {
@@ -19,7 +18,8 @@ function run(context: Context): Promise<Row[]> {
     const taken: number[] = []
     for (let number = 0; number < tries; number++) taken.push(await failover(ovl, number))
     context.say(`bench:   ${taken.map((ms) => Math.round(ms)).join(" ")} ms`)
-    return [row(taken)]
+    const what = `the leader of ${SERVERS} servers is killed (SIGKILL), until the next acknowledged write`
+    return [medianRow(what, "ms", taken), slowestRow("the same", "ms", taken)]
   })
 }
 
@@ -50,19 +50,6 @@ async function write(client: HttpConnection, value: string): Promise<boolean> {
   } catch (error) {
     if (error instanceof NoResponse) return false
     throw error
-  }
-}
-
-function row(taken: number[]): Row {
-  const [middle, worst] = [median(taken), quantile(taken, 0.99)]
-  return {
-    what: `three servers: leader killed (-9) until the next acknowledged write, p99 of ${taken.length} tries`,
-    ovl: `${milliseconds(worst)} (median ${milliseconds(middle)})`,
-    reference: "-",
-    comparison: "-",
-    goal: `under ${GOAL_MS / 1000} s, at the 99th percentile of ${TRIES}`,
-    reached: worst < GOAL_MS,
-    figures: { ovlP99Ms: worst, ovlMs: middle, ovlWorstMs: Math.max(...taken), tries: taken.length },
   }
 }
 

@@ -4,8 +4,9 @@ import type { Background } from "../../../test/support/machine.ts"
 import type { OvlMember } from "../../chaos/ovl-cluster.ts"
 import { eventually } from "../../chaos/eventually.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
+import { grouped } from "../figures.ts"
 import { clientOf } from "../nodes.ts"
-import { median, milliseconds } from "../statistics.ts"
+import { medianRow, slowestRow } from "../rows.ts"
 import { withServers } from "./cluster.ts"
 
 const FOLLOWERS = 1_000
@@ -14,7 +15,6 @@ const CHANGES = 9
 const CONNECT_TIMEOUT_MS = 120_000
 const CHANGE_TIMEOUT_MS = 30_000
 const PAUSE_MS = 250
-const GOAL_MS = 250
 const PROGRAM = resolve(import.meta.dir, "programs/streams.ts")
 
 function run(context: Context): Promise<Row[]> {
@@ -29,7 +29,8 @@ function run(context: Context): Promise<Row[]> {
       for (let change = 0; change < CHANGES; change++)
         taken.push(await timeChange(client, programs, `change-${change}`))
       context.say(`bench:   ${taken.map((ms) => Math.round(ms)).join(" ")} ms`)
-      return [row(taken)]
+      const what = `an attach, until all ${grouped(FOLLOWERS)} connections that follow its network have the endpoint`
+      return [medianRow(what, "ms", taken), slowestRow("the same", "ms", taken)]
     } finally {
       for (const program of programs) program.signal("SIGKILL")
     }
@@ -45,19 +46,6 @@ async function timeChange(client: OvlMember, programs: readonly Background[], na
   const atAll = async () => programs.every((program) => arrived(program) !== null)
   await eventually(`all ${FOLLOWERS} have ${name}`, atAll, CHANGE_TIMEOUT_MS)
   return Math.max(...programs.map((program) => Number(arrived(program)![2]))) - start
-}
-
-function row(taken: number[]): Row {
-  const [middle, worst] = [median(taken), Math.max(...taken)]
-  return {
-    what: `${FOLLOWERS.toLocaleString("en")} clients follow one network, one endpoint more, until it is at all of them`,
-    ovl: `${milliseconds(middle)} (of ${taken.length}, the slowest ${milliseconds(worst)})`,
-    reference: "-",
-    comparison: "-",
-    goal: `within ${GOAL_MS} ms`,
-    reached: worst <= GOAL_MS,
-    figures: { ovlMs: middle, ovlWorstMs: worst },
-  }
 }
 
 export const replicatedFollowers: Benchmark = {

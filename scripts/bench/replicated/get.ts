@@ -1,21 +1,17 @@
 /** Consistent reads per second on three servers, beside three members of etcd. */
 import { HttpConnection } from "../../http-connection.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
-import { inTurns, ratesOf } from "../kv/wrk.ts"
-import { type Leaders, withBoth } from "./cluster.ts"
-import { rateRow } from "./rate-row.ts"
+import { rateRows, VALUE_BYTES } from "../kv/wrk.ts"
+import { type Leaders, SERVERS, withBoth } from "./cluster.ts"
 
-const VALUE = "x".repeat(128)
-const GOAL_FACTOR = 3
+const VALUE = "x".repeat(VALUE_BYTES)
 
 function run(context: Context): Promise<Row[]> {
   return withBoth(context, async (leaders) => {
     await writeKey(leaders)
-    const machineOf = (target: string) => (target === "etcd-v3" ? leaders.etcd : leaders.ovl).machine
-    const rates = inTurns(context, machineOf, "get", ["ovl-consistent", "etcd-v3"])
-    return [
-      rateRow("consistent GET/s of one key", ratesOf(rates, "ovl-consistent"), ratesOf(rates, "etcd-v3"), GOAL_FACTOR),
-    ]
+    const what = `consistent GETs of one key from the leader of ${SERVERS} servers`
+    const machines = { ovl: leaders.ovl.machine, etcd: leaders.etcd.machine }
+    return rateRows(context, { what, script: "get", ovl: "ovl-consistent", etcd: ["etcd-v3"], machines })
   })
 }
 

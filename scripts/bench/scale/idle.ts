@@ -4,12 +4,12 @@ import { RECONCILE_INTERVAL_MS } from "../../../src/agent/dataplane/reconcile-ti
 import type { Client } from "../../../src/client/client.ts"
 import type { TestNode } from "../../../test/support/cluster.ts"
 import type { Row } from "../benchmark.ts"
+import { grouped } from "../figures.ts"
 import { mainThreadMs, processorMs } from "../nodes.ts"
-import { median, milliseconds } from "../statistics.ts"
+import { medianRow } from "../rows.ts"
+import { ENDPOINTS } from "./load.ts"
 
-const GOAL_CHECK_MS = 20
-const GOAL_PIECE_MS = 5
-const GOAL_PERCENT = 0.5
+const PERIODS = 3
 /** New endpoints are compared once more, a second after their attach. */
 const SETTLE_MS = 2_000
 const STATUS_POLL_MS = 250
@@ -28,10 +28,10 @@ interface Period {
 }
 
 /** Call after the last attach. The first check after it is not measured: the node has changed since the one before. */
-export async function idleRows(node: TestNode, client: Client, periods: number): Promise<Row[]> {
+export async function idleRows(node: TestNode, client: Client): Promise<Row[]> {
   let [last] = await Promise.all([checkAfter(client, Date.now()), Bun.sleep(SETTLE_MS)])
   const measured: Period[] = []
-  while (measured.length < periods) {
+  while (measured.length < PERIODS) {
     const [before, start] = [processorMs(node), performance.now()]
     await Bun.sleep(last.at + RECONCILE_INTERVAL_MS - SAMPLED_BEFORE_MS - Date.now())
     const pieceMs = longestPiece(node.daemon!.pid!)
@@ -40,8 +40,13 @@ export async function idleRows(node: TestNode, client: Client, periods: number):
     last = await checkAfter(client, last.at)
     measured.push({ percent, checkMs: last.cpuMs, pieceMs })
   }
-  const medianOf = (figure: keyof Period) => median(measured.map((period) => period[figure]))
-  return [checkRow(medianOf("checkMs"), medianOf("pieceMs")), idleRow(medianOf("percent"))]
+  const all = (figure: keyof Period) => measured.map((period) => period[figure])
+  const idle = `processor time of an idle daemon with ${grouped(ENDPOINTS)} endpoints, over ${RECONCILE_INTERVAL_MS / 1_000} s`
+  return [
+    medianRow(idle, "% of a core", all("percent")),
+    medianRow("processor time of its periodic check of the kernel", "ms", all("checkMs")),
+    medianRow("the longest that this check occupies the event loop", "ms", all("pieceMs")),
+  ]
 }
 
 /** The first check that ends after `time`, as the daemon reports it. */
@@ -68,35 +73,4 @@ function longestPiece(pid: number): number {
     if (readFileSync(`/proc/${pid}/syscall`, "latin1").startsWith(`${EPOLL_PWAIT2} `)) atLastWait = now
   }
   return longest
-}
-
-function checkRow(cpuMs: number, pieceMs: number): Row {
-  const what = "periodic check of an unchanged node with 1,000 endpoints"
-  return {
-    what: `${what}: processor time / longest piece`,
-    ovl: `${milliseconds(cpuMs)} / ${milliseconds(pieceMs)}`,
-    reference: "-",
-    comparison: "-",
-    goal: `at most ${GOAL_CHECK_MS} ms / ${GOAL_PIECE_MS} ms`,
-    reached: cpuMs <= GOAL_CHECK_MS && pieceMs <= GOAL_PIECE_MS,
-    figures: { ovlMs: cpuMs, longestPieceMs: pieceMs },
-    tracked: [
-      { what, value: cpuMs, unit: "ms", better: "lower" },
-      { what: "its longest piece", value: pieceMs, unit: "ms", better: "lower" },
-    ],
-  }
-}
-
-function idleRow(percent: number): Row {
-  const what = "idle daemon with 1,000 endpoints"
-  return {
-    what: `${what}: processor time, all threads`,
-    ovl: `${percent.toFixed(1)} % of a core`,
-    reference: "-",
-    comparison: "-",
-    goal: `at most ${GOAL_PERCENT} %`,
-    reached: percent <= GOAL_PERCENT,
-    figures: { ovlPercent: percent },
-    tracked: [{ what, value: percent, unit: "% of a core", better: "lower" }],
-  }
 }

@@ -2,13 +2,14 @@
 import { resolve } from "node:path"
 import type { TestCluster, TestNode } from "../../../test/support/cluster.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
+import { grouped } from "../figures.ts"
 import { clientOf, withCluster } from "../nodes.ts"
-import { median, milliseconds, timed } from "../statistics.ts"
+import { type Pair, pairedRow } from "../rows.ts"
+import { timed } from "../statistics.ts"
 
 const NODES = 200
 const ENDPOINTS_PER_NODE = 100
 const ROUNDS = 3
-const GOAL_MS = 400
 const CROWD_TIMEOUT_MS = 120_000
 const PROGRAM = resolve(import.meta.dir, "programs/crowd.ts")
 
@@ -19,9 +20,10 @@ async function run(context: Context): Promise<Row[]> {
     server.ovl("network create empty --subnet 10.65.0.0/16")
     await crowd(server, network)
     context.say(`scale: ${NODES * ENDPOINTS_PER_NODE} endpoints on ${NODES} nodes`)
-    const rounds: { small: number; large: number }[] = []
+    const rounds: Pair[] = []
     for (let round = 0; round < ROUNDS; round++) rounds.push(await firstJoin(cluster, server, `n${round}`))
-    return [row(rounds)]
+    const what = `a node's first attach to a network of ${grouped(NODES * ENDPOINTS_PER_NODE)} endpoints on ${NODES} simulated nodes`
+    return [pairedRow(what, "ms", "ovl on an empty network", rounds)]
   })
 }
 
@@ -34,7 +36,7 @@ async function crowd(server: TestNode, network: string): Promise<void> {
 }
 
 /** On a new node, as one that was on the network before already has its catalog. */
-async function firstJoin(cluster: TestCluster, server: TestNode, name: string) {
+async function firstJoin(cluster: TestCluster, server: TestNode, name: string): Promise<Pair> {
   const node = await cluster.addNode(name)
   await node.join(server)
   const client = clientOf(node)
@@ -46,23 +48,7 @@ async function firstJoin(cluster: TestCluster, server: TestNode, name: string) {
   for (const workload of ["small", "large"]) await client.removeWorkload(`${name}-${workload}`, { force: true })
   await node.stop()
   if (Number(rows) < NODES * ENDPOINTS_PER_NODE) throw new Error(`${name} has only ${Number(rows)} FDB rows`)
-  return { small, large }
-}
-
-function row(rounds: { small: number; large: number }[]): Row {
-  const [small, large] = [median(rounds.map((each) => each.small)), median(rounds.map((each) => each.large))]
-  return {
-    what: "first join to a network of 20,000 endpoints on 200 nodes, all rows programmed",
-    ovl: milliseconds(large),
-    reference: `${milliseconds(small)}, to an empty one`,
-    comparison: `${(large / small).toFixed(0)} x`,
-    goal: `under ${GOAL_MS} ms`,
-    reached: large < GOAL_MS,
-    tracked: [
-      { what: "first join to a network of 20,000 endpoints on 200 nodes", value: large, unit: "ms", better: "lower" },
-    ],
-    figures: { ovlMs: large, emptyMs: small },
-  }
+  return [large, small]
 }
 
 export const scaleJoin: Benchmark = {

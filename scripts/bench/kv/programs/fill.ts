@@ -3,9 +3,8 @@
  * connections. Prints the duration in ms.
  */
 import { HttpConnection } from "../../../http-connection.ts"
+import { FOLDERS, VALUE_BYTES } from "../filled-keys.ts"
 
-const FOLDERS = 10
-const VALUE_BYTES = 100
 const KEYS_PER_TRANSACTION = 125
 const CONNECTIONS = 8
 

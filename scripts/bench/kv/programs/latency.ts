@@ -1,6 +1,6 @@
 /**
- * `bun latency.ts PORT DIRECTORY`: sequential PUTs of one client, alternating with durable LMDB commits of the same values in
- * this process, on the same disk. Prints all durations in ms.
+ * `bun latency.ts PORT DIRECTORY VALUE_BYTES`: sequential PUTs of one client, alternating with durable LMDB commits of the
+ * same values in this process, on the same disk. Prints all durations in ms, as pairs of PUT and commit.
  */
 import { open } from "lmdb"
 import { HttpConnection } from "../../../http-connection.ts"
@@ -10,9 +10,8 @@ const BLOCKS = 20
 const BLOCK = 100
 const WARM_UP_BLOCKS = 2
 const KEYS = 1_000
-const VALUE_BYTES = 128
 
-const [port = "", directory = ""] = process.argv.slice(2)
+const [port = "", directory = "", valueBytes = ""] = process.argv.slice(2)
 const connection = new HttpConnection({ namespace: null, port: Number(port) })
 const database = open<Uint8Array, string>({
   path: directory,
@@ -23,7 +22,7 @@ const database = open<Uint8Array, string>({
 
 let writes = 0
 const nextKey = () => `bench/${writes++ % KEYS}`
-const nextValue = () => String(writes).padEnd(VALUE_BYTES, "x")
+const nextValue = () => String(writes).padEnd(Number(valueBytes), "x")
 const put = () => connection.ask("PUT", `/v1/kv/${nextKey()}`, nextValue())
 const commit = () => database.transactionSync(() => void database.put(nextKey(), Buffer.from(nextValue())))
 
@@ -36,4 +35,4 @@ for (let block = 0; block < WARM_UP_BLOCKS + BLOCKS; block++) {
 }
 connection.close()
 await database.close()
-console.log(JSON.stringify({ puts, commits }))
+console.log(JSON.stringify(puts.map((ms, at) => [ms, commits[at]])))

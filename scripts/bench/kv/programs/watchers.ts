@@ -1,12 +1,11 @@
 /**
- * `bun watchers.ts PORT ROUNDS`: writes of one client, alternately without watchers and with ten thousand on other keys, each a
- * blocking query on a connection of its own. Prints the median of each round in ms, as pairs of with and without.
+ * `bun watchers.ts PORT ROUNDS WATCHERS`: writes of one client, alternately without watchers and with many on other keys, each a
+ * blocking query on a connection of its own. Prints all durations in ms, as pairs of with and without.
  */
 import { raiseOpenFilesLimit } from "../../../../src/linux/open-files-limit.ts"
 import { HttpConnection } from "../../../http-connection.ts"
-import { median, timeEach } from "../../statistics.ts"
+import { timeEach } from "../../statistics.ts"
 
-const WATCHERS = 10_000
 const WRITES = 400
 /** The server's backlog of connections is bounded. */
 const OPENED_AT_ONCE = 100
@@ -17,6 +16,7 @@ const WAIT_MS = 900_000
 
 const port = Number(process.argv[2])
 const rounds = Number(process.argv[3])
+const WATCHERS = Number(process.argv[4])
 raiseOpenFilesLimit()
 const writer = new HttpConnection({ namespace: null, port })
 
@@ -78,13 +78,13 @@ await makeWatchedKeys()
 await timeEach(WRITES, write)
 const pairs: [number, number][] = []
 for (let round = 0; round < rounds; round++) {
-  const without = median(await timeEach(WRITES, write))
+  const without = await timeEach(WRITES, write)
   const watchers = new Watchers()
   await watchers.open()
-  const withThem = median(await timeEach(WRITES, write))
+  const withThem = await timeEach(WRITES, write)
   await watchers.prove()
   await watchers.close()
-  pairs.push([withThem, without])
+  pairs.push(...withThem.map((ms, at): [number, number] => [ms, without[at]!]))
 }
 writer.close()
 console.log(JSON.stringify(pairs))
