@@ -9,7 +9,7 @@
 import { existsSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { parseArgs } from "node:util"
-import { VERSION } from "../src/base/version.ts"
+import manifest from "../package.json"
 import { LAST_RELEASE, releasedProgram } from "../test/compat/released.ts"
 import { attach } from "./bench/attach.ts"
 import type { Benchmark, Context, Row } from "./bench/benchmark.ts"
@@ -143,7 +143,7 @@ async function main(): Promise<number> {
   const { sections, failed } = await runAll(chosen, released ? besideLastRelease(context) : ({ run }) => run(context))
   const [date, host] = [new Date().toISOString().slice(0, 10), describeHost()]
   const method = released ? `Medians of ${ROUNDS} runs` : `One run of \`make bench${long ? " ARGS=--long" : ""}\``
-  const caption = `${method} with ovl ${VERSION}, on ${date}: ${host}.`
+  const caption = `${method} with ovl ${manifest.version}, on ${date}: ${host}.`
   const tables = sections.map(({ title, rows }) => `${title}\n${textTable(rows)}`)
   console.log(json ? JSON.stringify({ date, host, sections, failed }, null, 2) : [...tables, caption].join("\n\n"))
   if (failed.length > 0) console.error(`bench: failed: ${failed.join(" ")}`)
