@@ -44,10 +44,14 @@ export async function applyCluster(
   await everyNodeSees(topology, clients, networks, networksOf)
   progress("workloads")
   const runs = stepsOfKind("workload-run").map((step) => step.workload)
-  // Hosts in parallel, the workloads of one host in the order of the file.
+  // Hosts in parallel, the workloads of one host in the order of the file; then the rest, as `startSteps` requires.
   await runLimited([...clients], STARTS_AT_ONCE_MAX, async ([host, client]) => {
-    for (const workload of runs) if (workload.host === host) await run(client, workload)
+    for (const workload of runs)
+      if (workload.host === host && workload.networks.length === 1) await run(client, workload)
   })
+  for (const workload of runs) if (workload.networks.length > 1) await run(clients.get(workload.host)!, workload)
+  for (const { name, host, network } of stepsOfKind("workload-connect"))
+    await clients.get(host)!.connect(network, { workload: name })
   const endpoints = topology.workloads.flatMap(({ name, networks: on }) =>
     on.map((network, at) => endpointName(name, network, at === 0)),
   )

@@ -184,3 +184,21 @@ test("a running workload that was made by hand is not replaced by a new one of i
     }),
   )
 })
+
+/** The commands that start these workloads in a new lab. */
+function starts(workloads: string): string[] {
+  const wanted = readLabFile("f", FILE.replace(/workloads:.*/s, `workloads:\n${workloads}`))
+  return plan(wanted, EMPTY_CLUSTER, null).flatMap((step) => step.match(/--network \S+ --name \w+|connect .*/) ?? [])
+}
+
+test("a workload joins a further network after those with a fixed address on it", () => {
+  expect(starts("  a: { node: n1, networks: [red, blue] }\n  b: { node: n1, network: blue }")).toEqual([
+    "--network blue --name b",
+    "--network red,blue --name a",
+  ])
+  expect(starts("  a: { node: n1, networks: [red, blue] }\n  b: { node: n2, networks: [blue, red] }")).toEqual([
+    "--network red --name a",
+    "--network blue,red --name b",
+    "connect blue a",
+  ])
+})

@@ -8,6 +8,7 @@ import { endpointName } from "../../model/names.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
 import { firstServer, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
 import type { ClusterStep } from "./steps.ts"
+import { startSteps } from "./workload-order.ts"
 
 /** The cluster as its daemons report it. */
 export interface ObservedCluster {
@@ -100,7 +101,7 @@ export function planCluster(
     ...removals.map(({ name, host }): ClusterStep => ({ do: "workload-remove", name, host })),
     ...outdated.map((name): ClusterStep => ({ do: "network-remove", name })),
     ...networks.map((spec): ClusterStep => ({ do: "network-create", spec })),
-    ...runs.map((workload): ClusterStep => ({ do: "workload-run", workload })),
+    ...startSteps(runs),
   ]
 }
 

@@ -14,6 +14,7 @@ export type ClusterStep =
   | { do: "network-create"; spec: NetworkSpec }
   | { do: "network-remove"; name: string }
   | { do: "workload-run"; workload: LabWorkload }
+  | { do: "workload-connect"; name: string; host: string; network: string }
   | { do: "workload-remove"; name: string; host: string }
 
 /** Arguments of a node's daemon, without --run-dir and --data-dir. */
@@ -41,6 +42,8 @@ export function renderClusterStep(topology: Topology, server: LabHost, step: Clu
       return on(server.name, ["network", "rm", step.name])
     case "workload-run":
       return on(step.workload.host, ["run", "-d", ...workloadWords(step.workload)])
+    case "workload-connect":
+      return on(step.host, ["network", "connect", step.network, step.name])
     case "workload-remove":
       return on(step.host, ["rm", "--force", step.name])
     default:
