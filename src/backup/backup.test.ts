@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { generateIdentity, identityToRecipient } from "age-encryption"
+import { Encrypter, generateIdentity, identityToRecipient } from "age-encryption"
 import { OvlError } from "../base/errors.ts"
 import { createClusterIfNew } from "../cluster/bootstrap.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
@@ -127,4 +127,24 @@ test("a passphrase file is a line of text, or the file of age-keygen", () => {
     identities: [identity],
   })
   expect(() => parseSecret("\nsecond line", "f")).toThrow("cannot use f: its first line is empty")
+})
+
+const SPELLINGS = ["\u00e9t\u00e9", "e\u0301te\u0301", "\u00e9te\u0301"]
+
+test("a passphrase opens its backup with composed, decomposed and mixed accents", async () => {
+  for (const saved of SPELLINGS) {
+    const file = await seal({ passphrase: saved })
+    for (const passphrase of SPELLINGS) expect(await codeOf(read(file, { passphrase }))).toBe("none")
+    expect(await codeOf(read(file, { passphrase: "ete" }))).toBe("passphrase_wrong")
+  }
+})
+
+test("a file that was sealed without normalisation opens with the same spelling", async () => {
+  for (const passphrase of SPELLINGS) {
+    const encrypter = new Encrypter()
+    encrypter.setPassphrase(passphrase)
+    encrypter.setScryptWorkFactor(scryptWork)
+    const file = new Blob([(await encrypter.encrypt("content")) as Uint8Array<ArrayBuffer>])
+    expect(await codeOf(openBackup(file, { passphrase }))).toBe("none")
+  }
 })

@@ -26,6 +26,19 @@ export function parseSecret(text: string, source: string): Secret {
   })
 }
 
+/** Keyboards and editors write an accent composed (NFC) or decomposed (NFD). The spelling as given comes first. */
+export function spellingsOf(passphrase: string): string[] {
+  return [...new Set([passphrase, passphrase.normalize("NFC"), passphrase.normalize("NFD")])]
+}
+
+/**
+ * The spelling to seal with. It is the given one, since age(1) tries no other, unless that mixes both forms: such a
+ * spelling cannot be derived from another one.
+ */
+export function sealingSpelling(passphrase: string): string {
+  return passphrase === passphrase.normalize("NFD") ? passphrase : passphrase.normalize("NFC")
+}
+
 /** First lines that others know or can guess. */
 const NOT_SECRET: [pattern: RegExp, what: string][] = [
   [/^\s*(#? ?public key: )?age1[a-z0-9]{50,}\s/i, "a public key"],

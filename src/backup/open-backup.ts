@@ -2,7 +2,7 @@
 import { Decrypter } from "age-encryption"
 import { messageOf, OvlError } from "../base/errors.ts"
 import { AGE_HEADER_MAX_BYTES, type AgeHeader, backupInvalid, parseAgeHeader } from "./age-header.ts"
-import type { Secret } from "./keys.ts"
+import { type Secret, spellingsOf } from "./keys.ts"
 
 /** Reads the header of the file. Errors: `backup_invalid`. */
 export async function readHeader(file: Blob): Promise<AgeHeader> {
@@ -32,7 +32,7 @@ async function unlock({ bytes, sealedWith }: AgeHeader, secret: Secret): Promise
   if (supplied !== sealedWith) throw wrongSecret(`it is sealed with a ${sealedWith}, and a ${supplied} was given`)
   const decrypter = new Decrypter()
   try {
-    if ("passphrase" in secret) decrypter.addPassphrase(secret.passphrase)
+    if ("passphrase" in secret) for (const spelling of spellingsOf(secret.passphrase)) decrypter.addPassphrase(spelling)
     else for (const identity of secret.identities) decrypter.addIdentity(identity)
   } catch {
     throw wrongSecret(`the ${supplied} is mistyped or incomplete`)

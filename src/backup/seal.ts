@@ -4,7 +4,7 @@ import { OvlError } from "../base/errors.ts"
 import { snapshotHeader } from "../store/snapshot/header.ts"
 import { factsArguments } from "./age-header.ts"
 import { type BackupInfo, inspectContents } from "./contents.ts"
-import type { Seal } from "./keys.ts"
+import { type Seal, sealingSpelling } from "./keys.ts"
 
 export interface SealOptions {
   seal: Seal
@@ -27,7 +27,7 @@ export async function sealBackup(
   const { header, all } = await snapshotHeader(chunks)
   const encrypter = new Encrypter()
   if ("passphrase" in seal) {
-    encrypter.setPassphrase(seal.passphrase)
+    encrypter.setPassphrase(sealingSpelling(seal.passphrase))
     if (scryptWork !== undefined) encrypter.setScryptWorkFactor(scryptWork)
   } else {
     for (const recipient of seal.recipients) addRecipient(encrypter, recipient)

@@ -32,7 +32,7 @@ async function askNewPassphrase(): Promise<Seal> {
   const passphrase = await askPassphrase("Passphrase: ")
   if (passphrase === "")
     throw usageError("passphrase_missing", "the passphrase is empty", "a backup contains the cluster's private key")
-  if ((await askPassphrase("Again: ")) === passphrase) return { passphrase }
+  if ((await askPassphrase("Again: ")).normalize() === passphrase.normalize()) return { passphrase }
   throw usageError("passphrases_differ", "the two passphrases differ", "run the command again")
 }
 
