@@ -2,10 +2,40 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { expect, test } from "bun:test"
+import { OvlError } from "../base/errors.ts"
 import { ENDPOINT, line, NODE } from "./commands/fixtures.ts"
 import { ovl } from "./testing.ts"
 
-const NODES = [NODE, { ...NODE, name: "swarm-02", id: "a".repeat(64) }]
+const NODES = [
+  NODE,
+  { ...NODE, name: "swarm-02", id: "a".repeat(64) },
+  { ...NODE, name: "self", id: "b".repeat(64) },
+  { ...NODE, name: "client", id: "c".repeat(64), role: "client" },
+]
+const READS = {
+  nodes: async () => NODES,
+  endpoints: async () => [ENDPOINT],
+  status: async () => ({ node: NODES[2] }),
+  raft: async () => ({ servers: [{ id: "d".repeat(64) }] }),
+}
+
+test.each([
+  ["node rm nonesuch", 3, "node nonesuch: not found"],
+  ["raft rm nonesuch", 3, "node nonesuch: not found"],
+  ["node rm aaaa", 3, "node aaaa: not found"],
+  ["node rm swarm-02 nonesuch", 3, "would end: node swarm-02"],
+  ["node rm self", 4, "it is this node"],
+  ["raft rm client", 4, "it is a client"],
+  [`raft rm ${"d".repeat(64)}`, 0, "would end: server ddd"],
+])("%s --dry-run exits %d, like the removal", async (words, status, text) => {
+  const outcome = await ovl(line(`${words} --dry-run`), { client: READS })
+  expect([outcome.status, outcome.stderr]).toEqual([status, expect.stringContaining(text)])
+})
+
+test("a dry run without a daemon fails", async () => {
+  const nodes = () => Promise.reject(new OvlError("no_daemon", "no daemon", { kind: "unavailable" }))
+  expect((await ovl(line("node rm swarm-02 --dry-run"), { client: { ...READS, nodes } })).status).toBe(6)
+})
 
 for (const [command, method] of [
   ["node rm", "removeNode"],
@@ -14,8 +44,7 @@ for (const [command, method] of [
   test(`${command} names the node and its endpoints before it removes them`, async () => {
     const calls: string[] = []
     const client = {
-      nodes: async () => NODES,
-      endpoints: async () => [ENDPOINT],
+      ...READS,
       [method]: async (name: string) => calls.push(name),
     }
     const ended = "node swarm-01 (alive), endpoint namespace_01 on swarm-01"

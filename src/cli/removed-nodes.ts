@@ -1,22 +1,63 @@
-/** Lists what `node rm` and `raft rm` remove: the nodes with their state, and their endpoints. */
+/** `node rm` and `raft rm`: lists the nodes with their state and their endpoints, and removes them. */
+import type { OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
-import type { NodeView } from "../model/node.ts"
+import { nodeIsSelf, nodeNotFound, notAServer } from "../cluster/nodes/errors.ts"
+import type { Context } from "./context.ts"
+import { announceEnd } from "./ended-objects.ts"
+import { forEachName } from "./for-each-name.ts"
 
-/** Empty for names that cannot be looked up: the removal itself reports the error. */
-export async function objectsOfNodes(client: Client, names: readonly string[]): Promise<string[]> {
-  try {
-    const [nodes, endpoints] = await Promise.all([client.nodes(), client.endpoints()])
-    return names.flatMap((name) => {
-      const isNamed = (each: NodeView) => each.name.toLowerCase() === name.toLowerCase()
-      const node = nodes.find(isNamed) ?? nodes.find(({ id }) => id.startsWith(name))
-      if (!node) return []
+type Kind = "node" | "server"
+
+interface Preview {
+  objects: string[]
+  /** For the names that the daemon would refuse. */
+  refusals: OvlError[]
+}
+
+/** Resolves to the exit status. A dry run reports the names that would be refused, like the removal. */
+export async function removeNodes(
+  context: Omit<Context, "options" | "arguments">,
+  kind: Kind,
+  names: readonly string[],
+  dryRun: boolean,
+): Promise<number> {
+  const client = await context.client()
+  const { objects, refusals } = await preview(client, kind, names).catch((thrown): Preview => {
+    if (dryRun) throw thrown
+    // The removal itself reports the error.
+    return { objects: [], refusals: [] }
+  })
+  if (announceEnd(context, dryRun, objects))
+    return forEachName(context, names, (name) =>
+      kind === "node" ? client.removeNode(name) : client.removeServer(name),
+    )
+  for (const refusal of refusals) context.reportError(refusal)
+  return refusals[0]?.exitStatus ?? 0
+}
+
+async function preview(client: Client, kind: Kind, names: readonly string[]): Promise<Preview> {
+  const [nodes, endpoints, status] = await Promise.all([client.nodes(), client.endpoints(), client.status()])
+  const { objects, refusals }: Preview = { objects: [], refusals: [] }
+  for (const name of names) {
+    const node =
+      nodes.find(({ id }) => id === name) ?? nodes.find((each) => each.name.toLowerCase() === name.toLowerCase())
+    if (!node) {
+      // A server without a node record is a member of Raft until the leader has removed it.
+      if (kind === "server" && (await client.raft()).servers.some(({ id }) => id === name))
+        objects.push(`server ${name}`)
+      else
+        refusals.push(
+          nodeNotFound(
+            name,
+            nodes.map((each) => each.name),
+          ),
+        )
+    } else if (node.id === status.node.id) refusals.push(nodeIsSelf(node.name))
+    else if (kind === "server" && node.role !== "server") refusals.push(notAServer(node.name))
+    else {
       const own = endpoints.filter((endpoint) => endpoint.node === node.name)
-      return [
-        `node ${node.name} (${node.state})`,
-        ...own.map((endpoint) => `endpoint ${endpoint.name} on ${node.name}`),
-      ]
-    })
-  } catch {
-    return []
+      objects.push(`node ${node.name} (${node.state})`, ...own.map(({ name }) => `endpoint ${name} on ${node.name}`))
+    }
   }
+  return { objects, refusals }
 }

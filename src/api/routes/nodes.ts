@@ -1,7 +1,7 @@
 /** `/api/v1/nodes`, and `/api/v1/leave`, which ends this node's membership. */
 import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
-import { OvlError } from "../../base/errors.ts"
+import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
 import { type NodeRecord, type NodeView, nodeViewSchema } from "../../model/node.ts"
 import { nodeView } from "../../model/views.ts"
 import { reachableClusterInfo } from "../cluster-info.ts"
@@ -67,13 +67,6 @@ async function nodeViews(node: LocalNode, records: Iterable<NodeRecord>): Promis
     const view = nodeView(node.catalog, record, leader)
     const peer = peers.get(record.name)
     return view.tunnel && peer ? { ...view, tunnel: { ...view.tunnel, path: peer.path, relay: peer.relay } } : view
-  })
-}
-
-export function nodeIsSelf(name: string): OvlError {
-  return new OvlError("node_is_self", `cannot remove node ${name}: it is this node`, {
-    kind: "conflict",
-    hint: "run `ovl leave`, or remove it from another node",
   })
 }
 

@@ -6,10 +6,9 @@ import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/raft.ts"
-import { nodeNotFound } from "../../cluster/nodes/errors.ts"
+import { nodeIsSelf, nodeNotFound } from "../../cluster/nodes/errors.ts"
 import { findNode } from "./find.ts"
 import { type Route, route } from "../route.ts"
-import { nodeIsSelf } from "./nodes.ts"
 
 export const raftRoutes: Route[] = [
   route({

@@ -6,7 +6,7 @@ import { read } from "../records.ts"
 import type { ClusterContext } from "../context.ts"
 import { catalogRevision } from "../transactions.ts"
 import * as keys from "../keys.ts"
-import { nodeNotFound } from "../nodes/errors.ts"
+import { nodeNotFound, notAServer } from "../nodes/errors.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { removeNode } from "../nodes/removal.ts"
 import type { Params } from "../rpc/methods.ts"
@@ -57,11 +57,7 @@ export async function removeServer(
   const node = read<NodeRecord>(store, keys.nodeKey(id))
   const isMember = replication.status().members.some(({ nodeId }) => nodeId === id)
   if (!node && !isMember) throw nodeNotFound(id)
-  if (node && node.role !== "server" && !isMember)
-    throw new OvlError("not_a_server", `cannot remove server ${node.name}: it is a client`, {
-      kind: "conflict",
-      hint: `to end its membership: ovl node rm ${node.name}`,
-    })
+  if (node && node.role !== "server" && !isMember) throw notAServer(node.name)
   if (node) return removeNode(context, { id, leave: false })
   await removeFromRaft(context, id)
   return { revision: catalogRevision(store) }

@@ -1,7 +1,6 @@
 import { defineCommand } from "../../command.ts"
-import { announceEnd, DRY_RUN_OPTION } from "../../ended-objects.ts"
-import { forEachName } from "../../for-each-name.ts"
-import { objectsOfNodes } from "../../removed-nodes.ts"
+import { DRY_RUN_OPTION } from "../../ended-objects.ts"
+import { removeNodes } from "../../removed-nodes.ts"
 
 export const nodeRm = defineCommand({
   path: ["node", "rm"],
@@ -18,10 +17,5 @@ export const nodeRm = defineCommand({
     names: { name: "NAME", description: "A node's name or id", required: true, takes: "many", format: "node" },
   },
   options: { "dry-run": DRY_RUN_OPTION },
-  async run(context) {
-    const { names } = context.arguments
-    const client = await context.client()
-    if (!announceEnd(context, context.options["dry-run"], await objectsOfNodes(client, names))) return 0
-    return forEachName(context, names, (name) => client.removeNode(name))
-  },
+  run: (context) => removeNodes(context, "node", context.arguments.names, context.options["dry-run"]),
 })
