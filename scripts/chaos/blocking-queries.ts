@@ -1,6 +1,6 @@
 /**
  * Consecutive blocking queries on a few keys that one client changes all the time: one watcher at each node, also across its
- * restarts, and one that changes nodes. Indexes never regress, one revision has one value, and after the recovery every
+ * restarts, and one that changes nodes, each in the default mode and with `stale`. Indexes never regress, one revision has one value, and after the recovery every
  * watcher sees the last change.
  */
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
@@ -40,9 +40,14 @@ export class BlockingQueries {
   constructor(options: { nodes: readonly HttpNode[]; random: SeededRandom }) {
     this.#nodes = options.nodes
     this.#random = options.random.fork("watchers")
-    const pinnedWatchers = options.nodes.map((node) => this.#watch(`watcher at ${node.name}`, () => node))
-    const roaming = this.#watch("roaming watcher", () => this.#random.pick(this.#nodes))
-    this.#running = [this.#write(), ...pinnedWatchers, roaming]
+    const watchers = [false, true].flatMap((isStale) => {
+      const kind = isStale ? "stale watcher" : "watcher"
+      return [
+        ...options.nodes.map((node) => this.#watch(`${kind} at ${node.name}`, isStale, () => node)),
+        this.#watch(`roaming ${kind}`, isStale, () => this.#random.pick(this.#nodes)),
+      ]
+    })
+    this.#running = [this.#write(), ...watchers]
   }
 
   /** To be called when the cluster has recovered. */
@@ -76,10 +81,10 @@ export class BlockingQueries {
     }
   }
 
-  async #watch(name: string, next: () => HttpNode): Promise<void> {
+  async #watch(name: string, isStale: boolean, next: () => HttpNode): Promise<void> {
     this.#seen.set(name, "")
     const connections = new Map<HttpNode, HttpConnection>()
-    const view: View = { index: 0, revisions: new Map() }
+    const view: View = { isStale, index: 0, revisions: new Map() }
     while (!this.#stopped) {
       const node = next()
       const connection = connections.get(node) ?? this.#connect(node)
@@ -90,7 +95,7 @@ export class BlockingQueries {
 
   /** Whether the query was answered. */
   async #query(name: string, node: HttpNode, connection: HttpConnection, view: View): Promise<boolean> {
-    const target = `/v1/kv/${FOLDER}?recurse&index=${view.index}&wait=${WAIT_MS}ms`
+    const target = `/v1/kv/${FOLDER}?recurse&index=${view.index}&wait=${WAIT_MS}ms${view.isStale ? "&stale" : ""}`
     const answer = await connection
       .request({ method: "GET", target, body: "" }, ANSWER_TIMEOUT_MS)
       .catch((error: Error) => {
@@ -123,6 +128,7 @@ export class BlockingQueries {
 }
 
 interface View {
+  isStale: boolean
   index: number
   revisions: Map<string, number>
 }

@@ -11,8 +11,6 @@ export interface HttpNode {
   readonly http: ServerAddress
   /** Name and run of the process, such as `server-1#3`: a restart gives it another one. */
   readonly source: string
-  /** It has no store, and passes requests on to a server. */
-  readonly isClient?: boolean
 }
 
 /** Packets that are dropped: those to the member, those from it, or both. */

@@ -119,7 +119,7 @@ class Client {
     if (request.call.op !== "get") return this.#ask({ ...request, consistency: "default" })
     const { recorder } = this.#options
     const { key } = request.call
-    const { source, isClient: isForwarded = false } = this.#node
+    const { source } = this.#node
     const invokedAt = recorder.line
     const outcome = await this.#send(request, () => {})
     if (outcome.type !== "ok") return false
@@ -128,7 +128,6 @@ class Client {
     const { value = null, revision = null } = outcome.answer
     recorder.staleRead({
       source,
-      isForwarded,
       key,
       value,
       revision,

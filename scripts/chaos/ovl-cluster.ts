@@ -31,7 +31,6 @@ interface NodeRow {
 }
 
 export class OvlMember extends MachineMember {
-  isClient = false
   readonly node: TestNode
   readonly status: HttpConnection
   readonly control: HttpConnection
@@ -101,7 +100,6 @@ export class OvlCluster implements ClusterUnderTest {
 
   async #addClient(node: TestNode): Promise<void> {
     const client = new OvlMember(node)
-    client.isClient = true
     this.clients.push(client)
     const token = await this.members[0]!.ovl("token", "create")
     await this.#launch(client, ["join", this.#servers(client), "--token", token])

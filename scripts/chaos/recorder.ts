@@ -11,8 +11,6 @@ const HEADER = JSON.stringify({ history: "kv", version: 1 })
 export interface StaleRead {
   /** Node and run of its process. */
   source: string
-  /** The node is a client, which may have changed to a server with an older state since its last read. */
-  isForwarded: boolean
   key: string
   value: string | null
   /** Revision of the value; null if the key does not exist. */

@@ -15,7 +15,6 @@ function read(
 ): StaleRead {
   return {
     source: "a#1",
-    isForwarded: false,
     key: "k",
     value,
     revision,
@@ -36,12 +35,6 @@ test("old values pass, also from another node or after a restart", () => {
 test("a regression within one run of a node is a violation, unless the reads overlapped", () => {
   expect(verdict(read("new", 9, [6, 7]), read("old", 3, [8, 9]))[0]).toContain('"old" of revision 3: after stale read')
   expect(verdict(read("new", 9, [6, 9]), read("old", 3, [8, 10]))).toEqual([])
-})
-
-test("reads through a client node may go back, but only to written values", () => {
-  const client = { isForwarded: true }
-  expect(verdict(read("new", 9, [6, 7], client), read("old", 3, [8, 9], client))).toEqual([])
-  expect(verdict(read("odd", 9, [2, 3], client))).toHaveLength(1)
 })
 
 test("a missing key has the revision of the answering state", () => {

@@ -1,6 +1,6 @@
 /**
  * Rules for stale reads. A stale read may be old, but its value was sent to the store before the read was answered, and within
- * one run of a server reads never go back to an older state, missing keys included.
+ * one run of a server or client node reads never go back to an older state, missing keys included.
  */
 import { attemptOf, type HistoryRecorder, type StaleRead } from "./recorder.ts"
 
@@ -13,8 +13,7 @@ export function judgeStale(recorder: Pick<HistoryRecorder, "stale" | "attempts">
     if (attempt === undefined) found.push(`${readText(read)}: no client wrote that value`)
     else if (attempt.invokedAt > read.returnedAt) found.push(`${readText(read)}: before that write was sent`)
   }
-  const ofServers = recorder.stale.filter(({ isForwarded }) => !isForwarded)
-  const groups = Map.groupBy(ofServers, ({ source, key }) => `${source} ${key}`)
+  const groups = Map.groupBy(recorder.stale, ({ source, key }) => `${source} ${key}`)
   for (const reads of groups.values()) found.push(...backwards(reads))
   return found
 }

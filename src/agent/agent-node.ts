@@ -25,6 +25,7 @@ import type { EndpointManager } from "./endpoints/endpoint-manager.ts"
 import type { GuestManager } from "./guests/guest-manager.ts"
 import type { EventBus } from "./events/event-bus.ts"
 import { forwardRequest } from "./servers/http-forwarding.ts"
+import { MonotonicReads, type ServerSender } from "./servers/monotonic-reads.ts"
 import type { Capturer } from "./capture/capturer.ts"
 import type { NodeQueries } from "./queries/node-queries.ts"
 import { readTraffic, trafficMeasures } from "./traffic/traffic.ts"
@@ -33,7 +34,7 @@ import type { Pinger } from "./reachability/pinger.ts"
 import type { Prober } from "./reachability/prober.ts"
 import type { Identity } from "./host/identity.ts"
 import type { NameServers } from "./dns/name-servers.ts"
-import type { HttpResponseMessage, HttpRequestMessage, LocalNode, LocalServer } from "./local-node.ts"
+import type { HttpResponseMessage, HttpRequestMessage, LocalNode, LocalServer, StaleRead } from "./local-node.ts"
 import type { CatalogReplica } from "./catalog/catalog-replica.ts"
 import type { ServerConnector } from "./servers/server-connector.ts"
 import { statusView } from "./status/status.ts"
@@ -84,6 +85,7 @@ export interface AgentNodeParts {
 }
 
 export class AgentNode implements LocalNode {
+  readonly #reads = new MonotonicReads()
   readonly #p: AgentNodeParts
   /** Probes in progress, by the requested node. */
   readonly #probes = new Map<string, Promise<ProbeView[]>>()
@@ -323,15 +325,21 @@ export class AgentNode implements LocalNode {
     return this.#p.events.subscribe(onEvent, options)
   }
 
-  async forwardRequest(question: HttpRequestMessage, signal: AbortSignal): Promise<HttpResponseMessage> {
+  async forwardRequest(
+    question: HttpRequestMessage,
+    signal: AbortSignal,
+    stale: StaleRead | null,
+  ): Promise<HttpResponseMessage> {
     const { link, clock } = this.#p
     if (!link)
       throw new OvlError("no_server", "cannot forward a request: this node is a server", { kind: "unavailable" })
     const end = clock.monotonic() + SERVER_CALL_BUDGET_MS
     for (;;) {
       const connection = await link.connection()
+      const send: ServerSender["send"] = (message, signal) =>
+        forwardRequest(connection, message, { signal, clock, budgetMs: end - clock.monotonic() })
       try {
-        return await forwardRequest(connection, question, { signal, clock, budgetMs: end - clock.monotonic() })
+        return await this.#reads.forward({ connection, send }, question, stale, signal)
       } catch (error) {
         // A GET is safe to repeat, however long the first server took.
         const isLost = asOvlError(error).code === "peer_closed"

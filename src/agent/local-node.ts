@@ -131,7 +131,17 @@ export interface LocalNode {
   events(onEvent: (event: EventView) => void, options?: { since?: number }): () => void
   /**
    * Sends an HTTP request of a client to a server. Errors: `no_server` (unavailable). Aborting `signal` cancels the
-   * request at the server and rejects.
+   * request at the server and rejects. A `stale` read never shows an older state than an earlier read did.
    */
-  forwardRequest(question: HttpRequestMessage, signal: AbortSignal): Promise<HttpResponseMessage>
+  forwardRequest(
+    question: HttpRequestMessage,
+    signal: AbortSignal,
+    stale: StaleRead | null,
+  ): Promise<HttpResponseMessage>
+}
+
+/** A request that a server may answer without a leader. */
+export interface StaleRead {
+  /** The index that the reader has seen, or 0. */
+  index: number
 }

@@ -2,7 +2,7 @@
  * Forwards Consul requests from clients, which have no store, to a server. The server answers them with the same
  * application, through the listener kind `peer`.
  */
-import type { HttpResponseMessage, HttpRequestMessage, LocalNode } from "../agent/local-node.ts"
+import type { HttpResponseMessage, HttpRequestMessage, LocalNode, StaleRead } from "../agent/local-node.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { type Application, queryOf } from "./request-context.ts"
 
@@ -29,16 +29,17 @@ interface Forwarded {
   headers: Headers
   body: Uint8Array
   signal: AbortSignal
+  stale?: StaleRead
 }
 
 /** Errors: no_server (unavailable). */
 export async function forward(
   node: LocalNode,
-  { method, target, headers, body, signal }: Forwarded,
+  { method, target, headers, body, signal, stale }: Forwarded,
 ): Promise<Response> {
   const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))
   const question = { method, target: withoutToken(target), headers: passed, body }
-  const answer = await node.forwardRequest(question, signal).catch((error) => {
+  const answer = await node.forwardRequest(question, signal, stale ?? null).catch((error) => {
     throw method === "GET" ? asNoServer(error) : error
   })
   const hasBody = answer.status !== 204 && answer.status !== 304

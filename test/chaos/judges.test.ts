@@ -54,6 +54,7 @@ const VIOLATIONS: [Wrong, RegExp][] = [
   ["stale reads that go back", /^stale read of .* after stale read of/m],
   ["two holders", /^lock lock\//m],
   ["an index that goes back", /the index went back from/],
+  ["stale queries that go back", /stale watcher.*the index went back from/],
 ]
 
 for (const [wrong, finding] of VIOLATIONS) {

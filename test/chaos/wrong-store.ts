@@ -21,6 +21,8 @@ export type Wrong =
   | "two holders"
   /** A blocking query sometimes returns an older index. */
   | "an index that goes back"
+  /** The same, but only with `stale`. */
+  | "stale queries that go back"
 
 interface Row {
   value: string
@@ -151,7 +153,8 @@ export class WrongStore {
     while (!isNew() && performance.now() < end) await Bun.sleep(POLL_MS)
     const rows = [...this.#versions.keys()].filter((key) => key.startsWith(prefix)).map((key) => [key, this.#read(key)])
     const present = rows.flatMap(([key, row]) => (row === null ? [] : [shown(key as string, row as Row)]))
-    const isBack = this.#wrong === "an index that goes back" && this.#isTurn()
+    const isWrong = this.#wrong === (query.has("stale") ? "stale queries that go back" : "an index that goes back")
+    const isBack = isWrong && this.#isTurn()
     const newest = this.#newest(prefix) - (isBack ? 10 : 0)
     return Response.json(present, { headers: { "X-Consul-Index": String(Math.max(1, newest)) } })
   }

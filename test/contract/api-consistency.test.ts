@@ -1,5 +1,9 @@
 /** Consul's consistency modes on a follower, and without a leader. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
+import { MonotonicReads, type ServerSender } from "../../src/agent/servers/monotonic-reads.ts"
+import { createApp } from "../../src/api/app.ts"
+import { answerForwarded } from "../../src/api/forward.ts"
+import { silentLog } from "../../src/base/log.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"
@@ -37,6 +41,14 @@ const READS = ["/v1/kv/k", "/v1/kv/?recurse", "/v1/session/list", "/v1/catalog/n
 /** Takes a different code path than a plain request. */
 const and = (path: string, query: string) => `${path}${path.includes("?") ? "&" : "?"}${query}`
 
+/** The follower has `k` = `old`, the other servers `new`. Returns the revision of that. */
+async function fallBehind(): Promise<number> {
+  await put("/v1/kv/k", "old")
+  follower.member.behind = true
+  await all.servers[0]!.store.kv([{ verb: "set", key: "kv/k", value: new TextEncoder().encode("new"), flags: 0n }])
+  return all.servers[0]!.store.revision
+}
+
 describe("on a follower", () => {
   test("reads, default and consistent, include writes of any server", async () => {
     expect(await (await put("/v1/kv/k", "here")).text()).toBe("true")
@@ -64,14 +76,15 @@ describe("on a follower", () => {
     expect(await shown(put("/v1/txn", only))).toBe("200 true 0")
   })
 
-  test("a stale read waits for an index from another server, which does not decrease", async () => {
-    await put("/v1/kv/k")
-    follower.member.behind = true
-    await all.servers[0]!.store.kv([{ verb: "set", key: "kv/k", value: new Uint8Array(1), flags: 0n }])
-    const { revision } = all.servers[0]!.store
-    const answer = ask(`/v1/kv/k?stale&index=${revision}&wait=500ms`)
-    setTimeout(() => follower.member.catchUp(), 100)
-    expect((await answer).headers.get("x-consul-index")).toBe(String(revision))
+  test("a stale read with an index from another server catches up first", async () => {
+    const revision = await fallBehind()
+    const answer = await ask(`/v1/kv/k?raw&stale&index=${revision}&wait=1ms`)
+    expect([answer.headers.get("x-consul-index"), await answer.text()]).toEqual([String(revision), "new"])
+  })
+
+  test("a stale read with an index ahead of the cluster gets the current state", async () => {
+    await fallBehind()
+    expect(await (await ask("/v1/kv/k?raw&stale&index=999999")).text()).toBe("new")
   })
 
   test("a blocking query wakes for writes of other servers, also after a change of leader", async () => {
@@ -92,7 +105,84 @@ describe("on a follower", () => {
   })
 })
 
+describe("through a client node", () => {
+  let leader: ServerSender
+  let behind: ServerSender
+  let revision: number
+  beforeEach(async () => {
+    revision = await fallBehind()
+    leader = senderTo(all.servers[0]!)
+    behind = senderTo(follower)
+  })
+
+  function senderTo({ store }: ScriptedServer): ServerSender {
+    const app = createApp(Object.assign(Object.create(api.node), { store }), { log: silentLog })
+    return { connection: {}, send: (question, signal) => answerForwarded(app, question, { client: "c", signal }) }
+  }
+
+  async function read(reads: MonotonicReads, server: ServerSender, form = "key"): Promise<string> {
+    const question =
+      form === "key"
+        ? { method: "GET", target: "/v1/kv/k?raw&stale", body: new Uint8Array() }
+        : { method: "PUT", target: "/v1/txn?stale", body: Buffer.from('[{"KV":{"Verb":"get","Key":"k"}}]') }
+    const { body } = await reads.forward(
+      server,
+      { ...question, headers: [] },
+      { index: 0 },
+      new AbortController().signal,
+    )
+    return new Response(body as BodyInit).text()
+  }
+
+  test.each(["key", "transaction"])(
+    "a stale read of a %s is not followed by an older one of another server",
+    async (form) => {
+      const reads = new MonotonicReads()
+      await read(reads, leader, form)
+      expect(await read(reads, behind)).toBe("new")
+      const { barriers } = follower.member
+      await read(reads, behind)
+      expect(follower.member.barriers).toBe(barriers)
+    },
+  )
+
+  test("the first stale read after a restart is current", async () => {
+    expect(await read(new MonotonicReads(), behind)).toBe("new")
+  })
+
+  test("without a leader, only a server that is not behind answers", async () => {
+    const reads = new MonotonicReads()
+    await read(reads, leader)
+    lead(null)
+    expect(await read(reads, behind).catch(({ code }) => code)).toBe("no_leader")
+    expect(await read(reads, senderTo(all.servers[0]!))).toBe("new")
+    expect(await read(new MonotonicReads(), leader)).toBe("new")
+  })
+
+  test("after the history was replaced, the leader's lower index counts", async () => {
+    const reads = new MonotonicReads()
+    const headers: [string, string][] = [["x-consul-index", String(revision + 1000)]]
+    const former: ServerSender = {
+      connection: {},
+      send: async (...call) => ({ ...(await leader.send(...call)), headers }),
+    }
+    await read(reads, former)
+    expect(await read(reads, behind)).toBe("new")
+    lead(null)
+    expect(await read(reads, behind)).toBe("new")
+  })
+})
+
 describe("without a leader", () => {
+  test("a stale read with an index that the server has not reached fails", async () => {
+    const revision = await fallBehind()
+    lead(null)
+    for (const path of READS) {
+      const answer = await ask(and(path, `stale&index=${revision}&wait=1ms`))
+      expect([path, answer.status, await answer.text()]).toEqual([path, 500, "No cluster leader"])
+    }
+  })
+
   test("without a leader, stale reads work and all others fail as in Consul", async () => {
     await put("/v1/kv/k")
     lead(null)

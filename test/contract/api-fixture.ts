@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { forwardRequest } from "../../src/agent/servers/http-forwarding.ts"
+import { MonotonicReads, type ServerSender } from "../../src/agent/servers/monotonic-reads.ts"
 import { pairOf, pairsOf } from "../../src/agent/reachability/ping-pairs.ts"
 import type { LocalNode } from "../../src/agent/local-node.ts"
 import { Audit, type AuditLine, type AuditScope } from "../../src/api/audit.ts"
@@ -172,11 +173,14 @@ async function connectPeers(node: LocalNode, server: Application) {
 
 /** The same node in the client role: it has no store and calls a server. */
 function asClient(node: LocalNode, connection: PeerConnection): LocalNode {
+  const reads = new MonotonicReads()
+  const send: ServerSender["send"] = (question, signal) =>
+    forwardRequest(connection, question, { signal, clock: systemClock })
   const client: Partial<LocalNode> = {
     store: null,
     server: null,
     role: "client",
-    forwardRequest: (question, signal) => forwardRequest(connection, question, { signal, clock: systemClock }),
+    forwardRequest: (question, signal, stale) => reads.forward({ connection, send }, question, stale, signal),
   }
   return Object.assign(Object.create(node) as LocalNode, client)
 }

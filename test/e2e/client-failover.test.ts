@@ -68,8 +68,13 @@ describeAsRoot("clients of three servers", () => {
 
   test("without a majority changes fail with exit 6, and a detach is reported when there is one again", async () => {
     const [first, second, third] = servers
+    c1.ovl("kv put kept 1")
+    await until(() => third!.try("kv get kept").stdout === "1", "the third server has the key")
+    const staleRead = "curl -s --noproxy localhost http://localhost:8500/v1/kv/kept?raw&stale"
+    expect(c1.machine.run(staleRead)).toBe("1")
     await first!.stop("SIGKILL")
     await second!.stop("SIGKILL")
+    await until(() => c1.machine.try(staleRead).stdout === "1", "the last server answers a stale read", 20_000)
     expect(c1.try("network create blue").status).toBe(6)
     expect(c1.try("run -d --network red --name w9").status).toBe(6)
     c1.ovl("rm --force w1")

@@ -6,9 +6,6 @@
 import type { Store } from "../../store/store.ts"
 import type { ReadOptions } from "./read-options.ts"
 
-/** Time that a stale read waits for this server to reach the reader's index. */
-const STALE_CATCH_UP_MS = 1_000
-
 interface Reading {
   store: Store
   read: ReadOptions
@@ -24,13 +21,11 @@ export interface Freshness {
 export const FRESH: Freshness = { knownLeader: true, lastContactMs: 0 }
 
 /**
- * Must be awaited before reading. Errors: `no_leader` (unavailable), unless stale. When a stale reader has a newer index
- * from another server, this one waits a moment to catch up, so that the reader's index does not decrease.
+ * Must be awaited before reading. A stale read needs no leader, unless the reader's index is ahead of this server: only
+ * the leader can tell whether the server is behind or the index is from another history. Errors: `no_leader` (unavailable).
  */
 export async function beforeReading({ store, read }: Reading): Promise<void> {
-  if (!read.stale) return store.barrier()
-  if (read.index > BigInt(store.revision) && !store.status().leader)
-    await store.reached(Number(read.index), Math.min(read.waitMs, STALE_CATCH_UP_MS))
+  if (!read.stale || read.index > BigInt(store.revision)) await store.barrier()
 }
 
 /** Must be awaited after a blocking query. Errors: `no_leader` (unavailable). */

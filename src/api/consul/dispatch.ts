@@ -98,7 +98,8 @@ async function handle(endpoint: ConsulEndpoint, call: Call, target: string): Pro
   if (endpoint.local) return endpoint.handle(call)
   if (!forwarded) return endpoint.handle(call as ConsulCall)
   call.disableIdleTimeout()
-  return forward(node, { method, target, headers: request.headers, body: call.body, signal: request.signal })
+  const stale = call.read.stale ? { index: Number(call.read.index) } : undefined
+  return forward(node, { method, target, headers: request.headers, body: call.body, signal: request.signal, stale })
 }
 
 function bodyMaxBytes({ bodyMaxBytes: bound }: ConsulEndpoint, valueMaxBytes: number): number {

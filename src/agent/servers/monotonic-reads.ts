@@ -1,0 +1,89 @@
+/**
+ * Keeps the stale reads of a client node from going back when it changes servers. The node remembers the highest index that
+ * it has passed on, and sends a stale read only to a server that has reached it. An empty transaction, which every
+ * release answers, reports a server's revision; without `stale` it first makes the server catch up with the leader.
+ */
+import { OvlError } from "../../base/errors.ts"
+import type { HttpRequestMessage, HttpResponseMessage, StaleRead } from "../local-node.ts"
+
+/** One connection to a server. The server's revision does not decrease while it lasts. */
+export interface ServerSender {
+  connection: object
+  send(question: HttpRequestMessage, signal: AbortSignal): Promise<HttpResponseMessage>
+}
+
+interface ServerState {
+  /** The server has at least this revision. */
+  revision: number
+  /** A probe in progress, shared by the blocking queries that arrive together after a change of servers. */
+  probe?: Promise<Probed>
+}
+
+interface Probed {
+  Index: number
+  KnownLeader: boolean
+}
+
+export class MonotonicReads {
+  readonly #servers = new WeakMap<object, ServerState>()
+  #highest = 0
+  /** Until the first stale read: an earlier process may have passed on any index. */
+  #isFirst = true
+
+  /** `stale` is null for other requests. Errors: those of `send`; no_leader if the server is behind and has no leader. */
+  async forward(
+    server: ServerSender,
+    question: HttpRequestMessage,
+    stale: StaleRead | null,
+    signal: AbortSignal,
+  ): Promise<HttpResponseMessage> {
+    if (stale) await this.#catchUp(server, Math.max(this.#highest, stale.index))
+    const answer = await server.send(question, signal)
+    const headers = new Map(answer.headers)
+    const index = headers.get("x-consul-index")
+    if (index !== undefined) this.#passOn(server, Number(index))
+    // A read-only transaction has no index header.
+    else if (stale && headers.has("x-consul-knownleader")) this.#passOn(server, (await probe(server, "?stale")).Index)
+    return answer
+  }
+
+  async #catchUp(server: ServerSender, revision: number): Promise<void> {
+    const state = this.#stateOf(server)
+    const isFirst = this.#isFirst
+    if (state.revision >= revision && !isFirst) return
+    state.probe ??= probe(server, "?stale").finally(() => {
+      state.probe = undefined
+    })
+    const { Index, KnownLeader } = await state.probe
+    state.revision = Math.max(state.revision, Index)
+    if (state.revision < revision || (isFirst && KnownLeader)) {
+      const highest = this.#highest
+      const current = (await probe(server, "")).Index
+      state.revision = Math.max(state.revision, current)
+      // The leader's state is older only if the cluster's history was replaced.
+      if (current < highest) this.#highest = state.revision
+    }
+    this.#isFirst = false
+  }
+
+  #passOn(server: ServerSender, revision: number): void {
+    const state = this.#stateOf(server)
+    state.revision = Math.max(state.revision, revision)
+    this.#highest = Math.max(this.#highest, revision)
+  }
+
+  #stateOf({ connection }: ServerSender): ServerState {
+    const state = this.#servers.get(connection) ?? { revision: 0 }
+    this.#servers.set(connection, state)
+    return state
+  }
+}
+
+async function probe(server: ServerSender, query: "?stale" | ""): Promise<Probed> {
+  const question = { method: "PUT", target: `/v1/txn${query}`, headers: [], body: new TextEncoder().encode("[]") }
+  // Not the caller's signal: other requests may wait for the same probe.
+  const { status, body } = await server.send(question, new AbortController().signal)
+  const text = await new Response(body as BodyInit).text()
+  if (status === 200) return JSON.parse(text) as Probed
+  throw new OvlError("no_leader", `cannot confirm the server's state: ${text}`, { kind: "unavailable" })
+}
