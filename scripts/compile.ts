@@ -5,6 +5,7 @@
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { dirname, join, resolve } from "node:path"
 import type { BunPlugin } from "bun"
+import { HTTP_HEAD_MAX_BYTES } from "../src/base/limits.ts"
 import { stripElf } from "./strip-elf.ts"
 
 export const ROOT = resolve(import.meta.dir, "..")
@@ -135,6 +136,7 @@ async function bundle({ entry, outfile, platform, constants = {} }: CompileOptio
     compile: {
       outfile,
       ...(platform && { target: platform.target, executablePath: platform.runtime }),
+      execArgv: [`--max-http-header-size=${HTTP_HEAD_MAX_BYTES}`],
       jitPolicy: JIT_THRESHOLD_FACTOR,
       autoloadDotenv: false,
       autoloadBunfig: false,

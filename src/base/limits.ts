@@ -101,6 +101,10 @@ export const STOP_GRACE_MAX_MS = 3_600_000
 
 /** Longest key of the store. */
 export const STORE_KEY_MAX_BYTES = 65_536
+/** Longest key of Consul's API, which is stored below `kv/`. */
+export const KV_KEY_MAX_BYTES = STORE_KEY_MAX_BYTES - "kv/".length
+/** Request line and headers: a prefix and an `after` of the longest key, each percent-encoded, and Bun's default of 16 KiB. */
+export const HTTP_HEAD_MAX_BYTES = 2 * 3 * STORE_KEY_MAX_BYTES + 16_384
 /** Largest value of the store: twice Consul's limit, for ovl's own records. */
 export const STORE_VALUE_MAX_BYTES = 1_048_576
 /** Interval between attempts to write the expiry of leases and sessions. */

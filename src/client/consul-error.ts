@@ -31,6 +31,13 @@ const MEANINGS: readonly Meaning[] = [
   { status: 409, matches: /read-only/, code: "key_protected", kind: "forbidden" },
   { status: 409, matches: /^/, code: "conflict", kind: "conflict" },
   { status: 413, matches: /^/, code: "value_too_large", kind: "too_large" },
+  {
+    status: 431,
+    matches: /^/,
+    code: "key_invalid",
+    kind: "usage",
+    hint: "the key is too long for a daemon before 0.3.0",
+  },
   { status: 422, matches: /snapshot/, code: "snapshot_invalid", kind: "invalid", hint: "nothing was changed" },
   {
     status: 500,

@@ -49,7 +49,7 @@ test("a key is a single path segment", async () => {
   ] as const)
     expect(await question(missing, () => kv.get(key))).toEqual([`GET /v1/kv/${segment}`])
   expect(await question(missing, () => kv.list("", { index: 7, waitMs: 500 }))).toEqual([
-    "GET /v1/kv/?recurse&index=7&wait=500ms",
+    "GET /v1/kv/?recurse&lossless&index=7&wait=500ms",
   ])
 })
 
@@ -76,7 +76,7 @@ test("entries: bytes, exact flags, the index from the header", async () => {
 test("a page of keys", async () => {
   const listed = () => new Response('["a/","b"]', { headers: INDEX })
   expect(await question(listed, () => kv.keys("x", { separator: "/", limit: 2, after: "x/a" }))).toEqual([
-    "GET /v1/kv/x?keys&separator=%2F&limit=2&after=x%2Fa",
+    "GET /v1/kv/x?keys&lossless&separator=%2F&limit=2&after=x%2Fa",
   ])
   answer = listed
   expect(await kv.keys("")).toEqual(["a/", "b"])

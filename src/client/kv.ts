@@ -1,4 +1,5 @@
-/** The client of the key-value store and its snapshots, over Consul's API. */
+/** The client of the key-value store and its snapshots, over Consul's API. Keys may have any bytes (`byte-text.ts`). */
+import { bytesFromText } from "../base/byte-text.ts"
 import type { OvlError } from "../base/errors.ts"
 import { readBody, bodyChunks, type DaemonAddress, type HttpRequest, send } from "./http.ts"
 import { consulError } from "./consul-error.ts"
@@ -45,26 +46,26 @@ export class KvClient {
 
   async get(key: string, waiting: BlockingQuery = {}): Promise<{ index: number; entry: KvEntry | null }> {
     const { index, entries } = await this.#read(key, waitingQuery(waiting))
-    return { index, entry: entries[0] ?? null }
+    return { index, entry: entries[0] ? { ...entries[0], key } : null }
   }
 
   /** All keys that begin with the prefix, in byte order. */
   list(prefix: string, waiting: BlockingQuery = {}): Promise<{ index: number; entries: KvEntry[] }> {
-    return this.#read(prefix, { recurse: "", ...waitingQuery(waiting) })
+    return this.#read(prefix, { recurse: "", lossless: "", ...waitingQuery(waiting) })
   }
 
   /** The same, entry by entry as the answer arrives, for large stores. Leaving the loop ends the request. */
   async *entries(prefix: string): AsyncGenerator<KvEntry> {
     const response = await this.#send(`cannot read ${prefix || "/"}`, {
       method: "GET",
-      target: kvTarget(prefix, { recurse: "" }),
+      target: kvTarget(prefix, { recurse: "", lossless: "" }),
     })
     if (!response.ok) return
     for await (const item of jsonItems(bodyChunks(this.#address, response))) yield parseEntry(item)
   }
 
   async keys(prefix: string, { separator = "", limit, after }: KeyListing = {}): Promise<string[]> {
-    const query = { keys: "", separator: separator || undefined, limit: limit?.toString(), after }
+    const query = { keys: "", lossless: "", separator: separator || undefined, limit: limit?.toString(), after }
     const { status, body } = await this.#request(`cannot list ${prefix || "/"}`, {
       method: "GET",
       target: kvTarget(prefix, query),
@@ -85,7 +86,7 @@ export class KvClient {
     return this.#change(`cannot delete ${key || "/"}`, { method: "DELETE", target })
   }
 
-  /** Writes all keys or none; at most 128, Consul's limit. */
+  /** Writes all keys or none; at most 128, Consul's limit. The keys must be UTF-8. */
   async putAll(writes: readonly KvWrite[]): Promise<void> {
     const body = writes.map(({ key, value, flags }) => ({
       KV: { Verb: "set", Key: key, Value: Buffer.from(value).toString("base64"), Flags: exactNumber(flags) },
@@ -161,10 +162,15 @@ function waitingQuery({ index = 0, waitMs }: BlockingQuery): Query {
  * resolved; a leading slash prevents it, and the server ignores that.
  */
 function kvTarget(key: string, query: Query): string {
-  const segment = key === "." ? "%2F." : encodeURIComponent(key)
+  const segment = key === "." ? "%2F." : percentEncode(key)
   const defined = Object.entries(query).filter(([, value]) => value !== undefined)
-  const pairs = defined.map(([name, value]) => (value === "" ? name : `${name}=${encodeURIComponent(value!)}`))
+  const pairs = defined.map(([name, value]) => (value === "" ? name : `${name}=${percentEncode(value!)}`))
   return `/v1/kv/${segment}${pairs.length > 0 ? `?${pairs.join("&")}` : ""}`
+}
+
+function percentEncode(text: string): string {
+  if (text.isWellFormed()) return encodeURIComponent(text)
+  return bytesFromText(text).toHex().replace(/../g, "%$&")
 }
 
 /** The first error in the JSON answer to a transaction, or the answer itself. */

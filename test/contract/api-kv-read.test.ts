@@ -1,5 +1,4 @@
 /** Reading keys by Consul's API: single keys, listings and blocking queries. */
-import { set } from "../../src/api/consul/kv/write.ts"
 import { expect, test } from "bun:test"
 import { openFixture, rawRequest } from "./api-fixture.ts"
 import { untilNoWaiters, onBothRoles, waitingFor } from "./api-kv.ts"
@@ -93,15 +92,19 @@ onBothRoles("Consul KV, reading", (kv) => {
     expect((await kv.ask("GET", `/v1/kv/${path}`)).status).toBe(404)
   })
 
-  test("new keys that are not UTF-8 are refused; existing ones can be read and deleted", async () => {
-    for (const target of ["/v1/kv/caf%E9", "/v1/kv/caf%E9?cas=0", "/v1/kv/%ff/x?flags=1"])
-      expect(await kv.text("PUT", target, "1")).toBe("400 Invalid key: it is not UTF-8")
-    expect(await kv.text("GET", "/v1/kv/?keys")).not.toContain("caf")
-    await set(kv.fixture.store, "caf\u00e9", new TextEncoder().encode("old"))
-    expect(await kv.text("GET", "/v1/kv/caf%E9?raw")).toBe("200 old")
-    expect(await kv.text("GET", "/v1/kv/caf%E8?raw")).toBe("404 ")
-    expect(await kv.text("DELETE", "/v1/kv/caf%E9")).toBe("200 true")
-    expect(await kv.text("GET", "/v1/kv/caf%E9?raw")).toBe("404 ")
+  test("keys that are not UTF-8 are written, locked, read and deleted by their bytes", async () => {
+    const { ID } = await (await kv.ask("PUT", "/v1/session/create")).json()
+    expect(await kv.text("PUT", "/v1/kv/caf%E9?cas=0", "acute")).toBe("200 true")
+    expect(await kv.text("PUT", `/v1/kv/caf%E8?acquire=${ID}`, "grave")).toBe("200 true")
+    expect(await kv.text("GET", "/v1/kv/caf%E9?raw")).toBe("200 acute")
+    expect(await kv.text("GET", "/v1/kv/caf?keys")).toBe('200 ["caf\ufffd","caf\ufffd"]')
+    expect(await kv.text("GET", "/v1/kv/caf?keys&lossless")).toBe('200 ["caf\\udce8","caf\\udce9"]')
+    const client = kv.fixture.client.kv
+    expect((await client.list("caf")).entries.map(({ key }) => key)).toEqual(["caf\udce8", "caf\udce9"])
+    expect(await client.keys("caf", { after: "caf\udce8" })).toEqual(["caf\udce9"])
+    expect((await client.get("caf\udce8")).entry).toMatchObject({ key: "caf\udce8", session: ID })
+    for (const key of ["caf\udce8", "caf\udce9"]) await client.delete(key)
+    expect(await kv.text("GET", "/v1/kv/caf?keys")).toBe("404 ")
   })
 
   test.each(["a/../b", "..", "a/..", "../x", "a/%2e%2e/b", "a/.%2E/b", "a%2F..%2Fb", "%2e%2e%2Fb", "a/b/c/../../d"])(

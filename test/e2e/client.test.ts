@@ -44,6 +44,20 @@ describeAsRoot("clients without a server", () => {
     expect(c1.network("green").endpoints.map((each) => each.name)).toEqual(["g1"])
   })
 
+  test("the longest key passes through both nodes, and a longer one is refused by name", () => {
+    const longest = `${"é".repeat(32_766)}k`
+    for (const node of [server, c1]) {
+      node.ovl(`kv put ${longest} ${node.name}`)
+      expect(node.ovl(`kv get ${longest}`)).toBe(node.name)
+      expect(node.json<string[]>(`kv ls é`)).toEqual([longest])
+      node.ovl(`kv del ${longest}`)
+      const answer = node.machine.run(
+        `curl -s --noproxy 127.0.0.1 -X PUT -d v http://127.0.0.1:8500/v1/kv/${"k".repeat(65_534)}`,
+      )
+      expect(answer).toBe("Invalid key: longer than 65533 bytes")
+    }
+  })
+
   test("a killed client restarts without a server, keeps its state, and loses no packet (pain 26)", async () => {
     await server.stop("SIGKILL")
     const before = kernelText(c1)

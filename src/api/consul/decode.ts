@@ -3,6 +3,7 @@
  * durations, unsigned numbers.
  */
 import { isUtf8 as isUtf8Bytes } from "node:buffer"
+import { textFromBytes } from "../../base/byte-text.ts"
 
 /** Decodes percent-encoding to a byte string; null when a `%` is not followed by two hexadecimal digits. */
 export function percentDecode(encoded: string): string | null {
@@ -22,8 +23,13 @@ export function toText(byteString: string): string {
   return isAscii(byteString) ? byteString : Buffer.from(byteString, "latin1").toString("utf8")
 }
 
+/** Like `toText`, but reversible: a byte that is not UTF-8 becomes a lone surrogate, which JSON writes as `\udce9`. */
+export function toLosslessText(byteString: string): string {
+  return isAscii(byteString) ? byteString : textFromBytes(Buffer.from(byteString, "latin1"))
+}
+
 /** Whether a byte string is valid UTF-8. */
-export function isUtf8(byteString: string): boolean {
+function isUtf8(byteString: string): boolean {
   return isAscii(byteString) || isUtf8Bytes(Buffer.from(byteString, "latin1"))
 }
 

@@ -13,10 +13,10 @@ export const JSON_TYPE = "application/json"
  * A KV entry as Consul's JSON, with the field order of the versions that Docker was written for. Flags are written as
  * exact integers up to 2^64-1, because clients compare them.
  */
-export function renderEntry(key: string, entry: Entry, value: Uint8Array = entry.value): string {
-  const { createRevision, modRevision, lockIndex, flags, lease } = entry
+export function renderEntry(key: string, entry: Entry, keyText = toText): string {
+  const { createRevision, modRevision, lockIndex, flags, lease, value } = entry
   const session = lease === null ? "" : `,"Session":${JSON.stringify(lease)}`
-  return `{"CreateIndex":${createRevision},"ModifyIndex":${modRevision},"LockIndex":${lockIndex},"Key":${JSON.stringify(toText(key))},"Flags":${flags},"Value":${renderValue(value)}${session}}`
+  return `{"CreateIndex":${createRevision},"ModifyIndex":${modRevision},"LockIndex":${lockIndex},"Key":${JSON.stringify(keyText(key))},"Flags":${flags},"Value":${renderValue(value)}${session}}`
 }
 
 /** Base64, and `null` for an empty value. */

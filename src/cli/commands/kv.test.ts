@@ -284,16 +284,36 @@ test("a failed import says how many keys were written", async () => {
   ])
 })
 
-test("put keeps a value that is not UTF-8, and refuses such a key", async () => {
-  const values: string[] = []
-  const put = (write: { value: Uint8Array }) => values.push(Buffer.from(write.value).toString("latin1")) > 0
+test("put keeps a key and a value that are not UTF-8", async () => {
+  const writes: string[] = []
+  const put = ({ key, value }: { key: string; value: Uint8Array }) =>
+    writes.push(key, Buffer.from(value).toString("latin1")) > 0
   const latin1 = (text: string) => textFromBytes(Buffer.from(text, "latin1"))
-  expect((await ovl(["kv", "put", "a", latin1("Gr\xfc\xdfe")], { kv: { put } })).status).toBe(0)
-  expect(values).toEqual(["Gr\xfc\xdfe"])
-  expect(await ovl(["kv", "put", latin1("caf\xe9"), "x"], { kv: { put } })).toMatchObject({
-    status: 2,
-    stderr: expect.stringContaining("ovl: kv put: KEY: the byte 0xe9 is not UTF-8\n"),
-  })
+  expect((await ovl(["kv", "put", latin1("caf\xe9"), latin1("Gr\xfc\xdfe")], { kv: { put } })).status).toBe(0)
+  expect(writes).toEqual(["caf\udce9", "Gr\xfc\xdfe"])
+})
+
+/** A listing of keys with empty values, created in this order. */
+const listingOf = (...keys: string[]) =>
+  async function* () {
+    for (const [createIndex, key] of keys.entries()) yield { key, flags: 0n, value: new Uint8Array(), createIndex }
+  }
+
+test("export names keys that are not UTF-8, and import writes them outside of transactions", async () => {
+  const exported = await ovl(["kv", "export"], { kv: { entries: listingOf("a", "b", "c\udce8", "c\udce9", "d", "e") } })
+  expect([exported.status, exported.stderr.match(/key \S+/g)]).toEqual([0, ["key c\\xe8", "key c\\xe9"]])
+  const calls: unknown[] = []
+  const put = ({ key }: { key: string }) => calls.push(key)
+  const putAll = (writes: { key: string }[]) => calls.push(writes.map(({ key }) => key))
+  expect((await ovl(["kv", "import"], { stdin: exported.stdout, kv: { put, putAll } })).status).toBe(0)
+  expect(calls).toEqual([["a", "b"], "c\udce8", "c\udce9", ["d", "e"]])
+})
+
+test("export fails if an older server lists a key under another name", async () => {
+  const get = (key: string) => ({ entry: key === "real\ufffd" ? { createIndex: 0 } : null })
+  expect((await ovl(["kv", "export"], { kv: { get, entries: listingOf("real\ufffd") } })).status).toBe(0)
+  const { status, stderr } = await ovl(["kv", "export"], { kv: { get, entries: listingOf("caf\ufffd") } })
+  expect([status, stderr]).toEqual([1, expect.stringContaining("is exported as caf\ufffd")])
 })
 
 test("import takes @FILE, an export of Consul Enterprise, and UTF-16", async () => {

@@ -12,13 +12,8 @@ import { checkKey, prefixOf } from "./key.ts"
 import { UINT64_MAX } from "./numbers.ts"
 import { base64 } from "./format-entry.ts"
 
-/** The items of an export, without excluded keys. */
-export async function* exportItems(
-  entries: AsyncIterable<KvEntry>,
-  exclude: readonly string[],
-): AsyncGenerator<object> {
-  for await (const { key, flags, value } of entries)
-    if (!isExcluded(key, exclude)) yield { key, flags: exactNumber(flags), value: base64(value) }
+export async function* exportItems(entries: AsyncIterable<KvEntry>): AsyncGenerator<object> {
+  for await (const { key, flags, value } of entries) yield { key, flags: exactNumber(flags), value: base64(value) }
 }
 
 export const EXCLUDE_OPTION = {

@@ -1,5 +1,6 @@
 /** Checks and normalises keys from the command line by the rules of the API. */
-import { STORE_KEY_MAX_BYTES } from "../../base/limits.ts"
+import { bytesFromText, textFromBytes } from "../../base/byte-text.ts"
+import { KV_KEY_MAX_BYTES } from "../../base/limits.ts"
 import { usageError } from "../usage-error.ts"
 
 /** Characters that Consul refuses in keys, because Go's unicode.IsPrint is false for them. */
@@ -12,9 +13,12 @@ export function checkKey(key: string): void {
 }
 
 function whyInvalid(key: string): string | null {
-  if (UNPRINTABLE.test(key) || !key.isWellFormed()) return "it contains a character that is not printable"
+  const bytes = bytesFromText(key)
+  // A lone surrogate must stand for a byte that is not UTF-8.
+  if (UNPRINTABLE.test(key.toWellFormed()) || textFromBytes(bytes) !== key)
+    return "it contains a character that is not printable"
   if (key.split("/").includes("..")) return "'..' is not allowed between slashes"
-  return Buffer.byteLength(key) > STORE_KEY_MAX_BYTES ? `it is longer than ${STORE_KEY_MAX_BYTES} bytes` : null
+  return bytes.length > KV_KEY_MAX_BYTES ? `it is longer than ${KV_KEY_MAX_BYTES} bytes` : null
 }
 
 /** Removes leading slashes, like Consul's clients. Errors: key_invalid (usage) if nothing is left. */

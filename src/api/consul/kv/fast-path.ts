@@ -3,6 +3,7 @@
  * node with a store. It uses the same functions and access rules as `dispatch.ts` and gives the same responses, but skips
  * the parsing. All other requests go through `dispatch.ts`.
  */
+import { KV_KEY_MAX_BYTES } from "../../../base/limits.ts"
 import type { Log } from "../../../base/log.ts"
 import { isProtectedKey } from "../../../cluster/keys.ts"
 import type { Store } from "../../../store/store.ts"
@@ -33,7 +34,7 @@ export function answerSimpleKey(
   if (store === null || !target.startsWith(KV_PATH) || (listener.kind === "tcp" && !listener.loopback)) return null
   const key = target.slice(KV_PATH.length)
   const { method, headers } = request
-  if ((method !== "GET" && method !== "PUT") || !PLAIN_KEY.test(key)) return null
+  if ((method !== "GET" && method !== "PUT") || key.length > KV_KEY_MAX_BYTES || !PLAIN_KEY.test(key)) return null
   if (headers.has("x-consul-namespace") || headers.has("x-consul-partition")) return null
   try {
     refuseCrossSite(listener, headers)

@@ -1,7 +1,8 @@
 /** Keys of `/v1/kv/`: decoding from a path, protected keys, and their names in the store. */
+import { KV_KEY_MAX_BYTES } from "../../../base/limits.ts"
 import { isProtectedKey, KV_PREFIX, protectedPrefix } from "../../../cluster/keys.ts"
 import { consulText } from "../../errors.ts"
-import { isPrintable, isUtf8, percentDecode, toText } from "../decode.ts"
+import { isPrintable, percentDecode, toText } from "../decode.ts"
 
 /**
  * Decodes the key in a path, or returns the refusal. Leading slashes are removed, as Consul's clients expect. Like Consul,
@@ -13,15 +14,8 @@ export function decodeKey(rest: string): string | Response {
   if (!isPrintable(toText(decoded))) return consulText(400, "Invalid key: it contains an unprintable character")
   if (decoded.includes("..") && decoded.split("/").includes(".."))
     return consulText(400, "Invalid key: '..' is not allowed as a path segment")
-  return decoded.startsWith("/") ? decoded.replace(/^\/+/, "") : decoded
-}
-
-/**
- * The refusal of a new key that is not UTF-8, else null. JSON cannot represent it: it would be listed and exported as
- * another key. Such keys of earlier releases can still be read and deleted.
- */
-export function refuseNotUtf8(key: string): Response | null {
-  return isUtf8(key) ? null : consulText(400, "Invalid key: it is not UTF-8")
+  const key = decoded.startsWith("/") ? decoded.replace(/^\/+/, "") : decoded
+  return key.length > KV_KEY_MAX_BYTES ? consulText(400, `Invalid key: longer than ${KV_KEY_MAX_BYTES} bytes`) : key
 }
 
 /** The refusal of a write to a protected key, which only ovl itself writes; else null. */

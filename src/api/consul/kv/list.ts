@@ -5,7 +5,7 @@
  */
 import { kvKey } from "../../../cluster/keys.ts"
 import type { StoreReads, Store, View } from "../../../store/store.ts"
-import { toText } from "../decode.ts"
+import { toLosslessText, toText } from "../decode.ts"
 import { indentJson } from "../json.ts"
 import { shownKey } from "./key.ts"
 import { renderEntry } from "../respond.ts"
@@ -22,6 +22,8 @@ export interface Listing {
   /** The listing starts after this key or name. */
   after: string | undefined
   limit: number
+  /** Keys that are not UTF-8 stay distinct. */
+  lossless: boolean
   pretty: boolean
 }
 
@@ -77,19 +79,20 @@ function* render(reads: StoreReads, what: Listing): Generator<string, void> {
   if (!isFirst) yield what.pretty ? `${piece}\n]` : `${piece}]`
 }
 
-function* names(reads: StoreReads, { prefix, separator, after, limit }: Listing): Generator<string, void> {
+function* names(reads: StoreReads, { prefix, separator, after, limit, lossless }: Listing): Generator<string, void> {
+  const keyText = lossless ? toLosslessText : toText
   let last = after === undefined ? undefined : kvKey(after)
   let left = limit
   for (let more = true; more && left > 0; ) {
     const page = reads.keys(kvKey(prefix), separator, { after: last, limit: Math.min(left, LISTING_PAGE_MAX_KEYS) })
-    for (const name of page.names) yield JSON.stringify(toText(shownKey(name)))
+    for (const name of page.names) yield JSON.stringify(keyText(shownKey(name)))
     last = page.names.at(-1)
     left -= page.names.length
     more = page.more && last !== undefined
   }
 }
 
-function* entries(reads: StoreReads, { prefix, after, limit, pretty }: Listing): Generator<string, void> {
+function* entries(reads: StoreReads, { prefix, after, limit, pretty, lossless }: Listing): Generator<string, void> {
   let last = after === undefined ? undefined : kvKey(after)
   let left = limit
   // The first page is small; the next ones are sized by the average entry, because values vary from 0 to 512 KiB.
@@ -98,7 +101,7 @@ function* entries(reads: StoreReads, { prefix, after, limit, pretty }: Listing):
     const page = reads.range(kvKey(prefix), { after: last, limit: Math.min(left, keys) })
     let bytes = 0
     for (const entry of page.entries) {
-      const json = renderEntry(shownKey(entry.key), entry)
+      const json = renderEntry(shownKey(entry.key), entry, lossless ? toLosslessText : toText)
       bytes += json.length
       yield pretty ? indentJson(json, 1) : json
     }

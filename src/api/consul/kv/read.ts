@@ -95,6 +95,7 @@ function whatToList(query: Map<string, string>, prefix: string): Omit<Listing, "
     // Old clients misspell the parameter.
     separator: query.get("separator") ?? query.get("seperator") ?? "",
     after: query.get("after"),
+    lossless: query.has("lossless"),
     limit: limit.value === 0n ? Number.POSITIVE_INFINITY : Number(limit.value),
   }
 }

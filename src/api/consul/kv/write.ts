@@ -4,7 +4,7 @@ import { isRefusal, type KvResult, type KvVerb, type Store } from "../../../stor
 import { consulText } from "../../errors.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { parseUint64, toText } from "../decode.ts"
-import { refuseNotUtf8, refuseProtected } from "./key.ts"
+import { refuseProtected } from "./key.ts"
 import { consulJson } from "../respond.ts"
 
 /** Makes the store's error texts show keys without the `kv/` prefix. */
@@ -13,8 +13,6 @@ export const KV_OPTIONS = { root: KV_PREFIX }
 export async function put(call: ConsulCall, key: string): Promise<Response> {
   const { node, query, store, pretty } = call
   if (key === "") return consulText(400, "Missing key name")
-  const malformed = refuseNotUtf8(key)
-  if (malformed) return malformed
   const conflict = conflictingFlags(query, ["cas", "acquire", "release"])
   if (conflict) return conflict
   const flags = parseUint64(query.get("flags") || "0")

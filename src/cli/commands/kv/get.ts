@@ -1,3 +1,4 @@
+import { bytesFromText } from "../../../base/byte-text.ts"
 import { OvlError } from "../../../base/errors.ts"
 import type { KvClient, KvEntry } from "../../../client/kv.ts"
 import { defineCommand } from "../../command.ts"
@@ -55,7 +56,10 @@ export const kvGet = defineCommand({
   },
 })
 
-type GetContext = Pick<Context, "io" | "settings" | "writeResult" | "writeJsonItems" | "writeTexts" | "write"> & {
+type GetContext = Pick<
+  Context,
+  "io" | "settings" | "writeResult" | "writeJson" | "writeJsonItems" | "writeTexts" | "write"
+> & {
   arguments: { key: string }
   options: { raw: boolean; detailed: boolean; base64: boolean }
 }
@@ -63,7 +67,8 @@ type GetContext = Pick<Context, "io" | "settings" | "writeResult" | "writeJsonIt
 async function showKeys(context: GetContext, kv: KvClient, separator: string): Promise<number> {
   const names = await kv.keys(prefixOf(context.arguments.key), { separator })
   const shown = context.io.stdoutIsTerminal ? names.map(escapeControls) : names
-  context.writeResult(names, () => shown.map((name) => `${name}\n`).join(""))
+  if (context.settings.json) context.writeJson(names)
+  else context.write(bytesFromText(shown.map((name) => `${name}\n`).join("")))
   return 0
 }
 
@@ -90,9 +95,9 @@ async function* documents(entries: AsyncIterable<KvEntry>): AsyncGenerator<objec
 
 /** Formats `KEY:VALUE`. The value is raw bytes, except on a terminal. */
 function entryLine({ key, value }: KvEntry, asBase64: boolean, onTerminal: boolean): string | Uint8Array {
-  if (asBase64) return `${onTerminal ? escapeControls(key) : key}:${base64(value)}\n`
+  if (asBase64) return bytesFromText(`${onTerminal ? escapeControls(key) : key}:${base64(value)}\n`)
   if (onTerminal) return `${escapeControls(key)}:${valueLine(value)}\n`
-  return Buffer.concat([Buffer.from(`${key}:`), value, Buffer.from("\n")])
+  return Buffer.concat([bytesFromText(`${key}:`), value, Buffer.from("\n")])
 }
 
 async function showOne(context: GetContext, kv: KvClient): Promise<number> {

@@ -127,7 +127,10 @@ function* batches(writes: readonly KvWrite[]): Generator<KvWrite[]> {
   let bytes = 0
   for (const write of writes) {
     const more = Buffer.byteLength(write.key) + write.value.length
-    if (batch.length === TXN_OPERATIONS_MAX || (batch.length > 0 && bytes + more > KV_IMPORT_BATCH_MAX_BYTES)) {
+    // The JSON of a transaction cannot hold a key that is not UTF-8, so it is written alone.
+    const isApart = !write.key.isWellFormed() || batch[0]?.key.isWellFormed() === false
+    const isFull = batch.length === TXN_OPERATIONS_MAX || bytes + more > KV_IMPORT_BATCH_MAX_BYTES
+    if (batch.length > 0 && (isApart || isFull)) {
       yield batch
       batch = []
       bytes = 0
