@@ -51,6 +51,17 @@ export function foreignByte(text: string): string | null {
   return "0xed"
 }
 
+/** Reports input that is accepted, but probably not as it was meant. */
+export type Warn = (message: string) => void
+
+/** For a value that must be text: bytes that are not UTF-8 become U+FFFD. `source` names the value in the warning. */
+export function replaceForeignBytes(source: string, text: string, warn: Warn): string {
+  const byte = foreignByte(text)
+  if (byte === null) return text
+  warn(`${source}: the byte ${byte} is not UTF-8; it is read as U+FFFD`)
+  return new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesFromText(text))
+}
+
 function isEscapedByte(code: number): boolean {
   return code >= ESCAPE + 0x80 && code <= ESCAPE + 0xff
 }

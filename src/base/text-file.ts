@@ -2,18 +2,23 @@
  * Decodes text files: UTF-8, or UTF-16 with a byte order mark, which PowerShell's `>` writes. All user-edited files go
  * through `decodeTextFile`, so that no text is silently altered.
  */
+import type { Warn } from "./byte-text.ts"
 import { OvlError } from "./errors.ts"
 
 /**
  * The text of a file, without its byte order mark and with `\n` line ends. `name` names the file in error messages.
  * Errors: text_undecodable (usage), with the line. An unmarked code page such as Windows-1252 is never guessed.
+ * With `warn`, bytes that are not UTF-8 become U+FFFD and cause a warning instead.
  */
-export function decodeTextFile(name: string, bytes: Uint8Array): string {
+export function decodeTextFile(name: string, bytes: Uint8Array, warn?: Warn): string {
   const encoding = encodingOf(bytes)
   // The decoder replaces invalid bytes, so that their position can be reported. It strips the byte order mark.
   const text = new TextDecoder(encoding).decode(bytes)
   const wrong = encoding === "utf-8" ? wrongUtf8(bytes, text) : wrongUtf16(encoding, bytes, text)
-  if (wrong !== null) throw undecodable(name, wrong)
+  if (wrong !== null) {
+    if (!warn || encoding !== "utf-8") throw undecodable(name, wrong)
+    warn(`${name}: line ${wrong.line}: ${wrong.why}; it is read as U+FFFD`)
+  }
   const nul = text.indexOf("\0")
   if (nul >= 0) throw undecodable(name, { line: lineAt(text, nul), why: "there is a NUL character" })
   return text.replace(/\r\n?/g, "\n")

@@ -2,6 +2,7 @@
  * Runs one command line: finds the command, reads its options, runs it, and turns the result into an exit status. All
  * arguments are checked before anything is opened or changed.
  */
+import type { Warn } from "../base/byte-text.ts"
 import { asOvlError, notAvailable } from "../base/errors.ts"
 import { invocationOf, type Command, nameOf } from "./command.ts"
 import type { OptionTable } from "./option.ts"
@@ -79,10 +80,12 @@ const PATH_MAX_WORDS = 3
 
 async function runCommand(command: Command, line: SplitLine, runtime: Runtime): Promise<number> {
   const { env } = runtime.io
-  const configuration = await readConfiguration(line.options, env)
-  const globals = resolveOptions(GLOBAL_OPTIONS, null, line.options, env, configuration)
-  const own = resolveOptions(command.options, command, line.options, env, configuration)
-  const args = await bindArguments(command, line)
+  const warnings: string[] = []
+  const warn: Warn = (message) => void warnings.push(message)
+  const configuration = await readConfiguration(line.options, env, warn)
+  const globals = resolveOptions(GLOBAL_OPTIONS, null, line.options, env, configuration, warn)
+  const own = resolveOptions(command.options, command, line.options, env, configuration, warn)
+  const args = await bindArguments(command, line, warn)
   await checkFormats(command, own, args)
   const settings = settingsOf(globals.values as GlobalValues)
   const context = new Context<OptionTable>({
@@ -97,6 +100,7 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
     style: styleFor(runtime.io.stdoutIsTerminal, settings.noColor, env),
     errorStyle: styleFor(runtime.io.stderrIsTerminal, settings.noColor, env),
   })
+  for (const message of warnings) context.warn(message)
   try {
     return await command.run(context)
   } catch (thrown) {
@@ -126,12 +130,14 @@ function settingsOf(globals: GlobalValues): Settings {
 async function readConfiguration(
   line: ReadonlyMap<string, GivenOption>,
   env: Runtime["io"]["env"],
+  warn: Warn,
 ): Promise<Configuration> {
   const { values } = resolveOptions({ config: GLOBAL_OPTIONS.config }, null, line, env, new Map())
-  return loadConfiguration(values.config as string, async () => {
+  const keys = async () => {
     const { configKeys } = await import("./parse/config-keys.ts")
     return configKeys(await loadAllCommands())
-  })
+  }
+  return loadConfiguration(values.config as string, keys, warn)
 }
 
 /** Checks the values whose declaration has a format. */

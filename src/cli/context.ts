@@ -156,6 +156,11 @@ export class Context<O extends OptionTable = OptionTable, A extends ArgumentTabl
     if (!this.settings.quiet) this.io.stderr(`${escapeLines(text)}\n`)
   }
 
+  /** A notice about input that is accepted, but probably not as it was meant. */
+  warn(message: string): void {
+    this.notice(`warning: ${message}`)
+  }
+
   /** Writes an error to stderr. The command continues. */
   reportError(thrown: unknown): void {
     const { json, verbose } = this.settings

@@ -43,8 +43,10 @@ export interface TextOption extends OptionCommon {
   /** Placeholder of the value in help: `PATH`. */
   value: string
   default?: string
-  /** Takes `off`. The other words for false become `off`, those for true the default. */
+  /** Takes `off`. The other words for false become `off`, those for true the default, if there is one. */
   canBeOff?: boolean
+  /** A path such as `~/x`, `$HOME/x` or `off` is refused. Without it, such a path is relative and causes a warning. */
+  strictPath?: boolean
   choices?: readonly string[]
 }
 
@@ -82,7 +84,7 @@ export interface Argument {
   /** `one`, `many` (all that follow), or `command`: the rest of the line, options included, unparsed. */
   takes: "one" | "many" | "command"
   format?: ValueFormat
-  /** Accepts bytes that are not UTF-8; `bytesFromText` restores them. */
+  /** Keeps bytes that are not UTF-8, as a key always does; `bytesFromText` restores them. */
   bytes?: boolean
   /** Same as `suggests` of an option. */
   suggests?: ValueFormat | readonly string[]

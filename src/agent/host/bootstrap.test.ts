@@ -9,6 +9,7 @@ import { makeToken } from "../../transport/tls/join-token.ts"
 import { bootstrap } from "./bootstrap.ts"
 import { saveIdentity } from "./identity.ts"
 
+const warnings: unknown[] = []
 let dataDir: string
 let [own, other] = ["", ""]
 beforeAll(async () => {
@@ -50,14 +51,15 @@ const start = (token: string | null) =>
     bootId: "",
     clock: systemClock,
     random: systemRandom,
-    log: silentLog,
+    log: { ...silentLog, warn: (_message, fields) => void warnings.push(fields?.code) },
   })
 
 test("a node resumes without a token, with one of its own cluster and with a malformed one", async () => {
   for (const token of [null, own, "malformed"]) expect((await start(token)).identity.name).toBe("n1")
 })
 
-test("a token of another cluster is refused, and the data stay", async () => {
-  expect(start(other)).rejects.toMatchObject({ code: "other_cluster", kind: "conflict" })
-  expect((await start(null)).identity.name).toBe("n1")
+test("a node resumes with a token of another cluster, and warns of it", async () => {
+  expect(warnings).toEqual([])
+  expect((await start(other)).identity.name).toBe("n1")
+  expect(warnings).toEqual(["other_cluster"])
 })

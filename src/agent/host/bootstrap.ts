@@ -54,7 +54,7 @@ export interface BootstrapResult {
   embedded: EmbeddedStore | null
 }
 
-/** Errors: identity_corrupt, name_differs, other_cluster, token_missing, and those of the store and of joining. */
+/** Errors: identity_corrupt, name_differs, token_missing, and those of the store and of joining. */
 export async function bootstrap(options: BootstrapOptions): Promise<BootstrapResult> {
   const known = loadIdentity(options.dataDir)
   if (known) return resume(options, known)
@@ -71,7 +71,7 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
         hint: `omit --name, or use another --data-dir for a new node`,
       },
     )
-  if (options.mode === "join" && options.token !== null) requireOwnCluster(options.token, identity, options.dataDir)
+  if (options.mode === "join" && options.token !== null) warnOfOtherCluster(options.token, identity, options.log)
   options.log.info("resuming", { node: identity.name, cluster: identity.clusterId })
   if (identity.role === "client") return { identity, embedded: null }
   if (!existsSync(join(options.dataDir, "store"))) throw storeMissing(options.dataDir)
@@ -196,16 +196,14 @@ function identityOf(answer: JoinAnswer, keyPem: string, { address, servers }: Bo
   }
 }
 
-/**
- * A token of another cluster means that the user wants to join that one. Otherwise the token is not checked, because a
- * service may start with one that has expired. Errors: other_cluster (conflict).
- */
-function requireOwnCluster(token: string, { name, caPem }: Identity, dataDir: string): void {
+/** The token may be left over in a configuration, or the user may expect to join its cluster. */
+function warnOfOtherCluster(token: string, { name, caPem }: Identity, log: Log): void {
   const authority = authorityOf(token)
   if (authority === null || authority === fingerprint(caPem)) return
-  throw new OvlError("other_cluster", `cannot join: ${dataDir} belongs to node ${name} of another cluster`, {
-    kind: "conflict",
-    hint: "take this node out of that cluster first: `ovl leave` while its daemon runs, or `ovl down --all`, which deletes its data",
+  log.warn("the token of another cluster is ignored: this node stays in its own", {
+    code: "other_cluster",
+    node: name,
+    hint: "to join that cluster, first run `ovl leave`, or `ovl down --all`, which deletes this node's data",
   })
 }
 

@@ -33,6 +33,7 @@ export const capture = defineCommand({
       kind: "text",
       short: "w",
       value: "FILE",
+      strictPath: true,
       config: NO_CONFIG_KEY,
       description: "Write pcapng to a file; - is standard output",
     },

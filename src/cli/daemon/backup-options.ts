@@ -18,7 +18,13 @@ export const BACKUP_OPTIONS = {
     max: EVERY_MAX_MS,
     description: "Servers save a backup of the cluster at this interval",
   },
-  "backup-dir": { kind: "text", value: "DIR", config: "backup-dir", description: "Directory of these backups" },
+  "backup-dir": {
+    kind: "text",
+    value: "DIR",
+    config: "backup-dir",
+    strictPath: true,
+    description: "Directory of these backups",
+  },
   "backup-keep": {
     kind: "integer",
     value: "N",
@@ -32,6 +38,7 @@ export const BACKUP_OPTIONS = {
     kind: "text",
     value: "FILE",
     config: "backup-passphrase-file",
+    strictPath: true,
     description: "File with the passphrase of these backups",
   },
   "backup-recipient": {

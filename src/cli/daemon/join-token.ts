@@ -1,4 +1,5 @@
 /** The join token: given as text, in a file, or on standard input. */
+import { statSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { Io } from "../io/io.ts"
@@ -11,6 +12,8 @@ const TOKEN_TEXT_MAX_BYTES = 4_096
 export interface TokenSource {
   /** Reads the token. Standard input can be read only once. Errors: token_unreadable, token_missing. */
   read(io: Io): string
+  /** The token if it can be read without waiting, else null: a node that resumes does not need it. */
+  peek(io: Io): string | null
   /** Whether the token was passed as text. Reading it then has no side effect, so it can be validated early. */
   isText: boolean
 }
@@ -29,10 +32,23 @@ export function tokenSource(
   if (both && rank("token") === rank("token-file"))
     throw usageError("token_twice", "--token and --token-file: only one can be used", "leave one of them out")
   if (file !== undefined && !(both && rank("token") < rank("token-file")))
-    return { read: (io) => tokenOf(readTokenFile(io, file), file), isText: false }
+    return { read: (io) => tokenOf(readTokenFile(io, file), file), peek: (io) => peekFile(io, file), isText: false }
   if (token === undefined) return null
-  if (token !== "-") return { read: () => token, isText: true }
-  return { read: (io) => tokenOf(io.readStdin(TOKEN_TEXT_MAX_BYTES), "standard input"), isText: false }
+  if (token !== "-") return { read: () => token, peek: () => token, isText: true }
+  return {
+    read: (io) => tokenOf(io.readStdin(TOKEN_TEXT_MAX_BYTES), "standard input"),
+    peek: () => null,
+    isText: false,
+  }
+}
+
+function peekFile(io: Io, file: string): string | null {
+  try {
+    return statSync(file).isFile() ? tokenOf(readTokenFile(io, file), file) : null
+  } catch {
+    // A token file is often deleted after the first join.
+    return null
+  }
 }
 
 function readTokenFile(io: Io, file: string): Uint8Array {

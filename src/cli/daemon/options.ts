@@ -1,4 +1,5 @@
 /** The options of a node, shared by `serve`, `join`, `install` and `doctor`, and their checks. */
+import { existsSync } from "node:fs"
 import {
   JOIN_SERVERS_MAX,
   KV_VALUE_MAX_BYTES,
@@ -8,7 +9,7 @@ import {
 } from "../../base/limits.ts"
 import { DEFAULT_DATA_DIR } from "../global-options.ts"
 import type { OptionTable, OptionValues, Origin } from "../option.ts"
-import { addressAndPort } from "../parse/convert.ts"
+import { addressAndPort, whyDoubtfulPath } from "../parse/convert.ts"
 import { BACKUP_OPTIONS, backupSchedule } from "./backup-options.ts"
 import { usageError } from "../usage-error.ts"
 
@@ -85,6 +86,7 @@ export const DAEMON_OPTIONS = {
     value: "PATH",
     config: "docker",
     default: "/run/docker.sock",
+    strictPath: true,
     canBeOff: true,
     description: "Docker's socket; if it exists, the cluster's networks are created in Docker; off to disable",
   },
@@ -126,7 +128,8 @@ export const DAEMON_OPTIONS = {
     kind: "text",
     value: "FILE",
     config: "audit-log",
-    description: "Also write these lines to a file, as JSON, readable by root only; rotated to FILE.1 to FILE.4",
+    canBeOff: true,
+    description: "Also write these lines to a file, as JSON, for root only; rotated to FILE.1 to FILE.4; off for none",
   },
   ...BACKUP_OPTIONS,
 } as const satisfies OptionTable
@@ -192,9 +195,20 @@ export function checkDaemonOptions(
     )
   const publicAddress = options["public-address"]
   if (publicAddress !== undefined) checkPublicAddress(sources["public-address"] ?? "--public-address", publicAddress)
+  checkDataDir(sources["data-dir"] ?? "--data-dir", options["data-dir"])
   backupSchedule(options)
   const subnet = options["egress-subnet"]
   if (subnet !== undefined) checkEgressSubnet(sources["egress-subnet"] ?? "--egress-subnet", subnet)
+}
+
+/** A node that is stored under a name such as `$STATE` resumes, but no new one is created there. */
+function checkDataDir(source: string, path: string): void {
+  if (whyDoubtfulPath(path) === null || existsSync(path)) return
+  throw usageError(
+    "option_value_invalid",
+    `${source}: the directory ./${path} does not exist, and is not created under such a name`,
+    "write the path in full, such as /root/ovl",
+  )
 }
 
 function checkPublicAddress(source: string, address: string): void {

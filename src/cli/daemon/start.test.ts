@@ -32,16 +32,15 @@ test("errors name the source of a wrong value", async () => {
     (await ovl(["serve"], { root: true, env })).stderr.split("\n")[0]
   expect(await refused({ OVL_HTTP: "8500" })).toBe('ovl: OVL_HTTP: "8500" is not ADDR:PORT')
   expect(await refused({ OVL_NAME: "a/b" })).toBe('ovl: OVL_NAME: node name "a/b": malformed')
-  expect(await refused({ OVL_DATA_DIR: "~/ovl" })).toBe(
-    'ovl: OVL_DATA_DIR: "~/ovl" begins with ~, which only shells replace',
-  )
+  expect((await ovl(["serve"], { root: true, env: { OVL_DATA_DIR: "~/ovl" } })).stderr.split("\n", 2)).toEqual([
+    'warning: OVL_DATA_DIR: "~/ovl" begins with ~, which only shells replace; it is read as ./~/ovl',
+    "ovl: OVL_DATA_DIR: the directory ./~/ovl does not exist, and is not created under such a name",
+  ])
   const dir = mkdtempSync(join(tmpdir(), "ovl-source-"))
   try {
     const file = join(dir, "c.yaml")
     writeFileSync(file, "name: a\nhttp: 8500\n")
     expect(await refused({ OVL_CONFIG: file })).toBe(`ovl: ${file}:2: http: "8500" is not ADDR:PORT`)
-    writeFileSync(file, "data-dir: ~\n")
-    expect(await refused({ OVL_CONFIG: file })).toContain(`${file}:1: data-dir: "~" begins with ~`)
   } finally {
     rmSync(dir, { recursive: true })
   }

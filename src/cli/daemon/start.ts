@@ -46,6 +46,8 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const log = await openLog(context, options)
   if (options["backup-dir"] !== undefined && options["backup-every"] === undefined)
     log.warn("no backups are scheduled: --backup-dir is set without --backup-every")
+  const auditLog = options["audit-log"] ?? "off"
+  if (options["audit-log"] === "off") log.info("--audit-log is off: audit lines go to this log only")
   const daemon = await startDaemon({
     mode,
     name: options.name ?? null,
@@ -64,10 +66,10 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     secureByDefault: givenFlag(context, options, "secure-by-default"),
     restore: request.restore,
     backups: backupSchedule(options),
-    token: isFirstJoin ? (request.token?.read(context.io) ?? null) : readOptionalToken(request, context),
+    token: (isFirstJoin ? request.token?.read(context.io) : request.token?.peek(context.io)) ?? null,
     docker: options.docker === "off" ? null : options.docker,
     consul: { valueMaxBytes: options["kv-max-value"], sessionTtlMinMs: options["session-ttl-min"] },
-    audit: { scope: options.audit === "all" ? "all" : "changes", file: options["audit-log"] ?? null },
+    audit: { scope: options.audit === "all" ? "all" : "changes", file: auditLog === "off" ? null : auditLog },
     out: (line: string) => context.writeLine(line),
     log,
   })
@@ -109,16 +111,6 @@ async function openLog(context: DaemonContext, options: DaemonValues): Promise<L
     () => new Date(context.now()).toISOString(),
   )
   return log
-}
-
-/** A node that resumes needs no token. If there is one, it must not be another cluster's. */
-function readOptionalToken({ token }: DaemonRequest, { io }: DaemonContext): string | null {
-  try {
-    return token?.read(io) ?? null
-  } catch {
-    // A token file is often deleted after the first join.
-    return null
-  }
 }
 
 function logLevel({ settings }: DaemonContext): "debug" | "info" | "warn" {

@@ -32,7 +32,12 @@ const READ_ONLY = ["ls", "exec", "verify"]
  * Reads a lab's file; `-` is standard input, undefined the built-in lab. `name` overrides the name in the file.
  * Errors: LabFileError (usage), file_not_found, file_unreadable, input_too_large, text_undecodable.
  */
-export async function labOfFile(io: Io, file: string | undefined, name: string | undefined): Promise<Topology> {
+export async function labOfFile(
+  context: Pick<Context, "io" | "warn">,
+  file: string | undefined,
+  name: string | undefined,
+): Promise<Topology> {
+  const { io } = context
   if (file === undefined) return (await import("../../lab/file/built-in.ts")).builtInLab(name)
   const { LAB_FILE_MAX_BYTES } = await import("../../lab/file/limits.ts")
   const bytes = readInput(io, file, LAB_FILE_MAX_BYTES, "a lab's file")
@@ -40,7 +45,7 @@ export async function labOfFile(io: Io, file: string | undefined, name: string |
   const { LabPaths } = await import("../../lab/paths.ts")
   // Only root can see running labs. For other users every lab counts as new.
   const known = (lab: string) => (io.isRoot ? new LabPaths(lab).loadTopology() : null)
-  const text = decodeTextFile(sourceName(file), bytes)
+  const text = decodeTextFile(sourceName(file), bytes, (message) => context.warn(message))
   const topology = readLabFile(sourceName(file), text, { name, known })
   if (!io.isRoot) return topology
   const { foreignAddresses } = await import("../../lab/foreign-addresses.ts")

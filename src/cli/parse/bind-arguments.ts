@@ -4,7 +4,7 @@
  * options.
  */
 
-import { foreignByte } from "../../base/byte-text.ts"
+import { replaceForeignBytes, type Warn } from "../../base/byte-text.ts"
 import { invocationOf, type Command, nameOf } from "../command.ts"
 import type { Argument } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
@@ -17,7 +17,7 @@ const MARK = "="
 export type BoundArguments = Record<string, string | string[] | undefined>
 
 /** Errors: argument_missing, argument_unexpected, argument_empty, argument_invalid. */
-export async function bindArguments(command: Command, line: SplitLine): Promise<BoundArguments> {
+export async function bindArguments(command: Command, line: SplitLine, warn: Warn = () => {}): Promise<BoundArguments> {
   if (line.positionals.includes(""))
     throw usageError(
       "argument_empty",
@@ -25,7 +25,7 @@ export async function bindArguments(command: Command, line: SplitLine): Promise<
       "an unset variable in a script is a common cause",
     )
   const bound = withCommand(command, await bindPositionals(command, line.positionals), line.command)
-  checkTexts(command, bound)
+  cleanTexts(command, bound, warn)
   checkChoices(command, bound)
   return bound
 }
@@ -54,15 +54,12 @@ async function bindPositionals(command: Command, positionals: readonly string[])
   return values
 }
 
-function checkTexts(command: Command, values: BoundArguments): void {
-  for (const [key, { name, bytes }] of Object.entries(command.arguments)) {
-    const byte = [values[key] ?? []].flat().reduce((found: string | null, text) => found ?? foreignByte(text), null)
-    if (bytes || byte === null) continue
-    throw usageError(
-      "argument_invalid",
-      `${nameOf(command)}: ${name}: the byte ${byte} is not UTF-8`,
-      "use a terminal and an editor with UTF-8",
-    )
+function cleanTexts(command: Command, values: BoundArguments, warn: Warn): void {
+  for (const [key, { name, bytes, format }] of Object.entries(command.arguments)) {
+    const value = values[key]
+    if (bytes || format === "key" || value === undefined) continue
+    const clean = (text: string) => replaceForeignBytes(`${nameOf(command)}: ${name}`, text, warn)
+    values[key] = Array.isArray(value) ? value.map(clean) : clean(value)
   }
 }
 

@@ -107,20 +107,26 @@ test("token is an option and a command group", async () => {
 
 const SAVED = "# Büro\nname: swarm-01\ndata-dir: /srv/ovl\n"
 
-test("files in UTF-16, with a byte order mark, and with CR line ends", async () => {
+test("files in UTF-16, with a byte order mark, with CR line ends, in ISO 8859-1, and with null paths", async () => {
   const dir = mkdtempSync(join(tmpdir(), "ovl-config-"))
   try {
     const path = join(dir, "c.yaml")
+    const warnings: string[] = []
     const load = (content: Uint8Array | string) => {
       writeFileSync(path, content)
-      return loadConfiguration(path, async () => configKeys(COMMANDS))
+      return loadConfiguration(
+        path,
+        async () => configKeys(COMMANDS),
+        (message) => warnings.push(message),
+      )
     }
     const utf16 = Buffer.from(`\ufeff${SAVED}`, "utf16le")
     for (const content of [`\ufeff${SAVED}`, utf16, SAVED.replaceAll("\n", "\r"), SAVED.replaceAll("\n", "\r\n")])
       expect((await load(content)).get("data-dir")?.texts).toEqual(["/srv/ovl"])
-    expect(load(Buffer.from(SAVED, "latin1"))).rejects.toThrow(
-      `cannot read ${path}: line 1: the byte 0xfc is not UTF-8`,
-    )
+    expect(warnings).toEqual([])
+    expect((await load(Buffer.from(SAVED, "latin1"))).get("data-dir")?.texts).toEqual(["/srv/ovl"])
+    expect(warnings).toEqual([`${path}: line 1: the byte 0xfc is not UTF-8; it is read as U+FFFD`])
+    expect((await load("audit-log: ~\ndata-dir: ~\n")).size).toBe(0)
   } finally {
     rmSync(dir, { recursive: true })
   }

@@ -1,5 +1,6 @@
 /** Loads the configuration file. Its content is parsed in `parse-config.ts`, which is imported only if there is a file. */
 import { closeSync, existsSync, openSync, readSync } from "node:fs"
+import type { Warn } from "../../base/byte-text.ts"
 import { OvlError } from "../../base/errors.ts"
 import { DEFAULT_CONFIG } from "../global-options.ts"
 import type { GivenTexts, Option } from "../option.ts"
@@ -15,11 +16,12 @@ export type Configuration = ReadonlyMap<string, GivenTexts>
 export async function loadConfiguration(
   path: string,
   keys: () => Promise<ReadonlyMap<string, Option>>,
+  warn: Warn = () => {},
 ): Promise<Configuration> {
   const bytes = readFile(path, path !== DEFAULT_CONFIG)
   if (bytes === null || bytes.length === 0) return new Map()
   const { decodeTextFile } = await import("../../base/text-file.ts")
-  const text = decodeTextFile(path, bytes)
+  const text = decodeTextFile(path, bytes, warn)
   // `ovl install` writes a file of comments, which needs no parser.
   if (/^([ \t]*(#.*)?\n)*([ \t]*(#.*)?)?$/.test(text)) return new Map()
   const { parseConfiguration } = await import("./parse-config.ts")

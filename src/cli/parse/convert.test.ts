@@ -1,7 +1,8 @@
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
 import type { Option } from "../option.ts"
-import { checkDaemonOptions, DAEMON_OPTIONS, type DaemonValues } from "../daemon/options.ts"
+import { checkDaemonOptions, DAEMON_OPTIONS, type DaemonValues, JOIN_OPTIONS } from "../daemon/options.ts"
+import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { addressAndPort, convert, durationText } from "./convert.ts"
 
 function value(option: Partial<Option> & { kind: Option["kind"] }, ...texts: string[]): unknown {
@@ -99,17 +100,43 @@ test("options that take off also take the other words for true and false", () =>
   }
 })
 
-test("a switch, a variable and a user's home are not taken for relative paths", () => {
-  expect(value(DAEMON_OPTIONS["audit-log"], "false")).toBe('--it: a path is required, not "false"')
-  expect(value(DAEMON_OPTIONS["backup-dir"], "off")).toBe('--it: a path is required, not "off"')
-  for (const path of ["$HOME/ovl", "~admin/ovl"])
-    expect(value(DAEMON_OPTIONS["data-dir"], path)).toEndWith("which only shells replace")
-  for (const path of ["./off", "1"]) expect(value(DAEMON_OPTIONS["data-dir"], path)).toBe(path)
+function withWarnings(option: Option, text: string): unknown[] {
+  const warnings: string[] = []
+  return [convert(option, { given: "--it", texts: [text] }, {}, (message) => warnings.push(message)), ...warnings]
+}
+
+test("a switch, a variable and a user's home are relative paths, with a warning", () => {
+  const { socket, "run-dir": runDir } = GLOBAL_OPTIONS
+  for (const option of [socket, runDir, DAEMON_OPTIONS["data-dir"], JOIN_OPTIONS["token-file"]]) {
+    for (const path of ["$HOME/ovl", "~admin/ovl", "~", "off", "True"])
+      expect(withWarnings(option, path)).toEqual([path, expect.stringContaining(`; it is read as ./${path}`)])
+    for (const path of ["./off", "1", "/srv/$x"]) expect(withWarnings(option, path)).toEqual([path])
+  }
+})
+
+test("backups are not written to such a path", () => {
+  expect(value(DAEMON_OPTIONS["backup-dir"], "off")).toBe('--it: a path is expected, not "off"')
+  expect(value(DAEMON_OPTIONS["backup-dir"], "~/b")).toEndWith("which only shells replace")
+})
+
+test("the audit log can be off, and has no default to switch on", () => {
+  const option = DAEMON_OPTIONS["audit-log"]
+  for (const word of ["off", "false", "No"]) expect(withWarnings(option, word)).toEqual(["off"])
+  expect(withWarnings(option, "on")).toEqual(["on", '--it: a path is expected, not "on"; it is read as ./on'])
+})
+
+test("a byte that is not UTF-8 is replaced with a warning, except in a key", () => {
+  expect(withWarnings({ kind: "pair", value: "K=V", description: "" }, "site=B\udcfcro")).toEqual([
+    ["site=B\ufffdro"],
+    "--it: the byte 0xfc is not UTF-8; it is read as U+FFFD",
+  ])
+  expect(withWarnings({ kind: "text", value: "KEY", description: "", format: "key" }, "\udcfc")).toEqual(["\udcfc"])
 })
 
 test("a final line end is dropped, except from a workload's variables", () => {
   expect(value(DAEMON_OPTIONS["data-dir"], "/srv/ovl\r")).toBe("/srv/ovl")
   expect(value({ kind: "text" }, "token\n")).toBe("token")
+  expect(value({ kind: "text" }, "\n")).toBe("\n")
   expect(value({ kind: "integer" }, "1400\r\n")).toBe(1400)
   expect(value({ kind: "pair", inherit: true }, "A=1\n")).toEqual(["A=1\n"])
 })

@@ -1,22 +1,28 @@
 /** Converts the text of an option to its value. Errors name the source: `--vni`, `OVL_VNI`, `config.yaml:3: vni`. */
-import { foreignByte } from "../../base/byte-text.ts"
+import { replaceForeignBytes, type Warn } from "../../base/byte-text.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { GivenTexts, NumberOption, Option, TextOption } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
 type Value = boolean | number | string | string[]
 
-/** `env` is for options that inherit values from the caller's environment. Errors: option_value_invalid. */
-export function convert(option: Option, input: GivenTexts, env: Record<string, string | undefined>): Value {
+/**
+ * `env` is for options that inherit values from the caller's environment. `warn` is called for a value that is accepted,
+ * but probably not what was meant. Errors: option_value_invalid.
+ */
+export function convert(
+  option: Option,
+  input: GivenTexts,
+  env: Record<string, string | undefined>,
+  warn: Warn = () => {},
+): Value {
   const { given } = input
-  // YAML's block scalars and environment files with CRLF leave a line end. The value of a pair may be any text.
-  const texts = option.kind === "pair" ? input.texts : input.texts.map((text) => text.replace(/\r?\n?$/, ""))
-  for (const text of texts) checkText(option, given, text)
+  const texts = input.texts.map((text) => cleanText(option, given, text, warn))
   switch (option.kind) {
     case "flag":
       return parseFlag(given, texts.at(-1)!)
     case "text":
-      return parseText(option, given, texts.at(-1)!)
+      return parseText(option, given, texts.at(-1)!, warn)
     case "integer":
       return checkBounds(option, given, integer(given, texts.at(-1)!))
     case "duration":
@@ -33,18 +39,19 @@ export function isPath(option: Option): boolean {
   return option.kind === "text" && ["DIR", "FILE", "PATH"].includes(option.value)
 }
 
-function checkText(option: Option, source: string, text: string): void {
+/** Why this relative path is probably a mistake, or null. */
+export function whyDoubtfulPath(text: string): string | null {
+  // A shell does not replace these in `--data-dir=~/ovl` either.
+  if (/^(~$|~[\w.-]*\/|\$[{A-Za-z_])/.test(text)) return `"${text}" begins with ${text[0]}, which only shells replace`
+  return /^(true|false|yes|no|on|off)$/i.test(text) ? `a path is expected, not "${text}"` : null
+}
+
+function cleanText(option: Option, source: string, text: string, warn: Warn): string {
   if (text === "") throw invalidValue(source, "it is empty", "give it a value, or leave it out")
-  const byte = foreignByte(text)
-  if (byte !== null && !(option.kind === "pair" && option.inherit))
-    throw invalidValue(source, `the byte ${byte} is not UTF-8`, "use a terminal and an editor with UTF-8")
-  // Only shells expand these, and not in `--data-dir=~/ovl`. It would become a directory called `~` or `$HOME`.
-  if (isPath(option) && /^(~$|~[\w.-]*\/|\$[{A-Za-z_])/.test(text))
-    throw invalidValue(
-      source,
-      `"${text}" begins with ${text[0]}, which only shells replace`,
-      "write the path in full, such as /root/ovl",
-    )
+  // YAML's block scalars and environment files with CRLF leave a line end. The value of a pair may be any text.
+  const line = option.kind === "pair" ? text : text.replace(/\r?\n?$/, "") || text
+  const keepsBytes = option.format === "key" || (option.kind === "pair" && option.inherit)
+  return keepsBytes ? line : replaceForeignBytes(source, line, warn)
 }
 
 function invalidValue(source: string, why: string, hint: string): OvlError {
@@ -61,14 +68,20 @@ function parseFlag(source: string, text: string): boolean {
   throw invalidValue(source, `"${text}" is neither true nor false`, "write true or false")
 }
 
-function parseText(option: TextOption, source: string, text: string): string {
+function parseText(option: TextOption, source: string, text: string, warn: Warn): string {
   const word = text.toLowerCase()
   if (option.canBeOff && FALSE.includes(word)) return "off"
-  if (option.canBeOff && TRUE.includes(word)) return option.default ?? text
-  // `audit-log: false` would write a file called `false`.
-  if (isPath(option) && option.config && /^(true|false|yes|no|on|off)$/.test(word))
-    throw invalidValue(source, `a path is required, not "${text}"`, "write the path in full, or leave the option out")
+  if (option.canBeOff && TRUE.includes(word) && option.default !== undefined) return option.default
+  if (isPath(option)) checkPath(option, source, text, warn)
   return parseChoice(option, source, text)
+}
+
+function checkPath(option: TextOption, source: string, text: string, warn: Warn): void {
+  const why = whyDoubtfulPath(text)
+  // Only the options of a node are mistaken for switches.
+  if (why === null || (/^\w/.test(text) && !option.config)) return
+  if (option.strictPath) throw invalidValue(source, why, "write the path in full, such as /root/ovl")
+  warn(`${source}: ${why}; it is read as ./${text}`)
 }
 
 function parseChoice(option: TextOption, source: string, text: string): string {

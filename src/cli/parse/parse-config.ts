@@ -6,7 +6,6 @@ import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, type Pair, par
 import { excerpt, type TextPlace, unusualBlank, visiblePlace } from "../../base/excerpt.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { GivenTexts, Option } from "../option.ts"
-import { isPath } from "./convert.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
 /**
@@ -62,10 +61,8 @@ class ConfigParser {
     // `token` is an option and also the name of a command group: a mapping is for the group.
     if (isGroup && (!option || isMap(value))) return this.#readMap(value, `${name}.`)
     if (!option) throw this.#errorAt(key, `unknown key "${name}"`, this.#unknownKeyHint(name))
-    // YAML reads `~` as null, but for a path it means the home directory.
-    const isHome = isPath(option) && isScalar(value) && value.source === "~"
-    if (isNull(value) && !isHome) return
-    const texts = isHome ? ["~"] : this.#texts(option, name, value)
+    if (isNull(value)) return
+    const texts = this.#texts(option, name, value)
     this.#found.set(name, { given: `${this.#path}:${this.#placeOf(rangeOf(key)).line}: ${name}`, texts })
   }
 

@@ -1,4 +1,5 @@
 /** Option values from the command line, the environment, the configuration file and the defaults, in that order. */
+import type { Warn } from "../../base/byte-text.ts"
 import {
   configKeyOf,
   type GivenOption,
@@ -30,6 +31,7 @@ export function resolveOptions(
   line: ReadonlyMap<string, GivenOption>,
   env: Environment,
   configuration: Configuration,
+  warn?: Warn,
 ): ResolvedOptions {
   const resolved: ResolvedOptions = { values: {}, origins: {}, given: {} }
   for (const [name, option] of Object.entries(table)) {
@@ -44,7 +46,7 @@ export function resolveOptions(
     const [origin, input] = sources.find(([, texts]) => texts !== undefined) ?? (["default", undefined] as const)
     resolved.origins[name] = origin
     if (input) resolved.given[name] = input.given
-    resolved.values[name] = input ? convert(option, input, env) : fallback(option)
+    resolved.values[name] = input ? convert(option, input, env, warn) : fallback(option)
   }
   return resolved
 }

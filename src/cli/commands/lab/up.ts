@@ -36,7 +36,7 @@ export const labUp = defineCommand({
   },
   async run(context) {
     const { io, options, settings } = context
-    const topology = await labOfFile(io, context.arguments.file, options.name)
+    const topology = await labOfFile(context, context.arguments.file, options.name)
     if (options["dry-run"]) {
       const { dryRun } = await import("../../../lab/dry-run/dry-run.ts")
       const plan = await dryRun(topology, io.isRoot)

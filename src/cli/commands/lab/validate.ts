@@ -18,7 +18,7 @@ export const labValidate = defineCommand({
   options: {},
   async run(context) {
     const { file } = context.arguments
-    const topology = await labOfFile(context.io, file, undefined)
+    const topology = await labOfFile(context, file, undefined)
     const { name, hosts, networks, workloads, expect } = topology
     context.writeResult(topology, () => {
       const parts = [
