@@ -5,11 +5,15 @@
 import { spawnSync } from "node:child_process"
 import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { noticesText } from "../src/cli/notices.ts"
 import { compile, ROOT } from "./compile.ts"
-import { bundlePage } from "./page.ts"
+import { programConstants } from "./constants.ts"
+import { allNotices, NOTICES_FILE } from "./notices/notices.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
 
 const OUTFILE = join(ROOT, "dist/ovl")
+/** For the package that npm makes from a clone. */
+const NOTICES = join(ROOT, "dist", NOTICES_FILE)
 const STAMP = join(ROOT, "dist/.ovl-inputs")
 
 /** The short hash of HEAD, or "" without git or without a commit. */
@@ -27,12 +31,15 @@ function isInput(path: string): boolean {
 function inputsHash(commit: string): string {
   const files = [...new Bun.Glob("src/**/*").scanSync({ cwd: ROOT })].filter(isInput)
   files.push(
+    ...new Bun.Glob("scripts/notices/**/*").scanSync({ cwd: ROOT }),
+    "LICENSE",
     "labs/red-green.yaml",
     "package.json",
     "package-lock.json",
     "tsconfig.json",
     "scripts/build.ts",
     "scripts/compile.ts",
+    "scripts/constants.ts",
     "scripts/page.ts",
     "scripts/strip-elf.ts",
   )
@@ -49,13 +56,14 @@ function inputsHash(commit: string): string {
 async function main(): Promise<void> {
   const commit = currentCommit()
   const inputs = inputsHash(commit)
-  if (existsSync(OUTFILE) && existsSync(STAMP) && readFileSync(STAMP, "utf8") === inputs) {
+  if ([OUTFILE, NOTICES, STAMP].every(existsSync) && readFileSync(STAMP, "utf8") === inputs) {
     console.log("build: dist/ovl is up to date")
     return
   }
   const started = performance.now()
   mkdirSync(join(ROOT, "dist"), { recursive: true })
   const { version } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as { version: string }
+  const notices = await allNotices(version)
   // Build under a temporary name and rename: a daemon running from dist/ovl keeps its file, and an interrupted build
   // leaves the old one.
   const fresh = `${OUTFILE}.${process.pid}`
@@ -63,15 +71,16 @@ async function main(): Promise<void> {
     await compile({
       entry: join(ROOT, "src/main.ts"),
       outfile: fresh,
-      constants: { OVL_VERSION: version, OVL_COMMIT: commit, OVL_PAGE: await bundlePage(ROOT) },
+      constants: await programConstants(version, commit, notices),
     })
     chmodSync(fresh, 0o755)
     renameSync(fresh, OUTFILE)
   } finally {
     rmSync(fresh, { force: true })
   }
+  writeFileSync(NOTICES, noticesText(notices))
   writeFileSync(STAMP, inputs)
-  giveToTreeOwner(ROOT, [join(ROOT, "dist"), OUTFILE, STAMP])
+  giveToTreeOwner(ROOT, [join(ROOT, "dist"), OUTFILE, NOTICES, STAMP])
   const megabytes = Math.round(statSync(OUTFILE).size / 1e6)
   console.log(`build: dist/ovl, ${megabytes} MB, ${Math.round(performance.now() - started)} ms`)
 }

@@ -13,6 +13,8 @@ export const ROOT = resolve(import.meta.dir, "..")
 /** Code that runs only during the start is not worth compiling. The daemon returns to 1 when it is ready. */
 const JIT_THRESHOLD_FACTOR = 8
 
+const MODULES = { target: "bun", format: "esm", splitting: true, throw: false } as const
+
 /** The prebuilt LMDB addon of this machine's architecture and C library. */
 function lmdbAddonPath(root: string): string {
   const packageName = `@lmdb/lmdb-linux-${process.arch}`
@@ -120,19 +122,32 @@ export async function compile(options: CompileOptions): Promise<void> {
   }
 }
 
+/** Absolute paths of the files that the bundler reads for `entry`. */
+export async function bundledFiles(entry: string): Promise<string[]> {
+  const plugins = [embedPlugin(lmdbAddonPath(ROOT))]
+  return inputsOf(await Bun.build({ ...MODULES, entrypoints: [entry], plugins, metafile: true }))
+}
+
+/** For a build with `metafile`. Throws with the bundler's messages if it has failed. */
+export function inputsOf(result: Bun.BuildOutput): string[] {
+  requireSuccess(result)
+  return Object.keys(result.metafile!.inputs).map((path) => resolve(path))
+}
+
+function requireSuccess({ success, logs }: Bun.BuildOutput): void {
+  if (!success) throw new Error(logs.map(String).join("\n"))
+}
+
 async function bundle({ entry, outfile, platform, constants = {} }: CompileOptions, addon: string): Promise<void> {
   const define = Object.entries(constants).map(([name, value]) => [name, JSON.stringify(value)])
   const result = await Bun.build({
     entrypoints: [entry],
-    target: "bun",
-    format: "esm",
-    splitting: true,
+    ...MODULES,
     bytecode: true,
     minify: { whitespace: true, syntax: true, identifiers: false },
     sourcemap: "inline",
     define: Object.fromEntries(define),
     plugins: [embedPlugin(addon)],
-    throw: false,
     compile: {
       outfile,
       ...(platform && { target: platform.target, executablePath: platform.runtime }),
@@ -144,5 +159,5 @@ async function bundle({ entry, outfile, platform, constants = {} }: CompileOptio
       autoloadPackageJson: false,
     },
   })
-  if (!result.success) throw new Error(result.logs.map(String).join("\n"))
+  requireSuccess(result)
 }

@@ -4,18 +4,19 @@
  *
  *   bun scripts/dist.ts [--only x64|arm64] [--program FILE --version VERSION] [--to DIRECTORY]
  *
- * `--program` packs an existing executable for this machine, such as a former release.
+ * `--program` packs an existing executable for this machine, such as a former release, with the notices of this tree.
  */
 import { createHash } from "node:crypto"
 import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs"
 import { join, relative, resolve } from "node:path"
 import { parseArgs } from "node:util"
 import { ROOT } from "./compile.ts"
+import { programConstants } from "./constants.ts"
+import { allNotices } from "./notices/notices.ts"
 import { npmPackage, tarball } from "./packaging/archives.ts"
 import { debianPackage } from "./packaging/debian-package.ts"
 import { crossCompile, type PlatformName, PLATFORMS, run } from "./packaging/platforms.ts"
 import type { Release } from "./packaging/release.ts"
-import { bundlePage } from "./page.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
 
 const PACKAGE = /^ovl[-_].*\.(deb|tar\.gz|tgz)$/
@@ -61,6 +62,7 @@ const wanted = (Object.keys(PLATFORMS) as PlatformName[]).filter(
 )
 if (wanted.length === 0) throw new Error(`--only: "${values.only}" is not one of: ${Object.keys(PLATFORMS).join(", ")}`)
 
+const notices = await allNotices(version)
 const written: string[] = []
 for (const platform of wanted) {
   const directory = platform === HOST_PLATFORM ? target : join(target, platform)
@@ -68,10 +70,10 @@ for (const platform of wanted) {
   if (platform !== HOST_PLATFORM) {
     mkdirSync(directory, { recursive: true })
     const commit = run(join(ROOT, "dist/ovl"), ["version", "--json"])
-    const constants = { OVL_VERSION: version, OVL_COMMIT: JSON.parse(commit).commit, OVL_PAGE: await bundlePage(ROOT) }
+    const constants = await programConstants(version, JSON.parse(commit).commit, notices)
     await crossCompile(platform, program, constants)
   }
-  written.push(...packages({ version, platform, program, epoch }, directory))
+  written.push(...packages({ version, platform, program, epoch, notices }, directory))
 }
 const sums = written.map(
   (path) => `${createHash("sha256").update(readFileSync(path)).digest("hex")}  ${relative(target, path)}\n`,

@@ -103,6 +103,9 @@ install_modules() {
   wanted_stamp >"$stamp"
 }
 
+# Before anything is installed, and also where node_modules came from another machine.
+sh scripts/check-cpu.sh
+
 case "$group" in
 build) need_packages "" ;;
 lab) need_packages "$lab_tools" ;;

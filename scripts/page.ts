@@ -2,9 +2,10 @@
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { PageFile } from "../src/ui/page-files.ts"
+import { inputsOf } from "./compile.ts"
 
-/** The value of the constant `OVL_PAGE`. Throws with the bundler's messages. */
-export async function bundlePage(root: string): Promise<string> {
+/** `constant` is the value of `OVL_PAGE`, `inputs` are the files that the bundler has read. Throws with the bundler's messages. */
+export async function bundlePage(root: string): Promise<{ constant: string; inputs: string[] }> {
   const folder = join(root, "src/ui/page")
   const result = await Bun.build({
     entrypoints: [join(folder, "main.tsx")],
@@ -12,14 +13,14 @@ export async function bundlePage(root: string): Promise<string> {
     format: "esm",
     minify: true,
     define: { "process.env.NODE_ENV": '"production"' },
+    metafile: true,
     throw: false,
   })
-  const [script] = result.outputs
-  if (!result.success || !script) throw new Error(result.logs.map(String).join("\n"))
+  const inputs = inputsOf(result)
   const files: PageFile[] = [
     { name: "", type: "text/html; charset=utf-8", text: readFileSync(join(folder, "index.html"), "utf8") },
     { name: "page.css", type: "text/css; charset=utf-8", text: readFileSync(join(folder, "page.css"), "utf8") },
-    { name: "page.js", type: "text/javascript; charset=utf-8", text: await script.text() },
+    { name: "page.js", type: "text/javascript; charset=utf-8", text: await result.outputs[0]!.text() },
   ]
-  return JSON.stringify(files)
+  return { constant: JSON.stringify(files), inputs }
 }

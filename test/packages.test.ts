@@ -1,14 +1,17 @@
 /**
- * The packages of `make dist`, made from a small program in place of the executable: contents, checksums, and the
- * installation by npm. `make dist-test` installs the real ones.
+ * The packages of `make dist`, made from a small program in place of the executable: contents, checksums, licences,
+ * and the installation by npm. `make dist-test` installs the real ones.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { COMMANDS } from "../src/cli/all-commands.ts"
+import { type Notice, noticesText } from "../src/cli/notices.ts"
 import { ROOT } from "../scripts/compile.ts"
+import { packageNotices } from "../scripts/notices/npm-packages.ts"
 import { manPages } from "../scripts/packaging/man-pages.ts"
+import { describeAsRoot } from "./support/netns.ts"
 
 const PROGRAM = '#!/bin/sh\necho "small $*"\n'
 const VERSION = "7.8.9"
@@ -88,6 +91,119 @@ test("npm install -g of the packed file leaves a working ovl and no other packag
   const output = run(["npm", "install", "-g", ...options, join(made, `ovl-${VERSION}.tgz`)])
   expect(output).toContain("added 1 package")
   expect(run([join(prefix, "bin/ovl"), "version"])).toBe("small version\n")
+})
+
+describe("licences", () => {
+  const ovl = (words: string, env: Record<string, string> = {}) =>
+    run([join(ROOT, "dist/ovl"), ...words.split(" ")], { env })
+  const notices = () => JSON.parse(ovl("version --licenses --json")).licenses as Notice[]
+
+  test("LICENSE is the text that the Apache Software Foundation publishes", () => {
+    const digest = new Bun.CryptoHasher("sha256").update(readFileSync(join(ROOT, "LICENSE"))).digest("hex")
+    expect(digest).toBe("cfc7749b96f63bd31c3c42b5c471bf756814053e847c10f3eb003417bc523d30")
+  })
+
+  test("the executable has those of its runtime, its native code and its packages, and of nothing that only tests use", () => {
+    const texts = new Map(notices().map(({ name, text }) => [name, text]))
+    const expected = {
+      ovl: "APPENDIX: How to apply",
+      Bun: "Bun statically links these libraries",
+      "JavaScriptCore and WebKit": "GNU LIBRARY GENERAL PUBLIC LICENSE",
+      tinycc: "GNU LESSER GENERAL PUBLIC LICENSE",
+      "etcd-io/raft": "Copyright The etcd Authors",
+      LMDB: "The OpenLDAP Public License",
+      LZ4: "Redistribution and use",
+    }
+    for (const [name, text] of Object.entries(expected)) expect(texts.get(name), name).toContain(text)
+    for (const name of ["hono", "zod", "msgpackr", "@noble/ciphers"])
+      expect(texts.get(name)).toBe(readFileSync(join(ROOT, "node_modules", name, "LICENSE"), "utf8"))
+    expect(["fast-check", "playwright-core", "typescript"].filter((name) => texts.has(name))).toEqual([])
+  })
+
+  test("`version` shows them only if asked, also by the variable that names the command", () => {
+    expect(ovl("version", { OVL_LICENSES: "1" })).toMatch(/^ovl .*\n$/)
+    expect(ovl("version", { OVL_VERSION_LICENSES: "1" })).toBe(`${ovl("version")}\n${noticesText(notices())}`)
+  })
+
+  test("every package has them", () => {
+    const text = noticesText(notices().map((each) => (each.name === "ovl" ? { ...each, version: VERSION } : each)))
+    const folder = `ovl-${VERSION}-linux-${process.arch}`
+    expect(run(["tar", "-xOf", join(made, `${folder}.tar.gz`), `${folder}/THIRD-PARTY-NOTICES`])).toBe(text)
+    expect(run(["tar", "-xOf", join(made, `ovl-${VERSION}.tgz`), "package/dist/THIRD-PARTY-NOTICES"])).toBe(text)
+    run(["dpkg-deb", "-x", join(made, `ovl_${VERSION}_${ARCHITECTURE}.deb`), "unpacked"])
+    const doc = (name: string) => readFileSync(join(scratch, "unpacked/usr/share/doc/ovl", name), "utf8")
+    expect(doc("THIRD-PARTY-NOTICES")).toBe(text)
+    for (const name of ["Apache-2.0", "LGPL-2", "LGPL-2.1"])
+      expect(doc("copyright")).toContain(`/usr/share/common-licenses/${name}.\n`)
+    expect(doc("copyright")).toContain("The OpenLDAP Public License")
+    expect(doc("copyright")).not.toContain("GNU LESSER GENERAL PUBLIC LICENSE")
+  })
+
+  test("a bundled package without a licence text is an error, also inside a package that has one", () => {
+    const [outer, inner] = ["node_modules/outer", "node_modules/outer/node_modules/@scope/inner"].map((path) => {
+      const folder = join(scratch, path)
+      mkdirSync(folder, { recursive: true })
+      const name = path.split("node_modules/").at(-1)
+      writeFileSync(join(folder, "package.json"), JSON.stringify({ name, version: "1.0.0", license: "MIT" }))
+      return folder
+    }) as [string, string]
+    writeFileSync(join(outer, "LICENSE.md"), "terms")
+    writeFileSync(join(inner, "NOTICE"), "a notice")
+    expect(packageNotices([join(outer, "lib/a.js"), join(outer, "b.js"), join(scratch, "own.ts")])).toEqual([
+      { name: "outer", version: "1.0.0", license: "MIT", text: "terms" },
+    ])
+    expect(() => packageNotices([join(inner, "a.js")])).toThrow("@scope/inner@1.0.0 is bundled and has no licence text")
+  })
+})
+
+describeAsRoot("on a processor without x86-64-v2", () => {
+  const onX64 = test.skipIf(process.arch !== "x64")
+  const QEMU64 = "processor\t: 0\nflags\t\t: fpu cx8 cmov mmx fxsr sse sse2 syscall nx lm pni cx16 hypervisor lahf_lm\n"
+  const REFUSAL =
+    /x86-64-v2 is required, and \/proc\/cpuinfo lacks: ssse3 sse4_1 sse4_2 popcnt\n.*hint: .*-cpu host.*Proxmox/
+
+  function withCpu(cpuinfo: string, words: string[]): { status: number; output: string } {
+    writeFileSync(join(scratch, "cpuinfo"), cpuinfo)
+    const script = 'mount --bind cpuinfo /proc/cpuinfo && exec "$@" 2>&1'
+    const { exitCode, stdout } = Bun.spawnSync(["unshare", "--mount", "sh", "-c", script, "sh", ...words], {
+      cwd: scratch,
+    })
+    return { status: exitCode, output: stdout.toString() }
+  }
+
+  onX64("make names the cause and the remedy", () => {
+    const { status, output } = withCpu(QEMU64, ["make", "-C", ROOT, "build"])
+    expect([status, output]).toEqual([2, expect.stringMatching(REFUSAL)])
+  })
+
+  onX64("npm names them, and installs nothing", () => {
+    const options = ["--prefix", "old", "--offline", "--no-audit", "--no-fund", "--cache", "cache"]
+    const { status, output } = withCpu(QEMU64, ["npm", "install", "-g", ...options, join(made, `ovl-${VERSION}.tgz`)])
+    expect([status, output]).toEqual([1, expect.stringMatching(REFUSAL)])
+    expect(existsSync(join(scratch, "old/bin/ovl"))).toBe(false)
+  })
+
+  onX64("dpkg names them, and installs nothing", () => {
+    const root = join(scratch, "root")
+    mkdirSync(join(root, "var/lib/dpkg"), { recursive: true })
+    const dpkg = ["dpkg", `--root=${root}`, "--log=/dev/null", "--force-script-chrootless", "--unpack"]
+    const unpack = (cpuinfo: string) => withCpu(cpuinfo, [...dpkg, join(made, `ovl_${VERSION}_amd64.deb`)])
+    expect(unpack(QEMU64)).toEqual({ status: 1, output: expect.stringMatching(REFUSAL) })
+    expect(existsSync(join(root, "usr/bin/ovl"))).toBe(false)
+    expect(unpack(QEMU64.replace("pni", "pni ssse3 sse4_1 sse4_2 popcnt")).status).toBe(0)
+    expect(existsSync(join(root, "usr/bin/ovl"))).toBe(true)
+  })
+
+  onX64("the tarball's check names each missing flag, and passes where there are no flags of x86", () => {
+    const folder = `ovl-${VERSION}-linux-x64`
+    run(["tar", "-xf", join(made, `${folder}.tar.gz`)])
+    const check = (cpuinfo: string) => withCpu(cpuinfo, [`${folder}/check-cpu.sh`])
+    const flags = ["pni", "ssse3", "sse4_1", "sse4_2", "popcnt"]
+    for (const flag of flags)
+      expect(check(`flags\t: ${flags.join(" ").replace(flag, `x${flag}`)}\n`).output).toContain(`lacks: ${flag}\n`)
+    for (const cpuinfo of [`flags\t: ${flags.join(" ")}\n`, "processor\t: 0\nFeatures\t: fp asimd\n", ""])
+      expect(check(cpuinfo)).toEqual({ status: 0, output: "" })
+  })
 })
 
 describe("manual pages", () => {

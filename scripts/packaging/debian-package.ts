@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { gzipSync } from "node:zlib"
 import { SCRIPTS, type Shell } from "../../src/cli/completion/scripts.ts"
+import { type Notice, noticesText } from "../../src/cli/notices.ts"
 import {
   linkText,
   networkdText,
@@ -12,6 +13,8 @@ import {
   unitText,
 } from "../../src/cli/service/unit-files.ts"
 import { ROOT } from "../compile.ts"
+import { NOTICES_FILE } from "../notices/notices.ts"
+import { standardText } from "../notices/npm-packages.ts"
 import { manPages } from "./man-pages.ts"
 import { PLATFORMS, run } from "./platforms.ts"
 import type { Release } from "./release.ts"
@@ -39,6 +42,7 @@ export function debianPackage(release: Release, directory: string): string {
     staging.write("DEBIAN/control", control(version, PLATFORMS[platform].debian, Number.parseInt(sizes, 10)))
     for (const name of ["postinst", "prerm", "postrm"])
       staging.write(`DEBIAN/${name}`, readFileSync(join(import.meta.dir, "debian", name)), 0o755)
+    if (platform === "x64") staging.write("DEBIAN/preinst", readFileSync(join(ROOT, "scripts/check-cpu.sh")), 0o755)
     staging.setTimes()
     const file = `ovl_${version}_${PLATFORMS[platform].debian}.deb`
     // zstd takes seconds where xz takes minutes, for a tenth more; every system that ovl runs on can read it.
@@ -78,7 +82,7 @@ function writeSystemFiles(staging: Staging): void {
   for (const [shell, path] of Object.entries(COMPLETIONS)) staging.write(path, SCRIPTS[shell as Shell])
 }
 
-function writeDocumentation(staging: Staging, { version, epoch }: Release): void {
+function writeDocumentation(staging: Staging, { version, epoch, notices }: Release): void {
   const date = new Date(epoch * 1000)
   for (const [name, text] of manPages(version, date.toISOString().slice(0, 10)))
     staging.write(`usr/share/man/man1/${name}.gz`, gzipSync(text))
@@ -87,8 +91,19 @@ function writeDocumentation(staging: Staging, { version, epoch }: Release): void
   const stamp = date.toUTCString().replace("GMT", "+0000")
   const entry = `ovl (${version}) unstable; urgency=medium\n\n  * See changelog.gz.\n\n -- ${MAINTAINER}  ${stamp}\n`
   staging.write(`${doc}/changelog.Debian.gz`, gzipSync(entry))
-  staging.write(
-    `${doc}/copyright`,
-    `ovl is licensed under the Apache License 2.0. It contains Bun (MIT), LMDB (OpenLDAP Public License) and npm packages\nunder the MIT, ISC, BSD and Apache licences.\n\n${readFileSync(join(ROOT, "LICENSE"), "utf8")}`,
-  )
+  staging.write(`${doc}/${NOTICES_FILE}`, noticesText(notices))
+  staging.write(`${doc}/copyright`, copyright(notices))
+}
+
+/** Debian Policy 12.5: all notices verbatim, but a reference in place of each text that every system has. */
+function copyright(notices: readonly Notice[]): string {
+  const common = {
+    "Apache-2.0": readFileSync(join(ROOT, "LICENSE"), "utf8"),
+    "LGPL-2": standardText("LGPL-2"),
+    "LGPL-2.1": standardText("LGPL-2.1"),
+  }
+  let text = noticesText(notices)
+  for (const [name, full] of Object.entries(common))
+    text = text.replaceAll(full.trim(), `On Debian systems, the licence is in /usr/share/common-licenses/${name}.`)
+  return `ovl is Copyright The ovl developers, and licensed under the Apache License, Version 2.0.\n\n${text}`
 }

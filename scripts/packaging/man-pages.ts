@@ -81,7 +81,7 @@ function section(title: string, lines: readonly string[]): string[] {
 
 function options(table: OptionTable): string[] {
   return Object.entries<Option>(table).flatMap(([name, option]) => {
-    const notes = [...optionNotes(option), ...(option.commandLineOnly ? [] : [variableOf(name)])]
+    const notes = [...optionNotes(option), ...(option.commandLineOnly ? [] : [variableOf(name, option)])]
     const text = `${option.description}${notes.length > 0 ? ` (${notes.join("; ")})` : ""}`
     return [".TP", `\\fB${roff(optionText(name, option).trim())}\\fR`, prose(text)]
   })

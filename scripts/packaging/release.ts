@@ -1,3 +1,4 @@
+import type { Notice } from "../../src/cli/notices.ts"
 import type { PlatformName } from "./platforms.ts"
 
 /** What a package is made from. */
@@ -8,4 +9,5 @@ export interface Release {
   program: string
   /** Time stamp of all files, in seconds: that of the commit, so that the same sources give the same packages. */
   epoch: number
+  notices: readonly Notice[]
 }

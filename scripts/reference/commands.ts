@@ -64,7 +64,7 @@ export const OPTION_HEAD = ["Option", "Description", "Variable", "Configuration 
 
 export function optionRow(command: Command | null, name: string, option: Option): string[] {
   const key = configKeyOf(command, name, option)
-  const sources = option.commandLineOnly ? "" : code(variableOf(name))
+  const sources = option.commandLineOnly ? "" : code(variableOf(name, option))
   const notes = optionNotes(option)
   return [
     code(optionText(name, option).trim()),

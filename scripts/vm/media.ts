@@ -28,6 +28,7 @@ export function packageMedia(program: string): { id: string; disk: string } {
 function addRelease(program: string, directory: string): void {
   const { version } = JSON.parse(run(program, ["version", "--json"]))
   mkdirSync(directory)
-  debianPackage({ version, platform: "x64", program, epoch: Math.floor(Date.now() / 1_000) }, directory)
+  // These packages never leave the test machines.
+  debianPackage({ version, platform: "x64", program, epoch: Math.floor(Date.now() / 1_000), notices: [] }, directory)
   copyFileSync(program, join(directory, "ovl"))
 }

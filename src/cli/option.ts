@@ -22,6 +22,11 @@ interface OptionCommon {
   description: string
   /** Key in the configuration file, or NO_CONFIG_KEY. Default: the command's path plus the option's name. */
   config?: string
+  /**
+   * Replaces the variable that follows from the name. An option that is added to a released command has the command in it
+   * (`OVL_VERSION_LICENSES`), so that a variable which a script already sets gains no meaning.
+   */
+  variable?: string
   /** Has neither an environment variable nor a configuration key: `--help`. */
   commandLineOnly?: boolean
   /** Accepted for users of docker, without any effect: not in help and completion. */
@@ -126,8 +131,8 @@ export interface GivenOption extends GivenTexts {
 }
 
 /** The environment variable of an option: `OVL_DATA_DIR` for `data-dir`. */
-export function variableOf(optionName: string): string {
-  return `OVL_${optionName.toUpperCase().replaceAll("-", "_")}`
+export function variableOf(optionName: string, option?: Option): string {
+  return option?.variable ?? `OVL_${optionName.toUpperCase().replaceAll("-", "_")}`
 }
 
 /** The dotted configuration key of an option, or null if it has none. `command` is null for a global option. */

@@ -2,6 +2,7 @@
  * Types of the Raft core: log entries, snapshots, configurations and server state. Names follow the Raft paper (Ongaro
  * and Ousterhout, 2014) and etcd's raft library, whose transcripts this core replays. "Thesis" in this folder is Diego
  * Ongaro's "Consensus: Bridging Theory and Practice" (2014); "section" and "figure" without it refer to the paper.
+ * This folder is derived from etcd-io/raft (Copyright The etcd Authors, Apache-2.0): ported to TypeScript, and changed.
  * All numbers are integers below 2^53; `Infinity` stands for "no limit".
  */
 

@@ -173,7 +173,7 @@ export function optionText(name: string, option: Option): string {
 }
 
 function optionDescription(name: string, option: Option): string {
-  const notes = [...optionNotes(option), ...(option.commandLineOnly ? [] : [variableOf(name)])]
+  const notes = [...optionNotes(option), ...(option.commandLineOnly ? [] : [variableOf(name, option)])]
   return notes.length > 0 ? `${option.description} [${notes.join("; ")}]` : option.description
 }
 

@@ -41,7 +41,7 @@ export function effectiveOptions(
       const origin = origins[option] ?? "default"
       const source = given[option] === undefined ? null : sourceOf(given[option], key)
       const value = displayValue(declared, values[option])
-      settings.set(key, { key, option, variable: variableOf(option), value, origin, source })
+      settings.set(key, { key, option, variable: variableOf(option, declared), value, origin, source })
     }
   }
   add(globals, null)

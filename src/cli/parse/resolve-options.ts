@@ -36,7 +36,7 @@ export function resolveOptions(
   const resolved: ResolvedOptions = { values: {}, origins: {}, given: {} }
   for (const [name, option] of Object.entries(table)) {
     if (option.commandLineOnly) continue
-    const variable = variableOf(name)
+    const variable = variableOf(name, option)
     const key = configKeyOf(command, name, option)
     const sources: [Origin, GivenTexts | undefined][] = [
       ["line", line.get(name)],
