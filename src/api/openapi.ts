@@ -1,10 +1,24 @@
 /** `/openapi.json`: an OpenAPI 3.1 description, generated from the route tables. */
 import * as z from "zod"
-import { endpointViewSchema } from "../model/endpoint.ts"
+import { attachSpecSchema, connectSpecSchema, endpointViewSchema } from "../model/endpoint.ts"
 import { networkSpecSchema, networkViewSchema } from "../model/network.ts"
-import { nodeViewSchema, statusViewSchema, tokenCreatedSchema, tokenViewSchema } from "../model/node.ts"
+import {
+  nodeViewSchema,
+  statusViewSchema,
+  tokenCreatedSchema,
+  tokenSpecSchema,
+  tokenViewSchema,
+} from "../model/node.ts"
 import { raftViewSchema, recoveryPreviewSchema } from "../model/raft.ts"
 import { runSpecSchema, workloadViewSchema } from "../model/workload.ts"
+import { describeEndpoint } from "./consul/openapi.ts"
+import {
+  kvEntrySchema,
+  sessionSchema,
+  sessionSpecSchema,
+  txnOperationSchema,
+  txnResultSchema,
+} from "./consul/openapi-schemas.ts"
 import { CONSUL_ENDPOINTS } from "./consul/table.ts"
 import { type Route, route } from "./route.ts"
 import { eventSchema } from "../model/event.ts"
@@ -26,6 +40,14 @@ named.add(tokenCreatedSchema, { id: "TokenCreated" })
 named.add(workloadViewSchema, { id: "Workload" })
 named.add(runSpecSchema, { id: "WorkloadSpec" })
 named.add(eventSchema, { id: "Event" })
+named.add(attachSpecSchema, { id: "AttachSpec" })
+named.add(connectSpecSchema, { id: "ConnectSpec" })
+named.add(tokenSpecSchema, { id: "TokenSpec" })
+named.add(kvEntrySchema, { id: "KvEntry" })
+named.add(sessionSchema, { id: "Session" })
+named.add(sessionSpecSchema, { id: "SessionSpec" })
+named.add(txnOperationSchema, { id: "TxnOperation" })
+named.add(txnResultSchema, { id: "TxnResult" })
 named.add(errorSchema, { id: "Error" })
 
 type Json = Record<string, unknown>
@@ -41,6 +63,7 @@ const ACCESS = {
 export const openApiRoute: Route = route({
   method: "GET",
   path: "/openapi.json",
+  operationId: "getOpenApi",
   summary: "This description",
   requirement: "open",
   answer: { status: 200, type: "application/json" },
@@ -53,15 +76,14 @@ export function describe(version: string): Json {
     const path = row.path.replace(/:(\w+)/g, "{$1}")
     paths[path] = { ...paths[path], [row.method.toLowerCase()]: describeRoute(row) }
   }
-  for (const { path, methods, summary } of CONSUL_ENDPOINTS) {
-    const operation = { summary, tags: ["consul"], responses: { default: { description: "As Consul answers" } } }
-    const template = path.endsWith("/") ? `${path}{rest}` : path
-    const parameters = path.endsWith("/") ? { parameters: [pathParameter("rest")] } : {}
-    paths[template] = { ...parameters, ...Object.fromEntries(methods.map((m) => [m.toLowerCase(), operation])) }
+  for (const endpoint of CONSUL_ENDPOINTS) {
+    const [path, item] = describeEndpoint(endpoint, jsonSchema)
+    paths[path] = item
   }
   return {
     openapi: "3.1.0",
     info: { title: "ovl", version, description: "Overlay networks between Linux hosts." },
+    servers: [{ url: "/" }],
     security: [{ token: [] }, {}],
     paths,
     components: { schemas: namedSchemas(), securitySchemes: { token: { type: "http", scheme: "bearer" } } },
@@ -72,16 +94,22 @@ function describeRoute(row: Route): Json {
   const { schema, type, status } = row.answer
   const content = schema ? { "application/json": { schema: jsonSchema(schema) } } : type ? { [type]: {} } : undefined
   return {
+    operationId: row.operationId,
     summary: row.summary,
     description: ACCESS[row.requirement],
     tags: ["ovl"],
     parameters: [...pathParameters(row.path), ...queryParameters(row.query)],
-    ...(row.body ? { requestBody: { content: { "application/json": { schema: jsonSchema(row.body) } } } } : {}),
+    ...(row.body ? { requestBody: requestBody(row.body) } : {}),
     responses: {
       [status]: { description: status === 204 ? "Done" : "OK", ...(content ? { content } : {}) },
       default: { description: "Error", content: { "application/json": { schema: jsonSchema(errorSchema) } } },
     },
   }
+}
+
+/** A missing body counts as `{}`. */
+function requestBody(schema: z.ZodType): Json {
+  return { required: !schema.safeParse({}).success, content: { "application/json": { schema: jsonSchema(schema) } } }
 }
 
 function pathParameters(path: string): Json[] {
@@ -112,6 +140,7 @@ function jsonSchema(schema: z.ZodType): Json {
   const id = named.get(schema)?.id
   if (id !== undefined) return { $ref: reference(id) }
   if (schema instanceof z.ZodArray) return { type: "array", items: jsonSchema(schema.element as z.ZodType) }
+  if (schema instanceof z.ZodUnion) return { anyOf: schema.options.map((each) => jsonSchema(each as z.ZodType)) }
   const { $schema, ...rest } = z.toJSONSchema(schema, { io: "input" })
   return rest
 }

@@ -36,6 +36,8 @@ export interface Route {
   method: RouteMethod
   /** In Hono's syntax: `/api/v1/networks/:ref`. */
   path: string
+  /** The name of the function in generated clients; it never changes. Every route in /openapi.json has one. */
+  operationId?: string
   summary: string
   requirement: Requirement
   body?: z.ZodType

@@ -100,6 +100,7 @@ test("openapi.json has every route, with its schemas", async () => {
     ]),
   )
   expect(api.paths["/api/v1/networks"]?.post?.requestBody).toEqual({
+    required: true,
     content: { "application/json": { schema: { $ref: "#/components/schemas/NetworkSpec" } } },
   })
   const text = JSON.stringify(api)

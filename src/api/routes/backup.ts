@@ -12,6 +12,7 @@ export const backupRoutes: Route[] = [
   {
     method: "GET",
     path: "/api/v1/backup",
+    operationId: "saveBackup",
     summary: "The whole cluster at one revision, with its private key: encrypt it before it is stored",
     requirement: "full",
     answer: { status: 200, type: "application/octet-stream" },

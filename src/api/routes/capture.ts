@@ -8,6 +8,7 @@ export const captureRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/capture",
+    operationId: "capture",
     summary: "Capture frames of networks, workloads and nodes as pcapng, until the client disconnects",
     requirement: "full",
     body: captureRequestSchema,

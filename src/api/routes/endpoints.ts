@@ -10,6 +10,7 @@ export const endpointRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/endpoints",
+    operationId: "listEndpoints",
     summary: "List the endpoints of all nodes, or of one network",
     requirement: "read",
     query: z.strictObject({ network: z.string().optional() }),
@@ -23,6 +24,7 @@ export const endpointRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/endpoints",
+    operationId: "attachEndpoint",
     summary: "Attach a network namespace of this node, given by its path or by the pid of a process in it",
     requirement: "full",
     body: attachSpecSchema,
@@ -36,6 +38,7 @@ export const endpointRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/endpoints/:ref",
+    operationId: "getEndpoint",
     summary: "Show an endpoint by id, name or <workload>.<network>",
     requirement: "read",
     answer: { status: 200, schema: endpointViewSchema },
@@ -50,6 +53,7 @@ export const endpointRoutes: Route[] = [
   route({
     method: "DELETE",
     path: "/api/v1/endpoints/:ref",
+    operationId: "detachEndpoint",
     summary: "Detach an endpoint of this node",
     requirement: "full",
     answer: { status: 204 },

@@ -24,6 +24,7 @@ export const eventRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/events",
+    operationId: "streamEvents",
     summary:
       "Stream events as server-sent events whose data is an Event: networks and nodes of the whole cluster, everything else of this node. With since, remembered events come first; with follow=false, only those",
     requirement: "read",

@@ -15,6 +15,7 @@ const POLL_MS = 50
 export const keyRotationRoute: Route = route({
   method: "POST",
   path: "/api/v1/nodes/:ref/rotate-key",
+  operationId: "rotateNodeKey",
   summary: "Give a node a new WireGuard key; answers when the old one is out of use",
   requirement: "full",
   answer: { status: 200, schema: keyRotationViewSchema },

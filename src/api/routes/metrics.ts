@@ -9,6 +9,7 @@ export const metricsRoutes: Route[] = [
   route({
     method: "GET",
     path: "/metrics",
+    operationId: "getMetrics",
     summary: "Metrics of this node and its view of the cluster, for Prometheus",
     requirement: "open",
     answer: { status: 200, type: "text/plain; version=0.0.4" },

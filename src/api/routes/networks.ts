@@ -15,6 +15,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/networks",
+    operationId: "listNetworks",
     summary: "All networks, by name",
     requirement: "read",
     answer: { status: 200, schema: z.array(networkViewSchema) },
@@ -28,6 +29,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/networks",
+    operationId: "createNetwork",
     summary: "Create a network; omitted fields get defaults",
     requirement: "full",
     body: networkSpecSchema,
@@ -49,6 +51,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/networks/:ref",
+    operationId: "getNetwork",
     summary:
       "Show a network by id, unique id prefix or name; with kernel, also its current state in this node's kernel",
     requirement: "read",
@@ -63,6 +66,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "DELETE",
     path: "/api/v1/networks/:ref",
+    operationId: "removeNetwork",
     summary: "Remove a network; with force, its endpoints too",
     requirement: "full",
     query: z.strictObject({ force: flagSchema }),
@@ -79,6 +83,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/networks/:ref/connect",
+    operationId: "connectWorkload",
     summary: "Connect a running workload of this node to an additional network",
     requirement: "full",
     body: connectSpecSchema,
@@ -92,6 +97,7 @@ export const networkRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/networks/:ref/disconnect",
+    operationId: "disconnectWorkload",
     summary: "Disconnect a running workload of this node from a network",
     requirement: "full",
     body: z.strictObject({ workload: nameSchema }),

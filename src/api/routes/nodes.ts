@@ -13,6 +13,7 @@ export const nodeRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/nodes",
+    operationId: "listNodes",
     summary: "List all nodes by name",
     requirement: "read",
     answer: { status: 200, schema: z.array(nodeViewSchema) },
@@ -24,6 +25,7 @@ export const nodeRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/nodes/:ref",
+    operationId: "getNode",
     summary: "Show a node by id or name",
     requirement: "read",
     answer: { status: 200, schema: nodeViewSchema },
@@ -34,6 +36,7 @@ export const nodeRoutes: Route[] = [
   route({
     method: "DELETE",
     path: "/api/v1/nodes/:ref",
+    operationId: "removeNode",
     summary: "Remove another node from the cluster: its vote and its endpoints are removed, its certificate is refused",
     requirement: "full",
     answer: { status: 204 },
@@ -49,6 +52,7 @@ export const nodeRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/leave",
+    operationId: "leaveCluster",
     summary: "Remove this node from the cluster and its state from the kernel, and stop its daemon",
     requirement: "full",
     answer: { status: 204 },

@@ -15,6 +15,7 @@ export const pingRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/ping",
+    operationId: "ping",
     summary:
       "Ping from a workload of any node to another workload of the same network or to an address; with follow, JSON lines: the pair, each answer, and finally the whole result",
     requirement: "full",
@@ -26,6 +27,7 @@ export const pingRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/networks/:ref/ping",
+    operationId: "pingNetwork",
     summary: "Ping between all pairs of workloads of a network",
     requirement: "full",
     body: pingNetworkRequestSchema,

@@ -7,6 +7,7 @@ export const probeRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/probe",
+    operationId: "probePaths",
     summary:
       "Probe the paths to and from another node, or all: on the VXLAN port, with small and with full-size frames",
     requirement: "full",

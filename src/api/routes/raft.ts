@@ -14,6 +14,7 @@ export const raftRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/raft",
+    operationId: "getRaft",
     summary: "List the servers as their leader sees them; without a leader, as this server does",
     requirement: "read",
     answer: { status: 200, schema: raftViewSchema },
@@ -22,6 +23,7 @@ export const raftRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/raft/transfer",
+    operationId: "transferLeadership",
     summary: "Transfer leadership to a server by id or name, or to the most up-to-date one",
     requirement: "full",
     body: z.strictObject({ node: z.string().optional() }),
@@ -37,6 +39,7 @@ export const raftRoutes: Route[] = [
   route({
     method: "DELETE",
     path: "/api/v1/raft/servers/:ref",
+    operationId: "removeServer",
     summary: "Remove a server: its vote, its membership and its endpoints",
     requirement: "full",
     answer: { status: 204 },
@@ -55,6 +58,7 @@ export const raftRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/raft/recover",
+    operationId: "recoverCluster",
     summary: "Preview of continuing with this server alone; with confirm, do it",
     requirement: "socket",
     body: z.strictObject({ confirm: z.boolean().optional() }),

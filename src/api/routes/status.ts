@@ -6,6 +6,7 @@ export const statusRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/status",
+    operationId: "getStatus",
     summary: "Health of this node, and facts about it and its cluster",
     requirement: "read",
     answer: { status: 200, schema: statusViewSchema },
@@ -14,6 +15,7 @@ export const statusRoutes: Route[] = [
   route({
     method: "GET",
     path: "/healthz",
+    operationId: "getHealth",
     summary: "`ok`, or 503 with the codes of the problems",
     requirement: "open",
     answer: { status: 200, type: "text/plain" },

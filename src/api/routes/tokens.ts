@@ -7,6 +7,7 @@ export const tokenRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/tokens",
+    operationId: "listTokens",
     summary: "List all tokens, without their secrets",
     requirement: "read",
     answer: { status: 200, schema: z.array(tokenViewSchema) },
@@ -15,6 +16,7 @@ export const tokenRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/tokens",
+    operationId: "createToken",
     summary: "Create a token; by default for role client, 24 hours and any number of uses",
     requirement: "full",
     body: tokenSpecSchema,
@@ -26,6 +28,7 @@ export const tokenRoutes: Route[] = [
   route({
     method: "DELETE",
     path: "/api/v1/tokens/:id",
+    operationId: "revokeToken",
     summary: "Revoke a token",
     requirement: "full",
     answer: { status: 204 },

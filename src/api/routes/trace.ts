@@ -6,6 +6,7 @@ export const traceRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/trace",
+    operationId: "trace",
     summary: "Send packets from a workload of any node and report each hop, up to the first that is broken",
     requirement: "full",
     body: traceRequestSchema,

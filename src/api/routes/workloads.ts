@@ -26,6 +26,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/workloads",
+    operationId: "listWorkloads",
     summary: "List this node's workloads",
     requirement: "read",
     answer: { status: 200, schema: z.array(workloadViewSchema) },
@@ -34,6 +35,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/workloads",
+    operationId: "runWorkload",
     summary: "Create a workload on this node; with detach and a command, start the command too",
     requirement: "full",
     body: runSpecSchema,
@@ -45,6 +47,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "DELETE",
     path: "/api/v1/workloads/:name",
+    operationId: "removeWorkload",
     summary: "Remove a workload; with force, even if it is running",
     requirement: "full",
     query: z.strictObject({ force: flagSchema }),
@@ -56,6 +59,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/workloads/:name/stop",
+    operationId: "stopWorkload",
     summary: "Stop a workload: SIGTERM, and SIGKILL after graceMs milliseconds",
     requirement: "full",
     body: stopSchema,
@@ -66,6 +70,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/workloads/:name/started",
+    operationId: "reportWorkloadStarted",
     summary: "Report the process that a foreground `ovl run` has started",
     requirement: "full",
     body: startedSchema,
@@ -76,6 +81,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/workloads/:name/ended",
+    operationId: "reportWorkloadEnded",
     summary: "Report the exit status of a foreground `ovl run`",
     requirement: "full",
     body: endedSchema,
@@ -86,6 +92,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/workloads/:name/enter",
+    operationId: "getWorkloadEntry",
     summary: "What a program needs to enter the workload's namespaces",
     // The environment may contain secrets, so a reading token is not enough.
     requirement: "full",
@@ -95,6 +102,7 @@ export const workloadRoutes: Route[] = [
   route({
     method: "GET",
     path: "/api/v1/workloads/:name/logs",
+    operationId: "getWorkloadLogs",
     summary: "Output of a workload, or its last `tail` lines; with follow, also further output until the workload ends",
     requirement: "full",
     query: z.strictObject({ follow: flagSchema, tail: tailSchema }),

@@ -1,0 +1,163 @@
+/** Consul's paths in /openapi.json. Keys, sessions and transactions have schemas; other answers are untyped JSON. */
+import * as z from "zod"
+import type { ConsulEndpoint, ConsulMethod } from "./endpoint.ts"
+import {
+  kvEntrySchema,
+  sessionSchema,
+  sessionSpecSchema,
+  txnOperationSchema,
+  txnResultSchema,
+} from "./openapi-schemas.ts"
+
+type Json = Record<string, unknown>
+
+interface Operation {
+  operationId?: string
+  summary?: string
+  query?: Record<string, z.ZodType>
+  /** `bytes`: any content. */
+  body?: { schema: z.ZodType | "bytes"; required: boolean }
+  /** Of status 200; `none`: no body. */
+  answer?: z.ZodType | "bytes" | "none"
+  /** The answer may also be a plain value. */
+  hasRawAnswer?: boolean
+  /** Other statuses than 200 that are not mere errors. */
+  others?: Record<number, { description: string; schema?: z.ZodType }>
+}
+
+/** Consul's flags count by their presence: `?recurse=false` recurses. */
+const flag = (description: string) => z.literal(true).describe(description)
+const text = (description: string) => z.string().describe(description)
+const number = (description: string) => z.int().min(0).describe(description)
+
+const CONSISTENCY = {
+  stale: flag("Any server answers from its own state, also without a leader"),
+  consistent: flag("The leader confirms the state again after a blocking query has waited"),
+}
+const BLOCKING = {
+  index: number("Wait for a change after this X-Consul-Index"),
+  wait: text("Longest wait with index, such as 30s; default 5m, at most 10m"),
+  ...CONSISTENCY,
+}
+const cas = number("Only if the key has this ModifyIndex; 0: only if it does not exist")
+const done = z.boolean().describe("False if the condition did not hold")
+const sessions = z.array(sessionSchema)
+
+const OPERATIONS: Record<string, Operation> = {
+  "GET /v1/kv/": {
+    operationId: "getKey",
+    summary: "Read a key, or with recurse or keys all that have this prefix",
+    query: {
+      recurse: flag("All entries with this prefix"),
+      keys: flag("Only the names of the keys with this prefix"),
+      separator: text("With keys: cut each name after this text"),
+      raw: flag("The value alone, not JSON"),
+      limit: number("Longest listing"),
+      after: text("Begin the listing behind this key"),
+      lossless: flag("List bytes of keys that are not UTF-8 as U+DC80 to U+DCFF"),
+      ...BLOCKING,
+    },
+    answer: z.union([z.array(kvEntrySchema), z.array(z.string())]),
+    hasRawAnswer: true,
+    others: { 404: { description: "No such key" } },
+  },
+  "PUT /v1/kv/": {
+    operationId: "putKey",
+    summary: "Write a key",
+    query: {
+      flags: kvEntrySchema.shape.Flags,
+      cas,
+      acquire: text("Lock the key for this session"),
+      release: text("Release the lock of this session"),
+    },
+    body: { schema: "bytes", required: true },
+    answer: done,
+  },
+  "DELETE /v1/kv/": {
+    operationId: "deleteKey",
+    summary: "Delete a key, or with recurse all that have this prefix",
+    query: { recurse: flag("All keys with this prefix"), cas: number("Only if the key has this ModifyIndex") },
+    answer: done,
+  },
+  "PUT /v1/txn": {
+    operationId: "runTransaction",
+    query: CONSISTENCY,
+    body: { schema: z.array(txnOperationSchema), required: true },
+    answer: txnResultSchema,
+    others: { 409: { description: "Nothing was changed", schema: txnResultSchema } },
+  },
+  "PUT /v1/session/create": {
+    operationId: "createSession",
+    body: { schema: sessionSpecSchema, required: false },
+    answer: z.object({ ID: z.string() }),
+  },
+  "PUT /v1/session/destroy/": { operationId: "destroySession", answer: z.boolean() },
+  "PUT /v1/session/renew/": { operationId: "renewSession", answer: sessions },
+  "GET /v1/session/info/": { operationId: "getSession", query: BLOCKING, answer: sessions },
+  "GET /v1/session/node/": { operationId: "listNodeSessions", query: BLOCKING, answer: sessions },
+  "GET /v1/session/list": { operationId: "listSessions", query: BLOCKING, answer: sessions },
+  "GET /v1/status/leader": { answer: z.string() },
+  "GET /v1/status/peers": { answer: z.array(z.string()) },
+  "GET /v1/snapshot": { operationId: "saveSnapshot", query: CONSISTENCY, answer: "bytes" },
+  "PUT /v1/snapshot": { operationId: "restoreSnapshot", body: { schema: "bytes", required: true }, answer: "none" },
+  "GET /v1/health/service/": { query: { passing: flag("Only healthy nodes"), ...BLOCKING } },
+  "DELETE /v1/operator/raft/peer": {
+    query: { id: text("The server's id"), address: text("The server's ADDR:PORT") },
+    answer: "none",
+  },
+  "POST /v1/operator/raft/transfer-leader": { query: { id: text("The next leader's id") } },
+}
+
+const BYTES = { schema: { type: "string", format: "binary" } }
+const INDEX_HEADER = {
+  "X-Consul-Index": { description: "The index for the next blocking query", schema: { type: "integer" } },
+}
+
+/** The path's template and its path item. `jsonSchema` converts a schema, or refers to it by name. */
+export function describeEndpoint(endpoint: ConsulEndpoint, jsonSchema: (schema: z.ZodType) => Json): [string, Json] {
+  const { path, methods } = endpoint
+  const item = Object.fromEntries(methods.map((each) => [each.toLowerCase(), describe(endpoint, each, jsonSchema)]))
+  if (!path.endsWith("/")) return [path, item]
+  const description = "The key, name or id; slashes in it may be plain or encoded"
+  const rest = { name: "rest", in: "path", required: true, description, schema: { type: "string" } }
+  return [`${path}{rest}`, { parameters: [rest], ...item }]
+}
+
+function describe(endpoint: ConsulEndpoint, method: ConsulMethod, jsonSchema: (schema: z.ZodType) => Json): Json {
+  const { path } = endpoint
+  const readsMembers = !endpoint.local && /^\/v1\/(catalog|health)\//.test(path)
+  const operation = OPERATIONS[`${method} ${path}`] ?? {}
+  const { query = readsMembers ? BLOCKING : {}, body, answer = z.unknown(), hasRawAnswer, others = {} } = operation
+  const content = (schema: z.ZodType | "bytes") =>
+    schema === "bytes" ? { "application/octet-stream": BYTES } : { "application/json": { schema: jsonSchema(schema) } }
+  const headers = "index" in query ? INDEX_HEADER : undefined
+  const otherResponses = Object.entries(others).map(([status, { description, schema }]) => [
+    status,
+    { description, headers, content: schema && content(schema) },
+  ])
+  return {
+    operationId: operation.operationId ?? idOfPath(method, path),
+    summary: operation.summary ?? endpoint.summary,
+    tags: ["consul"],
+    parameters: Object.entries<z.ZodType>(query).map(([name, each]) => {
+      const { description, ...schema } = jsonSchema(each)
+      return { name, in: "query", description, schema }
+    }),
+    requestBody: body && { required: body.required, content: content(body.schema) },
+    responses: {
+      200: {
+        description: "OK",
+        headers,
+        content: answer === "none" ? undefined : { ...content(answer), ...(hasRawAnswer && { "text/plain": BYTES }) },
+      },
+      ...Object.fromEntries(otherResponses),
+      default: { description: "Error", content: { "text/plain": { schema: { type: "string" } } } },
+    },
+  }
+}
+
+/** `getConsulAgentSelf` for `GET /v1/agent/self`. */
+function idOfPath(method: ConsulMethod, path: string): string {
+  const words = path.slice("/v1".length).replace(/[/-](\w?)/g, (_, first: string) => first.toUpperCase())
+  return `${method.toLowerCase()}Consul${words}`
+}
