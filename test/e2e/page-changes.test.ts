@@ -20,7 +20,7 @@ describeAsRoot("changes on the page", () => {
   const field = (label: string) => page.getByLabel(label, { exact: true })
   const see = (text: string | RegExp) => page.getByText(text).first().waitFor()
   const go = (screen: string) => page.getByRole("navigation").getByRole("link", { name: screen }).click()
-  const url = (key: string) => `http://127.0.0.1:8500/v1/kv/${encodeURIComponent(key)}`
+  const url = (key: string) => `http://127.0.0.1:8500/v1/kv/%2F${encodeURIComponent(key)}`
   const put = (key: string, input: string, query = "") =>
     node.machine.run(["curl", "-sf", "-XPUT", "--data-binary", "@-", url(key) + query], { input })
   const stored = (key: string) => {
@@ -231,7 +231,7 @@ describeAsRoot("changes on the page", () => {
 
   test("names with characters of URLs and with spaces reach their own key", async () => {
     await showKeys()
-    for (const key of ["a%2Fb", "50%", "q?x=1#y", "a/./b", "a//b", " a+b  ", "a..b", "é"]) {
+    for (const key of ["a%2Fb", "50%", "q?x=1#y", "a/./b", "a//b", " a+b  ", ".", "é💀"]) {
       await field("Key").fill(key)
       await field("Value").fill(`of ${key}`)
       await press("Save")
@@ -241,6 +241,22 @@ describeAsRoot("changes on the page", () => {
     await press("Save")
     await see("'..' is not allowed")
     expect([stored("a/b"), stored("y"), await field("Key").inputValue()]).toEqual([null, null, "x/../y"])
+  })
+
+  test("a name that is not UTF-8 reaches its own key, also in the command that is shown", async () => {
+    const curl = (name: string, ...more: string[]) =>
+      node.machine.run(["curl", "-s", ...more, `${url("caf")}${name}?raw`])
+    for (const name of ["%E8", "%E9", "%EF%BF%BD"]) curl(name, "-XPUT", "-d", name)
+    await showKeys()
+    await press("caf\\xe9")
+    const line = (await page.locator(".command code").textContent())!
+    expect(node.machine.sh(line.replace("ovl", node.program.join(" "))).trim()).toBe("%E9")
+    await type("End", "!")
+    await press("Save")
+    const remove = page.getByRole("listitem").filter({ hasText: "caf\\xe8" }).locator(".confirm")
+    await remove.click()
+    await settled(() => remove.click())
+    expect(["%E8", "%E9", "%EF%BF%BD"].map((name) => curl(name))).toEqual(["", "%E9!", "%EF%BF%BD"])
   })
 
   test("a value that is not text is not opened", async () => {

@@ -18,10 +18,21 @@ export interface Listing {
   index: number
 }
 
-/** Slashes are encoded too, and one goes first, which the daemon drops: the browser would resolve `.` and `..`. */
+/** How a `lossless` listing writes a byte of a name that is not UTF-8. */
+const ESCAPED_BYTE = /[\udc80-\udcff]/u
+
+/** Converts each character of a name, and each byte that is not UTF-8. */
+export function spell(key: string, ofByte: (byte: number) => string, ofCharacter = (text: string) => text): string {
+  return Array.from(key, (each) =>
+    ESCAPED_BYTE.test(each) ? ofByte(each.charCodeAt(0) & 0xff) : ofCharacter(each),
+  ).join("")
+}
+
+/** The browser would resolve `.` and `..`. So slashes are encoded, and a name of only dots gets one, which the daemon drops. */
 function target(key: string): string {
   if (key.startsWith("/")) throw refusal(`The page cannot reach ${key}: it begins with a slash.`, "Use `/v1/txn`.")
-  return `/v1/kv/${encodeURIComponent(/^\.\.?$/.test(key) ? `/${key}` : key)}`
+  const path = spell(key, (byte) => `%${byte.toString(16)}`, encodeURIComponent)
+  return `/v1/kv/${/^\.\.?$/.test(key) ? "%2F" : ""}${path}`
 }
 
 /** Null for 404. */
@@ -35,7 +46,7 @@ async function get(path: string): Promise<Response | null> {
 }
 
 export async function listKeys(folder: string): Promise<Listing> {
-  const response = await get(`${target(folder)}?keys&separator=/`)
+  const response = await get(`${target(folder)}?keys&separator=/&lossless`)
   if (!response) return { folder, keys: [], index: 0 }
   return { folder, keys: (await response.json()) as string[], index: Number(response.headers.get("X-Consul-Index")) }
 }
@@ -52,7 +63,7 @@ export async function readKey(key: string): Promise<StoredKey | null> {
 export async function readListedKey({ keys }: Listing, key: string): Promise<StoredKey> {
   const stored = await readKey(key)
   if (stored && keys.indexOf(key) === keys.lastIndexOf(key)) return stored
-  // JSON shows the bytes of a name that are not UTF-8 as U+FFFD.
+  // A server before 0.3.0 lists the bytes of a name that are not UTF-8 as U+FFFD.
   if (!key.includes("\ufffd")) throw refusal(`${key} does not exist any more.`)
   throw refusal(`The page cannot reach ${key}: its name is not UTF-8.`, "Percent-encode its bytes in `/v1/kv/KEY`.")
 }

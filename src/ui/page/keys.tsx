@@ -16,15 +16,29 @@ import {
   keyOf,
   withForm,
 } from "./key-drafts.ts"
-import { deleteKey, type Listing, listKeys, readKey, readListedKey, type StoredKey, writeKey } from "./key-requests.ts"
+import {
+  deleteKey,
+  type Listing,
+  listKeys,
+  readKey,
+  readListedKey,
+  spell,
+  type StoredKey,
+  writeKey,
+} from "./key-requests.ts"
 import { edit, exactText } from "./line-ends.ts"
 import { Command, ErrorNote } from "./parts.tsx"
+
+/** A key that is not UTF-8 is not a plain word, so `shellWord` has quoted it. */
+function byteWord(word: string): string {
+  return spell(shellWord(word), (byte) => `'"$(printf '\\${byte.toString(8)}')"'`)
+}
 
 /** The command line refuses empty arguments, and takes those with a leading dash for options. */
 function kvLine(command: string, ...given: string[]): string {
   const words = given.filter((word) => word !== "")
   const separator = words.some((word) => word.startsWith("-")) ? ["--"] : []
-  return ["ovl kv", command, ...separator, ...words.map(shellWord)].join(" ")
+  return ["ovl kv", command, ...separator, ...words.map(byteWord)].join(" ")
 }
 
 function putLine(key: string, value: string, flags: string): string {
@@ -159,7 +173,7 @@ export function Keys() {
           row={(key) => (
             <>
               <button type="button" class="link once" onClick={() => (isFolder(key) ? openFolder : state.open)(key)}>
-                {key.slice(folder.length) || folder}
+                {spell(key.slice(folder.length) || folder, (byte) => `\\x${byte.toString(16)}`)}
               </button>
               {!isFolder(key) && (
                 <ConfirmButton verb="Remove" name={key} disabled={action.busy} onConfirm={() => state.remove(key)} />
