@@ -158,7 +158,11 @@ export class StoreEngine extends StateQueries implements Store {
           ? [{ index, code: "delayed" as const, verb }]
           : [],
       )
-      if (delayed.length > 0) return refusedResult(delayed, this.revision, root)
+      if (delayed.length > 0) {
+        // An empty command orders the refusal after the writes that were proposed before it, as any other refusal is.
+        const { revision } = await this.#consensus.propose(kvCommand([], this.#now()))
+        return refusedResult(delayed, revision, root)
+      }
     }
     const { revision, outcome } = await this.#consensus.propose(proposal)
     if (outcome.type !== "kv") throw unexpectedOutcome(outcome)

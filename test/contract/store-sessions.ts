@@ -177,6 +177,14 @@ export function sessionContract(at: StoreFixture): void {
       expect(await runVerbs(lock("a", "t"))).toBe(`yes @${at.store.revision}`)
     })
 
+    test("a refusal is ordered after the writes that were sent before it", async () => {
+      await open("s", { lockDelayMs: 5_000 })
+      await runVerbs(lock("a", "s"))
+      await at.store.destroySession("s")
+      const [written, refused] = await Promise.all([at.store.kv([set("x")]), at.store.kv([lock("a", "t")])])
+      expect(refused).toMatchObject({ ok: false, revision: written.revision, problems: [{ code: "delayed" }] })
+    })
+
     test("starts after an expiry, not after an unlock or a deletion", async () => {
       await open("s", { ttlMs: 1_000, lockDelayMs: 60_000 })
       await open("t")
