@@ -84,7 +84,8 @@ export interface Agent {
   restore(): boolean
   /** Resolves when the first catalog has been received and applied to the kernel. */
   synced: Promise<void>
-  close(): void
+  /** Closes everything at once. Resolves when nothing writes to the data directory any more. */
+  close(): Promise<void>
 }
 
 export function assembleAgent(options: AgentOptions): Agent {
@@ -232,9 +233,9 @@ export function assembleAgent(options: AgentOptions): Agent {
     hostProblems: hostProblems(options.dataDir, identity.caPem, clock),
     restore,
     synced: replica.synced,
-    close: () => {
+    close: async () => {
       closed = true
-      for (const component of [...components, guests, loopbackPorts, lostRecords, replica]) component?.close()
+      await Promise.all([...components, guests, loopbackPorts, lostRecords, replica].map((each) => each?.close()))
     },
   }
 }

@@ -58,7 +58,7 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
 
 /**
  * The last step of `ovl leave`, inside the stopping daemon: like `down --all`, but a server's store is kept under another
- * name.
+ * name. It resolves as soon as the files are removed, without another turn of the event loop.
  */
 export async function cleanUpAfterLeave(options: { runDir: string; dataDir: string; kernel: Kernel }): Promise<void> {
   await removeDockerNetworks(options.dataDir)
@@ -99,8 +99,8 @@ function removeNodeData(dataDir: string): void {
     SAVED_WORKLOADS_DIRECTORY,
   ]
   for (const name of own) rmSync(join(dataDir, name), { recursive: true, force: true })
-  // An interrupted `writeFileAtomic` leaves its temporary file, which may hold a private key.
-  removeEntries(dataDir, (name) => own.includes(name.replace(/\.\d+\.new$/, "")))
+  // An interrupted write leaves its temporary file, which may hold a private key.
+  removeEntries(dataDir, (name) => own.includes(name.replace(/\.(\d+\.new|next)$/, "")))
   removeIfEmpty(dataDir)
 }
 

@@ -93,6 +93,8 @@ export interface DaemonOptions {
   /** Settings of the Consul-compatible API. */
   consul?: Partial<ConsulSettings>
   audit: AuditSettings
+  /** Called after `ovl leave`, before the host is cleaned up. Must not reject. */
+  onLeft: () => Promise<void>
   out: (line: string) => void
   log: Log
 }
@@ -161,10 +163,13 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   const http = parseHttpAddress(options.http ?? "off")
 
   const { kernel, auditOutputs, openFiles } = await prepareHost(options, { bind, http }, undo, stop)
-  // Registered first, so that it runs when everything that writes to the data directory is closed.
+  // Requests in progress may still write files. So nothing after this step may yield to the event loop before the
+  // process exits: the steps that are registered earlier are synchronous.
   let hasLeft = false
   undo.add(async () => {
-    if (hasLeft) await cleanUpAfterLeave({ runDir, dataDir, kernel })
+    if (!hasLeft) return
+    await options.onLeft()
+    await cleanUpAfterLeave({ runDir, dataDir, kernel })
   })
   const { identity, embedded, address } = await openMembership(options, { kernel, bind }, stop)
   if (embedded) undo.add(() => embedded.store.close())

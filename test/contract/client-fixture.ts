@@ -84,7 +84,7 @@ export class TestClient {
 
   /** Ends the client: like `kill -9`, or in an orderly way that saves its state. */
   stop(): void {
-    this.agent.close()
+    void this.agent.close()
     this.link.close()
   }
 

@@ -1,6 +1,7 @@
 /** `down` and `leave` remove every trace of a daemon; a later start restores the correct state. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { existsSync } from "node:fs"
+import { existsSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { inventory } from "../support/inventory.ts"
 import { addresses, neighbourRows } from "../support/kernel-view.ts"
@@ -95,6 +96,9 @@ describeAsRoot("down and leave", () => {
     expect(two.try("join 192.168.1.51 --name n2").status).toBe(2)
     await two.join(one)
     expect(one.nodes().map((node) => `${node.name} ${node.state}`)).toEqual(["n1 alive", "n2 alive"])
+    // What a daemon leaves that is killed while it saves its catalog.
+    await two.stop("SIGKILL")
+    writeFileSync(join(two.dataDir, "catalog.json.next"), "")
     two.ovl("down --all")
     expect(traces(two)).toBe(before.get("n2")!)
   })

@@ -10,7 +10,7 @@ export class CatalogCache implements Pick<real.CatalogCache, keyof real.CatalogC
   readonly load = () => null
   readonly changed = () => {}
   readonly flush = async () => {}
-  readonly close = () => {}
+  readonly close = async () => {}
 }
 
 export function listenForMovedServers(): { close(): void } {

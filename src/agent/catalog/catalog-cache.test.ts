@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from "bun:test"
-import { mkdtempSync, rmSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { CatalogCache } from "./catalog-cache.ts"
@@ -36,4 +36,30 @@ test("flush resolves when the file cannot be written", async () => {
   cache.changed()
   await cache.flush()
   expect(cache.load()).toBeNull()
+})
+
+test.each([
+  ["keeps that write", 1],
+  ["writes a later change", 2],
+])("close during a write %s, and resolves when only the file is left", async (_, last) => {
+  const folder = `closed-${last}`
+  mkdirSync(join(directory, folder))
+  let revision = 1
+  const writing = Promise.withResolvers<void>()
+  const cache = open(`${folder}/catalog.json`, () => {
+    writing.resolve()
+    return revision
+  })
+  cache.changed()
+  let isWritten = false
+  void cache.flush().then(() => (isWritten = true))
+  await writing.promise
+  revision = last
+  if (last > 1) cache.changed()
+  await cache.close()
+  // Later than the continuations of the write, earlier than any I/O.
+  await new Promise((resolve) => process.nextTick(resolve))
+  expect(isWritten).toBe(true)
+  expect(readdirSync(join(directory, folder))).toEqual(["catalog.json"])
+  expect(cache.load()?.revision).toBe(last)
 })

@@ -3,8 +3,8 @@
  * header line and the catalog; a damaged file is ignored.
  */
 import { createHash } from "node:crypto"
-import { readFileSync, rmSync, statSync } from "node:fs"
-import { type FileHandle, open, rename, rm } from "node:fs/promises"
+import { readFileSync, renameSync, rmSync, statSync } from "node:fs"
+import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 import * as z from "zod"
 import type { Clock } from "../../base/clock.ts"
@@ -84,17 +84,17 @@ export class CatalogCache {
     await this.#writing
   }
 
-  /** Writes pending changes synchronously. */
-  close(): void {
+  /** Writes pending changes synchronously. Resolves when a write in progress has ended too; none follows. */
+  async close(): Promise<void> {
     this.#closed = true
     this.#cancel?.()
-    if (!this.#stale) return
     try {
-      const text = this.#text()
+      const text = this.#stale ? this.#text() : null
       if (text !== null) writeFileAtomic(this.#options.path, text, 0o600)
     } catch (error) {
       this.#logFailure(error)
     }
+    await this.#writing
   }
 
   #startWrite(): void {
@@ -134,9 +134,9 @@ export class CatalogCache {
         await file.writeFile(text)
         await file.sync()
       })
-      // The file written by `close` is newer.
-      if (this.#closed) return await rm(temporaryPath, { force: true })
-      await rename(temporaryPath, path)
+      // Synchronous, so that `close` cannot write a newer file between this check and the rename.
+      if (this.#closed && this.#stale) return rmSync(temporaryPath)
+      renameSync(temporaryPath, path)
     } catch (error) {
       rmSync(temporaryPath, { force: true })
       throw error

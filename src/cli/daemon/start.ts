@@ -1,6 +1,6 @@
 /** Starts the daemon for `serve` and `join`. Everything large is imported after the options have been checked. */
 import { resolve } from "node:path"
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
 import type { Context } from "../context.ts"
 import type { RestoreRequest } from "../../daemon/restore/restore-backup.ts"
@@ -70,15 +70,14 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     docker: options.docker === "off" ? null : options.docker,
     consul: { valueMaxBytes: options["kv-max-value"], sessionTtlMinMs: options["session-ttl-min"] },
     audit: { scope: options.audit === "all" ? "all" : "changes", file: auditLog === "off" ? null : auditLog },
+    onLeft: () =>
+      disableService(context).catch((error) => log.warn("cannot disable the service", { why: messageOf(error) })),
     out: (line: string) => context.writeLine(line),
     log,
   })
   // The executable starts with raised thresholds of the JIT compiler (scripts/compile.ts).
   Bun.unsafe.setJITPolicy(1)
-  const status = await daemon.done
-  // The identity is deleted by `ovl leave` only.
-  if (loadIdentity(options["data-dir"]) === null) await disableService(context)
-  return status
+  return daemon.done
 }
 
 /** Undefined where the flag is neither switched on nor off. */
