@@ -49,6 +49,9 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
 /** Files outside `src` that are compiled in as text, and the folder that may import each. */
 const TEXTS: { target: string; folder: string }[] = [{ target: "../labs/red-green.yaml", folder: "lab" }]
 
+/** What unit tests may import from outside `src`: the reasons for skipping, and the seed. */
+const TEST_SUPPORT = ["../test/support/needs.ts", "../test/support/seed.ts"]
+
 /** Identifiers that read the clock, use randomness or touch the machine. */
 const IMPURE: { matches: RegExp; what: string }[] = [
   { matches: /(?<![\w.$])Date(?=\s*[.(])|(?<![\w.$])new\s+Date\b/g, what: "Date" },
@@ -86,7 +89,7 @@ function checkFile(file: string, text: string, packages: string[]): Violation[] 
   const found: Violation[] = []
   for (const { specifier, line } of importsOf(text, code)) {
     const reason = specifier.startsWith(".")
-      ? whyNotFile(file, specifier)
+      ? whyNotFile(file, specifier, isTest)
       : isTest
         ? null
         : whyNotPackage(file, specifier, packages)
@@ -114,9 +117,10 @@ function layerOf(folder: string): number {
 }
 
 /** Why `file` must not import the file that the relative `specifier` names, or null when it may. */
-function whyNotFile(file: string, specifier: string): string | null {
+function whyNotFile(file: string, specifier: string, isTest: boolean): string | null {
   const target = posix.normalize(posix.join(posix.dirname(file), specifier))
   if (TEXTS.some((text) => text.target === target && text.folder === folderOf(file))) return null
+  if (isTest && TEST_SUPPORT.includes(target)) return null
   if (target.startsWith("..")) return `imports ${specifier}: outside src`
   if (file === "main.ts") return null
   const from = folderOf(file)

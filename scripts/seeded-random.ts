@@ -58,6 +58,10 @@ export class SeededRandom {
     return low + this.next() * (high - low)
   }
 
+  bytes(length: number): Uint8Array {
+    return Uint8Array.from({ length }, () => this.below(256))
+  }
+
   /** True with this probability. */
   happens(probability: number): boolean {
     return probability > 0 && this.next() < probability

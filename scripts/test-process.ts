@@ -1,7 +1,7 @@
 /**
  * Runs test files in a process of `bun test` and counts the results from the report that it writes. Whatever is not in
  * the report counts as failed: a file that cannot be loaded, one without a test, a process that was killed or ended
- * itself.
+ * itself. So does a test that is skipped without a reason (test/support/needs.ts).
  */
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
@@ -9,10 +9,10 @@ import { delimiter, join } from "node:path"
 
 export interface Tally {
   passed: number
-  failed: number
-  skipped: number
   /** One line for each failure. */
   failures: string[]
+  /** The reason of each skipped test. */
+  skips: string[]
 }
 
 export interface TestProcess {
@@ -23,65 +23,73 @@ export interface TestProcess {
   testTimeoutMs: number
   /** The process is killed after this. */
   processTimeoutMs: number
+  /** Only tests whose title matches this regular expression run and count. */
+  pattern?: string
   /** Shows every test, not only the failed ones. */
   verbose: boolean
-  /** Where the output goes: to this process's own at once, or into the result. */
-  output: "inherit" | "collect"
-  /** In network, mount, process and host-name namespaces of its own, with an empty /run; requires root. */
-  isolated: boolean
 }
 
 export interface TestRun extends Tally {
-  /** What the process printed, where it is collected. */
+  /** What the process printed. */
   output: string
   /** Processor time of the process and its descendants. */
   processorSeconds: number
 }
 
+/** Set in the sandbox. */
+export const SANDBOX_VARIABLE = "TEST_SANDBOX"
+
 /**
- * The first process of an isolated run. It waits for the tests instead of becoming them, as the kernel ignores signals
+ * The first process of the sandbox: network, mount, process and host-name namespaces with an empty /run, in which ovl's
+ * default directories cannot be created or changed, and the machine's own are hidden.
+ *
+ * It waits for the tests instead of becoming them, as the kernel ignores signals
  * without a handler that a first process sends itself.
  */
 const FIRST_PROCESS = `
 mount -t tmpfs -o mode=0755 run /run && mkdir -p /run/netns /run/lock && ip link set lo up || exit 70
-"$@"
+for dir in /etc /var/lib; do
+  mount -n --rbind $dir $dir && mount -n -o remount,bind,ro $dir || exit 70
+  if [ -d $dir/ovl ]; then mount -n -t tmpfs -o ro hidden $dir/ovl || exit 70; fi
+done
+${SANDBOX_VARIABLE}=1 "$@"
 status=$?
 cp /proc/self/mountinfo "$TMPDIR.mounts"
 exit $status`
-const ISOLATED = [
+const SANDBOX = [
   ...["unshare", "--fork", "--kill-child", "--pid", "--mount-proc", "--net", "--ipc", "--uts", "--mount"],
   ...["--propagation", "private", "sh", "-c", FIRST_PROCESS, "sh"],
 ]
 
 export function emptyTally(): Tally {
-  return { passed: 0, failed: 0, skipped: 0, failures: [] }
+  return { passed: 0, failures: [], skips: [] }
 }
 
 export function addTally(into: Tally, more: Tally): void {
   into.passed += more.passed
-  into.failed += more.failed
-  into.skipped += more.skipped
   into.failures.push(...more.failures)
+  into.skips.push(...more.skips)
 }
 
 /** The last line of a test run: the numbers of passed, failed and skipped tests. */
 export function totalsLine(tally: Tally): string {
-  return `${tally.passed} passed, ${tally.failed} failed, ${tally.skipped} skipped`
+  return `${tally.passed} passed, ${tally.failures.length} failed, ${tally.skips.length} skipped`
 }
 
-/** Runs the files in one process that has a temporary directory of its own. */
+/**
+ * Runs the files in one process that has a temporary directory of its own. As root it runs in the sandbox; another user
+ * can neither create one nor start a daemon.
+ */
 export async function runTestProcess(options: TestProcess): Promise<TestRun> {
   const scratch = mkdtempSync(join(tmpdir(), "ovl-test-"))
   const temporary = join(scratch, "tmp")
   const report = join(scratch, "report.xml")
   mkdirSync(temporary)
   const { ending, ...rest } = await spawnTests(options, temporary, report)
-  const tally = tallyOf(options.files, readIfExists(report), ending)
+  const tally = tallyOf(options, readIfExists(report), ending)
   const mounts = "/proc/self/mountinfo"
-  if ([mounts, `${temporary}.mounts`].some((file) => readIfExists(file).includes(` ${temporary}/`))) {
-    tally.failed += 1
+  if ([mounts, `${temporary}.mounts`].some((file) => readIfExists(file).includes(` ${temporary}/`)))
     tally.failures.push(`${options.files.join(" ")}: left a mount below ${temporary}`)
-  }
   // Nothing is removed through a mount that a test left inside: it leads out of the directory.
   if (!readIfExists(mounts).includes(` ${temporary}/`)) rmSync(scratch, { recursive: true, force: true })
   return { ...tally, ...rest }
@@ -98,15 +106,16 @@ interface Ending extends Pick<TestRun, "output" | "processorSeconds"> {
 
 async function spawnTests(options: TestProcess, temporary: string, report: string): Promise<Ending> {
   const log = `${temporary}.log`
-  const descriptor = options.output === "collect" ? openSync(log, "w") : null
+  const descriptor = openSync(log, "w")
   const child = Bun.spawn(
     [
-      ...(options.isolated ? ISOLATED : []),
+      ...(process.getuid?.() === 0 ? SANDBOX : []),
       process.execPath,
       "test",
       `--timeout=${options.testTimeoutMs}`,
       "--reporter=junit",
       `--reporter-outfile=${report}`,
+      ...(options.pattern === undefined ? [] : [`--test-name-pattern=${options.pattern}`, "--pass-with-no-tests"]),
       ...(options.verbose ? [] : ["--only-failures"]),
       ...options.files.map((file) => `./${file}`),
     ],
@@ -120,8 +129,8 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
       stdin: "ignore",
       // A file keeps stdout and stderr in order, and unlike a pipe it cannot block this process when a leftover child
       // holds it open.
-      stdout: descriptor ?? "inherit",
-      stderr: descriptor ?? "inherit",
+      stdout: descriptor,
+      stderr: descriptor,
     },
   )
   let late = false
@@ -131,7 +140,7 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
   }, options.processTimeoutMs)
   await child.exited
   clearTimeout(watchdog)
-  if (descriptor !== null) closeSync(descriptor)
+  closeSync(descriptor)
   return {
     ending: late ? `took longer than ${options.processTimeoutMs / 1000} s and was killed` : endingOf(child),
     output: readIfExists(log),
@@ -148,31 +157,31 @@ function endingOf({ signalCode, exitCode }: Bun.Subprocess): string | null {
  * Counts the results for `files` in the JUnit `report`. `ending` is null if the process exited with 0; an abnormal exit
  * that the report does not explain counts as a failure.
  */
-function tallyOf(files: string[], report: string, ending: string | null): Tally {
-  const totals = /<testsuites [^>]*>/.exec(report)?.[0] ?? ""
-  const count = (name: string): number => Number(new RegExp(` ${name}="(\\d+)"`).exec(totals)?.[1] ?? 0)
-  const failed = count("failures")
-  const skipped = count("skipped")
-  const tally = { passed: count("tests") - failed - skipped, failed, skipped, failures: failedTests(report) }
+function tallyOf({ files, pattern }: TestProcess, report: string, ending: string | null): Tally {
+  const tally = emptyTally()
+  for (const { title, result } of testCases(report)) {
+    const reason = /\(skipped: (.+?)\)(?: > |$)/.exec(title)?.[1]
+    if (result === "passed") tally.passed += 1
+    else if (result === "failed") tally.failures.push(title)
+    else if (reason !== undefined) tally.skips.push(reason)
+    else if (pattern === undefined) tally.failures.push(`${title}: skipped without a reason`)
+  }
 
   const reported = new Set([...report.matchAll(/^ {2}<testsuite name="[^"]*" file="([^"]*)"/gm)].map((m) => m[1]))
   const why = ending === null ? "there is no test in it" : `not loaded, or not run to its end (bun test ${ending})`
-  for (const file of files.filter((each) => !reported.has(each))) {
-    tally.failed += 1
-    tally.failures.push(`${file}: ${why}`)
-  }
-  if (ending !== null && tally.failed === 0) {
-    tally.failed += 1
-    tally.failures.push(`${files.join(" ")}: bun test ${ending}`)
-  }
+  for (const file of files.filter((each) => !reported.has(each))) tally.failures.push(`${file}: ${why}`)
+  if (ending !== null && tally.failures.length === 0) tally.failures.push(`${files.join(" ")}: bun test ${ending}`)
   return tally
 }
 
-function failedTests(report: string): string[] {
-  const cases = report.matchAll(/<testcase name="([^"]*)" classname="([^"]*)"[^>]*file="([^"]*)"[^>]*[^/]>\s*<failure/g)
-  return [...cases].map(
-    ([, name, group, file]) => `${file}: ${[group, name].filter(Boolean).map(readEntities).join(" > ")}`,
+function testCases(report: string): { title: string; result: "passed" | "failed" | "skipped" }[] {
+  const cases = report.matchAll(
+    /<testcase name="([^"]*)" classname="([^"]*)"[^>]* file="([^"]*)"[^>]*>(?:\s*<(failure|error|skipped))?/g,
   )
+  return [...cases].map(([, name, group, file, child]) => ({
+    title: `${file}: ${[group, name].filter(Boolean).map(readEntities).join(" > ")}`,
+    result: child === undefined ? "passed" : child === "skipped" ? "skipped" : "failed",
+  }))
 }
 
 const ENTITIES: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'" }

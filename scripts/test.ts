@@ -2,18 +2,20 @@
  * `make test`: the checks, the unit tests, then everything that spans modules or needs a kernel. The last line is
  * `N passed, N failed, N skipped`, where each check counts as a test.
  *
- * Unit tests share one process. A file below `test/` has one of its own, as root in namespaces of its own, so that
- * several run at a time. A file with a line `// Runs alone: REASON` has the machine to itself: it measures time or load.
- * A file that fails beside others runs once more, alone, and that result counts: real time passes in these tests, and
- * another file may have had the processors.
+ * Unit tests share one process. A file below `test/` has one of its own, so that several run at a time. As root, each
+ * process is in a sandbox. A file with a line `// Runs alone: REASON` has the machine to itself: it measures load.
+ * Every test runs once.
  *
- *   bun scripts/test.ts [TEXT...]      only files whose path contains one of the texts, once, and no checks
+ *   bun scripts/test.ts [TEXT...] [-t PATTERN]      only files whose path contains one of the texts, only tests whose
+ *                                                   title matches, and no checks
  *
+ * SEED chooses other input for the property tests.
  * OVL_TEST_JOBS is how many processes run at a time: by default two for each processor, since they wait half of the time.
  */
 import { readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { join } from "node:path"
+import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { ROOT } from "./compile.ts"
 import { inParallel } from "./in-parallel.ts"
@@ -54,79 +56,65 @@ async function checks(): Promise<Tally> {
   const { runChecks } = await import("./check.ts")
   const results = await runChecks()
   const failures = results.filter((result) => !result.ok).map((result) => `check: ${result.name}`)
-  return { passed: results.length - failures.length, failed: failures.length, skipped: 0, failures }
+  return { passed: results.length - failures.length, failures, skips: [] }
 }
 
-interface RunOptions {
-  isolated: boolean
-  /** Prints the output also if all tests pass. */
-  showOutput: boolean
-}
-
-/** Runs files in one process and prints a line for it, with its whole output if a test failed. */
-async function run(title: string, files: string[], options: RunOptions): Promise<Tally> {
+/** Runs files in one process and prints a line for it, with its whole output if a test failed or `showOutput` is set. */
+async function run(title: string, files: string[], showOutput: boolean, pattern: string | undefined): Promise<Tally> {
   const started = performance.now()
-  const { isolated, showOutput } = options
   const { output, processorSeconds, ...tally } = await runTestProcess({
     root: ROOT,
     files,
-    output: "collect",
-    isolated,
+    pattern,
     verbose: showOutput || files.length === 1,
     testTimeoutMs: TEST_TIMEOUT_MS,
     processTimeoutMs: PROCESS_TIMEOUT_MS,
   })
   const seconds = (value: number) => `${value.toFixed(1)} s`.padStart(8)
   const times = `${seconds((performance.now() - started) / 1000)}${seconds(processorSeconds)} cpu`
-  console.log(`${tally.failed === 0 ? "ok    " : "FAILED"} ${times}  ${title}: ${totalsLine(tally)}`)
-  if (tally.failed > 0 || showOutput) console.log(output)
-  else for (const line of output.split("\n")) if (line.startsWith("SKIPPED")) console.log(`         ${line}`)
+  const failed = tally.failures.length > 0
+  console.log(`${failed ? "FAILED" : "ok    "} ${times}  ${title}: ${totalsLine(tally)}`)
+  if (failed || showOutput) console.log(output)
   return tally
 }
 
-async function main(wanted: readonly string[]): Promise<Tally> {
+async function main(): Promise<Tally> {
+  const { positionals: wanted, values } = parseArgs({
+    allowPositionals: true,
+    options: { pattern: { type: "string", short: "t" } },
+  })
   const total = emptyTally()
-  const showOutput = wanted.length > 0
+  const isWhole = wanted.length === 0 && values.pattern === undefined
   const unit = [...testFiles("src", wanted), ...testFiles("scripts", wanted)]
   const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
   const runsAlone = (file: string) => RUNS_ALONE.test(sourceOf(file))
-  // Prepared here: they may need a package registry, which an isolated process cannot reach.
+  // Prepared here: they may need a package registry, which cannot be reached from the sandbox.
   if (isRoot && spanning.some((file) => sourceOf(file).includes("releasedProgram")))
     for (const release of RELEASES) releasedProgram(release)
   if (isRoot && spanning.includes("test/e2e/everything.test.ts")) guestKernel()
-  const again: (() => Promise<void>)[] = []
-  const task = (title: string, files: string[], isolated: boolean) => {
-    const alone = async () => addTally(total, await run(title, files, { isolated, showOutput }))
-    const besideOthers = async () => {
-      const tally = await run(title, files, { isolated, showOutput })
-      if (tally.failed === 0 || wanted.length > 0) addTally(total, tally)
-      else again.push(alone)
-    }
-    return { alone, besideOthers }
-  }
+  const task = (title: string, files: string[]) => async () =>
+    addTally(total, await run(title, files, !isWhole, values.pattern))
 
-  const shared = spanning.filter((file) => !runsAlone(file)).map((file) => task(file, [file], isRoot).besideOthers)
-  if (unit.length > 0) shared.unshift(task(`unit tests, ${unit.length} files`, unit, false).besideOthers)
-  if (wanted.length === 0) shared.unshift(async () => addTally(total, await checks()))
+  const shared = spanning.filter((file) => !runsAlone(file)).map((file) => task(file, [file]))
+  if (unit.length > 0) shared.unshift(task(`unit tests, ${unit.length} files`, unit))
+  if (isWhole) shared.unshift(async () => addTally(total, await checks()))
   await inParallel(shared, JOBS)
-  const single = spanning.filter(runsAlone).map((file) => task(file, [file], isRoot).alone)
-  if (again.length > 0) console.log(`\n${again.length} failed beside others and run again, alone:`)
-  await inParallel([...again, ...single], 1)
-  if (unit.length + spanning.length === 0) {
-    addTally(total, { passed: 0, failed: 1, skipped: 0, failures: [`no test file matches ${wanted.join(" ")}`] })
-  }
+  for (const file of spanning.filter(runsAlone)) await task(file, [file])()
+
+  const paths = [...unit, ...spanning]
+  for (const text of wanted.filter((each) => !paths.some((path) => path.includes(each))))
+    total.failures.push(`no test file matches ${text}`)
+  if (total.passed + total.failures.length + total.skips.length === 0) total.failures.push("no test matches")
   return total
 }
 
-const SKIP_NOTICE = "SKIPPED, NOT ROOT: the tests on the real kernel make network namespaces; run: sudo make test"
-
-if (!isRoot) console.log(SKIP_NOTICE)
-const total = await main(process.argv.slice(2)).catch((error: Error): Tally => {
-  const failures = [`the test runner itself: ${error.stack ?? error.message}`]
-  return { passed: 0, failed: 1, skipped: 0, failures }
-})
+const total = await main().catch(
+  (error: Error): Tally => ({ ...emptyTally(), failures: [`the test runner itself: ${error.stack ?? error.message}`] }),
+)
 console.log("")
 for (const failure of total.failures) console.log(`failed: ${failure}`)
-if (!isRoot) console.log(SKIP_NOTICE)
+for (const [reason, tests] of Map.groupBy(total.skips, (each) => each))
+  console.log(`${tests.length} skipped: ${reason}`)
+if (!isRoot) console.log("hint: the tests on the real kernel create network namespaces; run: sudo make test")
 console.log(totalsLine(total))
-process.exitCode = total.failed === 0 ? 0 : 1
+process.exitCode = total.failures.length === 0 ? 0 : 1

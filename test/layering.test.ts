@@ -76,6 +76,8 @@ describe("layers", () => {
     expect(verdict("base/a.ts", `import p from "../../package.json"`)).toEqual([
       "src/base/a.ts:1: imports ../../package.json: outside src",
     ])
+    const importsSeed = `import "../../test/support/seed.ts"`
+    expect([verdict("base/a.ts", importsSeed).length, verdict("base/a.test.ts", importsSeed).length]).toEqual([1, 0])
     expect(verdict("cli/a.ts", `import "../main.ts"`)).toEqual([
       "src/cli/a.ts:1: cli imports main.ts: nothing may import it",
     ])

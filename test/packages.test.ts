@@ -12,6 +12,7 @@ import { ROOT } from "../scripts/compile.ts"
 import { packageNotices } from "../scripts/notices/npm-packages.ts"
 import { manPages } from "../scripts/packaging/man-pages.ts"
 import { describeAsRoot } from "./support/netns.ts"
+import { describeUnless, notInstalled, testUnless } from "./support/needs.ts"
 
 const PROGRAM = '#!/bin/sh\necho "small $*"\n'
 const VERSION = "7.8.9"
@@ -54,7 +55,7 @@ test("the same sources give the same packages", () => {
   expect(readFileSync(join(pack("again"), "SHA256SUMS"), "utf8")).toBe(readFileSync(join(made, "SHA256SUMS"), "utf8"))
 })
 
-describe.skipIf(!Bun.which("dpkg-deb"))("the Debian package", () => {
+describeUnless(notInstalled("dpkg-deb"))("the Debian package", () => {
   const deb = () => join(made, `ovl_${VERSION}_${ARCHITECTURE}.deb`)
 
   test("has the program, the unit, network settings, completions and a manual page for each command", () => {
@@ -157,7 +158,7 @@ describe("licences", () => {
 })
 
 describeAsRoot("on a processor without x86-64-v2", () => {
-  const onX64 = test.skipIf(process.arch !== "x64")
+  const onX64 = testUnless(process.arch === "x64" ? null : "needs an x86-64 processor")
   const QEMU64 = "processor\t: 0\nflags\t\t: fpu cx8 cmov mmx fxsr sse sse2 syscall nx lm pni cx16 hypervisor lahf_lm\n"
   const REFUSAL =
     /x86-64-v2 is required, and \/proc\/cpuinfo lacks: ssse3 sse4_1 sse4_2 popcnt\n.*hint: .*-cpu host.*Proxmox/
@@ -212,7 +213,7 @@ describe("manual pages", () => {
     expect(pages.size).toBe(COMMANDS.filter(({ unavailable }) => !unavailable).length + 1)
   })
 
-  test.skipIf(!Bun.which("groff"))("are accepted by groff without a warning", () => {
+  testUnless(notInstalled("groff"))("are accepted by groff without a warning", () => {
     const text = [...manPages(VERSION, "2026-01-31").values()].join("")
     const { exitCode, stderr } = Bun.spawnSync(["groff", "-man", "-Tutf8", "-ww", "-z"], { stdin: Buffer.from(text) })
     expect([exitCode, stderr.toString()]).toEqual([0, ""])

@@ -1,44 +1,49 @@
 /** The test runner: a test that does not pass must not count as passed. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { mkdtempSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { runTestProcess, totalsLine } from "../scripts/test-process.ts"
+import fc from "fast-check"
+import { ROOT } from "../scripts/compile.ts"
+import { runTestProcess, SANDBOX_VARIABLE, totalsLine } from "../scripts/test-process.ts"
+import { NOT_ROOT, testUnless } from "./support/needs.ts"
+import { SEED } from "./support/seed.ts"
 
 const FILES: Record<string, string> = {
-  "mixed.test.ts": `test("a", () => {}); test("b & c", () => expect(1).toBe(2)); test.skip("d", () => {})
-    test.todo("e"); describe.skip("f", () => { test("g", () => {}) }); describe("h", () => test("i", () => expect(1).toBe(2)))`,
+  "mixed.test.ts": `test("a", () => {}); test("b & c", () => expect(1).toBe(2)); testUnless(null, "no (such) disk")("d", () => {})
+    describeUnless("no tape")("f", () => { describe("g", () => { test("h", () => {}); test("i", () => {}) }) })
+    describeUnless(null)("j", () => testUnless()("k", () => expect(1).toBe(2)))`,
   "good.test.ts": `test("a", () => {})`,
-  "skipped.test.ts": `test.skip("a", () => {})`,
+  "skipped.test.ts": `test.skip("a", () => {}); test.todo("b"); describe.skip("c", () => test("d", () => {}))`,
   "missing.test.ts": `import "./nothing.ts"; test("a", () => {})`,
   "empty.test.ts": `export const x = 1`,
   "killed.test.ts": `test("a", () => {}); test("b", () => process.kill(process.pid, "SIGKILL"))`,
   "exits.test.ts": `test("a", () => {}); test("b", () => process.exit(0))`,
   "slow.test.ts": `test("a", () => Bun.sleep(60_000))`,
-  "private.test.ts": `test("a", () => expect(readdirSync("/run").sort()).toEqual(["lock", "netns"]))`,
+  "private.test.ts": `test("a", () => {
+    expect(readdirSync("/run").sort()).toEqual(["lock", "netns"])
+    expect(readlinkSync("/proc/self/ns/net")).not.toBe("${readlinkSync("/proc/self/ns/net")}")
+    for (const dir of ["/var/lib/ovl-test", "/etc/ovl-test"]) expect(() => mkdirSync(dir)).toThrow("EROFS")
+  })`,
   "mounts.test.ts": `test("a", () => void Bun.spawnSync(["sh", "-c", "mkdir $TMPDIR/m && mount -t tmpfs t $TMPDIR/m"]))`,
 }
-
-const asRoot = test.skipIf(process.getuid?.() !== 0)
 
 let root = ""
 
 beforeAll(() => {
   root = mkdtempSync(join(tmpdir(), "runner-"))
   for (const [name, text] of Object.entries(FILES)) {
-    const imports = `import { describe, expect, test } from "bun:test"\nimport { readdirSync } from "node:fs"`
+    const imports = `import { describe, expect, test } from "bun:test"
+      import { mkdirSync, readdirSync, readlinkSync } from "node:fs"
+      import { describeUnless, testUnless } from "${join(ROOT, "test/support/needs.ts")}"`
     writeFileSync(join(root, name), `${imports}\n${text}\n`)
   }
 })
 
 afterAll(() => rmSync(root, { recursive: true, force: true }))
 
-/** Totals and failures of one process. */
+/** Totals, failures and reasons for skipping of one process. */
 async function outcome(...files: string[]): Promise<string[]> {
-  return outcomeOf(files, false)
-}
-
-async function outcomeOf(files: string[], isolated: boolean): Promise<string[]> {
   const slow = files.includes("slow.test.ts")
   const tally = await runTestProcess({
     root,
@@ -46,17 +51,23 @@ async function outcomeOf(files: string[], isolated: boolean): Promise<string[]> 
     testTimeoutMs: 120_000,
     processTimeoutMs: slow ? 1_500 : 60_000,
     verbose: false,
-    output: "collect",
-    isolated,
   })
-  return [totalsLine(tally), ...tally.failures]
+  return [totalsLine(tally), ...tally.failures, ...tally.skips]
 }
 
-test("passed, failed, skipped and todo tests are counted separately", async () => {
-  expect(await outcome("mixed.test.ts", "good.test.ts", "skipped.test.ts")).toEqual([
-    "2 passed, 2 failed, 4 skipped",
+test("passed, failed and skipped tests are counted separately", async () => {
+  expect(await outcome("mixed.test.ts", "good.test.ts")).toEqual([
+    "2 passed, 2 failed, 3 skipped",
     "mixed.test.ts: b & c",
-    "mixed.test.ts: h > i",
+    "mixed.test.ts: j > k",
+    ...["no (such) disk", "no tape", "no tape"],
+  ])
+})
+
+test("a test that is skipped without a reason fails", async () => {
+  expect(await outcome("skipped.test.ts")).toEqual([
+    "0 passed, 3 failed, 0 skipped",
+    ...["a", "b", "c > d"].map((title) => `skipped.test.ts: ${title}: skipped without a reason`),
   ])
 })
 
@@ -77,7 +88,8 @@ test("a file without a test fails", async () => {
 test("a process that is killed or ends itself fails", async () => {
   expect(await outcome("killed.test.ts")).toEqual([
     "0 passed, 1 failed, 0 skipped",
-    "killed.test.ts: not loaded, or not run to its end (bun test ended by SIGKILL)",
+    // The sandbox's shell turns the signal into a status.
+    expect.stringMatching(/^killed.test.ts: not loaded, .* \(bun test ended (by SIGKILL|with status 137)\)$/),
   ])
   expect((await outcome("exits.test.ts"))[0]).toBe("0 passed, 1 failed, 0 skipped")
 })
@@ -89,9 +101,22 @@ test("a process that does not end is killed", async () => {
   ])
 })
 
-asRoot("an isolated process has an empty /run, and must not leave a mount", async () => {
-  expect(await outcomeOf(["private.test.ts"], true)).toEqual(["1 passed, 0 failed, 0 skipped"])
-  const [totals, failure] = await outcomeOf(["mounts.test.ts"], true)
-  expect(totals).toBe("1 passed, 1 failed, 0 skipped")
-  expect(failure).toContain("mounts.test.ts: left a mount below")
+testUnless(NOT_ROOT)(
+  "a process has its own network and /run, cannot write ovl's directories, and must not leave a mount",
+  async () => {
+    expect(await outcome("private.test.ts")).toEqual(["1 passed, 0 failed, 0 skipped"])
+    const [totals, failure] = await outcome("mounts.test.ts")
+    expect(totals).toBe("1 passed, 1 failed, 0 skipped")
+    expect(failure).toContain("mounts.test.ts: left a mount below")
+  },
+)
+
+testUnless(NOT_ROOT)("a plain `bun test` is refused as root", () => {
+  const { [SANDBOX_VARIABLE]: _, ...env } = process.env
+  const { exitCode, stderr } = Bun.spawnSync([process.execPath, "test", "./test/pains.test.ts"], { cwd: ROOT, env })
+  expect([exitCode, stderr.toString()]).toEqual([1, expect.stringContaining("outside the sandbox")])
+})
+
+test("a property that names no seed gets the fixed one", () => {
+  expect(fc.check(fc.property(fc.nat(), () => true)).seed).toBe(SEED)
 })

@@ -1,10 +1,11 @@
-import { expect, test } from "bun:test"
+import { expect } from "bun:test"
 import { chownSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { giveToTreeOwner } from "../scripts/tree-owner.ts"
+import { NOT_ROOT, testUnless } from "./support/needs.ts"
 
-test.skipIf(process.geteuid?.() !== 0)("files that root builds belong to the owner of the tree", () => {
+testUnless(NOT_ROOT)("files that root builds belong to the owner of the tree", () => {
   const root = mkdtempSync(join(tmpdir(), "ovl-owner-"))
   try {
     const file = join(root, "ovl")

@@ -14,6 +14,8 @@ import { BACKUP_SCOPE, inspectContents } from "./contents.ts"
 import { parseSecret, type Seal, type Secret } from "./keys.ts"
 import { openBackup, readHeader } from "./open-backup.ts"
 import { sealBackup } from "./seal.ts"
+import { notInstalled, testUnless } from "../../test/support/needs.ts"
+import { seededRandom } from "../../test/support/seed.ts"
 
 const PASSPHRASE = { passphrase: "correct horse" }
 /** Quick, and as weak. */
@@ -75,7 +77,7 @@ test("with a recipient, the header shows cluster and revision; the content is no
   expect(Buffer.from(await file.arrayBuffer()).includes("PRIVATE KEY")).toBe(false)
 })
 
-test.skipIf(Bun.which("age") === null)("age opens it", async () => {
+testUnless(notInstalled("age"))("age opens it", async () => {
   writeFileSync(join(dir, "key"), `${identity}\n`)
   writeFileSync(join(dir, "file"), new Uint8Array(await (await seal({ recipients: [recipient] })).arrayBuffer()))
   const { exitCode, stdout } = Bun.spawnSync(["age", "-d", "-i", join(dir, "key"), join(dir, "file")])
@@ -85,12 +87,11 @@ test.skipIf(Bun.which("age") === null)("age opens it", async () => {
 test("a damaged or truncated file is refused wherever the damage is", async () => {
   const bytes = new Uint8Array(await (await seal({ recipients: [recipient] })).arrayBuffer())
   const secret = { identities: [identity] }
-  let seed = 7
+  const random = seededRandom()
   for (let round = 0; round < 60; round++) {
-    seed = (seed * 48_271) % 2_147_483_647
-    const at = round < 30 ? seed % 600 : seed % bytes.length
+    const at = random.below(round < 30 ? 600 : bytes.length)
     const damaged = bytes.slice()
-    damaged[at]! ^= 1 << (seed % 8)
+    damaged[at]! ^= 1 << random.below(8)
     for (const file of [new Blob([damaged]), new Blob([bytes.slice(0, at)])])
       expect(["backup_invalid", "passphrase_wrong"]).toContain(await codeOf(read(file, secret)))
   }

@@ -3,8 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { MountChanges } from "./mount-changes.ts"
-
-const isRoot = process.getuid?.() === 0
+import { NOT_ROOT, testUnless } from "../../test/support/needs.ts"
 
 test("reports a change after it was closed", () => {
   const changes = new MountChanges()
@@ -13,7 +12,7 @@ test("reports a change after it was closed", () => {
   expect(changes.hasChanged()).toBe(true)
 })
 
-test.skipIf(!isRoot)("reports a mount and an unmount once each, also after a search for the connected user", () => {
+testUnless(NOT_ROOT)("reports a mount and an unmount once each, also after a search for the connected user", () => {
   const directory = mkdtempSync(join(tmpdir(), "ovl-mounts-"))
   const program = join(import.meta.dir, "mount-changes.ts")
   const script = `

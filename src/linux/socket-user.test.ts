@@ -2,8 +2,7 @@ import { expect, test } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { userOfSocket } from "./socket-user.ts"
-
-const isRoot = process.getuid?.() === 0
+import { isRoot, NOT_ROOT, testUnless } from "../../test/support/needs.ts"
 
 test("names the connected user, and nobody while several are connected", async () => {
   // Not below TMPDIR, which may be closed to other users.
@@ -61,11 +60,11 @@ async function userSeenBy(wrapper: string[], prelude = ""): Promise<string> {
   }
 }
 
-test.skipIf(!isRoot)("names a user outside the server's pid namespace", async () => {
+testUnless(NOT_ROOT)("names a user outside the server's pid namespace", async () => {
   expect(await userSeenBy(["unshare", "--pid", "--kill-child", "--mount-proc"])).toBe("root")
 })
 
-test.skipIf(!isRoot)("names the user while the server has the open files of hundreds of networks", async () => {
+testUnless(NOT_ROOT)("names the user while the server has the open files of hundreds of networks", async () => {
   const prelude = `for (let i = 0; i < 3000; i++) require("node:fs").openSync("/dev/null", "r")`
   expect(await userSeenBy([], prelude)).toBe("root")
 })

@@ -10,6 +10,7 @@ import { decodeNeighbour } from "./neigh.ts"
 import { decodeNsid } from "./nsid.ts"
 import { decodeRoute } from "./route.ts"
 import fixtures from "./testdata/iproute2.json"
+import { seededRandom } from "../../test/support/seed.ts"
 
 /** By message type without its two lowest bits, which say new, del, get or set. */
 const DECODERS = new Map<number, (message: ReceivedMessage) => unknown>([
@@ -38,15 +39,6 @@ function decodeSafely(bytes: Uint8Array): "value" | "malformed" {
   }
 }
 
-/** A generator with a fixed seed, so that a failure can be repeated. */
-function randomNumbers(seed: number): () => number {
-  let state = seed
-  return () => {
-    state = (Math.imul(state, 1664525) + 1013904223) >>> 0
-    return state >>> 8
-  }
-}
-
 describe("decoding", () => {
   test("a truncated message is refused", () => {
     for (const message of MESSAGES) {
@@ -67,11 +59,11 @@ describe("decoding", () => {
   })
 
   test("changed bytes are refused or decoded", () => {
-    const random = randomNumbers(42)
+    const random = seededRandom()
     const outcomes = { value: 0, malformed: 0 }
     for (let round = 0; round < 20_000; round++) {
-      const bytes = MESSAGES[random() % MESSAGES.length]!.slice()
-      for (let flips = 1 + (random() % 4); flips > 0; flips--) bytes[random() % bytes.length] = random() & 255
+      const bytes = random.pick(MESSAGES).slice()
+      for (let flips = random.whole(1, 4); flips > 0; flips--) bytes[random.below(bytes.length)] = random.below(256)
       outcomes[decodeSafely(bytes)]++
     }
     expect(outcomes.value).toBeGreaterThan(0)

@@ -1,15 +1,15 @@
-import { expect, test } from "bun:test"
+import { expect } from "bun:test"
 import { closeSync, openSync } from "node:fs"
 import * as addr from "./addr.ts"
 import * as link from "./link.ts"
 import * as route from "./route.ts"
 import { NetlinkSocket } from "./socket.ts"
 import { decodeNamespaceDump, dumpNamespace } from "./namespace-dump.ts"
+import { NOT_ROOT, testUnless } from "../../test/support/needs.ts"
 
-test("a dump contains what the lists contain, and equal states give equal bytes", () => {
+testUnless(NOT_ROOT)("a dump contains what the lists contain, and equal states give equal bytes", () => {
   const namespace = openSync("/proc/thread-self/ns/net", "r")
   try {
-    if (process.getuid?.() !== 0) return
     const first = dumpNamespace(namespace)!.slice()
     expect(dumpNamespace(namespace)).toEqual(first)
     const { links, addresses, routes } = decodeNamespaceDump(first)

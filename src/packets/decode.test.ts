@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "./decode.ts"
+import { seededRandom } from "../../test/support/seed.ts"
 
 const hex = (text: string) => new Uint8Array(Buffer.from(text.replaceAll(/\s/g, ""), "hex"))
 const MACS = "0242 0a41 0a03 0242 0a41 0a02"
@@ -54,15 +55,11 @@ test("a VXLAN packet, and others on the underlay", () => {
 })
 
 test("any bytes are decoded, to printable text", () => {
-  let seed = 5
-  const below = (limit: number) => {
-    seed = (seed * 48_271) % 0x7fffffff
-    return seed % limit
-  }
+  const random = seededRandom()
   const whole = hex(`${ipv4("11", "002d")} d431 0035 0019 0000 ${QUESTION}`)
   for (let round = 0; round < 5_000; round++) {
-    const bytes = whole.slice(0, below(whole.length + 1))
-    for (let n = below(4); n > 0 && bytes.length > 0; n--) bytes[below(bytes.length)] = below(256)
+    const bytes = whole.slice(0, random.below(whole.length + 1))
+    for (let n = random.below(4); n > 0 && bytes.length > 0; n--) bytes[random.below(bytes.length)] = random.below(256)
     const { summary } = decodeFrame(bytes)
     expect(summary).toMatch(/^[\x20-\x7e]+$/)
     for (const { text } of decodeHeaders(bytes, 53)) expect(text).toMatch(/^[\x20-\x7e]*$/)

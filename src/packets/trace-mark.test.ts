@@ -28,5 +28,5 @@ test("a cut or damaged frame is no error", () => {
     for (const [at, value] of changes) bytes[at] = value
     expect(() => readMark(bytes, TOKEN)).not.toThrow()
   })
-  fc.assert(property, { seed: 1, numRuns: 2_000 })
+  fc.assert(property, { numRuns: 2_000 })
 })

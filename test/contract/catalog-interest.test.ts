@@ -23,6 +23,7 @@ import {
   SERVER_ID,
   turn,
 } from "./cluster-harness.ts"
+import { seededRandom } from "../support/seed.ts"
 
 const ADDRESS = "192.168.1.51:8300"
 
@@ -230,26 +231,22 @@ describe("a client's interest", () => {
 })
 
 test("after random operations a client's catalog matches the cluster's for its networks", async () => {
-  let state = 7
-  const below = (n: number) => {
-    state = (state * 1_103_515_245 + 12_345) % 2_147_483_648
-    return Math.floor((state / 2_147_483_648) * n)
-  }
+  const random = seededRandom()
   const releases: (() => void)[] = []
   for (let step = 0; step < 400; step++) {
-    const what = below(10)
-    if (what < 4) await create(below(3), below(4) === 0 ? server.otherNode : SERVER_ID)
-    else if (what < 7 && truth.size > 0) await remove([...truth.values()][below(truth.size)]!)
+    const what = random.below(10)
+    if (what < 4) await create(random.below(3), random.below(4) === 0 ? server.otherNode : SERVER_ID)
+    else if (what < 7 && truth.size > 0) await remove([...truth.values()][random.below(truth.size)]!)
     else if (what === 7)
-      void replica.holdNetworks([networks[below(3)]!]).then(
+      void replica.holdNetworks([networks[random.below(3)]!]).then(
         (release) => releases.push(release),
         () => {},
       )
-    else if (what === 8) releases.splice(below(releases.length + 1), 1).forEach((release) => void release())
-    else if (below(2) === 0) wire.cut(server.otherNode)
-    else await clock.pass(below(2) * NETWORK_LINGER_MS)
-    if (below(2) === 0) await turn()
-    if (below(3) > 0) continue
+    else if (what === 8) releases.splice(random.below(releases.length + 1), 1).forEach((release) => void release())
+    else if (random.below(2) === 0) wire.cut(server.otherNode)
+    else await clock.pass(random.below(2) * NETWORK_LINGER_MS)
+    if (random.below(2) === 0) await turn()
+    if (random.below(3) > 0) continue
     await turn()
     await clock.pass(5_000)
     expect([step, known()]).toEqual([step, expected()])

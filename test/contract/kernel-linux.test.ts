@@ -3,18 +3,13 @@ import { describe, expect, test } from "bun:test"
 import { randomBytes } from "node:crypto"
 import { mkdirSync } from "node:fs"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
-import {
-  createPinnedNamespace,
-  deleteNamespace,
-  ensureNamespaceDirectory,
-  withNamespace,
-} from "../../src/linux/namespaces.ts"
+import { createPinnedNamespace, deleteNamespace, withNamespace } from "../../src/linux/namespaces.ts"
 import { hiddenNamespace } from "../../src/model/dataplane.ts"
 import { RED } from "../../src/overlay/fixture.ts"
 import { addNetwork } from "../../src/overlay/operations.ts"
 import { run } from "../support/netns.ts"
 import { kernelContract } from "./kernel.ts"
-import { inKernelSandbox } from "./kernel-sandbox.ts"
+import { onTheRealKernel } from "./kernel-sandbox.ts"
 
 /** All observable state: names, rules, mounts and forwarding settings. */
 function snapshot(): string {
@@ -24,9 +19,7 @@ function snapshot(): string {
   return run(["sh", "-c", shell])
 }
 
-inKernelSandbox(import.meta.path, () => {
-  ensureNamespaceDirectory("/run/netns")
-
+onTheRealKernel(() => {
   describe("a VNI in use", () => {
     const NS = hiddenNamespace(RED)
     const base = {

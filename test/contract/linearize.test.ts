@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
+import { describeUnless } from "../support/needs.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
 const HISTORIES = join(process.env.OVL_CONFORMANCE ?? resolve(ROOT, "../shared/conformance"), "linearizability")
@@ -91,16 +92,16 @@ describe("the command", () => {
   })
 })
 
-const isThere = existsSync(VERDICTS)
-if (!isThere) console.log(`skipped: no conformance data (${VERDICTS})`)
-
-describe.skipIf(!isThere)("the histories of etcd", () => {
-  test("have the verdicts that are published", () => {
-    const expected = readFileSync(VERDICTS, "utf8").trim().split("\n")
-    const paths = expected.map((line) => join(HISTORIES, line.split(" ")[0]!))
-    expect(paths.length).toBeGreaterThan(0)
-    const { status, stdout } = linearize(...paths)
-    expect(stdout.trim().split("\n")).toEqual(expected)
-    expect(status).toBe(0)
-  })
-})
+describeUnless(existsSync(VERDICTS) ? null : "OVL_CONFORMANCE has no folder linearizability")(
+  "the histories of etcd",
+  () => {
+    test("have the verdicts that are published", () => {
+      const expected = readFileSync(VERDICTS, "utf8").trim().split("\n")
+      const paths = expected.map((line) => join(HISTORIES, line.split(" ")[0]!))
+      expect(paths.length).toBeGreaterThan(0)
+      const { status, stdout } = linearize(...paths)
+      expect(stdout.trim().split("\n")).toEqual(expected)
+      expect(status).toBe(0)
+    })
+  },
+)

@@ -1,22 +1,20 @@
 /** Replays transcripts of etcd's raft library, and tests the replay itself. */
 import { describe, expect, test } from "bun:test"
 import { existsSync, readFileSync } from "node:fs"
-import { basename, dirname, join } from "node:path"
+import { dirname, join } from "node:path"
 import { parseCases, parseDirective } from "../../scripts/transcript/datadriven.ts"
 import { compare, replay } from "../../scripts/transcript/replay.ts"
 import { transcriptFiles, transcripts } from "../../scripts/transcript.ts"
+import { testUnless } from "../support/needs.ts"
 
 const ROOT = join(import.meta.dir, "..", "..")
 const DATA = process.env.OVL_CONFORMANCE ?? join(dirname(ROOT), "shared", "conformance")
 const RAFT = join(DATA, "raft")
 
 const files = existsSync(RAFT) ? transcriptFiles(RAFT) : []
-if (files.length === 0) console.warn(`skipped: no conformance data in ${RAFT}`)
 
-describe.skipIf(files.length === 0)("etcd's transcripts", () => {
-  test.each(files.map((file) => [join(basename(dirname(file)), basename(file)), file]))("%s", (_, file) => {
-    expect(replay(readFileSync(file, "utf8"))).toBeUndefined()
-  })
+testUnless(files.length > 0 ? null : "OVL_CONFORMANCE has no folder raft")("etcd's transcripts", () => {
+  for (const file of files) expect(replay(readFileSync(file, "utf8")), file).toBeUndefined()
 })
 
 describe("the format", () => {

@@ -1,13 +1,11 @@
 /** The store on a full and on a read-only disk: a small file system in a mount namespace of its own. */
-import { expect, test } from "bun:test"
+import { expect } from "bun:test"
 import { mkdtempSync, rmdirSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { NOT_ROOT, testUnless } from "../support/needs.ts"
 
-const root = process.getuid?.() === 0
-if (!root) console.warn("SKIPPED, as only root may mount: the store on a full and on a read-only disk")
-
-test.skipIf(!root)(
+testUnless(NOT_ROOT)(
   "a full disk is reported, reads and deletions continue, and the store recovers",
   () => {
     const disk = mkdtempSync(join(tmpdir(), "ovl-disk-"))

@@ -9,6 +9,7 @@ import { connectTls } from "../../src/transport/tls/connect-tls.ts"
 import { listenTls } from "../../src/transport/tls/listen-tls.ts"
 import { CLIENT, CLUSTER, SERVER } from "./transport-harness.ts"
 import { credentialsOf } from "./transport-tls-fixture.ts"
+import { seededRandom } from "../support/seed.ts"
 
 const HELLO = encodeFrame(FrameType.hello, 0, { protocol: PROTOCOL_VERSION, ...CLUSTER }, 1_000)
 const frame = (type: FrameType, id: number, body: unknown) => encodeFrame(type, id, body, 1_000_000)
@@ -111,7 +112,7 @@ describe("a hostile peer", () => {
     expect(await sendRaw(HELLO, Buffer.from("ffffffff", "hex"))).toBe("frame_too_large")
     expect(await sendRaw(HELLO, Buffer.from("0000000163", "hex"))).toBe("frame_malformed")
     expect(await sendRaw(HELLO, Buffer.from("000000060500000001", "hex"), Buffer.from("{"))).toBe("frame_malformed")
-    expect(await sendRaw(HELLO, crypto.getRandomValues(new Uint8Array(50_000)))).toMatch(/^frame_/)
+    expect(await sendRaw(HELLO, seededRandom().bytes(50_000))).toMatch(/^frame_/)
   })
 
   test("unexpected frame types and duplicate call ids", async () => {

@@ -5,6 +5,7 @@ import type { FrameView } from "../../src/cli/capture/frame-lines.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Background, until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
+import { notInstalled, testUnless } from "../support/needs.ts"
 
 describeAsRoot("frames of two hosts", () => {
   let cluster: TestCluster
@@ -42,7 +43,7 @@ describeAsRoot("frames of two hosts", () => {
       .filter((line) => line !== "")
       .map((line) => line.split("\t"))
 
-  test.skipIf(Bun.which("tshark") === null)(
+  testUnless(notInstalled("tshark"))(
     "files that tshark reads, lines and JSON documents, from any node",
     async () => {
       const captures = [
@@ -185,7 +186,7 @@ describeAsRoot("frames of two hosts", () => {
     }
   }, 30_000)
 
-  test.skipIf(Bun.which("wireguard-go") === null)(
+  testUnless(notInstalled("wireguard-go"))(
     "a secure network: its frames, its encrypted packets, and its trace",
     async () => {
       one.ovl("network create vault --secure --subnet 10.65.20.0/24")

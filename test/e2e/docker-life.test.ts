@@ -1,13 +1,14 @@
 /** Containers keep their names and addresses over restarts and crashes. `make containers` has the slow cases. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test"
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { until } from "../support/machine.ts"
+import { describeUnless } from "../support/needs.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 
-describe.skipIf(whyNoDocker() !== null)("the life of containers", () => {
+describeUnless(whyNoDocker())("the life of containers", () => {
   let lab: DockerLab
   let one: DockerHost
   let two: DockerHost

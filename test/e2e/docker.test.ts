@@ -1,5 +1,5 @@
 /** The networks of a cluster in real Docker engines on two hosts: the red/green lab with containers, and Docker's options. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test"
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { withLengthPrefix } from "../../src/dns/tcp-framing.ts"
 import { question, readable } from "../../src/dns/test-messages.ts"
@@ -10,15 +10,14 @@ import { type DockerHost, PAGE, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { remoteRows } from "../support/kernel-view.ts"
 import { until } from "../support/machine.ts"
+import { describeUnless } from "../support/needs.ts"
 
-const missing = whyNoDocker()
-if (missing !== null) console.log(`skipped: Docker cannot run here: ${missing}`)
 setDefaultTimeout(DOCKER_TEST_MS)
 
 const SUBNET = "10.65.10.0/24"
 const RESOLVER = join(import.meta.dir, "../support/dns-resolver.ts")
 
-describe.skipIf(missing !== null)("Docker on two hosts", () => {
+describeUnless(whyNoDocker())("Docker on two hosts", () => {
   let lab: DockerLab
   let one: DockerHost
   let two: DockerHost

@@ -4,6 +4,7 @@ import { generateIdentity, identityToRecipient } from "age-encryption"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
+import { notInstalled, testUnless } from "../support/needs.ts"
 
 /** Refuses rules with `-m bpf` as often as /run/refusals says. */
 const IPTABLES_RESTORE = `#!/bin/sh
@@ -49,7 +50,7 @@ describeAsRoot("failing programs", () => {
     expect(problem()?.message).toEndWith("the disk is read-only")
   })
 
-  test.skipIf(Bun.which("wireguard-go") === null)("down removes the socket of a killed wireguard-go", async () => {
+  testUnless(notInstalled("wireguard-go"))("down removes the socket of a killed wireguard-go", async () => {
     const { machine } = node
     await node.serve()
     node.ovl("network create vault --secure")

@@ -1,15 +1,14 @@
 /** The page loses nothing, in Debian's Chromium: no overwritten change, no skipped confirmation, no altered text. */
-import { afterAll, afterEach, beforeAll, beforeEach, expect, setDefaultTimeout, test as anyTest } from "bun:test"
+import { afterAll, afterEach, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test"
 import type { Locator, Page } from "playwright-core"
 import type { WorkloadView } from "../../src/model/workload.ts"
-import { CHROMIUM, screenshot, startBrowser, type TestBrowser } from "../support/browser.ts"
+import { screenshot, startBrowser, type TestBrowser } from "../support/browser.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
-const test = anyTest.skipIf(!CHROMIUM)
 setDefaultTimeout(120_000)
 
-describeAsRoot("changes on the page", () => {
+describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => {
   let cluster: TestCluster
   let node: TestNode
   let browser: TestBrowser
@@ -50,7 +49,6 @@ describeAsRoot("changes on the page", () => {
   const confirmationIsReady = () => page.locator(".asked:not([aria-disabled])").waitFor()
 
   beforeAll(async () => {
-    if (!CHROMIUM) return
     cluster = await TestCluster.start({ nodes: ["n1"] })
     node = cluster.node("n1")
     node.ovl("network create red")

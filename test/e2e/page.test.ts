@@ -2,21 +2,19 @@
  * The page of the red/green lab in Debian's Chromium: every screen, by keyboard, narrow and dark, over a restart of the daemon.
  * With OVL_TEST_SCREENSHOTS=FOLDER it saves pictures; those named `page-*` are the ones of docs/images.
  */
-import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test as anyTest } from "bun:test"
+import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { dirname } from "node:path"
 import type { Page } from "playwright-core"
-import { CHROMIUM, screenshot, startBrowser, type TestBrowser, WIDE } from "../support/browser.ts"
+import { screenshot, startBrowser, type TestBrowser, WIDE } from "../support/browser.ts"
 import { ovlCommand } from "../support/cluster.ts"
 import { MARKUP, mockLargeCluster } from "../support/large-cluster.ts"
 import { Machine } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
-if (!CHROMIUM) console.log("skipped: chromium is not installed (sh scripts/install.sh test)")
-const test = anyTest.skipIf(!CHROMIUM)
 const TIMEOUT_MS = 180_000
 setDefaultTimeout(TIMEOUT_MS)
 
-describeAsRoot("the page of a lab", () => {
+describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
   let machine: Machine
   let browser: TestBrowser
   let page: Page
@@ -30,7 +28,6 @@ describeAsRoot("the page of a lab", () => {
   const commandsIn = (selector: string) => page.locator(`${selector} .command code`).allTextContents()
 
   beforeAll(async () => {
-    if (!CHROMIUM) return
     machine = await Machine.start("laptop")
     sh("mount -t tmpfs lib /var/lib")
     machine.env.PATH = `${dirname(ovlCommand()[0]!)}:${machine.env.PATH}`

@@ -3,15 +3,10 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
 import { preparePodman } from "../support/podman-host.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
-const PROGRAMS = ["podman", "busybox", "runc", "crun"]
-const missing = PROGRAMS.filter((program) => Bun.which(program) === null)
-if (missing.length > 0) console.log(`SKIPPED real containers: ${missing.join(", ")} missing; scripts/install.sh test`)
-
-describeAsRoot("containers of other runtimes", () => {
-  if (missing.length > 0) return
+describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("containers of other runtimes", () => {
   let cluster: TestCluster
   let one: TestNode
   beforeAll(async () => {

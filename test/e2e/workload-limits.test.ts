@@ -10,6 +10,7 @@ import { findHierarchy } from "../../src/agent/workload/cgroup.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
+import { testUnless } from "../support/needs.ts"
 
 type Controller = "memory" | "cpu" | "pids"
 
@@ -25,11 +26,6 @@ function obstacle(controller: Controller): string | null {
     groups.find(([, names = ""]) => names.split(",").includes(controller)) ?? groups.find(([id]) => id === "0")
   const path = group?.[2] ?? "/"
   return path === "/" ? null : `this test is in the group ${path}`
-}
-
-const limited = (controller: Controller, title: string, body: () => Promise<void>) => {
-  const why = obstacle(controller)
-  test.skipIf(why !== null)(`${title}${why === null ? "" : ` (skipped: ${why})`}`, body)
 }
 
 describeAsRoot("limits of workloads", () => {
@@ -53,7 +49,7 @@ describeAsRoot("limits of workloads", () => {
     join(findHierarchy(readFileSync("/proc/self/mountinfo", "utf8"), controller)!.path, "ovl", name)
   afterEach(() => void node.try(`rm --force ${name}`))
 
-  limited("pids", "--pids-limit: no further process can start", async () => {
+  testUnless(obstacle("pids"))("--pids-limit: no further process can start", async () => {
     // A shell ends when it cannot fork.
     const go = join(node.dataDir, "..", "go")
     run("--pids-limit 4", `until [ -e ${go} ]; do sleep 0.1; done; for i in 1 2 3 4 5 6; do sleep 100 & done`)
@@ -66,22 +62,28 @@ describeAsRoot("limits of workloads", () => {
     await until(() => !existsSync(groupOf("pids")), "the group is removed with the workload")
   })
 
-  limited("pids", "a limit changes no variable, and works for a workload named like a control file", async () => {
-    const shown = node.ovl("run --network red --name pids.max --pids-limit 9 -e node.name=a -- printenv node.name")
-    expect(shown).toBe("a")
-  })
+  testUnless(obstacle("pids"))(
+    "a limit changes no variable, and works for a workload named like a control file",
+    async () => {
+      const shown = node.ovl("run --network red --name pids.max --pids-limit 9 -e node.name=a -- printenv node.name")
+      expect(shown).toBe("a")
+    },
+  )
 
-  limited("pids", "the group of a workload that ended after a crash of the daemon is removed", async () => {
-    run("--pids-limit 9", "exec sleep 1000")
-    const pid = found()?.pid
-    await node.stop("SIGKILL")
-    node.machine.run(`kill -9 ${pid}`)
-    expect(existsSync(groupOf("pids"))).toBe(true)
-    await node.resume()
-    await until(() => !existsSync(groupOf("pids")), "the group is removed")
-  })
+  testUnless(obstacle("pids"))(
+    "the group of a workload that ended after a crash of the daemon is removed",
+    async () => {
+      run("--pids-limit 9", "exec sleep 1000")
+      const pid = found()?.pid
+      await node.stop("SIGKILL")
+      node.machine.run(`kill -9 ${pid}`)
+      expect(existsSync(groupOf("pids"))).toBe(true)
+      await node.resume()
+      await until(() => !existsSync(groupOf("pids")), "the group is removed")
+    },
+  )
 
-  limited("cpu", "--cpus: a busy command is held back, and `exec` counts too", async () => {
+  testUnless(obstacle("cpu"))("--cpus: a busy command is held back, and `exec` counts too", async () => {
     run("--cpus 0.2", "while :; do :; done")
     const stat = () => readFileSync(join(groupOf("cpu"), "cpu.stat"), "utf8")
     await until(() => Number(/nr_throttled (\d+)/.exec(stat())?.[1]) > 2, stat)
@@ -91,16 +93,19 @@ describeAsRoot("limits of workloads", () => {
     expect(existsSync(groupOf("cpu"))).toBe(false)
   })
 
-  limited("memory", "--memory: the end for lack of memory is told, and the restart policy applies", async () => {
-    run("--memory 16m --restart on-failure:1", "head -c 200m /dev/zero | tail")
-    await until(
-      () => found()?.status === "exited",
-      () => `ends: ${JSON.stringify(found())}`,
-    )
-    expect(found()).toMatchObject({ exitCode: 137, reason: "oom", restartCount: 1 })
-    expect(node.ovl("ps")).toContain("exited (137, out of memory)")
-    expect(existsSync(groupOf("memory"))).toBe(false)
-  })
+  testUnless(obstacle("memory"))(
+    "--memory: the end for lack of memory is told, and the restart policy applies",
+    async () => {
+      run("--memory 16m --restart on-failure:1", "head -c 200m /dev/zero | tail")
+      await until(
+        () => found()?.status === "exited",
+        () => `ends: ${JSON.stringify(found())}`,
+      )
+      expect(found()).toMatchObject({ exitCode: 137, reason: "oom", restartCount: 1 })
+      expect(node.ovl("ps")).toContain("exited (137, out of memory)")
+      expect(existsSync(groupOf("memory"))).toBe(false)
+    },
+  )
 
   test("read-only control groups: refused, and nothing remains", () => {
     node.machine.sh("mount -t tmpfs none /sys/fs/cgroup && mount -o remount,ro /sys/fs/cgroup")

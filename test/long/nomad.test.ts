@@ -5,7 +5,7 @@ import { join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Background, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
 const PAGE = readFileSync(join(import.meta.dir, "../../docs/nomad.md"), "utf8")
 const [CLIENT, JOB] = [...PAGE.matchAll(/```hcl\n(.*?)```/gs)].map(([, text]) => text!)
@@ -42,8 +42,7 @@ plugin "raw_exec" {
   config { enabled = true }
 }`
 
-describeAsRoot("a job of Nomad", () => {
-  if (Bun.which("nomad") === null) return test.skip("nomad is not in PATH", () => {})
+describeUnless(NOT_ROOT, notInstalled("nomad"))("a job of Nomad", () => {
   let cluster: TestCluster
   let one: TestNode
   let agent: Background

@@ -10,6 +10,7 @@ import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../src/model/dataplane.ts"
 import { ethernet, ipv4, tagged, udp } from "../support/frames.ts"
 import { describeAsRoot, sandbox } from "../support/netns.ts"
+import { notInstalled, testUnless } from "../support/needs.ts"
 
 const port = (number: number): AntiSpoofPort => ({
   device: `veth${number}`,
@@ -45,7 +46,7 @@ describeAsRoot("the anti-spoof table", () => {
     expect(() => changeAntiSpoofPorts(path, [], [port(2)])).toThrow("nf_tables")
   })
 
-  test.skipIf(Bun.which("nft") === null)("nft shows its sets as names, MACs and addresses", () => {
+  testUnless(notInstalled("nft"))("nft shows its sets as names, MACs and addresses", () => {
     const namespace = box.namespace("shown")
     writeAntiSpoofTable(namespace.path, overlay([port(2)]))
     const shown = namespace.run("nft list table bridge ovl")

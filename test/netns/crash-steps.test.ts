@@ -2,10 +2,10 @@
  * Kills a daemon after each single kernel operation of an attach, a detach, the removal of a network and a start. The
  * next start must produce exactly the catalog's state, whatever the catalog has become.
  */
-import { describe, expect, test } from "bun:test"
+import { beforeAll, describe, expect, test } from "bun:test"
 import { join } from "node:path"
-import { createPinnedNamespace, ensureNamespaceDirectory } from "../../src/linux/namespaces.ts"
-import { inKernelSandbox } from "../contract/kernel-sandbox.ts"
+import { createPinnedNamespace } from "../../src/linux/namespaces.ts"
+import { onTheRealKernel } from "../contract/kernel-sandbox.ts"
 import { run } from "../support/netns.ts"
 import type { HostRun } from "./crash-host.ts"
 
@@ -64,11 +64,12 @@ const steps: [string, Omit<HostRun, "dieAfter">, number[]][] = [
   ["a start with everything still to be made", { endpoints: [0, 1, 2] }, [0, 1, 2]],
 ]
 
-inKernelSandbox(import.meta.path, () => {
-  ensureNamespaceDirectory("/run/netns")
-  for (const name of ["w1", "w2"]) addWorkload(name)
-  runHost({ endpoints: [0, 1, 2], dieAfter: null })
-  runHost({ endpoints: [], dieAfter: null })
+onTheRealKernel(() => {
+  beforeAll(() => {
+    for (const name of ["w1", "w2"]) addWorkload(name)
+    runHost({ endpoints: [0, 1, 2], dieAfter: null })
+    runHost({ endpoints: [], dieAfter: null })
+  })
 
   const begin = (endpoints: number[]): string => {
     expect(runHost({ endpoints, dieAfter: null })).toMatchObject({ inSync: true })

@@ -8,6 +8,7 @@ import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { question, type TypeName } from "../../src/dns/test-messages.ts"
+import { seededRandom } from "../support/seed.ts"
 
 const RED_GATEWAY = "10.65.10.1"
 const BLUE_GATEWAY = "10.65.20.1"
@@ -211,8 +212,9 @@ describeAsRoot("names", () => {
 
   test("malformed packets, a flood and idle connections do not affect others", async () => {
     const client = netns(one, "web")
+    const random = seededRandom()
     for (let n = 0; n < 300; n++) {
-      const bytes = crypto.getRandomValues(new Uint8Array(n % 90))
+      const bytes = random.bytes(n % 90)
       void exchange(client, RED_GATEWAY, bytes, { timeoutMs: 50, way: n % 4 === 0 ? "tcp" : "udp" })
     }
     const reply = question("web", "A", { flags: 0x8180 })

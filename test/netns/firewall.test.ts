@@ -8,6 +8,7 @@ import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, type TwoHosts, twoHosts } from "./overlay-lab.ts"
+import { notInstalled, testUnless } from "../support/needs.ts"
 
 const OVL_VNI = 256
 const FOREIGN_VNI = 999
@@ -118,7 +119,6 @@ describeAsRoot("the firewall beside native nf_tables rules", () => {
     endpoints: [W1],
   }
   const ruleset = () => lab.h1.shell("nft list ruleset 2>&1 | sed 's/packets [0-9]* bytes [0-9]*//'")
-  const hasNft = Bun.which("nft") !== null
 
   beforeAll(async () => {
     lab = await twoHosts()
@@ -126,7 +126,7 @@ describeAsRoot("the firewall beside native nf_tables rules", () => {
   })
   afterAll(() => lab.stop())
 
-  test.skipIf(!hasNft)("is written once and removed completely", async () => {
+  testUnless(notInstalled("nft"))("is written once and removed completely", async () => {
     await lab.h1.shell(`nft -f - <<'END'\n${NATIVE_RULES}\nEND`)
     const before = await ruleset()
     expect(before).toContain("masquerade")
@@ -146,7 +146,7 @@ describeAsRoot("the firewall beside native nf_tables rules", () => {
     await lab.h1.purge()
   })
 
-  test.skipIf(!hasNft)("is written again after somebody has loaded another rule set", async () => {
+  testUnless(notInstalled("nft"))("is written again after somebody has loaded another rule set", async () => {
     await lab.h1.reconcile(NODE_1, parts)
     await lab.h1.shell(`nft -f - <<'END'\nflush ruleset\n${NATIVE_RULES}\nEND`)
     const before = await ruleset()

@@ -1,7 +1,8 @@
 /** The short form of `make powercut`: power cuts of real daemons. A disk with delayed flushes shows that losses are detected. */
-import { expect, test } from "bun:test"
+import { expect } from "bun:test"
 import { judge, type Summary } from "../../scripts/powercut/judge.ts"
 import { type RecordingOptions, record } from "../../scripts/powercut/recording.ts"
+import { NOT_ROOT, testUnless } from "../support/needs.ts"
 
 const TEST_TIMEOUT_MS = 120_000
 const SEED = 20_261
@@ -9,7 +10,7 @@ const IMAGES = 30
 /** About one in six of these shows a loss. */
 const LATE_IMAGES = 60
 
-const root = test.skipIf(process.getuid?.() !== 0)
+const root = testUnless(NOT_ROOT)
 
 type Options = Pick<RecordingOptions, "servers" | "restart" | "flush">
 

@@ -4,6 +4,7 @@ import { join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
 import { type Background, type CommandResult, scratchDirectory, until, words } from "./machine.ts"
+import { NOT_ROOT, notInstalled } from "./needs.ts"
 
 const START_TIMEOUT_MS = 120_000
 /** Mounts the controllers of control groups, version 1, where /sys/fs/cgroup of the test machine has none. */
@@ -20,12 +21,9 @@ const APPLETS = ["sh", "sleep", "ping", "nslookup", "ip", "httpd", "true"]
 
 /** Why there is no Docker for a test here, or null. */
 export function whyNoDocker(): string | null {
-  if (process.getuid?.() !== 0) return "not root"
-  const missing = ["dockerd", "docker", "busybox", "iptables"].filter((program) => Bun.which(program) === null)
-  if (missing.length > 0)
-    return `missing: ${missing.join(", ")} (packages docker.io, docker-cli, busybox-static, iptables)`
   const hasControllers = /:devices:|^0::/m.test(readFileSync("/proc/self/cgroup", "utf8"))
-  return hasControllers ? null : "the kernel has no control groups for devices"
+  const obstacle = NOT_ROOT ?? notInstalled("dockerd", "docker", "busybox", "iptables")
+  return obstacle ?? (hasControllers ? null : "the kernel has no control groups for devices")
 }
 
 export class DockerHost {

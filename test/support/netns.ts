@@ -1,23 +1,17 @@
 /**
  * Temporary network namespaces for tests on the real kernel, which are always removed. The machine's own namespace is never
- * changed. Requires root; without it such tests are skipped with a message.
+ * changed. Requires root; without it such tests are skipped.
  */
-import { afterAll, describe } from "bun:test"
+import { afterAll } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { close } from "../../src/linux/libc.ts"
 import { createPinnedNamespace, deleteNamespace, openNamespace, withNamespace } from "../../src/linux/namespaces.ts"
 import { NetlinkSocket } from "../../src/netlink/socket.ts"
+import { describeUnless, NOT_ROOT } from "./needs.ts"
 
-export const isRoot = process.getuid?.() === 0
-
-/** As `describe`; without root the group is skipped with a message. */
-export function describeAsRoot(name: string, body: () => void): void {
-  if (isRoot) return describe(name, body)
-  process.stderr.write(`SKIPPED, needs root: ${name}\n`)
-  describe.skip(name, body)
-}
+export const describeAsRoot = describeUnless(NOT_ROOT)
 
 export interface RunOptions {
   /** Path of the network namespace. */

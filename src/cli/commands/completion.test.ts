@@ -1,9 +1,10 @@
-import { afterAll, beforeAll, describe, expect, test } from "bun:test"
+import { afterAll, beforeAll, expect, test } from "bun:test"
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
 import { SCRIPTS, SHELLS } from "../completion/scripts.ts"
 import { ovl } from "../testing.ts"
+import { describeUnless, notInstalled, testUnless } from "../../../test/support/needs.ts"
 
 test("the script of each shell, and errors for others", async () => {
   for (const shell of SHELLS) expect((await ovl(["completion", shell])).stdout).toBe(SCRIPTS[shell])
@@ -21,12 +22,12 @@ test("the script of each shell, and errors for others", async () => {
 
 /** Checks the syntax with each installed shell. */
 for (const shell of ["zsh", "fish"] as const)
-  test.skipIf(Bun.which(shell) === null)(`${shell} accepts its script`, () => {
+  testUnless(notInstalled(shell))(`${shell} accepts its script`, () => {
     const { exitCode, stderr } = Bun.spawnSync([shell, "-n", "/dev/stdin"], { stdin: Buffer.from(SCRIPTS[shell]) })
     expect([exitCode, stderr.toString()]).toEqual([0, ""])
   })
 
-describe.skipIf(Bun.which("bash") === null)("bash completes", () => {
+describeUnless(notInstalled("bash"))("bash completes", () => {
   const dir = mkdtempSync(join(tmpdir(), "ovl-completion-"))
   const socket = join(dir, "ovl.sock")
   let daemon: Bun.Server<undefined>

@@ -1,12 +1,13 @@
 import { expect, test } from "bun:test"
 import { join } from "node:path"
+import { notInstalled, testUnless } from "../../../test/support/needs.ts"
 
 const PROGRAM = `
 const { systemIo } = await import(${JSON.stringify(join(import.meta.dir, "io.ts"))})
 systemIo.stdout([systemIo.stdinIsTerminal, systemIo.stdoutIsTerminal, systemIo.stderrIsTerminal].join(" ") + "\\n")
 `
 
-test("recognises a terminal, a pipe, a file and /dev/null", async () => {
+testUnless(notInstalled("script"))("recognises a terminal, a pipe, a file and /dev/null", async () => {
   const asked = async (command: string[], stdin: "ignore" | "pipe") => {
     const child = Bun.spawn(command, { stdin, stdout: "pipe", stderr: "ignore" })
     return (await new Response(child.stdout).text()).trim()
@@ -14,8 +15,7 @@ test("recognises a terminal, a pipe, a file and /dev/null", async () => {
   expect(await asked([process.execPath, "-e", PROGRAM], "ignore")).toBe("false false false")
   expect(await asked([process.execPath, "-e", PROGRAM], "pipe")).toBe("false false false")
   const line = `'${process.execPath}' -e '${PROGRAM}'`
-  if (Bun.which("script") !== null)
-    expect(await asked(["script", "-qec", line, "/dev/null"], "pipe")).toBe("true true true")
+  expect(await asked(["script", "-qec", line, "/dev/null"], "pipe")).toBe("true true true")
 })
 
 test("writes more than a pipe's buffer, and detects a closed pipe", async () => {

@@ -15,21 +15,19 @@ import {
   unitText,
   unitWord,
 } from "./unit-files.ts"
+import { notInstalled, testUnless } from "../../../test/support/needs.ts"
 
 const dir = mkdtempSync(join(tmpdir(), "ovl-unit-"))
 afterAll(() => rmSync(dir, { recursive: true }))
 
-const analyze = Bun.which("systemd-analyze")
-if (!analyze) console.warn("systemd-analyze is not here: the unit is not verified")
-
-test.skipIf(!analyze)("systemd-analyze accepts the units of a server and of a first join", () => {
+testUnless(notInstalled("systemd-analyze"))("systemd-analyze accepts the units of a server and of a first join", () => {
   for (const start of [
     ["serve", "--data-dir=/srv/o v%l"],
     ["join", "192.168.1.51", `--token-file=${JOIN_TOKEN_PATH}`],
   ]) {
     const path = join(dir, "ovl.service")
     writeFileSync(path, unitText("/bin/true", start))
-    const { exitCode, stdout, stderr } = Bun.spawnSync([analyze!, "verify", "--man=no", path])
+    const { exitCode, stdout, stderr } = Bun.spawnSync(["systemd-analyze", "verify", "--man=no", path])
     expect([exitCode, `${stdout}${stderr}`]).toEqual([0, ""])
   }
 })

@@ -8,6 +8,7 @@ import {
   probeClusterTag,
   probeNodeTag,
 } from "./probe-packet.ts"
+import { seededRandom } from "../../../test/support/seed.ts"
 
 const probe: Probe = {
   kind: "ask",
@@ -71,11 +72,10 @@ test("a probe without a valid time is refused", () => {
 })
 
 test("random bytes never throw", () => {
-  let seed = 1
-  const next = () => (seed = (seed * 48_271) % 0x7fffffff)
+  const random = seededRandom()
   for (let i = 0; i < 5_000; i++) {
-    const bytes = new Uint8Array(encodeProbe(probe)).subarray(0, next() % 103)
-    for (let n = next() % 4; n > 0; n--) bytes[next() % (bytes.length || 1)] = next() % 256
+    const bytes = new Uint8Array(encodeProbe(probe)).subarray(0, random.below(103))
+    for (let n = random.below(4); n > 0; n--) bytes[random.below(bytes.length)] = random.below(256)
     const read = decodeProbe(bytes)
     if (read) expect(read.size).toBe(bytes.length - 22)
   }

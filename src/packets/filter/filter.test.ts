@@ -18,6 +18,7 @@ import { type Ip, ipBytes, parseIp, subnetContains } from "../../model/addresses
 import { compileFilter } from "./compile.ts"
 import { conditionOf, vxlanCondition } from "./condition.ts"
 import { type Expression, FILTER_TERMS_MAX, filterText, parseFilter, PROTOCOLS, type Side } from "./expression.ts"
+import { seededRandom } from "../../../test/support/seed.ts"
 
 const address = new Uint8Array([AF_UNIX, 0, 0, ...new TextEncoder().encode(`ovl-filter-test-${process.pid}`)])
 const receiver = socket(AF_UNIX, SOCK_DGRAM, 0)
@@ -102,57 +103,47 @@ function evaluate(expression: Expression, packet: Packet): boolean {
   }
 }
 
-/** Park and Miller's generator. */
-function randomOf(seed: number) {
-  let state = seed
-  const below = (limit: number) => {
-    state = (state * 48_271) % 0x7fffffff
-    return state % limit
-  }
-  return { below, pick: <T>(values: readonly T[]): T => values[below(values.length)]! }
-}
-type Random = ReturnType<typeof randomOf>
+type Random = ReturnType<typeof seededRandom>
 
 const IPV4 = ["10.0.0.2", "10.0.0.3", "10.0.1.2", "192.168.1.1"]
 const IPV6 = ["fd00::2", "fd00::3", "fd00:0:0:1::2", "2001:db8::1"]
 const PORTS = [53, 80, 8_080]
 
-function randomPacket({ pick, below }: Random): Packet {
-  const type = pick(["ip", "ip", "ip6", "arp", "other"] as const)
+function randomPacket(random: Random): Packet {
+  const type = random.pick(["ip", "ip", "ip6", "arp", "other"] as const)
   const addresses = type === "ip6" ? IPV6 : IPV4
-  const ports = { sport: pick(PORTS), dport: pick(PORTS) }
-  const fragment = pick([0, 0, 0x4000, 0x2000, 0x2001, 185])
+  const ports = { sport: random.pick(PORTS), dport: random.pick(PORTS) }
+  const fragment = random.pick([0, 0, 0x4000, 0x2000, 0x2001, 185])
   return {
     type,
-    src: pick(addresses),
-    dst: pick(addresses),
-    protocol: pick([1, 6, 17, 58]),
+    src: random.pick(addresses),
+    dst: random.pick(addresses),
+    protocol: random.pick([1, 6, 17, 58]),
     ...ports,
     fragment,
-    options: below(3),
+    options: random.below(3),
   }
 }
 
 function randomExpression(random: Random, depth: number): Expression {
-  const { pick, below } = random
-  const kind = pick(
+  const kind = random.pick(
     depth === 0 ? (["protocol", "net", "port"] as const) : (["and", "or", "not", "net", "port"] as const),
   )
-  const side = pick(["src", "dst", "either"] as const)
+  const side = random.pick(["src", "dst", "either"] as const)
   if (kind === "and" || kind === "or")
-    return { kind, parts: Array.from({ length: 2 + below(2) }, () => randomExpression(random, depth - 1)) }
+    return { kind, parts: Array.from({ length: 2 + random.below(2) }, () => randomExpression(random, depth - 1)) }
   if (kind === "not") return { kind, part: randomExpression(random, depth - 1) }
-  if (kind === "port") return { kind, side, port: pick(PORTS) }
-  if (kind === "protocol") return { kind, protocol: pick(PROTOCOLS) }
-  const ip: Ip = parseIp(pick([...IPV4, ...IPV6]))!
+  if (kind === "port") return { kind, side, port: random.pick(PORTS) }
+  if (kind === "protocol") return { kind, protocol: random.pick(PROTOCOLS) }
+  const ip: Ip = parseIp(random.pick([...IPV4, ...IPV6]))!
   const bits = ip.family === 4 ? 32 : 128
-  const prefix = pick([0, 8, 24, 32, 33, 64, 100, 128].filter((each) => each <= bits))
+  const prefix = random.pick([0, 8, 24, 32, 33, 64, 100, 128].filter((each) => each <= bits))
   const hostBits = BigInt(bits - prefix)
   return { kind, side, subnet: { family: ip.family, address: (ip.value >> hostBits) << hostBits, prefix } }
 }
 
 test("the kernel decides as a plain evaluation does, also inside VXLAN packets", () => {
-  const random = randomOf(17)
+  const random = seededRandom()
   const counts = { accepted: 0, rejected: 0 }
   for (let round = 0; round < 400; round++) {
     const expression = randomExpression(random, 3)

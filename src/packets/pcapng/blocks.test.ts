@@ -10,6 +10,7 @@ import {
   writePacketBlock,
 } from "./blocks.ts"
 import { networkDescription, parseNetworkDescription } from "./descriptions.ts"
+import { seededRandom } from "../../../test/support/seed.ts"
 
 const FRAME = { interface: 0, time: 1_797_621_395_204_190_557n, length: 98, bytes: new Uint8Array([1, 2, 3, 4, 5]) }
 
@@ -42,15 +43,11 @@ test("blocks are read as they were written, however the stream is cut", () => {
 })
 
 test("altered streams are read or refused, and never read beyond their end", () => {
-  let seed = 3
-  const below = (limit: number) => {
-    seed = (seed * 48_271) % 0x7fffffff
-    return seed % limit
-  }
+  const random = seededRandom()
   let refused = 0
   for (let round = 0; round < 3_000; round++) {
     const bytes = stream()
-    for (let n = 0; n <= below(4); n++) bytes[below(bytes.length)] = below(256)
+    for (let n = 0; n <= random.below(4); n++) bytes[random.below(bytes.length)] = random.below(256)
     try {
       parseBlocks(new BlockSplitter().add(bytes))
     } catch (error) {

@@ -5,6 +5,7 @@ import { parseArgs, parseConfig, publishedPorts, requestedAddresses } from "./co
 import { readEnvironment } from "./environment.ts"
 import { CniError } from "./errors.ts"
 import { namesOf } from "./names.ts"
+import { seededRandom } from "../../../test/support/seed.ts"
 
 const FULL = {
   cniVersion: "1.0.0",
@@ -65,11 +66,8 @@ function damaged(value: unknown, random: () => number): unknown {
 }
 
 test("damaged input is used or refused with an error for the user", () => {
-  let state = 15
-  const random = () => {
-    state = (state * 48_271) % 2_147_483_647
-    return state / 2_147_483_647
-  }
+  const generator = seededRandom()
+  const random = () => generator.next()
   let refused = 0
   for (let round = 0; round < 5_000; round++) {
     try {

@@ -2,15 +2,7 @@ import { expect, test } from "bun:test"
 import type { PinnableTables } from "./backend.ts"
 import { Memtables } from "./memtables.ts"
 import { eachTable, MemoryTable, memoryTables, type ReadTable, type Tables } from "./tables.ts"
-
-/** Deterministic pseudo-random numbers. */
-function numbers(seed: number): (below: number) => number {
-  let state = seed
-  return (below) => {
-    state = (Math.imul(state, 1_103_515_245) + 12_345) >>> 0
-    return (state >>> 8) % below
-  }
-}
+import { seededRandom } from "../../../test/support/seed.ts"
 
 function keeper(): PinnableTables & { tables: Tables } {
   const tables = memoryTables()
@@ -132,8 +124,7 @@ test("reads show direct writes to the tables below", () => {
 })
 
 /** One run: applies the same changes to the memtables and to a plain table, and compares them throughout. */
-function agree(seed: number): void {
-  const random = numbers(seed)
+function agree(random: (bound: number) => number): void {
   const below = keeper()
   const memtables = new Memtables(below)
   const plain = new MemoryTable()
@@ -173,5 +164,6 @@ function agree(seed: number): void {
 }
 
 test("behaves like a plain table under random operations", () => {
-  for (let seed = 1; seed <= 150; seed++) agree(seed)
+  const random = seededRandom()
+  for (let round = 0; round < 150; round++) agree((bound) => random.below(bound))
 })

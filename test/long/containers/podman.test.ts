@@ -7,6 +7,7 @@ import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { until } from "../../support/machine.ts"
 import { describeAsRoot } from "../../support/netns.ts"
 import { preparePodman } from "../../support/podman-host.ts"
+import { testUnless } from "../../support/needs.ts"
 
 setDefaultTimeout(120_000)
 const SERVE = "box httpd -f -h /bin -p 80"
@@ -97,8 +98,8 @@ for (const backend of ["netavark", "cni"] as const)
       expect(owned()).toEqual([])
     })
 
-    // Without systemd, the control group that Podman 4.3 gives such a pod denies all devices.
-    test.if(backend === "netavark")("play kube", async () => {
+    const deniesDevices = "without systemd, the control group that Podman 4.3 gives such a pod denies all devices"
+    testUnless(backend === "netavark" ? null : deniesDevices)("play kube", async () => {
       one.machine.run("podman play kube --network red -", { input: POD })
       await serves("played")
       publishes(8082)

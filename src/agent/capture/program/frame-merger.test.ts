@@ -27,5 +27,5 @@ test("frames of any size come out whole, once, and in the order of their time to
     take(ORIGIN + 1_000n)
     expect(taken).toEqual(added!.toSorted(([a], [b]) => Number(a - b)))
   })
-  fc.assert(property, { seed: 1, numRuns: 30 })
+  fc.assert(property, { numRuns: 30 })
 })

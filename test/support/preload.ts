@@ -1,0 +1,13 @@
+/** Runs before the test files in every process of `bun test` (bunfig.toml). */
+import fc from "fast-check"
+import { SANDBOX_VARIABLE } from "../../scripts/test-process.ts"
+import { isRoot } from "./needs.ts"
+import { SEED } from "./seed.ts"
+
+if (isRoot && process.env[SANDBOX_VARIABLE] === undefined) {
+  console.error("bun test: refused as root outside the sandbox: a test could change this machine's network and files")
+  console.error("hint: bun scripts/test.ts FILE [-t PATTERN]")
+  process.exit(1)
+}
+
+fc.configureGlobal({ seed: SEED })
