@@ -22,5 +22,5 @@ if (part !== "data") {
   writeFileSync(join(folder, "surface.txt"), `${facts.join("\n")}\n`)
   console.log(`surface.txt: ${facts.length} facts`)
 }
-if (part !== "surface") await writeFixture(released.path, folder)
+if (part !== "surface") await writeFixture(release, released.path)
 process.exit()

@@ -6,6 +6,8 @@ import type { TestCluster, TestNode } from "../support/cluster.ts"
 export const SERVERS = ["s1", "s2", "s3"]
 export const CLIENT = "c1"
 export const REMOVED = "removed"
+/** The client's workload with a restart policy. */
+export const LASTING = "lasting"
 
 /** What the fixture's description file holds, beside what `readCluster` returns. */
 export interface Fixture {
@@ -30,7 +32,7 @@ export interface ClusterData {
 type Row = Record<string, unknown>
 
 /** What says how a node is doing, not what the store holds. */
-const CONDITION = new Set(["state", "leader", "version", "local"])
+const CONDITION = new Set(["state", "leader", "version", "local", "path", "relay"])
 
 /** Everything that the cluster keeps, as this node says it by itself. */
 export async function readCluster(node: TestNode): Promise<ClusterData> {
@@ -91,6 +93,14 @@ export function writeEndpoints(node: TestNode): void {
   node.ovl("network connect closed web")
   node.machine.run("ip netns add other")
   node.ovl("attach --network open --netns other --name attached --ifname lan0")
+}
+
+/** What 0.1.0 lacks: a secure network, and a workload that is stored to come back, with further names. */
+export function writeLastingWorkload(node: TestNode): void {
+  node.ovl("network create vault --secure --subnet 10.70.0.0/24")
+  const options = "--restart always --ip 10.70.0.70 --alias further --add-host far:192.0.2.7 -e KEPT=yes -p 8443:443"
+  node.ovl(`run -d --network vault --name ${LASTING} ${options} -- sleep 100000`)
+  node.ovl(`network connect twin ${LASTING}`)
 }
 
 /** Keys of every shape, and locks held by the sessions that it returns. */

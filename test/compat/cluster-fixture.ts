@@ -1,7 +1,8 @@
 /** Makes the data of a whole cluster by a given build, and gives it to the nodes of a test. */
 import { spawnSync } from "node:child_process"
-import { copyFileSync, readFileSync, statSync, writeFileSync } from "node:fs"
+import { copyFileSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { generateIdentity, identityToRecipient } from "age-encryption"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 import {
@@ -14,8 +15,10 @@ import {
   SERVERS,
   writeEndpoints,
   writeKeys,
+  writeLastingWorkload,
   writeNetworks,
 } from "./cluster-data.ts"
+import { fixturesOf, type Release } from "./released.ts"
 
 const ARCHIVE = "cluster.tar.gz"
 const DESCRIPTION = "cluster.json"
@@ -25,7 +28,8 @@ export const SNAPSHOT = "keys.snapshot"
  * Writes the archive of all data directories, a description of what is in them, and a snapshot of the keys. The third
  * server is down while most of it is written, so that it must take it from the others' logs when the data are opened.
  */
-export async function writeFixture(program: string, folder: string): Promise<void> {
+export async function writeFixture(release: Release, program: string): Promise<void> {
+  const folder = fixturesOf(release)
   const cluster = await TestCluster.start({ nodes: [...SERVERS, CLIENT, REMOVED], start: false })
   try {
     for (const node of cluster.nodes) node.program = [program]
@@ -40,11 +44,13 @@ export async function writeFixture(program: string, folder: string): Promise<voi
     await third.stop()
     writeNetworks(first)
     writeEndpoints(client)
+    if (release !== "0.1.0") writeLastingWorkload(client)
     const sessions = await writeKeys(first)
     const tokens = createTokens(first)
     first.ovl(`node rm ${REMOVED}`)
     const snapshot = join(cluster.scratch, SNAPSHOT)
     first.ovl(`snapshot save ${snapshot}`)
+    if (release !== "0.1.0") await saveBackup(first, folder)
     const fixture: Fixture = { cluster: await readCluster(first), tokens, sessions }
     for (const node of [removed, second, first]) await node.stop()
     // Remembered by the client until a server answers.
@@ -56,6 +62,19 @@ export async function writeFixture(program: string, folder: string): Promise<voi
   } finally {
     await cluster.close()
   }
+}
+
+/** Saves a backup into the folder, and beside it the key that opens it. */
+export async function saveBackup(server: TestNode, folder: string): Promise<void> {
+  const identity = await generateIdentity()
+  const { file, key } = backupIn(folder)
+  rmSync(file, { force: true })
+  writeFileSync(key, identity, { mode: 0o600 })
+  server.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])
+}
+
+export function backupIn(folder: string): { file: string; key: string } {
+  return { file: join(folder, "backup.age"), key: join(folder, "backup.key") }
 }
 
 function pack(cluster: TestCluster, archive: string): void {

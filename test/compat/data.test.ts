@@ -1,29 +1,42 @@
-/** This build opens all data that the released build wrote, and the cluster keeps working. */
+/** This build opens all data that each release wrote, and the cluster keeps working. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { StatusView } from "../../src/model/node.ts"
+import type { WorkloadView } from "../../src/model/workload.ts"
 import { becomesTrue } from "../../scripts/chaos/eventually.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { http, leaderOf } from "../support/servers.ts"
-import { CLIENT, type Fixture, nodesOf, readCluster, REMOVED, SERVERS } from "./cluster-data.ts"
-import { openFixture, SNAPSHOT } from "./cluster-fixture.ts"
+import {
+  CLIENT,
+  type ClusterData,
+  type Fixture,
+  LASTING,
+  nodesOf,
+  readCluster,
+  REMOVED,
+  SERVERS,
+} from "./cluster-data.ts"
+import { backupIn, openFixture, saveBackup, SNAPSHOT } from "./cluster-fixture.ts"
 import { lostFrom } from "./json-fields.ts"
+import { fixturesOf, type Release, RELEASES } from "./released.ts"
 
-const FOLDER = join(import.meta.dir, "testdata/0.1.0")
 const NEW = "new"
 
-describeAsRoot("data of the released build", () => {
+for (const release of RELEASES) describeAsRoot(`data of ${release}`, () => dataOf(release))
+
+function dataOf(release: Release): void {
+  const folder = fixturesOf(release)
+  // 0.1.0 has no restart policies, secure networks or backups.
+  const isFirst = release === "0.1.0"
   let cluster: TestCluster
   let fixture: Fixture
   let servers: TestNode[]
   let client: TestNode
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: [...SERVERS, CLIENT, REMOVED, NEW], start: false })
-    fixture = openFixture(FOLDER, cluster)
+    fixture = openFixture(folder, cluster)
     servers = nodesOf(cluster, SERVERS)
     client = cluster.node(CLIENT)
     await Promise.all(servers.map((server) => server.resume()))
@@ -54,8 +67,22 @@ describeAsRoot("data of the released build", () => {
     // Its name is taken for as long as its node is away.
     expect(servers[0]!.try("run -d --network plain --name web").status).toBe(4)
     await client.resume()
-    await until(() => servers[0]!.json<unknown[]>("endpoint ls").length === 0, "all endpoints are freed")
+    const names = () => servers[0]!.json<{ name: string }[]>("endpoint ls").map(({ name }) => name)
+    await until(() => names().every((name) => name.startsWith(LASTING)), "the other endpoints are freed")
   })
+
+  if (!isFirst)
+    test("a workload with a restart policy comes back as it was, and is reached through the tunnel", async () => {
+      const pid = () => client.json<WorkloadView[]>("ps").find(({ name }) => name === LASTING)?.pid
+      await until(() => typeof pid() === "number", "the workload runs")
+      expect(client.json("ps")).toMatchObject([{ networks: ["vault", "twin"], ports: [{ hostPort: 8443 }] }])
+      expect(client.machine.read(`/proc/${pid()}/environ`)).toContain("KEPT=yes")
+      expect(client.exec(LASTING, "getent hosts far")).toStartWith("192.0.2.7")
+      const peer = servers[1]!
+      peer.ovl("run -d --network vault --name peer")
+      expect(peer.exec("peer", "ping -c 1 -w 30 further")).toContain("bytes from")
+      expect([client.endpoint(LASTING).ip, peer.network("vault").secure]).toEqual(["10.70.0.70/24", true])
+    })
 
   test("a removed node is still refused", async () => {
     const removed = cluster.node(REMOVED)
@@ -87,26 +114,21 @@ describeAsRoot("data of the released build", () => {
     expect(node.exec("db", "ping -c 1 -W 5 web.full")).toContain("1 received")
   })
 
-  test("a snapshot of the released build is restored whole", async () => {
+  test("a snapshot of the release is restored whole", async () => {
     const [server] = servers as [TestNode]
     for (const prefix of ["config/", "many/"]) server.ovl(`kv del --recurse ${prefix}`)
-    server.ovl(`snapshot restore ${join(FOLDER, SNAPSHOT)}`)
+    server.ovl(`snapshot restore ${join(folder, SNAPSHOT)}`)
     const withoutIndexes = (keys: Record<string, unknown>[]) =>
       keys.map(({ Key, Value, Flags, LockIndex, Session }) => ({ Key, Value, Flags, LockIndex, Session }))
     const { keys } = await readCluster(servers[2]!)
     expect(lostFrom(withoutIndexes(fixture.cluster.keys), withoutIndexes(keys))).toEqual([])
   })
 
-  test("a backup of it is restored whole on a new machine", async () => {
-    const [server] = servers as [TestNode]
-    const identity = await generateIdentity()
-    const [file, key] = [join(cluster.scratch, "cluster.age"), join(cluster.scratch, "key")]
-    writeFileSync(key, identity, { mode: 0o600 })
-    server.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])
-    const before = await readCluster(server)
-    for (const each of [client, ...servers]) await each.stop("SIGKILL")
-    const fresh = await cluster.addNode("fresh")
-    const restore = ["serve", "--restore", file, "--passphrase-file", key, "--name", server.name]
+  /** Call when the servers have stopped. */
+  const expectRestored = async (backupFolder: string, before: ClusterData) => {
+    const { file, key } = backupIn(backupFolder)
+    const fresh = await cluster.addNode(`fresh-${cluster.nodes.length}`)
+    const restore = ["serve", "--restore", file, "--passphrase-file", key, "--name", SERVERS[0]!]
     await fresh.launch([...restore, "--advertise", fresh.address])
     const after = await readCluster(fresh)
     const values = (keys: Record<string, unknown>[]) => keys.map(({ Key, Value, Flags }) => ({ Key, Value, Flags }))
@@ -115,5 +137,15 @@ describeAsRoot("data of the released build", () => {
     for (const kind of ["networks", "nodes", "tokens"] as const)
       expect([kind, names(after[kind])]).toEqual([kind, names(before[kind])])
     expect(after.id).toBe(before.id)
-  }, 60_000)
-})
+    await fresh.stop()
+  }
+
+  test("a backup that this build saves is restored whole on a new machine", async () => {
+    await saveBackup(servers[0]!, cluster.scratch)
+    const before = await readCluster(servers[0]!)
+    for (const each of cluster.nodes) await each.stop("SIGKILL")
+    await expectRestored(cluster.scratch, before)
+  })
+
+  if (!isFirst) test("so is a backup that the release saved", () => expectRestored(folder, fixture.cluster))
+}

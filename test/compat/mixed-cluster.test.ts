@@ -1,27 +1,28 @@
 /**
- * Nodes of the released build and of this one in one cluster: each build leads, decides and serves the other, and every
+ * Nodes of a release and of this build in one cluster: each build leads, decides and serves the other, and every
  * node is upgraded in place and taken back, while a pair of workloads talks and keys are written.
  */
-import { afterAll, beforeAll, describe, expect, test } from "bun:test"
+import { afterAll, beforeAll, expect, test } from "bun:test"
 import { becomesTrue } from "../../scripts/chaos/eventually.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Background, until } from "../support/machine.ts"
-import { describeAsRoot, isRoot } from "../support/netns.ts"
+import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, dumpsEqual, joinServer, leaderOf, Load } from "../support/servers.ts"
 import { nodesOf, readCluster } from "./cluster-data.ts"
 import { lostFrom } from "./json-fields.ts"
-import { releasedProgram } from "./released.ts"
+import { type Release, RELEASES, releasedProgram } from "./released.ts"
 
 const SETTLE_TIMEOUT_MS = 20_000
-const released = isRoot ? releasedProgram("0.1.0") : { missing: "needs root" }
-const title = "a cluster of the released build and this one"
 
-if ("missing" in released) {
-  process.stderr.write(`SKIPPED, ${released.missing}: ${title}\n`)
-  describe.skip(title, () => test("works, is upgraded and taken back", () => {}))
-} else describeAsRoot(title, () => mixedCluster([released.path], ovlCommand()))
+for (const release of RELEASES) {
+  const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
+  describeUnless("missing" in released ? released.missing : null)(`a cluster of ${release} and this build`, () =>
+    mixedCluster(release, "path" in released ? [released.path] : []),
+  )
+}
 
-function mixedCluster(before: readonly string[], now: readonly string[]): void {
+function mixedCluster(release: Release, before: readonly string[]): void {
+  const now = ovlCommand()
   let cluster: TestCluster
   let servers: [TestNode, TestNode, TestNode]
   let clients: [TestNode, TestNode]
@@ -97,14 +98,17 @@ function mixedCluster(before: readonly string[], now: readonly string[]): void {
     const node = clients[1]
     const versions = node.json<{ nodes: { name: string; version: string }[] }>("version --cluster").nodes
     const older = versions.filter(({ name }) => name.startsWith("old"))
-    expect(older.map(({ version }) => version)).toEqual(["0.1.0", "0.1.0", "0.1.0"])
-    expect(versions.filter(({ version }) => version === "0.1.0")).toEqual(older)
+    expect(older.map(({ version }) => version)).toEqual([release, release, release])
+    expect(versions.filter(({ version }) => version === release)).toEqual(older)
     const { health, problems } = node.status()
     expect(health).toBe("ok")
     const [problem] = problems.filter(({ code }) => code === "versions_differ")
-    expect(problem?.message).toMatch(/until old-1, old-3, old-4 are upgraded, not in use: .*workload aliases/)
-    const refused = node.try("run -d --network shared --name other --alias further --json")
-    expect([refused.status, JSON.parse(refused.stderr).error.code]).toEqual([4, "nodes_too_old"])
+    expect(problem?.message).toContain(`nodes run different versions: ${release}, `)
+    const aliased = node.try("run -d --network shared --name other --alias further --json")
+    if (release === "0.1.0") {
+      expect(problem?.message).toMatch(/until old-1, old-3, old-4 are upgraded, not in use: .*workload aliases/)
+      expect([aliased.status, JSON.parse(aliased.stderr).error.code]).toEqual([4, "nodes_too_old"])
+    } else expect(clients[0].exec("a", "ping -c 1 -W 5 further")).toContain("1 received")
   })
 
   /** Restarts one node after another with another build, on the data and kernel state that the previous one left. */
@@ -132,7 +136,7 @@ function mixedCluster(before: readonly string[], now: readonly string[]): void {
   }, 180_000)
 
   test(
-    "every node is taken back to the released build, clients first",
+    "every node is taken back to the release, clients first",
     () => replace(before, cluster.nodes.toReversed()),
     180_000,
   )

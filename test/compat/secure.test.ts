@@ -1,15 +1,15 @@
 /** The released build would send a secure network in plain, so the two never meet. */
-import { expect, test } from "bun:test"
+import { expect } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
-import { isRoot } from "../support/netns.ts"
+import { isRoot, testUnless } from "../support/needs.ts"
 import { loadIdentity } from "../../src/agent/host/identity.ts"
 import { releasedProgram } from "./released.ts"
 
 const released = isRoot ? releasedProgram("0.1.0") : { missing: "needs root" }
 const before = "path" in released ? [released.path] : []
 
-test.skipIf("missing" in released)(
+testUnless("missing" in released ? released.missing : null)(
   "a node of the released build prevents a secure network, and cannot join or return while there is one",
   async () => {
     const cluster = await TestCluster.start({ nodes: ["server", "old", "late"], start: false })

@@ -1,22 +1,31 @@
-/** Programs written for the released build find everything that they use in this one. */
-import { expect, test } from "bun:test"
+/** Programs written for a release find everything that they use in this one. */
+import { beforeAll, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { ovlCommand } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { brokenPromises, REQUIRED } from "./facts.ts"
 import { surfaceOf } from "./surface.ts"
+import { fixturesOf, type Release, RELEASES } from "./released.ts"
 
-const released = readFileSync(join(import.meta.dir, "testdata/0.1.0/surface.txt"), "utf8")
-  .trim()
-  .split("\n")
+const CONFIG_KEY = "config key "
 
-describeAsRoot("the released surface", () => {
-  test("commands, options, configuration, codes, events, metrics, routes and JSON fields are all there", async () => {
-    const prefix = "config key "
-    const configKeys = released.filter((fact) => fact.startsWith(prefix)).map((fact) => fact.slice(prefix.length))
-    expect(brokenPromises(released, await surfaceOf(ovlCommand()[0]!, configKeys))).toEqual([])
+function releasedSurface(release: Release): string[] {
+  return readFileSync(join(fixturesOf(release), "surface.txt"), "utf8")
+    .trim()
+    .split("\n")
+}
+
+describeAsRoot("commands, options, configuration, codes, events, metrics, routes and JSON fields", () => {
+  let current: string[]
+  beforeAll(async () => {
+    const facts = RELEASES.flatMap(releasedSurface).filter((fact) => fact.startsWith(CONFIG_KEY))
+    const configKeys = new Set(facts.map((fact) => fact.slice(CONFIG_KEY.length)))
+    current = await surfaceOf(ovlCommand()[0]!, [...configKeys])
   }, 300_000)
+
+  for (const release of RELEASES)
+    test(`of ${release} are all there`, () => expect(brokenPromises(releasedSurface(release), current)).toEqual([]))
 })
 
 test("missing, changed and newly required parts are reported, and nothing else", () => {
