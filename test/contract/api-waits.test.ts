@@ -85,6 +85,8 @@ describe.each(["server", "client"] as const)("blocking queries on a %s", (role) 
 
   test("consistent confirms the leader before and after the wait", async () => {
     await put("b10", "1")
+    // The first stale read of a client node is confirmed by the leader.
+    await indexOf("b10?stale")
     let asked = 0
     const barrier = fixture.store.barrier.bind(fixture.store)
     fixture.store.barrier = () => {
