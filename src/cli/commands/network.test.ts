@@ -79,12 +79,12 @@ test("numbers out of range cause no request", async () => {
 })
 
 test("ls, as a table, as ids, as JSON", async () => {
-  const client = { networks: () => [RED, { ...RED, name: "green", vni: 257, endpoints: [] }] }
+  const client = { networks: () => [RED, { ...RED, name: "green", vni: 257, endpoints: [], secure: true }] }
   expect((await ovl(line("network ls"), { client })).stdout).toBe(
     [
-      "NETWORK ID     NAME    DRIVER    SCOPE    VNI   SUBNET          ENDPOINTS",
-      "249690033b4f   red     overlay   global   256   10.65.10.0/24   1",
-      "249690033b4f   green   overlay   global   257   10.65.10.0/24   0",
+      "NETWORK ID     NAME    DRIVER    SCOPE    VNI   SUBNET          ENDPOINTS   SECURE",
+      "249690033b4f   red     overlay   global   256   10.65.10.0/24   1           no",
+      "249690033b4f   green   overlay   global   257   10.65.10.0/24   0           yes",
       "",
     ].join("\n"),
   )
@@ -95,7 +95,7 @@ test("ls, as a table, as ids, as JSON", async () => {
 test("ls without networks", async () => {
   const client = { networks: () => [] }
   expect((await ovl(line("network ls"), { client })).stdout).toBe(
-    "NETWORK ID   NAME   DRIVER   SCOPE   VNI   SUBNET   ENDPOINTS\n",
+    "NETWORK ID   NAME   DRIVER   SCOPE   VNI   SUBNET   ENDPOINTS   SECURE\n",
   )
   expect((await ovl(line("network ls -q"), { client })).stdout).toBe("")
   expect((await ovl(line("network ls --json"), { client })).stdout).toBe("[]\n")

@@ -10,6 +10,7 @@ const COLUMNS: readonly Column<NetworkView>[] = [
   { title: "VNI", text: (network) => String(network.vni) },
   { title: "SUBNET", text: (network) => network.subnets.map((subnet) => subnet.subnet).join(", ") },
   { title: "ENDPOINTS", text: (network) => String(network.endpoints.length) },
+  { title: "SECURE", text: (network) => (network.secure ? "yes" : "no") },
 ]
 
 export const networkLs = defineCommand({
