@@ -61,6 +61,8 @@ export interface LocalCluster extends Cluster {
    * have joined through another server a moment ago; each call of it is then checked against the newest state.
    */
   mayConnect(nodeId: string): boolean
+  /** As far as this server's store says. */
+  isSecureByDefault(): boolean
   /** The node of an endpoint; undefined where this server's store has no such endpoint. */
   nodeOfEndpoint(endpointId: string): string | undefined
   /**
@@ -124,6 +126,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   )
   const cluster: LocalCluster = {
     record,
+    isSecureByDefault: () => clusterRecord(store).secureByDefault ?? false,
     clock,
     pacer: new StreamPacer(clock),
     ...storedCalls(context),

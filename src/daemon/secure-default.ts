@@ -1,4 +1,4 @@
-/** `--secure-by-default` is a setting of the cluster: it holds whichever server leads, until it is switched off. */
+/** `--secure-by-default` is a setting of the cluster: it holds whichever server leads, until a server switches it off. */
 import type { LocalNode } from "../agent/local-node.ts"
 import type { Clock } from "../base/clock.ts"
 import { asOvlError } from "../base/errors.ts"
@@ -13,9 +13,11 @@ const RETRY_MS = 2_000
  */
 export async function storeSecureDefault(
   enabled: boolean,
-  { node, clock, log }: { node: Pick<LocalNode, "cluster">; clock: Clock; log: Log },
+  { node, clock, log }: { node: Pick<LocalNode, "cluster" | "role">; clock: Clock; log: Log },
   undo: UndoStack,
 ): Promise<void> {
+  if (!enabled && node.role === "client")
+    return log.warn("--no-secure-by-default has no effect on a client", { hint: "start a server with this option" })
   let isStopped = false
   undo.add(() => {
     isStopped = true

@@ -79,7 +79,7 @@ export const DAEMON_OPTIONS = {
   "secure-by-default": {
     kind: "flag",
     config: "secure-by-default",
-    description: "Make new networks of the cluster secure; holds until a start with --no-secure-by-default",
+    description: "Make new networks of the cluster secure; holds until a server starts with --no-secure-by-default",
   },
   docker: {
     kind: "text",

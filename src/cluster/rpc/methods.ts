@@ -305,7 +305,7 @@ export const METHODS = {
   }),
   /** Asks a node to change its key. Errors: node_not_found, not_member, tunnel_missing, rotation_refused. */
   requestKeyRotation: method({ params: z.strictObject({ id }), answer: revisionAnswer, decidedBy: "leader" }),
-  /** Errors: nodes_too_old. */
+  /** A client may only switch it on. Errors: nodes_too_old. */
   setSecureByDefault: method({
     params: z.strictObject({ enabled: z.boolean() }),
     answer: revisionAnswer,

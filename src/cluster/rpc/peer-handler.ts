@@ -65,6 +65,11 @@ async function execute(cluster: LocalCluster, name: MethodName, params: AnyParam
       if (cluster.isMember(nodeId)) cluster.reportProgrammed({ nodeId, revision })
     return null
   }
+  if (name === "setSecureByDefault" && peer.role === "client" && !(params as Params<typeof name>).enabled) {
+    // A client of version 0.2 repeats this call until it succeeds.
+    if (!cluster.isSecureByDefault()) return { revision: 0 }
+    throw defaultStaysSecure(peer)
+  }
   if (name === "awaitProgrammed") return cluster[name]({ asker: peer.nodeId, ...(params as Params<typeof name>) })
   // The table ties the schema that checked the parameters to the method of the same name.
   const answer = await (cluster[name] as (params: AnyParams) => unknown)(params)
@@ -139,6 +144,13 @@ function parseParams<N extends MethodName>(name: N, params: unknown): Params<N> 
   if (parsed.success) return parsed.data as Params<N>
   const issue = parsed.error.issues[0]
   throw paramsInvalid(wireName(name), issue && `${issue.path.join(".")}: ${issue.message}`)
+}
+
+function defaultStaysSecure({ name }: PeerIdentity): OvlError {
+  return new OvlError("forbidden", `node ${name}: a client may not switch --secure-by-default off`, {
+    kind: "forbidden",
+    hint: "start this client without --no-secure-by-default; the option takes effect on a server",
+  })
 }
 
 function notLeader(method: string): OvlError {
