@@ -215,6 +215,20 @@ describeAsRoot("a secure network", () => {
     expect(await tap.contains(SECRET)).toBe(false)
   })
 
+  test("is not routed to the outside by a guest's other interface", async () => {
+    one.ovl("network create front")
+    one.ovl("attach --network front --tap vm1")
+    one.ovl("attach --network vault --tap vm2 --no-egress")
+    // This is all that is left of a guest whose interface on vm2 is down.
+    const guest = await TapGuest.start(one.machine, { tap: "vm1", mac: one.endpoint("vm1").mac })
+    await guest.lease(4)
+    guest.sh(`ping -c1 -W10 ${OUTSIDE}; ping -c1 -W0.2 -p ${Buffer.from(SECRET).toString("hex")} 10.65.10.3 || true`)
+    await guest.stop()
+    one.ovl("detach vm2")
+    one.ovl("network rm --force front")
+    expect(await tap.contains(SECRET)).toBe(false)
+  })
+
   test("accepts its VXLAN port from the tunnel only, and workloads cannot enter the tunnel", async () => {
     const received = () => Number(/packets (\d+)/.exec(two.machine.run("nft list table ip count"))![1])
     two.machine.sh(
@@ -258,6 +272,14 @@ describeAsRoot("a secure network", () => {
     await until(() => two.try("network create quiet").status === 0, "the client is connected")
     two.ovl("network create open --no-secure")
     expect(["quiet", "open"].map((name) => two.network(name).secure)).toEqual([true, false])
+  })
+
+  test("stays the default when a client starts with --no-secure-by-default", async () => {
+    await two.resume({ extra: ["--no-secure-by-default"] })
+    await until(() => two.daemon!.stderr.includes("--no-secure-by-default has no effect on a client"), "it warns")
+    one.ovl("network create still")
+    expect(one.network("still").secure).toBe(true)
+    one.ovl("network rm still")
   })
 
   test("has never been on the underlay in plain, as a network that is not secure is", async () => {

@@ -18,6 +18,7 @@ import {
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { isGuest } from "../../model/guest.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
@@ -349,6 +350,7 @@ export class DataPlane {
       this.#antiSpoof.applyAttach(plan)
       plan.recordProgrammed()
       for (const endpoint of endpoints) this.#contain(endpoint)
+      if (endpoints.some(isGuest)) this.#containGuests()
       this.presence.attached(endpoints)
       this.#o.onAttached()
     } catch (error) {
@@ -370,6 +372,23 @@ export class DataPlane {
     for (const endpoint of endpoints)
       if (!this.presence.isAttaching(endpoint))
         this.#attempt(`endpoint ${endpoint.name}`, () => this.#contain(endpoint))
+    if (endpoints.some(isGuest)) this.#attempt("guests", () => this.#containGuests())
+  }
+
+  /**
+   * A guest with two tap devices sends by the other one while its secure interface is down. Which devices belong to one
+   * guest is unknown, so every relay with egress contains the secure networks of all guests of this node.
+   */
+  #containGuests(): void {
+    const { catalog, nodeId, containSubnets } = this.#o
+    const guests = catalog.endpointsOfNode(nodeId).filter(isGuest)
+    const secure = [...new Set(guests.map(({ networkId }) => networkId))].filter(
+      (id) => catalog.networks.get(id)?.secure,
+    )
+    const subnets = secure.flatMap((id) => subnetsOf(catalog, id))
+    if (subnets.length === 0) return
+    for (const guest of guests)
+      if (guest.netns && guest.egress && this.presence.hasNamespace(guest)) containSubnets?.(guest.netns, subnets)
   }
 
   #contain(endpoint: EndpointRecord): void {
