@@ -16,6 +16,7 @@ export async function observeCluster(clients: Clients, server: string): Promise<
   ])
   return {
     networks: networks.map((network) => network.name),
+    plainNetworks: networks.filter(({ secure }) => !secure).map((network) => network.name),
     endpoints: endpoints.map(({ name, network, node, ip, ip6 }) => {
       return {
         name,

@@ -202,3 +202,10 @@ test("a workload joins a further network after those with a fixed address on it"
     "connect blue a",
   ])
 })
+
+test("a plain network that has taken the name of a secure one is replaced before workloads run on it", () => {
+  const secure = changed(["10.66.0.0/24 }", "10.66.0.0/24, secure: true }"])
+  const steps = (plainNetworks: string[]) => plan(secure, { ...made(secure), plainNetworks }, stateOf(secure))
+  expect(steps(["red"])).toEqual([])
+  expect(steps(["red", "blue"]).join("\n")).toMatch(/network rm blue\n.*network create blue .*--secure\n.*--name c /)
+})

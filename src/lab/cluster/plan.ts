@@ -13,6 +13,8 @@ import { startSteps } from "./workload-order.ts"
 /** The cluster as its daemons report it. */
 export interface ObservedCluster {
   networks: readonly string[]
+  /** Those of `networks` that are not secure. */
+  plainNetworks?: readonly string[]
   endpoints: readonly { name: string; network: string; node: string; addresses?: readonly string[] }[]
   /** By host; only hosts whose daemon answers. */
   workloads: ReadonlyMap<string, readonly { name: string; isRunning: boolean }[]>
@@ -109,12 +111,14 @@ function workloadsOn(live: ObservedCluster, host: string) {
   return live.workloads.get(host) ?? []
 }
 
-/** Networks of the lab that are not in the file any more, or changed there. */
+/** Networks of the lab that are not in the file any more, changed there, or secure there and plain in the cluster. */
 function outdatedNetworks(before: LabState | null, wanted: Topology, live: ObservedCluster): string[] {
   const desired = new Map(savedNetworks(wanted).map((each) => [each.name, each.asked]))
-  return (before?.networks ?? [])
-    .filter((own) => live.networks.includes(own.name) && desired.get(own.name) !== own.asked)
-    .map((own) => own.name)
+  const changed = (before?.networks ?? []).filter(
+    (own) => live.networks.includes(own.name) && desired.get(own.name) !== own.asked,
+  )
+  const plain = wanted.networks.filter(({ name, secure }) => secure && live.plainNetworks?.includes(name))
+  return [...new Set([...changed, ...plain].map(({ name }) => name))]
 }
 
 function refuseForeignEndpoints(
