@@ -20,6 +20,7 @@ import { nodeNotFound } from "../cluster/nodes/errors.ts"
 import { checkQuorumWithout } from "../cluster/servers/raft-view.ts"
 import type { Store } from "../store/store.ts"
 import type { NetworkConnections } from "./endpoints/network-connections.ts"
+import type { SecureContainers } from "./endpoints/secure-containers.ts"
 import type { DataPlane } from "./dataplane/dataplane.ts"
 import type { EndpointManager } from "./endpoints/endpoint-manager.ts"
 import type { GuestManager } from "./guests/guest-manager.ts"
@@ -77,6 +78,7 @@ export interface AgentNodeParts {
   workloads: WorkloadManager
   guests: GuestManager
   connections: NetworkConnections
+  secureContainers: Pick<SecureContainers, "problems">
   names: Pick<NameServers, "problems" | "measures">
   events: EventBus
   clock: Clock
@@ -210,7 +212,7 @@ export class AgentNode implements LocalNode {
     } catch (error) {
       refusal = asOvlError(error)
     }
-    const { server } = this.#p
+    const { server, names, containers, guests, workloads, secureContainers } = this.#p
     // Prefer the leader's view of the servers; without a leader, use this server's own.
     const atLeader = info?.leader ? await this.#p.cluster.raft().catch(() => null) : null
     return statusView({
@@ -224,8 +226,8 @@ export class AgentNode implements LocalNode {
       tunnel: this.tunnel && { view: this.tunnel.view(), problems: this.tunnel.problems() },
       kernel: this.#p.dataplane.health(),
       underlay: [...this.#p.underlay.problems(), ...this.#p.paths.problems(), ...this.#p.vtepProblems()],
-      names: [...this.#p.names.problems(), ...this.#p.containers.problems(), ...this.#p.guests.problems()],
-      host: this.#p.hostProblems(),
+      names: [names, containers, guests, workloads, secureContainers].flatMap((part) => part.problems()),
+      host: [...this.#p.hostProblems(), ...(server?.problems() ?? [])],
       backup: this.#p.backupReport?.() ?? null,
       refusal: refusal ?? server?.refusal() ?? null,
     })

@@ -9,7 +9,7 @@ import type { AttachSpec, ConnectSpec, EndpointRecord } from "../model/endpoint.
 import type { EventView } from "../model/event.ts"
 import type { KernelView } from "../model/kernel-view.ts"
 import type { NetworkView } from "../model/network.ts"
-import type { Role, StatusView } from "../model/node.ts"
+import type { Problem, Role, StatusView } from "../model/node.ts"
 import type { PingLine, PingNetworkRequest, PingNetworkView, PingRequest, PingView } from "../model/diagnostics/ping.ts"
 import type { CaptureRequest } from "../model/diagnostics/capture.ts"
 import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
@@ -43,6 +43,8 @@ export interface LocalServer {
   view(): RaftView
   /** The error with which other servers reject this one; null if none does. */
   refusal(): OvlError | null
+  /** The servers that this one keeps out of Raft. */
+  problems(): Problem[]
   measures(): Measure[]
   /** What `recover` would lose. */
   recoveryPreview(): RecoveryPreview

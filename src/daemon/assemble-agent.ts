@@ -15,6 +15,7 @@ import { LoopbackPortProxy } from "../agent/endpoints/loopback-port-proxy.ts"
 import { NetworkConnections } from "../agent/endpoints/network-connections.ts"
 import { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
 import { RestoredEndpoints } from "../agent/endpoints/restored-endpoints.ts"
+import { SecureContainers } from "../agent/endpoints/secure-containers.ts"
 import { EventBus } from "../agent/events/event-bus.ts"
 import { emitRepairEvents } from "../agent/events/repair-events.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
@@ -74,6 +75,7 @@ export interface Agent {
   workloads: WorkloadManager
   guests: GuestManager
   connections: NetworkConnections
+  secureContainers: SecureContainers
   names: NameServers
   events: EventBus
   hostProblems: () => Problem[]
@@ -143,15 +145,18 @@ export function assembleAgent(options: AgentOptions): Agent {
     restoredEndpoints,
     catalog,
     searchDomains,
+    containSubnets: listenForNames ? containSubnets : undefined,
     saveCatalog: async () => cache?.flush(),
   })
   const guests = new GuestManager({ ...common, catalog, endpoints, restoredEndpoints, searchDomains })
+  const secureContainers = new SecureContainers({ ...common, catalog, dataDir: options.dataDir })
   const connections = new NetworkConnections({
     catalog,
     nodeId,
     nodeName: (id) => catalog.nodes.get(id)?.name ?? id,
     endpoints,
     workloads,
+    secureContainers,
   })
 
   const underlay = new MtuMonitor({ ...common, catalog })
@@ -185,6 +190,7 @@ export function assembleAgent(options: AgentOptions): Agent {
 
   const updates = new CatalogUpdates({
     guests,
+    secureContainers,
     ...options,
     tunnel,
     catalog,
@@ -228,6 +234,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     workloads,
     guests,
     connections,
+    secureContainers,
     names,
     events,
     hostProblems: hostProblems(options.dataDir, identity.caPem, clock),

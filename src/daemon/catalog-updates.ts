@@ -4,6 +4,7 @@ import type { BatchSource } from "../agent/catalog/catalog-replica.ts"
 import type { DataPlane } from "../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../agent/dns/name-servers.ts"
 import type { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
+import type { SecureContainers } from "../agent/endpoints/secure-containers.ts"
 import { emitCatalogEvents } from "../agent/events/catalog-events.ts"
 import type { EventBus } from "../agent/events/event-bus.ts"
 import type { GuestManager } from "../agent/guests/guest-manager.ts"
@@ -25,6 +26,7 @@ export interface CatalogUpdatesOptions {
   tunnel: TunnelManager | undefined
   names: NameServers
   guests: GuestManager
+  secureContainers: SecureContainers
   workloads: WorkloadManager
   withdrawals: PendingRemovals
   /** Null on a server. */
@@ -47,6 +49,7 @@ export class CatalogUpdates {
     else dataplane.applyBatch(batch)
     names.applyBatch(batch)
     this.#o.guests.applyBatch(batch)
+    this.#o.secureContainers.applyBatch(batch)
     if (batch.snapshot) this.#refreshEtcFiles()
     if (batch.snapshot || batch.changes.length > 0) cache?.changed()
     if (source === "cluster") this.#report(batch)

@@ -239,6 +239,7 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
       status: () => replication.status(),
       view: () => cluster.localRaftView(),
       refusal: () => null,
+      problems: () => [],
       measures: () => [gauge("ovl_raft_proposals_waiting", "Made up", 3)],
       recoveryPreview: () => cluster.recoveryPreview(),
       recover: async () => {

@@ -1,5 +1,6 @@
 /** The networks of a cluster in real Docker engines on two hosts: the red/green lab with containers, and Docker's options. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { withLengthPrefix } from "../../src/dns/tcp-framing.ts"
 import { question, readable } from "../../src/dns/test-messages.ts"
@@ -206,6 +207,50 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     expect(clusterNetworks().sort()).toEqual(["green", "red", "taken"])
     await until(() => two.succeeds("start namespace_04"), "the container starts")
     expect(two.pings("namespace_04", "namespace_02")).toBe(true)
+  })
+
+  test("containers stay off a plain network that has replaced their secure one, until they are connected", async () => {
+    const { node } = one
+    const held = () => node.status().problems.filter(({ code }) => code === "network_not_secure")
+    node.ovl("network create vault --secure")
+    await one.hasNetwork("vault")
+    for (const name of ["running", "stopped"]) {
+      one.run(name, "--network vault --restart always")
+      await one.endpoint(name)
+    }
+    one.docker("stop -t0 stopped")
+    node.ovl("network rm --force vault")
+    await until(() => !one.networks().includes("vault"), "Docker has removed it")
+    node.ovl("network create vault")
+    await one.hasNetwork("vault")
+    for (const name of ["running", "stopped"]) one.succeeds(`restart -t0 ${name}`)
+    await until(() => held().length === 2, "status names both")
+    expect(node.network("vault").endpoints).toEqual([])
+    for (const { hint } of held()) for (const [, command] of hint.matchAll(/docker ([\w ]+\w)/g)) one.docker(command!)
+    one.docker("start running stopped")
+    await until(() => node.network("vault").endpoints.length === 2 && held().length === 0, "both are connected")
+    one.docker("rm -f running stopped")
+    node.ovl("network rm --force vault")
+  })
+
+  test("a network of Docker that named a secure one is not adopted for a plain one after the state was lost", async () => {
+    const { node } = two
+    one.node.ovl("network create safe --secure")
+    await two.hasNetwork("safe")
+    two.docker("network create -d ovl --ipam-driver ovl --ipam-opt ovl.network=safe side")
+    two.run("inside", "--network side")
+    await two.endpoint("inside")
+    two.docker("stop -t0 inside")
+    await node.stop()
+    rmSync(join(node.dataDir, "docker.json"))
+    one.node.ovl("network rm --force safe")
+    one.node.ovl("network create safe")
+    await node.resume()
+    const isReported = () => node.status().problems.some(({ message }) => /side.*no longer secure/.test(message))
+    await until(isReported, "status names the network")
+    expect(two.succeeds("start inside")).toBe(false)
+    two.docker("rm inside")
+    one.node.ovl("network rm --force safe")
   })
 
   test("a node that leaves takes its networks and its driver out of Docker", async () => {

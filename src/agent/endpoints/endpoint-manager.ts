@@ -253,7 +253,7 @@ export class EndpointManager {
   }
 
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */
-  async connect(target: AttachTarget, spec: Omit<AttachSpec, "netns" | "pid" | "name">): Promise<EndpointRecord> {
+  async connect(target: AttachTarget, spec: Omit<ContainerAttach, "netns" | "pid" | "name">): Promise<EndpointRecord> {
     return this.#attachIn(resolveNamespace({ ...spec, netns: target.netns }, this.#o.kernel), target, spec)
   }
 

@@ -16,7 +16,13 @@ test("the workload's networks are updated even if its egress could not be moved"
       connect: () => Promise.reject(new Error("not asked for")),
       disconnect: () => Promise.reject(new OvlError("no_server", "no server answers", { kind: "unavailable" })),
     },
-    workloads: { attachTarget: () => null, updateNetworks: (workload) => void calls.push(workload) },
+    workloads: {
+      attachTarget: () => null,
+      settingsOn: () => ({}),
+      forgetLostNetwork: () => false,
+      updateNetworks: (workload) => void calls.push(workload),
+    },
+    secureContainers: { release: () => false },
   })
   const outcome = await connections.disconnect(red.name, own.workload).catch((error: OvlError) => error.code)
   expect(outcome).toBe("no_server")

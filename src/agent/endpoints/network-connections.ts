@@ -9,6 +9,7 @@ import { isGuest } from "../../model/guest.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { AttachTarget } from "./attach-target.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"
+import type { SecureContainers } from "./secure-containers.ts"
 import type { WorkloadManager } from "../workload/workload-manager.ts"
 
 export interface NetworkConnectionsOptions {
@@ -16,7 +17,8 @@ export interface NetworkConnectionsOptions {
   nodeId: string
   nodeName: (nodeId: string) => string
   endpoints: Pick<EndpointManager, "resolveNetworks" | "connect" | "disconnect">
-  workloads: Pick<WorkloadManager, "attachTarget" | "updateNetworks">
+  workloads: Pick<WorkloadManager, "attachTarget" | "settingsOn" | "updateNetworks" | "forgetLostNetwork">
+  secureContainers: Pick<SecureContainers, "release">
 }
 
 export class NetworkConnections {
@@ -37,17 +39,24 @@ export class NetworkConnections {
     if (own.some(isGuest)) throw guestHasOneNetwork(workload, network)
     const target = this.#o.workloads.attachTarget(workload) ?? attachTargetOf(own)
     if (target === null) throw this.#notHere(workload)
-    const endpoint = await this.#o.endpoints.connect(target, { ...options, network: network.id })
+    const described = this.#o.workloads.settingsOn(target.workload, network)
+    const endpoint = await this.#o.endpoints.connect(target, { ...described, ...options, network: network.id })
     this.#o.workloads.updateNetworks(target.workload)
     return endpoint
   }
 
-  /** Errors: network_not_found, workload_not_found, not_connected (not_found), ports_published (conflict). */
+  /**
+   * Also ends the tie of a disconnected workload or container to a secure network of that name. Errors:
+   * network_not_found, workload_not_found, not_connected (not_found), ports_published (conflict).
+   */
   async disconnect(reference: string, workload: string): Promise<void> {
     const network = this.#o.endpoints.resolveNetworks([reference])[0]!
     const own = this.#endpointsOf(workload)
-    if (own.length === 0 && this.#o.workloads.attachTarget(workload) === null) throw this.#notHere(workload)
     const endpoint = own.find((each) => each.networkId === network.id)
+    const { workloads, secureContainers } = this.#o
+    if (!endpoint && workloads.forgetLostNetwork(workload, network.name)) return
+    if (!endpoint && secureContainers.release(network.name, workload)) return
+    if (own.length === 0 && workloads.attachTarget(workload) === null) throw this.#notHere(workload)
     if (!endpoint) throw notConnected(workload, network)
     if (endpoint.ports?.length) throw portsPublished(workload, network)
     try {

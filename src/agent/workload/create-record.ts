@@ -13,6 +13,7 @@ import type { RunSpec } from "../../model/workload.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import { parseAddedHost } from "./added-host.ts"
 import { workdirNotFound } from "./enter.ts"
+import { referenceTo } from "./network-references.ts"
 import type { WorkloadRecord } from "./record.ts"
 import { resolveUser } from "./workload-user.ts"
 
@@ -42,7 +43,7 @@ export function createRecord(
     cwd: spec.cwd ?? "/",
     aliases: aliasesOf(spec, name, catalog),
     addedHosts: (spec.addHosts ?? []).map(parseAddedHost),
-    networks: endpoints.resolveNetworks(spec.networks).map(({ id, name }) => ({ id, name })),
+    networks: endpoints.resolveNetworks(spec.networks).map(referenceTo),
     ports: (spec.publish ?? []).map(parsePortMapping),
     netns: join(NETNS_DIRECTORY, `ovl-${name}`),
     status: "running",

@@ -19,6 +19,16 @@ import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 /** The start time (clock ticks since boot) tells a reused pid apart. */
 const processSchema = z.object({ pid: z.int(), startTime: z.int() }).nullable()
 
+const networkReferenceSchema = z.object({
+  id: z.string(),
+  name: z.string(),
+  /** Versions before 0.3 do not write it. */
+  secure: z.boolean().optional(),
+  /** Only of a secure network. */
+  subnets: z.array(z.string()).optional(),
+})
+export type NetworkReference = z.infer<typeof networkReferenceSchema>
+
 export const recordSchema = z.object({
   id: z.string(),
   name: z.string(),
@@ -30,7 +40,7 @@ export const recordSchema = z.object({
   aliases: z.array(z.string()).default([]),
   /** Lines of `--add-host`. */
   addedHosts: z.array(z.object({ name: z.string(), address: z.string() })).default([]),
-  networks: z.array(z.object({ id: z.string(), name: z.string() })),
+  networks: z.array(networkReferenceSchema),
   ports: z.array(portMappingSchema).default([]),
   netns: z.string(),
   status: z.enum(["running", "exited"]),

@@ -1,4 +1,6 @@
 /** Starts, watches, restores and ends workloads: their namespaces, control groups, endpoints and processes. */
+import { existsSync } from "node:fs"
+import { join } from "node:path"
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
@@ -11,13 +13,15 @@ import type { RunSpec } from "../../model/workload.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import type { EventBus } from "../events/event-bus.ts"
+import { TUNNEL_KEY_FILE } from "../host/atomic-files.ts"
 import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
 import type { EtcFiles } from "./etc-files.ts"
 import { processesIn } from "../../linux/namespace-processes.ts"
+import { lostSecureSubnets, markNetworks, referenceTo, refusalOf, refusedNetworks } from "./network-references.ts"
 import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
 import { restorable } from "./restorable.ts"
-import type { SavedWorkloads } from "./saved-workloads.ts"
+import type { SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
 import { startSupervisor } from "./start-supervisor.ts"
 import { enterSpec } from "./workload-view.ts"
 
@@ -42,6 +46,8 @@ export interface WorkloadOptions {
   catalog: Catalog
   /** Resolves when this node's copy of the catalog is on disk. */
   saveCatalog: () => Promise<void>
+  /** Keeps packets for these subnets off a namespace's default route. Left out with a fake kernel. */
+  containSubnets?: (netns: string, subnets: readonly string[]) => void
   /** The host's search domains. */
   searchDomains: () => readonly string[]
   events: EventBus
@@ -61,6 +67,8 @@ export class WorkloadLifecycle {
   /** Workloads that are being ended, so that each ends once. */
   readonly #ending = new Map<string, Promise<void>>()
   readonly #cancels = new Set<() => void>()
+  /** For each workload that waits for its next restore, the function that begins it at once. */
+  readonly #waiting = new WeakMap<WorkloadRecord, () => void>()
   readonly #processes: CommandProcesses
   /** Workloads that `stop` ends, by folded name. */
   readonly #stopping = new Set<string>()
@@ -124,7 +132,9 @@ export class WorkloadLifecycle {
   restoreNamespaces(): void {
     const { runDir, log } = this.#options
     let hasNewNamespace = false
-    for (const record of restorable(this.#saved.load(), (name) => this.#records.get(foldName(name)))) {
+    const saved = this.#saved.load()
+    this.#markNetworks(saved)
+    for (const record of restorable(saved, (name) => this.#records.get(foldName(name)))) {
       this.#records.set(foldName(record.name), record)
       try {
         saveRecord(runDir, record)
@@ -137,6 +147,25 @@ export class WorkloadLifecycle {
       }
     }
     this.restoreEndpoints(hasNewNamespace)
+  }
+
+  #markNetworks(saved: readonly SavedWorkload[]): void {
+    const { catalog, dataDir, runDir, log } = this.#options
+    const hadTunnel = existsSync(join(dataDir, TUNNEL_KEY_FILE))
+    const mark = (record: WorkloadRecord, save: () => void) => {
+      try {
+        if (markNetworks(record, catalog, hadTunnel)) save()
+      } catch (error) {
+        log.warn("cannot save the networks of a workload", { workload: record.name, why: asOvlError(error).message })
+      }
+    }
+    for (const { record, end } of saved) mark(record, () => this.#saved.save(record, end))
+    for (const record of this.#records.values()) mark(record, () => saveRecord(runDir, record))
+  }
+
+  /** Ends the pause of a workload that could not be restored. */
+  restoreNow(record: WorkloadRecord): void {
+    this.#waiting.get(record)?.()
   }
 
   restoreEndpoints(hasNewNamespace = false): void {
@@ -199,25 +228,35 @@ export class WorkloadLifecycle {
     }
   }
 
-  #createEndpoints(record: WorkloadRecord): Promise<unknown> {
+  #createEndpoints(record: WorkloadRecord, networks = record.networks): Promise<unknown> {
     const { endpoints } = this.#options
     return endpoints.createForWorkload({
       workload: record.name,
-      networks: endpoints.resolveNetworks(record.networks.map((network) => network.id)),
+      networks: endpoints.resolveNetworks(networks.map((network) => network.id)),
       netns: record.netns,
-      ...record.requested,
+      // The requested addresses belong to the first network.
+      ...(networks[0] === record.networks[0] ? record.requested : { ip: null, ip6: null, mac: null }),
       ports: record.ports,
       aliases: record.aliases,
     })
   }
 
-  /** A network that was removed is looked up by name, because it may have been created again with another id. */
+  /**
+   * A network that was removed is looked up by name, because it may have been created again with another id. A plain one
+   * in place of a secure one is left out. Errors: network_not_secure if no other network remains.
+   */
   async #recreateEndpoints(record: WorkloadRecord): Promise<void> {
     const { catalog, endpoints } = this.#options
-    const references = record.networks.map(({ id, name }) => (catalog.networks.has(id) ? id : name))
-    record.networks = endpoints.resolveNetworks(references).map(({ id, name }) => ({ id, name }))
-    if (record.networks.some(({ id }) => !references.includes(id))) this.#saved.save(record, null)
-    await this.#createEndpoints(record)
+    const refused = refusedNetworks(record, catalog)
+    if (refused[0] && refused.length === record.networks.length) throw refusalOf(record, refused[0])
+    const before = record.networks
+    record.networks = before.map((each) => {
+      if (refused.includes(each) || catalog.networks.has(each.id)) return each
+      return referenceTo(endpoints.resolveNetworks([each.name])[0]!)
+    })
+    if (record.networks.some((each) => !before.includes(each))) this.#saved.save(record, null)
+    const allowed = record.networks.filter((each) => !refused.includes(each))
+    await this.#createEndpoints(record, allowed)
   }
 
   async #startCommand(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
@@ -235,11 +274,13 @@ export class WorkloadLifecycle {
    * are retried with backoff until the workload is stopped or removed.
    */
   async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
-    const { runDir, restoredEndpoints, events, log, clock } = this.#options
+    const { runDir, restoredEndpoints, catalog, containSubnets, events, log } = this.#options
     const isWanted = () => this.#records.get(foldName(record.name)) === record && record.status === "running"
     if (!isWanted()) return
     try {
       this.restoreEndpoints(this.#ensureNamespace(record))
+      const lost = lostSecureSubnets(record, catalog)
+      if (lost.length > 0) containSubnets?.(record.netns, lost)
       if (restoredEndpoints.of(record.name).length === 0) await this.#recreateEndpoints(record)
       else void restoredEndpoints.record(record.name)
       if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits)
@@ -256,13 +297,20 @@ export class WorkloadLifecycle {
       if (record.reason !== message)
         log.warn("cannot restore a workload, will retry", { workload: record.name, why: message })
       record.reason = message
-      const next = Math.min(retryMs * 2, RESTORE_RETRY_MAX_MS)
-      const cancel = clock.after(retryMs, () => {
-        this.#cancels.delete(cancel)
-        void this.#restore(record, next)
-      })
-      this.#cancels.add(cancel)
+      this.#restoreLater(record, retryMs)
     }
+  }
+
+  #restoreLater(record: WorkloadRecord, retryMs: number): void {
+    const retry = () => {
+      cancel()
+      this.#cancels.delete(cancel)
+      this.#waiting.delete(record)
+      void this.#restore(record, Math.min(retryMs * 2, RESTORE_RETRY_MAX_MS))
+    }
+    const cancel = this.#options.clock.after(retryMs, retry)
+    this.#cancels.add(cancel)
+    this.#waiting.set(record, retry)
   }
 
   async end(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {

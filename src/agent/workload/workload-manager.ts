@@ -1,13 +1,27 @@
 /** Validates requests about the workloads of `ovl run` and finds them by name. `WorkloadLifecycle` starts and ends them. */
 import { OvlError } from "../../base/errors.ts"
 import { nearest } from "../../base/nearest.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { findByIdPrefix } from "../../model/id-prefix.ts"
 import { foldName } from "../../model/names.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/attach-target.ts"
+import type { ContainerAttach } from "../endpoints/endpoint-manager.ts"
+import { problemOf } from "../endpoints/secure-successor.ts"
 import { createRecord, identifyProcess } from "./create-record.ts"
 import { EtcFiles } from "./etc-files.ts"
-import { loadRecords, readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
+import { lostSecureNetworks, referenceTo, refusalOf, refusedNetworks } from "./network-references.ts"
+import {
+  loadRecords,
+  type NetworkReference,
+  readExit,
+  saveRecord,
+  WorkloadPaths,
+  type WorkloadRecord,
+} from "./record.ts"
 import { SavedWorkloads } from "./saved-workloads.ts"
 import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
@@ -128,20 +142,70 @@ export class WorkloadManager {
     return { workload: record.name, netns: record.netns, origin: "run" }
   }
 
-  /** Call when the workload was connected to a network or disconnected from one. */
+  /**
+   * What an explicit connect to the successor of a secure network takes from the workload's description, if the workload
+   * has no other endpoint: ports, aliases, and the requested addresses that the network has.
+   */
+  settingsOn(name: string, network: NetworkRecord): Partial<ContainerAttach> {
+    const { catalog, restoredEndpoints } = this.#options
+    const record = this.#records.get(foldName(name))
+    const lost = record && lostSecureNetworks(record, catalog).find((each) => isNamed(each, network.name))
+    if (!record || !lost || restoredEndpoints.of(record.name).length > 0) return {}
+    const settings = { aliases: record.aliases, ports: network.internal ? [] : record.ports }
+    if (lost !== record.networks[0]) return settings
+    const inside = (ip: string | null) => (ip && subnetOfAddress(network.subnets, bareIp(ip)) ? ip : undefined)
+    const { ip, ip6, mac } = record.requested
+    return { ...settings, ip: inside(ip), ip6: inside(ip6), mac: mac ?? undefined }
+  }
+
+  /**
+   * Call when the workload was connected to a network or disconnected from one. A secure network that no longer exists
+   * stays in the record until the workload joins one of its name.
+   */
   updateNetworks(name: string): void {
     const record = this.#records.get(foldName(name))
     if (!record || record.status === "exited") return
-    const { catalog, runDir } = this.#options
-    const ids = new Set([...catalog.endpointsOfWorkload(record.name)].map((endpoint) => endpoint.networkId))
-    const kept = record.networks.filter(({ id }) => ids.delete(id))
-    const added = [...ids].map((id) => ({ id, name: catalog.networks.get(id)?.name ?? id }))
-    // The requested addresses belong to the first network.
-    if (kept[0] !== record.networks[0]) record.requested = { ip: null, ip6: null, mac: null }
-    record.networks = [...kept, ...added]
-    saveRecord(runDir, record)
+    const { catalog } = this.#options
+    const endpoints = [...catalog.endpointsOfWorkload(record.name)]
+    const joined = endpoints.flatMap(({ networkId }) => catalog.networks.get(networkId) ?? []).map(referenceTo)
+    const lost = lostSecureNetworks(record, catalog)
+    const kept = record.networks.flatMap((each) => {
+      if (lost.includes(each)) return joined.find((other) => isNamed(other, each.name)) ?? each
+      return joined.find(({ id }) => id === each.id) ?? []
+    })
+    this.#setNetworks(record, [...new Set([...kept, ...joined])])
+    this.#lifecycle.restoreNow(record)
+  }
+
+  /** Takes a secure network that no longer exists out of the workload's description. False if it has no such one. */
+  forgetLostNetwork(name: string, network: string): boolean {
+    const record = this.#records.get(foldName(name))
+    if (record?.status !== "running") return false
+    const lost = lostSecureNetworks(record, this.#options.catalog).find((each) => isNamed(each, network))
+    const others = record.networks.filter((each) => each !== lost)
+    if (lost) this.#setNetworks(record, others)
+    return lost !== undefined
+  }
+
+  #setNetworks(record: WorkloadRecord, networks: NetworkReference[]): void {
+    // The requested addresses belong to the first network, and to its successor if they lie in its subnets.
+    const first = this.#options.catalog.networks.get(networks[0]?.id ?? "")
+    const { ip, ip6 } = record.requested
+    const fits = (address: string | null) => !address || !first || subnetOfAddress(first.subnets, bareIp(address))
+    if (networks[0]?.name !== record.networks[0]?.name || !fits(ip) || !fits(ip6))
+      record.requested = { ip: null, ip6: null, mac: null }
+    record.networks = networks
+    saveRecord(this.#options.runDir, record)
     this.#saved.save(record, null)
     this.#etcFiles.refresh(record)
+  }
+
+  /** Workloads that stay disconnected because a plain network has replaced a secure one. */
+  problems(): Problem[] {
+    const running = [...this.#records.values()].filter(({ status }) => status === "running")
+    return running.flatMap((record) =>
+      refusedNetworks(record, this.#options.catalog).map((network) => problemOf(refusalOf(record, network))),
+    )
   }
 
   logPath(name: string): string {
@@ -179,4 +243,8 @@ export class WorkloadManager {
         : "`ovl ps` lists this node's workloads, `ovl endpoint ls` those of every node",
     })
   }
+}
+
+function isNamed(network: NetworkReference, name: string): boolean {
+  return foldName(network.name) === foldName(name)
 }

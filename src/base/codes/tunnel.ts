@@ -37,8 +37,15 @@ export const TUNNEL_CODES = {
     causes: "It has no WireGuard or an older ovl, or the cluster has neither a secure network nor a node behind NAT.",
     remedy: "`ovl status` on that node names what it lacks.",
   },
+  network_not_secure: {
+    kinds: ["conflict"],
+    problem: "warning",
+    means: "A workload or container stays disconnected: its network was secure, and the one of that name is not.",
+    causes: "The network was created again without --secure, or a restored backup or another cluster has a plain one.",
+    remedy: "Create the network again with --secure, or accept plain frames with the command in the hint.",
+  },
   node_cannot_encrypt: {
-    kinds: [],
+    kinds: ["forbidden"],
     problem: "error",
     means: "A member runs a version that would send the frames of secure networks in plain.",
     causes: "It was stopped when the first secure network was created, and then started with version 0.1.",

@@ -35,8 +35,12 @@ export function checkKnowsTunnel(store: Store, node: NodeRecord): void {
   if (use !== null) requireFeature({ nodes: new Map([[node.id, node]]) }, "tunnel", `cannot join: ${use}`)
 }
 
+export function secureNetworkIn(store: Store): NetworkRecord | undefined {
+  return recordsWithPrefix<NetworkRecord>(store, keys.NETWORKS_PREFIX).find(({ secure }) => secure)
+}
+
 function tunnelUse(store: Store): string | null {
-  const network = recordsWithPrefix<NetworkRecord>(store, keys.NETWORKS_PREFIX).find(({ secure }) => secure)
+  const network = secureNetworkIn(store)
   if (network) return `secure network ${network.name}`
   const node = storedMembers(store).find(isMemberBehindNat)
   if (node) return `node ${node.name} behind NAT`

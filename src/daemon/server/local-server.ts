@@ -4,6 +4,7 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Measure } from "../../base/measures.ts"
 import type { LocalCluster } from "../../cluster/local-cluster.ts"
+import type { Problem } from "../../model/node.ts"
 import type { RaftView } from "../../model/raft.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { RaftPeerState } from "../../transport/raft/raft-transport.ts"
@@ -30,6 +31,7 @@ export function openLocalServer(options: LocalServerOptions): LocalServer & { cl
     status: () => replication.status(),
     view: () => viewOf(cluster.localRaftView(), options.peers()),
     refusal: () => refusalOf(options.peers()),
+    problems: () => options.peers().flatMap(problemsOf),
     measures: () => options.measures(),
     recoveryPreview: () => cluster.recoveryPreview(),
     recover: async () => {
@@ -56,6 +58,11 @@ export const MEMBERSHIP_ENDED = new Set(["not_member", "wrong_recovery_epoch"])
 
 function refusalOf(peers: readonly RaftPeerState[]): OvlError | null {
   return peers.find(({ lastError }) => lastError && MEMBERSHIP_ENDED.has(lastError.code))?.lastError ?? null
+}
+
+function problemsOf({ lastError }: RaftPeerState): Problem[] {
+  if (lastError?.code !== "node_cannot_encrypt") return []
+  return [{ code: lastError.code, message: lastError.message, hint: lastError.hint, level: "error" }]
 }
 
 function supersededError(refusal: OvlError): OvlError {

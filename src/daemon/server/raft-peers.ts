@@ -19,6 +19,7 @@ import type { RaftPeer, RaftTransport } from "../../transport/raft/raft-transpor
 import { openRaftTransport } from "../../transport/raft/open-raft-transport.ts"
 import { clusterIdentity, credentialsOf } from "../credentials.ts"
 import { serverRecords } from "../../cluster/nodes/node-records.ts"
+import { OldServerFilter } from "./old-server-filter.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -35,6 +36,7 @@ export interface RaftPeersOptions {
 export class RaftPeers {
   readonly transport: RaftTransport
   readonly #options: RaftPeersOptions
+  readonly #oldServers: OldServerFilter
   readonly #unlisten: () => void
   #cancelWait = () => {}
   #discovered: ReadonlyMap<NodeId, RaftPeer> = new Map()
@@ -44,10 +46,11 @@ export class RaftPeers {
     const { identity, embedded, connect, log } = options
     const { replication, transport } = embedded
     this.#options = options
+    this.#oldServers = new OldServerFilter(embedded.store)
     this.transport = openRaftTransport({
       self: { raftId: transport.self, nodeId: identity.nodeId },
       cluster: clusterIdentity(identity),
-      connect,
+      connect: async (to) => this.#oldServers.admit(await connect(to)),
       onMessage: (message) => transport.receive(message),
       onUnreachable: (raftId) => transport.unreachable(raftId),
       onLost: (_, nodeId) => {
@@ -94,6 +97,7 @@ export class RaftPeers {
     this.#closed = true
     this.#cancelWait()
     this.#unlisten()
+    this.#oldServers.close()
     this.transport.close()
   }
 

@@ -4,6 +4,7 @@
  */
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
+import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
@@ -19,6 +20,7 @@ export interface ContainerHost {
   node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision" | "detach" | "events">
   endpoints: Pick<EndpointManager, "attach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence">
+  secureContainers: Pick<SecureContainers, "requireStillSecure">
   log: Log
 }
 
@@ -64,7 +66,7 @@ export function findAttachment(
 
 /**
  * Attaches a container. If `signal` is aborted meanwhile, the endpoint is removed again. Errors: those of an attach;
- * attach_cancelled.
+ * attach_cancelled, network_not_secure.
  */
 export async function attachContainer(
   host: ContainerHost,
@@ -73,6 +75,7 @@ export async function attachContainer(
 ): Promise<EndpointRecord> {
   const { endpoints } = host
   const network = endpoints.resolveNetworks([request.network])[0]!
+  host.secureContainers.requireStillSecure(request.network, request.owner, namesFor(request, host.node.id))
   // A container of the same id may start again before its old namespace was noticed to be gone.
   const former = findAttachment(host, request.owner, network.id)
   if (former && !host.dataplane.isInSync(former)) await detachEndpoint(host, former)

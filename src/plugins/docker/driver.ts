@@ -2,6 +2,7 @@
 import { messageOf } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 import { CONSTANT_CALLS } from "./constant-calls.ts"
+import { disconnectedContainers } from "./disconnected-containers.ts"
 import { type DockerEvent, type DockerNetwork, nullIfNotFound } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginContext } from "./host.ts"
@@ -29,7 +30,8 @@ export class DockerDriver {
   #dueAt = 0
   #isComparing = false
   #isRequested = false
-  #overlaps: Problem[] = []
+  /** Found by the last comparison. */
+  #problems: Problem[] = []
 
   constructor(context: PluginContext) {
     this.#c = context
@@ -50,7 +52,7 @@ export class DockerDriver {
   }
 
   problems(): Problem[] {
-    return [...this.#mirror.problems(), ...this.#overlaps, ...this.#endpoints.resolvers.problems()]
+    return [...this.#mirror.problems(), ...this.#problems, ...this.#endpoints.resolvers.problems()]
   }
 
   /** Call when the event stream opens: earlier events may have been missed. */
@@ -68,10 +70,12 @@ export class DockerDriver {
   }
 
   handle({ Type, Action, Actor }: DockerEvent): void {
-    if (Type === "container" && Action === "destroy")
+    if (Type === "container" && Action === "destroy") {
       this.#endpoints.leases.forget(({ containerId }) => containerId === Actor.ID)
+      if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()
+    }
     // Removing another driver's network may free a name that ovl needs.
-    else if (Type === "network" || Action === "rename") void this.#compare()
+    if (Type === "network" || Action === "rename") void this.#compare()
   }
 
   close(): void {
@@ -115,6 +119,9 @@ export class DockerDriver {
     await this.#mirror.compare(networks, containers)
     await this.#endpoints.compare(networks)
     await this.#stopped.repair(networks, containers)
-    this.#overlaps = gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts())
+    this.#problems = [
+      ...gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts()),
+      ...disconnectedContainers(this.#c, containers),
+    ]
   }
 }

@@ -2,6 +2,7 @@
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
+import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
 import type { LocalNode } from "../../agent/local-node.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -15,6 +16,7 @@ export interface PluginHost {
   >
   endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement">
   dataplane: Pick<DataPlane, "presence" | "deferVniRules">
+  secureContainers: Pick<SecureContainers, "of" | "forget">
   kernel: Pick<Kernel, "hostFacts">
   names: Pick<NameServers, "answerIfKnown">
   /** Resolves when the catalog has caught up with the cluster. */

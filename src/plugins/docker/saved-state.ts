@@ -32,7 +32,13 @@ const leaseSchema = z.object({
 })
 export type Lease = z.infer<typeof leaseSchema>
 
-const reconnectionSchema = z.object({ container: z.string(), network: z.string(), settings: z.looseObject({}) })
+const reconnectionSchema = z.object({
+  container: z.string(),
+  network: z.string(),
+  /** The id of ovl's network. Versions before 0.3 do not write it. */
+  networkId: z.string().optional(),
+  settings: z.looseObject({}),
+})
 
 const fileSchema = z.object({
   socket: z.string().nullable(),

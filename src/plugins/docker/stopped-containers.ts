@@ -28,18 +28,18 @@ export class StoppedContainers {
     for (const { Id, NetworkSettings } of stopped)
       for (const [name, { NetworkID }] of Object.entries(NetworkSettings.Networks)) {
         const former = state.removed.get(NetworkID)
-        if (former && former === state.networks.get(ids.get(name) ?? "")) await this.#reconnect(Id, name)
+        if (former && former === state.networks.get(ids.get(name) ?? "")) await this.#reconnect(Id, name, former)
       }
     if (this.mayHaveFailed && !this.#isStarting) void this.#startFailed(stopped)
   }
 
   /** Containers refer to networks by id, and a network that is recreated after `docker network prune` has a new one. */
-  async #reconnect(id: string, network: string): Promise<void> {
+  async #reconnect(id: string, network: string, networkId: string): Promise<void> {
     const { api, state } = this.#c
     const { State, NetworkSettings } = await api.container(id)
     const attachment = NetworkSettings.Networks[network]
     if (State.Running || !attachment) return
-    state.reconnection = { container: id, network, settings: { ...attachment, NetworkID: "" } }
+    state.reconnection = { container: id, network, networkId, settings: { ...attachment, NetworkID: "" } }
     state.save()
     state.flush()
     await api.disconnect(network, id)
@@ -48,13 +48,15 @@ export class StoppedContainers {
 
   /** Throws if Docker does not answer; the next comparison goes on from here, also after a restart. */
   async #finishReconnection(): Promise<void> {
-    const { api, state } = this.#c
+    const { api, state, node } = this.#c
     if (state.reconnection === null) return
-    const { container, network, settings } = state.reconnection
-    await api.connect(network, container, settings).catch((error) => {
-      if (asOvlError(error).kind === "unavailable") throw error
-      this.#warn(container)(error)
-    })
+    const { container, network, networkId, settings } = state.reconnection
+    // The name may have passed to another network while the daemon was down.
+    if (networkId === undefined || node.catalog.networks.has(networkId))
+      await api.connect(network, container, settings).catch((error) => {
+        if (asOvlError(error).kind === "unavailable") throw error
+        this.#warn(container)(error)
+      })
     state.reconnection = null
     state.save()
   }

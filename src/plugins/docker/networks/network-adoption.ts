@@ -2,6 +2,7 @@
  * Creates the cluster's network for `docker network create -d ovl`. CreateNetwork does not pass the name, and Docker's
  * API lists the network only afterwards. Everything else is validated during the call, where errors reach the user.
  */
+import { networkNotSecure } from "../../../agent/endpoints/secure-successor.ts"
 import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { requireFeature } from "../../../cluster/features.ts"
 import { networkNameTaken, networkNotFound } from "../../../cluster/networks/errors.ts"
@@ -13,7 +14,7 @@ import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
 import { checkEncryption, specOfOptions } from "../../containers/network-options.ts"
 import type { DockerNetwork } from "../docker-api.ts"
-import type { PluginContext } from "../host.ts"
+import { type PluginContext, PROGRAM } from "../host.ts"
 import { DefaultSubnets } from "./default-subnets.ts"
 import { NETWORK_OPTION, specOf } from "./network-spec.ts"
 
@@ -32,6 +33,8 @@ export class NetworkAdoption {
   readonly #c: PluginContext
   /** By the id of Docker's network. */
   readonly #running = new Map<string, Promise<NetworkRecord>>()
+  /** Ids of Docker's networks that a user is creating, until they are adopted. */
+  readonly #requested = new Set<string>()
   /** The number of the last subnet of `chooseSubnet`. */
   #lastChosen: number | null = null
 
@@ -52,6 +55,7 @@ export class NetworkAdoption {
     if (pools[0]?.isOfDocker) await this.defaultSubnets.inquire(dockerId, pools[0].subnet)
     const typed = subnets.filter(({ subnet }) => subnet !== this.defaultSubnets.chosenFor(dockerId))
     checkEgressClash(spec, typed, node.catalog.nodes.values())
+    this.#requested.add(dockerId)
   }
 
   async #checkCluster({ mtu, vni, secure = false }: NetworkSpec): Promise<void> {
@@ -82,6 +86,7 @@ export class NetworkAdoption {
     if (!record) throw networkNotFound(network.Name)
     checkEncryption(network.Options ?? {}, record)
     state.setNetwork(network.Id, record.id)
+    this.#requested.delete(network.Id)
     return record
   }
 
@@ -104,10 +109,14 @@ export class NetworkAdoption {
   }
 
   async #adopt(network: DockerNetwork): Promise<NetworkRecord> {
-    const { node } = this.#c
+    const { node, secureContainers } = this.#c
     const name = network.IPAM.Options?.[NETWORK_OPTION] ?? network.Options?.[NETWORK_OPTION] ?? network.Name
+    // Docker may keep a network that the cluster and the saved state have lost, and start containers on it.
+    const isMarked = secureContainers.of(PROGRAM).some((mark) => foldName(mark.network) === foldName(name))
+    const wasSecure = isMarked && !this.#requested.has(network.Id)
     try {
-      const created = await node.cluster.createNetwork({ ...this.#specOf(network), name })
+      const spec = { ...this.#specOf(network), name, ...(wasSecure && { secure: true }) }
+      const created = await node.cluster.createNetwork(spec)
       await node.waitForRevision(created.revision)
       return created.network
     } catch (error) {
@@ -115,6 +124,8 @@ export class NetworkAdoption {
       // Two hosts have created it at the same time, as with one Compose file.
       const existing = (await node.completeCatalog(null)).findNetwork(name)
       if (existing?.name !== name) throw error
+      if (wasSecure && !existing.secure)
+        throw networkNotSecure(`Docker's network ${network.Name}`, name, `docker network rm ${network.Name}`)
       return existing
     }
   }

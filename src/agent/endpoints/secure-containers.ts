@@ -1,0 +1,147 @@
+/**
+ * The containers of this host that were on a secure network. A runtime stores only the network's name and starts its
+ * containers again by itself, so the marks are kept in the data directory. They outlive the network, the store and the
+ * membership. A container is recognised by its id or its name: service managers create a new one at each start.
+ */
+import { rmSync } from "node:fs"
+import { join } from "node:path"
+import * as z from "zod"
+import { messageOf, type OvlError } from "../../base/errors.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
+import type { Log } from "../../base/log.ts"
+import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
+import { isGuest } from "../../model/guest.ts"
+import { foldName } from "../../model/names.ts"
+import type { Problem } from "../../model/node.ts"
+import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { networkNotSecure, plainSuccessor, problemOf } from "./secure-successor.ts"
+
+/** In the data directory. */
+const MARKS_FILE = "secure-containers.json"
+/** Runtimes do not report that a container was deleted. Beyond this, the oldest marks without an endpoint go. */
+const MARKS_MAX = 4_096
+
+const markSchema = z.object({
+  /** The network's name. */
+  network: z.string(),
+  program: z.string(),
+  id: z.string(),
+  workload: z.string(),
+  /** A start of the container was refused. */
+  refused: z.boolean(),
+})
+export type SecureMark = z.infer<typeof markSchema>
+
+export interface SecureContainersOptions {
+  dataDir: string
+  nodeId: string
+  catalog: Catalog
+  log: Log
+}
+
+export class SecureContainers {
+  readonly #o: SecureContainersOptions
+  readonly #path: string
+  /** Oldest first. */
+  #marks: SecureMark[]
+  #isUnsaved = false
+
+  constructor(options: SecureContainersOptions) {
+    this.#o = options
+    this.#path = join(options.dataDir, MARKS_FILE)
+    const text = readTextIfExists(this.#path)
+    const { data } = z.array(markSchema).safeParse(parseJsonOrNull(text ?? "[]"))
+    if (!data) options.log.error("marks of secure containers are lost: the file is damaged", { path: this.#path })
+    this.#marks = data ?? []
+  }
+
+  /** Call with each batch after the catalog has applied it. Marks are on disk before their attach returns. */
+  applyBatch({ changes }: ChangeBatch): void {
+    for (const change of changes)
+      if (change.type === "endpoint" && change.value?.nodeId === this.#o.nodeId) this.#follow(change.value)
+    this.#save()
+  }
+
+  /** Call before a runtime's container joins the network `reference`. Errors: network_not_secure (conflict). */
+  requireStillSecure(reference: string, owner: EndpointOwner, names: readonly string[]): void {
+    if (!plainSuccessor(this.#o.catalog, reference)) return
+    const mark = this.#marks.find((each) => isOn(each, reference) && isOf(each, owner, names))
+    if (!mark) return
+    this.#isUnsaved ||= !mark.refused
+    mark.refused = true
+    this.#save()
+    throw refusal(mark)
+  }
+
+  /** The marks of one runtime. */
+  of(program: string): SecureMark[] {
+    return this.#marks.filter((each) => each.program === program)
+  }
+
+  /** Lets a container join a plain network of that name. False if it has no mark. */
+  release(network: string, workload: string): boolean {
+    return this.forget((each) => isOn(each, network) && foldName(each.workload) === foldName(workload))
+  }
+
+  /** False if no mark is meant. */
+  forget(isMeant: (mark: SecureMark) => boolean): boolean {
+    const hasRemoved = this.#remove(isMeant)
+    this.#save()
+    return hasRemoved
+  }
+
+  problems(): Problem[] {
+    const held = this.#marks.filter(({ refused, network }) => refused && plainSuccessor(this.#o.catalog, network))
+    return held.map((mark) => problemOf(refusal(mark)))
+  }
+
+  /** Guests and followed containers are tied to their endpoint, which ends with its network. */
+  #follow(endpoint: EndpointRecord): void {
+    const { owner, workload } = endpoint
+    const network = this.#o.catalog.networks.get(endpoint.networkId)
+    if (!network || !owner?.id || owner.followed || isGuest(endpoint)) return
+    const isSame = (each: SecureMark) => isOn(each, network.name) && isOf(each, owner, [workload])
+    const mark = { network: network.name, program: owner.program, id: owner.id, workload, refused: false }
+    if (network.secure && Bun.deepEquals(this.#marks.filter(isSame), [mark])) return
+    this.#remove(isSame)
+    if (!network.secure) return
+    this.#marks.push(mark)
+    this.#isUnsaved = true
+    if (this.#marks.length <= MARKS_MAX) return
+    const oldest = this.#marks.find((each) => [...this.#o.catalog.endpointsOfWorkload(each.workload)].length === 0)
+    this.#remove((each) => each === oldest)
+  }
+
+  #remove(isMeant: (mark: SecureMark) => boolean): boolean {
+    if (!this.#marks.some(isMeant)) return false
+    this.#marks = this.#marks.filter((each) => !isMeant(each))
+    this.#isUnsaved = true
+    return true
+  }
+
+  /** A failed write is repeated with the next batch. */
+  #save(): void {
+    if (!this.#isUnsaved) return
+    try {
+      if (this.#marks.length === 0) rmSync(this.#path, { force: true })
+      else writeFileAtomic(this.#path, JSON.stringify(this.#marks), 0o600)
+      this.#isUnsaved = false
+    } catch (error) {
+      this.#o.log.error("cannot save the marks of secure containers, will retry", { why: messageOf(error) })
+    }
+  }
+}
+
+function isOn(mark: SecureMark, network: string): boolean {
+  return foldName(mark.network) === foldName(network)
+}
+
+function isOf(mark: SecureMark, { program, id }: EndpointOwner, names: readonly string[]): boolean {
+  if (mark.program !== program) return false
+  return mark.id === id || names.some((name) => foldName(name) === foldName(mark.workload))
+}
+
+function refusal({ network, workload }: SecureMark): OvlError {
+  return networkNotSecure(`container ${workload}`, network, `ovl network disconnect ${network} ${workload}`)
+}
