@@ -170,8 +170,8 @@ describeAsRoot("workloads come back", () => {
     two.ovl("stop moved")
     await two.stop()
     await two.resume()
-    await until(() => find("moved")?.reason != null, "waits for its network")
-    expect(find("moved")?.reason).toContain("blue")
+    // The first attempt may still use the cached catalog, and then names the network by its id.
+    await until(() => find("moved")?.reason?.includes("blue") === true, "waits for its network")
     two.ovl("network create blue --subnet 10.65.99.0/24")
     await isRunning("moved")
     expect(two.exec("moved", "cat /etc/resolv.conf")).toContain("nameserver 10.65.99.1")
