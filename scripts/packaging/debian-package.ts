@@ -104,6 +104,6 @@ function copyright(notices: readonly Notice[]): string {
   }
   let text = noticesText(notices)
   for (const [name, full] of Object.entries(common))
-    text = text.replaceAll(full.trim(), `On Debian systems, the licence is in /usr/share/common-licenses/${name}.`)
+    text = text.replaceAll(full.trimEnd(), `On Debian systems, the licence is in /usr/share/common-licenses/${name}.`)
   return `ovl is Copyright The ovl developers, and licensed under the Apache License, Version 2.0.\n\n${text}`
 }
