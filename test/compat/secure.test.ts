@@ -79,7 +79,8 @@ testUnless("missing" in released ? released.missing : null)(
       }
       await until(() => a.nodes().every(({ voter }) => voter), "all are voters", 60_000)
       await old.stop()
-      a.ovl("network create vault --secure")
+      // The stopped server may have led. Status 4: an attempt without an answer has created the network.
+      await until(() => [0, 4].includes(a.try("network create vault --secure").status ?? 1), "a leader has created it")
       a.ovl("run -d --network vault --name peer")
       const tap = await UnderlayTap.start(cluster)
       old.program = before
