@@ -4,8 +4,8 @@ import type { ValueFormat } from "../option.ts"
 import { beginningWith, type Candidate } from "./candidate.ts"
 
 export const COMPLETION_NAMES_MAX = 500
-/** Time to wait for the names from the daemon. */
-const COMPLETION_WAIT_MS = 300
+/** Time to wait for the names: enough for a busy host, and for a client node that asks a distant server. */
+const COMPLETION_WAIT_MS = 2_000
 
 export interface LiveSources {
   client(): Promise<Client>
