@@ -2,7 +2,6 @@
  * A few hundred simulations; `make sim` runs thousands. The simulation itself is tested too: it catches the mutants that are
  * found fastest, and reports an outdated patch.
  */
-// Runs alone: it runs as many simulations as all processors manage within a time limit
 import { expect, test } from "bun:test"
 import { EventQueue } from "../../scripts/sim/event-queue.ts"
 import { SeededRandom } from "../../scripts/seeded-random.ts"
@@ -15,12 +14,9 @@ import { patchedTexts, StalePatch } from "../../scripts/sim/patches.ts"
 import { tuningPatches } from "../../scripts/sim/tuning.ts"
 import type { WorkerOutput, WorkerTask } from "../../scripts/sim/worker.ts"
 
-const SIMULATIONS = Number(process.env.OVL_SIM_SEEDS ?? 300)
+/** So many meet every situation. */
+const SIMULATIONS = 300
 const JOBS = 2
-/** Time limit on a slow machine. */
-const ENOUGH_MS = 40_000
-/** So many simulations meet every situation. */
-const SIMULATIONS_FOR_ALL_SITUATIONS = 300
 
 const PLAIN: WorkerTask = { first: 1, step: 1, count: 1, untilFailure: false, events: null, off: [], mutant: null }
 
@@ -36,7 +32,6 @@ async function simulate(work: Partial<WorkerTask>): Promise<SimulationResult[]> 
 }
 
 test(`${SIMULATIONS} simulations keep all invariants`, async () => {
-  const begun = performance.now()
   const failed: string[] = []
   const tally = new SituationCounts()
   let count = 0
@@ -44,36 +39,32 @@ test(`${SIMULATIONS} simulations keep all invariants`, async () => {
     count++
     tally.merge(situations)
     if (failure !== null) failed.push(`bun scripts/sim.ts --seed ${seed}: ${failure.text}`)
-    return performance.now() - begun < ENOUGH_MS
+    return true
   }
   const workers = Array.from({ length: JOBS }, (_, job) => () => {
     const work = { ...PLAIN, first: 1 + job, step: JOBS, count: Math.ceil((SIMULATIONS - job) / JOBS) }
     return runWorker(work, (line) => record(endOf(line)))
   })
   await inParallel(workers, JOBS)
-  expect(failed).toEqual([])
-  if (count >= SIMULATIONS_FOR_ALL_SITUATIONS) expect(tally.neverMet()).toEqual([])
-}, 90_000)
+  expect([count, failed]).toEqual([SIMULATIONS, []])
+  expect(tally.neverMet()).toEqual([])
+}, 600_000)
 
 test("one seed gives one simulation", async () => {
   const [first] = await simulate({ first: 7, events: 1_500 })
   const [again] = await simulate({ first: 7, events: 1_500 })
   expect(again).toEqual(first!)
-}, 30_000)
+})
 
 test.each([
   ["the vote is not stored", "I11"],
   ["a follower acknowledges before its disk", "I12"],
   ["the leader counts itself before its disk", "I13"],
   ["rows are written without the applied index: applied twice after a crash", "I14"],
-])(
-  "caught: %s",
-  async (mutant, invariant) => {
-    const ends = await simulate({ count: 40, untilFailure: true, mutant })
-    expect(ends.at(-1)?.failure?.invariant).toBe(invariant)
-  },
-  60_000,
-)
+])("caught: %s", async (mutant, invariant) => {
+  const ends = await simulate({ count: 40, untilFailure: true, mutant })
+  expect(ends.at(-1)?.failure?.invariant).toBe(invariant)
+})
 
 test("every mutant matches the source, and a patch that does not is reported", () => {
   for (const { patches } of MUTANTS) patchedTexts([...tuningPatches(), ...patches])
