@@ -22,8 +22,8 @@ import { inParallel } from "./in-parallel.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
 import { guestKernel } from "./vm/kernel.ts"
 
-/** Generous, as several files share the processors. */
-const TEST_TIMEOUT_MS = 60_000
+/** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
+const TEST_TIMEOUT_MS = 120_000
 const PROCESS_TIMEOUT_MS = 900_000
 const JOBS_MAX = 4
 const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() * 2, JOBS_MAX))

@@ -381,7 +381,7 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         kernel.apply(planNetwork(null, kernel.observeNetwork(HIDDEN)), "best-effort")
         expect(harness.snapshot()).toBe(before)
       }
-    }, 30_000)
+    })
 
     const egressDamages: [string, Operation][] = [
       ["the bridge is gone", { op: "link-del", ns: "", name: "ovl_gwbridge" }],
@@ -441,7 +441,7 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
         kernel.purge()
         expect(harness.snapshot()).toBe(before)
       }
-    }, 30_000)
+    })
 
     familiesContract(() => kernel)
 

@@ -23,4 +23,4 @@ test(`${RUNS} runs end in agreement`, () => {
   expect(failed).toEqual([])
   // Runs without these events would prove nothing.
   for (const key of Object.keys(sum) as (keyof Tally)[]) expect([key, sum[key] > 0]).toEqual([key, true])
-}, 60_000)
+})

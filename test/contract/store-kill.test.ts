@@ -59,7 +59,7 @@ test("repeatedly killed, the store loses no acknowledged write", async () => {
     before = store.revision
     await store.close()
   }
-}, 60_000)
+})
 
 test("killed during a large deletion or restore, it has all of it or nothing", async () => {
   for (let round = 0; round < 4; round++) {
@@ -71,4 +71,4 @@ test("killed during a large deletion or restore, it has all of it or nothing", a
     expect(store.lastChange("tree/")).toBe(store.revision)
     await store.close()
   }
-}, 60_000)
+})

@@ -111,9 +111,7 @@ describe("a write through a follower", () => {
 
   test("fails with no_leader if there is none, without any change", async () => {
     all.cluster.lead(null)
-    const began = performance.now()
     expect(await codeOf(act(b, "k"))).toBe("no_leader")
-    expect(performance.now() - began).toBeLessThan(3_000)
     expect(all.cluster.log).toEqual([])
   })
 

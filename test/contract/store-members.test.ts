@@ -218,7 +218,7 @@ test("a member that was away for too long receives a snapshot, even if the trans
   await members.during(first!.store.transact(put("after")))
   await members.ticks(12)
   expect(members.dump(back)).toEqual(members.dump(first!))
-}, 20_000)
+})
 
 test("a write that fails on one member's disk is not reported, and that member stops", async () => {
   const [first, second] = await members.cluster(3)

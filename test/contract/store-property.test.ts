@@ -142,7 +142,7 @@ test("in memory, behaves like the model", async () => {
     fc.asyncProperty(steps, (sequence) => play(sequence, opened, exactLastChanges)),
     { numRuns: 60 },
   )
-}, 60_000)
+})
 
 test("on disk, behaves like the model, also when it is reopened", async () => {
   const property = fc.asyncProperty(steps, (sequence) =>
@@ -152,10 +152,10 @@ test("on disk, behaves like the model, also when it is reopened", async () => {
     }),
   )
   await fc.assert(property, { numRuns: 25 })
-}, 60_000)
+})
 
 test("with few tombstones, last changes are never too low and never go back", async () => {
   const opened = { open: async (clock: ManualClock) => openMemoryStore({ clock, tombstonesMax: 3 }), reopens: false }
   const property = fc.asyncProperty(steps, (sequence) => play(sequence, opened, safeLastChanges()))
   await fc.assert(property, { numRuns: 60 })
-}, 60_000)
+})

@@ -45,4 +45,4 @@ test("killed at any moment, it has the old state or the new one, never a mix", a
     last = number
     await backend.close()
   }
-}, 60_000)
+})

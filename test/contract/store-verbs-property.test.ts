@@ -191,7 +191,7 @@ test("in memory, behaves like the model", async () => {
   const open: Open = async (clock) => openMemoryStore({ clock })
   const property = fc.asyncProperty(verbSteps, (sequence) => new Play(open, false).run(sequence))
   await fc.assert(property, { numRuns: 150 })
-}, 60_000)
+})
 
 test("on disk, behaves like the model, also when it is reopened", async () => {
   const property = fc.asyncProperty(verbSteps, async (sequence) => {
@@ -203,4 +203,4 @@ test("on disk, behaves like the model, also when it is reopened", async () => {
     }
   })
   await fc.assert(property, { numRuns: 40 })
-}, 60_000)
+})

@@ -316,6 +316,6 @@ export function verbContract(at: StoreFixture): void {
       expect(followed.lines).toEqual(["compacted"])
       await runVerbs(set("kv/again"))
       expect(at.watched("kv/", before + 1).lines).toEqual([])
-    }, 30_000)
+    })
   })
 }

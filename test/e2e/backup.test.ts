@@ -128,7 +128,7 @@ describeAsRoot("a cluster in one file", () => {
     ping.signal("SIGINT")
     expect((await ping.ended).stdout).toContain(" 0% packet loss")
     expect(c1.status().kernel.repairs + c2.status().kernel.repairs).toBe(0)
-  }, 60_000)
+  })
 
   test("a server with a new disk and its old kernel keeps its own workloads", async () => {
     const identity = await generateIdentity()
@@ -146,5 +146,5 @@ describeAsRoot("a cluster in one file", () => {
     ping.signal("SIGINT")
     expect((await ping.ended).stdout).toContain(" 0% packet loss")
     expect(s9.status().kernel.repairs).toBe(0)
-  }, 60_000)
+  })
 })

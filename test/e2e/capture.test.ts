@@ -17,7 +17,7 @@ describeAsRoot("frames of two hosts", () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
     one.ovl("run -d --network red --name web")
     two.ovl("run -d --network red --name db")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const start = (node: TestNode, words: string): Background =>
@@ -43,52 +43,48 @@ describeAsRoot("frames of two hosts", () => {
       .filter((line) => line !== "")
       .map((line) => line.split("\t"))
 
-  testUnless(notInstalled("tshark"))(
-    "files that tshark reads, lines and JSON documents, from any node",
-    async () => {
-      const captures = [
-        start(one, "red icmp -c 16 -w /run/red.pcapng"),
-        start(two, "red --outer icmp -c 8 -w /run/outer.pcapng"),
-        start(one, "red -c 8 src web and icmp"),
-        start(two, "red icmp -c 16 --json"),
-      ]
-      await started(captures)
-      one.ovl("ping web db -c 2")
-      const [file, outer, lines, documents] = await Promise.all(captures.map(({ ended }) => ended))
-      expect([file!.status, file!.stderr]).toEqual([0, expect.stringContaining("16 frames captured, 0 dropped")])
-      expect([outer!.status, outer!.stderr]).toEqual([0, expect.stringContaining("8 frames captured, 0 dropped")])
+  testUnless(notInstalled("tshark"))("files that tshark reads, lines and JSON documents, from any node", async () => {
+    const captures = [
+      start(one, "red icmp -c 16 -w /run/red.pcapng"),
+      start(two, "red --outer icmp -c 8 -w /run/outer.pcapng"),
+      start(one, "red -c 8 src web and icmp"),
+      start(two, "red icmp -c 16 --json"),
+    ]
+    await started(captures)
+    one.ovl("ping web db -c 2")
+    const [file, outer, lines, documents] = await Promise.all(captures.map(({ ended }) => ended))
+    expect([file!.status, file!.stderr]).toEqual([0, expect.stringContaining("16 frames captured, 0 dropped")])
+    expect([outer!.status, outer!.stderr]).toEqual([0, expect.stringContaining("8 frames captured, 0 dropped")])
 
-      const rows = tshark(one, "/run/red.pcapng", "frame.time_epoch icmp.seq icmp.type frame.interface_name ip.src")
-      const times = rows.map(([time]) => time!)
-      expect(times).toEqual(times.toSorted())
-      const path = ["web@n1", "vxlan@n1", "vxlan@n2", "db@n2"]
-      const pass = (sequence: string) => [
-        ...path.map((point) => [sequence, "8", point, "10.65.10.2"]),
-        ...path.toReversed().map((point) => [sequence, "0", point, "10.65.10.3"]),
-      ]
-      expect(rows.map(([, ...rest]) => rest)).toEqual([...pass("1"), ...pass("2")])
+    const rows = tshark(one, "/run/red.pcapng", "frame.time_epoch icmp.seq icmp.type frame.interface_name ip.src")
+    const times = rows.map(([time]) => time!)
+    expect(times).toEqual(times.toSorted())
+    const path = ["web@n1", "vxlan@n1", "vxlan@n2", "db@n2"]
+    const pass = (sequence: string) => [
+      ...path.map((point) => [sequence, "8", point, "10.65.10.2"]),
+      ...path.toReversed().map((point) => [sequence, "0", point, "10.65.10.3"]),
+    ]
+    expect(rows.map(([, ...rest]) => rest)).toEqual([...pass("1"), ...pass("2")])
 
-      const there = [`${one.address},10.65.10.2`, `${two.address},10.65.10.3`]
-      const points = ["vxlan@n1", "vxlan@n2"]
-      const around = [
-        ...points.map((point) => ["256", point, ...there]),
-        ...points.toReversed().map((point) => ["256", point, ...there.toReversed()]),
-      ]
-      const packets = tshark(two, "/run/outer.pcapng", "vxlan.vni frame.interface_name ip.src ip.dst")
-      expect(packets).toEqual([...around, ...around])
+    const there = [`${one.address},10.65.10.2`, `${two.address},10.65.10.3`]
+    const points = ["vxlan@n1", "vxlan@n2"]
+    const around = [
+      ...points.map((point) => ["256", point, ...there]),
+      ...points.toReversed().map((point) => ["256", point, ...there.toReversed()]),
+    ]
+    const packets = tshark(two, "/run/outer.pcapng", "vxlan.vni frame.interface_name ip.src ip.dst")
+    expect(packets).toEqual([...around, ...around])
 
-      const addresses = `10.65.10.2 > 10.65.10.3  (${one.address} > ${two.address})`
-      const text = `  vxlan@n1  web > db  red VNI 256  ${addresses}  ICMP echo request id `
-      expect(lines!.stdout.split("\n")[1]).toContain(text)
-      const views = documents!.stdout
-        .trim()
-        .split("\n")
-        .map((line) => JSON.parse(line) as FrameView)
-      expect(views).toHaveLength(16)
-      expect(views[4]).toMatchObject({ point: "db@n2", network: "red", from: "db", to: "web", outer: null, length: 98 })
-    },
-    30_000,
-  )
+    const addresses = `10.65.10.2 > 10.65.10.3  (${one.address} > ${two.address})`
+    const text = `  vxlan@n1  web > db  red VNI 256  ${addresses}  ICMP echo request id `
+    expect(lines!.stdout.split("\n")[1]).toContain(text)
+    const views = documents!.stdout
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line) as FrameView)
+    expect(views).toHaveLength(16)
+    expect(views[4]).toMatchObject({ point: "db@n2", network: "red", from: "db", to: "web", outer: null, length: 98 })
+  })
 
   test("a caller who goes away ends the capture on every node", async () => {
     const running = start(one, "red")
@@ -98,7 +94,7 @@ describeAsRoot("frames of two hosts", () => {
     running.signal("SIGKILL")
     await until(() => programs() === "0,0", "the capture programs end")
     expect(two.daemon!.stderr).not.toContain("capture failed")
-  }, 30_000)
+  })
 
   test("an interrupt loses no frame from before it, and a workload that starts meanwhile has its name", async () => {
     const [all, outer] = [start(one, "red icmp --json"), start(one, "web db --outer icmp --json")]
@@ -117,7 +113,7 @@ describeAsRoot("frames of two hosts", () => {
     expect(frames.at(-1)!.to).toBe("late")
     // On n2 only the packets of db are wanted.
     expect((await requests(outer)).map(({ point }) => point)).toEqual(["vxlan@n1"])
-  }, 60_000)
+  })
 
   test("a file is written by the capture program itself, and is the same as one that comes through the daemon", async () => {
     const captures = [start(one, "red icmp -w /run/direct"), start(one, `red icmp -w /run/relayed ${throughDaemon()}`)]
@@ -140,7 +136,7 @@ describeAsRoot("frames of two hosts", () => {
       })
     expect(one.machine.sh(`set -o pipefail; ${ovlCommand().join(" ")} capture web -w - | head -c 4`)).toBe("\n\r\r\n")
     expect(one.machine.run("ls /run/ovl")).not.toContain("capture")
-  }, 60_000)
+  })
 
   test("--for ends by itself; a reader that stalls costs frames, which are counted, and not the daemon's memory", async () => {
     expect(one.try("capture red --for 100ms udp port 9").stderr).toEndWith("0 frames captured, 0 dropped\n")
@@ -156,7 +152,7 @@ describeAsRoot("frames of two hosts", () => {
     stalled.signal("SIGCONT")
     stalled.signal("SIGINT")
     expect((await stalled.ended).stderr).toMatch(/, [1-9]\d+ dropped/)
-  }, 60_000)
+  })
 
   test("metrics count as `ip -s link` does in the workload, and include all that dashboard and alerts use", () => {
     // Broadcasts go in one direction only, and the VXLAN device drops them.
@@ -184,7 +180,7 @@ describeAsRoot("frames of two hosts", () => {
       const used = readFileSync(`${import.meta.dir}/../../docs/monitoring/${file}`, "utf8").match(/ovl_\w+/g)!
       expect(used.filter((name) => !text.includes(`# TYPE ${name} `))).toEqual([])
     }
-  }, 30_000)
+  })
 
   testUnless(notInstalled("wireguard-go"))(
     "a secure network: its frames, its encrypted packets, and its trace",
@@ -218,7 +214,7 @@ describeAsRoot("frames of two hosts", () => {
   test("a name may be a word of filters, and a filter needs no spaces", () => {
     one.ovl("run -d --network red --name src")
     expect(one.try("capture --for 1ms src icmp||arp")).toMatchObject({ status: 0 })
-  }, 30_000)
+  })
 
   test("unknown names and wrong filters", () => {
     const answers = ["capture nobody", "capture red port http", "capture tcp"].map((line) => {
@@ -230,7 +226,7 @@ describeAsRoot("frames of two hosts", () => {
       '2 ovl: filter: port "http" is not a number from 1 to 65535',
       "2 ovl: capture: NETWORK, WORKLOAD or NODE is missing",
     ])
-  }, 30_000)
+  })
 
   test("a node that fails before or during a capture is named", async () => {
     const running = start(one, "red -w /run/lost.pcapng")
@@ -240,5 +236,5 @@ describeAsRoot("frames of two hosts", () => {
     // The second text applies once the cluster has noticed the failure.
     expect(late.stderr).toMatch(/node n2 (did not start to capture|is not captured)/)
     await until(() => running.stderr.includes("node n2 stopped sending"), "the running capture says so")
-  }, 60_000)
+  })
 })

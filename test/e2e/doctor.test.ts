@@ -159,7 +159,7 @@ describeAsRoot("doctor on two hosts with daemons", () => {
       expect(named(view, "way n1 -> n2").detail).toBe("VXLAN from n1 to n2 (UDP port 4789) is blocked")
       expect(named(view, "way n2 -> n1").level).toBe("ok")
     }
-  }, 40_000)
+  })
 
   test("a path that loses only large frames is reported with the largest MTU that passes (pain 20)", () => {
     drop(one, "-p udp --dport 4789 -m length --length 1400:65535")
@@ -170,7 +170,7 @@ describeAsRoot("doctor on two hosts with daemons", () => {
       detail: "full-size frames (MTU 1450) from n2 to n1 are lost, small ones pass; the largest that passes is 1349",
     })
     expect(named(view, "way n1 -> n2").level).toBe("ok")
-  }, 40_000)
+  })
 
   test("a rule in the mangle table that drops packets of workloads is detected (pain 39)", async () => {
     const egress = () => examine(one).view.checks.find(({ name }) => name === "egress")
@@ -187,7 +187,7 @@ describeAsRoot("doctor on two hosts with daemons", () => {
       level: "failed",
       detail: "a packet from w to 192.168.1.52 does not leave through eth0",
     })
-  }, 40_000)
+  })
 
   test("a daemon that hangs is reported, and the other checks still run", () => {
     two.daemon!.signal("SIGSTOP")
@@ -197,7 +197,7 @@ describeAsRoot("doctor on two hosts with daemons", () => {
     expect(failures(view)).toEqual(["daemon"])
     expect(named(view, "daemon").detail).toMatch(/^runs \(pid \d+\) but does not answer: no answer within 10 s$/)
     expect(named(view, "left-overs").level).toBe("ok")
-  }, 40_000)
+  })
 
   test("left-overs of a killed daemon are found, and --fix removes only those", async () => {
     two.machine.run("ip netns add foreign")
@@ -231,5 +231,5 @@ describeAsRoot("doctor on two hosts with daemons", () => {
     expect(two.machine.run("iptables -S INPUT")).toContain("198.51.100.1")
     two.machine.run("ip link show foreign0")
     expect(examine(two, "--fix").view.removed).toEqual([])
-  }, 40_000)
+  })
 })

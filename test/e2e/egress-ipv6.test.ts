@@ -103,7 +103,7 @@ describeAsRoot("egress by IPv6", () => {
     const [mac] = one.exec("b", "ip link show eth1").match(/02:42:[0-9a-f:]+/)!
     one.exec("a", `ip neigh replace ${address("b")} lladdr ${mac} dev eth1 nud permanent`)
     expect(reaches("a", address("b"))).toBe(false)
-  }, 15_000)
+  })
 
   test("the outside cannot reach workloads, and the node does not route for others", () => {
     expect(one.machine.run("sysctl -n net.ipv6.conf.all.forwarding").trim()).toBe("1")
@@ -126,7 +126,7 @@ describeAsRoot("egress by IPv6", () => {
     one.machine.run("ip6tables -D FORWARD -i eth0 -o side -j ACCEPT")
     one.machine.run("ip6tables -D FORWARD -i side -o eth0 -j ACCEPT")
     one.machine.sh("ip link del side; ip netns del ovl-e6-side")
-  }, 15_000)
+  })
 
   test("published ports: from outside, from the host, from a neighbour, from itself", () => {
     expect(fromMachine(cluster.outside, NODE, 8080)).toBe(`web to ${OUTSIDE}`)
@@ -158,7 +158,7 @@ describeAsRoot("egress by IPv6", () => {
       expect(fromWorkload("a", NODE, 8080)).toBe(`web to ${GATEWAY}`)
       expect(fromWorkload("b", address("a"), 80, SILENCE_S)).toBe("")
     }
-  }, 40_000)
+  })
 
   test("impossible combinations are rejected", () => {
     const refused = (line: string) => {
@@ -193,7 +193,7 @@ describeAsRoot("egress by IPv6", () => {
     const takes = () => one.machine.run("sysctl -n net.ipv6.conf.ovl_gwbridge.accept_ra").trim()
     await until(() => takes() === "0", "the bridge takes no router advertisements")
     await until(() => one.status().kernel.inSync, "in sync")
-  }, 60_000)
+  })
 
   test("a device that accepts router advertisements keeps accepting them", () => {
     expect(one.machine.run("sysctl -n net.ipv6.conf.eth0.accept_ra").trim()).toBe("2")
@@ -210,7 +210,7 @@ describeAsRoot("egress by IPv6", () => {
     await one.stop()
     one.ovl("down")
     expect(state()).toBe(before)
-  }, 15_000)
+  })
 })
 
 describeAsRoot("a host that already is a router", () => {
@@ -247,7 +247,7 @@ describeAsRoot("a host that already is a router", () => {
     one.ovl("rm --force a")
     expect(switches()).toBe("1\n1\n")
     expect(one.machine.run("ip6tables-save")).not.toContain("OVL-")
-  }, 20_000)
+  })
 })
 
 describeAsRoot("a host with a default route from router advertisements", () => {
@@ -285,7 +285,7 @@ describeAsRoot("a host with a default route from router advertisements", () => {
     one.ovl("rm --force a")
     expect(defaults()).toContain("proto ra")
     expect(listens()).toBe("1")
-  }, 30_000)
+  })
 })
 
 describeAsRoot("a host without IPv6", () => {

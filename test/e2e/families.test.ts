@@ -52,7 +52,7 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     ])
     expect(two.try("run -d --network both --name x --ip fd00:65:11::b").stderr).toContain("in use by b on network both")
     expect(two.try("run -d --network many --name x --ip6 fd00::2").stderr).toContain("has no IPv6 subnet")
-  }, 30_000)
+  })
 
   test("the first ping arrives in both families, and in an IPv6-only network (pain 36)", () => {
     for (const [node, from, to] of [
@@ -65,14 +65,14 @@ describeAsRoot("dual-stack networks on three nodes", () => {
       expect(node.exec(from, `ping -n -c1 -W2 ${to}`)).toContain(" 0% packet loss")
     }
     expect(one.status().kernel.inSync).toBe(true)
-  }, 20_000)
+  })
 
   test("an unchanged state needs no repair", async () => {
     const repairs = () => [one, two, three].map((node) => node.status().kernel.repairs)
     const before = repairs()
     await Bun.sleep(2_500)
     expect(repairs()).toEqual(before)
-  }, 20_000)
+  })
 
   test("the MTU follows the underlay, down and up to jumbo frames, and no ping is lost meanwhile (pain 20) (pain 21)", async () => {
     const underlay = (bytes: number) => {
@@ -119,7 +119,7 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     await until(() => all(1450, 1500), "MTU 1450 again")
     expect(one.status().problems.map(({ code }) => code)).toContain("network_too_wide")
     one.ovl("network rm wide")
-  }, 60_000)
+  })
 
   test("a restart keeps the MTU of a narrow route", async () => {
     two.machine.run(`ip route add ${three.address}/32 dev eth0 mtu 1400`)
@@ -130,7 +130,7 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     expect([mtus(two, "b")[0], one.network("both").mtu]).toEqual(["eth0 1350", 1350])
     two.machine.run(`ip route del ${three.address}/32 dev eth0`)
     await until(() => one.network("both").mtu === 1450, "MTU 1450")
-  }, 30_000)
+  })
 
   test("a node with a VTEP of the other family cannot join", async () => {
     const four = await cluster.addNode("n4")
@@ -138,7 +138,7 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     const token = one.ovl("token create")
     const result = four.try(`join ${one.address} --token ${token} --name n4 --advertise fd00:1::54`)
     expect([result.status, result.stderr]).toEqual([4, expect.stringContaining("IPv6, but node n")])
-  }, 20_000)
+  })
 
   test("a multicast network replicates to its own nodes only", () => {
     one.ovl("run -d --network many --name m1")
@@ -151,7 +151,7 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     expect(one.exec("m1", "ping -n -c1 -W2 10.65.13.4")).toContain(" 0% packet loss")
     three.ovl("rm --force m3")
     expect(flood(one)).toEqual(["00:00:00:00:00:00 dst 192.168.1.52"])
-  }, 30_000)
+  })
 
   test("everything can be removed", async () => {
     for (const [node, names] of [
@@ -162,5 +162,5 @@ describeAsRoot("dual-stack networks on three nodes", () => {
       node.ovl(`rm --force ${names}`)
     for (const name of ["both", "six", "many"]) one.ovl(`network rm ${name}`)
     for (const node of [one, two, three]) expect(node.machine.run("ip netns ls").trim()).toBe("")
-  }, 30_000)
+  })
 })

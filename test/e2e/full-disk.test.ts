@@ -16,7 +16,7 @@ describeAsRoot("a full disk", () => {
     node.ovl("network create red")
     node.ovl(`${RUN} early`)
     node.machine.sh("! cat /dev/zero > $OVL_DATA_DIR/filler")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const problems = () => node.status().problems.map(({ code }) => code)

@@ -24,7 +24,7 @@ describeAsRoot("network inspect --kernel", () => {
       for (const net of ["red", "both"]) node.ovl(`run -d --network ${net} --name ${net}_${node.name}`)
     cluster.node("n2").ovl("run -d --network away --name far")
     hidden = one.hidden("red")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const inspect = (name: string) => one.json<NetworkView[]>(`network inspect --kernel ${name}`)[0]!.kernel
@@ -90,7 +90,7 @@ describeAsRoot("network inspect --kernel", () => {
       () => wrong().length === 0,
       () => `all is healed: ${wrong().join("\n")}`,
     )
-  }, 30_000)
+  })
 
   test("shows a foreign link, which stays and is not a fault", () => {
     one.machine.run(`ip -n ${hidden} link add mine mtu 1400 type bridge`)

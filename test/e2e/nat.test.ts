@@ -1,5 +1,5 @@
 /** A public server, and two nodes with the same private address behind two NATs. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Machine, until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
@@ -14,8 +14,6 @@ import {
   untilPath,
 } from "../support/tunnel.ts"
 import { loadIdentity } from "../../src/agent/host/identity.ts"
-
-setDefaultTimeout(120_000)
 
 describeAsRoot("nodes behind NAT", () => {
   let cluster: TestCluster

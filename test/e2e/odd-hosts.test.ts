@@ -40,7 +40,7 @@ describeAsRoot("unusual hosts", () => {
     one.ovl("rm --force own")
     two.ovl("rm --force third other")
     one.ovl("network rm same")
-  }, 20_000)
+  })
 
   test("a new route that overlaps the egress subnet is reported, and running workloads keep working (pain 40)", async () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
@@ -61,7 +61,7 @@ describeAsRoot("unusual hosts", () => {
     await until(() => clash() === undefined, "the problem is gone")
     one.machine.run(`ip route del ${route}`)
     one.ovl("rm --force b")
-  }, 30_000)
+  })
 
   test("a VPN's own routing table: its subnets are avoided, its default route is reported with a remedy", async () => {
     one.machine.sh(`ip rule add priority 5270 lookup 52; ip route add 172.16.0.0/12 via ${OUTSIDE_UNDERLAY} table 52`)
@@ -77,7 +77,7 @@ describeAsRoot("unusual hosts", () => {
     await until(() => clash() === undefined, "the problem is gone")
     one.machine.run("ip rule del priority 5270")
     one.ovl("rm --force vpn")
-  }, 30_000)
+  })
 
   test("hints quote keys and paths for the shell", () => {
     const hint = (...words: string[]) => one.try(words).stderr
@@ -117,5 +117,5 @@ describeAsRoot("unusual hosts", () => {
     for (const node of cluster.nodes) expect(node.status()).toMatchObject({ health: "ok", kernel: { inSync: true } })
     for (const holder of holders) holder.signal("SIGKILL")
     expect(links(one, one.hidden("green")).map(({ ifname }) => ifname)).toContain("vxlan1")
-  }, 30_000)
+  })
 })

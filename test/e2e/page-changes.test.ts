@@ -1,12 +1,10 @@
 /** The page loses nothing, in Debian's Chromium: no overwritten change, no skipped confirmation, no altered text. */
-import { afterAll, afterEach, beforeAll, beforeEach, expect, setDefaultTimeout, test } from "bun:test"
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "bun:test"
 import type { Locator, Page } from "playwright-core"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { screenshot, startBrowser, type TestBrowser } from "../support/browser.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
-
-setDefaultTimeout(120_000)
 
 describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => {
   let cluster: TestCluster

@@ -25,7 +25,7 @@ describeAsRoot("three hosts with workloads", () => {
     two.ovl("run -d --network red,green --name ns2")
     three.ovl("run -d --network red --name ns3")
     three.ovl("run -d --network green --name ns4")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
   afterEach(() => {
     for (const back of undo.splice(0)) back()
@@ -52,7 +52,7 @@ describeAsRoot("three hosts with workloads", () => {
         problem: null,
       })
     }
-  }, 30_000)
+  })
 
   test("pings are sent from inside the workload, with its address", async () => {
     const seen = three.machine.start([
@@ -68,7 +68,7 @@ describeAsRoot("three hosts with workloads", () => {
     const [, view] = ping(one, "ns1 ns3 -c 1")
     const { stdout } = await seen.ended
     expect(stdout).toContain(`${view.from.ip} > ${view.to.ip}: ICMP echo request`)
-  }, 30_000)
+  })
 
   test("by IPv6, over another shared network, by address, and to the outside", () => {
     const [status, six] = ping(one, "ns1 ns3 -6 -c 1")
@@ -79,7 +79,7 @@ describeAsRoot("three hosts with workloads", () => {
     expect([near.to.name, near.received]).toEqual(["ns3", 1])
     const [outside, far] = ping(one, "ns3 203.0.113.1 -c 1")
     expect([outside, far.network, far.received]).toEqual([0, null, 1])
-  }, 30_000)
+  })
 
   test("unknown names, and workloads without a shared network", () => {
     const answers = ["ns1 none", "none ns1", "ns1 ns4", "ns1 ns2 --network green", "ns1 ns2 --network none"].map(
@@ -104,7 +104,7 @@ describeAsRoot("three hosts with workloads", () => {
     const all = one.json<PingNetworkView>("ping --all-pairs red")
     expect([all.pairs.length, all.failed]).toEqual([6, 0])
     expect(one.try("ping ns1 gone").status).toBe(3)
-  }, 30_000)
+  })
 
   test("with one host disconnected, the pairs that lose packets are named", () => {
     rule(two, `INPUT ${VXLAN} -j DROP`)
@@ -119,7 +119,7 @@ describeAsRoot("three hosts with workloads", () => {
       "  ns2 to ns3: 2 of 2 lost, n2 to n3",
       "  ns3 to ns2: 2 of 2 lost, n3 to n2",
     ])
-  }, 60_000)
+  })
 
   test("the sequence numbers of lost packets are named", () => {
     // The length distinguishes pings in VXLAN from the probes of the nodes, which would count too.
@@ -128,7 +128,7 @@ describeAsRoot("three hosts with workloads", () => {
     expect([status, view.sent, view.lossPercent]).toEqual([1, 6, 50])
     const { stderr } = one.try("ping ns1 ns2 -c 6 -i 20ms")
     expect(stderr).toMatch(/^ovl: ping from ns1 to ns2: 3 of 6 packets were not answered: seq \d, \d, \d\n/)
-  }, 30_000)
+  })
 
   test("an address without an endpoint", () => {
     const [status, view] = ping(one, "ns1 10.65.10.200 -c 1")
@@ -143,7 +143,7 @@ describeAsRoot("three hosts with workloads", () => {
     expect([away.status, away.stderr.split("\n")[0]]).toEqual([1, "ovl: ping from ns3 to ns1: node n3 does not answer"])
     expect(answered.status).toBe(0)
     await until(() => one.nodes().every(({ state }) => state === "alive"), "n3 is alive again")
-  }, 60_000)
+  })
 
   test("events -f continues after a restart of the daemon, until Ctrl-C", async () => {
     const following = two.machine.start([...ovlCommand(), "events", "-f", "--json"])
@@ -171,7 +171,7 @@ describeAsRoot("three hosts with workloads", () => {
     expect(pruned).toEqual(Array.from({ length: made }, (_, at) => `try${at}`).sort())
     expect(one.json<{ name: string }[]>("network ls").map(({ name }) => name)).toEqual(["green", "red"])
     expect(one.try("network prune").status).toBe(0)
-  }, 60_000)
+  })
 
   test("wait: met conditions, and the present state after a timeout", async () => {
     expect(one.ovl("wait --for leader,nodes=3,in-sync,network=red,endpoint=ns2:up")).toBe("")
@@ -190,7 +190,7 @@ describeAsRoot("three hosts with workloads", () => {
     ])
     expect(one.try("wait --for frob").status).toBe(2)
     expect(one.try("--socket /nonexistent wait --for leader --timeout 100ms").status).toBe(6)
-  }, 60_000)
+  })
 
   test("graph and metrics, on a client too", () => {
     const tree = two.ovl("graph --network green")

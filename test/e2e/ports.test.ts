@@ -215,7 +215,7 @@ describeAsRoot("published ports", () => {
       expect(one.machine.run("cat /proc/net/nf_conntrack")).not.toMatch(/dport=5301 .*src=172\.18\./)
     }
     asker.signal("SIGKILL")
-  }, 60_000)
+  })
 
   test("survive a restart of the daemon, and are removed with the workload", async () => {
     await one.stop()

@@ -55,26 +55,26 @@ describeAsRoot("two hosts with a firewall between them", () => {
     rule(two, `INPUT ${VXLAN} -j DROP`)
     expect(directions(await probe(one, two))).toEqual({ there: SHUT, back: OPEN, largest: null })
     expect(directions(await probe(two, one))).toEqual({ there: OPEN, back: SHUT, largest: null })
-  }, 30_000)
+  })
 
   test("a rule in OUTPUT blocks one direction, and the sender reports EPERM (pain 15)", async () => {
     rule(one, `OUTPUT ${VXLAN} -j DROP`)
     const [view] = await probe(one, two)
     expect(view).toMatchObject({ there: SHUT, back: OPEN, refused: "EPERM" })
-  }, 30_000)
+  })
 
   test("both directions are blocked (pain 15)", async () => {
     rule(one, `INPUT ${VXLAN} -j DROP`)
     rule(two, `INPUT ${VXLAN} -j DROP`)
     expect(directions(await probe(one, two))).toEqual({ there: SHUT, back: SHUT, largest: null })
-  }, 30_000)
+  })
 
   test("a path that loses large frames: the direction, and the largest MTU that passes (pain 20)", async () => {
     rule(two, `INPUT ${VXLAN} ${FULL} -j DROP`)
     // 1399 bytes pass; VXLAN uses 50 of them.
     expect(directions(await probe(one, two))).toEqual({ there: EATEN, back: OPEN, largest: 1349 })
     expect(directions(await probe(two, one))).toEqual({ there: OPEN, back: EATEN, largest: 1349 })
-  }, 30_000)
+  })
 
   test("if the other daemon does not answer, no direction is reported as blocked", async () => {
     two.daemon!.signal("SIGSTOP")
@@ -83,7 +83,7 @@ describeAsRoot("two hosts with a firewall between them", () => {
     expect(view!.there).toEqual({ small: null, full: null })
     expect(view!.back).toEqual({ small: null, full: null })
     await until(() => one.nodes().every(({ state }) => state === "alive"), "n2 is alive again")
-  }, 30_000)
+  })
 
   test("lost full-size frames between hosts with a shared network are a problem in the status and an event (pain 20)", async () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
@@ -101,7 +101,7 @@ describeAsRoot("two hosts with a firewall between them", () => {
     undo.splice(0)[0]!()
     await until(() => found() === undefined, "the problem is gone", 50_000)
     await until(() => one.daemon!.stderr.includes("event=path_open"), "the event is logged")
-  }, 100_000)
+  })
 })
 
 describeAsRoot("join", () => {
@@ -121,7 +121,7 @@ describeAsRoot("join", () => {
     } finally {
       await cluster.close()
     }
-  }, 40_000)
+  })
 })
 
 describeAsRoot("two hosts whose VTEPs are IPv6", () => {
@@ -142,5 +142,5 @@ describeAsRoot("two hosts whose VTEPs are IPv6", () => {
     } finally {
       await cluster.close()
     }
-  }, 40_000)
+  })
 })

@@ -1,13 +1,11 @@
 /** A plain network takes the name of a secure one. Nothing joins it by itself, and the hints work as printed. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { reboot } from "../support/reboot.ts"
 import { SECRET, UnderlayTap } from "../support/tunnel.ts"
-
-setDefaultTimeout(120_000)
 
 const SUBNET = "--subnet 10.65.10.0/24"
 const PING = `ping -i 0.05 -p ${Buffer.from(SECRET).toString("hex")} 10.65.10.9`

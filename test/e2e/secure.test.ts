@@ -1,5 +1,5 @@
 /** Secure networks. A tap records the underlay through all tests, and the last one searches it for their payload. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync, readFileSync, statSync } from "node:fs"
 import { join } from "node:path"
 import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
@@ -9,8 +9,6 @@ import { describeAsRoot } from "../support/netns.ts"
 import { reboot } from "../support/reboot.ts"
 import { TapGuest } from "../support/tap-guest.ts"
 import { PingStream, pings, SECRET, UnderlayTap, untilPath, wgShow } from "../support/tunnel.ts"
-
-setDefaultTimeout(120_000)
 
 const HOLD_HELLO_PORT = `import signal, socket
 udp = socket.socket(type=socket.SOCK_DGRAM)

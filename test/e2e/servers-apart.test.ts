@@ -27,7 +27,7 @@ describeAsRoot("servers without contact", () => {
     servers = cluster.nodes.slice(0, 3)
     client = cluster.node("c1")
     await client.join(servers[0]!)
-  }, 60_000)
+  })
   afterAll(() => cluster?.close())
 
   const bare = ({ ip }: EndpointView) => ip!.split("/")[0]!
@@ -40,7 +40,7 @@ describeAsRoot("servers without contact", () => {
     for (const node of servers) await until(() => listed(node).includes("red"), `${node.name} lists it`)
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name w-${node.name}`)
     expect(endpoints(client).map(bare).sort()).toEqual(["10.65.10.2", "10.65.10.3", "10.65.10.4", "10.65.10.5"])
-  }, 30_000)
+  })
 
   test("eight simultaneous attaches during the failure of the leader get distinct addresses (pain 28)", async () => {
     client.ovl("network create crowd --subnet 10.66.0.0/24 --internal")
@@ -90,7 +90,7 @@ describeAsRoot("servers without contact", () => {
     expect([...given].map(inKernel)).toEqual([...given.values()].map(({ ip }) => ip))
     for (const node of places)
       node.ovl(["detach", ...[...given.values()].filter((each) => each.node === node.name).map(({ name }) => name)])
-  }, 60_000)
+  })
 
   /** Drops packets between the two sides in both directions; `-D` removes the rules. */
   const cut = (change: "-A" | "-D", side: readonly TestNode[]) => {
@@ -162,7 +162,7 @@ describeAsRoot("servers without contact", () => {
     expect(await asked("leaves")).toStartWith("NXDOMAIN")
     leader.exec(`w-${leader.name}`, "ping -c1 -W1 comes")
     expect((await ping.ended).stdout).toContain("150 received, 0% packet loss")
-  }, 60_000)
+  })
 
   test("without any server traffic continues, the client uses little processor time, and no repair is needed later (pain 26)", async () => {
     const [s1] = servers as [TestNode]
@@ -192,5 +192,5 @@ describeAsRoot("servers without contact", () => {
     expect(client.status().kernel).toMatchObject({ inSync: true, repairs: before })
     for (const node of servers) expect(node.status().kernel).toMatchObject({ inSync: true, repairs: 0 })
     client.exec("w-c1", `ping -c1 -W1 ${bare(s1.endpoint("w-s1"))}`)
-  }, 60_000)
+  })
 })

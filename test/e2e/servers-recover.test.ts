@@ -26,7 +26,7 @@ describeAsRoot("three servers with two lost", () => {
     c2.ovl("run -d --network red --name w2")
     c1.ovl(["kv", "put", "kept", "by all"])
     ping = c2.machine.start("ip netns exec ovl-w2 ping -q -i 0.02 -W1 10.65.10.2")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   /** Starts a lost server, which must stop by itself. */
@@ -68,7 +68,7 @@ describeAsRoot("three servers with two lost", () => {
     expect(preview.status).toBe(2)
     expect(JSON.parse(preview.stdout)).toMatchObject({ node: "s1", removed: ["s2", "s3"], recovered: false })
     expect(raftOf(s1).servers).toHaveLength(3)
-  }, 60_000)
+  })
 
   test("the remaining server recovers with its clients; the lost ones are rejected, and can join again", async () => {
     const done = s1.json<RecoveryPreview>("raft recover --yes")
@@ -83,7 +83,7 @@ describeAsRoot("three servers with two lost", () => {
     }
     await allVote(servers)
     expect(s3.ovl("kv get alone")).toBe("s1")
-  }, 60_000)
+  })
 
   test("recover works on the data directory of a stopped daemon", async () => {
     for (const node of servers) await node.stop("SIGKILL")
@@ -99,10 +99,10 @@ describeAsRoot("three servers with two lost", () => {
     ).toEqual(["s2"])
     await expectAllThere(s2, "offline")
     await expectGhost(s1)
-  }, 60_000)
+  })
 
   test("no packet was lost", async () => {
     ping.signal("SIGINT")
     expect((await ping.ended).stdout).toContain(" 0% packet loss")
-  }, 60_000)
+  })
 })

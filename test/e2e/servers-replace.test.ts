@@ -34,7 +34,7 @@ describeAsRoot("replaced servers", () => {
     cluster = await startServers(["s1", "s2", "s3"], ["s4"])
     ;[s1, s2, s3, s4] = cluster.nodes as [TestNode, TestNode, TestNode, TestNode]
     s1.ovl(["kv", "put", "before", "the loss"])
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   test("a server with an old copy of its data detects it and stops; nothing is lost", async () => {
@@ -52,7 +52,7 @@ describeAsRoot("replaced servers", () => {
     expect(done.stderr).toContain("is it an old copy?")
     expect(done.stderr).toContain("ovl node rm")
     expect(s1.ovl("kv get since")).toBe("the copy 4")
-  }, 60_000)
+  })
 
   test("a dead server is removed and another one joins; the old one is rejected and stops", async () => {
     await s3.stop("SIGKILL")
@@ -66,7 +66,7 @@ describeAsRoot("replaced servers", () => {
     expect(old.stderr).toContain("ovl down --all")
     expect(raftOf(s1).servers.map(({ name }) => name)).toEqual(["s1", "s2", "s4"])
     await dumpsEqual([s1, s2, s4])
-  }, 60_000)
+  })
 
   test("a server without its store does not start, and the others continue", async () => {
     await s2.stop("SIGKILL")
@@ -80,7 +80,7 @@ describeAsRoot("replaced servers", () => {
     await joinServer(s2, s4)
     await allVote([s1, s2, s4])
     expect(s2.ovl("kv get before")).toBe("the loss")
-  }, 60_000)
+  })
 
   test("a server that waits for the store stops at once on SIGTERM", async () => {
     s3.ovl("down --all")
@@ -103,7 +103,7 @@ describeAsRoot("replaced servers", () => {
     )
     s3.ovl("leave")
     expect(raftOf(s1).servers.map(({ name }) => name)).toEqual(["s1", "s2", "s4"])
-  }, 60_000)
+  })
 
   test("an interrupted first start can be repeated", async () => {
     const alone = await cluster.addNode("alone")
@@ -120,5 +120,5 @@ describeAsRoot("replaced servers", () => {
     await alone.resume()
     expect(alone.ovl("kv get made")).toBe("before")
     expect(existsSync(join(alone.dataDir, "store"))).toBe(true)
-  }, 60_000)
+  })
 })

@@ -19,7 +19,7 @@ describeAsRoot("snapshots of three servers", () => {
     servers = [...cluster.nodes]
     leader = await leaderOf(servers)
     followers = servers.filter((node) => node !== leader)
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const measure = async (node: TestNode, name: string) => {
@@ -43,7 +43,7 @@ describeAsRoot("snapshots of three servers", () => {
     expect(await load.missingAt(away!)).toEqual([])
     expect(await measure(leader, "ovl_raft_snapshots_sent_total")).toBeGreaterThan(0)
     expect(await measure(away!, "ovl_raft_snapshots_installed_total")).toBe(1)
-  }, 60_000)
+  })
 
   test("a snapshot of one server is restored on another one during writes to a third", async () => {
     const [one, two] = followers
@@ -62,5 +62,5 @@ describeAsRoot("snapshots of three servers", () => {
     await dumpsEqual(servers)
     for (const node of servers) expect(node.status().health).toBe("ok")
     await until(() => leader.try("status").status === 0, "all is well")
-  }, 60_000)
+  })
 })

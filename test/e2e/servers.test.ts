@@ -27,7 +27,7 @@ describeAsRoot("three servers", () => {
     other = cluster.node("c2")
     await client.join(servers[1]!)
     await other.join(servers[2]!)
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   test("every node reports the same servers", async () => {
@@ -47,7 +47,7 @@ describeAsRoot("three servers", () => {
       const peers = JSON.parse((await http(node, "GET", "/v1/status/peers"))!) as string[]
       expect(peers.sort()).toEqual(servers.map(({ address }) => `${address}:8300`))
     }
-  }, 60_000)
+  })
 
   test("a write on any node is visible on all others at once", async () => {
     const nodes = [...servers, client, other]
@@ -69,7 +69,7 @@ describeAsRoot("three servers", () => {
     }
     for (const node of nodes) node.ovl(`network rm net-${node.name}`)
     await until(() => networks(client).length === 0, "the networks are gone")
-  }, 60_000)
+  })
 
   test("the metrics of each server have its role and progress", async () => {
     const leader = await leaderOf(servers)
@@ -86,7 +86,7 @@ describeAsRoot("three servers", () => {
       const peers = lines.filter((line) => line.startsWith("ovl_raft_peer_connected{"))
       expect(peers.map((line) => line.split(" ")[1])).toEqual(["1", "1"])
     }
-  }, 60_000)
+  })
 
   test("after the leader fails writes continue, status names the lost server with a hint, no packet is lost, and it rejoins", async () => {
     client.ovl("network create red --subnet 10.65.10.0/24")
@@ -121,7 +121,7 @@ describeAsRoot("three servers", () => {
     await dumpsEqual(servers)
     expect((await ping.ended).stdout).toContain("300 received, 0% packet loss")
     expect(client.status().kernel.repairs + other.status().kernel.repairs).toBe(0)
-  }, 60_000)
+  })
 
   test("leadership is transferred without a failed write", async () => {
     const leader = await leaderOf(servers)
@@ -133,7 +133,7 @@ describeAsRoot("three servers", () => {
     await load.stop()
     expect(await load.missingAt(to)).toEqual([])
     expect(to.try("raft transfer c1").status).toBe(4)
-  }, 60_000)
+  })
 
   test("followers leave, then the leader; the last ones warn about the consequences", async () => {
     const leader = await leaderOf(servers)
@@ -157,5 +157,5 @@ describeAsRoot("three servers", () => {
     await allVote([last!, follower!])
     expect(follower!.ovl("kv get after")).toBe("the leader left")
     expect(client.exec("w1", "ping -c1 -W1 w2")).toContain("1 received")
-  }, 60_000)
+  })
 })

@@ -19,7 +19,7 @@ describeAsRoot("stale state", () => {
     one.ovl("network create red --subnet 10.65.10.0/24 --internal")
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name w_${node.name}`)
     for (const node of [two, three]) node.machine.run("ip netns add guest")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const pinged = (from: TestNode, to: string) =>
@@ -47,13 +47,13 @@ describeAsRoot("stale state", () => {
       await api(node, "POST", "endpoints", guest)
       if (!pinged(one, REUSED)) lost.push(`round ${round} on ${node.name}`)
       const outputLength = pinging.stdout.length
-      await until(() => pinging.stdout.length > outputLength, `the long ping is answered in round ${round}`, 2_000)
+      await until(() => pinging.stdout.length > outputLength, `the long ping is answered in round ${round}`)
       await api(node, "DELETE", "endpoints/guest")
     }
     pinging.signal("SIGINT")
     expect(lost).toEqual([])
     expect(neighbourRows(one, one.hidden("red")).filter((row) => row.startsWith(REUSED))).toEqual([])
-  }, 60_000)
+  })
 
   test("endpoints removed while a daemon was down have no rows after its start (pain 5)", async () => {
     one.ovl("run -d --network red --name short")
@@ -67,7 +67,7 @@ describeAsRoot("stale state", () => {
     await two.resume()
     expect([rows().includes(ip), rows().includes(mac)]).toEqual([false, false])
     expect(pinged(two, one.endpoint("w_n1").ip.split("/")[0]!)).toBe(true)
-  }, 30_000)
+  })
 
   test("a removed node does not replace the endpoint that has its former address (pain 4)", async () => {
     const { ip } = one.endpoint("w_n3")
@@ -85,7 +85,7 @@ describeAsRoot("stale state", () => {
     expect(pinged(one, address)).toBe(true)
     expect(neighbourRows(two, two.hidden("red")).filter((row) => row.startsWith(`${address} `))).toEqual([])
     await three.stop("SIGKILL")
-  }, 30_000)
+  })
 
   test("a network can be removed after its endpoints were lost with their host (pain 11)", async () => {
     one.ovl("network create green --subnet 10.65.11.0/24 --internal")
@@ -100,5 +100,5 @@ describeAsRoot("stale state", () => {
     await two.resume()
     expect(hiddenNamespaces(two)).toEqual([two.hidden("red")])
     expect(hiddenNamespaces(one)).toEqual([one.hidden("red")])
-  }, 30_000)
+  })
 })

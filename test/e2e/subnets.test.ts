@@ -22,7 +22,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
     two.ovl("run -d --network wide --name b")
     one.ovl("run -d --network wide --name c")
     two.ovl("run -d --network wide --name d")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const ping = (node: TestNode, from: string, to: string) => node.exec(from, `ping -n -c1 -W2 ${to}`)
@@ -111,7 +111,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
           expect([from, to, ping(node, from, to)]).toEqual([from, to, expect.stringContaining(" 0% packet loss")])
       const { pairs, failed } = two.json<{ pairs: unknown[]; failed: number }>("ping --all-pairs wide")
       expect([pairs.length, failed]).toEqual([12, 0])
-    }, 60_000)
+    })
 
     test("a further subnet is routed to the interface; the egress is unchanged", () => {
       expect(routes(one, "a")).toEqual([
@@ -181,7 +181,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
       )
       expect(ping(one, "a", "10.65.11.3")).toContain(" 0% packet loss")
       expect(one.ovl("events")).toContain("10.65.11.0/29")
-    }, 30_000)
+    })
 
     test("a restart and a full reconcile write nothing", async () => {
       await one.stop("SIGKILL")
@@ -195,7 +195,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
       await until(() => tracedWrites(one.machine, TRACE).length > 0, "the trace shows the write of a repair")
       one.machine.sh("kill -9 $(cat /run/ovl/ovl.pid)")
       await one.resume()
-    }, 60_000)
+    })
   })
 
   test("a workload on two networks with a common subnet keeps both routes without endless repairs", async () => {
@@ -222,7 +222,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
     await until(() => one.status().kernel.lastReconcile !== lastReconcile, "a look", 2 * RECONCILE_INTERVAL_MS)
     expect(one.status().kernel).toMatchObject({ inSync: true, repairs })
     one.ovl("rm --force f")
-  }, 30_000)
+  })
 
   test("an attached namespace keeps its own route to such a subnet", () => {
     two.machine.run("ip netns add theirs")

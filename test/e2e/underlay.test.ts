@@ -28,7 +28,7 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
     await two.launch(["join", VTEPS[0]!, "--token", token, "--name", "n2", "--advertise", VTEPS[1]!])
     one.ovl("network create red --subnet 10.65.10.0/24 --internal")
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name w_${node.name}`)
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const underlay = (bytes: number) => {
@@ -79,20 +79,20 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
       ([, from, to]) => `${from} > ${to}`,
     )
     expect(outer).toEqual([`${VTEPS[0]} > ${VTEPS[1]}`, `${VTEPS[1]} > ${VTEPS[0]}`])
-  }, 20_000)
+  })
 
   test("a small MTU lowers that of the workloads, and a megabyte of TCP arrives (pain 20)", async () => {
     expect([mtuOf(one), mtuOf(two)]).toEqual([1300, 1300])
     one.exec("w_n1", `ping -n -c1 -W2 -M do -s ${1300 - 28} 10.65.10.3`)
     await megabyte(7001)
-  }, 20_000)
+  })
 
   test("jumbo frames are used, and a megabyte of TCP arrives (pain 21)", async () => {
     underlay(9000)
     await until(() => mtuOf(one) === 8950 && mtuOf(two) === 8950, "MTU 8950 on both")
     one.exec("w_n1", `ping -n -c1 -W2 -M do -s ${8950 - 28} 10.65.10.3`)
     await megabyte(7002)
-  }, 20_000)
+  })
 
   /** The outer and inner checksum of a datagram as the second host sees them. */
   const datagram = async () => {
@@ -108,7 +108,7 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
     one.machine.run(`${CHECKSUMS} eth0 off`)
     expect(await datagram()).toBe("udp sum ok, udp sum ok")
     one.machine.run(`${CHECKSUMS} eth0 on`)
-  }, 20_000)
+  })
 
   test("offload that was disabled only for the tunnel stays disabled (pain 22)", async () => {
     const inHidden = (command: string) => one.machine.run(`ip netns exec ${one.hidden("red")} ${command}`).trim()
@@ -119,5 +119,5 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
     expect(inHidden(`${CHECKSUMS} vxlan1`)).toBe("off")
     expect(one.status().kernel).toMatchObject({ inSync: true, repairs })
     inHidden(`${CHECKSUMS} vxlan1 on`)
-  }, 20_000)
+  })
 })

@@ -39,5 +39,5 @@ describeAsRoot("two nodes with IPv6 VTEPs", () => {
     const rows = one.machine.run(`bridge -n ${one.hidden("red")} fdb show dev vxlan1`)
     expect(rows).toContain("02:42:0a:41:0a:03 dst fd00:1::52")
     for (const node of [one, two]) expect(node.status()).toMatchObject({ health: "ok", kernel: { inSync: true } })
-  }, 20_000)
+  })
 })

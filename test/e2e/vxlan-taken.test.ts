@@ -18,7 +18,7 @@ describeAsRoot("a VXLAN device that cannot be created", () => {
     one = cluster.node("n1")
     one.ovl("network create red --subnet 10.65.10.0/24 --vni 256")
     one.machine.run("ip netns add guest")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const attach = () => one.try("--json attach --network red --netns guest --name guest")

@@ -17,7 +17,7 @@ describeAsRoot("files of workloads", () => {
     node.daemon = node.machine.start(["sh", "-c", 'cd /run && exec "$@" 2>/dev/full', "sh", ...serve])
     await node.daemon.waitForOutput("is ready")
     node.ovl("network create red")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const runWords = (options: string, script: string) => [

@@ -35,7 +35,7 @@ describeAsRoot("limits of workloads", () => {
     cluster = await TestCluster.start({ nodes: ["n1"] })
     node = cluster.node("n1")
     node.ovl("network create red --subnet 10.65.10.0/24")
-  }, 60_000)
+  })
   afterAll(() => {
     node?.try("down")
     return cluster?.close()

@@ -19,7 +19,7 @@ describeAsRoot("workloads come back", () => {
     two = cluster.node("n2")
     one.ovl("network create red --subnet 10.65.10.0/24")
     one.ovl("run -d --network red --name home")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const run = (options: string, script: string) =>
@@ -130,7 +130,7 @@ describeAsRoot("workloads come back", () => {
       () => one.json<{ name: string }[]>("endpoint ls").every(({ name }) => name !== "plain"),
       "plain is freed",
     )
-  }, 60_000)
+  })
 
   test("after `down`, the next start brings them back; `--dry-run` names them; `rm` forgets them", async () => {
     const { ip } = two.endpoint("full")
@@ -146,7 +146,7 @@ describeAsRoot("workloads come back", () => {
     await reboot(two)
     await two.resume()
     expect(two.get<WorkloadView[]>("workloads")).toEqual([])
-  }, 60_000)
+  })
 
   test("a script that signals its process group is restarted", async () => {
     run("--name group --restart on-failure:1", "kill 0")
@@ -209,7 +209,7 @@ describeAsRoot("a server without a majority", () => {
   let cluster: TestCluster
   beforeAll(async () => {
     cluster = await startServers(["s1", "s2"])
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   test("brings its workloads back after a reboot", async () => {
@@ -229,5 +229,5 @@ describeAsRoot("a server without a majority", () => {
     await one.resume()
     await until(() => two.try("status").status === 0, "has a leader")
     expect(two.endpoint("web").ip).toBe(ip)
-  }, 60_000)
+  })
 })

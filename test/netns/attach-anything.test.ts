@@ -122,5 +122,5 @@ describeAsRoot("attach", () => {
     await container.ended
     const names = () => node.json<EndpointView[]>("endpoint ls").map((each) => each.name)
     await until(() => !names().includes("box"), "the endpoint is freed", 20_000)
-  }, 30_000)
+  })
 })

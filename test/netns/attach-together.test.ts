@@ -16,7 +16,7 @@ describeAsRoot("attaches at the same time", () => {
     node = cluster.node("n2")
     node.ovl("network create red --subnet 10.65.10.0/24")
     cluster.node("n1").ovl("run -d --network red --name far")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   /** Starts a workload for each last byte of an address. Returns `up` or the error code of each. */
@@ -47,12 +47,12 @@ describeAsRoot("attaches at the same time", () => {
     expect(await runTogether(hosts)).toEqual(hosts.map(() => "up"))
     expect(index() - before).toBeLessThan(hosts.length)
     expectConnected(hosts)
-  }, 60_000)
+  })
 
   test("one that the cluster refuses fails alone", async () => {
     expect(await runTogether([20, 2, 21])).toEqual(["up", "address_taken", "up"])
     expectConnected([20, 21])
-  }, 60_000)
+  })
 
   test("one that the kernel refuses fails alone, and leaves nothing", async () => {
     node.machine.run(`ip -n ${node.hidden("red")} link add veth31 type veth peer theirs`)
@@ -60,5 +60,5 @@ describeAsRoot("attaches at the same time", () => {
     expectConnected([30, 32])
     expect(node.network("red").endpoints.map(({ name }) => name)).not.toContain("w31")
     expect(node.machine.run("ip netns")).not.toContain("ovl-w31")
-  }, 60_000)
+  })
 })

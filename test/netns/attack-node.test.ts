@@ -150,7 +150,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
 
   test("gets what is published, and no answer to anything else", async () => {
     expect(await answered({ ...published(), ...open(), ...shut() })).toEqual(Object.keys(published()))
-  }, 20_000)
+  })
 
   test("gets what OVL-USER accepts, but never 127.0.0.1", async () => {
     one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -p icmp --icmp-type echo-request -j ACCEPT")
@@ -160,7 +160,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT")
     expect(await answered({ ...open(), ...shut() })).toEqual(Object.keys(open()))
     one.machine.run("iptables -F OVL-USER")
-  }, 20_000)
+  })
 
   /** Sends through the workload's network, whose gateway is in the hidden namespace. */
   const hiddenAnswers = () => {
@@ -188,7 +188,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
 
   test("gets of the hidden namespace an echo and its DNS, and no other answer", async () => {
     expect(await hiddenAnswers()).toEqual(["an echo", "its DNS"])
-  }, 20_000)
+  })
 
   const loopback = () => ({
     "the API": syn("127.0.0.1", 8500, underlay),
@@ -201,7 +201,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     one.machine.run("sysctl -qw net.ipv4.conf.all.route_localnet=1")
     one.machine.run(`ping -c1 -W1 ${two.address}`)
     expect(await answered(loopback(), underlay)).toEqual([])
-  }, 20_000)
+  })
 
   /** A frame for an endpoint in VXLAN of the network, by UDP to a VTEP. */
   const forged = (target: TestNode, endpoint: string, text: string): Buffer => {
@@ -225,7 +225,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT")
     expect([await comesOut(one, "b", "first"), await comesOut(two, "c", "second")]).toEqual([false, false])
     one.machine.run("iptables -F OVL-USER")
-  }, 20_000)
+  })
 
   test("would be seen to do all that, with the first rules passed by while no daemon repairs them", async () => {
     await one.stop()
@@ -257,5 +257,5 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     expect([await comesOut(one, "b", "fifth"), await comesOut(two, "c", "sixth")]).toEqual([false, false])
     expect(await answered(shut())).toEqual([])
     expect(await hiddenAnswers()).toEqual(["an echo", "its DNS"])
-  }, 20_000)
+  })
 })

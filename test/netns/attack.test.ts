@@ -274,5 +274,5 @@ describeAsRoot("a workload that means no good", () => {
     expect(await leaves(b)).toBe(true)
     await one.resume()
     await until(() => one.status().kernel.inSync, "the node is in sync")
-  }, 30_000)
+  })
 })

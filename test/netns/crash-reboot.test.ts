@@ -22,7 +22,7 @@ describeAsRoot("a reboot", () => {
     two.ovl("run -d --network green --name only_here")
     two.machine.run("ip netns add guest")
     two.ovl("attach --network red --netns guest --name guest")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   test("frees what was lost with it: endpoints, rows on other nodes, addresses, networks (pain 29) (pain 11)", async () => {
@@ -43,5 +43,5 @@ describeAsRoot("a reboot", () => {
     two.ovl("run -d --network red --name again --ip 10.65.10.3")
     one.exec("w_n1", "ping -c1 -W1 10.65.10.3")
     expect([one.try("status").status, two.try("status").status]).toEqual([0, 0])
-  }, 60_000)
+  })
 })

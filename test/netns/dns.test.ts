@@ -165,7 +165,6 @@ describeAsRoot("names", () => {
     await until(
       () => seen("resolv.conf") === own[0] && seen("hosts") === own[1],
       () => `the running process has its files again: ${seen("resolv.conf")}`,
-      2_000,
     )
     // The rest of /etc is the host's.
     two.machine.sh("echo new > /etc/ovl-test")
@@ -208,7 +207,7 @@ describeAsRoot("names", () => {
     for (let tries = 0; tries < 50 && !answer.includes(" A "); tries++)
       answer = await from("web", "far", "A", { timeoutMs: 100 }).catch(() => "no way")
     expect(answer).toEndWith(` A ${address(two, "far")}`)
-  }, 20_000)
+  })
 
   test("malformed packets, a flood and idle connections do not affect others", async () => {
     const client = netns(one, "web")
@@ -326,5 +325,5 @@ describeAsRoot("names", () => {
     expect(numbers).toMatch(/^ovl_dns_questions_total\{way="udp",result="ok"\} [1-9]/m)
     expect(numbers).toMatch(/^ovl_dns_networks 2$/m)
     expect(numbers).toMatch(/^ovl_dns_forward_failures_total 0$/m)
-  }, 30_000)
+  })
 })

@@ -61,7 +61,7 @@ describeAsRoot("egress", () => {
     for (const closed of ["172.18.0.3", "172.18.0.1", "192.168.1.51", "203.0.113.51"]) {
       expect(`${closed}: ${await ping("w1", closed)}`).toContain(LOST)
     }
-  }, 20_000)
+  })
 
   test.each([1, 0])(
     "neighbours are apart with static ARP too, whether rules see bridged frames (%d) or not",
@@ -86,7 +86,7 @@ describeAsRoot("egress", () => {
     expect(describeFrames(other.frames()).filter((line) => line.includes("192.168.1.52"))).toEqual([])
     inside.close()
     other.close()
-  }, 20_000)
+  })
 
   test("a workload cannot forge VXLAN, though it would leave with a member's address", async () => {
     const other = capture(lab.h2.path)
@@ -124,7 +124,7 @@ describeAsRoot("egress", () => {
     const captured = captures.map((one) => describeFrames(one.frames()).filter((line) => line !== "arp"))
     expect(captured).toEqual([[], []])
     for (const one of captures) one.close()
-  }, 20_000)
+  })
 
   test("bridge, rules and forwarding are removed with the last endpoint", async () => {
     await reconcile([W1])

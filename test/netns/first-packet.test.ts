@@ -28,7 +28,7 @@ describeAsRoot("the first packet", () => {
     cluster.node("n1").ovl("network create red --subnet 10.65.0.0/20 --internal")
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name keeper_${node.name}`)
     hidden = cluster.node("n1").hidden("red")
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   /** Sends one packet from a workload on `from` at once. */
@@ -96,7 +96,6 @@ describeAsRoot("the first packet", () => {
       await until(
         () => unanswered().length === 0,
         () => `${unanswered().length} of ${pings} lost, such as ${unanswered().slice(0, 10)}`,
-        2_000,
       )
       const leave = async (node: TestNode, { id }: EndpointView) =>
         void (await call(node, "DELETE", `/api/v1/endpoints/${id}`))
@@ -117,7 +116,7 @@ describeAsRoot("the first packet", () => {
     }
     for (const { pinger } of keepers) pinger.close()
     expect(pings).toBeGreaterThanOrEqual(4 * WORKLOADS)
-  }, 120_000)
+  })
 
   test("a silent workload that moved to another host with the same address is reached there (pain 2) (pain 3)", async () => {
     const [one, two, three] = cluster.nodes as [TestNode, TestNode, TestNode]
@@ -142,7 +141,7 @@ describeAsRoot("the first packet", () => {
       }
     }
     two.ovl("rm --force mover")
-  }, 60_000)
+  })
 
   test("the same during a ping, interrupted no longer than the attach takes (pain 2)", async () => {
     const [one, two, three] = cluster.nodes as [TestNode, TestNode, TestNode]
@@ -160,7 +159,7 @@ describeAsRoot("the first packet", () => {
     await until(() => answered().some((at) => at >= back), "it is reached at its new place", MOVED_WITHIN_MS + 1_500)
     running.signal("SIGINT")
     three.ovl("rm --force mover")
-  }, 60_000)
+  })
 
   test("endpoints that come and go do not disturb a long ping (pain 7)", async () => {
     const [one, two] = cluster.nodes as [TestNode, TestNode, TestNode]
@@ -170,5 +169,5 @@ describeAsRoot("the first packet", () => {
       two.ovl(`rm --force churn${round}`)
     }
     expect((await running.ended).stdout).toContain("200 packets transmitted, 200 received, 0% packet loss")
-  }, 60_000)
+  })
 })

@@ -19,7 +19,7 @@ describeAsRoot("a full bridge", () => {
     one.ovl("network create red --subnet 10.65.0.0/20 --internal")
     const names = Array.from({ length: ENDPOINTS + 1 }, (_, i) => `netns add w${i}`)
     one.machine.run("ip -batch -", { input: names.join("\n") })
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const attach = async (name: string) => {
@@ -52,5 +52,5 @@ describeAsRoot("a full bridge", () => {
     for (const address of ["10.65.0.2", "10.65.0.3", "10.65.1.1", "10.65.3.200"])
       one.machine.run(`ip netns exec w${ENDPOINTS} ping -c1 -W1 ${address}`)
     expect(ports()).toBe(ENDPOINTS + 1)
-  }, 90_000)
+  })
 })

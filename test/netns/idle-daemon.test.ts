@@ -16,7 +16,7 @@ describeAsRoot("a steady state", () => {
     one = cluster.node("n1")
     one.ovl("network create red --subnet 10.65.10.0/24")
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name w_${node.name}`)
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const lastReconcile = () => one.status().kernel.lastReconcile
@@ -39,5 +39,5 @@ describeAsRoot("a steady state", () => {
     one.machine.sh(`ip -n ${hidden} link set br0 mtu 1400`)
     await until(() => tracedWrites(one.machine, TRACE).length > 0, "the trace shows the write of a repair")
     one.machine.sh("kill -9 $(cat /run/ovl/ovl.pid)")
-  }, 60_000)
+  })
 })

@@ -90,7 +90,7 @@ describeAsRoot("kernel notifications", () => {
     run("ip link set lo up", { namespace: path })
     watch.read()
     expect(watch.versionOf(path)).not.toBe(before)
-  }, 30_000)
+  })
 
   test("report changed anti-spoofing rules, whatever the back end of iptables", () => {
     for (const backend of ["nf_tables", "legacy"]) {
@@ -112,7 +112,7 @@ describeAsRoot("kernel notifications", () => {
     writeFileSync(file, `table ip flood { set blocked { type mark; elements = { ${elements} }; }; }\n`)
     host.run(`nft -f ${file}`)
     expect(watch.read()).toMatchObject({ rules: "others", eventsLost: true })
-  }, 30_000)
+  })
 
   test("report any change in a workload", () => {
     const [host, workload] = [box.namespace("host"), box.namespace("workload")]

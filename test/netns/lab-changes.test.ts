@@ -73,7 +73,7 @@ describeAsRoot("a lab whose file changes", () => {
     before = await machine.inventory()
     expect(done(await up(FIRST))).toBe("done")
     expect(await failures()).toEqual([])
-  }, 60_000)
+  })
   afterAll(async () => {
     await machine.stop()
     rmSync(directory, { recursive: true })
@@ -101,14 +101,14 @@ describeAsRoot("a lab whose file changes", () => {
     const nodes = JSON.parse((await on("n1", "ovl", "node", "ls", "--json")).stdout) as Record<string, string>[]
     const alive = nodes.filter((node) => node.state === "alive").map((node) => `${node.name} ${node.address}`)
     expect(alive).toEqual(["n1 192.168.1.1", "n2 192.168.1.77", "n4 192.168.1.2"])
-  }, 60_000)
+  })
 
   test("a second up changes nothing", async () => {
     const daemons = await processes()
     expect((await up(SECOND)).stderr).toStartWith("lab changing matches its file: nothing was changed\n")
     expect(await processes()).toBe(daemons)
     expect((await up(SECOND, "--dry-run", "--json")).stdout).toContain('"changes": 0')
-  }, 40_000)
+  })
 
   test("the removal of a network with a foreign workload is refused, and nothing is changed", async () => {
     expect(done(await on("n1", "ovl", "run", "-d", "--network", "new", "--name", "guest"))).toBe("done")
@@ -128,7 +128,7 @@ describeAsRoot("a lab whose file changes", () => {
       expect.stringContaining("none of its servers would remain: n1 has another address"),
     ])
     expect(await failures()).toEqual([])
-  }, 40_000)
+  })
 
   test("up completes a change that was interrupted", async () => {
     for (const ms of [300, 900, 1600]) await machine.cutOffUp(ms, "KILL", file(FIRST))
@@ -136,11 +136,11 @@ describeAsRoot("a lab whose file changes", () => {
     expect(await failures()).toEqual([])
     const networks = (await on("n1", "ovl", "network", "ls", "-q")).stdout.trim().split("\n")
     expect(networks).toHaveLength(2)
-  }, 40_000)
+  })
 
   test("down after an interrupted change leaves nothing", async () => {
     await machine.cutOffUp(700, "KILL", file(SECOND))
     expect(done(await machine.ovl("lab", "down"))).toBe("done")
     expect(await machine.inventory()).toEqual(before)
-  }, 60_000)
+  })
 })

@@ -171,7 +171,7 @@ describeAsRoot("the samples", () => {
       "done",
     )
     expect(done(await machine.ovl("lab", "up", fileOf("three-servers")))).toBe("done")
-  }, 30_000)
+  })
 
   test("a rate-limited cable has a tbf queue at both ends", async () => {
     const { stdout } = await machine.ovl("lab", "exec", "--name", "three-hosts", "host-3", "--", "tc", "qdisc")
@@ -192,7 +192,7 @@ describeAsRoot("the samples", () => {
     } finally {
       rmSync(directory, { recursive: true })
     }
-  }, 30_000)
+  })
 
   test("unknown and equal ends of a link are refused", async () => {
     const link = (...ends: string[]) => machine.ovl("lab", "link", "down", ...ends, "--name", "partition")

@@ -79,7 +79,7 @@ describeAsRoot("IPv6 in a network", () => {
     expect(seen.length).toBeGreaterThanOrEqual(6)
     expect(seen.filter(isFlooded)).toEqual([])
     for (const wire of wires) wire.close()
-  }, 20_000)
+  })
 
   test("an address without an endpoint gets no answer, and nothing leaves the host", async () => {
     const wire = capture(row.hosts[0]!.path)
@@ -87,7 +87,7 @@ describeAsRoot("IPv6 in a network", () => {
     await row.hosts[0]!.shell("ip netns exec w1 ping -n -c1 -W1 ff02::1%eth0")
     expect(inner(wire.frames())).toEqual([])
     wire.close()
-  }, 20_000)
+  })
 
   test("neighbours on one host and the gateway answer; the same address in another network is another workload", async () => {
     expect(await ping(0, "w1", "fd00:65:10::3")).toContain(" 0% packet loss")
@@ -96,7 +96,7 @@ describeAsRoot("IPv6 in a network", () => {
     expect(await ping(1, "w5", "fd00:65:10::2")).toContain(" 0% packet loss")
     expect(red.frames().filter((frame) => frame[20] === ICMPV6)).toEqual([])
     red.close()
-  }, 20_000)
+  })
 
   test("an interface has its addresses at once, and ignores router advertisements", async () => {
     const shown = await row.hosts[0]!.shell("ip -n w1 -6 -br addr show eth0; ip -n w1 -6 route show default")
@@ -120,7 +120,7 @@ describeAsRoot("IPv6 in a network", () => {
     const output = await row.hosts[0]!.shell("ip netns exec w1 ping -n -q -i 0.2 -c 25 -W1 fd00:65:10::4")
     expect(output).toContain("25 received")
     expect(await row.hosts[0]!.shell("ip -n w1 -6 neigh show fd00:65:10::4")).not.toContain("FAILED")
-  }, 20_000)
+  })
 
   test("a second reconcile changes nothing, and a moved workload is found", async () => {
     expect(await row.reconcile(parts(ENDPOINTS))).toBe("")
@@ -132,7 +132,7 @@ describeAsRoot("IPv6 in a network", () => {
     expect(await ping(0, "w1", "fd00:65:10::3")).toContain(" 0% packet loss")
     expect(await row.reconcile(parts(moved))).toBe("")
     await row.reconcile(parts(ENDPOINTS))
-  }, 20_000)
+  })
 
   test("over an underlay of IPv6: VTEPs, rows and filter are IPv6, and full-size packets pass (pain 37)", async () => {
     const over6 = parts(ENDPOINTS, (host) => `fd00:1::${host}`)
@@ -147,5 +147,5 @@ describeAsRoot("IPv6 in a network", () => {
     expect(rows.replace(/ link-netnsid \d+/, "").trim()).toBe("02:42:0a:41:0a:04 dst fd00:1::52 self permanent")
     await row.reconcile(parts([], (host) => `fd00:1::${host}`))
     expect((await row.hosts[0]!.inventory()).firewall).toEqual([])
-  }, 30_000)
+  })
 })

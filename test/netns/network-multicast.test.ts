@@ -98,7 +98,7 @@ describeAsRoot("a network that carries multicast", () => {
     wire.close()
     await row.reconcile(parts(all))
     expect(await row.reconcile(parts(all))).toBe("")
-  }, 20_000)
+  })
 
   test.each([
     ["multicast as of mDNS", MDNS],
@@ -135,7 +135,7 @@ describeAsRoot("a network that carries multicast", () => {
       expect(await inside(2, `ping -n -c1 -W2 ${to}`)).toContain(" 0% packet loss")
     }
     expect(await inside(2, "ping -n -c1 -W2 fe80::42:aff:fe41:a05%eth0")).toContain(" 0% packet loss")
-  }, 20_000)
+  })
 
   test("a virtual address with its MAC moves between hosts, as in VRRP, without disturbing its clients", async () => {
     const own = (number: number) =>
@@ -154,7 +154,7 @@ describeAsRoot("a network that carries multicast", () => {
       expect(await inside(from, "ping -n -c1 -W2 10.65.10.200")).toContain(" 0% packet loss")
     }
     await inside(5, "ip link del vip0")
-  }, 20_000)
+  })
 
   test("with its last endpoint a node is left out again", async () => {
     await row.reconcile(parts([...RED_ENDPOINTS, ...GREEN_ENDPOINTS]))
@@ -162,5 +162,5 @@ describeAsRoot("a network that carries multicast", () => {
     expect(await receivers([4], "late", () => send(2, frame(BROADCAST, "02:42:0a:41:0a:02", "late")))).toEqual(["w4 1"])
     expect(wire.frames().filter((seen) => seen.includes("late"))).toEqual([])
     wire.close()
-  }, 20_000)
+  })
 })

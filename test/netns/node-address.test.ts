@@ -15,7 +15,7 @@ describeAsRoot("a node's address", () => {
     two = cluster.node("n2")
     one.ovl("network create red --subnet 10.65.10.0/24")
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name w_${node.name}`)
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const bothWays = () => {
@@ -39,7 +39,7 @@ describeAsRoot("a node's address", () => {
       15_000,
     )
     bothWays()
-  }, 60_000)
+  })
 
   test("a new node waits for its advertised address, as first server and when joining (pain 8)", async () => {
     const token = one.ovl("token create")
@@ -69,7 +69,7 @@ describeAsRoot("a node's address", () => {
     daemon.signal("SIGTERM")
     expect((await daemon.ended).status).toBe(0)
     one.ovl("node rm n4")
-  }, 60_000)
+  })
 
   test("renumbering under a running daemon: the other nodes follow, and its own tunnels (pain 12)", async () => {
     const hidden = one.hidden("red")
@@ -89,7 +89,7 @@ describeAsRoot("a node's address", () => {
     await two.resume()
     expect(two.try("status").status).toBe(0)
     bothWays()
-  }, 60_000)
+  })
 
   test("the only server renumbered, running or stopped: its clients find it again, and reveal nothing to other hosts (pain 12)", async () => {
     const renumber = (from: string, to: string) =>
@@ -116,5 +116,5 @@ describeAsRoot("a node's address", () => {
     await found("192.168.1.72")
     two.ovl("network rm green")
     bothWays()
-  }, 90_000)
+  })
 })

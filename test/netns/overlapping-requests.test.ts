@@ -19,7 +19,7 @@ describeAsRoot("overlapping requests", () => {
     node = cluster.node("n2")
     client = createClient({ socket: node.machine.file("/run/ovl/ovl.sock") })
     for (const name of ["red", "green", "blue"]) await client.createNetwork({ name })
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   /** Starts the steps in order while the server is stopped. Returns `done` or the error code of each. */
@@ -54,7 +54,7 @@ describeAsRoot("overlapping requests", () => {
     expect((await overlap(() => attach("other"), ...changes))[0]).toBe("name_taken")
     expect(node.machine.run("ip -n holder -br link")).toMatch(/eth0.*eth1/s)
     expect(node.status().kernel.repairs).toBe(repairs)
-  }, 60_000)
+  })
 
   test("a workload that is removed while it starts keeps its name until both have ended", async () => {
     const [started, removed, again] = await overlap(
@@ -66,7 +66,7 @@ describeAsRoot("overlapping requests", () => {
     expect(endpointsOf("red")).toEqual(left)
     expect(node.get<{ name: string }[]>("workloads").map(({ name }) => name)).toEqual(left)
     expect([started, removed]).toEqual(["done", "done"])
-  }, 60_000)
+  })
 
   test("a workload that is removed while it is connected leaves no endpoint", async () => {
     await run("job")
@@ -76,7 +76,7 @@ describeAsRoot("overlapping requests", () => {
     )
     expect(removed).toBe("done")
     expect(endpointsOf("green")).not.toContain("job.green")
-  }, 60_000)
+  })
 
   test("a failed start leaves no endpoint of a connect that reached its namespace", async () => {
     await run("task")
@@ -89,7 +89,7 @@ describeAsRoot("overlapping requests", () => {
     )
     if (again === "done") await remove("task")
     expect(endpointsOf("green")).not.toContain("task")
-  }, 60_000)
+  })
 
   test("an endpoint without a namespace does not keep others off its network", async () => {
     await run("lost", "blue")
@@ -97,5 +97,5 @@ describeAsRoot("overlapping requests", () => {
     await until(() => !hiddenNamespaces(node).includes(node.hidden("blue")), "the network leaves the kernel", 40_000)
     await run("next", "blue")
     expect(node.machine.run("ip -n ovl-next -br link")).toContain("eth0")
-  }, 60_000)
+  })
 })

@@ -62,7 +62,7 @@ describeAsRoot("the overlay between two hosts", () => {
     expect(describeFrames(wire.frames()).filter((line) => line.startsWith("vxlan"))).toEqual([])
     hidden.close()
     wire.close()
-  }, 20_000)
+  })
 
   test("frames are sent in VXLAN with the network's VNI, ARP is not sent", async () => {
     const wire = capture(lab.h1.path)
@@ -77,7 +77,7 @@ describeAsRoot("the overlay between two hosts", () => {
     expect(await ping("h1", "w1", "10.65.10.77", 1)).toContain("100% packet loss")
     expect(describeFrames(wire.frames()).filter((line) => line.startsWith("vxlan"))).toEqual([])
     wire.close()
-  }, 20_000)
+  })
 
   test("the same address belongs to different workloads in two networks", async () => {
     const red = capture(lab.h1.namespacePath("w1"))
@@ -90,7 +90,7 @@ describeAsRoot("the overlay between two hosts", () => {
     expect([greenText.includes("from-red"), greenText.includes("from-green")]).toEqual([false, true])
     red.close()
     green.close()
-  }, 20_000)
+  })
 
   test("FDB and neighbour rows exist for the remote endpoints only", async () => {
     const fdb = await lab.h1.shell(`bridge -j -n ${RED_NS} fdb show dev vxlan1`)
@@ -128,7 +128,7 @@ describeAsRoot("the overlay between two hosts", () => {
     expect(describeFrames(wire.frames()).filter((line) => line.startsWith("vxlan"))).toEqual([])
     wire.close()
     expect(await ping("h2", "w3", "10.65.10.5")).toContain(" 0% packet loss")
-  }, 20_000)
+  })
 
   test("a frame to an unknown MAC is dropped", async () => {
     await lab.h1.shell("ip -n w1 neigh replace 10.65.10.88 lladdr 02:42:0a:41:0a:58 dev eth0 nud permanent")
@@ -146,7 +146,7 @@ describeAsRoot("the overlay between two hosts", () => {
     expect(await both([W1, W2, W3, W4, moved])).toBe("")
     await both([W1, W2, W3, W4])
     expect(await ping("h1", "w1", "10.65.10.5", 1)).toContain("100% packet loss")
-  }, 20_000)
+  })
 
   test("a deleted namespace is recreated with its contents", async () => {
     await lab.h1.shell(`ip netns del ${RED_NS}`)
@@ -161,12 +161,12 @@ describeAsRoot("the overlay between two hosts", () => {
     expect(await lab.h1.reconcile(NODE_1, parts([W1, W2, W3, W4]))).toContain("link add vxlan1")
     expect(await pinging).toContain("100 received")
     expect(await ping("h1", "w1", "10.65.10.3")).toContain(" 0% packet loss")
-  }, 20_000)
+  })
 
   test("full-size packets pass, larger ones are refused by the sending host", async () => {
     expect(await lab.h1.shell("ip netns exec w1 ping -n -c1 -W2 -M do -s 1422 10.65.10.3")).toContain(" 0% packet loss")
     expect(await lab.h1.shell("ip netns exec w1 ping -n -c1 -W1 -M do -s 1423 10.65.10.3")).toContain("mtu=1450")
-  }, 20_000)
+  })
 
   test("ten thousand peers do not fill the kernel's neighbour table (pain 25)", async () => {
     const peers = manyEndpoints(10_000, GREEN, NODE_2, "10.66.0.1")
@@ -186,7 +186,7 @@ describeAsRoot("the overlay between two hosts", () => {
     expect(await lab.h1.shell("ping -n -c1 -W2 203.0.113.1")).toContain(" 0% packet loss")
     expect(await ping("h1", "w1", "10.65.10.3")).toContain(" 0% packet loss")
     expect(await ping("h1", "w2", "10.65.10.3")).toContain(" 0% packet loss")
-  }, 30_000)
+  })
 
   test("everything is removed with the last endpoint", async () => {
     await both([])

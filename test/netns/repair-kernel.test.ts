@@ -33,7 +33,7 @@ describeAsRoot("changes by others in the kernel", () => {
     port = `ovl${one.endpoint("w_n1").id.slice(0, 12)}`
     eventStream = one.machine.start(["curl", "-sN", "--unix-socket", "/run/ovl/ovl.sock", "http://ovl/api/v1/events"])
     await Bun.sleep(2_500)
-  }, 60_000)
+  })
   afterAll(() => cluster.close())
 
   const events = (): EventView[] =>
@@ -182,13 +182,9 @@ describeAsRoot("changes by others in the kernel", () => {
     ["the nat table itself (pain 38)", () => `${FLUSH} nat`, "iptables rules: expected as ovl made them"],
     ["the whole ruleset (pain 38)", () => FLUSH, "iptables rules: expected as ovl made them"],
   ]
-  test.each(cases)(
-    "%s",
-    async (_, script, message) => {
-      expect((await harm(script(hidden))).join("\n")).toContain(message)
-    },
-    20_000,
-  )
+  test.each(cases)("%s", async (_, script, message) => {
+    expect((await harm(script(hidden))).join("\n")).toContain(message)
+  })
 
   test("a single element of the anti-spoofing sets, deleted or added by others", async () => {
     const { mac } = one.endpoint("w_n1")
@@ -210,7 +206,7 @@ describeAsRoot("changes by others in the kernel", () => {
       changeAntiSpoofPorts(path, isOurs ? [own] : [], isOurs ? [] : [own])
       changeAntiSpoofPorts(path, isOurs ? [] : [own], isOurs ? [own] : [])
     }
-  }, 20_000)
+  })
 
   test("traffic flows afterwards, within and to the outside", () => {
     one.exec("w_n1", "ping -c1 -W1 w_n2")

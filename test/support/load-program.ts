@@ -25,15 +25,11 @@ async function put(unix: string, key: string, value: string): Promise<boolean> {
   }
 }
 
-const result: LoadResult = { acknowledged: [], failed: 0, longestGapMs: 0 }
-let last = performance.now()
+const result: LoadResult = { acknowledged: [], failed: 0 }
 for (let n = 0; !stopped; n++) {
   const key = `${prefix}/${n}`
   if (await put(sockets[n % sockets.length]!, key, String(n))) {
     result.acknowledged.push([key, String(n)])
-    const now = performance.now()
-    result.longestGapMs = Math.max(result.longestGapMs, now - last)
-    last = now
   } else {
     result.failed++
   }

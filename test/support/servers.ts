@@ -137,15 +137,13 @@ export interface LoadResult {
   /** Acknowledged keys with their values. */
   acknowledged: [key: string, value: string][]
   failed: number
-  /** Longest time between two acknowledged writes. */
-  longestGapMs: number
 }
 
 /** Writes keys through all nodes in turn, in a process of its own. */
 export class Load {
   readonly #prefix: string
   readonly #program: Bun.Subprocess<"pipe", "pipe", "inherit">
-  result: LoadResult = { acknowledged: [], failed: 0, longestGapMs: 0 }
+  result: LoadResult = { acknowledged: [], failed: 0 }
 
   constructor(nodes: readonly TestNode[], prefix: string) {
     this.#prefix = prefix

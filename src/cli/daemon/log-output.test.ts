@@ -14,4 +14,4 @@ test("a pipe that is read late gets the first lines whole and in order; the othe
   expect(count).toBeLessThan(lines.length / 2)
   expect(await received).toBe(lines.slice(0, -count).join(""))
   close(reader)
-}, 30_000)
+})

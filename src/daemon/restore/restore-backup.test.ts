@@ -118,7 +118,7 @@ test("this node continues as the server with its name or address", async () => {
   expect(await selfOf({ address: "127.0.0.52" })).toBe(S2)
   expect(await selfOf({ defaultName: "s2" })).toBe(S2)
   await expect(restore({ name: "s3" })).rejects.toMatchObject({ code: "node_not_found" })
-}, 20_000)
+})
 
 test("the restored server does not take the address of another node", async () => {
   await restore({ name: "s1", address: "127.0.0.52" })

@@ -77,7 +77,7 @@ test("deeply nested and repetitive files are rejected quickly", () => {
   const many = Array.from({ length: 5_000 }, (_, n) => `k${n}: 1\n`).join("")
   expect(mistakesOf(many)).toHaveLength(REPORTED_MISTAKES_MAX)
   expect(mistakesOf("a: 1\n".repeat(5_000))).toHaveLength(REPORTED_MISTAKES_MAX)
-}, 20_000)
+})
 
 test("a long line is reduced to the part around the mistake", () => {
   const line = `description: ${"x ".repeat(200)}# end`
