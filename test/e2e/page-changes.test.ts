@@ -255,6 +255,19 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("changes on the page", () => 
     expect(["%E8", "%E9", "%EF%BF%BD"].map((name) => curl(name))).toEqual(["", "%E9!", "%EF%BF%BD"])
   })
 
+  test("a folder whose name is not UTF-8 is named by its bytes wherever it is shown", async () => {
+    node.machine.run(["curl", "-sf", "-XPUT", "-d", "old", `${url("d")}%E9/k`])
+    await showKeys()
+    await press("d\\xe9/")
+    await field("Key").fill("k")
+    await press("Save")
+    await button("Replace d\\xe9/k").waitFor()
+    const text = (await page.locator(".screen").textContent())!
+    expect(text).toContain("Keys: d\\xe9/")
+    expect(text).toContain("d\\xe9/k already exists")
+    expect(text.toWellFormed()).not.toContain("\ufffd")
+  })
+
   test("a value that is not text is not opened", async () => {
     node.ovl("kv put --base64 blob /wD+")
     await showKeys()

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test"
 import { join } from "node:path"
 import { notInstalled, testUnless } from "../../../test/support/needs.ts"
+import { textFromBytes } from "../../base/byte-text.ts"
 
 const PROGRAM = `
 const { systemIo } = await import(${JSON.stringify(join(import.meta.dir, "io.ts"))})
@@ -61,4 +62,11 @@ test("runs a program with input and environment, and returns its exit status", a
   expect(await run("exit 3")).toBe(3)
   expect(await run("exit 0", "y".repeat(1_000_000))).toBe(0)
   expect(await systemIo.runProgram(["/no/such/program"], new Uint8Array(), {})).toBe(127)
+})
+
+test("a program gets the bytes of a variable that is not UTF-8", async () => {
+  const { systemIo } = await import("./io.ts")
+  const bytes = Buffer.concat([Buffer.from("é 💀 '$x' %s \\n "), Buffer.from([0xe9, 0xff, 0x31, 0x80])])
+  const run = (...words: string[]) => systemIo.runProgram(words, bytes, { KEY: textFromBytes(bytes) })
+  expect(await run("sh", "-c", 'test "$KEY" = "$(cat)" && exit 3')).toBe(3)
 })

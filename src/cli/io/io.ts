@@ -3,6 +3,7 @@ import { closeSync, fstatSync, openSync, readdirSync, readSync, writeSync } from
 import { basename, delimiter, join, relative } from "node:path"
 import { bytesFromText } from "../../base/byte-text.ts"
 import { isDiskFull, OvlError } from "../../base/errors.ts"
+import { shellWord } from "../../base/shell-word.ts"
 import { losslessEnvironment } from "./arguments.ts"
 
 export interface Io {
@@ -162,7 +163,7 @@ const PROGRAM_MISSING = 127
 
 async function runProgram(words: readonly string[], stdin: Uint8Array, env: Record<string, string>): Promise<number> {
   try {
-    const child = Bun.spawn([...words], {
+    const child = Bun.spawn(withByteVariables(words, env), {
       stdin,
       stdout: "inherit",
       stderr: "inherit",
@@ -173,6 +174,14 @@ async function runProgram(words: readonly string[], stdin: Uint8Array, env: Reco
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return PROGRAM_MISSING
     throw error
   }
+}
+
+/** Bun passes a byte that is not UTF-8 as U+FFFD, so a shell sets the variables that have one. */
+function withByteVariables(words: readonly string[], env: Record<string, string>): string[] {
+  const pairs = Object.entries(env).filter(([, value]) => !value.isWellFormed())
+  if (pairs.length === 0) return [...words]
+  const assignments = pairs.map(([name, value]) => `${name}=${shellWord(value)}`)
+  return ["/bin/sh", "-c", `export ${assignments.join(" ")}; exec "$@"`, "sh", ...words]
 }
 
 const NAME = "ovl"

@@ -22,15 +22,21 @@ export interface Listing {
 const ESCAPED_BYTE = /[\udc80-\udcff]/u
 
 /** Converts each character of a name, and each byte that is not UTF-8. */
-export function spell(key: string, ofByte: (byte: number) => string, ofCharacter = (text: string) => text): string {
+function spell(key: string, ofByte: (byte: number) => string, ofCharacter = (text: string) => text): string {
   return Array.from(key, (each) =>
     ESCAPED_BYTE.test(each) ? ofByte(each.charCodeAt(0) & 0xff) : ofCharacter(each),
   ).join("")
 }
 
+/** A name for display: each byte that is not UTF-8 is written as `\xe9`. */
+export function shownName(key: string): string {
+  return spell(key, (byte) => `\\x${byte.toString(16)}`)
+}
+
 /** The browser would resolve `.` and `..`. So slashes are encoded, and a name of only dots gets one, which the daemon drops. */
 function target(key: string): string {
-  if (key.startsWith("/")) throw refusal(`The page cannot reach ${key}: it begins with a slash.`, "Use `/v1/txn`.")
+  if (key.startsWith("/"))
+    throw refusal(`The page cannot reach ${shownName(key)}: it begins with a slash.`, "Use `/v1/txn`.")
   const path = spell(key, (byte) => `%${byte.toString(16)}`, encodeURIComponent)
   return `/v1/kv/${/^\.\.?$/.test(key) ? "%2F" : ""}${path}`
 }
@@ -64,7 +70,7 @@ export async function readListedKey({ keys }: Listing, key: string): Promise<Sto
   const stored = await readKey(key)
   if (stored && keys.indexOf(key) === keys.lastIndexOf(key)) return stored
   // A server before 0.3.0 lists the bytes of a name that are not UTF-8 as U+FFFD.
-  if (!key.includes("\ufffd")) throw refusal(`${key} does not exist any more.`)
+  if (!key.includes("\ufffd")) throw refusal(`${shownName(key)} does not exist any more.`)
   throw refusal(`The page cannot reach ${key}: its name is not UTF-8.`, "Percent-encode its bytes in `/v1/kv/KEY`.")
 }
 

@@ -22,23 +22,18 @@ import {
   listKeys,
   readKey,
   readListedKey,
-  spell,
+  shownName,
   type StoredKey,
   writeKey,
 } from "./key-requests.ts"
 import { edit, exactText } from "./line-ends.ts"
 import { Command, ErrorNote } from "./parts.tsx"
 
-/** A key that is not UTF-8 is not a plain word, so `shellWord` has quoted it. */
-function byteWord(word: string): string {
-  return spell(shellWord(word), (byte) => `'"$(printf '\\${byte.toString(8)}')"'`)
-}
-
 /** The command line refuses empty arguments, and takes those with a leading dash for options. */
 function kvLine(command: string, ...given: string[]): string {
   const words = given.filter((word) => word !== "")
   const separator = words.some((word) => word.startsWith("-")) ? ["--"] : []
-  return ["ovl kv", command, ...separator, ...words.map(byteWord)].join(" ")
+  return ["ovl kv", command, ...separator, ...words.map(shellWord)].join(" ")
 }
 
 function putLine(key: string, value: string, flags: string): string {
@@ -93,7 +88,7 @@ function useKeys() {
       const stored = await readListedKey(listing, key)
       seen.set(key, stored.index)
       if (stored.text === null)
-        throw refusal(`The value of ${key} is not text.`, "The command line reads it unchanged.")
+        throw refusal(`The value of ${shownName(key)} is not text.`, "The command line reads it unchanged.")
       changeDrafts((all) => withForm(all, draftOf(listing.folder, stored)))
     })
 
@@ -117,7 +112,10 @@ function useKeys() {
         const isKnown = stored.index <= (seen.get(key) ?? listing.index)
         seen.set(key, stored.index)
         if (!isKnown || !(await deleteKey(stored)))
-          throw refusal(`${key} has changed, and was not removed.`, "Open it to see its value, or remove it again.")
+          throw refusal(
+            `${shownName(key)} has changed, and was not removed.`,
+            "Open it to see its value, or remove it again.",
+          )
         seen.delete(key)
         changeForm(({ opened }) => (opened?.key === key ? { opened: null } : {}))
       } finally {
@@ -144,7 +142,7 @@ export function Keys() {
   return (
     <div class="screen">
       <section class="panel">
-        <h2>Keys{folder !== "" && `: ${folder}`}</h2>
+        <h2>Keys{folder !== "" && `: ${shownName(folder)}`}</h2>
         <KeyForm state={state} />
         <Command line={state.line} />
         <ErrorNote failure={action.failure} />
@@ -154,14 +152,14 @@ export function Keys() {
             Not saved:
             {drafts.unsaved.map((draft) => (
               <button type="button" class="link once" onClick={() => state.resume(draft)}>
-                draft of {keyOf(draft) || "a new key"}
+                draft of {shownName(keyOf(draft)) || "a new key"}
               </button>
             ))}
           </p>
         )}
         {folder !== "" && (
           <button type="button" class="link once" onClick={() => openFolder(parent)}>
-            ← {parent || "All keys"}
+            ← {shownName(parent) || "All keys"}
           </button>
         )}
         <Rows
@@ -169,14 +167,19 @@ export function Keys() {
           noun="keys"
           items={[...new Set(listing.keys)]}
           idOf={(key) => key}
-          nameOf={(key) => key}
+          nameOf={shownName}
           row={(key) => (
             <>
               <button type="button" class="link once" onClick={() => (isFolder(key) ? openFolder : state.open)(key)}>
-                {spell(key.slice(folder.length) || folder, (byte) => `\\x${byte.toString(16)}`)}
+                {shownName(key.slice(folder.length) || folder)}
               </button>
               {!isFolder(key) && (
-                <ConfirmButton verb="Remove" name={key} disabled={action.busy} onConfirm={() => state.remove(key)} />
+                <ConfirmButton
+                  verb="Remove"
+                  name={shownName(key)}
+                  disabled={action.busy}
+                  onConfirm={() => state.remove(key)}
+                />
               )}
             </>
           )}
@@ -197,7 +200,7 @@ function KeyForm({ state: { drafts, action, changeForm, save, discard } }: { sta
     <form class="fields" onSubmit={submit}>
       <Field
         label="Key"
-        prefix={form.folder}
+        prefix={shownName(form.folder)}
         value={form.name}
         onValue={(name) => changeForm(() => ({ name }))}
         required={replaced === null}
@@ -221,13 +224,13 @@ function ConflictNote({ conflict: { key, isNew, stored }, state }: { conflict: C
   return (
     <div class="note bad conflict" role="alert">
       <strong>
-        {key} {stored ? happened : "was removed meanwhile"}. Your text is not saved.
+        {shownName(key)} {stored ? happened : "was removed meanwhile"}. Your text is not saved.
       </strong>
       {stored && <span>{stored.text === null ? "Its value is not text." : "Its value is now:"}</span>}
       {stored && stored.text !== null && <pre>{stored.text}</pre>}
       <ConfirmButton
         verb={stored ? "Replace" : "Create"}
-        name={key}
+        name={shownName(key)}
         disabled={state.action.busy}
         onConfirm={() => state.save(stored)}
       />
