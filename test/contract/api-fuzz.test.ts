@@ -159,13 +159,16 @@ test("headers", async () => {
     fc.asyncProperty(name, piece, async (header, value) => {
       const lines = ["GET /api/v1/status HTTP/1.1", `${header}: ${line(value)}`]
       if (header !== "Host") lines.push("Host: localhost")
-      // An announced body that is never sent would block both sides.
-      if (/^(content-length|transfer)/i.test(header)) lines.push("Connection: close")
-      const answer = await Promise.race([rawRequest(fixture.url, lines, "0\r\n\r\n"), Bun.sleep(300)])
-      if (answer) expect(answer.status).toBeLessThan(500)
-      if (answer) expect(answer.status).not.toBe(200)
+      const { status } = await rawRequest(fixture.url, lines, "0\r\n\r\n")
+      expect(status).toBeWithin(400, 500)
     }),
-    { numRuns: 150 },
+    {
+      numRuns: 150,
+      examples: [
+        ["Content-Length", "999"],
+        ["Transfer-Encoding", "chunked"],
+      ],
+    },
   )
 })
 

@@ -39,7 +39,7 @@ const CHANGES = `
 const TRIES = 100
 /** The kernel frees a namespace a moment after its last use. Another test may take its inode number meanwhile. */
 const NAMESPACE_FREED_MS = 150
-const INODE_TRIES = 10
+const INODE_TRIES = 25
 /** Set elements whose notifications exceed the socket's buffer. */
 const FLOOD_ELEMENTS = 200_000
 
@@ -76,15 +76,17 @@ describeAsRoot("kernel notifications", () => {
     run(`unshare --net=${path} true`)
     box.onCleanup(() => run(`umount -l ${path}`))
     watch.follow(new Set([path]))
-    for (let tries = 0; tries < INODE_TRIES; tries++) {
+    let isReused = false
+    for (let tries = 1; !isReused && tries <= INODE_TRIES; tries++) {
       const { ino } = statSync(path)
       run(`umount -l ${path}`)
-      Bun.sleepSync(NAMESPACE_FREED_MS)
+      Bun.sleepSync(NAMESPACE_FREED_MS * tries)
       watch.willApply([{ op: "netns-add", ns: path }])
       run(`unshare --net=${path} true`)
       watch.poll()
-      if (statSync(path).ino === ino) break
+      isReused = statSync(path).ino === ino
     }
+    expect(isReused).toBe(true)
     watch.read()
     const before = watch.versionOf(path)
     run("ip link set lo up", { namespace: path })
