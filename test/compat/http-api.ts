@@ -24,6 +24,7 @@ interface Content {
 }
 
 interface Operation {
+  operationId?: string
   parameters?: { name: string; in: string; required?: boolean; schema?: Schema }[]
   requestBody?: Content
   responses?: Record<string, Content>
@@ -45,7 +46,7 @@ export function routeFacts(api: OpenApi): string[] {
 }
 
 function operationFacts(api: OpenApi, route: string, operation: Operation): string[] {
-  const { parameters = [], requestBody, responses = {} } = operation
+  const { operationId, parameters = [], requestBody, responses = {} } = operation
   const asked = parameters.flatMap((each) => [
     ...schemaFacts(api, each.schema ?? {}, each.name).map((fact) => `${route}: ${each.in} ${fact}`),
     ...(each.required ? [`${route}: ${each.in} ${each.name}${REQUIRED}`] : []),
@@ -60,7 +61,8 @@ function operationFacts(api: OpenApi, route: string, operation: Operation): stri
       schemaFacts(api, schema).map((fact) => `${route}: response ${status} ${fact}`),
     ),
   ])
-  return [route, ...asked, ...sent, ...answered]
+  const id = operationId === undefined ? [] : [`${route}: operation id ${operationId}`]
+  return [route, ...id, ...asked, ...sent, ...answered]
 }
 
 function schemasOf(part: Content | undefined): Schema[] {

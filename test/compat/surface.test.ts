@@ -5,6 +5,7 @@ import { join } from "node:path"
 import { ovlCommand } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { brokenPromises, REQUIRED } from "./facts.ts"
+import { routeFacts } from "./http-api.ts"
 import { surfaceOf } from "./surface.ts"
 import { fixturesOf, type Release, RELEASES } from "./released.ts"
 
@@ -36,4 +37,10 @@ test("missing, changed and newly required parts are reported, and nothing else",
     "missing: ovl a: --old FILE",
     "new demand: ovl a: argument 2 (required)",
   ])
+})
+
+test("a renamed operation id is reported", () => {
+  const facts = (operationId: string) =>
+    routeFacts({ paths: { "/a": { get: { operationId } } }, components: { schemas: {} } })
+  expect(brokenPromises(facts("getA"), facts("readA"))).toEqual(["missing: GET /a: operation id getA"])
 })
