@@ -37,12 +37,24 @@ groups:
           summary: "Nodes without a heartbeat: {{ $value }}"
           description: ovl node ls names them.
       - alert: OvlPathBroken
-        expr: ovl_problems{code=~"path_blocked|path_mtu"} > 0
+        expr: ovl_problems{code=~"path_blocked|path_mtu|handshake_failed|tunnel_mtu|tunnel_missing"} > 0
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "VXLAN between {{ $labels.instance }} and another node is lost: {{ $labels.code }}"
+          summary: "Frames between {{ $labels.instance }} and another node are lost: {{ $labels.code }}"
           description: ovl trace between two workloads of these nodes names the hop.
+      - alert: OvlBackupFailed
+        expr: ovl_problems{code="backup_failed"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The scheduled backup at {{ $labels.instance }} has failed or does not finish"
+          description: ovl status has the reason, and the time of the newest backup.
+      - alert: OvlAuditLogUnwritable
+        expr: ovl_problems{code="audit_log_unwritable"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Audit records at {{ $labels.instance }} are lost"
+          description: ovl status has the reason, and the number of lost records.
       - alert: OvlRepairsRepeat
         expr: increase(ovl_kernel_repairs_total[10m]) > 0
         for: 30m

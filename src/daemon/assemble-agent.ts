@@ -123,7 +123,8 @@ export function assembleAgent(options: AgentOptions): Agent {
     onAttached: () => names.networksChanged(),
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })
-  const tunnel = listenForNames ? new TunnelManager({ ...options, ...common, catalog }) : undefined
+  const askDaemons = (nodeIds: readonly string[]): Promise<string[]> => queries.answering(nodeIds)
+  const tunnel = listenForNames ? new TunnelManager({ ...options, ...common, catalog, askDaemons }) : undefined
   const endpoints = new EndpointManager({ ...common, tunnel, replica, dataplane, pendingRemovals: withdrawals })
 
   const resolvConf = new HostResolvConf(clock)

@@ -209,6 +209,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     ...access,
     vtepProblems: () => vtepMonitor?.problems() ?? [],
     containers: { problems: () => docker.problems(), attach: (name, spec) => followed.attach(name, spec) },
+    hostProblems: () => [...agent.hostProblems(), ...auditOutputs.problems()],
     backupReport: () => backups?.report() ?? null,
     identity,
     runDir,

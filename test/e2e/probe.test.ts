@@ -102,6 +102,15 @@ describeAsRoot("two hosts with a firewall between them", () => {
     await until(() => found() === undefined, "the problem is gone", 50_000)
     await until(() => one.daemon!.stderr.includes("event=path_open"), "the event is logged")
   })
+
+  test("one direction that breaks after it worked makes both nodes degraded, until the repair", async () => {
+    const exits = () => [one, two].map((node) => node.try("status").status).join()
+    rule(two, `INPUT ${VXLAN} -j DROP`)
+    await until(() => exits() === "7,7", "both nodes are degraded", 60_000)
+    expect(two.status().problems[0]).toMatchObject({ message: "VXLAN from n1 to n2 (UDP port 4789) is blocked" })
+    undo.splice(0)[0]!()
+    await until(() => exits() === "0,0", "both nodes are healthy", 60_000)
+  })
 })
 
 describeAsRoot("join", () => {

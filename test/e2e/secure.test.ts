@@ -245,6 +245,7 @@ describeAsRoot("a secure network", () => {
     for (const { machine } of [one, two]) machine.run("ip link del ovl-wg")
     const why = `no handshake with node n2: its packets arrive, but those to ${two.address}:4794 are lost`
     await until(() => problemOf(one, "handshake_failed")?.message === why, "status names the direction", 40_000)
+    await until(() => one.try("status").status === 7, "the node is degraded", 40_000)
     const { checks } = JSON.parse(one.try("doctor --json").stdout) as DoctorView
     expect(checks).toContainEqual({
       name: "tunnel",

@@ -69,6 +69,14 @@ export class NodeQueries {
     return new Map(nodeIds.map((id) => [id, resultOf(name, outcomes.get(id) ?? missing(id))]))
   }
 
+  /** Those of up to QUERY_NODES_MAX nodes whose daemon answers. Never rejects. */
+  async answering(nodeIds: readonly string[]): Promise<string[]> {
+    // A query that version 0.2 has too, for neither events nor traffic.
+    const nothing = { since: Number.MAX_SAFE_INTEGER, traffic: false }
+    const results = await this.ask(nodeIds, "activity", Object.fromEntries(nodeIds.map((id) => [id, nothing])))
+    return [...results].flatMap(([id, result]) => ("answer" in result ? [id] : []))
+  }
+
   /** Runs a query round on the leader. On failure, `silence` has the reason. */
   #askLeader(round: Params<"queryRound">): Promise<{ reports?: QueryReport[]; silence?: string }> {
     const { cluster, clock } = this.#o

@@ -9,8 +9,9 @@ import { encryptionProblems, versionProblems } from "./version-problems.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 
 /**
- * The `status` document. `degraded` means no leader, a kernel that is not in sync, or a lost voter; each of these has a
- * problem of level `error`. Warnings follow the errors and do not change the health. Pure.
+ * The `status` document. `degraded` means no leader, a kernel that is not in sync, a lost voter, or no path to a live node
+ * of a shared network; each of these has a problem of level `error`. Warnings follow the errors and do not change the
+ * health. Pure.
  */
 export function statusView(facts: StatusFacts): StatusView {
   const { catalog, info } = facts

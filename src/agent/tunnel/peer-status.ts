@@ -45,25 +45,33 @@ export function peerView(topology: Topology, status: PeerStatus): TunnelPeerView
   }
 }
 
-/** Skips nodes that are down: `status` reports them separately. */
-export function peerProblems(topology: Topology, statuses: readonly PeerStatus[]): Problem[] {
+/**
+ * Skips nodes that are down: `status` reports them separately. `isCutOff` takes a node's id, and says whether a shared
+ * network has lost its path there for certain.
+ */
+export function peerProblems(
+  topology: Topology,
+  statuses: readonly PeerStatus[],
+  isCutOff: (nodeId: string) => boolean,
+): Problem[] {
   const missing = topology.unreachable.map(
     (name): Problem => ({
       code: "tunnel_missing",
       message: `node ${name} cannot be reached: it has no WireGuard tunnel`,
       hint: `\`ovl status\` on ${name} names what it lacks`,
-      level: "warning",
+      level: "error",
     }),
   )
-  return [...missing, ...statuses.filter(({ peer }) => peer.alive).flatMap((status) => problemsOf(topology, status))]
+  const alive = statuses.filter(({ peer }) => peer.alive)
+  return [...missing, ...alive.flatMap((status) => problemsOf(topology, status, isCutOff(status.peer.id)))]
 }
 
-function problemsOf(topology: Topology, status: PeerStatus): Problem[] {
+function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): Problem[] {
   const { name, mtu } = status.peer
   if (pathOf(status) === "down") {
     const what = status.waitedMs === null ? `the tunnel to node ${name} is down` : `no handshake with node ${name}`
     const { why, hint } = diagnose(topology, status)
-    return [{ code: "handshake_failed", message: `${what}: ${why}`, hint, level: "warning" }]
+    return [{ code: "handshake_failed", message: `${what}: ${why}`, hint, level: isCutOff ? "error" : "warning" }]
   }
   if (status.loss !== "full-size") return []
   const message = `full-size frames (MTU ${mtu}) in the tunnel to node ${name} are lost, small ones pass`

@@ -19,6 +19,7 @@ import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import { emitRepairEvents } from "../events/repair-events.ts"
 import { type Identity, setIdentityFormat } from "../host/identity.ts"
+import { type AskDaemons, Outages } from "./outages.ts"
 import { PassLoop } from "./pass-loop.ts"
 import { pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
 import { Tunnel } from "./tunnel.ts"
@@ -38,6 +39,7 @@ export interface TunnelManagerOptions {
   identity: Identity
   dataDir: string
   cluster: Pick<Cluster, "updateTunnel">
+  askDaemons: AskDaemons
   events: EventBus
   clock: Clock
   random: Random
@@ -47,6 +49,7 @@ export interface TunnelManagerOptions {
 export class TunnelManager {
   readonly #o: TunnelManagerOptions
   readonly #loop: PassLoop
+  readonly #outages: Outages
   #tunnel: Tunnel | null = null
   #isUsed = false
   #isSynced = false
@@ -64,6 +67,7 @@ export class TunnelManager {
 
   constructor(options: TunnelManagerOptions) {
     this.#o = options
+    this.#outages = new Outages(options.askDaemons, options.clock)
     this.#loop = new PassLoop(options.clock, () => this.#pass().catch((error) => this.#failed(error)))
   }
 
@@ -156,7 +160,8 @@ export class TunnelManager {
   problems(): Problem[] {
     if (this.#topology === null) return []
     const failure = this.#failure ?? (this.#refusal?.kind === "unavailable" ? null : this.#refusal)
-    if (failure === null) return this.#applied ? peerProblems(this.#applied, this.#statuses()) : []
+    const isCutOff = (id: string) => this.#outages.isConfirmed(id)
+    if (failure === null) return this.#applied ? peerProblems(this.#applied, this.#statuses(), isCutOff) : []
     const code = failure.code === "wireguard_missing" ? failure.code : "tunnel_failed"
     const level = this.#topology.peers.some(({ mtu }) => mtu > 0) ? "error" : "warning"
     return [{ code, message: failure.message, hint: failure.hint || "ovl retries automatically", level }]
@@ -187,6 +192,8 @@ export class TunnelManager {
     this.#applied = topology
     this.#failure = null
     this.#retryMs = RETRY_MIN_MS
+    const down = this.#statuses().filter((each) => each.peer.alive && each.peer.mtu > 0 && pathOf(each) === "down")
+    void this.#outages.update(down.map(({ peer }) => peer.id))
     // Do not report facts based on an outdated record: they could cancel a newly requested rotation.
     if (isSynced && Bun.deepEquals(topology.self, this.#topology?.self)) this.#report(facts)
     return this.#tunnel.nextPassMs(topology)

@@ -35,8 +35,9 @@ export const SERVICE_CODES = {
   },
   audit_log_unwritable: {
     kinds: ["usage"],
-    means: "The audit file cannot be opened for writing.",
-    causes: "Its directory does not exist, the path is a directory, or the file system is read-only.",
-    remedy: "Name a file in an existing directory with --audit-log.",
+    problem: "warning",
+    means: "The audit file cannot be written. A running daemon continues, and counts the records that are lost.",
+    causes: "Its directory does not exist, the path is a directory, or the file system is read-only or full.",
+    remedy: "Correct it, or name a file in an existing directory with --audit-log.",
   },
 } as const satisfies CodeTable

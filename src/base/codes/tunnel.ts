@@ -19,7 +19,8 @@ export const TUNNEL_CODES = {
   handshake_failed: {
     kinds: [],
     problem: "warning",
-    means: "No packets pass through the tunnel to another node.",
+    means:
+      "No packets pass through the tunnel to another node. It is an error if that node shares a network with this one and its daemon runs.",
     causes: "A firewall drops UDP port 4794, or the relay does not reach a node behind NAT.",
     remedy: "Allow the port in the direction that the message names.",
   },
@@ -33,7 +34,7 @@ export const TUNNEL_CODES = {
   tunnel_missing: {
     kinds: ["conflict"],
     problem: "warning",
-    means: "A node has no WireGuard tunnel.",
+    means: "A node has no WireGuard tunnel. It is an error of the status if a shared network needs one.",
     causes: "It has no WireGuard or an older ovl, or the cluster has neither a secure network nor a node behind NAT.",
     remedy: "`ovl status` on that node names what it lacks.",
   },

@@ -106,6 +106,19 @@ test("lines that cannot be written are counted, and the count is written later",
   expect(read("audit.log").map((each) => label(JSON.parse(each)))).toEqual(["missing 2", "fourth"])
 })
 
+test("lost lines are a problem of the status, which ends with the repair", () => {
+  const file = open()
+  expect(file.problems()).toEqual([])
+  rmSync(dir, { recursive: true })
+  for (const name of ["red", "green"]) file.write(line(name))
+  const problem = { code: "audit_log_unwritable", message: expect.stringMatching(/ENOENT.*records lost: 2$/) }
+  for (const _ of [1, 2]) expect(file.problems()).toMatchObject([problem])
+  mkdirSync(dir)
+  expect(file.problems()).toEqual([])
+  file.close()
+  expect(read("audit.log").map((each) => label(JSON.parse(each)))).toEqual(["missing 2"])
+})
+
 test("an unwritable path is refused at the start", () => {
   path = join(dir, "none", "audit.log")
   expect(() => open()).toThrow(`cannot write the audit log to ${path}: ENOENT`)

@@ -3,10 +3,11 @@
  * `FILE.2` and so on, and the oldest is deleted. When writing fails, the daemon continues, logs the error, and records the
  * number of missing lines as soon as it can write again.
  */
-import { closeSync, fstatSync, openSync, renameSync, rmSync, statSync, writeSync } from "node:fs"
+import { closeSync, fstatSync, ftruncateSync, openSync, renameSync, rmSync, statSync, writeSync } from "node:fs"
 import type { AuditLine, AuditSink } from "../../api/audit.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { Problem } from "../../model/node.ts"
 
 const AUDIT_FILE_MAX_BYTES = 10_485_760
 export const AUDIT_FILES_KEPT = 5
@@ -28,6 +29,8 @@ export class AuditFile implements AuditSink {
   #file: number
   /** Lines lost since the last successful write. */
   #missing = 0
+  /** Why the last write failed. */
+  #failure = ""
 
   /** Errors: audit_log_unwritable (usage), before anything is changed. */
   constructor({ path, now, log, maxBytes = AUDIT_FILE_MAX_BYTES }: AuditFileOptions) {
@@ -48,38 +51,52 @@ export class AuditFile implements AuditSink {
   }
 
   write(line: AuditLine): void {
-    this.#write({ ...line })
+    this.#write([{ ...line }])
   }
 
   omitted(count: number, limitClass: string): void {
-    this.#write({ leftOut: count, of: limitClass })
+    this.#write([{ leftOut: count, of: limitClass }])
+  }
+
+  /** For `ovl status`. After a failure it tries to write the number of lost lines, so that a repair shows at once. */
+  problems(): Problem[] {
+    if (this.#missing > 0) this.#write([])
+    if (this.#missing === 0) return []
+    const message = `cannot write the audit log to ${this.#path}: ${this.#failure}; records lost: ${this.#missing}`
+    const hint = "check the file's directory and the free space there; no restart is needed"
+    return [{ code: "audit_log_unwritable", message, hint, level: "warning" }]
   }
 
   close(): void {
     closeSync(this.#file)
   }
 
-  #write(what: Record<string, unknown>): void {
+  #write(records: Record<string, unknown>[]): void {
     const time = new Date(this.#now()).toISOString()
     const missing = this.#missing
     try {
-      this.#append([...(missing > 0 ? [{ time, missing }] : []), { time, ...what }])
+      this.#append([...(missing > 0 ? [{ missing }] : []), ...records].map((record) => ({ time, ...record })))
       this.#missing = 0
       if (missing > 0) this.#log.warn("audit log is writable again", { path: this.#path, missing })
     } catch (error) {
-      if (this.#missing++ === 0)
-        this.#log.error("cannot write the audit log", { path: this.#path, why: messageOf(error) })
+      this.#missing += records.length
+      this.#failure = messageOf(error)
+      if (missing === 0) this.#log.error("cannot write the audit log", { path: this.#path, why: this.#failure })
     }
   }
 
-  /** Writes all lines or, when the file must be rotated and cannot be, none. */
+  /** Writes all lines or none. */
   #append(lines: object[]): void {
     const bytes = Buffer.from(lines.map((line) => `${JSON.stringify(line)}\n`).join(""))
     // logrotate may have renamed, deleted or truncated the file.
     const { ino, size = 0 } = statSync(this.#path, { throwIfNoEntry: false }) ?? {}
     if (ino !== fstatSync(this.#file).ino) this.#reopen()
     if (size > 0 && size + bytes.length > this.#maxBytes) this.#rotate()
-    writeSync(this.#file, bytes)
+    const written = writeSync(this.#file, bytes)
+    if (written === bytes.length) return
+    // A disk that fills up takes a part, without an error.
+    ftruncateSync(this.#file, fstatSync(this.#file).size - written)
+    throw new Error("no space left for a whole record")
   }
 
   #rotate(): void {

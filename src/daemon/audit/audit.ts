@@ -5,6 +5,7 @@
 import { Audit, type AuditScope, type AuditSink, outcomeOf } from "../../api/audit.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
+import type { Problem } from "../../model/node.ts"
 import type { PeerHandler } from "../../transport/peer.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { type MethodName, methodNamed } from "../../cluster/rpc/methods.ts"
@@ -25,18 +26,19 @@ export function openAuditOutputs(
 ): AuditOutputs {
   const { clock, log } = dependencies
   const sinks: AuditSink[] = [logSink(log)]
-  if (file !== null) {
-    const audit = new AuditFile({ path: file, now: () => clock.now(), log })
+  const audit = file === null ? null : new AuditFile({ path: file, now: () => clock.now(), log })
+  if (audit) {
     undo.add(() => audit.close())
     sinks.push(audit)
   }
-  return { scope, sinks, clock }
+  return { scope, sinks, clock, problems: () => audit?.problems() ?? [] }
 }
 
 export interface AuditOutputs {
   scope: AuditScope
   sinks: readonly AuditSink[]
   clock: Clock
+  problems: () => Problem[]
 }
 
 /** Starts the audit as soon as the node's name is known. */

@@ -21,6 +21,12 @@ test("a secure network has neither a row to a node without a tunnel, nor a devic
   const catalog = tunnelCatalog(true, { [NODE_2]: { tunnel: null } })
   expect(vxlanOf(catalog, NODE_1)).toBe("247.110.0.1:4796 to 247.110.0.3 247.110.0.4")
   expect(vxlanOf(catalog, NODE_2)).toBeNull()
+  expect(topologyAt(NODE_1, catalog).unreachable).toEqual([])
+  catalog.apply({
+    revision: catalog.revision + 1,
+    snapshot: false,
+    changes: [{ type: "alive", id: NODE_2, value: true }],
+  })
   expect(topologyAt(NODE_1, catalog).unreachable).toEqual(["node-2"])
 })
 

@@ -27,7 +27,7 @@ export interface Topology {
   /** The server that relays between nodes behind NAT, possibly this node; null if no server has a tunnel. */
   relayId: string | null
   hasNat: boolean
-  /** Names of the nodes that need a tunnel to this one and have none. */
+  /** Names of the live nodes that need a tunnel to this one and have none. */
   unreachable: string[]
 }
 
@@ -44,7 +44,9 @@ export function topologyOf(catalog: Catalog, nodeId: string): Topology | null {
     const reachedAt = (self.nat && publicAddress) || address
     return [{ id, name, address, reachedAt, nat: nat === true, alive: catalog.alive.has(id), tunnel, mtu, active }]
   })
-  const unreachable = members.filter(({ id, tunnel }) => !tunnel && mtus.has(id)).map(({ name }) => name)
+  const unreachable = members
+    .filter(({ id, tunnel }) => !tunnel && mtus.has(id) && catalog.alive.has(id))
+    .map(({ name }) => name)
   return { self, peers, relayId: chooseRelay(catalog, members), hasNat: members.some(isMemberBehindNat), unreachable }
 }
 

@@ -1,12 +1,14 @@
 /** Checks the health of each node, and the network records in the KV store as a Consul client reads them. */
 import { DOCKER_RECORD_FLAGS, dockerRecordKey, dockerRecordsPrefix } from "../../../model/docker-record.ts"
-import { hostsWithLeader } from "../../topology.ts"
+import { areConnected, hostsWithLeader } from "../../topology.ts"
 import type { Check, Findings } from "../check.ts"
 import { httpGet } from "../http-get.ts"
 import type { VerifyContext, VerifiedHost } from "../context.ts"
 
 /** Default port of `--http`. */
 const HTTP_PORT = 8500
+/** What a node reports about a link that the lab's file cuts. */
+const CUT_PROBLEMS: readonly string[] = ["path_blocked", "handshake_failed"]
 
 /** Covers only the nodes that are connected to a leader. */
 export function recordChecks(lab: VerifyContext): Check[] {
@@ -29,7 +31,10 @@ async function nodes(context: VerifyContext, findings: Findings): Promise<void> 
     const { health, kernel, problems } = status
     const fact = `${name}: ${health}, kernel ${kernel.inSync ? "in sync" : "not in sync"}`
     const why = problems.map((problem) => `: ${problem.message}`).join("")
-    findings.expect(health === "ok" && kernel.inSync, fact, `${fact}${why}`)
+    const isCut = context.hosts.some((other) => !areConnected(context.topology, name, other.name))
+    const errors = problems.filter(({ level }) => level === "error")
+    const isAsPlanned = isCut && errors.length > 0 && errors.every(({ code }) => CUT_PROBLEMS.includes(code))
+    findings.expect((health === "ok" || isAsPlanned) && kernel.inSync, fact, `${fact}${why}`)
     const all = await client.nodes()
     const connected = all.filter((node) => context.hosts.some((host) => host.name === node.name))
     const known = connected.map((node) => `${node.name} ${node.address} ${node.role} ${node.state}`)
