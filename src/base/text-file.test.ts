@@ -39,3 +39,13 @@ test("UTF-16 without a mark, and UTF-16 that is broken", () => {
     "text_undecodable: cannot read f: line 2: a character is not UTF-16, as the rest of the file is",
   )
 })
+
+test("a NUL is a warning where warnings are allowed, but not in UTF-16 without a mark", () => {
+  const warnings: string[] = []
+  const lenient = (bytes: Uint8Array) => decodeTextFile("f", bytes, (message) => warnings.push(message))
+  expect(lenient(Buffer.from("a: 1\n# b\0c\0\n"))).toBe("a: 1\n# b\ufffdc\ufffd\n")
+  const littleEndian = Buffer.from("a: 1\n", "utf16le")
+  for (const bytes of [littleEndian, Buffer.from(littleEndian).swap16()])
+    expect(() => lenient(bytes)).toThrow("there is a NUL character")
+  expect(warnings).toEqual(["f: line 2: there is a NUL character; it is read as U+FFFD"])
+})

@@ -8,20 +8,22 @@ import { OvlError } from "./errors.ts"
 /**
  * The text of a file, without its byte order mark and with `\n` line ends. `name` names the file in error messages.
  * Errors: text_undecodable (usage), with the line. An unmarked code page such as Windows-1252 is never guessed.
- * With `warn`, bytes that are not UTF-8 become U+FFFD and cause a warning instead.
+ * With `warn`, NULs and bytes that are not UTF-8 become U+FFFD and cause a warning instead.
  */
 export function decodeTextFile(name: string, bytes: Uint8Array, warn?: Warn): string {
   const encoding = encodingOf(bytes)
   // The decoder replaces invalid bytes, so that their position can be reported. It strips the byte order mark.
   const text = new TextDecoder(encoding).decode(bytes)
-  const wrong = encoding === "utf-8" ? wrongUtf8(bytes, text) : wrongUtf16(encoding, bytes, text)
-  if (wrong !== null) {
-    if (!warn || encoding !== "utf-8") throw undecodable(name, wrong)
+  const report = (wrong: Wrong, isTolerable: boolean) => {
+    if (!warn || !isTolerable) throw undecodable(name, wrong)
     warn(`${name}: line ${wrong.line}: ${wrong.why}; it is read as U+FFFD`)
   }
+  const wrong = encoding === "utf-8" ? wrongUtf8(bytes, text) : wrongUtf16(encoding, bytes, text)
+  if (wrong !== null) report(wrong, encoding === "utf-8")
   const nul = text.indexOf("\0")
-  if (nul >= 0) throw undecodable(name, { line: lineAt(text, nul), why: "there is a NUL character" })
-  return text.replace(/\r\n?/g, "\n")
+  // UTF-16 without a mark has a NUL in its first two bytes.
+  if (nul >= 0) report({ line: lineAt(text, nul), why: "there is a NUL character" }, nul >= 2)
+  return text.replaceAll("\0", "\ufffd").replace(/\r\n?/g, "\n")
 }
 
 type Encoding = "utf-8" | "utf-16le" | "utf-16be"
