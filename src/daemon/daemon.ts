@@ -364,6 +364,7 @@ async function openMembership(
     await restoreBackup({
       ...options,
       ...options.restore,
+      kernel,
       defaultName: defaultNodeName(),
       address: vtep.address,
       clock: systemClock,

@@ -56,6 +56,24 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     expect(endpoints()).toEqual([])
   })
 
+  test("a container of a secure network does not start on a plain one of that name, until the hint is followed", async () => {
+    const create = async (options: string) => {
+      one.ovl(`network create vault ${options}`)
+      await until(() => one.machine.run("ls /etc/cni/net.d").includes("vault"), "the file of vault exists")
+    }
+    await create("--secure")
+    one.machine.run("podman run -d --name safe --network vault box sleep 1000")
+    one.ovl("network rm --force vault")
+    await create("--no-secure")
+    expect(one.machine.try("podman restart -t0 safe").stderr).toContain("no longer secure")
+    expect(endpoints()).toEqual([])
+    const { hint } = one.status().problems.find(({ code }) => code === "network_not_secure")!
+    one.ovl(/`ovl (.*)`/.exec(hint)![1]!)
+    one.machine.run("podman start safe")
+    expect(endpoints().map(({ name }) => name)).toEqual(["safe"])
+    one.machine.run("podman rm -f -t0 safe")
+  })
+
   test("network files follow the cluster's networks", async () => {
     const files = () => one.machine.run("ls /etc/cni/net.d")
     cluster.node("n2").ovl("network create blue")

@@ -1,5 +1,8 @@
 /** A plain network takes the name of a secure one. Nothing joins it by itself, and the hints work as printed. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
@@ -99,5 +102,59 @@ describeAsRoot("a secure network that is replaced", () => {
     await node.serve()
     node.ovl("network create vault")
     expect(startContainer("second", "box").stdout).toContain("no longer secure")
+  })
+
+  test("a container is known by its own name, although another endpoint had that name", () => {
+    replace("--secure")
+    node.ovl("run -d --network vault --name twin")
+    expect(startContainer("twin-1", "twin").status).toBe(0)
+    replace()
+    expect(startContainer("twin-2", "twin").stdout).toContain("no longer secure")
+    node.ovl("rm --force twin")
+  })
+
+  test("a container whose mark cannot be saved does not start", () => {
+    replace("--secure")
+    const marks = join(node.dataDir, "secure-containers.json")
+    renameSync(marks, `${marks}.kept`)
+    mkdirSync(marks)
+    const { status } = startContainer("unsaved", "unsaved")
+    rmSync(marks, { recursive: true })
+    renameSync(`${marks}.kept`, marks)
+    expect([status, joined()]).toEqual([1, []])
+  })
+
+  test("a restored backup connects nothing to the plain network that it was on before", async () => {
+    const [file, key] = [join(cluster.scratch, "backup.age"), join(cluster.scratch, "key")]
+    const identity = await generateIdentity()
+    writeFileSync(key, identity, { mode: 0o600 })
+    const restore = () =>
+      node.launch(["serve", "--restore", file, "--passphrase-file", key, "--advertise", node.address])
+    replace()
+    node.ovl("network create open")
+    node.machine.run("ip netns add own")
+    node.ovl("run -d --network open --name stays")
+    const connectAll = () => {
+      node.ovl("attach --network vault --netns own --name attached")
+      node.ovl("network connect vault stays")
+      node.ovl("run -d --network vault --name again")
+    }
+    connectAll()
+    node.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])
+    replace("--secure")
+    node.ovl("rm --force again")
+    connectAll()
+    await node.stop("SIGKILL")
+    rmSync(node.dataDir, { recursive: true })
+    await restore()
+    expect(joined()).toEqual([])
+    expect(node.network("open").endpoints.map(({ name }) => name)).toEqual(["stays"])
+    expect(heldNames().sort()).toEqual(["again", "stays"])
+
+    replace("--secure")
+    expect(startContainer("last", "box").status).toBe(0)
+    node.ovl("down --all")
+    await restore()
+    expect(startContainer("last", "box").stdout).toContain("no longer secure")
   })
 })

@@ -13,12 +13,12 @@ import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/guest.ts"
 import { foldName } from "../../model/names.ts"
+import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { readTextIfExists, SECURE_CONTAINERS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
+import { dataDirError } from "../host/identity.ts"
 import { networkNotSecure, plainSuccessor, problemOf } from "./secure-successor.ts"
 
-/** In the data directory. */
-const MARKS_FILE = "secure-containers.json"
 /** Runtimes do not report that a container was deleted. Beyond this, the oldest marks without an endpoint go. */
 const MARKS_MAX = 4_096
 
@@ -27,6 +27,7 @@ const markSchema = z.object({
   network: z.string(),
   program: z.string(),
   id: z.string(),
+  /** The runtime's name of the container. Its endpoint has another one if that is taken in the cluster. */
   workload: z.string(),
   /** A start of the container was refused. */
   refused: z.boolean(),
@@ -49,23 +50,31 @@ export class SecureContainers {
 
   constructor(options: SecureContainersOptions) {
     this.#o = options
-    this.#path = join(options.dataDir, MARKS_FILE)
+    this.#path = join(options.dataDir, SECURE_CONTAINERS_FILE)
     const text = readTextIfExists(this.#path)
     const { data } = z.array(markSchema).safeParse(parseJsonOrNull(text ?? "[]"))
     if (!data) options.log.error("marks of secure containers are lost: the file is damaged", { path: this.#path })
     this.#marks = data ?? []
   }
 
-  /** Call with each batch after the catalog has applied it. Marks are on disk before their attach returns. */
+  /** Call with each batch after the catalog has applied it. Marks the containers of Docker and of older versions. */
   applyBatch({ changes }: ChangeBatch): void {
     for (const change of changes)
       if (change.type === "endpoint" && change.value?.nodeId === this.#o.nodeId) this.#follow(change.value)
     this.#save()
   }
 
-  /** Call before a runtime's container joins the network `reference`. Errors: network_not_secure (conflict). */
-  requireStillSecure(reference: string, owner: EndpointOwner, names: readonly string[]): void {
-    if (!plainSuccessor(this.#o.catalog, reference)) return
+  /**
+   * Call before a runtime's container joins `network`, which it calls `reference`. `names`: best first. The mark of a
+   * secure network is on disk afterwards. Errors: network_not_secure (conflict), and those of the data directory.
+   */
+  admit(network: NetworkRecord, reference: string, owner: EndpointOwner, names: readonly string[]): void {
+    if (!network.secure) return this.#refuseMarked(reference, owner, names)
+    this.#mark(network, owner, names[0]!)
+    this.#write()
+  }
+
+  #refuseMarked(reference: string, owner: EndpointOwner, names: readonly string[]): void {
     const mark = this.#marks.find((each) => isOn(each, reference) && isOf(each, owner, names))
     if (!mark) return
     this.#isUnsaved ||= !mark.refused
@@ -101,15 +110,21 @@ export class SecureContainers {
     const { owner, workload } = endpoint
     const network = this.#o.catalog.networks.get(endpoint.networkId)
     if (!network || !owner?.id || owner.followed || isGuest(endpoint)) return
+    const isSame = (each: SecureMark) => isOn(each, network.name) && isOf(each, owner, [])
+    if (!network.secure) this.#remove(isSame)
+    else this.#mark(network, owner, this.#marks.find(isSame)?.workload ?? workload)
+  }
+
+  #mark(network: NetworkRecord, owner: EndpointOwner, workload: string): void {
     const isSame = (each: SecureMark) => isOn(each, network.name) && isOf(each, owner, [workload])
     const mark = { network: network.name, program: owner.program, id: owner.id, workload, refused: false }
-    if (network.secure && Bun.deepEquals(this.#marks.filter(isSame), [mark])) return
+    if (Bun.deepEquals(this.#marks.filter(isSame), [mark])) return
     this.#remove(isSame)
-    if (!network.secure) return
     this.#marks.push(mark)
     this.#isUnsaved = true
     if (this.#marks.length <= MARKS_MAX) return
-    const oldest = this.#marks.find((each) => [...this.#o.catalog.endpointsOfWorkload(each.workload)].length === 0)
+    const running = new Set(this.#o.catalog.endpointsOfNode(this.#o.nodeId).map((each) => each.owner?.id))
+    const oldest = this.#marks.find((each) => each !== mark && !running.has(each.id))
     this.#remove((each) => each === oldest)
   }
 
@@ -122,14 +137,22 @@ export class SecureContainers {
 
   /** A failed write is repeated with the next batch. */
   #save(): void {
+    try {
+      this.#write()
+    } catch (error) {
+      this.#o.log.error("cannot save the marks of secure containers, will retry", { why: messageOf(error) })
+    }
+  }
+
+  #write(): void {
     if (!this.#isUnsaved) return
     try {
       if (this.#marks.length === 0) rmSync(this.#path, { force: true })
       else writeFileAtomic(this.#path, JSON.stringify(this.#marks), 0o600)
-      this.#isUnsaved = false
     } catch (error) {
-      this.#o.log.error("cannot save the marks of secure containers, will retry", { why: messageOf(error) })
+      throw dataDirError(this.#o.dataDir, error)
     }
+    this.#isUnsaved = false
   }
 }
 

@@ -17,6 +17,8 @@ export const CATALOG_CACHE_FILE = "catalog.json"
 export const WITHDRAWALS_FILE = "withdrawn.json"
 /** In the data directory: the private WireGuard keys. */
 export const TUNNEL_KEY_FILE = "wireguard.json"
+/** In the data directory, also after `ovl down --all`: the containers that were on a secure network. */
+export const SECURE_CONTAINERS_FILE = "secure-containers.json"
 
 /**
  * Writes a temporary file, syncs and renames it, and syncs the directory, without which the rename is not durable.

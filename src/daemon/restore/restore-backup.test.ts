@@ -19,7 +19,7 @@ import { openMemoryStore } from "../../store/open-memory.ts"
 import { finishRestore, restoreBackup } from "./restore-backup.ts"
 
 const [S1, S2] = ["a".repeat(64), "b".repeat(64)]
-const where = { clock: systemClock, random: systemRandom, log: silentLog }
+const where = { clock: systemClock, random: systemRandom, log: silentLog, kernel: { observeMarked: () => null } }
 const secret = { passphrase: "correct horse" }
 
 let file: Blob

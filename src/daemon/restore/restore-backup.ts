@@ -5,6 +5,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
+import { SECURE_CONTAINERS_FILE } from "../../agent/host/atomic-files.ts"
 import { type BackupInfo, BACKUP_SCOPE, inspectContents } from "../../backup/contents.ts"
 import type { Secret } from "../../backup/keys.ts"
 import type { Clock } from "../../base/clock.ts"
@@ -17,12 +18,12 @@ import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
 import { chooseServer } from "./choose-server.ts"
 import { requireNoServerRuns } from "./running-servers.ts"
-import { adjustRestoredCluster } from "./restored-cluster.ts"
+import { type AdjustOptions, adjustRestoredCluster } from "./restored-cluster.ts"
 
 /** The store while it is built. It exists until the node has its identity. */
 const UNFINISHED = "restore.part"
-/** Entries that an empty data directory may have: a file system's own, and unpacked libraries. */
-const IGNORED = new Set(["lost+found", "tmp"])
+/** Entries that an empty data directory may have: a file system's own, unpacked libraries, and the host's marks. */
+const IGNORED = new Set(["lost+found", "tmp", SECURE_CONTAINERS_FILE])
 /** Estimate of the revisions that the lost cluster made after the backup: a minimum, and a rate per millisecond. */
 const REVISIONS_AHEAD_MIN = 1_000_000
 
@@ -31,7 +32,7 @@ export interface RestoreRequest {
   secret: Secret
 }
 
-export interface RestoreOptions extends RestoreRequest {
+export interface RestoreOptions extends RestoreRequest, Pick<AdjustOptions, "kernel"> {
   dataDir: string
   /** Name of the server in the backup that this node continues as; null: see `chooseServer`. */
   name: string | null
@@ -79,7 +80,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
   const { store } = await openEmbeddedStore({ ...options, dir: building, self: self.id, joined: false })
   try {
     await importContent(store, content(), { info, now: clock.now() })
-    await adjustRestoredCluster(store, { self, address: options.address, now: clock.now() })
+    await adjustRestoredCluster(store, { ...options, self, now: clock.now() })
   } finally {
     await store.close()
   }

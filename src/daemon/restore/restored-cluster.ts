@@ -2,8 +2,10 @@
  * Adjusts the records of a restored cluster to what may have happened since the backup: this node is its only server, nodes
  * load the catalog again, and new networks and endpoints do not get what the lost cluster had assigned last.
  */
+import { removal } from "../../cluster/endpoints/removal.ts"
 import {
   CLUSTER_KEY,
+  ENDPOINTS_PREFIX,
   KV_PREFIX,
   NETWORKS_CURSOR_KEY,
   NETWORKS_PREFIX,
@@ -17,6 +19,10 @@ import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "../../cluster/networks
 import { put, read, recordsWithPrefix, remove } from "../../cluster/records.ts"
 import { skipAhead } from "../../model/addresses/skip-ahead.ts"
 import type { NetworkCursor } from "../../model/addresses/ipam.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
+import { hiddenNamespace, mark } from "../../model/dataplane.ts"
+import { hostVethMac } from "../../model/addresses/mac.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Operation, Store } from "../../store/store.ts"
@@ -36,9 +42,12 @@ export interface AdjustOptions {
   address: string
   /** Milliseconds since the epoch. */
   now: number
+  kernel: Pick<Kernel, "observeMarked">
 }
 
-export async function adjustRestoredCluster(store: Store, { self, address, now }: AdjustOptions): Promise<void> {
+export async function adjustRestoredCluster(store: Store, options: AdjustOptions): Promise<void> {
+  const { self, address, now } = options
+  await removeUnpluggedEndpoints(store, options)
   const operations: Operation[] = [
     remove(`${KV_PREFIX}restore`),
     put(CLUSTER_KEY, withNewEpoch(clusterRecord(store), now)),
@@ -62,6 +71,21 @@ export async function adjustRestoredCluster(store: Store, { self, address, now }
   }
   for (let at = 0; at < operations.length; at += OPERATIONS_AT_ONCE)
     await store.transact({ operations: operations.slice(at, at + OPERATIONS_AT_ONCE) })
+}
+
+/**
+ * This node's endpoints on plain networks stay only if the kernel still has their ports. The workload of any other may
+ * have moved to a secure network since the backup, and the daemon would connect it to the plain one again.
+ */
+async function removeUnpluggedEndpoints(store: Store, { self, kernel }: AdjustOptions): Promise<void> {
+  const networks = [...recordsWithPrefix<NetworkRecord>(store, NETWORKS_PREFIX)]
+  const plain = new Set(networks.flatMap(({ id, secure }) => (secure ? [] : id)))
+  for (const endpoint of [...recordsWithPrefix<EndpointRecord>(store, ENDPOINTS_PREFIX)]) {
+    const { id, nodeId, networkId } = endpoint
+    if (nodeId !== self.id || !plain.has(networkId)) continue
+    if (!kernel.observeMarked(hiddenNamespace(networkId), mark(id), hostVethMac(id)))
+      await store.transact(removal(store, [endpoint]))
+  }
 }
 
 /** Where another node has the address, the record keeps the former one, and the node's first report is refused. */

@@ -20,7 +20,7 @@ export interface ContainerHost {
   node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision" | "detach" | "events">
   endpoints: Pick<EndpointManager, "attach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence">
-  secureContainers: Pick<SecureContainers, "requireStillSecure">
+  secureContainers: Pick<SecureContainers, "admit">
   log: Log
 }
 
@@ -75,7 +75,7 @@ export async function attachContainer(
 ): Promise<EndpointRecord> {
   const { endpoints } = host
   const network = endpoints.resolveNetworks([request.network])[0]!
-  host.secureContainers.requireStillSecure(request.network, request.owner, namesFor(request, host.node.id))
+  host.secureContainers.admit(network, request.network, request.owner, namesFor(request, host.node.id))
   // A container of the same id may start again before its old namespace was noticed to be gone.
   const former = findAttachment(host, request.owner, network.id)
   if (former && !host.dataplane.isInSync(former)) await detachEndpoint(host, former)
