@@ -8,7 +8,7 @@ import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
 import type { ProbeView } from "../model/diagnostics/probe.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../model/workload.ts"
-import { bodyChunks, type DaemonAddress, type HttpRequest, request, splitStream, streamBody } from "./http.ts"
+import { bodyChunks, type DaemonAddress, type HttpRequest, readBody, request, splitStream, streamBody } from "./http.ts"
 import type { EventView } from "../model/event.ts"
 import { parseEvents } from "./event-stream.ts"
 import { KvClient } from "./kv.ts"
@@ -142,34 +142,45 @@ export class Client {
 
   /** Tests the VXLAN paths between the daemon's node and one or all others. Takes seconds if a path is blocked. */
   probe(node?: string): Promise<ProbeView[]> {
-    return this.#post("/api/v1/probe", node === undefined ? {} : { node })
+    return this.#query("/api/v1/probe", node === undefined ? {} : { node })
   }
 
   /** Pings from a workload of any node to another one, or to an address. */
   ping(options: PingOptions): Promise<PingView> {
-    return this.#post("/api/v1/ping", options)
+    return this.#query("/api/v1/ping", options)
   }
 
   /** The same, reported line by line: the pair, each reply as it arrives, and the complete result at the end. */
   async *pingLines(options: PingOptions): AsyncGenerator<PingLine> {
-    const httpRequest: HttpRequest = { method: "POST", target: "/api/v1/ping?follow=true", body: options }
+    const httpRequest: HttpRequest = {
+      method: "POST",
+      target: "/api/v1/ping?follow=true",
+      body: options,
+      isQuery: true,
+    }
     for await (const line of splitStream(streamBody(this.#address, httpRequest), "\n"))
       yield JSON.parse(line) as PingLine
   }
 
   /** Follows packets from a workload to another one, or to an address, hop by hop. */
   trace(options: TraceRequest): Promise<TraceView> {
-    return this.#post("/api/v1/trace", options)
+    return this.#query("/api/v1/trace", options)
   }
 
   /** Frames as pcapng. Leaving the loop, or the signal, ends the capture. */
   capture(options: CaptureOptions, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
-    return streamBody(this.#address, { method: "POST", target: "/api/v1/capture", body: options, signal })
+    return streamBody(this.#address, {
+      method: "POST",
+      target: "/api/v1/capture",
+      body: options,
+      signal,
+      isQuery: true,
+    })
   }
 
   /** Pings between all workloads of a network. */
   pingNetwork(network: string, options: PingNetworkOptions = {}): Promise<PingNetworkView> {
-    return this.#post(`/api/v1/networks/${encode(network)}/ping`, options)
+    return this.#query(`/api/v1/networks/${encode(network)}/ping`, options)
   }
 
   workloads(): Promise<WorkloadView[]> {
@@ -233,8 +244,8 @@ export class Client {
   }
 
   /** The node's metrics in Prometheus' text format. */
-  async metrics(): Promise<string> {
-    return (await request(this.#address, { method: "GET", target: "/metrics" })).text()
+  metrics(): Promise<string> {
+    return this.#text({ method: "GET", target: "/metrics" })
   }
 
   /** The content of a backup of the whole cluster, in the clear: it must be sealed before it is stored. */
@@ -248,13 +259,20 @@ export class Client {
   }
 
   async #get<Answer>(target: string): Promise<Answer> {
-    const response = await request(this.#address, { method: "GET", target })
-    return (await response.json()) as Answer
+    return JSON.parse(await this.#text({ method: "GET", target })) as Answer
   }
 
-  async #post<Answer>(target: string, body: unknown): Promise<Answer> {
-    const response = await request(this.#address, { method: "POST", target, body })
-    return (await response.json()) as Answer
+  async #post<Answer>(target: string, body: unknown, isQuery = false): Promise<Answer> {
+    return JSON.parse(await this.#text({ method: "POST", target, body, isQuery })) as Answer
+  }
+
+  /** A POST that changes nothing. */
+  #query<Answer>(target: string, body: unknown): Promise<Answer> {
+    return this.#post(target, body, true)
+  }
+
+  async #text(question: HttpRequest): Promise<string> {
+    return new TextDecoder().decode(await readBody(this.#address, await request(this.#address, question)))
   }
 
   #delete(target: string): Promise<void> {
@@ -262,7 +280,7 @@ export class Client {
   }
 
   async #done(question: HttpRequest): Promise<void> {
-    await (await request(this.#address, question)).arrayBuffer()
+    await this.#text(question)
   }
 }
 

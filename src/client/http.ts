@@ -1,5 +1,6 @@
 /** HTTP requests to a daemon over its Unix socket or TCP, with errors that name the cause. */
 import { type ErrorBody, OvlError } from "../base/errors.ts"
+import { WATCHDOG_LIMITS, whileAnswering } from "./watchdog.ts"
 
 /** The Unix socket, or a URL. Most requests over TCP require a token, and other hosts require TLS. */
 export type DaemonAddress = { socket: string } | { url: string; token?: string; ca?: string }
@@ -13,6 +14,8 @@ export interface HttpRequest {
   /** Sent unchanged. */
   bytes?: Uint8Array | Blob | ReadableStream<Uint8Array>
   signal?: AbortSignal
+  /** It changes nothing, although it is not a GET. */
+  isQuery?: boolean
 }
 
 /** Bun's extensions of fetch. `timeout: false`: some requests take as long as the work does. */
@@ -27,11 +30,37 @@ export async function request(address: DaemonAddress, httpRequest: HttpRequest):
 
 /**
  * Resolves to the response, whatever its status. Errors: no_daemon (unavailable), socket_forbidden (forbidden),
- * connection_lost (unavailable), name_invalid (usage).
+ * connection_lost (unavailable), name_invalid (usage); from a daemon that hangs daemon_silent, or for a change
+ * outcome_unknown (unavailable).
  */
 export async function send(address: DaemonAddress, httpRequest: HttpRequest): Promise<Response> {
-  const { method, target, body, bytes, signal } = httpRequest
+  const { method, target, isQuery = method === "GET" } = httpRequest
   refuseDotSegments(target)
+  if (performance.now() < (silentUntil.get(address) ?? 0)) throw daemonSilent(address, false)
+  const stop = new AbortController()
+  const signal = httpRequest.signal ? AbortSignal.any([httpRequest.signal, stop.signal]) : stop.signal
+  return watched(address, transmit(address, { ...httpRequest, signal }), !isQuery).catch((thrown) => {
+    stop.abort()
+    throw thrown
+  })
+}
+
+/** Requests that follow a silence within this time fail at once, so that a command with many of them waits only once. */
+const SILENCE_KEPT_MS = 1_000
+const silentUntil = new WeakMap<DaemonAddress, number>()
+
+function watched<T>(address: DaemonAddress, work: Promise<T>, isChange = false): Promise<T> {
+  return whileAnswering(work, {
+    // Every version refuses this method at once, without a token or an audit record.
+    test: async (signal) => (await transmit(address, { method: "DELETE", target: "/healthz", signal })).arrayBuffer(),
+    onSilent: () => {
+      silentUntil.set(address, performance.now() + SILENCE_KEPT_MS)
+      return daemonSilent(address, isChange)
+    },
+  })
+}
+
+function transmit(address: DaemonAddress, { method, target, body, bytes, signal }: HttpRequest): Promise<Response> {
   const headers: Record<string, string> = {}
   const options: BunFetchOptions = { method, headers, signal, timeout: false }
   if (body !== undefined) {
@@ -61,21 +90,30 @@ function refuseDotSegments(target: string): void {
   })
 }
 
-/** Reads the whole body. Errors: connection_lost (unavailable). */
+/** Reads the whole body. Errors: connection_lost, daemon_silent (unavailable). */
 export async function readBody(address: DaemonAddress, response: Response): Promise<Uint8Array> {
   try {
-    return new Uint8Array(await response.arrayBuffer())
+    return new Uint8Array(await watched(address, response.arrayBuffer()))
   } catch (thrown) {
     throw connectionLost(address, thrown)
   }
 }
 
-/** Yields the body as it arrives. Errors: connection_lost (unavailable). */
+/** Yields the body as it arrives. Errors: connection_lost, daemon_silent (unavailable). */
 export async function* bodyChunks(address: DaemonAddress, response: Response): AsyncGenerator<Uint8Array> {
+  const reader = response.body?.getReader()
+  if (!reader) return
   try {
-    if (response.body) yield* response.body
+    for (;;) {
+      const { done, value } = await watched(address, reader.read())
+      if (done) return
+      yield value
+    }
   } catch (thrown) {
     throw connectionLost(address, thrown)
+  } finally {
+    // It rejects for a stream that has failed.
+    reader.cancel().catch(() => {})
   }
 }
 
@@ -149,7 +187,17 @@ function connectionError(address: DaemonAddress, thrown: unknown): OvlError {
   })
 }
 
+function daemonSilent(address: DaemonAddress, isChange: boolean): OvlError {
+  const seconds = (WATCHDOG_LIMITS.answerTicks * WATCHDOG_LIMITS.tickMs) / 1_000
+  const message = `the daemon at ${nameOf(address)} hangs: it accepts connections, but has not answered for ${seconds} s`
+  const hint = "it is stopped (SIGSTOP), waits for a disk, or is overloaded: see `ps -o pid,stat,wchan,cmd -C ovl`"
+  if (!isChange) return new OvlError("daemon_silent", message, { kind: "unavailable", hint })
+  const unknown = `${message}; the request may still be carried out`
+  return new OvlError("outcome_unknown", unknown, { kind: "unavailable", hint })
+}
+
 function connectionLost(address: DaemonAddress, cause: unknown): OvlError {
+  if (cause instanceof OvlError) return cause
   return new OvlError("connection_lost", `the daemon at ${nameOf(address)} closed the connection`, {
     kind: "unavailable",
     hint: "the request may have been carried out; `ovl status` says whether the daemon runs",
