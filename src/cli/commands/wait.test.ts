@@ -70,6 +70,14 @@ test("timeout: exit 1 with the present state", async () => {
   expect((await ovl(line("wait --for workload=web"), world)).stderr).toContain("workload web is running")
 })
 
+test("a workload between two starts is neither running nor exited", async () => {
+  const world = silent({ workloads: async () => [{ ...WORKLOAD, pid: null, restarting: true }] })
+  for (const state of ["running", "exited"]) {
+    const { status, stderr } = await ovl(line(`wait --for workload=web:${state}`), world)
+    expect([status, stderr]).toEqual([1, expect.stringContaining("workload web is restarting")])
+  }
+})
+
 test("each event causes a new check", async () => {
   let leader: string | null = null
   let polls = 0

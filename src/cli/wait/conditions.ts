@@ -122,7 +122,8 @@ async function workload(client: Client, name: string, wanted: string): Promise<S
   const folded = name.toLowerCase()
   const found = (await client.workloads()).find((each) => each.name.toLowerCase() === folded)
   if (!found) return { met: wanted === "gone", now: `there is no workload ${name} on the node that was asked` }
-  const { status, exitCode } = found
+  const { status, exitCode, restarting } = found
+  if (restarting) return { met: false, now: `workload ${name} is restarting` }
   if (status === "running") return { met: wanted === status, now: `workload ${name} is running` }
   const statusText = exitCode === null ? "" : `, exit status ${exitCode}`
   return { met: wanted === status, now: `workload ${name} has ended${statusText}`, exitCode }
