@@ -18,6 +18,7 @@ import { address } from "./checks/address.ts"
 import { dataDirectory, temporaryDirectory } from "./checks/directories.ts"
 import { paths } from "./checks/paths.ts"
 import { ports } from "./checks/ports.ts"
+import { publishedPorts } from "./checks/published-ports.ts"
 import { rights } from "./checks/rights.ts"
 import { routes } from "./checks/routes.ts"
 import { versions } from "./checks/versions.ts"
@@ -41,6 +42,7 @@ const CHECKS: readonly Check[] = [
   daemon,
   clock,
   egress,
+  publishedPorts,
   paths,
   jumboFrames,
   tunnel,

@@ -1,9 +1,13 @@
 /** `ovl doctor` on a host before the first start of a daemon, with a running one, and after one was killed. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import type { DoctorCheck, DoctorView } from "../../src/model/diagnostics/doctor.ts"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { inventory } from "../support/inventory.ts"
+import { until } from "../support/machine.ts"
+import { notInstalled, testUnless } from "../support/needs.ts"
 import { describeAsRoot } from "../support/netns.ts"
+
+const LISTENER = 'import socket,time;s=socket.create_server(("",80));time.sleep(600)'
 
 function examine(node: TestNode, more = ""): { status: number; view: DoctorView } {
   const done = node.try(`doctor --json ${more}`, { timeoutMs: 30_000 })
@@ -189,10 +193,50 @@ describeAsRoot("doctor on two hosts with daemons", () => {
     })
   })
 
-  test("a daemon that hangs is reported, and the other checks still run", () => {
+  testUnless(notInstalled("nft"))(
+    "a published port is reported as closed exactly when a connection fails",
+    async () => {
+      one.ovl(["run", "-d", "--network", "out", "--name", "web", "-p", "8080:80", "--", "python3", "-c", LISTENER])
+      const connects = () =>
+        two.machine.sh(`timeout 1 bash -c 'echo >/dev/tcp/${one.address}/8080'; echo $?`).trim() === "0"
+      const level = () => named(examine(one).view, "published ports").level
+      await until(connects, "the port answers")
+      const closed = "policy drop; ct state vmap { established : accept, invalid : drop }; iifname ovl_gwbridge accept"
+      for (const [hook, rules, expected] of [
+        ["forward priority 0", `${closed}; tcp dport 8080 accept`, "failed"],
+        ["forward priority 0", `${closed}; ct status dnat accept`, "ok"],
+        ["forward priority 0", `${closed}; ip saddr ${two.address} tcp dport { 80, 443 } accept`, "ok"],
+        ["prerouting priority -300", "iifname eth0 tcp dport 8000-8100 counter jump refuse", "failed"],
+      ]) {
+        one.machine.run([
+          "nft",
+          `table inet theirs { chain refuse { drop; }; chain c { type filter hook ${hook}; ${rules}; }; }`,
+        ])
+        if (expected === "ok") await until(connects, rules!)
+        else expect(connects()).toBe(false)
+        expect([rules, level()]).toEqual([rules!, expected!])
+        one.machine.run("nft delete table inet theirs")
+      }
+      one.machine.run("iptables -A OVL-USER -p tcp --dport 80 -j REJECT")
+      undo.push(() => one.machine.run("iptables -F OVL-USER"))
+      expect([connects(), level()]).toEqual([false, "warning"])
+    },
+  )
+
+  test("a daemon that hangs is reported, the other checks still run, and other commands end", async () => {
     two.daemon!.signal("SIGSTOP")
+    const commands = ["status", "kv put late value", "wait --for healthy --timeout 1s", "capture out --for 1s"].map(
+      (words) => two.machine.start([...ovlCommand(), "--json", ...words.split(" ")]).ended,
+    )
     const { status, view } = examine(two)
+    const ends = await Promise.all(commands)
     two.daemon!.signal("SIGCONT")
+    expect(ends.map(({ status, stderr }) => `${status} ${JSON.parse(stderr).error.code}`)).toEqual([
+      "6 daemon_silent",
+      "6 outcome_unknown",
+      "6 wait_timeout",
+      "6 daemon_silent",
+    ])
     expect(status).toBe(7)
     expect(failures(view)).toEqual(["daemon"])
     expect(named(view, "daemon").detail).toMatch(/^runs \(pid \d+\) but does not answer: no answer within 10 s$/)

@@ -1,0 +1,89 @@
+/**
+ * Finds rules that close a published port to other hosts. This host cannot send itself a packet from outside, so the
+ * first packet of such a connection is followed through the rules of nf_tables, which include those of iptables-nft.
+ */
+import { deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
+import { OvlError } from "../../base/errors.ts"
+import { shellWord } from "../../base/shell-word.ts"
+import { USER_CHAIN } from "../../kernel/firewall/rules.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { isIpv6Only, type PortMapping } from "../../model/port-mapping.ts"
+import { formatHostPorts } from "../../model/port-mapping-text.ts"
+import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
+import { outputOf } from "../host-programs.ts"
+import { type Dropper, type PacketFields, Ruleset } from "../nft-verdict.ts"
+
+/** NF_IP_PRI_NAT_DST: chains before it see the host's address and port. */
+const DNAT_PRIORITY = -100
+
+interface Connection {
+  mapping: PortMapping
+  /** Where it arrives, and the workload's address on the egress bridge. */
+  device: string | null
+  to: string
+}
+
+export const publishedPorts: Check = {
+  name: "published ports",
+  async run(context): Promise<Finding[]> {
+    const answers = await context.daemonAnswers()
+    if (answers instanceof OvlError || !context.options.isRoot) return []
+    const self = answers.status.node
+    const published = answers.endpoints.flatMap(({ node, name, egress, ports }) =>
+      node === self.name && egress ? ports.filter(isPublic).map((mapping) => ({ name, mapping, egress })) : [],
+    )
+    if (published.length === 0) return []
+    const json = outputOf("nft", ["--json", "list", "ruleset"])
+    if (json === null) return [skipped("not checked: nft cannot list the rules", "install the package nftables")]
+    const ruleset = new Ruleset(json)
+    const found = published.flatMap(({ name, mapping, egress }) => {
+      const device = deviceWithAddress(context.facts, mapping.address ?? self.address)
+      const dropper = dropperOf(ruleset, { mapping, device: device === "lo" ? null : device, to: bareIp(egress.ip) })
+      return dropper
+        ? [closed(`${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)} of ${name}`, dropper)]
+        : []
+    })
+    return found.length > 0 ? found : [ok("no rule found that closes one to all other hosts; no packet was sent")]
+  },
+}
+
+function isPublic(mapping: PortMapping): boolean {
+  return !isIpv6Only(mapping) && !mapping.address?.startsWith("127.")
+}
+
+/** Of a range, the first port is followed. */
+function dropperOf(ruleset: Ruleset, { mapping, device, to }: Connection): Dropper | null {
+  const { protocol, hostPort, port } = mapping
+  const arriving: PacketFields = {
+    ...(device === null ? {} : { iif: device, iifname: device }),
+    ...{ "tcp dport": null, "udp dport": null, "icmp type": null, "icmpv6 type": null },
+    ...{ "ip6 saddr": null, "ip6 daddr": null, "ip6 nexthdr": null },
+    nfproto: "ipv4",
+    l4proto: protocol,
+    "ip protocol": protocol,
+    [`${protocol} dport`]: hostPort,
+  }
+  const translated = {
+    ...arriving,
+    "ip daddr": to,
+    [`${protocol} dport`]: port,
+    "ct state": "new",
+    "ct status": "dnat",
+  }
+  const routed = { ...translated, oif: EGRESS_BRIDGE_NAME, oifname: EGRESS_BRIDGE_NAME }
+  for (const chain of ["prerouting", "forward", "postrouting"].flatMap((hook) => ruleset.baseChains(hook))) {
+    const unrouted = (chain.prio ?? 0) > DNAT_PRIORITY ? translated : arriving
+    const dropper = ruleset.dropperIn(chain, chain.hook === "prerouting" ? unrouted : routed)
+    if (dropper) return dropper
+  }
+  return null
+}
+
+function closed(what: string, { chain: { family, table, name }, handle }: Dropper): Finding {
+  const rule = handle === null ? "the policy" : `the rule with handle ${handle}`
+  const detail = `${what} is closed to other hosts: ${rule} of chain ${name} in table ${family} ${table} drops new connections`
+  if (name === USER_CHAIN) return warning(detail, `check your rules in ${USER_CHAIN}`)
+  const where = `${family} ${shellWord(table)} ${shellWord(name)}`
+  return failed(detail, `accept them in that chain; in a forward chain: nft insert rule ${where} ct status dnat accept`)
+}
