@@ -140,6 +140,13 @@ const BREAKAGES = [
     fails: ["red: all pairs reach each other", "swarm-01: rows of red", "nothing crosses by MAC"],
   },
   {
+    name: "an underlay that loses large packets",
+    on: "swarm-02",
+    harm: "iptables -t raw -I PREROUTING -p udp --dport 4789 -m length --length 1500 -j DROP",
+    undo: "iptables -t raw -D PREROUTING -p udp --dport 4789 -m length --length 1500 -j DROP",
+    fails: ["red: all pairs reach each other", "green: all pairs reach each other"],
+  },
+  {
     name: "a foreign FDB row, which floods",
     on: "swarm-02",
     harm: "bridge -n $(ns green) fdb append 00:00:00:00:00:00 dev vxlan1 dst 192.168.1.51 self permanent",

@@ -20,11 +20,19 @@ import {
 } from "../context.ts"
 import { hasMarker, newMarkers, type Capture, CaptureSet } from "../capture.ts"
 
+const IP_AND_UDP_BYTES = 28
+/** Leaves room in a datagram for what the reply adds. */
+const FULL_SIZE_MAX_BYTES = 65_000
+/** As many jumbo frames fit into a responder's receive buffer. */
+const PARALLEL_FULL_SIZE_MAX = 16
+
 interface Exchange {
   from: VerifiedWorkload
   to: VerifiedWorkload
   marker: string
   answer: Answer | null
+  /** Small packets pass, but those of the network's MTU do not. */
+  losesFullSize?: boolean
 }
 
 interface UnderlayRecording {
@@ -52,7 +60,7 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
   const shared = pairs.some(({ to }) => networksOf(to.ip).size > 1)
   let recording: Promise<Recording> | undefined
   const fromRecording = (read: (recording: Recording, findings: Findings) => void) => async (findings: Findings) => {
-    recording ??= record(context)
+    recording ??= record(context).then(withFullSize)
     read(await recording, findings)
   }
   const checks: Check[] = context.topology.networks
@@ -115,6 +123,19 @@ async function record(context: VerifyContext): Promise<Recording> {
   }
 }
 
+/** Repeats the answered exchanges with packets of the network's MTU. A reply is longer, so its first fragment has that size. */
+async function withFullSize(recording: Recording): Promise<Recording> {
+  const answered = recording.exchanges.filter(({ answer }) => answer !== null)
+  await runLimited(answered, PARALLEL_FULL_SIZE_MAX, async (each) => {
+    const { from, to, marker } = each
+    const question = marker.padEnd(Math.min(from.network.mtu, FULL_SIZE_MAX_BYTES) - IP_AND_UDP_BYTES, ".")
+    const ask = () => askByUdp(from.netns, to.ip, question, REPLY_TIMEOUT_MS)
+    // Twice: on a link with planned loss, three packets get through less often than two.
+    each.losesFullSize = ((await ask()) ?? (await ask())) === null
+  })
+  return recording
+}
+
 /** Deletes the neighbour entries, so that the next request needs ARP and the check sees which node answers it. */
 function forgetNeighbours(workload: VerifiedWorkload): void {
   using socket = NetlinkSocket.open({ namespace: workload.netns })
@@ -163,10 +184,11 @@ function arpIn(bytes: Uint8Array): ArpMessage | null {
 }
 
 function checkReachability(recording: Recording, network: string, findings: Findings): void {
-  for (const { from, to, answer } of recording.exchanges) {
+  for (const { from, to, answer, losesFullSize } of recording.exchanges) {
     if (from.network.name !== network) continue
     const question = `${from.name} (${from.ip}) to ${to.ip}`
     if (!answer) findings.fail(`${question}: no reply`)
+    else if (losesFullSize) findings.fail(`${question}: packets of ${from.network.mtu} bytes are lost, small ones pass`)
     else {
       const asExpected = answer.name === to.name && answer.seen === from.ip
       findings.expect(asExpected, `${question}: ${to.name}`, `${question}: ${answer.name}, which saw ${answer.seen}`)
