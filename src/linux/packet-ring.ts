@@ -162,6 +162,11 @@ export class PacketRing {
     return interfaceName(this.fd, index)
   }
 
+  /** The present index of an interface in the ring's namespace; null if it does not exist. */
+  interfaceIndex(name: string): number | null {
+    return interfaceIndex(this.fd, name)
+  }
+
   /** Closing twice is allowed. */
   close(): void {
     if (!this.#open) return

@@ -216,6 +216,17 @@ describeAsRoot("frames of two hosts", () => {
     expect(one.try("capture --for 1ms src icmp||arp")).toMatchObject({ status: 0 })
   })
 
+  test("a point that is removed is named, and a capture whose program dies fails", async () => {
+    one.ovl("run -d --network red --name brief")
+    const capture = start(one, "brief")
+    await until(() => capture.stderr.includes("capturing on n1"), "it captures")
+    one.ovl("rm --force brief")
+    await until(() => capture.stderr.includes("brief@n1 was removed"), "the point is named")
+    one.machine.sh("kill -9 $(pgrep -P $(cat /run/ovl/ovl.pid) -f __capture)")
+    const { status, stderr } = await capture.ended
+    expect([status, stderr]).toEqual([1, expect.stringContaining("could not finish it")])
+  })
+
   test("unknown names and wrong filters", () => {
     const answers = ["capture nobody", "capture red port http", "capture tcp"].map((line) => {
       const { status, stderr } = one.try(line)

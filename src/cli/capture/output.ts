@@ -1,6 +1,7 @@
 /** The file of a capture, and the notices beside the frames. */
 import { closeSync, openSync, writeSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
+import type { CaptureOptions } from "../../model/diagnostics/capture.ts"
 import { BlockSplitter, parseBlocks } from "../../packets/pcapng/blocks.ts"
 import { MISSING_POINT_PREFIX } from "../../packets/pcapng/missing-point.ts"
 import type { Context } from "../context.ts"
@@ -62,8 +63,12 @@ export class CaptureSummary {
   frames: number | null = 0
   #hasBegun = false
 
-  constructor(context: Pick<Context, "notice">) {
+  readonly #limits: Pick<CaptureOptions, "count" | "forMs">
+  readonly #startedAt = performance.now()
+
+  constructor(context: Pick<Context, "notice">, limits: Pick<CaptureOptions, "count" | "forMs">) {
     this.#context = context
+    this.#limits = limits
   }
 
   /** Returns the whole blocks that are there with this chunk. */
@@ -89,14 +94,19 @@ export class CaptureSummary {
     this.#context.notice(`capturing on ${node}`)
   }
 
-  /** Errors: capture_failed if the capture program did not start, or did not finish. */
-  close(interrupt: AbortSignal): void {
+  /** Errors: capture_failed if the capture program did not start, or ended before a limit or an interrupt. */
+  close(interrupt: AbortSignal, isFileFull = false): void {
     const dropped = this.#dropped.values().reduce((sum, each) => sum + each, 0)
-    if (this.#hasBegun && this.frames !== null)
-      this.#context.notice(`${plural(this.frames, "frame")} captured, ${dropped} dropped`)
-    else if (!interrupt.aborted)
-      throw new OvlError("capture_failed", `capture: the daemon could not ${this.#hasBegun ? "finish" : "start"} it`, {
-        hint: "the daemon's log has the reason: journalctl -u ovl",
-      })
+    const isCounted = this.#hasBegun && this.frames !== null
+    if (isCounted) this.#context.notice(`${plural(this.frames ?? 0, "frame")} captured, ${dropped} dropped`)
+    if (interrupt.aborted || (isCounted && (isFileFull || this.#isAtLimit()))) return
+    throw new OvlError("capture_failed", `capture: the daemon could not ${this.#hasBegun ? "finish" : "start"} it`, {
+      hint: "the daemon's log has the reason: journalctl -u ovl",
+    })
+  }
+
+  #isAtLimit(): boolean {
+    const { count = Number.POSITIVE_INFINITY, forMs = Number.POSITIVE_INFINITY } = this.#limits
+    return (this.frames ?? 0) >= count || performance.now() - this.#startedAt >= forMs
   }
 }

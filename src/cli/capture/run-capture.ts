@@ -15,7 +15,7 @@ type Output = Pick<Context, "client" | "settings" | "notice" | "write" | "style"
 
 export async function printFrames(context: Output, request: CaptureOptions, interrupt: AbortSignal): Promise<void> {
   const lines = await FrameLines.open(await context.client(), context.style, context.settings.json)
-  const summary = new CaptureSummary(context)
+  const summary = new CaptureSummary(context, request)
   for await (const blocks of response(context, request, { summary, interrupt })) {
     const text = await lines.text(blocks)
     if (text !== "") context.write(text)
@@ -31,7 +31,7 @@ export async function saveFrames(
   interrupt: AbortSignal,
 ): Promise<void> {
   const file = path === "-" ? null : new CaptureFile(path)
-  const summary = new CaptureSummary(context)
+  const summary = new CaptureSummary(context, request)
   const handover = new Handover(dirname(context.settings.socket), () => file?.descriptor() ?? STDOUT)
   const offer = { id: handover.id, maxBytes: file && CAPTURE_FILE_MAX_BYTES }
   let stoppedBy: string | null = null
@@ -52,7 +52,7 @@ export async function saveFrames(
   if (stoppedBy === "EPIPE") return
   if (stoppedBy === OUTPUT_FULL) context.notice(`capture: ${path} has reached its limit of ${CAPTURE_FILE_MAX_GIB} GiB`)
   else if (stoppedBy !== null) throw unwritable(path, stoppedBy)
-  summary.close(interrupt)
+  summary.close(interrupt, stoppedBy === OUTPUT_FULL)
 }
 
 /** Yields whole pcapng blocks. After an interrupt, frames captured before it are still delivered. */
@@ -73,4 +73,5 @@ async function* response(
     yield summary.add(chunk)
     if (summary.completeUntilMs > endMs) return
   }
+  if (stop.signal.aborted) context.notice("the daemon did not end the capture in time: the last frames may be missing")
 }

@@ -5,7 +5,9 @@
  */
 import { pollReadable } from "../../../linux/libc.ts"
 import { PacketRing, RING_DELAY_MS } from "../../../linux/packet-ring.ts"
+import { VXLAN_NAME } from "../../../model/dataplane.ts"
 import { sectionBlock } from "../../../packets/pcapng/blocks.ts"
+import { MISSING_POINT_PREFIX } from "../../../packets/pcapng/missing-point.ts"
 import { InputLines } from "./input-lines.ts"
 import { FrameMerger } from "./frame-merger.ts"
 import { InterfaceTable } from "./interface-table.ts"
@@ -48,6 +50,8 @@ interface OpenSource extends CaptureSource {
   ring: PacketRing
   /** By interface index: the point of capture; null: not captured. */
   points: Map<number, number | null>
+  /** True once the source's interface was removed. A later one of the same name is not captured. */
+  isGone: () => boolean
   received: number
   dropped: number
 }
@@ -144,7 +148,13 @@ class Capture {
     for (const source of this.#sources) {
       source.dropped += source.ring.takeStatistics().dropped
       const { names, description, received, dropped } = source
-      const index = this.#interfaces.indexOf(Object.values(names)[0]!, description)
+      const point = Object.values(names)[0]!
+      const index = this.#interfaces.indexOf(point, description)
+      if (source.isGone())
+        this.#interfaces.indexOf(
+          `${MISSING_POINT_PREFIX}${this.#task.node}`,
+          `${point} was removed: later frames there may be missing`,
+        )
       this.#interfaces.count(index, { received: received + dropped, dropped })
     }
     this.#interfaces.writeStatistics(until)
@@ -160,5 +170,8 @@ function openSource(source: CaptureSource, blocks: number): OpenSource {
   const { namespace, device, filter } = source
   const program = new Uint8Array(Buffer.from(filter, "base64"))
   const ring = PacketRing.open({ ...(namespace ? { namespace } : {}), device, blocks, filter: program })
-  return { ...source, ring, points: new Map(), received: 0, dropped: 0 }
+  const watched = device ?? (namespace ? VXLAN_NAME : null)
+  const index = watched && ring.interfaceIndex(watched)
+  const isGone = () => watched !== null && ring.interfaceIndex(watched) !== index
+  return { ...source, ring, isGone, points: new Map(), received: 0, dropped: 0 }
 }
