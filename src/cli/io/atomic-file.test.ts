@@ -83,3 +83,17 @@ test("invalid paths", async () => {
     "/proc/self/x: files cannot be created there",
   )
 })
+
+test("syncs the file, and the directory after the rename", async () => {
+  const path = join(dir, "durable")
+  await using handle = await open(dir, "r")
+  const synced: string[] = []
+  const sync = spyOn(Object.getPrototypeOf(handle) as FileHandle, "sync").mockImplementation(async function (
+    this: FileHandle,
+  ) {
+    const kind = (await this.stat()).isDirectory() ? "directory" : "file"
+    synced.push(`${kind} ${readdirSync(dir).includes("durable") ? "after" : "before"}`)
+  })
+  await writeAtomically(path, (put) => put(bytes)).finally(() => sync.mockRestore())
+  expect(synced).toEqual(["file before", "directory after"])
+})

@@ -23,9 +23,11 @@ export async function writeAtomically<T>(
   for (const signal of SIGNALS) process.once(signal, stop)
   try {
     const result = await writeDraft(draft, path, (put) => write(put, interrupted.signal))
-    await rename(draft, target).catch((thrown) => {
-      throw unwritable(path, thrown)
-    })
+    await rename(draft, target)
+      .then(() => syncDirectory(dirname(target)))
+      .catch((thrown) => {
+        throw unwritable(path, thrown)
+      })
     return result
   } catch (thrown) {
     // On a read-only disk this fails too, and must not replace the first error.
@@ -34,6 +36,19 @@ export async function writeAtomically<T>(
     throw thrown
   } finally {
     for (const signal of SIGNALS) process.off(signal, stop)
+  }
+}
+
+/** The directory cannot be read, as in a drop box, or its file system cannot sync directories. */
+const CANNOT_SYNC = new Set(["EACCES", "EINVAL", "ENOTSUP"])
+
+/** Makes a rename survive a power cut. */
+async function syncDirectory(path: string): Promise<void> {
+  try {
+    await using directory = await open(path, "r")
+    await directory.sync()
+  } catch (thrown) {
+    if (!CANNOT_SYNC.has((thrown as NodeJS.ErrnoException).code ?? "")) throw thrown
   }
 }
 
