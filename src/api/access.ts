@@ -7,6 +7,7 @@ import { OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import { parseToken } from "../transport/tls/join-token.ts"
 import { type Listener, queryOf } from "./request-context.ts"
+import type { Grant } from "./token-watch.ts"
 
 /** Longer than any token of ovl; longer ones are refused without a lookup. */
 const TOKEN_MAX_CHARS = 1_024
@@ -62,17 +63,17 @@ let acceptedHost = "localhost"
 /**
  * Checks the access to a request. Throws `socket_only` (forbidden), `token_missing` (unauthorized), `token_role`
  * (forbidden) for an insufficient role, and the errors of `checkToken`. A token that is not required is ignored, as in a
- * Consul without ACLs.
+ * Consul without ACLs, and the result is null. Otherwise the caller must answer through `TokenWatch.serve`.
  */
 export async function authorize(
   listener: Listener,
   requirement: Requirement,
   asking: AccessRequest,
   cluster: Pick<Cluster, "checkToken">,
-): Promise<void> {
+): Promise<Grant | null> {
   if (requirement === "socket" && listener.kind !== "unix") throw socketOnly()
   const needed = tokenNeeded(listener, requirement, asking.method)
-  if (needed === "none") return
+  if (needed === "none") return null
   const token = presentedToken(asking)
   if (token === null) {
     throw new OvlError("token_missing", "not permitted: a token or the Unix socket is required", {
@@ -83,7 +84,7 @@ export async function authorize(
   if (token.length > TOKEN_MAX_CHARS) {
     throw new OvlError("token_malformed", "token refused: too long", { kind: "forbidden" })
   }
-  const { role } = await cluster.checkToken({ token })
+  const { role, expires } = await cluster.checkToken({ token })
   asking.onToken?.(parseToken(token).id)
   if (needed === "server" && role !== "server") {
     throw new OvlError("token_role", `not permitted: a token of role ${role} may only read`, {
@@ -91,6 +92,7 @@ export async function authorize(
       hint: "`ovl token create --role server` creates one that may change everything",
     })
   }
+  return { token, expires }
 }
 
 function socketOnly(): OvlError {

@@ -5,6 +5,7 @@
 import { Hono } from "hono"
 import type { LocalNode } from "../agent/local-node.ts"
 import type { Log } from "../base/log.ts"
+import { systemClock } from "../linux/system-clock.ts"
 import { type Audit, callerOf, outcomeOf } from "./audit.ts"
 import { authorize, type Requirement, refuseCrossSite } from "./access.ts"
 import type { ConsulContext } from "./consul/endpoint.ts"
@@ -16,6 +17,7 @@ import { BlockingQueries } from "./consul/blocking-queries.ts"
 import { type AppEnv, type Application, type Bindings, pathOf } from "./request-context.ts"
 import { errorAnswer, methodNotAllowed, pathUnknown } from "./errors.ts"
 import { TokenIdentifier } from "./token-identifier.ts"
+import { type Grant, TokenWatch } from "./token-watch.ts"
 import { openApiRoute } from "./openapi.ts"
 import type { Route, AuditRecord } from "./route.ts"
 import { ROUTES } from "./routes/table.ts"
@@ -36,8 +38,9 @@ export function createApp(
   node: LocalNode,
   { log, consul = {}, blocking = new BlockingQueries(), audit = null, pluginRoutes = [] }: AppOptions,
 ): Application {
-  const context: ConsulContext = { node, settings: { ...DEFAULT_SETTINGS, ...consul }, blocking }
-  const hono = createHono(node, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
+  const tokenWatch = new TokenWatch(node.cluster, systemClock)
+  const context: ConsulContext = { node, settings: { ...DEFAULT_SETTINGS, ...consul }, blocking, tokenWatch }
+  const hono = createHono(context, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
   const tokens = new TokenIdentifier(node.cluster)
   return {
     fetch(request, bindings) {
@@ -58,7 +61,7 @@ export function createApp(
   }
 }
 
-function createHono(node: LocalNode, log: Log, audit: Audit | null, served: Route[]): Hono<AppEnv> {
+function createHono({ node, tokenWatch }: ConsulContext, log: Log, audit: Audit | null, served: Route[]): Hono<AppEnv> {
   // The undecoded path: Hono would decode parts of it, and names must be decoded exactly once.
   const app = new Hono<AppEnv>({ getPath: (_request, options) => pathOf(options!.env!.target) })
   for (const [path, routes] of byPath(served)) {
@@ -69,9 +72,13 @@ function createHono(node: LocalNode, log: Log, audit: Audit | null, served: Rout
       const record: AuditRecord = { object: Object.values<string>(params)[0] ?? "" }
       const answer = async (accepted?: (tokenId: string) => void) => {
         const isForwarded = env.listener.kind === "peer" && route?.servedToClients
-        if (!isForwarded) await checkAccess(node, env, req.raw, (route ?? routes[0]!).requirement, accepted)
+        const { requirement } = route ?? routes[0]!
+        const grant = isForwarded ? null : await checkAccess(node, env, req.raw, requirement, accepted)
         if (!route) return methodNotAllowed(method, pathOf(env.target), methodsOf(routes))
-        return route.handle({ node, log, request: req.raw, params, bindings: env, audit: record })
+        const isChange = method !== "GET" && route.change !== undefined
+        return tokenWatch.serve(grant, req.raw, isChange, (request) =>
+          route.handle({ node, log, request, params, bindings: env, audit: record }),
+        )
       }
       return audit && route?.change ? auditedRoute(audit, route.change, { node, env, record, answer }) : answer()
     })
@@ -125,11 +132,11 @@ async function checkAccess(
   request: Request,
   requirement: Requirement,
   accepted?: (tokenId: string) => void,
-) {
+): Promise<Grant | null> {
   const { method, headers } = request
   if (listener.kind === "peer") throw pathUnknown(method, pathOf(target))
   refuseCrossSite(listener, headers)
-  await authorize(listener, requirement, { method, target, headers, onToken: accepted }, node.cluster)
+  return authorize(listener, requirement, { method, target, headers, onToken: accepted }, node.cluster)
 }
 
 function methodsOf(routes: Route[]): string[] {

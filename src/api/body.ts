@@ -30,6 +30,7 @@ export function declaredBody(request: Request): Promise<Uint8Array> {
 }
 
 function cutOff(cause: unknown): never {
+  if (cause instanceof OvlError) throw cause
   throw new OvlError("body_cut_off", "request refused: incomplete body", { kind: "usage", cause })
 }
 

@@ -194,7 +194,10 @@ function storedCalls(context: ClusterContext) {
     createToken: (spec) => createToken(context, spec),
     listTokens: async () => listTokens(context),
     removeToken: ({ id }) => removeToken(context, id),
-    checkToken: async ({ token }) => ({ role: validToken(context, token).token.role }),
+    checkToken: async ({ token }) => {
+      const { role, expires } = validToken(context, token).token
+      return { role, expires }
+    },
     join: (request) => join(context, request),
   } satisfies Partial<LocalCluster>
 }

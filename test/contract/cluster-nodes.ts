@@ -298,7 +298,7 @@ function tokensContract(harness: () => Harness): void {
     const { cluster, local, store, clock } = harness()
     const { token, id, role, expires } = await cluster.createToken({ uses: 2 })
     expect([role, Date.parse(expires) - clock.now()]).toEqual(["client", TOKEN_TTL_DEFAULT_MS])
-    expect(await cluster.checkToken({ token })).toEqual({ role: "client" })
+    expect(await cluster.checkToken({ token })).toEqual({ role: "client", expires: expect.any(String) })
     expect(
       JSON.stringify(store.range("ovl/tokens/").entries.map((e) => new TextDecoder().decode(e.value))),
     ).not.toContain(token.split(".").at(-1)!)

@@ -50,7 +50,7 @@ async function dispatch(
   if (!(endpoint.methods as string[]).includes(method)) {
     return consulText(405, `method ${method} not allowed`, { Allow: allow })
   }
-  await authorize(
+  const grant = await authorize(
     listener,
     requirementOf(endpoint, method),
     { method, target, headers, onToken: accepted },
@@ -64,12 +64,11 @@ async function dispatch(
   const read = reads ? readOptions(query, headers.get("cache-control")) : NO_READ_OPTIONS
   if (read instanceof Response) return read
   const { node, settings, blocking } = context
-  const call: Call = {
+  const call: Omit<Call, "request"> = {
     node,
     settings,
     blocking,
     store: node.store,
-    request,
     method,
     rest: path.slice(endpoint.path.length),
     query,
@@ -79,7 +78,9 @@ async function dispatch(
     askedNode: listener.kind === "peer" ? listener.node : node.name,
     disableIdleTimeout: () => bindings.disableIdleTimeout(),
   }
-  return handle(endpoint, call, target)
+  return context.tokenWatch.serve(grant, request, method !== "GET", (watched) =>
+    handle(endpoint, Object.assign(call, { request: watched }), target),
+  )
 }
 
 const NO_BODY = new Uint8Array()

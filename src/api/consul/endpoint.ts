@@ -1,6 +1,7 @@
 /** Types of Consul endpoints and their requests. `dispatch.ts` has checked method, query and access before a handler runs. */
 import type { LocalNode } from "../../agent/local-node.ts"
 import type { Store } from "../../store/store.ts"
+import type { TokenWatch } from "../token-watch.ts"
 import type { ReadOptions } from "./read-options.ts"
 import type { ConsulSettings } from "./settings.ts"
 import type { BlockingQueries } from "./blocking-queries.ts"
@@ -10,10 +11,11 @@ export interface ConsulContext {
   node: LocalNode
   settings: ConsulSettings
   blocking: BlockingQueries
+  tokenWatch: TokenWatch
 }
 
 /** A request that every node can answer. */
-export interface LocalCall extends ConsulContext {
+export interface LocalCall extends Omit<ConsulContext, "tokenWatch"> {
   request: Request
   method: string
   /** The rest of the path after the endpoint's prefix, still encoded: a key or a session id. */

@@ -363,7 +363,7 @@ export const METHODS = {
    */
   checkToken: method({
     params: z.strictObject({ token: text }),
-    answer: z.object({ role: roleSchema }),
+    answer: z.object({ role: roleSchema, expires: z.string().optional() }),
     decidedBy: "leader",
     repeatable: true,
   }),
