@@ -28,6 +28,8 @@ export interface FakeWorld {
   client?: Partial<Record<keyof Client, (...args: never[]) => unknown>>
   /** Methods of `client.kv`. */
   kv?: Partial<Record<keyof KvClient, (...args: never[]) => unknown>>
+  /** A real client, in place of `client` and `kv`. */
+  daemon?: Client
   /** Called for each program that is run; returns its exit status. */
   runProgram?: (words: readonly string[], stdin: string, env: Record<string, string>) => number
   env?: Record<string, string>
@@ -88,7 +90,8 @@ function fakeRuntime(fake: FakeWorld, streams: Partial<Io>): Runtime {
       if (fake.labs instanceof Error) throw fake.labs
       return fake.labs ?? []
     },
-    openClient: async () => scripted({ ...fake.client, kv: scripted(fake.kv ?? {}) }) as unknown as Client,
+    openClient: async () =>
+      fake.daemon ?? (scripted({ ...fake.client, kv: scripted(fake.kv ?? {}) }) as unknown as Client),
   }
 }
 

@@ -254,7 +254,7 @@ test.each([
   ["[1]", "it is not an object"],
   ['[{"key":"a","value":""},{"value":""}]', "entry 2"],
   ['[{"key":"","value":""}]', "its key is not a text, or empty"],
-  ['[{"key":"a/../b","value":""}]', "'..' is not allowed between slashes"],
+  ['[{"key":"\\udce9/../b","value":""}]', "'..' is not allowed between slashes"],
   ['[{"key":"a"}]', "its value is not a text"],
   ['[{"key":"a","value":"?"}]', "its value is not base64"],
   ['[{"key":"a","value":"","flags":18446744073709551616}]', "its flags are not"],
@@ -377,4 +377,12 @@ test("a value that looks like a negative number", async () => {
     expect((await ovl(["kv", "put", "limits/low", value], { kv: { put } })).status).toBe(0)
   expect(values).toEqual(["-1", "-0.5", "-1e3"])
   expect((await ovl(["kv", "put", "a", "-x"])).status).toBe(2)
+})
+
+test("import counts keys by their size in JSON, where a control character has six bytes", async () => {
+  const items = Array.from({ length: 12 }, (_, n) => ({ key: `${n}`.padEnd(60_000, "\x01"), value: "" }))
+  const sizes: number[] = []
+  const putAll = (writes: unknown[]) => void sizes.push(writes.length)
+  await ovl(line("kv import"), { kv: { putAll }, stdin: JSON.stringify(items) })
+  expect(sizes).toEqual([11, 1])
 })

@@ -8,7 +8,7 @@ import { decodeTextFile } from "../../base/text-file.ts"
 import type { KvEntry, KvWrite } from "../../client/kv.ts"
 import { exactNumber, parseExact } from "../../client/kv-json.ts"
 import { type Option, NO_CONFIG_KEY } from "../option.ts"
-import { checkKey, prefixOf } from "./key.ts"
+import { checkStoredKey, prefixOf } from "./key.ts"
 import { UINT64_MAX } from "./numbers.ts"
 import { base64 } from "./format-entry.ts"
 
@@ -67,7 +67,7 @@ function parseEntry(item: unknown, prefix: string, refuse: (why: string) => OvlE
   if (typeof key !== "string" || prefixOf(key) === "") throw refuse("its key is not a text, or empty")
   const fullKey = prefix + prefixOf(key)
   try {
-    checkKey(fullKey)
+    checkStoredKey(fullKey)
   } catch (thrown) {
     throw refuse((thrown as OvlError).message)
   }

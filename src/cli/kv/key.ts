@@ -12,13 +12,26 @@ export function checkKey(key: string): void {
   if (why !== null) throw keyInvalid(key, why)
 }
 
+/** Whether a URL can name the key. A transaction can also write others. */
+export function fitsInPath(key: string): boolean {
+  return whyInvalid(key) === null
+}
+
+/** Accepts every key that the store can have: any text fits into a transaction. Errors: key_invalid (usage). */
+export function checkStoredKey(key: string): void {
+  if (!key.isWellFormed()) checkKey(key)
+  else if (Buffer.byteLength(key) > KV_KEY_MAX_BYTES) throw keyInvalid(key, TOO_LONG)
+}
+
+const TOO_LONG = `it is longer than ${KV_KEY_MAX_BYTES} bytes`
+
 function whyInvalid(key: string): string | null {
   const bytes = bytesFromText(key)
   // A lone surrogate must stand for a byte that is not UTF-8.
   if (UNPRINTABLE.test(key.toWellFormed()) || textFromBytes(bytes) !== key)
     return "it contains a character that is not printable"
   if (key.split("/").includes("..")) return "'..' is not allowed between slashes"
-  return bytes.length > KV_KEY_MAX_BYTES ? `it is longer than ${KV_KEY_MAX_BYTES} bytes` : null
+  return bytes.length > KV_KEY_MAX_BYTES ? TOO_LONG : null
 }
 
 /** Removes leading slashes, like Consul's clients. Errors: key_invalid (usage) if nothing is left. */

@@ -1,7 +1,7 @@
 import { OvlError } from "../../../base/errors.ts"
 import type { KvClient, KvEntry } from "../../../client/kv.ts"
 import { defineCommand } from "../../command.ts"
-import { prefixOf } from "../../kv/key.ts"
+import { fitsInPath, prefixOf } from "../../kv/key.ts"
 import { EXCLUDE_OPTION, exportItems, isExcluded } from "../../kv/export-format.ts"
 
 export const kvExport = defineCommand({
@@ -50,7 +50,7 @@ export const kvExport = defineCommand({
 
 /** Servers before 0.3.0 list each byte that is not UTF-8 as U+FFFD, which a key may also really contain. */
 async function isRenamed(kv: KvClient, { key, createIndex }: KvEntry): Promise<boolean> {
-  return key.includes("\ufffd") && (await kv.get(key)).entry?.createIndex !== createIndex
+  return key.includes("\ufffd") && fitsInPath(key) && (await kv.get(key)).entry?.createIndex !== createIndex
 }
 
 function renamedError(key: string): OvlError {

@@ -5,7 +5,7 @@ import { defineCommand } from "../../command.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import { readInput, sourceName } from "../../io/read-input.ts"
-import { prefixOf } from "../../kv/key.ts"
+import { fitsInPath, prefixOf } from "../../kv/key.ts"
 import { EXCLUDE_OPTION, isExcluded, parseImport } from "../../kv/export-format.ts"
 import { plural } from "../../render/text.ts"
 
@@ -107,7 +107,7 @@ async function findReadOnlyPrefix(kv: KvClient, batch: readonly KvWrite[]): Prom
     if (at > 0) candidates.set(write.key.slice(0, at + RECORDS.length), write)
   }
   for (const [prefix, write] of candidates) {
-    const isRefused = await kv.put(write).then(
+    const isRefused = await writeBatch(kv, [write]).then(
       () => false,
       (thrown) => asOvlError(thrown).code === "key_protected",
     )
@@ -116,17 +116,17 @@ async function findReadOnlyPrefix(kv: KvClient, batch: readonly KvWrite[]): Prom
   return null
 }
 
-/** A single key is written without a transaction: base64 in JSON could exceed the size limit of a request. */
+/** A single key is written without a transaction where a URL can name it: it may be one that is not UTF-8. */
 async function writeBatch(kv: KvClient, batch: readonly KvWrite[]): Promise<void> {
-  if (batch.length === 1) await kv.put(batch[0]!)
-  else if (batch.length > 1) await kv.putAll(batch)
+  if (batch.length === 1 && fitsInPath(batch[0]!.key)) await kv.put(batch[0]!)
+  else if (batch.length > 0) await kv.putAll(batch)
 }
 
 function* batches(writes: readonly KvWrite[]): Generator<KvWrite[]> {
   let batch: KvWrite[] = []
   let bytes = 0
   for (const write of writes) {
-    const more = Buffer.byteLength(write.key) + write.value.length
+    const more = Buffer.byteLength(JSON.stringify(write.key)) + write.value.length
     // The JSON of a transaction cannot hold a key that is not UTF-8, so it is written alone.
     const isApart = !write.key.isWellFormed() || batch[0]?.key.isWellFormed() === false
     const isFull = batch.length === TXN_OPERATIONS_MAX || bytes + more > KV_IMPORT_BATCH_MAX_BYTES
