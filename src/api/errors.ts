@@ -6,6 +6,7 @@ import type { ZodError } from "zod"
 import { AssertionError } from "../base/assert.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
+import { isUnanswered } from "../store/errors.ts"
 
 export function errorAnswer(thrown: unknown, log: Log): Response {
   const error = asOvlError(thrown)
@@ -33,6 +34,17 @@ export function consulErrorAnswer(thrown: unknown, log: Log): Response {
  * and the original message is sent.
  */
 const NO_LEADER = new Set(["no_server", "not_leader", "no_leader", "leader_unreachable"])
+
+/**
+ * For errors of a change: where the answer of another node is missing, adds that the change may have been made. It is
+ * part of the message, because Consul's paths send nothing else.
+ */
+export function unansweredChange(thrown: unknown): unknown {
+  if (!(thrown instanceof OvlError) || !isUnanswered(thrown)) return thrown
+  const { code, kind, message } = thrown
+  const hint = "check whether it was done before you try again"
+  return OvlError.received({ code, kind, message: `${message}; it may have been done`, hint, cause: thrown })
+}
 
 /** An error in Consul's format: plain text without a line end. */
 export function consulText(status: number, text: string, headers: Record<string, string> = {}): Response {

@@ -4,6 +4,8 @@
  */
 import type { HttpResponseMessage, HttpRequestMessage, LocalNode, StaleRead } from "../agent/local-node.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
+import { isUnanswered } from "../store/errors.ts"
+import { unansweredChange } from "./errors.ts"
 import { type Application, queryOf } from "./request-context.ts"
 
 /** Connection-specific headers (RFC 9110 section 7.6.1), and those that the next hop sets itself. */
@@ -32,7 +34,7 @@ interface Forwarded {
   stale?: StaleRead
 }
 
-/** Errors: no_server (unavailable). */
+/** Errors, all unavailable: no_server; for a change also those of `unansweredChange`. */
 export async function forward(
   node: LocalNode,
   { method, target, headers, body, signal, stale }: Forwarded,
@@ -40,7 +42,7 @@ export async function forward(
   const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))
   const question = { method, target: withoutToken(target), headers: passed, body }
   const answer = await node.forwardRequest(question, signal, stale ?? null).catch((error) => {
-    throw method === "GET" ? asNoServer(error) : error
+    throw method === "GET" ? asNoServer(error) : unansweredChange(error)
   })
   const hasBody = answer.status !== 204 && answer.status !== 304
   return new Response(hasBody ? ownBytes(answer.body) : null, { status: answer.status, headers: answer.headers })
@@ -49,7 +51,7 @@ export async function forward(
 /** A read without side effects can be reported as "no server" when the connection was lost, so that clients retry. */
 function asNoServer(thrown: unknown): unknown {
   const error = asOvlError(thrown)
-  if (error.code !== "peer_closed" && error.code !== "peer_timeout") return thrown
+  if (!isUnanswered(error)) return thrown
   return new OvlError("no_server", error.message, { kind: "unavailable", hint: error.hint, cause: thrown })
 }
 

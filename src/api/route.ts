@@ -8,7 +8,7 @@ import type { Log } from "../base/log.ts"
 import type { Requirement } from "./access.ts"
 import { readJson, API_BODY_MAX_BYTES } from "./body.ts"
 import { type Bindings, queryOf } from "./request-context.ts"
-import { schemaError } from "./errors.ts"
+import { schemaError, unansweredChange } from "./errors.ts"
 
 /** A boolean query parameter: `?force`, `?force=true`, `?force=false`; default false. */
 export const flagSchema = z
@@ -103,16 +103,20 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         return node.waitForRevision(revision)
       }
       nameIt(null)
-      const result = await definition.handle({
-        node,
-        log,
-        params,
-        body,
-        query,
-        signal,
-        disableIdleTimeout,
-        waitFor,
-      })
+      const result = await definition
+        .handle({
+          node,
+          log,
+          params,
+          body,
+          query,
+          signal,
+          disableIdleTimeout,
+          waitFor,
+        })
+        .catch((error) => {
+          throw definition.change && !answer.type ? unansweredChange(error) : error
+        })
       nameIt(result)
       if (result instanceof Response) return result
       if (answer.status === 204) return new Response(null, { status: 204 })

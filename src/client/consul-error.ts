@@ -41,6 +41,21 @@ const MEANINGS: readonly Meaning[] = [
   { status: 422, matches: /snapshot/, code: "snapshot_invalid", kind: "invalid", hint: "nothing was changed" },
   {
     status: 500,
+    // The second form is that of a client node before 0.3.0.
+    matches: /it may have been done$|: timed out$/,
+    code: "outcome_unknown",
+    kind: "unavailable",
+    hint: "check whether it was done before you try again",
+  },
+  {
+    status: 500,
+    matches: /^cannot write to the store: .* while the daemon runs$/,
+    code: "store_replaced",
+    kind: "unavailable",
+    hint: "`ovl status` on the server says what to do",
+  },
+  {
+    status: 500,
     matches: /no cluster leader|no server|no leader|try again|busy/i,
     code: "no_leader",
     kind: "unavailable",

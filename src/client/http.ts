@@ -24,7 +24,7 @@ type BunFetchOptions = RequestInit & { unix?: string; timeout?: false; tls?: { c
 /** Resolves to a successful response. Errors: those of the daemon and of `send`. */
 export async function request(address: DaemonAddress, httpRequest: HttpRequest): Promise<Response> {
   const response = await send(address, httpRequest)
-  if (!response.ok) throw await errorOf(response, nameOf(address))
+  if (!response.ok) throw await errorOf(response, address)
   return response
 }
 
@@ -63,6 +63,8 @@ function watched<T>(address: DaemonAddress, work: Promise<T>, isChange = false):
 function transmit(address: DaemonAddress, { method, target, body, bytes, signal }: HttpRequest): Promise<Response> {
   const headers: Record<string, string> = {}
   const options: BunFetchOptions = { method, headers, signal, timeout: false }
+  // When a reused connection breaks, Bun sends the request again: a change could be made twice, or look as if never sent.
+  if (method !== "GET") options.keepalive = false
   if (body !== undefined) {
     headers["Content-Type"] = "application/json"
     options.body = JSON.stringify(body)
@@ -145,8 +147,8 @@ function nameOf(address: DaemonAddress): string {
   return "socket" in address ? address.socket : address.url
 }
 
-async function errorOf(response: Response, where: string): Promise<OvlError> {
-  const text = await response.text()
+async function errorOf(response: Response, address: DaemonAddress): Promise<OvlError> {
+  const text = new TextDecoder().decode(await readBody(address, response))
   try {
     const body = JSON.parse(text) as ErrorBody
     if (typeof body.error.code === "string") return OvlError.fromHttp(response.status, body)
@@ -154,7 +156,7 @@ async function errorOf(response: Response, where: string): Promise<OvlError> {
     // Not an error of ovl: reported below with its first line.
   }
   const [line = ""] = text.split("\n")
-  return new OvlError("answer_malformed", `${where} answered ${response.status}: ${line.slice(0, 200)}`, {
+  return new OvlError("answer_malformed", `${nameOf(address)} answered ${response.status}: ${line.slice(0, 200)}`, {
     hint: "check that an ovl daemon listens there",
   })
 }
@@ -176,7 +178,7 @@ function connectionError(address: DaemonAddress, thrown: unknown): OvlError {
       cause: thrown,
     })
   }
-  if (code === "ECONNRESET") return connectionLost(address, thrown)
+  if (code === "ECONNRESET" || code === "EPIPE") return connectionLost(address, thrown)
   return new OvlError("no_daemon", `cannot reach the daemon at ${where}: ${REASONS[code] ?? message}`, {
     kind: "unavailable",
     hint:

@@ -39,6 +39,13 @@ export function outcomeUnknown(action = WRITE, cause?: unknown): OvlError {
   })
 }
 
+const UNANSWERED = new Set(["peer_closed", "peer_timeout"])
+
+/** Whether a request may have reached another node, whose answer is missing. */
+export function isUnanswered(error: OvlError): boolean {
+  return UNANSWERED.has(error.code)
+}
+
 export function storeClosed(): OvlError {
   return new OvlError("store_closed", "store is closed", { kind: "unavailable" })
 }

@@ -60,7 +60,7 @@ export const CLUSTER_CODES = {
   },
   outcome_unknown: {
     kinds: ["unavailable"],
-    means: "The leader was lost before it answered: the change may have been made.",
+    means: "The server was lost, or did not answer in time: the change may have been made.",
     causes: "It was stopped or disconnected during the request.",
     remedy: "Check whether it was done before you try again.",
   },

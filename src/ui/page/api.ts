@@ -65,7 +65,11 @@ export async function send(method: string, target: string, body?: unknown, signa
   if (token !== null) headers.Authorization = `Bearer ${token}`
   const isText = typeof body === "string"
   if (body !== undefined && !isText) headers["Content-Type"] = "application/json"
-  const response = await fetch(target, { method, headers, body: isText ? body : JSON.stringify(body), signal })
+  const response = await fetch(target, { method, headers, body: isText ? body : JSON.stringify(body), signal }).catch(
+    (error) => {
+      throw method === "GET" ? error : refusal("The daemon did not answer. The request may have been carried out.")
+    },
+  )
   if (response.ok) return response
   const text = await response.text()
   throw errorOf(response.status, text)

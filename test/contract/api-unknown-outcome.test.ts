@@ -1,0 +1,58 @@
+/** A change whose answer is missing says that it may have been made. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { join } from "node:path"
+import { createApp } from "../../src/api/app.ts"
+import { listenUnix } from "../../src/api/http-listeners.ts"
+import { OvlError } from "../../src/base/errors.ts"
+import { silentLog } from "../../src/base/log.ts"
+import { createClient } from "../../src/client/client.ts"
+import { send } from "../../src/client/http.ts"
+import { type Fixture, openFixture } from "./api-fixture.ts"
+
+let f: Fixture
+beforeAll(async () => {
+  f = await openFixture()
+})
+afterAll(() => f.close())
+
+const WRITE = { key: "busy", value: new Uint8Array(), flags: 0n }
+const failure = (work: Promise<unknown>) =>
+  work.then(
+    () => "ok",
+    ({ code, exitStatus, message }: OvlError) =>
+      `${code} ${exitStatus}${message.endsWith("may have been done") ? " unknown" : ""}`,
+  )
+
+test.each(["peer_timeout", "peer_closed"] as const)("%s between a client node and its server", async (code) => {
+  const lose = () => Promise.reject(new OvlError(code, "/v1/kv/busy: no answer", { kind: "unavailable" }))
+  const cluster = { ...f.node.cluster, createToken: lose, listTokens: lose }
+  const node = Object.assign(Object.create(f.node), { store: null, forwardRequest: lose, cluster })
+  const socket = join(f.dir, "client.sock")
+  const listener = await listenUnix(createApp(node, { log: silentLog }), socket)
+  const client = createClient({ socket })
+  const { kv } = client
+  const writes = [kv.put(WRITE), kv.putAll([WRITE]), kv.delete("a"), kv.restoreSnapshot(new Blob(["x"]))]
+  expect(await Promise.all(writes.map(failure))).toEqual(writes.map(() => "outcome_unknown 6 unknown"))
+  const session = await send({ socket }, { method: "PUT", target: "/v1/session/create" })
+  expect([session.status, await session.text()]).toEqual([500, expect.stringContaining("may have been done")])
+  expect(await failure(client.createToken({}))).toBe(`${code} 6 unknown`)
+  expect([await failure(kv.get("a")), await failure(client.tokens())]).toEqual(["no_leader 6", `${code} 6`])
+  await listener.close()
+})
+
+test("a daemon that ends during the second write of a connection is not reported as absent", async () => {
+  const socket = join(f.dir, "dying.sock")
+  let requests = 0
+  const server = Bun.listen({
+    unix: socket,
+    socket: {
+      data(connection, bytes) {
+        if (!bytes.includes("PUT ")) return
+        if (++requests === 1) connection.write("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue")
+        else server.stop(true)
+      },
+    },
+  })
+  const { kv } = createClient({ socket })
+  expect([await failure(kv.put(WRITE)), await failure(kv.put(WRITE))]).toEqual(["ok", "connection_lost 6"])
+})
