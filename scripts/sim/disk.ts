@@ -148,6 +148,10 @@ export class SimDisk implements RaftDisk {
     return { tables: eachTable((name) => tables[name].copy()), release: () => {} }
   }
 
+  replacedError(): null {
+    return null
+  }
+
   fullDiskError(): OvlError | null {
     return this.isFull ? new OvlError("store_full", "write to the store: the disk is full") : null
   }

@@ -3,6 +3,7 @@
  * loads LMDB's native addon, so only the daemon does.
  */
 import type { Clock } from "../base/clock.ts"
+import type { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
 import type { Backend } from "./tables/backend.ts"
@@ -42,6 +43,8 @@ export interface EmbeddedStore {
   transport: ReplicationTransport
   /** Counters since the start. */
   counters(): StoreCounters
+  /** `store_replaced` while the files of the store are not in their place. */
+  replacedError(): OvlError | null
 }
 
 /**
@@ -79,7 +82,13 @@ async function openOnBackend(
     const store = new StoreEngine({ backend, consensus, clock, log })
     await consensus.ready()
     const replication = new Membership(consensus, clock)
-    return { store, replication, transport, counters: () => consensus.counters() }
+    return {
+      store,
+      replication,
+      transport,
+      counters: () => consensus.counters(),
+      replacedError: () => backend.replacedError(),
+    }
   } catch (thrown) {
     await backend.close()
     throw thrown

@@ -58,4 +58,19 @@ describeAsRoot("a rolling restart of three servers", () => {
     expect(versions()).toEqual(servers.map(({ name }) => `${name} ${NEXT_VERSION}`))
     await dumpsEqual(servers)
   })
+
+  test("a follower whose data directory is moved stops acknowledging, and continues after it is back", async () => {
+    const follower = servers.find((node) => !node.status().node.leader)!
+    follower.machine.sh("mv $OVL_DATA_DIR $OVL_DATA_DIR.away")
+    const leader = servers.find((node) => node.status().node.leader)!
+    leader.ovl("kv put moved 1")
+    expect(follower.try("kv put refused 1").status).toBe(6)
+    const { health, problems } = follower.status()
+    expect([health, problems.filter(({ code }) => code === "store_replaced").length]).toEqual(["degraded", 1])
+    follower.machine.sh("mv $OVL_DATA_DIR.away $OVL_DATA_DIR")
+    await follower.stop()
+    await follower.resume()
+    await allVote(servers)
+    expect(follower.ovl("kv get moved")).toBe("1")
+  })
 })

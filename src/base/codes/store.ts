@@ -152,6 +152,14 @@ export const STORE_CODES = {
     causes: "A faulty disk.",
     remedy: "Check `dmesg`, and the disk of the data directory.",
   },
+  store_replaced: {
+    kinds: ["unavailable"],
+    problem: "error",
+    means: "The files of the store are no longer those that the daemon has opened, so it writes nothing.",
+    causes: "The data directory was removed, moved, mounted over or replaced by a copy while the daemon ran.",
+    remedy:
+      "On the only server, move the original back, and writes continue. Otherwise run `ovl backup save FILE` before you stop the daemon, and restore that with `ovl serve --restore FILE`: a copy lacks later writes. On one of several servers, move the original back and restart the daemon; or run `ovl node rm` for it on another server, `ovl down --all` here, which also ends the workloads, and join again.",
+  },
   store_full: {
     kinds: ["failed"],
     means: "The disk of the data directory is full. Reads and deletions still work.",

@@ -24,7 +24,7 @@ function part(peers: RaftPeerState[], leader: string | null) {
   } as LocalCluster
   const identity = { recoveryEpoch: 0 } as Identity
   const rest = { dataDir: "/nowhere", measures: () => [], onEpoch: () => {}, log: silentLog }
-  return openLocalServer({ ...rest, identity, cluster, replication, peers: () => peers })
+  return openLocalServer({ ...rest, identity, cluster, replication, peers: () => peers, replacedError: () => null })
 }
 
 test("without a leader, server states follow from the connections", () => {

@@ -17,6 +17,7 @@ export interface LocalServerOptions extends RecoveryContext {
   peers(): RaftPeerState[]
   /** Metrics of the store, of replication and of the transport. */
   measures(): Measure[]
+  replacedError(): OvlError | null
   log: Log
 }
 
@@ -31,7 +32,7 @@ export function openLocalServer(options: LocalServerOptions): LocalServer & { cl
     status: () => replication.status(),
     view: () => viewOf(cluster.localRaftView(), options.peers()),
     refusal: () => refusalOf(options.peers()),
-    problems: () => options.peers().flatMap(problemsOf),
+    problems: () => [...storeProblems(options), ...options.peers().flatMap(problemsOf)],
     measures: () => options.measures(),
     recoveryPreview: () => cluster.recoveryPreview(),
     recover: async () => {
@@ -58,6 +59,12 @@ export const MEMBERSHIP_ENDED = new Set(["not_member", "wrong_recovery_epoch"])
 
 function refusalOf(peers: readonly RaftPeerState[]): OvlError | null {
   return peers.find(({ lastError }) => lastError && MEMBERSHIP_ENDED.has(lastError.code))?.lastError ?? null
+}
+
+/** A store that has stopped is reported with the replication status. */
+function storeProblems({ replication, replacedError }: LocalServerOptions): Problem[] {
+  const error = replication.status().failure ? null : replacedError()
+  return error ? [{ code: error.code, message: error.message, hint: error.hint, level: "error" }] : []
 }
 
 function problemsOf({ lastError }: RaftPeerState): Problem[] {

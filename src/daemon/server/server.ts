@@ -124,6 +124,7 @@ export async function openServer(options: ServerOptions, undo: UndoStack): Promi
     replication,
     peers: () => peers.transport.peers(),
     measures: () => [...storeMetrics(embedded.counters(), dataDir), ...peerMetrics(peers.transport.peers())],
+    replacedError: () => embedded.replacedError(),
     onEpoch: () => cutOffOthers(listener, store, identity.nodeId),
     log,
   })
@@ -161,7 +162,8 @@ async function handOver(replication: Replication, log: Log): Promise<void> {
 
 function endOnFailure({ embedded, log, onFailure }: ServerOptions): void {
   const { failure } = embedded.replication.status()
-  if (failure === null) return
+  // A restart would continue with the other files, or start a new cluster without any. `status` reports it instead.
+  if (failure === null || failure.code === "store_replaced") return
   const { message: why, hint } = failure
   log.error("store failed; the daemon stops, the data plane stays as it is", { why, hint })
   onFailure()

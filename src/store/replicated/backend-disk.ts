@@ -88,6 +88,10 @@ export class BackendDisk implements RaftDisk {
     return this.#backend.fullDiskError()
   }
 
+  replacedError(): OvlError | null {
+    return this.#backend.replacedError()
+  }
+
   get hasStaleRows(): boolean {
     return this.#backend.hasStaleRows
   }

@@ -72,6 +72,8 @@ export class RaftDriver {
   #writeNotBefore = 0
   #onRecovered: ((error: OvlError | null) => void) | null = null
   #failure: OvlError | null = null
+  /** Set while the files of the store are not in their place: nothing is written. */
+  #replaced: OvlError | null = null
   #isClosed = false
 
   /** Loads what the disk has; `start` begins. Throws `data_corrupt`, `log_too_new`. */
@@ -138,6 +140,7 @@ export class RaftDriver {
   }
 
   tick(): void {
+    this.#checkFiles()
     if (this.#failure) return
     this.#tick++
     this.#node.tick()
@@ -241,7 +244,8 @@ export class RaftDriver {
    * on disk; the server becomes leader soon after.
    */
   recoverAlone(settle: (error: OvlError | null) => void): void {
-    if (this.#failure) return settle(this.#failure)
+    const refusal = this.#failure ?? this.#disk.replacedError()
+    if (refusal) return settle(refusal)
     this.#onRecovered = settle
     this.#proposals.refuseQueued(notLeader())
     this.#planner.discardPending()
@@ -287,7 +291,18 @@ export class RaftDriver {
     if (this.raft.role !== "leader") return this.isOnlyMember ? undefined : this.#proposals.refuseQueued(notLeader())
     // Proposals that arrive during a disk write share the next batch, and one append to each follower.
     if (this.#batch) return
+    if (this.isOnlyMember) this.#checkFiles()
+    if (this.#replaced) return this.#proposals.refuseQueued(this.#replaced)
     this.counters.proposals += this.#proposals.appendQueued(this.#node, this.#planner.pending, this.#tick)
+  }
+
+  /**
+   * A single server continues to serve reads, so that a backup can rescue what only its open file has. One of several
+   * stops, so that the others continue without it.
+   */
+  #checkFiles(): void {
+    this.#replaced = this.#disk.replacedError()
+    if (this.#replaced && !this.isOnlyMember) this.#fail(this.#replaced)
   }
 
   #handleReady(ready: Ready): void {
@@ -350,7 +365,7 @@ export class RaftDriver {
 
   /** Starts the next disk write, if there is one. Returns whether it is already done. */
   #writeNextBatch(): boolean {
-    if (this.#batch || this.#failure || this.#tick < this.#writeNotBefore) return false
+    if (this.#batch || this.#failure || this.#replaced || this.#tick < this.#writeNotBefore) return false
     const batch = this.#onRecovered ? this.#nextRecoveryBatch() : this.#nextBatch()
     if (batch === null) {
       this.#sendConfirmations(this.#planner.pending.takeMessages())

@@ -62,6 +62,8 @@ export interface RaftDisk extends Omit<Storage, "snapshot" | "initialState">, Pi
   write(batch: WriteBatch, done: (error: OvlError | null) => void): void
   /** `store_full` while the disk has no space for commands that need more; null otherwise. */
   fullDiskError(): OvlError | null
+  /** `store_replaced` while the next start would not find what is written now; null otherwise. */
+  replacedError(): OvlError | null
   /** Whether rows of a replaced state are left. Each batch deletes some of them, an empty batch too. */
   readonly hasStaleRows: boolean
 }

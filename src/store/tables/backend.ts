@@ -11,7 +11,7 @@ export interface Backend extends PinnableTables {
    * turn, in which reads of `tables` still see the last commit. Commits and loads of a stage run one after the other.
    *
    * `install`: the staged tables replace the state in the same commit; `work` then sees them. Changes of the old state
-   * must not be pending anywhere. Rejects with `store_full` or `store_failed`.
+   * must not be pending anywhere. Rejects with `store_full`, `store_replaced` or `store_failed`.
    */
   commit<T>(work: (tables: CommitTables, pause: () => Promise<void>) => T | Promise<T>, install?: Stage): Promise<T>
   /** Like `commit`, but synchronous: blocks the event loop until the disk is done. Not allowed while `isBusy`. */
@@ -34,6 +34,8 @@ export interface Backend extends PinnableTables {
   readonly hasStaleRows: boolean
   /** `store_full` while the disk has no space for commands that need more; null otherwise. */
   fullDiskError(): OvlError | null
+  /** `store_replaced` while the next start would not find what is committed now; null otherwise. */
+  replacedError(): OvlError | null
   /** Completes pending commits; refuses later ones with `store_closed`. */
   close(): Promise<void>
 }

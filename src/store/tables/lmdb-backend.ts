@@ -16,6 +16,7 @@ import { Generations, type RootDatabase } from "./generations.ts"
 import { checkLmdbFile } from "./lmdb-file-check.ts"
 import { BINARY, LmdbReadTable, type Pinned, type Snapshot } from "./lmdb-tables.ts"
 import { ScratchFile } from "./scratch-file.ts"
+import { DataFileGuard } from "./data-file-guard.ts"
 import { DiskSpace } from "./disk-space.ts"
 import { type CommitTables, type DurableTables, eachTable, type Tables } from "./tables.ts"
 
@@ -29,6 +30,7 @@ interface Root extends RootDatabase {
   childTransaction<T>(work: () => T): Promise<Awaited<T>>
   useReadTransaction(): Pinned
   resetReadTxn(): void
+  getStats(): { pageSize: number }
   close(): Promise<void>
 }
 
@@ -41,7 +43,7 @@ export function openLmdbBackend(dataDir: string, log: Log): Backend {
   try {
     const existing = checkLmdbFile(directory.dataFile)
     const space = new DiskSpace(directory.path, log)
-    return new LmdbBackend(directory, space, existing)
+    return new LmdbBackend(directory, space, existing, log)
   } catch (thrown) {
     directory.release()
     throw explainFileError(dataDir, thrown)
@@ -53,6 +55,7 @@ class LmdbBackend implements Backend {
   readonly #directory: StoreDirectory
   readonly #space: DiskSpace
   readonly #root: Root
+  readonly #guard: DataFileGuard
   readonly #generations: Generations
   #snapshot: Snapshot
   /** The last requested transaction, and the number of unfinished ones. */
@@ -62,7 +65,7 @@ class LmdbBackend implements Backend {
   #hasLeftovers: boolean
   #isClosed = false
 
-  constructor(directory: StoreDirectory, space: DiskSpace, existing: boolean) {
+  constructor(directory: StoreDirectory, space: DiskSpace, existing: boolean, log: Log) {
     this.#directory = directory
     this.#space = space
     this.#root = open({
@@ -79,8 +82,10 @@ class LmdbBackend implements Backend {
       this.#generations = new Generations(this.#root, directory, existing)
       const generation = this.#generations.read()
       this.#hasLeftovers = !this.#generations.isEmpty(1 - generation)
+      const { pageSize } = this.#root.getStats()
       this.#snapshot = { pinned: this.#pin(), generation }
       this.tables = this.#read(() => this.#snapshot)
+      this.#guard = new DataFileGuard(directory.dataFile, pageSize, log)
     } catch (thrown) {
       void this.#root.close()
       throw space.fullDiskError() ?? thrown
@@ -97,6 +102,10 @@ class LmdbBackend implements Backend {
 
   fullDiskError(): OvlError | null {
     return this.#space.fullDiskError()
+  }
+
+  replacedError(): OvlError | null {
+    return this.#isClosed ? null : this.#guard.error()
   }
 
   commit<T>(work: (tables: CommitTables, pause: () => Promise<void>) => T | Promise<T>, install?: Stage): Promise<T> {
@@ -125,6 +134,7 @@ class LmdbBackend implements Backend {
     const { generation } = this.#snapshot
     let isSwept = false
     let result: T
+    this.#guard.beforeTransaction()
     try {
       result = this.#root.transactionSync(() => {
         const done = work(this.#generations.tables[generation]!)
@@ -133,6 +143,8 @@ class LmdbBackend implements Backend {
       })
     } catch (thrown) {
       throw this.#explain(thrown)
+    } finally {
+      this.#guard.afterTransaction()
     }
     this.#committed(generation, isSwept)
     return result
@@ -199,11 +211,14 @@ class LmdbBackend implements Backend {
   }
 
   async #transact<T>(work: () => T | Promise<T>): Promise<T> {
+    this.#guard.beforeTransaction()
     try {
       // A plain transaction would keep what was written before an error was thrown in it.
       return await this.#root.childTransaction(work as () => T)
     } catch (thrown) {
       throw this.#explain(thrown)
+    } finally {
+      this.#guard.afterTransaction()
     }
   }
 
@@ -243,6 +258,7 @@ class LmdbBackend implements Backend {
     await this.#lastTransaction
     this.#snapshot.pinned.done()
     await this.#root.close()
+    this.#guard.close()
     this.#directory.release()
   }
 

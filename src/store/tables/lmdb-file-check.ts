@@ -10,8 +10,8 @@ import { OvlError } from "../../base/errors.ts"
 const MAGIC = 0xbeefc0de
 const DATA_VERSION = 2
 const META_PAGES = 2
-const PAGE_HEADER_BYTES = 24
-const META_BYTES = 200
+export const PAGE_HEADER_BYTES = 24
+export const META_BYTES = 200
 /** struct MDB_page: offsets of the page flags and of the end of the node offsets. */
 const PAGE_FLAGS_AT = 18
 const PAGE_LOWER_AT = 20

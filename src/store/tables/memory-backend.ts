@@ -35,6 +35,7 @@ export function memoryBackend(): Backend {
     hasStaleRows: false,
     isBusy: false,
     fullDiskError: () => null,
+    replacedError: () => null,
     close: () => Promise.resolve(),
   }
 }
