@@ -161,6 +161,11 @@ export class Context<O extends OptionTable = OptionTable, A extends ArgumentTabl
     this.notice(`warning: ${message}`)
   }
 
+  /** Warns about those of the options that are on the command line. Variables and the file also serve other calls. */
+  warnIgnored(names: readonly string[], why: string): void {
+    for (const name of names) if (this.origins[name] === "line") this.warn(`--${name} has no effect: ${why}`)
+  }
+
   /** Writes an error to stderr. The command continues. */
   reportError(thrown: unknown): void {
     const { json, verbose } = this.settings

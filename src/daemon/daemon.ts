@@ -31,6 +31,7 @@ import { networkFileSystem } from "../linux/network-file-system.ts"
 import { raiseOpenFilesLimit } from "../linux/open-files-limit.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import { canonicalIp, familyOf } from "../model/addresses/ip.ts"
+import { hasSubnet } from "../overlay/egress-ipv4.ts"
 import { cniRoute } from "../plugins/cni/route.ts"
 import { INTEGRATIONS } from "../plugins/containers/integrations.ts"
 import { startNetworkFilesSync } from "../plugins/containers/network-files-sync.ts"
@@ -266,6 +267,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   })
   if (options.secureByDefault !== undefined)
     await storeSecureDefault(options.secureByDefault, { node, clock: systemClock, log }, undo)
+  warnAboutEgressSubnet(options, kernel)
   await openApiListeners(app, { http, identity, runDir }, undo)
   backups = startBackups(options, { identity, server }, undo)
   return { node, identity, kernel, address }
@@ -339,6 +341,17 @@ function warnAboutHost({ dataDir, log }: DaemonOptions, openFiles: ReturnType<ty
   const type = networkFileSystem(dataDir)
   if (type !== null)
     log.warn("the data directory is on a network file system, where the store may be damaged", { dataDir, type })
+}
+
+/** An egress bridge keeps its subnet for as long as it exists. */
+function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, kernel: LinuxKernel): void {
+  if (egressSubnet === null) return
+  const current = kernel.observeEgress()?.bridge.addresses.find((each) => !each.includes(":"))
+  if (current === undefined || hasSubnet(current, egressSubnet)) return
+  log.warn("--egress-subnet has no effect while the egress bridge has another subnet", {
+    current,
+    hint: "it applies after `ovl down` or a reboot",
+  })
 }
 
 function roleOfNewNode({ mode, server }: DaemonOptions): Identity["role"] {

@@ -7,6 +7,7 @@ import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import type { LocalNode } from "../agent/local-node.ts"
 import type { Clock } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
+import type { Log } from "../base/log.ts"
 import { VERSION } from "../base/version.ts"
 import type { NodeFacts } from "../cluster/cluster.ts"
 import { USED_VNIS_MAX } from "../cluster/rpc/schemas.ts"
@@ -37,6 +38,7 @@ export interface NodeFactsReporterOptions {
   publicAddress?: string
   /** VNIs that devices of other programs have on this host. */
   foreignVnis: () => number[]
+  log: Log
 }
 
 export class NodeFactsReporter {
@@ -45,6 +47,7 @@ export class NodeFactsReporter {
   #lastReport: Promise<void> = Promise.resolve()
   /** How long the last search for used VNIs took. */
   #searchMs = 0
+  #hasCheckedOptions = false
 
   constructor(options: NodeFactsReporterOptions) {
     this.#o = options
@@ -97,6 +100,16 @@ export class NodeFactsReporter {
     return local === null ? before : isTranslated((await node.cluster.sourceAddress()).address, local)
   }
 
+  #warnAboutOptions(self: NodeRecord): void {
+    if (this.#hasCheckedOptions) return
+    this.#hasCheckedOptions = true
+    const { nat, publicAddress, log } = this.#o
+    if (nat && !mayBeBehindNat(self)) log.warn("--nat has no effect: this node has an IPv6 address")
+    if (this.#allKnowTunnel) return
+    if (nat) log.warn("--nat has no effect until all nodes have version 0.2.0")
+    if (publicAddress !== undefined) log.warn("--public-address has no effect until all nodes have version 0.2.0")
+  }
+
   async #reportNow(): Promise<void> {
     const { node, identity, dataDir, peerPort } = this.#o
     const known = node.catalog.nodes.get(node.id)
@@ -105,6 +118,7 @@ export class NodeFactsReporter {
         kind: "unavailable",
       })
     const address = this.#address
+    this.#warnAboutOptions({ ...known, address })
     const peerAddress = node.role === "server" ? formatAddress({ host: address, port: peerPort }) : null
     const isReported = nodesWithout(node.catalog.nodes.values(), "reported_vnis").length === 0
     const usedVnis = isReported ? { usedVnis: this.#usedVnis() } : {}

@@ -183,3 +183,8 @@ export function underlayMtu(facts: HostFacts, vtep: string): number | null {
   const sizes = facts.links.filter((link) => link.name !== EGRESS_BRIDGE_NAME && routed.has(link.name))
   return sizes.length === 0 ? null : Math.min(...sizes.map((link) => link.mtu))
 }
+
+/** Whether the bridge's address is the one that this subnet would give it. */
+export function hasSubnet(address: string, subnet: string): boolean {
+  return subnetsIn(subnet).some((each) => gatewayOf(each) === address)
+}

@@ -43,4 +43,29 @@ describeAsRoot("a full disk", () => {
     expect(problems()).not.toContain("disk_full")
     node.ovl(`${RUN} late`)
   })
+
+  test("a store that is replaced by a copy refuses writes, and a backup rescues what the copy lacks", async () => {
+    node.machine.sh("cd $OVL_DATA_DIR; cp -a store copy; echo secret > /run/phrase")
+    node.ovl("kv put after-copy 1")
+    node.machine.sh("cd $OVL_DATA_DIR; rm -r store; mv copy store")
+    expect([node.status().health, problems()[0]]).toEqual(["degraded", "store_replaced"])
+    for (const write of ["kv put lost 1", "network create lost"])
+      expect(JSON.parse(node.try(`${write} --json`).stderr).error.code).toBe("store_replaced")
+    node.ovl("backup save /run/rescue --passphrase-file /run/phrase")
+    await node.stop()
+    node.machine.sh("rm -r $OVL_DATA_DIR/*")
+    await node.launch([
+      "serve",
+      "--advertise",
+      node.address,
+      "--restore",
+      "/run/rescue",
+      "--passphrase-file",
+      "/run/phrase",
+      "--kv-prefix",
+      "other",
+    ])
+    expect(node.ovl("kv get after-copy")).toBe("1")
+    expect((await node.stop())?.stderr).toContain("--kv-prefix has no effect: the cluster keeps its prefix")
+  }, 60_000)
 })

@@ -132,6 +132,7 @@ export const attach = defineCommand({
     }
     const client = await context.client()
     const endpoint = await withProgress(context, client.attach(spec), `attaching to ${network}`)
+    warnIfNoEgress(context, endpoint)
     context.writeResult(endpoint, () => `${endpoint.name}\n`)
     if (tap !== undefined)
       context.notice(
@@ -140,3 +141,14 @@ export const attach = defineCommand({
     return 0
   },
 })
+
+export function warnIfNoEgress(
+  context: Pick<Context, "warnIgnored"> & { options: { egress: boolean } },
+  { egress, network }: { egress: unknown; network: string },
+): void {
+  if (context.options.egress && egress === null)
+    context.warnIgnored(
+      ["egress"],
+      `the endpoint on ${network} has no egress interface; an internal network gives none`,
+    )
+}

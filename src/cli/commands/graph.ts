@@ -30,6 +30,7 @@ export const graph = defineCommand({
   },
   async run(context) {
     const { format, network } = context.options
+    if (context.settings.json) context.warnIgnored(["format"], "--json prints the graph as JSON")
     const client = await context.client()
     const one = network === undefined ? null : await client.network(network)
     const [all, nodes] = await Promise.all([client.networks(), client.nodes()])

@@ -2,6 +2,7 @@ import { isAbsolute, join, resolve } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { defineCommand } from "../command.ts"
 import type { Context } from "../context.ts"
+import { ignoredOptions } from "../daemon/ignored-options.ts"
 import { type TokenSource, tokenSource } from "../daemon/join-token.ts"
 import {
   checkDaemonOptions,
@@ -15,6 +16,7 @@ import { type OptionTable, type OptionValues, NO_CONFIG_KEY } from "../option.ts
 import { requireRoot } from "../preconditions.ts"
 import { fileLines, rootOf } from "../service/file-lines.ts"
 import type { Installed, InstallOptions, ServiceState } from "../service/install.ts"
+import type { Start } from "../service/unit-arguments.ts"
 import { usageError } from "../usage-error.ts"
 
 const OPTIONS = {
@@ -43,7 +45,7 @@ const OPTIONS = {
   "kv-prefix": KV_PREFIX_OPTION,
 } as const satisfies OptionTable
 
-type InstallContext = Pick<Context, "io" | "settings" | "origins" | "sources"> & {
+type InstallContext = Pick<Context, "io" | "settings" | "origins" | "sources" | "warn" | "warnIgnored"> & {
   options: OptionValues<typeof OPTIONS>
   arguments: { words: string[] }
 }
@@ -79,6 +81,8 @@ export const install = defineCommand({
   async run(context) {
     const [runtime, ...more] = context.arguments.words
     if ((runtime === "cni" || runtime === "podman") && more.length === 0) {
+      const unused = Object.keys(OPTIONS).filter((name) => name !== "dry-run" && name !== "root")
+      context.warnIgnored(unused, `install ${runtime} installs no service and replaces no file of others`)
       const { installRuntime } = await import("../service/runtime-commands.ts")
       return installRuntime(context, runtime)
     }
@@ -94,14 +98,8 @@ export const install = defineCommand({
 })
 
 /** Checks the options and the host. Errors: of kind usage, not_root, lab_inside, install_record_corrupt. */
-async function installRequest({
-  options,
-  settings,
-  io,
-  origins,
-  sources,
-  arguments: args,
-}: InstallContext): Promise<InstallOptions> {
+async function installRequest(context: InstallContext): Promise<InstallOptions> {
+  const { options, settings, io, origins, sources, arguments: args } = context
   checkDaemonOptions({ origins, sources }, options)
   checkKvPrefix(options["kv-prefix"], sources)
   if (!isAbsolute(options.prefix))
@@ -125,18 +123,21 @@ async function installRequest({
   const { runningDaemon } = await import("../../agent/host/daemon-lock.ts")
   const [dataDir, runDir] = [resolve(io.cwd(), options["data-dir"]), resolve(io.cwd(), settings.runDir)]
   const before = readManifest(root)
+  const isNode = root === "" && resumes(dataDir)
   const start = unitArguments({
     words: args.words,
     values: { ...options, "run-dir": settings.runDir, config: settings.config },
     origins,
     cwd: io.cwd(),
-    resumes: root === "" && resumes(dataDir),
+    resumes: isNode,
     before: before?.start ?? null,
   })
   const systemd = systemdOf(io)
   const token = start.joins ? tokenSource(origins, options.token, options["token-file"]) : null
   if (start.joins) checkToken(start.servers, token, { isStaged: root !== "", storesToken: root === "" && systemd.runs })
   const isUnchanged = args.words.length === 0 && before !== null && start.words.join(" ") === before.start.join(" ")
+  if (isUnchanged) await warnAboutKeptArguments(context, start)
+  else await warnAboutNewArguments(context, start, isNode ? dataDir : null)
   const isPackagePrefix = origins.prefix === "default" || join(options.prefix, "bin/ovl") === PACKAGED_PROGRAM
   const usesPackage = isPackagePrefix && isPackageInstalled(root)
   return {
@@ -153,6 +154,32 @@ async function installRequest({
     systemd,
     runningDaemon: () => runningDaemon(runDir),
   }
+}
+
+async function warnAboutKeptArguments(context: InstallContext, { words }: Start): Promise<void> {
+  const { PASSED_OPTIONS } = await import("../service/unit-arguments.ts")
+  const why = "the service keeps its arguments unless serve or join is given"
+  context.warnIgnored(["token", "token-file"], why)
+  for (const name of Object.keys(PASSED_OPTIONS)) {
+    const isMissing = context.origins[name] === "variable" && !words.some((word) => word.startsWith(`--${name}=`))
+    if (isMissing && name !== "config") context.warn(`${context.sources[name]} has no effect: ${why}`)
+  }
+}
+
+/** `dataDir` is null unless the service resumes a node. */
+async function warnAboutNewArguments(context: InstallContext, start: Start, dataDir: string | null): Promise<void> {
+  const { options, origins } = context
+  const mode = start.words[0] === "serve" ? "serve" : "join"
+  const { loadIdentity } = await import("../../agent/host/identity.ts")
+  const known = dataDir === null ? null : loadIdentity(dataDir)
+  const node = known ?? { role: mode === "serve" || options.server ? "server" : "client" }
+  for (const warning of ignoredOptions({ mode, options, origins }, node)) context.warn(warning)
+  if (known === null && mode === "join" && origins["kv-prefix"] === "variable")
+    context.warn("--kv-prefix has no effect: a node that joins takes the prefix of its cluster")
+  if (known === null) return
+  const why = "this host is a node already, and stays in its cluster; to join another, run `ovl leave` first"
+  context.warnIgnored(["token", "token-file"], why)
+  if (start.servers.length > 0) context.warn(`SERVER has no effect: ${why}`)
 }
 
 /** An image gets no token, and without systemd there is no service that would use one. */

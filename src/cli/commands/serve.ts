@@ -39,6 +39,7 @@ export const serve = defineCommand({
     const { options } = context
     const kvPrefix = options["kv-prefix"]
     checkKvPrefix(kvPrefix, context.sources)
+    if (options.restore === undefined) context.warnIgnored(["passphrase-file"], "it belongs to --restore")
     const restore = await restoreRequest(context.io, options.restore, options["passphrase-file"])
     return runDaemon(context, { mode: "serve", options, kvPrefix, servers: [], token: null, server: true, restore })
   },

@@ -41,6 +41,7 @@ export const uninstall = defineCommand({
     const { options, settings, io } = context
     const { runtime } = context.arguments
     if (runtime === "cni" || runtime === "podman") {
+      context.warnIgnored(["purge", "data-dir"], `uninstall ${runtime} leaves the node and its data`)
       const { uninstallRuntime } = await import("../service/runtime-commands.ts")
       return uninstallRuntime(context, runtime)
     }
@@ -68,6 +69,9 @@ export const uninstall = defineCommand({
         },
       }),
     )
+    if (root !== "") context.warnIgnored(["purge"], "no data is removed with --root")
+    if (done.dataDir !== resolve(io.cwd(), options["data-dir"]))
+      context.warnIgnored(["data-dir"], `the installed service has the data directory ${done.dataDir}`)
     context.writeResult({ ...done, dryRun }, () => text(done, dryRun))
     if (done.files.length === 0) context.notice("nothing is installed")
     if (dryRun) context.notice("nothing was changed")

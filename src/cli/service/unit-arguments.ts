@@ -9,7 +9,7 @@ import { durationText, isPath } from "../parse/convert.ts"
 import { JOIN_TOKEN_PATH } from "./unit-files.ts"
 
 /** The options of `ovl install` that are passed to the daemon. */
-const PASSED_OPTIONS: OptionTable = {
+export const PASSED_OPTIONS: OptionTable = {
   "run-dir": GLOBAL_OPTIONS["run-dir"],
   config: GLOBAL_OPTIONS.config,
   ...DAEMON_OPTIONS,
@@ -57,17 +57,19 @@ export function unitArguments(choice: StartChoice): Start {
   const server = joins && values.server === true ? ["--server"] : []
   const first = joins ? [servers, ...server, `--token-file=${JOIN_TOKEN_PATH}`] : []
   return {
-    words: [mode, ...first.filter((word) => word !== ""), ...optionWords(choice)],
+    words: [mode, ...first.filter((word) => word !== ""), ...optionWords(choice, mode)],
     joins,
     servers: splitServers(servers),
   }
 }
 
 /** Options from the command line and the environment. The daemon reads the configuration file by itself. */
-function optionWords({ values, origins, cwd }: StartChoice): string[] {
+function optionWords({ values, origins, cwd }: StartChoice, mode: "serve" | "join"): string[] {
   return Object.entries(PASSED_OPTIONS).flatMap(([name, option]) => {
     const value = values[name]
     if ((origins[name] !== "line" && origins[name] !== "variable") || value === undefined) return []
+    // `join` would refuse it, and the service would not start.
+    if (name === "kv-prefix" && mode === "join") return []
     if (option.kind === "duration") return [`--${name}=${durationText(value as number)}`]
     // The service has another working directory.
     const isOff = option.kind === "text" && option.canBeOff && value === "off"

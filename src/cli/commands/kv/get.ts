@@ -49,6 +49,7 @@ export const kvGet = defineCommand({
       throw usageError("keys_and_values", "kv get: --keys shows no values", "leave out --detailed and --base64")
     if (context.origins.separator === "line" && !keys)
       throw usageError("separator_without_keys", "kv get: --separator requires --keys", "add --keys")
+    if (recurse) context.warnIgnored(["separator"], "--recurse lists whole names")
     const { kv } = await context.client()
     if (keys) return showKeys(context, kv, recurse ? "" : options.separator)
     if (recurse) return showBelow(context, kv)

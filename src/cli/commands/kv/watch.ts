@@ -36,6 +36,8 @@ export const kvWatch = defineCommand({
     const { recurse, initial } = context.options
     const { command } = context.arguments
     const key = recurse ? prefixOf(context.arguments.key) : keyOf(context.arguments.key)
+    if (command.length > 0 && context.settings.json)
+      context.warnIgnored(["json"], "CMD gets the changes, and nothing is printed")
     const { kv } = await context.client()
     const changes = watchKeys(kv, key, {
       recurse,

@@ -19,6 +19,7 @@ export const labDown = defineCommand({
   async run(context) {
     const { name, all } = context.options
     requireRootForLab(context.io, "down")
+    if (all) context.warnIgnored(["name"], "--all removes every lab")
     const { labDown: takeApart, labsDown } = await import("../../../lab/down.ts")
     const { resolveLabName, listLabs } = await import("../../../lab/list.ts")
     const names = all ? listLabs().map((lab) => lab.name) : [resolveLabName(name)]

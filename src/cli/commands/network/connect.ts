@@ -1,6 +1,6 @@
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
-import { egressOption, INTERFACE_OPTIONS } from "../attach.ts"
+import { egressOption, INTERFACE_OPTIONS, warnIfNoEgress } from "../attach.ts"
 
 export const networkConnect = defineCommand({
   path: ["network", "connect"],
@@ -36,6 +36,7 @@ export const networkConnect = defineCommand({
     const client = await context.client()
     const request = client.connect(network, { workload, ip, ip6, mac, ifname, egress })
     const endpoint = await withProgress(context, request, `connecting ${workload} to ${network}`)
+    warnIfNoEgress(context, endpoint)
     context.writeResult(endpoint, () => `${endpoint.name}\n`)
     return 0
   },

@@ -9,7 +9,7 @@ import { plural, alignedFacts } from "../../render/text.ts"
 import { requireRoot } from "../../preconditions.ts"
 import { usageError } from "../../usage-error.ts"
 
-type RecoverContext = Pick<Context, "client" | "io" | "settings"> & { options: { "data-dir": string } }
+type RecoverContext = Pick<Context, "client" | "io" | "settings" | "warnIgnored"> & { options: { "data-dir": string } }
 
 export const raftRecover = defineCommand({
   path: ["raft", "recover"],
@@ -49,7 +49,9 @@ export const raftRecover = defineCommand({
 /** Asks the daemon of this node, or reads its data directory if no daemon runs. */
 async function requestRecovery(context: RecoverContext, confirm: boolean): Promise<RecoveryPreview> {
   try {
-    return await (await context.client()).recover({ confirm })
+    const preview = await (await context.client()).recover({ confirm })
+    context.warnIgnored(["data-dir"], `a daemon runs, so this concerns its server ${preview.node}`)
+    return preview
   } catch (thrown) {
     if (!(thrown instanceof OvlError) || thrown.code !== "no_daemon") throw thrown
   }

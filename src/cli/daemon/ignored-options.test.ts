@@ -1,0 +1,76 @@
+import { afterAll, expect, test } from "bun:test"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { saveIdentity } from "../../agent/host/identity.ts"
+import { unitArguments } from "../service/unit-arguments.ts"
+import { ovl } from "../testing.ts"
+
+const dir = mkdtempSync(join(tmpdir(), "ovl-ignored-"))
+afterAll(() => rmSync(dir, { recursive: true }))
+
+const BACKUPS = "--backup-every 1h --backup-dir /b --backup-passphrase-file /p"
+const ignoredIn = (stderr: string) =>
+  [...stderr.matchAll(/^warning: (\S+) (?:has no effect|starts no)/gm)].map(([, name]) => name).join(" ")
+
+test.each([
+  ["client", "join --name n1 --kv-max-value 1000000 --bind 10.0.0.2:8300 --nat", ""],
+  ["server", `join --server --session-ttl-min 1s --kv-max-value 9 --bind 0.0.0.0:9 ${BACKUPS}`, ""],
+  ["server", "serve --kv-prefix swarm", ""],
+  ["client", "join --server", "--server"],
+  ["server", "join --no-server", "--server"],
+  ["client", "serve", "serve"],
+  ["server", "serve --kv-prefix other --name N1", "--name --kv-prefix"],
+  ["client", `join ${BACKUPS}`, "--backup-every --backup-dir --backup-passphrase-file"],
+  ["server", "serve --backup-keep 3", "--backup-keep"],
+  ["client", "join --session-ttl-min 1s --kv-max-value 9 --bind 0.0.0.0:9", "--session-ttl-min --kv-max-value --bind"],
+  ["client", "join --nat --public-address 203.0.113.1", "--public-address"],
+  ["client", "join 10.0.0.9 --token x", "--token SERVER"],
+] as const)("on a %s, %s ignores: %s", async (role, words, expected) => {
+  const texts = { nodeId: "", clusterId: "", address: "", certPem: "", keyPem: "", caPem: "" }
+  saveIdentity(dir, {
+    ...texts,
+    format: 1,
+    recoveryEpoch: 0,
+    name: "n1",
+    role,
+    kvPrefix: "swarm",
+    servers: ["10.0.0.1:8300"],
+  })
+  const { stderr } = await ovl(["install", ...words.split(" "), "--dry-run", "--data-dir", dir])
+  expect(ignoredIn(stderr)).toBe(expected)
+  // The options were accepted: only the copying of the program needs the executable.
+  expect(stderr).toContain("ovl: cannot install")
+})
+
+test("a prefix in the environment does not reach the unit of a join", async () => {
+  const words = ["install", "join", "10.0.0.1", "--root", dir, "--dry-run", "--json"]
+  const { stderr } = await ovl(words, { env: { OVL_KV_PREFIX: "swarm" } })
+  const given = { values: { "kv-prefix": "swarm" }, origins: { "kv-prefix": "variable" } } as const
+  const start = unitArguments({ ...given, words: ["join"], cwd: "/", resumes: true, before: null })
+  expect([start.words, ignoredIn(stderr)]).toEqual([["join"], "--kv-prefix"])
+})
+
+const endpoint = () => ({ name: "a", network: "red", egress: null })
+
+test.each([
+  [`install cni --root ${dir} --dry-run --force --name a`, "--force --name"],
+  [`uninstall cni --root ${dir} --dry-run --purge`, "--purge"],
+  [`uninstall --root ${dir} --dry-run --purge`, "--purge"],
+  ["serve --passphrase-file /p", "--passphrase-file"],
+  ["kv get --keys --recurse --separator : a", "--separator"],
+  ["kv get --keys --separator : a", ""],
+  ["graph --json --format dot", "--format"],
+  ["attach --network red --netns h1 --egress", "--egress"],
+  ["network connect red a --egress", "--egress"],
+  ["network connect red a --no-egress", ""],
+])("ovl %s ignores: %s", async (words, expected) => {
+  const client = {
+    networks: () => [],
+    nodes: () => [],
+    attach: async () => endpoint(),
+    connect: async () => endpoint(),
+  }
+  const { stderr } = await ovl(words.split(" "), { client, kv: { keys: () => [] } })
+  expect(ignoredIn(stderr)).toBe(expected)
+})

@@ -1,0 +1,51 @@
+/** Finds the options of `serve`, `join` and `install` that have no effect on a node. Pure. */
+import type { Identity } from "../../agent/host/identity.ts"
+import type { Origin } from "../option.ts"
+import { KV_VALUE_MAX_BYTES } from "../../base/limits.ts"
+import { BACKUP_OPTIONS } from "./backup-options.ts"
+import type { DaemonValues } from "./options.ts"
+
+export interface GivenOptions {
+  mode: "serve" | "join"
+  options: DaemonValues & { server?: boolean; "kv-prefix"?: string }
+  origins: Readonly<Record<string, Origin>>
+}
+
+/** What the node is, or will be. Only the role is known before its first start. */
+export type NodeFacts = Pick<Identity, "role"> & Partial<Pick<Identity, "name" | "kvPrefix" | "servers">>
+
+const CHANGE_ROLE = "to change the role, run `ovl leave` and join again"
+
+/** One sentence for each such option. */
+export function ignoredOptions({ mode, options, origins }: GivenOptions, node: NodeFacts): string[] {
+  const warnings: string[] = []
+  const ignored = (name: string, why: string) => {
+    if ((origins[name] ?? "default") !== "default") warnings.push(`--${name} has no effect: ${why}`)
+  }
+  const isClient = node.role === "client"
+  if (mode === "serve" && isClient)
+    warnings.push(`serve starts no server: the data directory belongs to a client; ${CHANGE_ROLE}`)
+  if (mode === "join" && options.server === isClient)
+    ignored("server", `this node stays a ${node.role}; ${CHANGE_ROLE}`)
+  if (node.name !== undefined && options.name !== node.name) ignored("name", `this node is named ${node.name}`)
+  if (node.kvPrefix !== undefined && options["kv-prefix"] !== node.kvPrefix)
+    ignored("kv-prefix", `the cluster keeps its prefix ${node.kvPrefix}`)
+  if (options.nat && options["public-address"] !== undefined)
+    ignored("public-address", "other nodes do not connect to a node with --nat")
+  for (const name of Object.keys(BACKUP_OPTIONS)) {
+    if (isClient) ignored(name, "only servers save backups, and this node is a client")
+    else if (options["backup-every"] === undefined) ignored(name, "no backups are scheduled without --backup-every")
+  }
+  if (!isClient) return warnings
+  ignored("session-ttl-min", "this node is a client, and the setting of the servers applies")
+  // A higher limit has an effect: it lets large values pass on to the servers.
+  if (options["kv-max-value"] < KV_VALUE_MAX_BYTES)
+    warnings.push("--kv-max-value has no effect on transactions: this node is a client, and the servers check them")
+  if (node.servers?.every((server) => portOf(server) !== portOf(options.bind)))
+    ignored("bind", "a client only listens for servers that have moved, and they connect to their own port")
+  return warnings
+}
+
+function portOf(address: string): number {
+  return Number(address.slice(address.lastIndexOf(":") + 1))
+}
