@@ -9,7 +9,7 @@ test("removes what killed processes left, and keeps the user's files", async () 
   const dir = mkdtempSync(join(tmpdir(), "cleanup-"))
   const left = ["node.json.71.new", "wireguard.json.71.new", "capture-0123456789abcdef.sock"]
   for (const name of [...left, "node.json", "notes.71.new"]) writeFileSync(join(dir, name), "")
-  await cleanUpAfterLeave({ runDir: dir, dataDir: dir, kernel: new FakeKernel() })
+  await cleanUpAfterLeave({ runDir: dir, dataDir: dir, kernel: new FakeKernel(), warn: () => {} })
   const kept = readdirSync(dir)
   rmSync(dir, { recursive: true })
   expect(kept).toEqual(["notes.71.new"])

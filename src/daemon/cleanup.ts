@@ -19,7 +19,7 @@ import type { Kernel } from "../kernel/kernel.ts"
 import { kill } from "../linux/libc.ts"
 import { deleteNamespace } from "../linux/namespaces.ts"
 import { pidAlive } from "../linux/process.ts"
-import { removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
+import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
 
 /** Time for the daemon to exit after SIGTERM, and again after SIGKILL. */
 const DAEMON_STOP_TIMEOUT_MS = 5_000
@@ -37,13 +37,15 @@ export interface CleanUpOptions {
   /** No daemon will start again, so Docker must not keep its networks. */
   uninstalls?: boolean
   progress: (step: string) => void
+  warn: (message: string) => void
 }
 
 /** Idempotent. Errors: daemon_unstoppable, and those of the kernel. */
 export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const { runDir, dataDir, progress } = options
   await stopDaemon(runDir, progress)
-  if (options.all || options.uninstalls) await removeDockerNetworks(dataDir)
+  if ((options.all || options.uninstalls) && !(await removeDockerNetworks(dataDir)))
+    options.warn(`${NETWORKS_KEPT}: start it, then repeat this command`)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   try {
     progress("workloads and kernel")
@@ -60,8 +62,11 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
  * The last step of `ovl leave`, inside the stopping daemon: like `down --all`, but a server's store is kept under another
  * name. It resolves as soon as the files are removed, without another turn of the event loop.
  */
-export async function cleanUpAfterLeave(options: { runDir: string; dataDir: string; kernel: Kernel }): Promise<void> {
-  await removeDockerNetworks(options.dataDir)
+export async function cleanUpAfterLeave(
+  options: Pick<CleanUpOptions, "runDir" | "dataDir" | "warn"> & { kernel: Kernel },
+): Promise<void> {
+  if (!(await removeDockerNetworks(options.dataDir)))
+    options.warn(`${NETWORKS_KEPT}: start it, then run \`ovl down --all\``)
   removeHostState(options.runDir, options.kernel)
   retireStore(options.dataDir)
   removeNodeData(options.dataDir)

@@ -170,7 +170,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
   undo.add(async () => {
     if (!hasLeft) return
     await options.onLeft()
-    await cleanUpAfterLeave({ runDir, dataDir, kernel })
+    await cleanUpAfterLeave({ runDir, dataDir, kernel, warn: (message) => log.warn(message) })
   })
   const { identity, embedded, address } = await openMembership(options, { kernel, bind }, stop)
   if (embedded) undo.add(() => embedded.store.close())

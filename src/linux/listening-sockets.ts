@@ -1,5 +1,6 @@
 /** The listening sockets of this host and their processes: what `ss -lntup` shows, from /proc (proc_net(5)). */
-import { readdirSync, readFileSync, readlinkSync } from "node:fs"
+import { readFileSync } from "node:fs"
+import { descriptorsOf, listPids, programOf } from "./descriptors.ts"
 import { isErrno } from "./errno.ts"
 
 export interface ListeningPort {
@@ -81,37 +82,12 @@ function addressIn(hex: string): string | null {
 function pidsOf(inodes: ReadonlySet<number>): Map<number, number> {
   const found = new Map<number, number>()
   if (inodes.size === 0) return found
-  for (const name of readdirSync("/proc")) {
-    if (!/^\d+$/.test(name)) continue
-    for (const target of descriptorsOf(name)) {
+  for (const pid of listPids()) {
+    for (const { target } of descriptorsOf(pid)) {
       const inode = Number(/^socket:\[(\d+)\]$/.exec(target)?.[1])
-      if (inodes.has(inode) && !found.has(inode)) found.set(inode, Number(name))
+      if (inodes.has(inode) && !found.has(inode)) found.set(inode, pid)
     }
     if (found.size === inodes.size) break
   }
   return found
-}
-
-/** The link targets of a process's descriptors; empty for another user's process and for one that has ended. */
-function descriptorsOf(pid: string): string[] {
-  try {
-    const directory = `/proc/${pid}/fd`
-    return readdirSync(directory).flatMap((fd) => {
-      try {
-        return [readlinkSync(`${directory}/${fd}`)]
-      } catch {
-        return []
-      }
-    })
-  } catch {
-    return []
-  }
-}
-
-function programOf(pid: number): string | null {
-  try {
-    return readFileSync(`/proc/${pid}/comm`, "utf8").trim()
-  } catch {
-    return null
-  }
 }

@@ -36,7 +36,9 @@ export const down = defineCommand({
     if (!announceEnd(context, dryRun, ended, { restarts })) return 0
     const { cleanUpHost } = await import("../../daemon/cleanup.ts")
     const progress = progressOf(context)
-    await progress.track(cleanUpHost({ runDir, dataDir, all, progress: progress.step }))
+    await progress.track(
+      cleanUpHost({ runDir, dataDir, all, progress: progress.step, warn: (text) => context.warn(text) }),
+    )
     return 0
   },
 })

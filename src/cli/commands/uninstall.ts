@@ -65,7 +65,12 @@ export const uninstall = defineCommand({
         systemd: systemdOf(io),
         async cleanUp(directories) {
           const { cleanUpHost } = await import("../../daemon/cleanup.ts")
-          await cleanUpHost({ ...directories, uninstalls: true, progress: progress.step })
+          await cleanUpHost({
+            ...directories,
+            uninstalls: true,
+            progress: progress.step,
+            warn: (text) => context.warn(text),
+          })
         },
       }),
     )

@@ -1,6 +1,7 @@
 /** The calls of Docker's API that the plugin makes, over Docker's Unix socket. */
 import * as z from "zod"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
+import { ActivatedSocket } from "../../linux/activated-socket.ts"
 
 export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
@@ -89,14 +90,16 @@ export type DockerEvent = z.infer<typeof eventSchema>
 
 export type NetworkCreation = Partial<Omit<DockerNetwork, "Id" | "Driver" | "Containers">> & { EnableIPv4?: boolean }
 
-/** Errors of all calls: docker_failed (unavailable), docker_refused (not_found, conflict). */
+/** No call starts a stopped Docker. Errors of all calls: docker_failed (unavailable), docker_refused (not_found, conflict). */
 export class DockerApi {
   readonly #socket: string
+  readonly #activation: ActivatedSocket
   /** True while `events` is connected: the engine is then known to serve its API. */
   hasEventStream = false
 
   constructor(socket: string) {
     this.#socket = socket
+    this.#activation = new ActivatedSocket(socket)
   }
 
   /** The networks of the driver `ovl`. */
@@ -142,6 +145,10 @@ export class DockerApi {
     return z.object({ Version: z.string(), ApiVersion: z.string() }).parse(await this.#call("GET", "/version"))
   }
 
+  async dataRoot(): Promise<string> {
+    return z.object({ DockerRootDir: z.string() }).parse(await this.#call("GET", "/info")).DockerRootDir
+  }
+
   /** Stopped ones too. Does not wait for containers that are being started or stopped. */
   async containers(): Promise<ListedContainer[]> {
     return z.array(listedContainerSchema).parse(await this.#call("GET", "/containers/json?all=1"))
@@ -163,7 +170,7 @@ export class DockerApi {
     const filters = encodeURIComponent(
       JSON.stringify({ type: ["network", "container"], event: ["create", "destroy", "rename"] }),
     )
-    const response = await fetch(`http://docker/events?filters=${filters}`, { unix: this.#socket, signal })
+    const response = await this.#fetch(`/events?filters=${filters}`, { signal })
     if (!response.ok || response.body === null) throw await refusal(response, "GET /events")
     this.hasEventStream = true
     try {
@@ -175,19 +182,22 @@ export class DockerApi {
   }
 
   async #call(method: string, path: string, body?: object, signal?: AbortSignal): Promise<unknown> {
-    const response = await fetch(`http://docker${path}`, {
-      unix: this.#socket,
+    const response = await this.#fetch(path, {
       method,
       signal: signal ?? AbortSignal.timeout(CALL_TIMEOUT_MS),
       ...(body ? { body: JSON.stringify(body), headers: { "content-type": "application/json" } } : {}),
-    }).catch((cause) => {
-      throw new OvlError("docker_failed", `Docker at ${this.#socket}: ${messageOf(cause)}`, {
-        kind: "unavailable",
-        cause,
-      })
     })
     if (!response.ok) throw await refusal(response, `${method} ${path.split("?")[0]}`)
     return parseJsonOrNull(await response.text())
+  }
+
+  async #fetch(path: string, request: RequestInit): Promise<Response> {
+    const failed = (why: string, cause?: unknown) =>
+      new OvlError("docker_failed", `Docker at ${this.#socket}: ${why}`, { kind: "unavailable", cause })
+    if (this.#activation.wouldStartService()) throw failed("not running, and ovl does not start it")
+    return await fetch(`http://docker${path}`, { ...request, unix: this.#socket }).catch((cause) => {
+      throw failed(messageOf(cause), cause)
+    })
   }
 }
 

@@ -7,7 +7,7 @@ import type { Problem } from "../../model/node.ts"
 import { DockerApi } from "./docker-api.ts"
 import { DockerDriver } from "./driver.ts"
 import type { PluginHost } from "./host.ts"
-import { removeDockerNetworks } from "./networks/network-removal.ts"
+import { NETWORKS_KEPT, removeDockerNetworks } from "./networks/network-removal.ts"
 import { PLUGIN_SOCKET, servePlugin } from "./plugin-socket.ts"
 import { DOCKER_STATE_FILE, SavedState } from "./saved-state.ts"
 
@@ -29,8 +29,9 @@ export interface DockerPlugin {
 export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
   const { socket, dataDir, log } = options
   if (socket === null) {
-    const removed = removeDockerNetworks(dataDir).catch((error) =>
-      log.warn("cannot remove the networks from Docker", { why: messageOf(error) }),
+    const removed = removeDockerNetworks(dataDir).then(
+      (isRemoved) => (isRemoved ? undefined : log.warn(`${NETWORKS_KEPT}: start it, then restart ovl`)),
+      (error) => log.warn("cannot remove the networks from Docker", { why: messageOf(error) }),
     )
     return { problems: () => [], close: () => removed }
   }

@@ -7,18 +7,22 @@ import { DockerApi, type DockerNetwork, nullIfNotFound } from "../docker-api.ts"
 import { PLUGIN_SOCKET, servePlugin } from "../plugin-socket.ts"
 import { DOCKER_STATE_FILE, SavedState } from "../saved-state.ts"
 
+export const NETWORKS_KEPT = "Docker is stopped or refused, and still has ovl's networks"
+
 export async function disconnectAll(api: DockerApi, { Id, Containers }: DockerNetwork): Promise<void> {
   for (const { Name } of Object.values(Containers ?? {})) await api.disconnect(Id, Name).catch(nullIfNotFound)
 }
 
 /**
  * Call when the host leaves its cluster or with `--docker off`, after closing the plugin. If Docker does not answer,
- * the state file is kept for a later call.
+ * the state file is kept for a later call, and the result is false.
  */
-export async function removeDockerNetworks(dataDir: string): Promise<void> {
+export async function removeDockerNetworks(dataDir: string): Promise<boolean> {
   const file = join(dataDir, DOCKER_STATE_FILE)
   const { socket, networks } = new SavedState(file, () => {})
-  if (socket === null || networks.size === 0 || (await removeAll(new DockerApi(socket)))) rmSync(file, { force: true })
+  const isRemoved = socket === null || networks.size === 0 || (await removeAll(new DockerApi(socket)))
+  if (isRemoved) rmSync(file, { force: true })
+  return isRemoved
 }
 
 async function removeAll(api: DockerApi): Promise<boolean> {
