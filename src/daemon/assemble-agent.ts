@@ -54,6 +54,8 @@ export interface AgentOptions {
   cluster: Cluster
   /** Subnet of the egress bridge; null or omitted: the first free one. */
   egressSubnet?: string | null
+  /** Subnets that other programs will route later. Default: none. */
+  storedSubnets?: () => string[]
   /** Opens a network's DNS listener; null with a fake kernel, which has no addresses to listen on. */
   listenForNames: OpenDnsListener | null
   log: Log
@@ -112,6 +114,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     repairsOff,
     catalog,
     egressSubnet: options.egressSubnet,
+    storedSubnets: options.storedSubnets,
     containSubnets: listenForNames ? containSubnets : undefined,
     onRepair: (repair) => emitRepairEvents(repair, events),
     onReconciled: () => {

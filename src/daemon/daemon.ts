@@ -37,7 +37,8 @@ import { INTEGRATIONS } from "../plugins/containers/integrations.ts"
 import { startNetworkFilesSync } from "../plugins/containers/network-files-sync.ts"
 import { containerManagers } from "../plugins/followed/container-managers.ts"
 import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
-import { startDockerPlugin } from "../plugins/docker/plugin.ts"
+import { storedSubnets } from "../plugins/containers/stored-subnets.ts"
+import { lastDockerRoot, startDockerPlugin } from "../plugins/docker/plugin.ts"
 import { ociRoute } from "../plugins/oci/route.ts"
 import { podmanRoute } from "../plugins/podman/commands.ts"
 import { LabListener } from "../ui/lab-listener.ts"
@@ -198,6 +199,7 @@ async function start(options: DaemonOptions, undo: UndoStack, stop: Stop): Promi
     kernel,
     cluster,
     egressSubnet: options.egressSubnet,
+    storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)),
     listenForNames: openDnsListener,
     log,
   })

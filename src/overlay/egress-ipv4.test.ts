@@ -20,6 +20,15 @@ test("chooses the first subnet without an overlap", () => {
   expect(choose([route("0.0.0.0/1"), route("128.0.0.0/1")])).toBe("172.18.0.1/16")
 })
 
+test("prefers its former subnet, and avoids those that other programs have stored", () => {
+  const choose = (former: string, stored: string[] = []) =>
+    chooseEgressAddress({ routes: [], addresses: [] }, EMPTY, null, null, { former, stored })
+  expect(choose("172.21.0.0/16")).toBe("172.21.0.1/16")
+  expect(choose("172.21.0.0/16", ["172.21.3.0/24", "172.18.0.0/16", "fd00::/64"])).toBe("172.19.0.1/16")
+  // That of an --egress-subnet that is no longer given.
+  expect(choose("10.9.0.0/20")).toBe("172.18.0.1/16")
+})
+
 test("takes a subnet inside a larger route if every private subnet has one", () => {
   const facts = { routes: ["172.16.0.0/12", "10.0.0.0/8", "192.168.0.0/16"].map((dst) => route(dst)), addresses: [] }
   expect(chooseEgressAddress(facts, EMPTY, null)).toBe("172.18.0.1/16")

@@ -36,16 +36,20 @@ export const CATCH_ALL_PREFIX_MAX = 1
  * first candidate that does not overlap a route or address of the host or a network of the cluster, or else the first
  * one that only lies inside larger routes: part of those routes is then unreachable from this host. Errors:
  * `egress_subnet_taken` (conflict) if none is free.
+ *
+ * At a boot, other programs have not added their routes yet. So the subnets that they have `stored` count as routes, and
+ * the bridge's `former` subnet, which they have avoided, is the first candidate.
  */
 export function chooseEgressAddress(
   facts: Pick<HostFacts, "routes" | "addresses" | "policyDestinations">,
   catalog: Pick<Catalog, "networks">,
   current: string | null,
   chosen: string | null = null,
+  { stored = [], former }: { stored?: readonly string[]; former?: string | null } = {},
 ): string {
   if (current !== null) return current
   const main = facts.routes.filter(({ device }) => device !== EGRESS_BRIDGE_NAME).map(({ dst }) => dst)
-  const routes = [...main, ...(facts.policyDestinations ?? [])].flatMap(subnetsIn)
+  const routes = [...main, ...(facts.policyDestinations ?? []), ...stored].flatMap(subnetsIn)
   const addresses = facts.addresses.filter(({ device }) => device !== EGRESS_BRIDGE_NAME)
   const networks = [...catalog.networks.values()].flatMap((network) => network.subnets.map(({ subnet }) => subnet))
   const taken = [...addresses.map(({ address }) => address), ...networks].flatMap(subnetsIn)
@@ -57,9 +61,10 @@ export function chooseEgressAddress(
   }
   const used = routes.filter(({ prefix }) => prefix > CATCH_ALL_PREFIX_MAX)
   const exact = used.filter(({ prefix }) => prefix >= EGRESS_PREFIX)
+  const candidates = [...CANDIDATES.filter((subnet) => formatCidr(subnet) === former), ...CANDIDATES]
   const found =
-    CANDIDATES.find((subnet) => isFree(subnet, [...taken, ...used])) ??
-    CANDIDATES.find((subnet) => isFree(subnet, [...taken, ...exact]))
+    candidates.find((subnet) => isFree(subnet, [...taken, ...used])) ??
+    candidates.find((subnet) => isFree(subnet, [...taken, ...exact]))
   if (found !== undefined) return gatewayOf(found)
   throw egressSubnetTaken("egress bridge: every private subnet overlaps a route of this host")
 }

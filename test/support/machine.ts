@@ -39,7 +39,7 @@ ${FORGET_RUN}
 umount -a -t nsfs 2>/dev/null || true
 mount -t tmpfs -o mode=0755 run /run
 mkdir -p /run/netns
-for dir in /etc/ovl /opt/cni /usr/local/libexec/netavark; do
+for dir in /etc/ovl /opt/cni /usr/local/libexec/netavark /var/lib/docker /etc/containers/networks; do
   if [ -d $dir ]; then mount -t tmpfs private $dir; fi
 done
 sysctl -qw net.ipv6.conf.default.accept_dad=0 net.ipv6.conf.all.accept_dad=0

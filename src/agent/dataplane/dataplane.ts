@@ -47,6 +47,8 @@ export interface DataPlaneOptions {
   log: Log
   /** Subnet of the egress bridge; null or omitted: the first free one. */
   egressSubnet?: string | null
+  /** Subnets that other programs will route later. Default: none. */
+  storedSubnets?: () => string[]
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
   /** Keeps packets for secure subnets off the default route of a workload. Left out with a fake kernel. */
@@ -92,6 +94,7 @@ export class DataPlane {
       nodeId,
       programmed: this.#programmed,
       subnet: options.egressSubnet,
+      storedSubnets: options.storedSubnets,
     })
     this.#repairs = new RepairTracker(options)
     this.#reconciler = new Reconciler({ ...options, programmed: this.#programmed, repairs: this.#repairs })

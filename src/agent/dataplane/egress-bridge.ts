@@ -25,6 +25,8 @@ export interface EgressBridgeOptions {
   programmed: ProgrammedState
   /** The subnet that the user asked for; null or left out: the first free one. */
   subnet?: string | null
+  /** Subnets that other programs will route later. Default: none. */
+  storedSubnets?: () => string[]
 }
 
 export class EgressBridge {
@@ -39,7 +41,10 @@ export class EgressBridge {
     const { kernel, catalog, programmed: projection } = this.#o
     if (projection.egressAddress !== null) return projection.egressAddress
     const current = kernel.observeEgress()?.bridge.addresses.find((each) => !isIpv6Text(each)) ?? null
-    return chooseEgressAddress(kernel.hostFacts(), catalog, current, this.#o.subnet)
+    if (current !== null) return current
+    const former = catalog.nodes.get(this.#o.nodeId)?.egressSubnet
+    const others = { stored: this.#o.storedSubnets?.(), former }
+    return chooseEgressAddress(kernel.hostFacts(), catalog, null, this.#o.subnet, others)
   }
 
   /** The same for IPv6. */
@@ -47,7 +52,9 @@ export class EgressBridge {
     const { kernel, catalog, programmed: projection } = this.#o
     if (projection.egressIpv6 !== null) return projection.egressIpv6
     const current = currentEgressIpv6(kernel.observeEgress()?.bridge.addresses ?? [])
-    return chooseEgressIpv6(kernel.hostFacts().addresses, kernel.ipv6Facts().routes, catalog, current)
+    if (current !== null) return current
+    const stored = (this.#o.storedSubnets?.() ?? []).map((dst) => ({ dst, via: null, device: null }))
+    return chooseEgressIpv6(kernel.hostFacts().addresses, [...kernel.ipv6Facts().routes, ...stored], catalog, null)
   }
 
   /**

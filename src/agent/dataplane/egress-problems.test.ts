@@ -4,7 +4,7 @@ import { ipv6Conflicts, noIpv6Egress } from "./egress-problems.ts"
 const ADDRESS = "fd6f:766c:6777:12::1/64"
 const route = (dst: string, via: string | null = null, device = "eth0") => ({ dst, via, device })
 
-test("reports foreign IPv6 routes in the egress subnet, with the command that removes them", () => {
+test("reports foreign IPv6 routes in the egress subnet, and does not advise removing them", () => {
   const routes = [
     route("default", "fe80::1"),
     route("2001:db8::/32"),
@@ -17,7 +17,7 @@ test("reports foreign IPv6 routes in the egress subnet, with the command that re
       code: "egress_subnet_clash",
       message:
         "the route fd6f:766c:6777:12:8000::/65 via fe80::1 dev tun0 overlaps the egress subnet of ovl_gwbridge, fd6f:766c:6777:12::1/64",
-      hint: "remove it: ip -6 route del fd6f:766c:6777:12:8000::/65 via fe80::1 dev tun0",
+      hint: expect.not.stringContaining("route del"),
       level: "warning",
     },
   ])

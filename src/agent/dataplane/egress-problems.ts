@@ -6,6 +6,10 @@ import type { Problem } from "../../model/node.ts"
 import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
 
+/** The route is another program's, which needs it. */
+export const MOVE_EGRESS_HINT =
+  "keep the route; end all endpoints with egress on this node (`ovl rm`, `ovl detach`) and create them again: the next bridge takes a free subnet"
+
 /** Foreign routes that overlap the subnet of the egress bridge, whose address is for example `172.18.0.1/16`. */
 export function egressConflicts(facts: Pick<HostFacts, "routes" | "egressDivertedTo">, address: string): Problem[] {
   const diverted = facts.egressDivertedTo ? [divertedReplies(facts.egressDivertedTo, address)] : []
@@ -36,7 +40,7 @@ function overlappingRoutes(facts: Pick<HostFacts, "routes">, address: string): P
       {
         code: "egress_subnet_clash",
         message: `the route ${route} overlaps the egress subnet of ${EGRESS_BRIDGE_NAME}, ${address}`,
-        hint: `remove it: ip route del ${route}; ovl chooses another subnet when no workload with egress runs`,
+        hint: MOVE_EGRESS_HINT,
         level: "warning",
       },
     ]
@@ -54,7 +58,7 @@ export function ipv6Conflicts({ routes }: Pick<Ipv6Facts, "routes">, address: st
       {
         code: "egress_subnet_clash",
         message: `the route ${route} overlaps the egress subnet of ${EGRESS_BRIDGE_NAME}, ${address}`,
-        hint: `remove it: ip -6 route del ${route}`,
+        hint: MOVE_EGRESS_HINT,
         level: "warning",
       },
     ]

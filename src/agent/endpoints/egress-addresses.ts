@@ -91,6 +91,7 @@ export class EgressAddresses {
     try {
       for (const { ifname, ipv6, ...update } of endpoints)
         updates.push({ ...update, egress: this.reserve(ifname, ipv6) })
+      await this.reportSubnet(updates[0]?.egress ?? null)
       const { revision } = await this.#o.cluster.updateEndpoints(updates)
       await this.#o.replica.waitForRevision(revision)
     } finally {

@@ -65,7 +65,7 @@ export const HEALTH_CODES = {
     means: "A route of this host overlaps the egress subnet, or a routing rule diverts it.",
     causes: "A VPN, or a network that was added later.",
     remedy:
-      "Remove the route, or add the rule of the hint. ovl chooses another subnet when no workload with egress runs.",
+      "Add the rule of the hint. For a route, end all endpoints with egress on this node: the next bridge takes a free subnet.",
   },
   names_not_served: {
     kinds: [],

@@ -1,4 +1,5 @@
 /** Finds subnets of networks and of the egress bridge that overlap routes of the host. */
+import { MOVE_EGRESS_HINT } from "../../agent/dataplane/egress-problems.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type Subnet, parseIp, formatSubnet, subnetsOverlap, ADDRESS_BITS } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, type HostFacts } from "../../model/dataplane.ts"
@@ -56,7 +57,7 @@ export function egressClashes(facts: Pick<HostFacts, "routes" | "addresses">, br
   return [
     failed(
       `the egress bridge's subnet ${formatSubnet(own)} overlaps ${formatSubnet(clash.subnet)} dev ${clash.device}`,
-      "delete the route, or end all workloads with egress: then the bridge gets another subnet",
+      MOVE_EGRESS_HINT,
       "routes: egress",
     ),
   ]

@@ -59,6 +59,16 @@ export class DockerDriver {
   connected(): void {
     this.#stopped.mayHaveFailed = true
     void this.#compare()
+    this.#saveDataRoot().catch((error) =>
+      this.#c.log.warn("cannot read Docker's data directory", { why: messageOf(error) }),
+    )
+  }
+
+  /** At the next boot, Docker's subnets are read from there. */
+  async #saveDataRoot(): Promise<void> {
+    const { api, state } = this.#c
+    state.dataRoot = await api.dataRoot()
+    state.save()
   }
 
   /** Call when a call of Docker was refused. */

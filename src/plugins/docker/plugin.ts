@@ -74,6 +74,11 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
   }
 }
 
+/** The data directory that Docker last reported; null if it never ran beside this node. */
+export function lastDockerRoot(dataDir: string): string | null {
+  return new SavedState(join(dataDir, DOCKER_STATE_FILE), () => {}).dataRoot
+}
+
 async function pause(socket: string, changes: FileReplacements): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>()
   const isWatched = changes.whenReplaced(resolve)

@@ -42,6 +42,7 @@ const reconnectionSchema = z.object({
 
 const fileSchema = z.object({
   socket: z.string().nullable(),
+  dataRoot: z.string().nullish(),
   networks: z.record(z.string(), z.string()),
   removed: z.record(z.string(), z.string()),
   reconnection: reconnectionSchema.nullable(),
@@ -54,6 +55,8 @@ export class SavedState {
   readonly #path: string
   /** The API socket of the engine that has these networks. */
   socket: string | null
+  /** The engine's data directory. */
+  dataRoot: string | null
   /** Ids of ovl's networks, by Docker's. */
   readonly networks: Map<string, string>
   /** As `networks`, for recently removed ones. The value is empty if the network was not the cluster's. */
@@ -76,6 +79,7 @@ export class SavedState {
     this.#onFailure = onFailure
     const { data } = fileSchema.safeParse(parseJsonOrNull(readTextIfExists(path) ?? ""))
     this.socket = data?.socket ?? null
+    this.dataRoot = data?.dataRoot ?? null
     this.networks = new Map(Object.entries(data?.networks ?? {}))
     this.removed = new Map(Object.entries(data?.removed ?? {}))
     this.reconnection = data?.reconnection ?? null
@@ -117,6 +121,7 @@ export class SavedState {
     this.#timer = null
     const content: z.infer<typeof fileSchema> = {
       socket: this.socket,
+      dataRoot: this.dataRoot,
       networks: Object.fromEntries(this.networks),
       removed: Object.fromEntries(this.removed),
       reconnection: this.reconnection,

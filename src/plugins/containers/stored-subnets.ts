@@ -1,0 +1,65 @@
+/**
+ * The subnets of the networks that Docker and Podman have stored. These have no route until Docker starts, which is after
+ * ovl, or until Podman starts a container. So the files are read, and neither program is asked.
+ */
+import { readdirSync, readFileSync } from "node:fs"
+import { join } from "node:path"
+import { ADDRESS_BITS, formatSubnet, parseIp } from "../../model/addresses/ip.ts"
+
+const DOCKER_ROOTS = ["/var/lib/docker", "/var/snap/docker/common/var-lib-docker"]
+/** Files, and directories of files, that may name another root. */
+const DOCKER_SETTINGS = [
+  "/etc/docker/daemon.json",
+  "/etc/default/docker",
+  "/etc/sysconfig/docker",
+  "/etc/conf.d/docker",
+  "/etc/systemd/system/docker.service",
+  "/etc/systemd/system/docker.service.d",
+]
+const DOCKER_ROOT_SETTING = /(?:--|")(?:data-root|graph)["\s:=]+(\/[^"'\s]+)/g
+/** A database of bbolt whose values are JSON. Its free pages may still hold networks that were removed. */
+const DOCKER_STORE = "network/files/local-kv.db"
+
+const PODMAN_DIRECTORIES = ["/etc/containers/networks", "/etc/cni/net.d"]
+const PODMAN_SETTINGS = ["/etc/containers/containers.conf", "/etc/containers/containers.conf.d"]
+const PODMAN_DIRECTORY_SETTING = /^\s*network_config_dir\s*=\s*["'](\/[^"']+)/gm
+
+/** `Pool` is in JSON inside JSON strings, where quotes are escaped. */
+const SUBNET = /"(?:AddressIPv[46]|Pool|bip|subnet)\\*"\s*:\s*\\*"([\da-f.:]+)\\*\/(\d+)/gi
+
+/** `dockerRoot`: the data directory that Docker last reported. `root` is for tests. Unreadable files are skipped. */
+export function storedSubnets(dockerRoot: string | null, root = "/"): string[] {
+  const find = (pattern: RegExp, paths: readonly string[]) =>
+    paths.flatMap((path) => textsAt(join(root, path))).flatMap((text) => [...text.matchAll(pattern)])
+  const named = (pattern: RegExp, paths: readonly string[]) => find(pattern, paths).map(([, path]) => path!)
+  const dockerRoots = [dockerRoot ?? [], DOCKER_ROOTS, named(DOCKER_ROOT_SETTING, DOCKER_SETTINGS)].flat()
+  const paths = new Set([
+    ...dockerRoots.map((each) => join(each, DOCKER_STORE)),
+    ...DOCKER_SETTINGS,
+    ...PODMAN_DIRECTORIES,
+    ...named(PODMAN_DIRECTORY_SETTING, PODMAN_SETTINGS),
+  ])
+  return [...new Set(find(SUBNET, [...paths]).flatMap(([, address, prefix]) => subnetOf(address!, Number(prefix))))]
+}
+
+/** Empty for text that is not an address. */
+function subnetOf(address: string, prefix: number): string[] {
+  const ip = parseIp(address)
+  if (ip === null || prefix === 0 || prefix > ADDRESS_BITS[ip.family]) return []
+  const hostBits = BigInt(ADDRESS_BITS[ip.family] - prefix)
+  return [formatSubnet({ family: ip.family, address: (ip.value >> hostBits) << hostBits, prefix })]
+}
+
+/** The text of a file, or those of the files in a directory. */
+function textsAt(path: string): string[] {
+  const inside = orNone(() => readdirSync(path).map((name) => join(path, name)))
+  return [path, ...inside].flatMap((file) => orNone(() => [readFileSync(file, "utf8")]))
+}
+
+function orNone(read: () => string[]): string[] {
+  try {
+    return read()
+  } catch {
+    return []
+  }
+}
