@@ -28,6 +28,7 @@ import type { Operation } from "../model/operation.ts"
 import { link } from "../netlink/index.ts"
 import { OperationRunner } from "./apply/operation-runner.ts"
 import { listForeignVnis } from "./apply/vni-owner.ts"
+import { laterBridges } from "./forwarding-users.ts"
 import { OwnedObjects } from "./owned-objects.ts"
 import { applyReplyRoutes, replyRoutesMatch } from "./firewall/reply-routes.ts"
 import { applySourceFilter, sourceFilterMatches } from "./firewall/source-filter.ts"
@@ -150,6 +151,10 @@ export class LinuxKernel implements Kernel {
 
   ipv6Facts(): Ipv6Facts {
     return readIpv6Facts(this.sockets.host)
+  }
+
+  foreignIpv6Bridges(): string[] {
+    return laterBridges(this.sockets.host, this.saved.read())
   }
 
   hasChangedSysctl(key: string): boolean {

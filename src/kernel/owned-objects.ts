@@ -66,7 +66,7 @@ export class OwnedObjects {
     const links = this.hostLinks().map((one) => one.name)
     apply(links.map((name) => ({ op: "link-del", ns: HOST_NAMESPACE, name })))
     removed.push(...links.map((name) => `link ${name}`), ...this.hostRules.remove())
-    removed.push(...restoreSysctls(this.saved))
+    removed.push(...restoreSysctls(this.sockets.host, this.saved))
     if (this.saved.read().netnsDirectory) {
       if (releaseNamespaceDirectory(NETNS_DIRECTORY)) removed.push(`mount ${NETNS_DIRECTORY}`)
       this.saved.update((facts) => {

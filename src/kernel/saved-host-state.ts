@@ -11,6 +11,8 @@ import { isErrno } from "../linux/errno.ts"
 const factsSchema = z.object({
   /** The value before ovl, by sysctl key. */
   sysctls: z.record(z.string(), z.string()).default({}),
+  /** Devices that had an IPv6 address when ovl switched IPv6 forwarding on. */
+  ipv6Devices: z.array(z.string()).default([]),
   /** iptables tables that did not exist before ovl, as `4/filter`. */
   tables: z.array(z.string()).default([]),
   /** Standard chains that did not exist before ovl, as `4/filter/INPUT`. */

@@ -7,6 +7,8 @@ import { OvlError } from "../base/errors.ts"
 import { isErrno } from "../linux/errno.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
+import type { NetlinkSocket } from "../netlink/index.ts"
+import { ALL_IPV6_FORWARDING, devicesWithIpv6, isIpv6ForwardingShared } from "./forwarding-users.ts"
 import type { SavedHostState } from "./saved-host-state.ts"
 
 /** `net.ipv4.conf.eth0/100.forwarding` is /proc/sys/net/ipv4/conf/eth0.100/forwarding, as in sysctl(8). */
@@ -50,6 +52,7 @@ export function writeSysctl(ns: NamespacePath, key: string, value: string, remem
       throw new OvlError("sysctl_failed", `sysctl -w ${key}=${value}: no such key`)
     }
     remembered?.update((facts) => {
+      if (key === ALL_IPV6_FORWARDING && !(key in facts.sysctls)) facts.ipv6Devices = devicesWithIpv6()
       facts.sysctls[key] ??= before
       if (key === ALL_IPV6_FORWARDING) for (const each of ipv6Routers(before)) facts.sysctls[each] ??= "1"
     })
@@ -66,10 +69,10 @@ export function writeSysctl(ns: NamespacePath, key: string, value: string, remem
   else withNamespace(ns, write)
 }
 
-/** Writing this key writes those of all devices, and `default`, too. */
-const ALL_IPV6_FORWARDING = "net.ipv6.conf.all.forwarding"
-
-/** Forwarding keys of the devices that are routers although the host is not. They are restored with the host's key. */
+/**
+ * Forwarding keys of the devices that are routers although the host is not. Writing the host's key writes them too, so
+ * they are restored with it.
+ */
 function ipv6Routers(all: string): string[] {
   if (all !== "0") return []
   const keys = readdirSync("/proc/sys/net/ipv6/conf").map(
@@ -79,15 +82,17 @@ function ipv6Routers(all: string): string[] {
 }
 
 /**
- * Restores the saved values. If the whole host now forwards, another program needs that, and the keys of single devices
- * stay on. Returns the keys that were written.
+ * Restores the saved values, except where another program now needs forwarding. IPv4: the whole host forwards, and the keys
+ * of single devices stay on. IPv6: forwarding stays on, with the `accept_ra` that it requires. Returns the keys that were written.
  */
-export function restoreSysctls(remembered: SavedHostState): string[] {
+export function restoreSysctls(host: NetlinkSocket, remembered: SavedHostState): string[] {
   const { sysctls } = remembered.read()
   if (Object.keys(sysctls).length === 0) return []
   const restored: string[] = []
   const hostForwards = readSysctl("net.ipv4.ip_forward") === "1"
+  const keepsIpv6 = readSysctl(ALL_IPV6_FORWARDING) === "1" && isIpv6ForwardingShared(host, remembered.read())
   for (const [key, value] of Object.entries(sysctls)) {
+    if (keepsIpv6 && /^net\.ipv6\..*\.(forwarding|accept_ra)$/.test(key)) continue
     if (hostForwards && key.startsWith("net.ipv4.") && key.endsWith(".forwarding")) continue
     const now = readSysctl(key)
     if (now === null || now === value) continue
@@ -96,6 +101,7 @@ export function restoreSysctls(remembered: SavedHostState): string[] {
   }
   remembered.update((facts) => {
     facts.sysctls = {}
+    facts.ipv6Devices = []
   })
   return restored
 }

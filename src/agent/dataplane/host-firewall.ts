@@ -44,6 +44,8 @@ export class HostFirewall {
   /** Ports published when the rules were last written; null: unknown. */
   #published: readonly PublishedPort[] | null = null
   #cluster: ClusterInputs | null = null
+  /** As last read: a change of the catalog does not read them. */
+  #foreignBridges: readonly string[] = []
 
   constructor(options: HostFirewallOptions) {
     this.#o = options
@@ -58,6 +60,13 @@ export class HostFirewall {
     this.#publish(egress, false)
   }
 
+  /** Call when the host's devices or addresses may have changed. True if the rules must follow. */
+  readForeignBridges(): boolean {
+    const before = this.#foreignBridges
+    this.#foreignBridges = this.#o.kernel.foreignIpv6Bridges()
+    return before.join() !== this.#foreignBridges.join()
+  }
+
   /** The changes that the rules need, one line each. Writes nothing. */
   difference(networks: boolean, egress: boolean): string[] {
     return this.#o.kernel.firewallDifference(this.#wanted(networks, egress))
@@ -66,6 +75,7 @@ export class HostFirewall {
   /** Reads the rules and writes them if they differ. Returns what others had changed, one line each. */
   repair(networks: boolean, egress: boolean): string[] {
     const before = this.#key
+    this.readForeignBridges()
     const key = this.#keyOf(networks, egress)
     const wanted = this.#wanted(networks, egress)
     const difference = this.#o.kernel.firewallDifference(wanted)
@@ -84,7 +94,7 @@ export class HostFirewall {
       ? this.#wantedPorts().map((each) => `${formatPortMapping(each)} ${each.to} ${each.to6}`)
       : []
     const ipv6 = egress ? this.#o.egressIpv6() : null
-    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6}`
+    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6} ${this.#foreignBridges}`
   }
 
   /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` does. */
@@ -126,7 +136,10 @@ export class HostFirewall {
     const { catalog, kernel, egressAddress, egressIpv6 } = this.#o
     const facts = kernel.hostFacts()
     const address = egress ? egressIpv6() : null
-    const ipv6 = address === null ? null : egressIpv6Rules(address, kernel.ipv6Facts(), facts)
+    const ipv6 =
+      address === null
+        ? null
+        : { ...egressIpv6Rules(address, kernel.ipv6Facts(), facts), unguarded: this.#foreignBridges }
     const nodeAddress = catalog.nodes.get(this.#o.nodeId)?.address ?? ""
     const bridge = egress
       ? { address: egressAddress(), forwarding: forwardingDevices(facts), sources: egressSources(facts, nodeAddress) }

@@ -113,7 +113,7 @@ export class OperationRunner {
           writeSysctl(operation.ns, operation.key, operation.value, operation.remember ? this.remembered : null)
           break
         case "sysctl-restore":
-          restoreSysctls(this.remembered)
+          restoreSysctls(this.sockets.host, this.remembered)
           break
         case "vxlan-add":
           addVxlan(this.sockets, operation)

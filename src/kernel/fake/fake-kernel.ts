@@ -193,6 +193,10 @@ export class FakeKernel implements Kernel {
     }
   }
 
+  foreignIpv6Bridges(): string[] {
+    return []
+  }
+
   hasChangedSysctl(key: string): boolean {
     return this.host.remembered.has(key)
   }

@@ -76,6 +76,8 @@ interface EgressRules {
   sources: readonly EgressSource[]
   /** Conditions of forwarded packets that are dropped unless an earlier rule accepts them. */
   guards: readonly string[]
+  /** Devices whose packets are exempt from `guards`, in both directions. */
+  unguarded: readonly string[]
   vxlanPort: number
   published: readonly PublishedPort[]
   replies: readonly ReplyTable[]
@@ -88,13 +90,14 @@ function egressOf(state: FirewallState["egress"], family: Family): EgressRules |
   if (family === 4) {
     const guards = state.guarded.map((device) => `-i ${device}`)
     const { subnet, sources = [], replies = [] } = state
-    return { family, subnet, sources, guards, vxlanPort, published, replies }
+    return { family, subnet, sources, guards, unguarded: [], vxlanPort, published, replies }
   }
   if (!ipv6) return null
   // IPv6 forwarding has one switch for all devices. Bridged packets did not need it before, and still must pass.
   const routed = ipv6.bridgesFiltered ? " -m physdev ! --physdev-is-bridged" : ""
   const guards = ipv6.guarded ? [`! -i ${EGRESS_BRIDGE_NAME}${routed}`] : []
-  return { family, subnet: ipv6.subnet, sources: [], guards, vxlanPort, published, replies: [] }
+  const { subnet, unguarded = [] } = ipv6
+  return { family, subnet, sources: [], guards, unguarded, vxlanPort, published, replies: [] }
 }
 
 /**
@@ -153,12 +156,20 @@ function filterTable(
     }
     if (hasDockerUser) hooks.push(jump(DOCKER_USER_CHAIN, "OVL-FORWARD", "first"))
     if (egress.guards.length > 0) {
-      const guard = egress.guards.map((condition) => `${condition} ${comment("forwarding for workloads only")} -j DROP`)
-      chains.set("OVL-GUARD", guard)
+      chains.set("OVL-GUARD", guardRules(egress))
       hooks.push(jump("FORWARD", "OVL-GUARD", "last"))
     }
   }
   return { chains, hooks, userChain: egress !== null }
+}
+
+/** Other programs may accept their packets in a table of their own, or rely on the policy; a DROP here would override both. */
+function guardRules({ guards, unguarded }: EgressRules): string[] {
+  const exempt = unguarded.flatMap((device) => [`-i ${device}`, `-o ${device}`])
+  return [
+    ...exempt.map((condition) => `${condition} ${comment("bridge of another program")} -j RETURN`),
+    ...guards.map((condition) => `${condition} ${comment("forwarding for workloads only")} -j DROP`),
+  ]
 }
 
 /** WireGuard has authenticated what leaves its devices, so it passes the member list and a policy of DROP. */
