@@ -33,6 +33,9 @@ const SO_RCVBUFFORCE = 33
 /** Block header: status at 8, number of frames at 12, offset of the first one at 16. */
 const BLOCK_STATUS = 8
 const TP_STATUS_USER = 1
+/** In the status of a frame. */
+const TP_STATUS_VLAN_VALID = 0x10
+const VLAN_TAG_BYTES = 4
 /** `struct tpacket3_hdr`, aligned; `struct sockaddr_ll` follows. */
 const FRAME_HEADER_BYTES = 48
 const PACKET_OUTGOING = 4
@@ -59,7 +62,7 @@ export interface RingFrame {
   time: bigint
   /** Bytes on the wire. */
   length: number
-  /** Valid only during the call of `onFrame`. */
+  /** A VLAN tag may make them longer than the filter allows. Valid only during the call of `onFrame`. */
   bytes: Uint8Array
 }
 
@@ -128,7 +131,7 @@ export class PacketRing {
     for (let n = 0; n < frames; n++) {
       const start = at + view.getUint16(at + 24, true)
       const added = hasEthernetHeader(view.getUint16(at + FRAME_HEADER_BYTES + 8, true))
-        ? 0
+        ? this.#addVlanTag(at, start)
         : this.#addHeader(at, start)
       onFrame({
         interfaceIndex: view.getInt32(at + FRAME_HEADER_BYTES + 4, true),
@@ -139,6 +142,20 @@ export class PacketRing {
       })
       at += view.getUint32(at, true)
     }
+  }
+
+  /**
+   * The kernel passes the outer VLAN tag in the frame's header (`tp_vlan_tci`, `tp_vlan_tpid`). Puts it back after the
+   * addresses, which move into the padding before the frame, and returns its size.
+   */
+  #addVlanTag(at: number, start: number): number {
+    const view = this.#view
+    if ((view.getUint32(at + 20, true) & TP_STATUS_VLAN_VALID) === 0) return 0
+    const typeAt = start + ETHERNET_BYTES - 2
+    this.#memory.copyWithin(start - VLAN_TAG_BYTES, start, typeAt)
+    view.setUint16(typeAt - VLAN_TAG_BYTES, view.getUint16(at + 36, true))
+    view.setUint16(typeAt - 2, view.getUint32(at + 32, true))
+    return VLAN_TAG_BYTES
   }
 
   /**

@@ -22,7 +22,11 @@ export interface VxlanFrame {
 }
 
 const ETHERNET_BYTES = 14
-const ETHERTYPES: Record<number, string> = { 33024: "VLAN", 35020: "LLDP", 34997: "experimental" }
+const ETHERTYPES: Record<number, string> = { 35020: "LLDP", 34997: "experimental" }
+/** IEEE 802.1Q and 802.1ad. */
+const VLAN_TYPES = [0x8100, 0x88a8]
+const VLAN_TAG_BYTES = 4
+const VLAN_TAGS_MAX = 2
 const VXLAN_VNI_VALID = 0x08
 /** In frames of `lo`, and in the header that packets of a tunnel device are given. */
 const NO_MAC = "00:00:00:00:00:00"
@@ -67,14 +71,22 @@ class Bytes {
 
 export function decodeFrame(frame: Uint8Array): DecodedFrame {
   const bytes = new Bytes(frame)
-  const macs = { from: bytes.mac(6), to: bytes.mac(0) }
+  return { macs: { from: bytes.mac(6), to: bytes.mac(0) }, ...payload(bytes, 0) }
+}
+
+/** `bytes` has the EtherType where an untagged frame has it. `tags`: the number of VLAN tags that were skipped for that. */
+function payload(bytes: Bytes, tags: number): Omit<DecodedFrame, "macs"> {
   const type = bytes.half(12)
-  if (frame.length < ETHERNET_BYTES) return { macs, ips: null, summary: "cut frame" }
-  if (type === 0x0806) return { macs, ...arp(bytes) }
-  if (type === 0x0800) return { macs, ...ipv4(bytes) }
-  if (type === 0x86dd) return { macs, ...ipv6(bytes) }
+  if (bytes.length < ETHERNET_BYTES) return { ips: null, summary: "cut frame" }
+  if (type === 0x0806) return arp(bytes)
+  if (type === 0x0800) return ipv4(bytes)
+  if (type === 0x86dd) return ipv6(bytes)
+  if (VLAN_TYPES.includes(type) && tags < VLAN_TAGS_MAX) {
+    const { ips, summary } = payload(new Bytes(bytes.slice(VLAN_TAG_BYTES)), tags + 1)
+    return { ips, summary: `VLAN ${bytes.half(14) & 0xfff}, ${summary}` }
+  }
   const name = ETHERTYPES[type] ?? `EtherType 0x${type.toString(16).padStart(4, "0")}`
-  return { macs, ips: null, summary: `${name}, ${frame.length} bytes` }
+  return { ips: null, summary: `${name}, ${bytes.length + tags * VLAN_TAG_BYTES} bytes` }
 }
 
 /** The VXLAN packet (RFC 7348) in a frame of the underlay; null if it is none. */

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import type { FrameView } from "../../src/cli/capture/frame-lines.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { ipv4, tagged, udp } from "../support/frames.ts"
 import { type Background, until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { notInstalled, testUnless } from "../support/needs.ts"
@@ -210,6 +211,31 @@ describeAsRoot("frames of two hosts", () => {
     },
     180_000,
   )
+
+  test("a frame has its VLAN tag at every point, also where it is cut", async () => {
+    one.ovl("network create trunk --subnet 10.65.70.0/24 --allow-spoof")
+    for (const [node, name] of [
+      [one, "left"],
+      [two, "right"],
+    ] as const)
+      node.ovl(`run -d --network trunk --name ${name}`)
+    const captures = [start(one, "trunk -c 4 --json"), start(one, "trunk -c 4 --snaplen 64 -w /run/tagged.pcapng")]
+    await started(captures)
+    const macs = { from: one.endpoint("left").mac, to: one.endpoint("right").mac }
+    const frame = tagged(macs, 0x0800, ipv4("10.9.0.1", "10.9.0.2", 17, udp(9, "x".repeat(50))))
+    const send = `import socket; s = socket.socket(17, 3); s.bind(("eth0", 0)); s.send(bytes.fromhex("${frame.toString("hex")}"))`
+    one.machine.run(["ip", "netns", "exec", "ovl-left", "python3", "-Sc", send])
+    const [documents] = await Promise.all(captures.map(({ ended }) => ended))
+    const views = documents!.stdout
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line) as FrameView)
+    const seen = [frame.length, expect.stringMatching(/^VLAN 1, UDP 40000 > 9/)]
+    expect(views.map(({ length, summary }) => [length, summary])).toEqual([seen, seen, seen, seen])
+    const file = Buffer.from(one.machine.run("base64 /run/tagged.pcapng"), "base64").toString("hex")
+    const count = (bytes: number) => file.split(frame.subarray(0, bytes).toString("hex")).length - 1
+    expect([count(64), count(68)]).toEqual([4, 0])
+  }, 60_000)
 
   test("a name may be a word of filters, and a filter needs no spaces", () => {
     one.ovl("run -d --network red --name src")

@@ -126,7 +126,7 @@ class Capture {
         const point = this.#pointOf(source, interfaceIndex)
         if (point === null) return
         source.received++
-        this.#merger.add({ interface: point, time, length, bytes })
+        this.#merger.add({ interface: point, time, length, bytes: bytes.subarray(0, this.#task.snaplen) })
       })
     }
   }
