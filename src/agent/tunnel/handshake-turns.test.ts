@@ -2,6 +2,7 @@ import { expect, test } from "bun:test"
 import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
 import { HandshakeTurns, RESTARTS_AFTER_MS, SECOND_TURN_MS } from "./handshake-turns.ts"
+import { SILENCE_MARGIN_MS } from "./silent-peers.ts"
 
 const PEER: DesiredPeer = {
   publicKey: "k",
@@ -27,4 +28,18 @@ test("from behind NAT a peer is created again a few times; with a session only w
     )
   expect(restarts(0, () => "a")).toEqual(RESTARTS_AFTER_MS)
   expect(restarts(1, (now) => (now < 5_000 ? "a" : "b"))).toEqual([5_000])
+})
+
+test.each([0, 25])("a peer behind NAT is created again once if its new device is silent (own keepalive %d)", (own) => {
+  const restarts = (receivedAt: (now: number) => number, turns = new HandshakeTurns()) =>
+    TIMES.filter((now) => {
+      const instance = now < 1_000 ? "a" : "b"
+      const peer = { ...PEER, keepaliveSeconds: own, turn: "second" as const, keepalivesFromPeerSeconds: 2, instance }
+      const present = { ...newObservedPeer("k"), lastHandshake: 1, receivedBytes: receivedAt(now) }
+      return turns.apply([peer], new Map([["k", present]]), now).restart.has("k")
+    })
+  expect(restarts((now) => 148 + Math.min(now, 500))).toEqual([1_000 + 2_000 + SILENCE_MARGIN_MS])
+  // One keepalive of the new device shows that it has a session.
+  expect(restarts((now) => (now < 3_000 ? 148 : 180))).toEqual([])
+  expect(restarts(() => 0)).toEqual([])
 })

@@ -4,6 +4,7 @@
  */
 import type { ObservedPeer, PeerConfig } from "../../model/tunnel/wireguard.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
+import { SilentPeers } from "./silent-peers.ts"
 
 export const SECOND_TURN_MS = 400
 /** Retry times after the first attempt, for a node behind NAT whose peer cannot initiate. */
@@ -17,12 +18,13 @@ interface Attempt {
 
 export class HandshakeTurns {
   #attempts = new Map<string, Attempt>()
+  readonly #silent = new SilentPeers()
 
   /** Returns the peer configurations to apply, and the keys of peers to recreate. `now` is monotonic. */
   apply(desired: readonly DesiredPeer[], observed: ReadonlyMap<string, ObservedPeer>, now: number) {
     const before = this.#attempts
     this.#attempts = new Map()
-    const restart = new Set<string>()
+    const restart = new Set(this.#silent.take(desired, observed, now))
     const peers = desired.map((peer): PeerConfig => {
       if (peer.keepaliveSeconds === 0) return peer
       const present = observed.get(peer.publicKey)

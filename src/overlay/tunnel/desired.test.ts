@@ -47,6 +47,19 @@ test("a public address is used from behind NAT only", () => {
   expect(endpoints).toEqual(["192.168.1.51:4794", "203.0.113.9:4794"])
 })
 
+test("a public node expects the keepalives that a peer behind NAT sends, and none of other peers", () => {
+  const peerAt = (self: string, id: string) => {
+    const topology = topologyAt(self, tunnelCatalog())
+    return mainPeer(topology, topology.peers.find((peer) => peer.id === id)!, {
+      directEndpoint: () => null,
+      isRelayUp: true,
+    })
+  }
+  expect([peerAt(NODE_1, HOME).keepalivesFromPeerSeconds, peerAt(HOME, NODE_1).keepaliveSeconds]).toEqual([2, 2])
+  for (const peer of [peerAt(NODE_1, NODE_2), peerAt(HOME, NODE_1), peerAt(HOME, LAPTOP)])
+    expect(peer.keepalivesFromPeerSeconds).toBeUndefined()
+})
+
 const PEER: PeerConfig = { publicKey: "old", allowedIps: ["247.110.0.3/32"], endpoint: null, keepaliveSeconds: 25 }
 const OBSERVED = [{ ...newObservedPeer("old"), ...PEER, endpoint: "203.0.113.3:1024" }]
 const plan = (peer: PeerConfig) => planPeers([peer], OBSERVED, { restart: new Set(), rewriteEndpoints: false })

@@ -26,6 +26,8 @@ export interface DesiredPeer extends PeerConfig {
   turn: "first" | "second" | "only"
   /** Instance id of the peer's device. */
   instance: string
+  /** For a peer that alone can initiate: the interval of its keepalives. */
+  keepalivesFromPeerSeconds?: number
 }
 
 /** Path state that is local to this node and not in the catalog. */
@@ -38,6 +40,7 @@ export interface PathFacts {
 
 export function mainPeer(topology: Topology, peer: TunnelPeer, paths: PathFacts): DesiredPeer {
   const desired = desiredPeer(topology, peer, TUNNEL_PORT)
+  if (peer.nat && !topology.self.nat) return { ...desired, keepalivesFromPeerSeconds: keepaliveFromNat(peer) }
   if (!needsTraversal(topology, peer)) return desired
   const direct = paths.directEndpoint(peer.id)
   if (direct !== null) return { ...desired, endpoint: direct }
@@ -54,16 +57,18 @@ function desiredPeer(topology: Topology, peer: TunnelPeer, port: number): Desire
   const { publicKey, instance, address } = peer.tunnel
   const common = { publicKey, instance, allowedIps: allowedIps(topology, peer) }
   const endpoint = peer.nat ? null : formatEndpoint(peer.reachedAt, port)
-  if (topology.self.nat && !peer.nat) {
-    const keepaliveSeconds = peer.active ? ROAMING_KEEPALIVE_SECONDS : KEEPALIVE_SECONDS
-    return { ...common, endpoint, keepaliveSeconds, turn: "only" }
-  }
+  if (topology.self.nat && !peer.nat)
+    return { ...common, endpoint, keepaliveSeconds: keepaliveFromNat(peer), turn: "only" }
   return {
     ...common,
     endpoint: needsTraversal(topology, peer) ? formatEndpoint(relayedAddress(address), port) : endpoint,
     keepaliveSeconds: peer.active ? KEEPALIVE_SECONDS : 0,
     turn: initiates(topology, peer) ? "first" : "second",
   }
+}
+
+function keepaliveFromNat({ active }: TunnelPeer): number {
+  return active ? ROAMING_KEEPALIVE_SECONDS : KEEPALIVE_SECONDS
 }
 
 /** The peer's tunnel address comes first, and without NAT it is the only one. */
