@@ -1,5 +1,6 @@
 /** Checks the health of each node, and the network records in the KV store as a Consul client reads them. */
 import { DOCKER_RECORD_FLAGS, dockerRecordKey, dockerRecordsPrefix } from "../../../model/docker-record.ts"
+import type { StatusView } from "../../../model/node.ts"
 import { areConnected, hostsWithLeader } from "../../topology.ts"
 import type { Check, Findings } from "../check.ts"
 import { httpGet } from "../http-get.ts"
@@ -9,6 +10,9 @@ import type { VerifyContext, VerifiedHost } from "../context.ts"
 const HTTP_PORT = 8500
 /** What a node reports about a link that the lab's file cuts. */
 const CUT_PROBLEMS: readonly string[] = ["path_blocked", "handshake_failed"]
+/** Time for the nodes to notice that a path is back. */
+const PATH_REPAIR_MS = 15_000
+const STATUS_POLL_MS = 500
 
 /** Covers only the nodes that are connected to a leader. */
 export function recordChecks(lab: VerifyContext): Check[] {
@@ -18,7 +22,7 @@ export function recordChecks(lab: VerifyContext): Check[] {
   const topology = { ...lab.topology, hosts }
   const context = { ...lab, hosts: lab.hosts.filter((host) => names.has(host.name)), topology }
   return [
-    { name: "nodes", run: (findings) => nodes(context, findings) },
+    { name: "nodes", run: (findings) => nodes(lab, context, findings) },
     ...context.hosts.map((host) => ({
       name: `${host.name}: the networks' records in the KV`,
       run: (findings: Findings) => records(context, host, findings),
@@ -26,15 +30,33 @@ export function recordChecks(lab: VerifyContext): Check[] {
   ]
 }
 
-async function nodes(context: VerifyContext, findings: Findings): Promise<void> {
-  for (const { name, status, client } of context.hosts) {
+function hasOnlyCutPaths({ problems }: StatusView): boolean {
+  const errors = problems.filter(({ level }) => level === "error")
+  return errors.length > 0 && errors.every(({ code }) => CUT_PROBLEMS.includes(code))
+}
+
+/** A node reports a lost path until its next probe, also when `lab up` has just restored the link. */
+async function settledStatus({ status, client }: VerifiedHost, deadline: number): Promise<StatusView> {
+  let latest = status
+  while (hasOnlyCutPaths(latest) && performance.now() < deadline) {
+    await Bun.sleep(STATUS_POLL_MS)
+    latest = await client.status()
+  }
+  return latest
+}
+
+/** `lab` has all hosts, `context` those with a leader. */
+async function nodes(lab: VerifyContext, context: VerifyContext, findings: Findings): Promise<void> {
+  const deadline = performance.now() + PATH_REPAIR_MS
+  for (const host of context.hosts) {
+    const { name, client } = host
+    const isCut = lab.hosts.some((other) => !areConnected(lab.topology, name, other.name))
+    const status = isCut ? host.status : await settledStatus(host, deadline)
     const { health, kernel, problems } = status
     const fact = `${name}: ${health}, kernel ${kernel.inSync ? "in sync" : "not in sync"}`
     const why = problems.map((problem) => `: ${problem.message}`).join("")
-    const isCut = context.hosts.some((other) => !areConnected(context.topology, name, other.name))
-    const errors = problems.filter(({ level }) => level === "error")
-    const isAsPlanned = isCut && errors.length > 0 && errors.every(({ code }) => CUT_PROBLEMS.includes(code))
-    findings.expect((health === "ok" || isAsPlanned) && kernel.inSync, fact, `${fact}${why}`)
+    const isAsPlanned = health === "ok" || (isCut && hasOnlyCutPaths(status))
+    findings.expect(isAsPlanned && kernel.inSync, fact, `${fact}${why}`)
     const all = await client.nodes()
     const connected = all.filter((node) => context.hosts.some((host) => host.name === node.name))
     const known = connected.map((node) => `${node.name} ${node.address} ${node.role} ${node.state}`)
