@@ -1,6 +1,6 @@
 /**
  * Detects that LMDB's data file was removed, moved, replaced or overwritten while it is open. LMDB would keep writing to
- * its descriptor, and the next start would not find these commits. A check costs one stat(2) and two pread(2).
+ * its descriptor, and the next start would not find these commits. A check costs one stat(2) and one pread(2).
  */
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
@@ -11,21 +11,22 @@ const HEAD_BYTES = PAGE_HEADER_BYTES + META_BYTES
 
 export class DataFileGuard {
   readonly #path: string
-  readonly #pageBytes: number
   readonly #log: Log
   readonly #fd: number
   readonly #opened: { dev: bigint; ino: bigint }
-  /** Both meta pages as the last transaction left them; null during a transaction. */
-  #expected: Buffer | null
+  /** Both meta pages, as the last transaction left them and as the last check found them. */
+  readonly #expected: Buffer
+  readonly #found: Buffer
+  #isInTransaction = false
   #isReported = false
 
   constructor(path: string, pageBytes: number, log: Log) {
     this.#path = path
-    this.#pageBytes = pageBytes
     this.#log = log
     this.#fd = openSync(path, "r")
     this.#opened = fstatSync(this.#fd, { bigint: true })
-    this.#expected = this.#readMetaPages()
+    this.#expected = this.#readInto(Buffer.alloc(pageBytes + HEAD_BYTES))
+    this.#found = Buffer.alloc(this.#expected.length)
   }
 
   /** `store_replaced` while the path does not lead to what was committed; null otherwise. */
@@ -41,11 +42,12 @@ export class DataFileGuard {
   beforeTransaction(): void {
     const error = this.error()
     if (error) throw error
-    this.#expected = null
+    this.#isInTransaction = true
   }
 
   afterTransaction(): void {
-    this.#expected = this.#readMetaPages()
+    this.#readInto(this.#expected)
+    this.#isInTransaction = false
   }
 
   close(): void {
@@ -53,7 +55,7 @@ export class DataFileGuard {
   }
 
   #find(): OvlError | null {
-    if (this.#expected?.equals(this.#readMetaPages()) === false)
+    if (!this.#isInTransaction && !this.#expected.equals(this.#readInto(this.#found)))
       return this.#replaced("was overwritten", "stop the daemon, and start it when the file is complete")
     const rescue = "run `ovl backup save FILE` before you stop the daemon, or move the original back"
     try {
@@ -71,10 +73,7 @@ export class DataFileGuard {
     })
   }
 
-  #readMetaPages(): Buffer {
-    const heads = Buffer.allocUnsafe(2 * HEAD_BYTES).fill(0)
-    readSync(this.#fd, heads, 0, HEAD_BYTES, 0)
-    readSync(this.#fd, heads, HEAD_BYTES, HEAD_BYTES, this.#pageBytes)
-    return heads
+  #readInto(buffer: Buffer): Buffer {
+    return buffer.fill(0, readSync(this.#fd, buffer, 0, buffer.length, 0))
   }
 }
