@@ -110,6 +110,27 @@ function expected(): string[] {
 }
 
 describe("a client's interest", () => {
+  test("drops an own endpoint that was removed before its network was followed", async () => {
+    const [other, own] = [await create(0), await create(0, server.otherNode)]
+    await turn()
+    expect([replica.catalog.endpoints.has(own.id), replica.covers(networks[0]!)]).toEqual([true, false])
+    wire.cut(server.otherNode)
+    await remove(own)
+    await clock.pass(1_000)
+    expect(known()).toEqual([`0: ${other.name}`])
+  })
+
+  test("does not count a requested network as complete when it shrinks meanwhile", async () => {
+    const wanted = await create(1)
+    ;(await replica.holdNetworks([networks[0]!]))()
+    await clock.pass(NETWORK_LINGER_MS - 1)
+    const held = replica.holdNetworks([networks[1]!])
+    clock.advance(1)
+    await held
+    await turn()
+    expect(known()).toEqual([`1: ${wanted.name}`])
+  })
+
   test("grows while a network is requested, and shrinks some time later", async () => {
     const first = await create(0)
     const release = await replica.holdNetworks([networks[0]!])

@@ -169,7 +169,7 @@ export class CatalogReplica {
   /** Removes withdrawn endpoints before the cluster does. */
   removeEndpoints(ids: readonly string[]): void {
     const known = ids.filter((id) => this.catalog.endpoints.has(id))
-    this.amend(known.map((id): Change => ({ type: "endpoint", id, value: null })))
+    this.amend(known.map(removalOf))
     this.#scheduleNarrowing()
   }
 
@@ -228,7 +228,7 @@ export class CatalogReplica {
     const { lostRecords } = this.#options
     if (received.snapshot && epochBefore !== null && epochBefore >= 0 && epochBefore !== this.#epoch)
       lostRecords?.begin(this.catalog, received)
-    const batch = this.#withoutWithdrawn(lostRecords?.complete(received) ?? received)
+    const batch = this.#withoutWithdrawn(this.#withMissedRemovals(lostRecords?.complete(received) ?? received))
     const { opening } = batch
     if (opening) {
       this.#head = opening.head
@@ -244,6 +244,18 @@ export class CatalogReplica {
     if (opening || batch.changes.some((change) => change.type === "endpoint" && !change.value))
       this.#scheduleNarrowing()
     if (misses) this.#cancelRetry ??= this.#options.clock.after(0, () => this.#restartStream())
+  }
+
+  /**
+   * The first batch of a stream lists the endpoints of newly followed networks, and the server skips their changes up to
+   * then. So an endpoint of such a network that the catalog has and the list lacks, one of this node's, was removed.
+   */
+  #withMissedRemovals(batch: ChangeBatch): ChangeBatch {
+    if (batch.snapshot || !batch.opening?.networks) return batch
+    const listed = new Set(batch.changes.map(({ id }) => id))
+    const known = batch.opening.networks.flatMap((id) => (this.covers(id) ? [] : [...this.catalog.endpointsOf(id)]))
+    const removals = known.filter(({ id }) => !listed.has(id)).map(({ id }) => removalOf(id))
+    return { ...batch, changes: [...removals, ...batch.changes] }
   }
 
   /**
@@ -311,9 +323,9 @@ export class CatalogReplica {
   #narrow(): void {
     const unwanted = this.#unneededNetworks()
     if (this.#closed || unwanted.length === 0) return
-    this.#covered = this.#neededNetworks()
+    this.#covered = new Set([...this.#neededNetworks()].filter((id) => this.covers(id)))
     const endpoints = unwanted.flatMap((id) => [...this.catalog.endpointsOf(id)])
-    this.amend(endpoints.map(({ id }): Change => ({ type: "endpoint", id, value: null })))
+    this.amend(endpoints.map(({ id }) => removalOf(id)))
     if (this.#follower) this.#restartStream()
   }
 }
@@ -326,6 +338,10 @@ export function retryDelayMs(failures: number, nodes: number, nodeId = ""): numb
   const position = (Number.parseInt(nodeId.slice(-4), 16) || 0) / 0x1_0000
   const spreadMs = Math.floor(position * nodes * REPLICA_RETRY_SPREAD_MS_PER_NODE)
   return Math.min(REPLICA_RETRY_MIN_MS * 2 ** failures, REPLICA_RETRY_MAX_MS) + spreadMs
+}
+
+function removalOf(id: string): Change {
+  return { type: "endpoint", id, value: null }
 }
 
 function replicaBehind(revision: number, present: number): OvlError {
