@@ -1,14 +1,16 @@
 /**
  * Streams a workload's log file and, while `more` returns true, what is appended to it. The log is limited by removing its
- * older half in place; after that a reader finds its position again by the bytes that it has sent last.
+ * older half in place; after that a reader finds its position again by the bytes that it has sent last. If they are gone,
+ * a line reports the gap. A file that is renamed is read to its end, then the new one.
  */
-import { closeSync, fstatSync, openSync, readSync } from "node:fs"
+import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs"
 
 /** Size of the pieces in which a log is read, and the polling interval while it is followed. */
 const LOG_CHUNK_BYTES = 65_536
 const LOG_POLL_MS = 200
 /** Bytes that a reader remembers to find its position after the log was trimmed. */
-const LOG_REMEMBERED_BYTES = 256
+const LOG_REMEMBERED_BYTES = 1_024
+export const GAP_NOTICE = "ovl: the log was trimmed or truncated here; lines may be missing\n"
 
 export interface LogStreamOptions {
   /** Start with the last `tail` lines; default: the whole file. */
@@ -26,9 +28,9 @@ export function logStream(path: string, { tail, more, signal }: LogStreamOptions
       for (;;) {
         // Checked before reading, so that nothing written before the workload's end is missed.
         const mayGrow = more()
-        const chunk = reader.next()
+        const chunk = reader.next(mayGrow)
         if (chunk) return controller.enqueue(chunk)
-        if (!mayGrow || signal.aborted) break
+        if ((!mayGrow && !reader.isWaiting) || signal.aborted) break
         await Bun.sleep(LOG_POLL_MS)
       }
       reader.close()
@@ -39,31 +41,39 @@ export function logStream(path: string, { tail, more, signal }: LogStreamOptions
 }
 
 class LogReader {
+  /** The last call of `next` has put off something that a writer may still complete: a line, or the trimming. */
+  isWaiting = false
   readonly #path: string
-  #fd: number | null = null
+  #fd: number | null
   #offset = 0
+  /** The bytes before the offset. */
   #last: Buffer = Buffer.alloc(0)
 
   constructor(path: string, tail?: number) {
     this.#path = path
-    if (tail === undefined) return
     this.#fd = openIfExists(path)
-    if (this.#fd !== null) this.#offset = startOfTail(this.#fd, tail)
+    if (tail === undefined || this.#fd === null) return
+    this.#offset = startOfTail(this.#fd, tail)
+    const length = Math.min(this.#offset, LOG_REMEMBERED_BYTES)
+    this.#last = readAt(this.#fd, this.#offset - length, length)
   }
 
-  /** The next piece, or null at the end of the file. */
-  next(): Uint8Array | null {
+  /** The next piece, or null if there is none now. */
+  next(mayGrow: boolean): Uint8Array | null {
     this.#fd ??= openIfExists(this.#path)
     if (this.#fd === null) return null
-    const { size } = fstatSync(this.#fd)
-    if (size < this.#offset) this.#offset = this.#findOffsetAfterTrim(this.#fd, size)
-    const chunk = Buffer.alloc(Math.min(LOG_CHUNK_BYTES, size - this.#offset))
-    const length = readSync(this.#fd, chunk, 0, chunk.length, this.#offset)
-    if (length === 0) return null
-    this.#offset += length
-    const read = chunk.subarray(0, length)
-    this.#last = Buffer.concat([this.#last, read]).subarray(-LOG_REMEMBERED_BYTES)
-    return read
+    const hasWaited = this.isWaiting
+    this.isWaiting = false
+    const current = statSync(this.#path, { throwIfNoEntry: false })
+    const known = this.#last.length
+    const read = readAt(this.#fd, this.#offset - known, known + LOG_CHUNK_BYTES)
+    if (!read.subarray(0, known).equals(this.#last)) return this.#findPosition(this.#fd, mayGrow, hasWaited)
+    const fresh = read.subarray(known)
+    if (fresh.length > 0) return this.#take(fresh, mayGrow && !hasWaited)
+    if (!current || current.ino === fstatSync(this.#fd).ino) return null
+    this.close()
+    this.#rewind()
+    return this.next(mayGrow)
   }
 
   close(): void {
@@ -71,16 +81,43 @@ class LogReader {
     this.#fd = null
   }
 
-  /** The offset after the most recently sent bytes, if the file still contains them; otherwise 0. */
-  #findOffsetAfterTrim(fd: number, size: number): number {
-    const kept = Buffer.alloc(size)
-    readSync(fd, kept, 0, size, 0)
-    const fullMatch = kept.lastIndexOf(this.#last)
-    if (fullMatch >= 0) return fullMatch + this.#last.length
-    let length = Math.min(this.#last.length, size)
-    while (length > 0 && !kept.subarray(0, length).equals(this.#last.subarray(-length))) length--
-    return length
+  /** Whole lines if possible, so that a gap does not cut one. */
+  #take(fresh: Buffer, mayWait: boolean): Uint8Array | null {
+    const lineEnd = fresh.lastIndexOf(NEWLINE) + 1
+    this.isWaiting = lineEnd === 0 && mayWait && fresh.length < LOG_CHUNK_BYTES
+    if (this.isWaiting) return null
+    const piece = lineEnd === 0 ? fresh : fresh.subarray(0, lineEnd)
+    this.#offset += piece.length
+    this.#last = Buffer.concat([this.#last, piece]).subarray(-LOG_REMEMBERED_BYTES)
+    return piece
   }
+
+  #findPosition(fd: number, mayGrow: boolean, hasWaited: boolean): Uint8Array | null {
+    const kept = readAt(fd, 0, fstatSync(fd).size)
+    // Trimming moves bytes towards the start only.
+    const at = kept.subarray(0, this.#offset).lastIndexOf(this.#last)
+    const notice = Buffer.from(this.#last.at(-1) === NEWLINE ? GAP_NOTICE : `\n${GAP_NOTICE}`)
+    if (at >= 0) {
+      this.#offset = at + this.#last.length
+      // In output that repeats itself, the position is a guess.
+      return kept.indexOf(this.#last) === at ? this.next(mayGrow) : notice
+    }
+    this.isWaiting = !hasWaited
+    if (this.isWaiting) return null
+    this.#rewind()
+    return notice
+  }
+
+  #rewind(): void {
+    this.#offset = 0
+    this.#last = Buffer.alloc(0)
+  }
+}
+
+/** Fewer bytes at the end of the file. */
+function readAt(fd: number, offset: number, length: number): Buffer {
+  const buffer = Buffer.alloc(length)
+  return buffer.subarray(0, readSync(fd, buffer, 0, length, offset))
 }
 
 /** The offset of the last `lines` lines, including an incomplete one. Reads backwards from the end. */

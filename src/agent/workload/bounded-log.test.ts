@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs"
+import { mkdtempSync, readFileSync, renameSync, rmSync, statSync, truncateSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { BoundedLog } from "./bounded-log.ts"
@@ -32,6 +32,20 @@ test("keeps the end of a chunk larger than the limit", () => {
   log.append(new TextEncoder().encode(`${"x".repeat(1000)}end`))
   log.close()
   expect(readFileSync(path, "utf8")).toBe(`${"x".repeat(97)}end`)
+})
+
+test.each([
+  ["truncated", (path: string) => truncateSync(path)],
+  ["renamed", (path: string) => renameSync(path, `${path}.1`)],
+  ["deleted", (path: string) => rmSync(path)],
+])("has all later output after it was %s", (_, rotate) => {
+  const path = join(dir, "w.log")
+  const log = new BoundedLog(path, 200)
+  for (let n = 0; n < 19; n++) log.append(line(n))
+  rotate(path)
+  for (const n of [19, 20, 21]) log.append(line(n))
+  log.close()
+  expect(readFileSync(path, "utf8")).toBe("line 0019\nline 0020\nline 0021\n")
 })
 
 test("continues an existing file", () => {

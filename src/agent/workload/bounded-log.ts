@@ -1,25 +1,30 @@
-/** A log file of bounded size: when it is full, the older half is dropped. */
-import { closeSync, fstatSync, ftruncateSync, openSync, readSync, writeSync } from "node:fs"
+/** A log file of bounded size: when it is full, the older half is dropped. Others may truncate, rename or delete it. */
+import { closeSync, fstatSync, ftruncateSync, openSync, readSync, statSync, writeSync } from "node:fs"
 
 export class BoundedLog {
-  readonly #fd: number
+  /** False: a file that was renamed or deleted is not replaced. */
+  reopens = true
+  readonly #path: string
   readonly #maxBytes: number
-  #size: number
+  #fd: number
 
   constructor(path: string, maxBytes: number) {
-    this.#fd = openSync(path, "a+", 0o600)
+    this.#path = path
     this.#maxBytes = maxBytes
-    this.#size = fstatSync(this.#fd).size
+    this.#fd = openSync(path, "a+", 0o600)
   }
 
   /** Drops output that the file system has no space for, so that the command continues. */
   append(chunk: Uint8Array): void {
     const kept = chunk.length > this.#maxBytes / 2 ? chunk.subarray(chunk.length - this.#maxBytes / 2) : chunk
     try {
-      if (this.#size + kept.length > this.#maxBytes) this.#dropOlderHalf()
-      this.#size += writeSync(this.#fd, kept)
+      if (this.reopens && statSync(this.#path, { throwIfNoEntry: false })?.ino !== fstatSync(this.#fd).ino)
+        this.#reopen()
+      const { size } = fstatSync(this.#fd)
+      if (size + kept.length > this.#maxBytes) this.#dropOlderHalf(size)
+      writeSync(this.#fd, kept)
     } catch {
-      this.#size = fstatSync(this.#fd).size
+      // The next chunk is tried again.
     }
   }
 
@@ -27,15 +32,18 @@ export class BoundedLog {
     closeSync(this.#fd)
   }
 
+  #reopen(): void {
+    const fd = openSync(this.#path, "a+", 0o600)
+    closeSync(this.#fd)
+    this.#fd = fd
+  }
+
   /** Keeps the newest half, starting at a line. */
-  #dropOlderHalf(): void {
-    const half = Math.floor(this.#maxBytes / 2)
-    const tail = Buffer.alloc(Math.min(half, this.#size))
-    readSync(this.#fd, tail, 0, tail.length, this.#size - tail.length)
-    const lineEnd = tail.indexOf(0x0a)
-    const rest = lineEnd < 0 ? tail : tail.subarray(lineEnd + 1)
+  #dropOlderHalf(size: number): void {
+    const buffer = Buffer.alloc(Math.min(Math.floor(this.#maxBytes / 2), size))
+    const tail = buffer.subarray(0, readSync(this.#fd, buffer, 0, buffer.length, size - buffer.length))
     // The file is open for appending, so writes continue at the new end.
     ftruncateSync(this.#fd, 0)
-    this.#size = writeSync(this.#fd, rest)
+    writeSync(this.#fd, tail.subarray(tail.indexOf(0x0a) + 1))
   }
 }

@@ -45,6 +45,8 @@ export async function supervise(dir: string): Promise<number> {
   })
   if (command.neverStarted) return 1
   // Background processes of the command may keep the pipes open. The daemon kills them; then the log is complete.
+  // From now on the workload may be removed with its log, which must not be created again.
+  command.log.reopens = false
   writeExit(dir, exit)
   await notifyDaemon(task, exit.exitCode)
   await command.close()
@@ -54,9 +56,9 @@ export async function supervise(dir: string): Promise<number> {
 class SupervisedCommand {
   /** True if the first start failed, which is the failure of `ovl run`. */
   neverStarted = false
+  readonly log: BoundedLog
   readonly #dir: string
   readonly #task: SupervisorTask
-  readonly #log: BoundedLog
   readonly #stop = new AbortController()
   #child: Bun.Subprocess | null = null
   #output: Promise<unknown> = Promise.resolve()
@@ -65,7 +67,7 @@ class SupervisedCommand {
   constructor(dir: string, task: SupervisorTask) {
     this.#dir = dir
     this.#task = task
-    this.#log = new BoundedLog(task.log, WORKLOAD_LOG_MAX_BYTES)
+    this.log = new BoundedLog(task.log, WORKLOAD_LOG_MAX_BYTES)
   }
 
   get stopped(): AbortSignal {
@@ -110,13 +112,13 @@ class SupervisedCommand {
     // In a session of its own: a script's `kill 0` would otherwise stop this supervisor too.
     const child = Bun.spawn(argv, { stdio: ["ignore", writer, writer, "pipe"], env, detached: true })
     closeSync(writer)
-    this.#output = pump(reader, this.#log)
+    this.#output = pump(reader, this.log)
     return child
   }
 
   async close(): Promise<void> {
     await this.#lastOutput()
-    this.#log.close()
+    this.log.close()
   }
 
   #lastOutput(): Promise<unknown> {

@@ -1,9 +1,9 @@
 /** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
+import { basename } from "node:path"
 import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
-import { foldName } from "../../model/names.ts"
 import { enterSpecSchema, runSpecSchema, type WorkloadView, workloadViewSchema } from "../../model/workload.ts"
 import { logStream } from "../log-stream.ts"
 import { type Route, route, flagSchema } from "../route.ts"
@@ -110,8 +110,9 @@ export const workloadRoutes: Route[] = [
     async handle({ node, params, query, disableIdleTimeout, signal }) {
       const path = await withNodeHint(node, params.name!, async () => node.logPath(params.name!))
       disableIdleTimeout()
-      const folded = foldName(params.name!)
-      const running = () => node.workloads().some((w) => foldName(w.name) === folded && w.status === "running")
+      // The parameter may be an id.
+      const name = basename(path, ".log")
+      const running = () => node.workloads().some((w) => w.name === name && w.status === "running")
       const body = logStream(path, { tail: query.tail, more: () => query.follow && running(), signal })
       return new Response(body, { headers: { "Content-Type": "text/plain; charset=utf-8" } })
     },

@@ -1,0 +1,47 @@
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { GAP_NOTICE, logStream } from "./log-stream.ts"
+
+let dir: string
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), "ovl-log-"))
+})
+afterEach(() => rmSync(dir, { recursive: true }))
+
+const lines = (from: number, to: number) => Array.from({ length: to - from }, (_, n) => `line ${from + n}\n`).join("")
+
+/** What a follower gets if the log has `first`, and `change` happens after one read. */
+function follow(first: string, change: (path: string) => void): Promise<string> {
+  const path = join(dir, "w.log")
+  writeFileSync(path, first)
+  let reads = 0
+  const more = () => {
+    if (++reads === 2) change(path)
+    return reads < 2
+  }
+  return new Response(logStream(path, { more, signal: new AbortController().signal })).text()
+}
+
+test("continues without a notice after a trim, also if the log has grown beyond its former size", async () => {
+  expect(await follow(lines(0, 1_000), (path) => writeFileSync(path, lines(500, 3_000)))).toBe(lines(0, 3_000))
+})
+
+test("reports lines that were trimmed before they were read, and cuts none", async () => {
+  const text = await follow(`${lines(0, 10)}li`, (path) => writeFileSync(path, lines(500, 600)))
+  expect(text).toBe(lines(0, 10) + GAP_NOTICE + lines(500, 600))
+})
+
+test("continues with the new file after a rotation", async () => {
+  const text = await follow(lines(0, 10), (path) => {
+    writeFileSync(path, lines(10, 12), { flag: "a" })
+    renameSync(path, `${path}.1`)
+    writeFileSync(path, lines(12, 14))
+  })
+  expect(text).toBe(lines(0, 14))
+})
+
+test("sends a last line without a newline", async () => {
+  expect(await follow("one\ntwo", () => {})).toBe("one\ntwo")
+})
