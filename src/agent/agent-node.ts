@@ -1,6 +1,7 @@
 /** Implements `LocalNode` by delegating to the agent's components. */
 import type { Clock } from "../base/clock.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
+import { STOP_GRACE_MS } from "../base/limits.ts"
 import { SERVER_CALL_BUDGET_MS } from "../base/limits.ts"
 import type { Measure } from "../base/measures.ts"
 import { systemRandom } from "../linux/system-clock.ts"
@@ -292,6 +293,7 @@ export class AgentNode implements LocalNode {
   async leave(): Promise<void> {
     if (this.role === "server") await this.#checkServerMayLeave()
     else await this.#p.cluster.info()
+    await Promise.all(this.workloads().map(({ name }) => this.stop(name, { graceMs: STOP_GRACE_MS })))
     for (const workload of this.workloads()) await this.remove(workload.name, { force: true })
     await this.#p.endpoints.withdrawAll()
     await this.#p.cluster.removeNode({ id: this.id, leave: true }).catch(async (thrown) => {

@@ -2,17 +2,19 @@
  * `ovl down`: removes everything that ovl created on this host, whether or not the daemon is running. The node remains a
  * member of the cluster: its next start withdraws vanished endpoints and restores namespaces that still exist.
  */
-import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs"
+import { existsSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { CATALOG_CACHE_FILE, TUNNEL_KEY_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
 import { runningDaemon } from "../agent/host/daemon-lock.ts"
-import { dataDirFile, kernelStateFile, socketPath } from "../agent/host/run-dir.ts"
+import { cleanUpFailureFile, dataDirFile, kernelStateFile, pidFile, socketPath } from "../agent/host/run-dir.ts"
 import { processesIn } from "../linux/namespace-processes.ts"
 import { processesInCgroups, removeCgroups } from "../agent/workload/cgroup.ts"
-import { killAll } from "../agent/workload/command-processes.ts"
+import { CommandProcesses, killAll } from "../agent/workload/command-processes.ts"
 import { SAVED_WORKLOADS_DIRECTORY } from "../agent/workload/saved-workloads.ts"
 import { deleteRecord, loadRecords } from "../agent/workload/record.ts"
-import { OvlError } from "../base/errors.ts"
+import { messageOf, OvlError } from "../base/errors.ts"
+import { STOP_GRACE_MS } from "../base/limits.ts"
+import { systemClock } from "../linux/system-clock.ts"
 import { RETIRED_STORE, retireStore } from "./retired-store.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import type { Kernel } from "../kernel/kernel.ts"
@@ -44,11 +46,15 @@ export interface CleanUpOptions {
 export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const { runDir, dataDir, progress } = options
   await stopDaemon(runDir, progress)
+  // After the daemon, which would record the workloads as ended and not bring them back.
+  progress("workloads")
+  const processes = new CommandProcesses(runDir, systemClock)
+  await Promise.all(loadRecords(runDir).map((record) => processes.stop(record, STOP_GRACE_MS)))
   if ((options.all || options.uninstalls) && !(await removeDockerNetworks(dataDir)))
     options.warn(`${NETWORKS_KEPT}: start it, then repeat this command`)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   try {
-    progress("workloads and kernel")
+    progress("kernel")
     removeHostState(runDir, kernel)
   } finally {
     kernel.close()
@@ -60,20 +66,33 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
 
 /**
  * The last step of `ovl leave`, inside the stopping daemon: like `down --all`, but a server's store is kept under another
- * name. It resolves as soon as the files are removed, without another turn of the event loop.
+ * name. It resolves as soon as the files are removed, without another turn of the event loop. The command waits
+ * for the pid file to go, or for the file that reports a failure.
  */
 export async function cleanUpAfterLeave(
   options: Pick<CleanUpOptions, "runDir" | "dataDir" | "warn"> & { kernel: Kernel },
 ): Promise<void> {
-  if (!(await removeDockerNetworks(options.dataDir)))
-    options.warn(`${NETWORKS_KEPT}: start it, then run \`ovl down --all\``)
-  removeHostState(options.runDir, options.kernel)
-  retireStore(options.dataDir)
-  removeNodeData(options.dataDir)
+  const { runDir, dataDir, kernel } = options
+  try {
+    if (!(await removeDockerNetworks(dataDir))) options.warn(`${NETWORKS_KEPT}: start it, then run \`ovl down --all\``)
+    removeKernelState(runDir, kernel)
+    retireStore(dataDir)
+    removeNodeData(dataDir)
+    removeRunFiles(runDir)
+  } catch (error) {
+    writeFileSync(cleanUpFailureFile(runDir), messageOf(error), { mode: 0o644 })
+    throw error
+  }
 }
 
 /** Removes workloads, kernel objects with ovl's mark, and the files of the run directory. Returns a line for each. */
 export function removeHostState(runDir: string, kernel: Kernel): string[] {
+  const removed = removeKernelState(runDir, kernel)
+  removeRunFiles(runDir)
+  return removed
+}
+
+function removeKernelState(runDir: string, kernel: Kernel): string[] {
   const removed: string[] = []
   for (const record of loadRecords(runDir)) {
     killAll(record, [...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
@@ -82,14 +101,15 @@ export function removeHostState(runDir: string, kernel: Kernel): string[] {
     deleteRecord(runDir, record.name)
     removed.push(`workload ${record.name}`)
   }
-  removed.push(...kernel.purge())
-  rmSync(join(runDir, "workloads"), { recursive: true, force: true })
-  const own = [socketPath(runDir), kernelStateFile(runDir), dataDirFile(runDir)]
-  for (const path of [...own, join(runDir, "ovl.pid"), join(runDir, "tmp")])
-    rmSync(path, { recursive: true, force: true })
+  return [...removed, ...kernel.purge()]
+}
+
+function removeRunFiles(runDir: string): void {
   removeEntries(runDir, (name) => /^capture-[0-9a-f]{16}\.sock$/.test(name))
+  const own = [socketPath(runDir), kernelStateFile(runDir), dataDirFile(runDir), cleanUpFailureFile(runDir)]
+  for (const path of [join(runDir, "workloads"), join(runDir, "tmp"), ...own, pidFile(runDir)])
+    rmSync(path, { recursive: true, force: true })
   removeIfEmpty(runDir)
-  return removed
 }
 
 /** Removes ovl's own files only; a directory with other files is kept. */

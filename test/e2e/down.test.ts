@@ -47,6 +47,21 @@ describeAsRoot("down and leave", () => {
     node.ovl(`attach --network red --netns guest --name guest_${node.name}`)
   }
 
+  /** Starts two workloads that end after SIGTERM only when both have got it. Returns the check that they did. */
+  async function runSavers(node: TestNode, prefix: string): Promise<() => boolean> {
+    const [a, b] = [join(cluster.scratch, `${prefix}a`), join(cluster.scratch, `${prefix}b`)]
+    const script = `trap 'touch $1.term; until [ -e $2.term ]; do sleep 0.05; done; touch $1.saved; exit' TERM
+      touch $1.ready; while :; do sleep 0.1; done`
+    for (const files of [
+      [a, b],
+      [b, a],
+    ])
+      node.ovl([..."run -d --network red -- sh -c".split(" "), script, "sh", ...files])
+    const have = (suffix: string) => [a, b].every((file) => existsSync(`${file}.${suffix}`))
+    await until(() => have("ready"), "both run")
+    return () => have("saved")
+  }
+
   test("a stopped daemon without workloads leaves only files; down has nothing to do", async () => {
     const extra = await cluster.addNode("extra")
     const fresh = traces(extra)
@@ -60,7 +75,9 @@ describeAsRoot("down and leave", () => {
         .split("\n")
         .filter((line) => !line.startsWith(two.dataDir))
         .join("\n")
+    const haveSaved = await runSavers(two, "down")
     two.ovl("down")
+    expect(haveSaved()).toBe(true)
     await two.daemon?.ended
     expect(withoutData(traces(two))).toBe(withoutData(before.get("n2")!))
     expect(existsSync(two.dataDir)).toBe(true)
@@ -87,7 +104,9 @@ describeAsRoot("down and leave", () => {
   })
 
   test("leave withdraws endpoints, removes kernel state and membership, and stops the daemon", async () => {
+    const haveSaved = await runSavers(two, "leave")
     two.ovl("leave")
+    expect([haveSaved(), existsSync(two.dataDir)]).toEqual([true, false])
     expect((await two.daemon?.ended)?.status).toBe(0)
     expect(traces(two)).toBe(before.get("n2")!)
     expect(one.json<{ node: string }[]>("endpoint ls").filter((each) => each.node === "n2")).toEqual([])
@@ -101,6 +120,18 @@ describeAsRoot("down and leave", () => {
     writeFileSync(join(two.dataDir, "catalog.json.next"), "")
     two.ovl("down --all")
     expect(traces(two)).toBe(before.get("n2")!)
+  })
+
+  test("leave fails if the host cannot be cleaned up, and its hint works", async () => {
+    const node = await cluster.addNode("n3")
+    await node.join(one)
+    // A mount point cannot be removed.
+    const blocked = join(node.dataDir, "workloads")
+    node.machine.sh(`mkdir -p ${blocked}; mount -t tmpfs t ${blocked}`)
+    expect(node.try("leave")).toMatchObject({ status: 1, stderr: expect.stringContaining("is not cleaned up") })
+    node.machine.run(`umount ${blocked}`)
+    node.ovl("down --all")
+    expect(existsSync(node.dataDir)).toBe(false)
   })
 
   test("the only server cannot leave", () => {

@@ -3,21 +3,17 @@
  * The pid in the file is for `ovl down` and for people.
  */
 import { readFileSync, writeSync, ftruncateSync } from "node:fs"
-import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { close, O_CLOEXEC, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
+import { pidFile } from "./run-dir.ts"
 
 export interface DaemonLock {
   release(): void
 }
 
-function lockPath(runDir: string): string {
-  return join(runDir, "ovl.pid")
-}
-
 /** Throws `daemon_running` (conflict) with the pid of the other daemon. */
 export function acquireDaemonLock(runDir: string): DaemonLock {
-  const fd = open(lockPath(runDir), O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+  const fd = open(pidFile(runDir), O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
   if (!tryLock(fd)) {
     close(fd)
     const pid = readPid(runDir)
@@ -39,7 +35,7 @@ export function acquireDaemonLock(runDir: string): DaemonLock {
 export function runningDaemon(runDir: string): number | null {
   let fd: number
   try {
-    fd = open(lockPath(runDir), O_RDWR | O_CLOEXEC)
+    fd = open(pidFile(runDir), O_RDWR | O_CLOEXEC)
   } catch {
     return null
   }
@@ -52,7 +48,7 @@ export function runningDaemon(runDir: string): number | null {
 
 function readPid(runDir: string): number | null {
   try {
-    const pid = Number(readFileSync(lockPath(runDir), "utf8").trim())
+    const pid = Number(readFileSync(pidFile(runDir), "utf8").trim())
     return Number.isInteger(pid) && pid > 0 ? pid : null
   } catch {
     return null

@@ -1,5 +1,5 @@
 /** The run directory: socket, lock, workloads and the host's saved state. It does not survive a reboot. */
-import { chmodSync, chownSync, mkdirSync, readFileSync } from "node:fs"
+import { chmodSync, chownSync, mkdirSync, readFileSync, rmSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { groupId } from "../../linux/group-id.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
@@ -7,6 +7,15 @@ import { ensurePrivateDir } from "./identity.ts"
 
 export function socketPath(runDir: string): string {
   return join(runDir, "ovl.sock")
+}
+
+export function pidFile(runDir: string): string {
+  return join(runDir, "ovl.pid")
+}
+
+/** Holds the error with which the clean-up after `ovl leave` has failed. */
+export function cleanUpFailureFile(runDir: string): string {
+  return join(runDir, "cleanup-failure")
 }
 
 /** The host's settings before ovl changed them. */
@@ -35,6 +44,7 @@ export function recordedDataDir(runDir: string): string | null {
 /** Creates the directory for root; members of the group `ovl`, if it exists, may pass through to the socket. */
 export function prepareRunDir(runDir: string): void {
   ensurePrivateDir(runDir)
+  rmSync(cleanUpFailureFile(runDir), { force: true })
   const group = groupId("ovl")
   if (group !== null) {
     chownSync(runDir, 0, group)

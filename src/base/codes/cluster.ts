@@ -181,6 +181,12 @@ export const CLUSTER_CODES = {
     causes: "SIGTERM, or `ovl down`.",
     remedy: "Try again when it has been restarted.",
   },
+  cleanup_failed: {
+    kinds: ["failed"],
+    means: "The node has left its cluster, but interfaces, rules or files of it remain on the host.",
+    causes: "The data directory is read-only, a firewall program has failed, or the daemon was killed.",
+    remedy: "Remove the cause, then run `ovl down --all`.",
+  },
   daemon_unstoppable: {
     kinds: ["failed"],
     means: "The daemon's process does not end, even after SIGKILL.",

@@ -1,5 +1,5 @@
 import { existsSync, readdirSync } from "node:fs"
-import { join } from "node:path"
+import { join, resolve } from "node:path"
 import { defineCommand } from "../command.ts"
 import { DATA_DIR_OPTION } from "../daemon/options.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../ended-objects.ts"
@@ -11,7 +11,7 @@ export const down = defineCommand({
   task: "Nodes",
   summary: "Stop this node and remove all that ovl created in the kernel",
   details:
-    "Stops the daemon, if it runs, and the workloads of `ovl run`, after listing them. The node stays a member of its cluster: its next start restarts workloads with a restart policy, withdraws the endpoints of the others, and reconnects attached namespaces that still exist.",
+    "Stops the daemon, if it runs, and the workloads of `ovl run`, after listing them: with SIGTERM, and with SIGKILL after the default grace period of `ovl stop`. The node stays a member of its cluster: its next start restarts workloads with a restart policy, withdraws the endpoints of the others, and reconnects attached namespaces that still exist.",
   examples: [
     { what: "Keep the data, so that the node can start again", line: "ovl down" },
     { what: "Remove the data too", line: "ovl down --all" },
@@ -28,6 +28,8 @@ export const down = defineCommand({
     requireRoot(context.io, "down", "to remove namespaces and interfaces")
     const { recordedDataDir } = await import("../../agent/host/run-dir.ts")
     const { runDir } = context.settings
+    if (resolve(context.settings.socket) !== resolve(runDir, "ovl.sock"))
+      context.notice(`down: --socket has no effect: this stops the node of --run-dir ${runDir}`)
     const isGiven = context.origins["data-dir"] !== "default"
     const dataDir = (isGiven ? null : recordedDataDir(runDir)) ?? context.options["data-dir"]
     const ended = await objectsOfNode(runDir)

@@ -1,3 +1,4 @@
+import { dirname } from "node:path"
 import { defineCommand } from "../command.ts"
 import { withProgress } from "../render/progress.ts"
 
@@ -6,7 +7,7 @@ export const leave = defineCommand({
   task: "Nodes",
   summary: "Remove this node from its cluster and stop its daemon",
   details:
-    "Withdraws its endpoints and removes its kernel state. A server transfers leadership first and gives up its vote; refused if the remaining servers would lose quorum. The store is renamed to `store.left` and not used again.",
+    "Stops its workloads as `ovl stop` does, withdraws its endpoints and removes its kernel state. A server transfers leadership first and gives up its vote; refused if the remaining servers would lose quorum. The store is renamed to `store.left` and not used again.",
   examples: [
     { what: "Before a host is decommissioned", line: "ovl leave" },
     { what: "Remove its data too", line: "ovl leave && ovl down --all" },
@@ -16,6 +17,9 @@ export const leave = defineCommand({
   async run(context) {
     const client = await context.client()
     await withProgress(context, client.leave(), "leaving the cluster")
+    const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
+    const cleaned = awaitCleanUp(dirname(context.settings.socket), (ms) => context.sleep(ms))
+    await withProgress(context, cleaned, "cleaning up")
     context.writeResult({ left: true }, () => "")
     context.notice("this node has left its cluster")
     return 0
