@@ -150,6 +150,7 @@ export function assembleAgent(options: AgentOptions): Agent {
     catalog,
     searchDomains,
     containSubnets: listenForNames ? containSubnets : undefined,
+    synced: replica.synced,
     saveCatalog: async () => cache?.flush(),
   })
   const guests = new GuestManager({ ...common, catalog, endpoints, restoredEndpoints, searchDomains })
@@ -193,6 +194,7 @@ export function assembleAgent(options: AgentOptions): Agent {
   watch.onHostChange(() => tunnel?.hostChanged())
 
   const updates = new CatalogUpdates({
+    endpoints,
     guests,
     secureContainers,
     ...options,

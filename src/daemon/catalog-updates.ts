@@ -3,6 +3,7 @@ import type { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import type { BatchSource } from "../agent/catalog/catalog-replica.ts"
 import type { DataPlane } from "../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../agent/dns/name-servers.ts"
+import type { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
 import type { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
 import type { SecureContainers } from "../agent/endpoints/secure-containers.ts"
 import { emitCatalogEvents } from "../agent/events/catalog-events.ts"
@@ -25,6 +26,7 @@ export interface CatalogUpdatesOptions {
   dataplane: DataPlane
   tunnel: TunnelManager | undefined
   names: NameServers
+  endpoints: EndpointManager
   guests: GuestManager
   secureContainers: SecureContainers
   workloads: WorkloadManager
@@ -50,6 +52,8 @@ export class CatalogUpdates {
     names.applyBatch(batch)
     this.#o.guests.applyBatch(batch)
     this.#o.secureContainers.applyBatch(batch)
+    this.#o.endpoints.applyBatch(batch)
+    this.#o.workloads.applyBatch(batch)
     if (batch.snapshot) this.#refreshEtcFiles()
     if (batch.snapshot || batch.changes.length > 0) cache?.changed()
     if (source === "cluster") this.#report(batch)

@@ -58,6 +58,11 @@ export function pidAlive(pid: number, startTime?: number): boolean {
   return startTime === undefined || stat.startTime === startTime
 }
 
+/** True if this process ignores SIGHUP, the lowest bit of the mask (proc_pid_status(5)). */
+export function ignoresHangup(): boolean {
+  return /^SigIgn:\s*[0-9a-f]*[13579bdf]$/m.test(readFileSync("/proc/self/status", "latin1"))
+}
+
 /** Random identifier of this boot. */
 export function bootId(): string {
   return readFileSync("/proc/sys/kernel/random/boot_id", "latin1").trim()

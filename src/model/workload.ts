@@ -1,6 +1,7 @@
 /** A workload of `ovl run`: a network namespace with endpoints, with or without a command. */
 import * as z from "zod"
 import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
+import { INHERITED_VARIABLES } from "./inherited-variables.ts"
 import { nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"
 import { parseRestartPolicy } from "./restart-policy.ts"
@@ -44,6 +45,8 @@ export const runSpecSchema = z.strictObject({
   /** In the form of `-p`: `[ADDR:]HOST:PORT[/udp|tcp]`. */
   publish: z.array(z.string()).max(PORT_MAPPINGS_PER_WORKLOAD_MAX).optional(),
   env: z.array(z.string()).optional(),
+  /** With `detach`: the command gets these variables in place of the daemon's. `env` wins over them. */
+  callerEnv: z.partialRecord(z.enum(INHERITED_VARIABLES), z.string()).optional(),
   command: z.array(z.string()).optional(),
   /**
    * True: the daemon starts the command behind a supervisor (`-d`). False: the caller starts it and reports its pid.

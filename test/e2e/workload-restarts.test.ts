@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { readdirSync, statSync } from "node:fs"
 import { join } from "node:path"
 import type { WorkloadView } from "../../src/model/workload.ts"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { reboot } from "../support/reboot.ts"
@@ -170,11 +170,91 @@ describeAsRoot("workloads come back", () => {
     two.ovl("stop moved")
     await two.stop()
     await two.resume()
-    // The first attempt may still use the cached catalog, and then names the network by its id.
     await until(() => find("moved")?.reason?.includes("blue") === true, "waits for its network")
+    expect(two.daemon?.stderr).not.toMatch(/network [0-9a-f]{12}.*not found/)
     two.ovl("network create blue --subnet 10.65.99.0/24")
     await isRunning("moved")
     expect(two.exec("moved", "cat /etc/resolv.conf")).toContain("nameserver 10.65.99.1")
+  })
+
+  test("a restored workload equals the new one, whether or not its endpoints were kept", async () => {
+    two.ovl("network create back --subnet 10.65.30.0/24 --subnet fd00:30::/64")
+    const options = "-d --restart always --name same --network red --ip 10.65.10.60 -p 8081:80 --alias twin -e K=v"
+    two.machine.run(["env", "PATH=/caller:/usr/bin:/bin", ...two.program, ...`run ${options} -- sleep 1000`.split(" ")])
+    two.ovl("network connect back same --ip 10.65.30.60 --ip6 fd00:30::60 --mac 02:00:00:00:00:60 --ifname back0")
+    const observe = async () => {
+      const pid = await isRunning("same")
+      const inside = `cat /proc/${pid}/environ /etc/hosts /etc/resolv.conf; hostname; ip -br link show lo
+        ip -o addr | cut -d' ' -f2-7 | sort; ip route | sort; grep . /sys/class/net/*/mtu /sys/class/net/back0/address
+        grep . /proc/sys/net/ipv6/conf/*/disable_ipv6 /proc/sys/net/ipv4/conf/*/rp_filter`
+      const endpoints = ["same", "same.back"].map((name) => two.endpoint(name))
+      return {
+        // The egress bridge assigns any free address.
+        inside: two.ovl(["exec", "same", "sh", "-c", inside]).replace(/172\.\d+\.\d+\.\d+|(fe80|fd6f):\S+/g, "ADDRESS"),
+        view: { ...find("same"), pid: 0 },
+        endpoints: endpoints.map(({ ip, ip6, mac, ifname, ports, aliases }) => ({
+          ip,
+          ip6,
+          mac,
+          ifname,
+          ports,
+          aliases,
+        })),
+      }
+    }
+    const fresh = await observe()
+    expect(fresh.inside).toContain("PATH=/caller:")
+    expect(two.exec("same", "printenv PATH")).not.toContain("/caller")
+    await reboot(two)
+    await two.resume()
+    expect(await observe()).toEqual(fresh)
+    two.ovl("stop same")
+    await two.stop()
+    await two.resume()
+    expect(await observe()).toEqual(fresh)
+  })
+
+  test("joins a network that was replaced while its host was off", async () => {
+    const { id } = two.endpoint("same.back")
+    await reboot(two)
+    one.ovl("network rm --force back")
+    one.ovl("network create back --subnet 10.65.30.0/24 --subnet fd00:30::/64")
+    await two.resume()
+    await until(() => one.network("back").endpoints.length === 1, "joins the new network")
+    await until(() => two.try("exec same ping -c1 -W1 10.65.30.1").status === 0, "reaches the gateway")
+    expect(two.endpoint("same.back")).toMatchObject({ ip: "10.65.30.60/24", ifname: "back0" })
+    expect(two.endpoint("same.back").id).not.toBe(id)
+  })
+
+  test("egress and ports move off a removed network, or are reported as lost until a connect", async () => {
+    for (const name of ["first", "second"]) two.ovl(`network create ${name}`)
+    two.ovl("run -d --network first,second --name ports -p 8082:80 -- python3 -m http.server 80")
+    two.machine.run("ip netns add own")
+    two.ovl("attach --network first --netns own --name own")
+    two.ovl("network connect second own")
+    const answers = () => cluster.outside.try(`curl -sm2 http://${two.address}:8082/`).status === 0
+    const reports = () => two.status().problems.filter(({ code }) => code === "workload_incomplete")
+    one.ovl("network rm --force first")
+    await until(() => find("ports")?.networks.length === 1, "is removed")
+    await until(answers, "the port answers through the second network")
+    await until(() => two.machine.try(`ip netns exec own ping -c1 -W1 ${OUTSIDE}`).status === 0, "own has egress")
+    one.ovl("network rm --force second")
+    await until(() => reports().length > 0, "the ports are reported")
+    expect(reports()).toMatchObject([{ message: expect.stringContaining("ports has lost its published ports") }])
+    expect(find("ports")?.ports).toEqual([])
+    two.ovl("network connect red ports")
+    expect([reports(), find("ports")?.ports.length]).toEqual([[], 1])
+    await until(answers, "the port answers again")
+  })
+
+  test("under nohup, a hangup does not end a command in the foreground", () => {
+    const line = [
+      "nohup",
+      ...two.program,
+      ..."run --network red -- sh -c".split(" "),
+      "kill -HUP $PPID $$; sleep 0.2; echo alive",
+    ]
+    expect(two.machine.run(line)).toContain("alive")
   })
 
   test("a script with CRLF line ends is not reported as missing", () => {

@@ -63,9 +63,6 @@ export function planAttach(task: AttachTask): AttachPlan {
   else if (task.endpoints.some((endpoint) => endpoint.egress !== null)) planNewEgressBridge(task, egressMtu, plan)
   for (const endpoint of task.endpoints) planPorts(task, endpoint, egressMtu, plan)
   const { operations, guards, ports, portOperations, records } = plan
-  // A workload of `run` starts with an empty namespace, where `lo` is down.
-  for (const ns of new Set(task.endpoints.map(({ origin, netns }) => (origin === "run" ? netns : null))))
-    if (ns !== null) portOperations.push({ op: "link-set", ns, name: "lo", up: true })
   operations.push(
     ...byNamespace(
       portOperations,

@@ -84,13 +84,15 @@ export class EgressAddresses {
    * Assigns new addresses to endpoints of this node, through the cluster. Errors: those of `reserve` and of the
    * cluster.
    */
-  async reassign(
-    endpoints: readonly { id: string; ifname: string; ipv6: boolean; ports?: EndpointRecord["ports"] }[],
-  ): Promise<void> {
+  async reassign(endpoints: readonly { id: string; ifname: string; ipv6: boolean }[]): Promise<void> {
     const updates: { id: string; egress: Egress }[] = []
     try {
-      for (const { ifname, ipv6, ...update } of endpoints)
-        updates.push({ ...update, egress: this.reserve(ifname, ipv6) })
+      for (const { id, ifname, ipv6 } of endpoints) {
+        // Connections survive while the IPv4 address stays.
+        const former = this.#o.replica.catalog.endpoints.get(id)?.egress
+        const stays = former && former.gateway === bareIp(this.#o.dataplane.egress.address())
+        updates.push({ id, egress: stays ? { ...former, ...this.#ipv6(former.ip, ipv6) } : this.reserve(ifname, ipv6) })
+      }
       await this.reportSubnet(updates[0]?.egress ?? null)
       const { revision } = await this.#o.cluster.updateEndpoints(updates)
       await this.#o.replica.waitForRevision(revision)
@@ -100,8 +102,8 @@ export class EgressAddresses {
   }
 
   /**
-   * Call after a start. Assigns new addresses if the egress bridge had to take another subnet because the old one is
-   * now taken, and to endpoints that gained or lost IPv6 egress.
+   * Call after a start or a connect. Assigns new addresses if the egress bridge had to take another subnet because the
+   * old one is now taken, and to endpoints that gained or lost IPv6 egress.
    */
   async renumber(): Promise<void> {
     const withEgress = this.#own().filter((each) => each.egress !== null)

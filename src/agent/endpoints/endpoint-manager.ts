@@ -10,10 +10,17 @@ import { type Random, randomHex } from "../../base/random.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { readListeningSockets } from "../../linux/listening-sockets.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import { withoutPrefix } from "../../model/addresses/requested-address.ts"
-import type { Catalog } from "../../model/catalog.ts"
+import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
-import type { AttachSpec, Egress, EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
+import {
+  addressesOf,
+  type AttachSpec,
+  type Egress,
+  type EndpointOwner,
+  type EndpointRecord,
+} from "../../model/endpoint.ts"
 import { isGuest } from "../../model/guest.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -80,16 +87,33 @@ export interface PlacedEndpoint {
 /** Name prefix of interfaces that wait in the host's namespace; 11 random digits follow. */
 const PLACED_IFNAME_PREFIX = "ovlc"
 
-export interface WorkloadEndpoints {
-  workload: string
-  networks: NetworkRecord[]
-  netns: string
+/** One interface of a workload of `run`. Null: chosen by the cluster. */
+export interface WorkloadInterface {
+  network: NetworkRecord
+  /** Left out, or taken: the first free ethN. */
+  ifname: string | undefined
   ip: string | null
   ip6: string | null
   mac: string | null
+  /** Left out: it has the egress, if no earlier one has. */
+  egress: boolean | undefined
+}
+
+export interface WorkloadEndpoints {
+  workload: string
+  interfaces: WorkloadInterface[]
+  netns: string
+  egressIfname?: string | null
   ports: PortMapping[]
   /** Additional DNS names of the workload. */
   aliases: string[]
+}
+
+export interface WantedEgress {
+  ifname: string | null
+  ports: PortMapping[]
+  /** A listener of this host on the ports is no conflict: the workload had them a moment ago. */
+  areBound?: boolean
 }
 
 export class EndpointManager {
@@ -104,6 +128,8 @@ export class EndpointManager {
   /** Ids of endpoints that `withdrawVanished` is removing. */
   readonly #withdrawing = new Set<string>()
   readonly #capacity: BridgeCapacity
+  /** Endpoints of `attach` with egress, by id. The catalog has lost their records when their removal is handled. */
+  readonly #attachedEgress = new Map<string, EndpointRecord>()
 
   constructor(options: EndpointManagerOptions) {
     this.#o = options
@@ -137,24 +163,25 @@ export class EndpointManager {
   }
 
   /**
-   * Creates the endpoints of a workload of `run`: eth0, eth1, ... in order, then the egress interface, which carries
-   * the published ports. Errors: port_without_egress, port_taken, address_not_here, and those of the cluster.
+   * Creates those endpoints that a workload of `run` does not have yet. Its first ones get the egress interface, which
+   * carries the published ports. Errors: port_without_egress, port_taken, address_not_here, and those of the cluster.
    */
-  async createForWorkload(request: WorkloadEndpoints): Promise<EndpointRecord[]> {
-    const { workload, networks, ports } = request
-    const egress = networks.findIndex((network) => !network.internal)
-    if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks)
-    const ipv6 = this.#egress.getsIpv6(networks, workload)
-    const reserved = this.#reservePorts(request, ipv6)
-    try {
-      return await this.#createForWorkload(request, egress, ipv6)
-    } finally {
-      reserved.release()
-    }
+  createForWorkload(request: WorkloadEndpoints): Promise<void> {
+    const netnsId = this.#o.kernel.identify(request.netns)
+    if (netnsId === null) throw new OvlError("netns_not_found", `no namespace ${request.netns}`, { kind: "not_found" })
+    return this.#queues.run(netnsId, async () => {
+      // One call of the cluster creates one egress interface.
+      const further = request.interfaces.filter(({ egress }, index) => index > 0 && egress)
+      for (const interfaces of [
+        request.interfaces.filter((each) => !further.includes(each)),
+        ...further.map((each) => [each]),
+      ])
+        await this.#createForWorkload({ ...request, interfaces }, netnsId)
+    })
   }
 
   #reservePorts(
-    { workload, networks, ports }: Pick<WorkloadEndpoints, "workload" | "networks" | "ports">,
+    { workload, networks, ports }: { workload: string; networks: NetworkRecord[]; ports: PortMapping[] },
     ipv6: boolean,
     areBound = false,
   ) {
@@ -164,27 +191,45 @@ export class EndpointManager {
     return this.#ports.reserve(workload, ports, areBound)
   }
 
-  #createForWorkload(request: WorkloadEndpoints, egress: number, ipv6: boolean): Promise<EndpointRecord[]> {
-    const netnsId = this.#o.kernel.identify(request.netns)
-    const specs = request.networks.map(
-      (network, index): EndpointSpec => ({
+  async #createForWorkload(request: WorkloadEndpoints, netnsId: string): Promise<void> {
+    const { workload, netns } = request
+    const own = this.#ownOf(workload).filter((each) => each.netns === netns)
+    const interfaces = request.interfaces.filter(({ network }) => !own.some((each) => each.networkId === network.id))
+    if (interfaces.length === 0) return
+    const networks = interfaces.map(({ network }) => network)
+    const hasEgress = own.some((each) => each.egress)
+    const egress = interfaces.findIndex((each) => !each.network.internal && (each.egress ?? !hasEgress))
+    const ports = own.length === 0 ? request.ports : []
+    if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks)
+    const taken = own.length === 0 ? [] : [...(this.#o.kernel.observeWorkload(netns)?.interfaces ?? [])]
+    const claim = (wanted: string | null | undefined) => {
+      taken.push(wanted && !taken.includes(wanted) ? wanted : nextFreeIfname(taken))
+      return taken.at(-1)!
+    }
+    const isNameFree = own.every(({ name }) => foldName(name) !== foldName(workload))
+    const specs = interfaces.map(
+      ({ network, ifname, ip, ip6, mac }, index): EndpointSpec => ({
         networkId: network.id,
         nodeId: this.#o.nodeId,
-        workload: request.workload,
-        name: index === 0 ? request.workload : `${request.workload}.${network.name}`,
-        ip: index === 0 ? requestedOn(network, request.ip) : null,
-        ip6: index === 0 ? requestedOn(network, request.ip6) : null,
-        mac: index === 0 ? request.mac : null,
-        ifname: `eth${index}`,
-        netns: request.netns,
+        workload,
+        name: index === 0 && isNameFree ? workload : `${workload}.${network.name}`,
+        ip: requestedOn(network, ip),
+        ip6: requestedOn(network, ip6),
+        mac,
+        ifname: claim(ifname),
+        netns,
         netnsId,
         origin: "run",
         egress: null,
-        ports: index === egress ? request.ports : [],
+        ports: index === egress ? ports : [],
         ...aliasesField(request.aliases),
       }),
     )
-    return this.#create(specs, egress < 0 ? null : { index: egress, ifname: `eth${specs.length}`, ipv6 })
+    const ipv6 = egress >= 0 && this.#egress.getsIpv6(networks, workload)
+    const reserved = this.#reservePorts({ workload, networks, ports }, ipv6)
+    await this.#create(specs, egress < 0 ? null : { index: egress, ifname: claim(request.egressIfname), ipv6 }).finally(
+      reserved.release,
+    )
   }
 
   /**
@@ -254,7 +299,19 @@ export class EndpointManager {
 
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */
   async connect(target: AttachTarget, spec: Omit<ContainerAttach, "netns" | "pid" | "name">): Promise<EndpointRecord> {
-    return this.#attachIn(resolveNamespace({ ...spec, netns: target.netns }, this.#o.kernel), target, spec)
+    const endpoint = await this.#attachIn(
+      resolveNamespace({ ...spec, netns: target.netns }, this.#o.kernel),
+      target,
+      spec,
+    )
+    // A workload of `run` has IPv6 egress if any of its networks has IPv6.
+    if (target.origin === "run" && addressesOf(endpoint).some((address) => familyOf(address) === 6))
+      await this.#egress
+        .renumber()
+        .catch((error) =>
+          this.#o.log.warn("no IPv6 egress", { endpoint: endpoint.name, why: asOvlError(error).message }),
+        )
+    return endpoint
   }
 
   #attachIn(
@@ -341,16 +398,60 @@ export class EndpointManager {
    */
   async disconnect(endpoint: EndpointRecord): Promise<void> {
     await this.#records.remove([endpoint])
-    if (endpoint.egress === null) return
-    const others = this.#ownOf(endpoint.workload)
-    const successor = others.find((each) => this.#catalog.networks.get(each.networkId)?.internal === false)
-    if (!successor || others.some((each) => each.egress !== null)) return
-    const networks = others.flatMap((each) => this.#catalog.networks.get(each.networkId) ?? [])
-    const ipv6 = this.#egress.getsIpv6(networks, endpoint.workload)
-    const { ports = [] } = endpoint
-    const reserved = this.#ports.reserve(endpoint.workload, ports, true)
-    const moved = { id: successor.id, ifname: endpoint.egress.ifname, ipv6, ...(ports.length > 0 ? { ports } : {}) }
-    await this.#egress.reassign([moved]).finally(reserved.release)
+    await this.#passOnEgress(endpoint)
+  }
+
+  /** Call with each batch after the catalog has applied it: moves the egress of attached namespaces off removed networks. */
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    const removed = changes.flatMap(({ type, id, value }) => (type === "endpoint" && !value ? id : []))
+    for (const id of snapshot ? [...this.#attachedEgress.keys()] : removed) {
+      const endpoint = this.#attachedEgress.get(id)
+      this.#attachedEgress.delete(id)
+      if (!endpoint || this.#catalog.networks.has(endpoint.networkId)) continue
+      this.#passOnEgress(endpoint).catch((error) =>
+        this.#o.log.error("cannot move egress off a removed network", {
+          endpoint: endpoint.name,
+          why: asOvlError(error).message,
+        }),
+      )
+    }
+    for (const { type, id, value } of changes)
+      if (type === "endpoint" && value?.nodeId === this.#o.nodeId && value.origin === "attach" && value.egress)
+        this.#attachedEgress.set(id, value)
+  }
+
+  async #passOnEgress({ workload, egress, ports = [] }: EndpointRecord): Promise<void> {
+    if (egress) await this.restoreEgress(workload, { ifname: egress.ifname, ports, areBound: true })
+  }
+
+  /**
+   * Gives a workload the egress interface `ifname` and the ports that it lacks, if one of its networks is not internal.
+   * `ifname` null: only an existing interface is used. Errors: port_taken, address_not_here, and those of the cluster.
+   */
+  restoreEgress(workload: string, wanted: WantedEgress): Promise<void> {
+    return this.#queues.run(`egress of ${foldName(workload)}`, () => this.#restoreEgress(workload, wanted))
+  }
+
+  async #restoreEgress(workload: string, { ifname, ports, areBound }: WantedEgress): Promise<void> {
+    const own = this.#ownOf(workload)
+    if (ifname !== null && !own.some((each) => each.egress)) await this.#addEgress(workload, own, ifname)
+    const carrier = this.#ownOf(workload).find((each) => each.egress)
+    if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
+    const reserved = this.#ports.reserve(workload, ports, areBound)
+    try {
+      const { revision } = await this.#o.cluster.updateEndpoints([{ id: carrier.id, ports }])
+      await this.#o.replica.waitForRevision(revision)
+      this.#o.dataplane.reconcile()
+    } finally {
+      reserved.release()
+    }
+  }
+
+  async #addEgress(workload: string, own: readonly EndpointRecord[], ifname: string): Promise<void> {
+    const successor = own.find((each) => this.#catalog.networks.get(each.networkId)?.internal === false)
+    if (!successor) return
+    const networks = own.flatMap((each) => this.#catalog.networks.get(each.networkId) ?? [])
+    await this.#egress.reassign([{ id: successor.id, ifname, ipv6: this.#egress.getsIpv6(networks, workload) }])
     const changed = this.#catalog.endpoints.get(successor.id)
     try {
       if (changed) this.#o.dataplane.attach([changed])

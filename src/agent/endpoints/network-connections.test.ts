@@ -20,7 +20,7 @@ test("the workload's networks are updated even if its egress could not be moved"
       attachTarget: () => null,
       settingsOn: () => ({}),
       forgetLostNetwork: () => false,
-      updateNetworks: (workload) => void calls.push(workload),
+      updateNetworks: async (workload) => void calls.push(workload),
     },
     secureContainers: { release: () => false },
   })

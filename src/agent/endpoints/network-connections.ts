@@ -41,7 +41,7 @@ export class NetworkConnections {
     if (target === null) throw this.#notHere(workload)
     const described = this.#o.workloads.settingsOn(target.workload, network)
     const endpoint = await this.#o.endpoints.connect(target, { ...described, ...options, network: network.id })
-    this.#o.workloads.updateNetworks(target.workload)
+    await this.#o.workloads.updateNetworks(target.workload, { ...options, networkId: network.id })
     return endpoint
   }
 
@@ -63,7 +63,7 @@ export class NetworkConnections {
       await this.#o.endpoints.disconnect(endpoint)
     } finally {
       // The endpoint may be gone even if moving its egress failed.
-      this.#o.workloads.updateNetworks(endpoint.workload)
+      await this.#o.workloads.updateNetworks(endpoint.workload)
     }
   }
 

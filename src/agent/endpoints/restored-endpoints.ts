@@ -39,15 +39,20 @@ export class RestoredEndpoints {
   /**
    * Connects the endpoints of these workloads with the namespaces that are now at their paths. Idempotent.
    * `hasNewNamespace`: the caller has just created one. Its identity may not show that, as the kernel reuses them.
+   * With `networks`, endpoints on others are left out: they are those of an earlier workload of that name.
    */
-  rebind(workloads: readonly { name: string; netns: string }[], hasNewNamespace: boolean): void {
+  rebind(
+    workloads: readonly { name: string; netns: string; networks?: { id: string }[] }[],
+    hasNewNamespace: boolean,
+  ): void {
     const { kernel, catalog, dataplane } = this.#o
     let isChanged = hasNewNamespace
-    for (const { name, netns } of workloads) {
+    for (const { name, netns, networks } of workloads) {
       const netnsId = kernel.identify(netns)
       if (netnsId === null) continue
       for (const endpoint of this.of(name)) {
         if (endpoint.netns !== netns || dataplane.presence.hasNamespace(endpoint)) continue
+        if (networks?.every(({ id }) => id !== endpoint.networkId)) continue
         dataplane.presence.rebind(endpoint.id, netnsId)
         isChanged = true
       }

@@ -34,6 +34,7 @@ export function createRecord(
 ): WorkloadRecord {
   const id = randomHex(random, 64)
   const name = spec.name ?? `w${id.slice(0, 8)}`
+  const networks = endpoints.resolveNetworks(spec.networks)
   return {
     id,
     name,
@@ -41,9 +42,11 @@ export function createRecord(
     command: spec.command ?? [],
     env: spec.env ?? [],
     cwd: spec.cwd ?? "/",
+    callerEnv: spec.callerEnv,
     aliases: aliasesOf(spec, name, catalog),
     addedHosts: (spec.addHosts ?? []).map(parseAddedHost),
-    networks: endpoints.resolveNetworks(spec.networks).map(referenceTo),
+    networks: networks.map((network, index) => ({ ...referenceTo(network), ifname: `eth${index}` })),
+    egressIfname: networks.some(({ internal }) => !internal) ? `eth${networks.length}` : null,
     ports: (spec.publish ?? []).map(parsePortMapping),
     netns: join(NETNS_DIRECTORY, `ovl-${name}`),
     status: "running",

@@ -8,9 +8,18 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { becomeUser, close, ioctl, mount, O_RDONLY, open, sethostname } from "../../linux/libc.ts"
 import { mountTmpfs, unmount } from "../../linux/mounts.ts"
-import { checkProgram, ExecError, enterNetwork, enterProcess, execProgram, newNamespaces } from "../../linux/process.ts"
+import {
+  checkProgram,
+  ExecError,
+  enterNetwork,
+  enterProcess,
+  execProgram,
+  ignoresHangup,
+  newNamespaces,
+} from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { inheritedVariables } from "../../model/inherited-variables.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 import { joinCgroups, openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, type EtcSources, openEtcMounts } from "./etc-mounts.ts"
@@ -30,12 +39,10 @@ export interface EnterTask {
 /** Clears close-on-exec (include/uapi/asm-generic/ioctls.h). */
 const FIONCLEX = 0x5450
 const TASK_VARIABLE = "OVL_ENTER_TASK"
-/** Variables of the caller's environment that the command inherits. */
-const PASSED_ON = ["PATH", "HOME", "TERM", "LANG", "LC_ALL", "USER", "SHELL"]
 
 /** Command line and environment of a process that enters the workload and becomes the command. */
 export function enterCommand(task: EnterTask): { argv: string[]; env: Record<string, string> } {
-  return { argv: selfCommand(["__enter"]), env: { ...ownEnvironment(), ...taskVariables(task) } }
+  return { argv: selfCommand(["__enter"]), env: { ...inheritedVariables(process.env), ...taskVariables(task) } }
 }
 
 /** The task as JSON, in parts: one variable holds 128 KiB (MAX_ARG_STRLEN, execve(2)), and a character has up to 4 bytes. */
@@ -81,7 +88,7 @@ export interface RestoreTask {
 
 /** Command line and environment of a process that carries out the task; a process of its own, because it changes namespaces. */
 export function restoreCommand(task: RestoreTask): { argv: string[]; env: Record<string, string> } {
-  return { argv: selfCommand(["__enter"]), env: { ...ownEnvironment(), ...taskVariables(task) } }
+  return { argv: selfCommand(["__enter"]), env: { ...inheritedVariables(process.env), ...taskVariables(task) } }
 }
 
 function restoreEtcMounts({ restore }: RestoreTask): number {
@@ -110,7 +117,9 @@ export interface ForegroundOptions {
 /** Runs the command as a child process on this terminal. Resolves to its exit status, 128 + n for signal n. */
 export async function runForeground(enter: EnterSpec, command: string[], options: ForegroundOptions): Promise<number> {
   const { argv, env } = enterCommand({ enter, command, cwd: process.cwd() })
-  const child = Bun.spawn(argv, {
+  // As under nohup(1). Bun resets the signals of a child, so a shell ignores the hangup again.
+  const isImmune = ignoresHangup()
+  const child = Bun.spawn(isImmune ? ["/bin/sh", "-c", 'trap "" HUP; exec "$@"', "sh", ...argv] : argv, {
     env,
     stdin: options.interactive ? "inherit" : "ignore",
     stdout: "inherit",
@@ -119,7 +128,8 @@ export async function runForeground(enter: EnterSpec, command: string[], options
   const forward = (signal: NodeJS.Signals) => child.kill(signal)
   // On a terminal, ^C and ^\ reach the whole foreground process group, so they are not forwarded.
   const own: NodeJS.Signals[] = ["SIGINT", "SIGQUIT"]
-  const passed: NodeJS.Signals[] = ["SIGTERM", "SIGHUP", "SIGUSR1", "SIGUSR2"]
+  const passed: NodeJS.Signals[] = ["SIGTERM", "SIGUSR1", "SIGUSR2"]
+  if (!isImmune) passed.push("SIGHUP")
   const ignore = () => {}
   for (const signal of own) process.on(signal, process.stdin.isTTY ? ignore : forward)
   for (const signal of passed) process.on(signal, forward)
@@ -209,20 +219,11 @@ function stdinFromNull(): void {
 }
 
 function insideEnvironment(enter: EnterSpec): Record<string, string> {
-  const env: Record<string, string> = { ...ownEnvironment(), HOSTNAME: enter.hostname }
+  const env: Record<string, string> = { ...inheritedVariables(process.env), HOSTNAME: enter.hostname }
   if (enter.user) Object.assign(env, { HOME: enter.user.home, USER: enter.user.name ?? String(enter.user.uid) })
   for (const pair of enter.env) {
     const at = pair.indexOf("=")
     if (at > 0) env[pair.slice(0, at)] = pair.slice(at + 1)
-  }
-  return env
-}
-
-function ownEnvironment(): Record<string, string> {
-  const env: Record<string, string> = {}
-  for (const name of PASSED_ON) {
-    const value = process.env[name]
-    if (value !== undefined) env[name] = value
   }
   return env
 }

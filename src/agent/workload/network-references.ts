@@ -1,9 +1,12 @@
 /** What a workload remembers of its networks, and which of them it must not join again by itself. */
 import type { OvlError } from "../../base/errors.ts"
+import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
+import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
+import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { networkNotSecure, plainSuccessor } from "../endpoints/secure-successor.ts"
-import type { NetworkReference, WorkloadRecord } from "./record.ts"
+import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
 
 export function referenceTo({ id, name, secure, subnets }: NetworkRecord): NetworkReference {
   return { id, name, secure, ...(secure && { subnets: subnets.map(({ subnet }) => subnet) }) }
@@ -17,9 +20,77 @@ export function markNetworks(record: WorkloadRecord, catalog: Catalog, hadTunnel
   if (record.networks.every(({ secure }) => secure !== undefined)) return false
   record.networks = record.networks.map((reference) => {
     const network = catalog.networks.get(reference.id)
-    return network ? referenceTo(network) : { secure: hadTunnel, ...reference }
+    return network ? { ...reference, ...referenceTo(network) } : { secure: hadTunnel, ...reference }
   })
   return true
+}
+
+export function isNamed(network: NetworkReference, name: string): boolean {
+  return foldName(network.name) === foldName(name)
+}
+
+/** The same connection on a network that has taken the name. */
+export function movedTo({ ifname, requested, egress }: NetworkReference, network: NetworkRecord): NetworkReference {
+  return { ...referenceTo(network), ifname, requested, egress }
+}
+
+export function requestedOn(record: WorkloadRecord, reference: NetworkReference): RequestedAddresses {
+  return reference.requested ?? (reference === record.networks[0] ? record.requested : NOTHING_REQUESTED)
+}
+
+/** Replaces the networks. Version 0.2 knows only the addresses on the first one, in a field of the record. */
+export function setNetworks(record: WorkloadRecord, networks: readonly NetworkReference[]): void {
+  record.networks = networks.map((each) => ({ ...each, requested: requestedOn(record, each) }))
+  record.requested = record.networks[0]?.requested ?? NOTHING_REQUESTED
+}
+
+/** The options of a `network connect`. */
+export interface Connection extends Partial<RequestedAddresses> {
+  networkId: string
+  egress?: boolean
+}
+
+/**
+ * Makes the description match the workload's endpoints. A network takes the place of a removed one of its name. Other
+ * removed networks are dropped, except secure ones.
+ */
+export function describeEndpoints(
+  record: WorkloadRecord,
+  endpoints: readonly EndpointRecord[],
+  catalog: Catalog,
+  connection?: Connection,
+): void {
+  const isFormerOf = (reference: NetworkReference, { id, name }: NetworkReference) =>
+    reference.id === id || (!catalog.networks.has(reference.id) && isNamed(reference, name))
+  const joined = endpoints.flatMap((endpoint) => {
+    const network = catalog.networks.get(endpoint.networkId)
+    if (!network) return []
+    const former = record.networks.find((each) => isFormerOf(each, referenceTo(network)))
+    const before = former ? requestedOn(record, former) : NOTHING_REQUESTED
+    const given = connection?.networkId === network.id ? connection : undefined
+    const egress = given ? given.egress : former?.egress
+    const requested = heldBy(endpoint, {
+      ip: given?.ip ?? before.ip,
+      ip6: given?.ip6 ?? before.ip6,
+      mac: given?.mac ?? before.mac,
+    })
+    const isAsAsked = egress === (endpoint.egress !== null)
+    return { ...referenceTo(network), ifname: endpoint.ifname, requested, egress: isAsAsked ? egress : undefined }
+  })
+  const lost = lostSecureNetworks(record, catalog)
+  const kept = record.networks.flatMap(
+    (each) => joined.find((other) => isFormerOf(each, other)) ?? (lost.includes(each) ? each : []),
+  )
+  setNetworks(record, [...new Set([...kept, ...joined])])
+  record.egressIfname = endpoints.find(({ egress }) => egress)?.egress?.ifname ?? null
+}
+
+/** Drops the requested addresses that the endpoint does not have. */
+function heldBy(endpoint: EndpointRecord, { ip, ip6, mac }: RequestedAddresses): RequestedAddresses {
+  const own = addressesOf(endpoint).map(bareIp)
+  const held = (address: string | null) =>
+    address && own.includes(canonicalIp(bareIp(address)) ?? "") ? address : null
+  return { ip: held(ip), ip6: held(ip6), mac: mac && endpoint.mac }
 }
 
 /** The workload's secure networks that no longer exist. */

@@ -19,13 +19,23 @@ import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 /** The start time (clock ticks since boot) tells a reused pid apart. */
 const processSchema = z.object({ pid: z.int(), startTime: z.int() }).nullable()
 
+/** Null: chosen by the cluster. */
+const requestedSchema = z.object({ ip: z.string().nullable(), ip6: z.string().nullable(), mac: z.string().nullable() })
+export type RequestedAddresses = z.infer<typeof requestedSchema>
+export const NOTHING_REQUESTED: RequestedAddresses = { ip: null, ip6: null, mac: null }
+
 const networkReferenceSchema = z.object({
   id: z.string(),
   name: z.string(),
-  /** Versions before 0.3 do not write it. */
+  /** Versions before 0.3 do not write this field and those below. */
   secure: z.boolean().optional(),
   /** Only of a secure network. */
   subnets: z.array(z.string()).optional(),
+  ifname: z.string().optional(),
+  /** Left out: the record's `requested` for the first network, else nothing. */
+  requested: requestedSchema.optional(),
+  /** `--egress` or `--no-egress` of `network connect`. */
+  egress: z.boolean().optional(),
 })
 export type NetworkReference = z.infer<typeof networkReferenceSchema>
 
@@ -36,11 +46,15 @@ export const recordSchema = z.object({
   command: z.array(z.string()),
   env: z.array(z.string()),
   cwd: z.string(),
+  /** The caller's PATH and the like, for the command but not for `exec`. Left out: the daemon's. */
+  callerEnv: z.record(z.string(), z.string()).optional(),
   /** Additional DNS names, including the requested host name. */
   aliases: z.array(z.string()).default([]),
   /** Lines of `--add-host`. */
   addedHosts: z.array(z.object({ name: z.string(), address: z.string() })).default([]),
   networks: z.array(networkReferenceSchema),
+  /** Name of the egress interface; null: it has none. Versions before 0.3 do not write it. */
+  egressIfname: z.string().nullable().optional(),
   ports: z.array(portMappingSchema).default([]),
   netns: z.string(),
   status: z.enum(["running", "exited"]),
@@ -59,10 +73,8 @@ export const recordSchema = z.object({
   user: workloadUserSchema.nullable().default(null),
   /** Null: `cwd`, if it exists. */
   workdir: z.string().nullable().default(null),
-  /** Addresses on the first network as requested; null: chosen by the cluster. */
-  requested: z
-    .object({ ip: z.string().nullable(), ip6: z.string().nullable(), mac: z.string().nullable() })
-    .default({ ip: null, ip6: null, mac: null }),
+  /** Addresses on the first network. */
+  requested: requestedSchema.default(NOTHING_REQUESTED),
   /** Belongs to a foreground `ovl run`; no record remains after its end. */
   foreground: z.boolean(),
   created: z.string(),

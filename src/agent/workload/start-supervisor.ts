@@ -49,9 +49,12 @@ export async function startSupervisor(
   const [file = "", ...args] = selfCommand(["__supervise", paths.dir])
   // The supervisor's own errors go to the workload's log.
   const log = openSync(paths.log, "a", 0o600)
-  const child = process
-    .getBuiltinModule("node:child_process")
-    .spawn(file, args, { detached: true, stdio: ["ignore", "pipe", log], cwd: "/" })
+  const child = process.getBuiltinModule("node:child_process").spawn(file, args, {
+    detached: true,
+    stdio: ["ignore", "pipe", log],
+    cwd: "/",
+    env: { ...process.env, ...record.callerEnv },
+  })
   closeSync(log)
   child.unref()
   const lines = process.getBuiltinModule("node:readline").createInterface({ input: child.stdout! })

@@ -1,28 +1,24 @@
 /** Starts, watches, restores and ends workloads: their namespaces, control groups, endpoints and processes. */
 import { existsSync } from "node:fs"
 import { join } from "node:path"
-import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Random } from "../../base/random.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { watchExit } from "../../linux/process.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import { foldName } from "../../model/names.ts"
-import type { RunSpec } from "../../model/workload.ts"
-import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
-import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import { TUNNEL_KEY_FILE } from "../host/atomic-files.ts"
 import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
 import type { EtcFiles } from "./etc-files.ts"
 import { processesIn } from "../../linux/namespace-processes.ts"
-import { lostSecureSubnets, markNetworks, referenceTo, refusalOf, refusedNetworks } from "./network-references.ts"
+import { describeEndpoints, markNetworks } from "./network-references.ts"
 import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
 import { restorable } from "./restorable.ts"
 import type { SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
 import { startSupervisor } from "./start-supervisor.ts"
+import { WorkloadNetworks, type WorkloadNetworksOptions } from "./workload-networks.ts"
 import { enterSpec } from "./workload-view.ts"
 
 /** Delay before the end of a workload is processed again, after a failure such as no server. */
@@ -36,27 +32,28 @@ const RESTORE_RETRY_MAX_MS = 60_000
 const CGROUP_TRIES_MAX = 100
 const CGROUP_RETRY_MS = 10
 
-export interface WorkloadOptions {
+export interface WorkloadOptions extends WorkloadNetworksOptions {
   runDir: string
   dataDir: string
   nodeName: string
   kernel: Kernel
-  endpoints: EndpointManager
-  restoredEndpoints: RestoredEndpoints
-  catalog: Catalog
   /** Resolves when this node's copy of the catalog is on disk. */
   saveCatalog: () => Promise<void>
-  /** Keeps packets for these subnets off a namespace's default route. Left out with a fake kernel. */
-  containSubnets?: (netns: string, subnets: readonly string[]) => void
   /** The host's search domains. */
   searchDomains: () => readonly string[]
   events: EventBus
-  clock: Clock
   random: Random
   log: Log
 }
 
+function isOnEach({ networks }: WorkloadRecord, endpoints: readonly { networkId: string }[]): boolean {
+  return (
+    networks.length === endpoints.length && networks.every(({ id }) => endpoints.some((each) => each.networkId === id))
+  )
+}
+
 export class WorkloadLifecycle {
+  readonly networks: WorkloadNetworks
   readonly #options: WorkloadOptions
   /** By folded name; shared with the `WorkloadManager`. */
   readonly #records: Map<string, WorkloadRecord>
@@ -69,6 +66,8 @@ export class WorkloadLifecycle {
   readonly #cancels = new Set<() => void>()
   /** For each workload that waits for its next restore, the function that begins it at once. */
   readonly #waiting = new WeakMap<WorkloadRecord, () => void>()
+  /** Workloads that have got their endpoints and are not ending. */
+  readonly #up = new WeakSet<WorkloadRecord>()
   readonly #processes: CommandProcesses
   /** Workloads that `stop` ends, by folded name. */
   readonly #stopping = new Set<string>()
@@ -84,16 +83,41 @@ export class WorkloadLifecycle {
     this.#saved = saved
     this.#etcFiles = etcFiles
     this.#processes = new CommandProcesses(options.runDir, options.clock)
+    this.networks = new WorkloadNetworks(options, {
+      isUp: (record) => this.#isWanted(record) && this.#up.has(record),
+      save: (record) => this.save(record),
+      refreshEtcFiles: (record) => etcFiles.refresh(record),
+    })
+  }
+
+  /** Saves the description of a running workload. */
+  save(record: WorkloadRecord): void {
+    saveRecord(this.#options.runDir, record)
+    this.#saved.save(record, null)
+  }
+
+  /** Call when networks were created or removed. */
+  networksChanged(): void {
+    for (const record of this.#records.values()) {
+      this.restoreNow(record)
+      void this.networks.repair(record)
+    }
+  }
+
+  #isWanted(record: WorkloadRecord): boolean {
+    return this.#records.get(foldName(record.name)) === record && record.status === "running"
   }
 
   /** Registers and starts a new workload. A failed call leaves nothing behind. */
-  async start(record: WorkloadRecord, spec: RunSpec): Promise<void> {
+  async start(record: WorkloadRecord): Promise<void> {
     const folded = foldName(record.name)
     this.#records.set(folded, record)
     const settled = Promise.withResolvers<void>()
     this.#starting.set(record, settled.promise)
     try {
-      await this.#create(record, spec)
+      // Save the records first: after a crash they name the namespace to remove or to restore.
+      this.save(record)
+      await this.#bringUp(record, { restored: false })
     } catch (error) {
       record.status = "exited"
       this.#records.delete(folded)
@@ -108,7 +132,6 @@ export class WorkloadLifecycle {
       this.#starting.delete(record)
       settled.resolve()
     }
-    this.watch(record)
     this.#prepareNext()
     this.#options.events.emit("workload_started", `workload ${record.name} started`, { workload: record.name })
   }
@@ -121,6 +144,7 @@ export class WorkloadLifecycle {
     // Save first, so that the workload is not restored after a power cut.
     this.#saved.save(record, "stopped")
     this.#stopping.add(folded)
+    this.#up.delete(record)
     try {
       await this.#processes.stop(record, options.graceMs)
       await this.end(record, readExit(this.#options.runDir, record.name))
@@ -149,12 +173,17 @@ export class WorkloadLifecycle {
     this.restoreEndpoints(hasNewNamespace)
   }
 
+  /** Completes the descriptions of an older version. */
   #markNetworks(saved: readonly SavedWorkload[]): void {
-    const { catalog, dataDir, runDir, log } = this.#options
+    const { catalog, restoredEndpoints, dataDir, runDir, log } = this.#options
     const hadTunnel = existsSync(join(dataDir, TUNNEL_KEY_FILE))
     const mark = (record: WorkloadRecord, save: () => void) => {
       try {
-        if (markNetworks(record, catalog, hadTunnel)) save()
+        const isMarked = markNetworks(record, catalog, hadTunnel)
+        const endpoints = restoredEndpoints.of(record.name)
+        const isDescribed = record.egressIfname === undefined && isOnEach(record, endpoints)
+        if (isDescribed) describeEndpoints(record, endpoints, catalog)
+        if (isMarked || isDescribed) save()
       } catch (error) {
         log.warn("cannot save the networks of a workload", { workload: record.name, why: asOvlError(error).message })
       }
@@ -185,11 +214,13 @@ export class WorkloadLifecycle {
       const neverStarted = lastProcess(record) === null && record.command.length > 0
       const hasEnded = neverStarted || !this.hasNamespace(record) || (lastProcess(record) !== null && !isAlive(record))
       if (hasEnded) await this.#endAfterExit(record)
-      else this.watch(record)
+      else this.#follow(record)
     }
+    void this.#options.synced.then(() => this.networksChanged())
   }
 
   close(): void {
+    this.networks.close()
     for (const cancel of this.#cancels) cancel()
   }
 
@@ -207,56 +238,31 @@ export class WorkloadLifecycle {
     this.#cancels.add(cancel)
   }
 
-  async #create(record: WorkloadRecord, spec: RunSpec): Promise<void> {
-    const { runDir, kernel, endpoints } = this.#options
-    // Save the records first: after a crash they name the namespace to remove or to restore.
-    saveRecord(runDir, record)
-    this.#saved.save(record, null)
-    record.cgroups = createCgroups(record, record.limits)
-    if (record.cgroups.length > 0) saveRecord(runDir, record)
-    kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
-    await this.#createEndpoints(record)
+  /** Creates whatever the description names and the host lacks: at the first start, and whenever the workload comes back. */
+  async #bringUp(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
+    const { runDir, restoredEndpoints, saveCatalog } = this.#options
+    if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits)
+    if (record.cgroups.length > 0 || options.restored) saveRecord(runDir, record)
+    const isNew = this.#ensureNamespace(record)
+    if (options.restored) restoredEndpoints.rebind([record], isNew)
+    await this.networks.join(record, options)
     // After a power cut, the workload must find its endpoints without a server.
-    if (record.restart !== "no") await this.#options.saveCatalog()
-    try {
-      // Without a process inside, the files are not read yet; `exec` writes them.
-      if (!spec.detach || record.command.length > 0) this.#etcFiles.write(record)
-      if (spec.detach && record.command.length > 0) await this.#startCommand(record, { restored: false })
-    } catch (error) {
-      await endpoints.withdrawWorkload(record.name)
-      throw error
-    }
+    if (record.restart !== "no") await saveCatalog()
+    this.#up.add(record)
+    if (options.restored) await this.networks.repair(record)
+    if (!this.#isWanted(record)) return
+    record.reason = null
+    // Without a process inside, the files are not read yet; `exec` writes them.
+    if (record.command.length > 0) this.#etcFiles.write(record)
+    if (record.command.length > 0 && !record.foreground) await this.#startCommand(record, options)
+    if (this.#isWanted(record)) this.#follow(record)
+    else killAll(record, processesIn(record.netns))
   }
 
-  #createEndpoints(record: WorkloadRecord, networks = record.networks): Promise<unknown> {
-    const { endpoints } = this.#options
-    return endpoints.createForWorkload({
-      workload: record.name,
-      networks: endpoints.resolveNetworks(networks.map((network) => network.id)),
-      netns: record.netns,
-      // The requested addresses belong to the first network.
-      ...(networks[0] === record.networks[0] ? record.requested : { ip: null, ip6: null, mac: null }),
-      ports: record.ports,
-      aliases: record.aliases,
-    })
-  }
-
-  /**
-   * A network that was removed is looked up by name, because it may have been created again with another id. A plain one
-   * in place of a secure one is left out. Errors: network_not_secure if no other network remains.
-   */
-  async #recreateEndpoints(record: WorkloadRecord): Promise<void> {
-    const { catalog, endpoints } = this.#options
-    const refused = refusedNetworks(record, catalog)
-    if (refused[0] && refused.length === record.networks.length) throw refusalOf(record, refused[0])
-    const before = record.networks
-    record.networks = before.map((each) => {
-      if (refused.includes(each) || catalog.networks.has(each.id)) return each
-      return referenceTo(endpoints.resolveNetworks([each.name])[0]!)
-    })
-    if (record.networks.some((each) => !before.includes(each))) this.#saved.save(record, null)
-    const allowed = record.networks.filter((each) => !refused.includes(each))
-    await this.#createEndpoints(record, allowed)
+  #follow(record: WorkloadRecord): void {
+    this.#up.add(record)
+    this.watch(record)
+    void this.networks.repair(record)
   }
 
   async #startCommand(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
@@ -270,28 +276,16 @@ export class WorkloadLifecycle {
   }
 
   /**
-   * Starts the command of a restored workload. A missing server, network or file system may appear later, so failures
+   * Brings a workload back. A missing server, network or file system may appear later, so failures
    * are retried with backoff until the workload is stopped or removed.
    */
   async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
-    const { runDir, restoredEndpoints, catalog, containSubnets, events, log } = this.#options
-    const isWanted = () => this.#records.get(foldName(record.name)) === record && record.status === "running"
-    if (!isWanted()) return
+    const { events, log } = this.#options
+    if (!this.#isWanted(record)) return
     try {
-      this.restoreEndpoints(this.#ensureNamespace(record))
-      const lost = lostSecureSubnets(record, catalog)
-      if (lost.length > 0) containSubnets?.(record.netns, lost)
-      if (restoredEndpoints.of(record.name).length === 0) await this.#recreateEndpoints(record)
-      else void restoredEndpoints.record(record.name)
-      if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits)
-      record.reason = null
-      saveRecord(runDir, record)
-      this.#etcFiles.write(record)
-      if (record.command.length === 0) return
-      await this.#startCommand(record, { restored: true })
-      if (!isWanted()) return killAll(record, processesIn(record.netns))
-      this.watch(record)
-      events.emit("workload_started", `workload ${record.name} started again`, { workload: record.name })
+      await this.#bringUp(record, { restored: true })
+      if (record.process !== null)
+        events.emit("workload_started", `workload ${record.name} started again`, { workload: record.name })
     } catch (error) {
       const { message } = asOvlError(error)
       if (record.reason !== message)
@@ -324,6 +318,7 @@ export class WorkloadLifecycle {
   }
 
   async #endOnce(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
+    this.#up.delete(record)
     // As in a container, background processes of the command end with it.
     killProcesses([...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
     await this.#options.endpoints.withdrawWorkload(record.name)
@@ -362,7 +357,14 @@ export class WorkloadLifecycle {
   /** True if it had to be created. */
   #ensureNamespace(record: WorkloadRecord): boolean {
     if (this.hasNamespace(record)) return false
-    this.#options.kernel.apply([{ op: "netns-add", ns: record.netns }], "all-or-nothing")
+    const ns = record.netns
+    this.#options.kernel.apply(
+      [
+        { op: "netns-add", ns },
+        { op: "link-set", ns, name: "lo", up: true },
+      ],
+      "all-or-nothing",
+    )
     return true
   }
 
@@ -411,6 +413,7 @@ export class WorkloadLifecycle {
     if (record.status === "exited") return
     const { runDir, clock, log } = this.#options
     log.warn("the supervisor of a workload was killed; starting its command again", { workload: record.name })
+    this.#up.delete(record)
     killAll(record, processesIn(record.netns))
     refreshCommand(runDir, record)
     Object.assign(record, { process: null, supervisor: null, restartCount: record.restartCount + 1 })

@@ -3,6 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import { nearest } from "../../base/nearest.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
 import { findByIdPrefix } from "../../model/id-prefix.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -10,18 +11,17 @@ import type { Problem } from "../../model/node.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/attach-target.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-manager.ts"
-import { problemOf } from "../endpoints/secure-successor.ts"
 import { createRecord, identifyProcess } from "./create-record.ts"
 import { EtcFiles } from "./etc-files.ts"
-import { lostSecureNetworks, referenceTo, refusalOf, refusedNetworks } from "./network-references.ts"
 import {
-  loadRecords,
-  type NetworkReference,
-  readExit,
-  saveRecord,
-  WorkloadPaths,
-  type WorkloadRecord,
-} from "./record.ts"
+  type Connection,
+  describeEndpoints,
+  isNamed,
+  lostSecureNetworks,
+  requestedOn,
+  setNetworks,
+} from "./network-references.ts"
+import { loadRecords, readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { SavedWorkloads } from "./saved-workloads.ts"
 import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
@@ -66,6 +66,11 @@ export class WorkloadManager {
     this.#lifecycle.close()
   }
 
+  /** Call with each batch after the catalog has applied it. */
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    if (snapshot || changes.some(({ type }) => type === "network")) this.#lifecycle.networksChanged()
+  }
+
   list(): WorkloadView[] {
     return [...this.#records.values()].map((record) => workloadView(record, this.#options))
   }
@@ -85,7 +90,7 @@ export class WorkloadManager {
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
     this.#requireOwnFiles(record.name)
-    await this.#lifecycle.start(record, spec)
+    await this.#lifecycle.start(record)
     return { workload: workloadView(record, this.#options), enter: enterSpec(record, this.#options.runDir) }
   }
 
@@ -143,37 +148,28 @@ export class WorkloadManager {
   }
 
   /**
-   * What an explicit connect to the successor of a secure network takes from the workload's description, if the workload
-   * has no other endpoint: ports, aliases, and the requested addresses that the network has.
+   * What an explicit connect takes from the workload's description: its aliases, and on the successor of a secure network
+   * the requested addresses that the network has.
    */
   settingsOn(name: string, network: NetworkRecord): Partial<ContainerAttach> {
-    const { catalog, restoredEndpoints } = this.#options
     const record = this.#records.get(foldName(name))
-    const lost = record && lostSecureNetworks(record, catalog).find((each) => isNamed(each, network.name))
-    if (!record || !lost || restoredEndpoints.of(record.name).length > 0) return {}
-    const settings = { aliases: record.aliases, ports: network.internal ? [] : record.ports }
-    if (lost !== record.networks[0]) return settings
+    if (!record) return {}
+    const lost = lostSecureNetworks(record, this.#options.catalog).find((each) => isNamed(each, network.name))
+    if (!lost) return { aliases: record.aliases }
     const inside = (ip: string | null) => (ip && subnetOfAddress(network.subnets, bareIp(ip)) ? ip : undefined)
-    const { ip, ip6, mac } = record.requested
-    return { ...settings, ip: inside(ip), ip6: inside(ip6), mac: mac ?? undefined }
+    const { ip, ip6, mac } = requestedOn(record, lost)
+    return { aliases: record.aliases, ip: inside(ip), ip6: inside(ip6), mac: mac ?? undefined }
   }
 
-  /**
-   * Call when the workload was connected to a network or disconnected from one. A secure network that no longer exists
-   * stays in the record until the workload joins one of its name.
-   */
-  updateNetworks(name: string): void {
+  /** Call when the workload was connected to a network or disconnected from one. Ports that it had lost are published. */
+  async updateNetworks(name: string, connection?: Connection): Promise<void> {
     const record = this.#records.get(foldName(name))
     if (!record || record.status === "exited") return
-    const { catalog } = this.#options
-    const endpoints = [...catalog.endpointsOfWorkload(record.name)]
-    const joined = endpoints.flatMap(({ networkId }) => catalog.networks.get(networkId) ?? []).map(referenceTo)
-    const lost = lostSecureNetworks(record, catalog)
-    const kept = record.networks.flatMap((each) => {
-      if (lost.includes(each)) return joined.find((other) => isNamed(other, each.name)) ?? each
-      return joined.find(({ id }) => id === each.id) ?? []
-    })
-    this.#setNetworks(record, [...new Set([...kept, ...joined])])
+    const { catalog, restoredEndpoints } = this.#options
+    describeEndpoints(record, restoredEndpoints.of(record.name), catalog, connection)
+    this.#lifecycle.save(record)
+    this.#etcFiles.refresh(record)
+    await this.#lifecycle.networks.repair(record)
     this.#lifecycle.restoreNow(record)
   }
 
@@ -182,30 +178,20 @@ export class WorkloadManager {
     const record = this.#records.get(foldName(name))
     if (record?.status !== "running") return false
     const lost = lostSecureNetworks(record, this.#options.catalog).find((each) => isNamed(each, network))
-    const others = record.networks.filter((each) => each !== lost)
-    if (lost) this.#setNetworks(record, others)
-    return lost !== undefined
+    if (!lost) return false
+    setNetworks(
+      record,
+      record.networks.filter((each) => each !== lost),
+    )
+    this.#lifecycle.save(record)
+    this.#lifecycle.restoreNow(record)
+    return true
   }
 
-  #setNetworks(record: WorkloadRecord, networks: NetworkReference[]): void {
-    // The requested addresses belong to the first network, and to its successor if they lie in its subnets.
-    const first = this.#options.catalog.networks.get(networks[0]?.id ?? "")
-    const { ip, ip6 } = record.requested
-    const fits = (address: string | null) => !address || !first || subnetOfAddress(first.subnets, bareIp(address))
-    if (networks[0]?.name !== record.networks[0]?.name || !fits(ip) || !fits(ip6))
-      record.requested = { ip: null, ip6: null, mac: null }
-    record.networks = networks
-    saveRecord(this.#options.runDir, record)
-    this.#saved.save(record, null)
-    this.#etcFiles.refresh(record)
-  }
-
-  /** Workloads that stay disconnected because a plain network has replaced a secure one. */
+  /** Running workloads that lack a network, their egress or their ports. */
   problems(): Problem[] {
     const running = [...this.#records.values()].filter(({ status }) => status === "running")
-    return running.flatMap((record) =>
-      refusedNetworks(record, this.#options.catalog).map((network) => problemOf(refusalOf(record, network))),
-    )
+    return running.flatMap((record) => this.#lifecycle.networks.problems(record))
   }
 
   logPath(name: string): string {
@@ -243,8 +229,4 @@ export class WorkloadManager {
         : "`ovl ps` lists this node's workloads, `ovl endpoint ls` those of every node",
     })
   }
-}
-
-function isNamed(network: NetworkReference, name: string): boolean {
-  return foldName(network.name) === foldName(name)
 }

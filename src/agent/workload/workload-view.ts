@@ -25,7 +25,7 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
     status: record.status,
     exitCode: record.exitCode,
     networks: record.networks.filter(({ id }) => exists(id)).map((network) => network.name),
-    ports: record.ports,
+    ports: lostPorts(record, catalog) ? [] : record.ports,
     created: record.created,
     restart: record.restart,
     restartCount: record.restartCount,
@@ -33,6 +33,12 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
     reason: record.reason,
     limits: record.limits,
   }
+}
+
+/** True if the workload runs and no endpoint publishes its ports. */
+export function lostPorts({ name, netns, status, ports }: WorkloadRecord, catalog: Catalog): boolean {
+  if (status !== "running" || ports.length === 0 || catalog.revision === 0) return false
+  return ![...catalog.endpointsOfWorkload(name)].some((each) => each.netns === netns && each.ports?.length)
 }
 
 /** The namespaces, files and settings with which a process enters the workload. */

@@ -63,6 +63,13 @@ export const WORKLOAD_CODES = {
     causes: "A misspelt path, or a file system that is not mounted.",
     remedy: "Create it with `mkdir -p`.",
   },
+  workload_incomplete: {
+    kinds: [],
+    problem: "warning",
+    means: "A running workload lacks a network, its egress or its published ports.",
+    causes: "A network was removed with --force, or a port or an address has been taken since.",
+    remedy: "Connect the workload to a network, or remove the cause that the message names.",
+  },
   workloads_saved_full: {
     kinds: ["conflict"],
     means: "The node keeps too many workloads with a restart policy.",

@@ -22,7 +22,7 @@ export const exec = defineCommand({
   },
   options: {
     interactive: { kind: "flag", short: "i", description: "Pass standard input to the command" },
-    tty: { kind: "flag", short: "t", description: "Allocate a terminal" },
+    tty: { kind: "flag", short: "t", description: "Require a terminal; the command uses the caller's" },
   },
   async run(context) {
     const { interactive, tty } = context.options

@@ -1,8 +1,11 @@
 import { resolve } from "node:path"
+import { asOvlError } from "../../base/errors.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
+import { inheritedVariables } from "../../model/inherited-variables.ts"
 import type { RunSpec } from "../../model/workload.ts"
 import { PIDS_MAX, type WorkloadLimits } from "../../model/workload-limits.ts"
 import { defineCommand } from "../command.ts"
+import type { Context } from "../context.ts"
 import { withProgress } from "../render/progress.ts"
 import { NOT_STARTED } from "../exit-status.ts"
 import { requireRoot, requireTerminal } from "../preconditions.ts"
@@ -56,7 +59,7 @@ export const run = defineCommand({
     },
     detach: { kind: "flag", short: "d", description: "Run in the background and print the name" },
     interactive: { kind: "flag", short: "i", description: "Pass standard input to the command" },
-    tty: { kind: "flag", short: "t", description: "Allocate a terminal" },
+    tty: { kind: "flag", short: "t", description: "Require a terminal; the command uses the caller's" },
     ip: {
       kind: "text",
       value: "ADDR",
@@ -188,12 +191,12 @@ export const run = defineCommand({
       workdir: options.workdir === undefined ? undefined : resolve(io.cwd(), options.workdir),
     }
     if (!options.detach) requireRoot(io, "run", "to enter a namespace")
-    const client = await context.client()
     if (options.detach) {
-      const { workload } = await withProgress(context, client.run(spec), "creating the workload")
+      const { workload } = await withProgress(context, runDetached(context, spec), "creating the workload")
       context.writeResult(workload, () => `${workload.name}\n`)
       return 0
     }
+    const client = await context.client()
     const { runForeground } = await import("../../agent/workload/enter.ts")
     const { countOomKills } = await import("../../agent/workload/cgroup.ts")
     const { workload, enter } = await withProgress(context, client.run(spec), "creating the workload")
@@ -213,6 +216,24 @@ export const run = defineCommand({
     return exitStatus
   },
 })
+
+/** Passes the caller's PATH and the like to the command, if the daemon's version takes them. */
+async function runDetached(context: Pick<Context, "client" | "io" | "notice">, spec: RunSpec) {
+  const client = await context.client()
+  // The command runs as root, so another user's name and home do not apply.
+  const { env, isRoot } = context.io
+  const callerEnv = inheritedVariables(isRoot ? env : { ...env, HOME: undefined, USER: undefined, SHELL: undefined })
+  if (!spec.command?.length || Object.keys(callerEnv).length === 0) return client.run(spec)
+  try {
+    return await client.run({ ...spec, callerEnv })
+  } catch (error) {
+    const { code, message } = asOvlError(error)
+    if (code !== "request_invalid" || !message.includes("unknown field")) throw error
+    const started = await client.run(spec)
+    context.notice("run: the daemon is of an older version, so the command gets its PATH; pass yours with -e PATH")
+    return started
+  }
+}
 
 /** Omitted if no limit is set, because an older daemon does not support the field. */
 function limitsOf(limits: WorkloadLimits): WorkloadLimits | undefined {

@@ -1,0 +1,174 @@
+/** Makes the endpoints, egress and published ports of workloads match their descriptions, and reports what is missing. */
+import type { Clock } from "../../base/clock.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import type { Problem } from "../../model/node.ts"
+import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
+import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
+import { problemOf } from "../endpoints/secure-successor.ts"
+import { lostSecureSubnets, movedTo, refusalOf, refusedNetworks, requestedOn } from "./network-references.ts"
+import type { NetworkReference, WorkloadRecord } from "./record.ts"
+import { lostPorts } from "./workload-view.ts"
+
+/** Time that a workload without endpoints waits for the first catalog, before the missing server is its reason. */
+const FIRST_CATALOG_WAIT_MS = 3_000
+/** Pause before a failed repair is tried again. */
+const REPAIR_RETRY_MS = 5_000
+
+export interface WorkloadNetworksOptions {
+  endpoints: EndpointManager
+  restoredEndpoints: RestoredEndpoints
+  catalog: Catalog
+  /** Resolves when the catalog has caught up with the cluster. Until then it may name networks that are gone. */
+  synced: Promise<void>
+  /** Keeps packets for these subnets off a namespace's default route. Left out with a fake kernel. */
+  containSubnets?: (netns: string, subnets: readonly string[]) => void
+  clock: Clock
+}
+
+export interface WorkloadHooks {
+  /** True while the workload runs and is neither starting nor ending. */
+  isUp: (record: WorkloadRecord) => boolean
+  /** Saves a changed description. */
+  save: (record: WorkloadRecord) => void
+  refreshEtcFiles: (record: WorkloadRecord) => void
+}
+
+export class WorkloadNetworks {
+  readonly #o: WorkloadNetworksOptions
+  readonly #hooks: WorkloadHooks
+  /**
+   * Workloads that came back and still join their networks by themselves. Any other stays off a network that was
+   * removed under it, until a `network connect`.
+   */
+  readonly #joining = new WeakSet<WorkloadRecord>()
+  readonly #failures = new WeakMap<WorkloadRecord, string>()
+  readonly #repairs = new WeakMap<WorkloadRecord, Promise<void>>()
+  readonly #retries = new Map<WorkloadRecord, () => void>()
+  #isSynced = false
+  #isClosed = false
+
+  constructor(options: WorkloadNetworksOptions, hooks: WorkloadHooks) {
+    this.#o = options
+    this.#hooks = hooks
+    void options.synced.then(() => {
+      this.#isSynced = true
+    })
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const cancel of this.#retries.values()) cancel()
+  }
+
+  /**
+   * Gives the workload its endpoints before its command starts. Endpoints that it still has suffice, so that it needs no
+   * server; `repair` adds the others. Errors: network_not_found, network_not_secure if no other network remains,
+   * no_server, and those of creating endpoints.
+   */
+  async join(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
+    const { catalog, restoredEndpoints } = this.#o
+    if (restored) {
+      this.#joining.add(record)
+      this.#contain(record)
+      if (restoredEndpoints.of(record.name).length === 0) await this.#awaitCatalog()
+      restoredEndpoints.rebind([record], false)
+      if (restoredEndpoints.of(record.name).length > 0) return void restoredEndpoints.record(record.name)
+    }
+    const refused = refusedNetworks(record, catalog)
+    if (refused[0] && refused.length === record.networks.length) throw refusalOf(record, refused[0])
+    await this.#create(record, this.#missing(record))
+  }
+
+  /** Call after `join`, and when networks have changed. Never rejects: a failure is reported and tried again. */
+  repair(record: WorkloadRecord): Promise<void> {
+    const next = (this.#repairs.get(record) ?? Promise.resolve()).then(() => this.#tryRepair(record))
+    this.#repairs.set(record, next)
+    return next
+  }
+
+  problems(record: WorkloadRecord): Problem[] {
+    const refusals = refusedNetworks(record, this.#o.catalog).map((network) => problemOf(refusalOf(record, network)))
+    const failure = this.#failures.get(record)
+    if (failure === undefined) return refusals
+    const message = `workload ${record.name} ${failure}`
+    const hint = `connect it to a network: \`ovl network connect NETWORK ${record.name}\`, or remove the cause`
+    return [...refusals, { code: "workload_incomplete", level: "warning", message, hint }]
+  }
+
+  async #tryRepair(record: WorkloadRecord): Promise<void> {
+    this.#retries.get(record)?.()
+    this.#retries.delete(record)
+    if (!this.#isSynced || this.#isClosed || !this.#hooks.isUp(record)) return
+    const { endpoints, catalog, clock } = this.#o
+    const failures: string[] = []
+    const attempt = (what: string, step: Promise<void>) =>
+      step.catch((error) => void failures.push(`${what}: ${asOvlError(error).message}`))
+    if (this.#joining.has(record)) await attempt("waits for a network", this.#joinMissing(record))
+    const { name, egressIfname, ports } = record
+    const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
+    await attempt(lacks, endpoints.restoreEgress(name, { ifname: egressIfname ?? null, ports }))
+    if (failures.length > 0 && !this.#isClosed)
+      this.#retries.set(
+        record,
+        clock.after(REPAIR_RETRY_MS, () => void this.repair(record)),
+      )
+    else if (lostPorts(record, catalog)) failures.push(`${lacks}: none of its networks has egress`)
+    if (failures.length > 0) this.#failures.set(record, failures.join("; "))
+    else this.#failures.delete(record)
+  }
+
+  /** One network at a time, so that a removed one does not hold up the others. */
+  async #joinMissing(record: WorkloadRecord): Promise<void> {
+    this.#o.restoredEndpoints.rebind([record], false)
+    this.#contain(record)
+    const missing = this.#missing(record)
+    const errors: unknown[] = []
+    for (const reference of missing) await this.#create(record, [reference]).catch((error) => errors.push(error))
+    if (errors.length < missing.length) this.#hooks.refreshEtcFiles(record)
+    if (errors.length > 0) throw errors[0]
+    if (refusedNetworks(record, this.#o.catalog).length === 0) this.#joining.delete(record)
+  }
+
+  /** The networks without an endpoint, except secure ones whose name a plain network has. */
+  #missing(record: WorkloadRecord): NetworkReference[] {
+    const joined = new Set(this.#o.restoredEndpoints.of(record.name).map(({ networkId }) => networkId))
+    const refused = refusedNetworks(record, this.#o.catalog)
+    return record.networks.filter((each) => !joined.has(each.id) && !refused.includes(each))
+  }
+
+  /** A network that was removed is looked up by name, because it may have been created again with another id. */
+  async #create(record: WorkloadRecord, references: readonly NetworkReference[]): Promise<void> {
+    const { catalog, endpoints } = this.#o
+    this.#contain(record)
+    // The catalog or the description may have changed while an earlier network was joined.
+    const missing = this.#missing(record).filter((each) => references.includes(each))
+    const interfaces = missing.map((each) => ({
+      network: catalog.networks.get(each.id) ?? endpoints.resolveNetworks([each.name])[0]!,
+      ifname: each.ifname,
+      egress: each.egress,
+      ...requestedOn(record, each),
+    }))
+    if (missing.some(({ id }) => !catalog.networks.has(id))) {
+      record.networks = record.networks.map((each) => {
+        const network = interfaces[missing.indexOf(each)]?.network
+        return network && network.id !== each.id ? movedTo(each, network) : each
+      })
+      this.#hooks.save(record)
+    }
+    await endpoints.createForWorkload({ ...record, workload: record.name, interfaces })
+  }
+
+  #contain(record: WorkloadRecord): void {
+    const lost = lostSecureSubnets(record, this.#o.catalog)
+    if (lost.length > 0) this.#o.containSubnets?.(record.netns, lost)
+  }
+
+  async #awaitCatalog(): Promise<void> {
+    const late = Promise.withResolvers<void>()
+    const cancel = this.#o.clock.after(FIRST_CATALOG_WAIT_MS, late.resolve)
+    await Promise.race([this.#o.synced, late.promise])
+    cancel()
+    if (!this.#isSynced) throw new OvlError("no_server", "no server of the cluster answers", { kind: "unavailable" })
+  }
+}
