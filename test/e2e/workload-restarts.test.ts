@@ -257,6 +257,18 @@ describeAsRoot("workloads come back", () => {
     expect(two.machine.run(line)).toContain("alive")
   })
 
+  test("a stopped workload gets its address again, or another one if that is taken", async () => {
+    for (const name of ["keeps", "loses"]) run(`--name ${name} --restart always`, "exec sleep 1000")
+    const [kept, lost] = [two.endpoint("keeps").ip, two.endpoint("loses").ip]
+    two.ovl("stop keeps loses")
+    one.ovl(`run -d --network red --name taker --ip ${lost.split("/")[0]}`)
+    await two.stop()
+    await two.resume()
+    for (const name of ["keeps", "loses"]) await isRunning(name)
+    expect(two.endpoint("keeps").ip).toBe(kept)
+    expect(two.endpoint("loses").ip).not.toBe(lost)
+  })
+
   test("a script with CRLF line ends is not reported as missing", () => {
     two.machine.sh("printf '#!/bin/sh\\r\\n' > /run/crlf.sh; chmod +x /run/crlf.sh")
     expect(two.try("run -d --network red -- /run/crlf.sh").stderr).toContain("its interpreter does not exist")

@@ -44,6 +44,14 @@ export function setNetworks(record: WorkloadRecord, networks: readonly NetworkRe
   record.requested = record.networks[0]?.requested ?? NOTHING_REQUESTED
 }
 
+/** Call before the endpoints are withdrawn. */
+export function rememberAddresses({ networks }: WorkloadRecord, endpoints: readonly EndpointRecord[]): void {
+  for (const reference of networks) {
+    const endpoint = endpoints.find(({ networkId }) => networkId === reference.id)
+    if (endpoint) reference.last = { ip: bareIp(endpoint.ip), ip6: endpoint.ip6 ? bareIp(endpoint.ip6) : null }
+  }
+}
+
 /** The options of a `network connect`. */
 export interface Connection extends Partial<RequestedAddresses> {
   networkId: string

@@ -34,6 +34,8 @@ const networkReferenceSchema = z.object({
   ifname: z.string().optional(),
   /** Left out: the record's `requested` for the first network, else nothing. */
   requested: requestedSchema.optional(),
+  /** The addresses when the workload ended. It gets them again if they are free. */
+  last: requestedSchema.pick({ ip: true, ip6: true }).optional(),
   /** `--egress` or `--no-egress` of `network connect`. */
   egress: z.boolean().optional(),
 })

@@ -13,7 +13,7 @@ import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
 import type { EtcFiles } from "./etc-files.ts"
 import { processesIn } from "../../linux/namespace-processes.ts"
-import { describeEndpoints, markNetworks } from "./network-references.ts"
+import { describeEndpoints, markNetworks, rememberAddresses } from "./network-references.ts"
 import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
 import { restorable } from "./restorable.ts"
 import type { SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
@@ -319,6 +319,7 @@ export class WorkloadLifecycle {
 
   async #endOnce(record: WorkloadRecord, exit: CommandExit | null): Promise<void> {
     this.#up.delete(record)
+    rememberAddresses(record, this.#options.restoredEndpoints.of(record.name))
     // As in a container, background processes of the command end with it.
     killProcesses([...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
     await this.#options.endpoints.withdrawWorkload(record.name)

@@ -156,7 +156,18 @@ export class WorkloadNetworks {
       })
       this.#hooks.save(record)
     }
-    await endpoints.createForWorkload({ ...record, workload: record.name, interfaces })
+    const create = (wanted: typeof interfaces) =>
+      endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted })
+    if (!missing.some(({ last }) => last)) return create(interfaces)
+    const asBefore = interfaces.map((each) => {
+      const last = missing.find(({ id }) => id === each.network.id)?.last
+      return { ...each, ip: each.ip ?? last?.ip ?? null, ip6: each.ip6 ?? last?.ip6 ?? null }
+    })
+    await create(asBefore).catch((error) => {
+      // Another endpoint may have an address, or the MAC that follows from it.
+      if (asOvlError(error).kind === "unavailable") throw error
+      return create(interfaces)
+    })
   }
 
   #contain(record: WorkloadRecord): void {
