@@ -159,20 +159,23 @@ describeAsRoot("a failing start", () => {
     })
   })
 
-  /** Fills the store with large, then with small values, which still fit into free pages; then creates a network. */
+  /**
+   * Fills the store with large, then with small values, which still fit into free pages; then creates a network. A full
+   * store cuts its log a moment later, which frees pages again, so the filling goes on until the network does not fit.
+   */
   const fillStore = (): CommandResult => {
-    for (const bytes of [300_000, 3_000]) {
-      const put = (n: number) =>
-        two.machine.run(
-          ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-X", "PUT", "--data-binary", "@-"].concat(
-            `http://127.0.0.1:8500/v1/kv/fill/${bytes}/${n}`,
-          ),
-          { input: "x".repeat(bytes) },
-        )
-      let n = 0
-      while (put(n) === "200") if (++n > 1_000) throw new Error("the disk did not fill up")
+    let keys = 0
+    const put = (bytes: number) => {
+      if (++keys > 2_000) throw new Error("the disk did not fill up")
+      const curl = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-X", "PUT", "--data-binary", "@-"]
+      return two.machine.run([...curl, `http://127.0.0.1:8500/v1/kv/fill/${keys}`], { input: "x".repeat(bytes) })
     }
-    return two.try("--json network create green")
+    for (;;) {
+      for (const bytes of [300_000, 3_000]) while (put(bytes) === "200");
+      const created = two.try("--json network create green")
+      if (created.status !== 0) return created
+      two.ovl("network rm green")
+    }
   }
 
   /** Runs `work` while a file system is mounted on a directory of the second node. */
