@@ -55,3 +55,11 @@ export interface GuestState extends GuestLease {
 export function guestAddresses({ ipv4, ipv6 }: GuestLease): GuestAddress[] {
   return [ipv4, ipv6].filter((each) => each !== null)
 }
+
+/** The host's end of the veth pair between a guest's tap device and its relay. */
+export function guestVethName(endpointId: string): string {
+  return `ovlt${endpointId.slice(0, 11)}`
+}
+
+/** The user names a tap device. It also has an alternative name with this prefix, by which systemd-networkd ignores it. */
+export const TAP_ALTNAME_PREFIX = "ovl-tap-"

@@ -47,6 +47,12 @@ describeAsRoot("guests on tap devices", () => {
     expect(stderr).toContain(`mac=${DEVICE.mac}`)
     expect(stdout).toBe("db\n")
     expect(two.ovl("endpoint ls")).toMatch(/^db .* tap vm1$/m)
+    expect(one.machine.run("ip link show vm1")).toMatch(/altname ovl-tap-\d+/)
+    // A DHCP client of the host is not taken for the guest.
+    one.machine.sh(
+      "busybox udhcpc -n -t1 -T1 -s /bin/true -i $(ip -o link | grep -o 'ovlt[0-9a-f]*') 2>&1 | grep discover",
+    )
+    expect(one.try("status --json").stdout).not.toContain("guest_mac_wrong")
     guest = await TapGuest.start(one.machine, DEVICE)
     expect(await guest.lease(4)).toMatchObject({
       ip_address: GUEST[0],

@@ -1,5 +1,6 @@
 /** Answers one guest's DHCP requests and router solicitations. It listens in the guest's relay, which no other endpoint reaches. */
 import type { Clock } from "../../base/clock.ts"
+import { guestVethMac } from "../../kernel/guests/guest-devices.ts"
 import { GUEST_DEVICE } from "../../kernel/guests/relay-routing.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../../linux/libc.ts"
@@ -56,12 +57,14 @@ export class LeaseServer {
 
   #answer(frame: Uint8Array): void {
     if (!this.#admitsRequest()) return
+    const sender = sourceMac(frame)
+    // A DHCP client of the host, which tries every interface, is not the guest.
+    if (sender === guestVethMac(this.state.endpointId)) return
     const reply = answerGuest(frame, this.state)
     if (reply !== null) {
       this.#hasAnswered = true
       this.#send(reply)
     }
-    const sender = sourceMac(frame)
     this.wrongMac = this.#hasAnswered || sender === this.state.mac ? null : sender
   }
 

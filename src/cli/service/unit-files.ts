@@ -2,11 +2,14 @@
  * The content of the installed files: the systemd unit, the settings that make systemd-networkd, udev and NetworkManager
  * ignore ovl's interfaces, and a first configuration file.
  *
- * In the host's namespace, ovl creates the egress bridge and, for each workload with egress, a port named `ovl` and twelve
- * digits of the endpoint's id. All other interfaces are in network namespaces, which these programs do not manage. The
- * patterns are as narrow as each program's syntax allows, so that they match no other device.
+ * In the host's namespace, ovl creates the egress bridge with its ports, the ends that wait for a container of Docker (named
+ * like ports), the tunnel's devices, and a tap device and a veth for each guest. All other interfaces are in network
+ * namespaces, which these programs do not manage. The patterns are as narrow as each program's syntax allows, so that they
+ * match no other device.
  */
 import { EGRESS_BRIDGE_NAME, egressDevice } from "../../model/dataplane.ts"
+import { guestVethName, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"
+import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 
 export const UNIT_NAME = "ovl.service"
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`
@@ -83,7 +86,12 @@ export function unitWord(word: string): string {
 const DIGIT = "[0-9a-f]"
 const PORT_PREFIX = egressDevice("")
 const PORT_DIGITS = egressDevice("0".repeat(64)).length - PORT_PREFIX.length
-const GLOBS = `${EGRESS_BRIDGE_NAME} ${PORT_PREFIX}${DIGIT.repeat(PORT_DIGITS)}`
+const FIXED_NAMES = [EGRESS_BRIDGE_NAME, TUNNEL_DEVICE, STANDBY_DEVICE]
+const GLOBS = [
+  ...FIXED_NAMES,
+  ...[egressDevice, guestVethName].map((nameOf) => nameOf("0".repeat(64)).replaceAll("0", DIGIT)),
+  `${TAP_ALTNAME_PREFIX}*`,
+].join(" ")
 /** systemd 252 ignores a pattern of an interface name that is longer than a name may be (IFNAMSIZ) in OriginalName. */
 const SHORT_GLOBS = `${EGRESS_BRIDGE_NAME} ${PORT_PREFIX}${"?".repeat(PORT_DIGITS)}`
 
@@ -92,7 +100,6 @@ export function networkdText(head = HEAD): string {
 # systemd-networkd neither configures these interfaces nor waits for them.
 [Match]
 Name=${GLOBS}
-Driver=bridge veth
 
 [Link]
 Unmanaged=yes
@@ -113,7 +120,7 @@ MACAddressPolicy=none
 
 /** NetworkManager supports only `*` and `?` (NetworkManager.conf(5), "Device List Format"). */
 export function networkManagerText(head = HEAD): string {
-  const names = [`=${EGRESS_BRIDGE_NAME}`, `${PORT_PREFIX}${"?".repeat(PORT_DIGITS)}`]
+  const names = [...FIXED_NAMES.map((name) => `=${name}`), `${PORT_PREFIX}${"?".repeat(PORT_DIGITS)}`]
   return `${head}
 [keyfile]
 unmanaged-devices+=${names.map((name) => `interface-name:${name}`).join(";")}

@@ -11,7 +11,7 @@ import { deleteNamespace, listNamespaces, openNamespace } from "../../linux/name
 import { createTap } from "../../linux/tap.ts"
 import { hostVethMac } from "../../model/addresses/mac.ts"
 import { HOST_NAMESPACE, mark, NETNS_DIRECTORY } from "../../model/dataplane.ts"
-import { type GuestState, RELAY_PREFIX, relayNamespace } from "../../model/guest.ts"
+import { type GuestState, guestVethName, RELAY_PREFIX, relayNamespace, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"
 import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import type { IngressFilter } from "../../netlink/ingress.ts"
 import { deleteLinks } from "../apply/delete-links.ts"
@@ -23,6 +23,8 @@ import { GUEST_DEVICE, type GuestObject, routingObjects } from "./relay-routing.
 const GUEST_MARK = mark("tap/")
 /** Differs from the index of the other end; see `PortState.index`. */
 const GUEST_INDEX = 2_000_000_000
+/** The name of a tap device until it has its alternative name, which the kernel does not accept at creation. */
+const NEW_TAP_NAME = `${TAP_ALTNAME_PREFIX}new`
 
 /** Errors: tap_taken (conflict). */
 export function requireFreeTap(tap: string): void {
@@ -85,13 +87,18 @@ function tapDevice(host: NetlinkSocket, { tap, uid }: GuestState): GuestObject {
     isCorrect: () => link.get(host, tap)?.alias === alias,
     write: () => {
       requireFreeTap(tap)
-      createTap(tap, uid, () => prepareHostLink(host, tap, alias))
+      createTap(NEW_TAP_NAME, uid, () => {
+        const { index } = requireLink(host, NEW_TAP_NAME)
+        link.addAltname(host, index, `${TAP_ALTNAME_PREFIX}${index}`)
+        link.set(host, index, { name: tap })
+        prepareHostLink(host, tap, alias)
+      })
     },
   }
 }
 
 function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, gatewayMac }: GuestState): GuestObject {
-  const [name, alias] = [`ovlt${endpointId.slice(0, 11)}`, GUEST_MARK + tap]
+  const [name, alias] = [guestVethName(endpointId), GUEST_MARK + tap]
   return {
     name: `link ${name}`,
     isCorrect: () => link.get(host, name)?.alias === alias && link.get(relay, GUEST_DEVICE)?.mac === gatewayMac,
@@ -103,7 +110,7 @@ function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, 
       ])
       const namespace = openNamespace(relayNamespace(tap))
       try {
-        const peer = { name, mac: hostVethMac(`tap/${endpointId}`) }
+        const peer = { name, mac: guestVethMac(endpointId) }
         link.add(host, { kind: "veth", name: GUEST_DEVICE, index: GUEST_INDEX, mac: gatewayMac, namespace, peer })
       } finally {
         close(namespace)
@@ -112,6 +119,11 @@ function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, 
       prepareHostLink(host, name, alias)
     },
   }
+}
+
+/** The MAC of the host's end of a guest's veth pair. */
+export function guestVethMac(endpointId: string): string {
+  return hostVethMac(`tap/${endpointId}`)
 }
 
 function prepareHostLink(host: NetlinkSocket, name: string, alias: string): void {
