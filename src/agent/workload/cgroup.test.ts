@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test"
 import { findHierarchy } from "./cgroup.ts"
+import { groupOfProcess, sliceOfService } from "./cgroup-scope.ts"
 
 const V1 = `30 20 0:25 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755
 31 30 0:26 / /sys/fs/cgroup/cpu,cpuacct rw,relatime shared:9 - cgroup cgroup rw,cpu,cpuacct
@@ -24,4 +25,20 @@ test("finds a controller in its own hierarchy (v1) or in the unified one (v2)", 
 test("the topmost mount of a place counts", () => {
   const above = `${V1}40 20 0:40 /inner /mnt/memory rw - cgroup none rw,memory\n`
   expect(findHierarchy(above, "memory", () => "")).toEqual({ version: 1, path: "/mnt/memory" })
+})
+
+test("a workload's scope goes into the slice of a system service only", () => {
+  expect(sliceOfService("0::/system.slice/ovl.service\n")).toBe("system.slice")
+  expect(sliceOfService("2:pids:/\n1:name=systemd:/a.slice/a-b.slice/ovl.service\n")).toBe("a-b.slice")
+  expect(sliceOfService("0::/user.slice/user-0.slice/session-3.scope\n")).toBeNull()
+  expect(sliceOfService("0::/user.slice/user-0.slice/user@0.service/app.slice/ovl.service\n")).toBeNull()
+})
+
+test("finds the group of a process in each hierarchy", () => {
+  const text = "3:cpuset:/\n2:cpu,cpuacct:/a.scope\n0::/b.scope\n"
+  expect(["cpu", "", "pids"].map((controller) => groupOfProcess(text, controller))).toEqual([
+    "/a.scope",
+    "/b.scope",
+    null,
+  ])
 })

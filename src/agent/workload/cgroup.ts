@@ -1,15 +1,22 @@
 /**
- * Control groups of workloads with limits: `ovl/<workload>` in the unified hierarchy (cgroup v2), or in the hierarchy of each
- * controller (v1). cgroups(7), Documentation/admin-guide/cgroup-v2.rst and cgroup-v1/ of the kernel.
+ * Control groups of workloads with limits, in the unified hierarchy (cgroup v2) or in the hierarchy of each controller (v1):
+ * `<scope>/workload` under systemd, else `ovl/<workload>`. cgroups(7), Documentation/admin-guide/cgroup-v2.rst and cgroup-v1/
+ * of the kernel.
  */
 import { existsSync, mkdirSync, openSync, readFileSync, rmdirSync, writeFileSync } from "node:fs"
-import { join } from "node:path"
+import { basename, dirname, join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
+import { kill } from "../../linux/libc.ts"
 import { INHERITED_FD } from "../../linux/process.ts"
 import type { WorkloadLimits } from "../../model/workload-limits.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
+import { groupOfProcess, type Scope, startScope } from "./cgroup-scope.ts"
 
 const PARENT = "ovl"
+/** The two groups in a scope. */
+const WORKLOAD_GROUP = "workload"
+const PLACEHOLDER_GROUP = "placeholder"
+const SIGKILL = 9
 /** Length of the period in which a group may use its share of processor time. */
 const CPU_PERIOD_US = 100_000
 
@@ -76,24 +83,52 @@ export function findHierarchy(
 export function createCgroups(workload: { name: string; id: string }, limits: WorkloadLimits): string[] {
   const wanted = Object.entries({ memory: limits.memoryBytes, cpu: limits.cpus, pids: limits.pids })
   // The mount table has a line for every workload.
-  if (wanted.every(([, limit]) => limit == null)) return []
+  const controllers = wanted.flatMap(([name, limit]) => (limit == null ? [] : name))
+  if (controllers.length === 0) return []
   const created = new Set<string>()
   const mountinfo = readFileSync("/proc/self/mountinfo", "utf8")
+  const scope = startScope(workload.name, controllers)
   try {
     for (const [name, limit] of wanted) {
       if (limit == null) continue
       const controller = name as Controller
       const hierarchy = findHierarchy(mountinfo, controller)
       if (hierarchy === null) throw unavailable(workload.name, `this host has no ${controller} controller`)
-      const group = createGroup(hierarchy, controller, workload, created)
+      const delegated = scope && createInScope(hierarchy, controller, scope, created)
+      const group = delegated ?? createGroup(hierarchy, controller, workload, created)
       for (const { file, value, optional } of settingsOf(controller, hierarchy.version, limit))
         if (!optional || existsSync(join(group, file))) writeFileSync(join(group, file), value)
     }
   } catch (error) {
     removeCgroups([...created])
     throw error instanceof OvlError ? error : unavailable(workload.name, messageOf(error), error)
+  } finally {
+    if (scope && ![...created].some(isInScope)) kill(scope.placeholder, SIGKILL)
   }
   return [...created]
+}
+
+/** Null where the scope has no group in this hierarchy, as in a container that mounts only a part of it. */
+function createInScope(
+  { version, path }: Hierarchy,
+  controller: Controller,
+  { unit, placeholder }: Scope,
+  created: Set<string>,
+): string | null {
+  const present = groupOfProcess(readFileSync(`/proc/${placeholder}/cgroup`, "utf8"), version === 2 ? "" : controller)
+  const top = join(path, present?.replace(new RegExp(`/${PLACEHOLDER_GROUP}$`), "") ?? "")
+  if (basename(top) !== unit || !existsSync(top)) return null
+  const group = join(top, WORKLOAD_GROUP)
+  for (const each of [group, join(top, PLACEHOLDER_GROUP)]) mkdirSync(each, { recursive: true })
+  // In cgroup v2 a group with processes cannot pass controllers on.
+  writeFileSync(join(top, PLACEHOLDER_GROUP, "cgroup.procs"), String(placeholder))
+  created.add(group)
+  if (version === 2) passOn(top, controller)
+  return group
+}
+
+function isInScope(group: string): boolean {
+  return dirname(group).endsWith(".scope")
 }
 
 function createGroup(
@@ -164,7 +199,11 @@ export function processesInCgroups(groups: readonly string[]): number[] {
 /** Returns false while a group still has processes: try again. */
 export function removeCgroups(groups: readonly string[]): boolean {
   const isRemoved = groups.map(removeGroup).every(Boolean)
-  for (const group of groups) removeGroup(join(group, ".."))
+  for (const group of groups) {
+    if (!isInScope(group)) removeGroup(dirname(group))
+    // systemd removes a scope that has no process.
+    else if (isRemoved) for (const pid of processesInCgroups([join(group, "..", PLACEHOLDER_GROUP)])) kill(pid, SIGKILL)
+  }
   return isRemoved
 }
 

@@ -64,7 +64,7 @@ TasksMax=infinity
 LimitNOFILE=1048576
 # Do not add ProtectSystem, PrivateTmp, PrivateMounts, ProtectKernelTunables or RestrictNamespaces: they give the daemon a
 # mount namespace, which hides its /run/netns from other programs, or prevent it from creating namespaces and enabling
-# forwarding. Delegate is not needed: limits of workloads have control groups of their own, /sys/fs/cgroup/ovl.
+# forwarding. Do not add Delegate: a workload with limits has a scope of its own, ovl-NAME-*.scope, in this unit's slice.
 
 [Install]
 WantedBy=multi-user.target
