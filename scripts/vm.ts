@@ -13,13 +13,14 @@ import { nspawn } from "./vm/scenarios/nspawn.ts"
 import { powerCut, reboot } from "./vm/scenarios/reboot.ts"
 import { restore } from "./vm/scenarios/restore.ts"
 import { nat, secure } from "./vm/scenarios/secure.ts"
+import { systemd } from "./vm/scenarios/systemd.ts"
 import { certificate, clock, fullDisk, logRotation } from "./vm/scenarios/time.ts"
 import { upgrade } from "./vm/scenarios/upgrade.ts"
 import { Site } from "./vm/site.ts"
 
 const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, nspawn],
-  ...[clock, certificate, fullDisk, logRotation],
+  ...[systemd, clock, certificate, fullDisk, logRotation],
 ]
 
 function usageError(message: string): never {

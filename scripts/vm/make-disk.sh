@@ -11,7 +11,7 @@ cp "$2"/boot/config-* "$root/boot/"
 rm -f "$root/etc/hostname" "$root/etc/resolv.conf" "$root/etc/machine-id"
 echo 'nameserver 192.168.1.1' >"$root/etc/resolv.conf"
 echo '/dev/vda / ext4 errors=remount-ro 0 0' >"$root/etc/fstab"
-chroot "$root" systemctl --root=/ --quiet disable NetworkManager NetworkManager-wait-online
+chroot "$root" systemctl --root=/ --quiet disable NetworkManager NetworkManager-wait-online docker.service docker.socket containerd
 chroot "$root" systemctl --root=/ --quiet enable systemd-networkd
 chroot "$root" systemctl --root=/ --quiet mask getty.target ldconfig e2scrub_reap
 # On a busy host, the guest agent's device appears after the default of 90 s.
