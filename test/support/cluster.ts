@@ -32,7 +32,8 @@ export interface StartOptions {
 
 /** A machine with an address on the underlay that can run a daemon. */
 export class TestNode {
-  readonly machine: Machine
+  /** Another one after `TestCluster.powerOn`. */
+  machine: Machine
   readonly name: string
   readonly address: string
   readonly dataDir: string
@@ -135,6 +136,8 @@ export class TestNode {
   }
 }
 
+const switchPortOf = (address: string) => `p${address.split(".")[3]}`
+
 export interface ClusterOptions {
   /** Names of the nodes; the first is the server. */
   nodes: string[]
@@ -203,10 +206,26 @@ export class TestCluster {
     return found
   }
 
+  /** Ends all processes and kernel state of the node. Its data directory stays. */
+  async powerOff(node: TestNode): Promise<void> {
+    this.underlay.run(`ip link del ${switchPortOf(node.address)}`)
+    await node.machine.close()
+  }
+
+  /** Gives a node that is off a new machine with its former addresses, without a daemon. */
+  async powerOn(node: TestNode): Promise<void> {
+    const { env } = node.machine
+    node.machine = await Machine.start(node.name)
+    Object.assign(node.machine.env, env)
+    this.#plug(node.machine, node.address)
+    node.machine.run(`ip route add default via ${OUTSIDE_UNDERLAY}`)
+  }
+
   #plug(machine: Machine, address: string): void {
-    const port = `p${address.split(".")[3]}`
+    const port = switchPortOf(address)
+    const mac = `02:00:00:00:00:${Number(address.split(".")[3]).toString(16).padStart(2, "0")}`
     // Runs outside of the machines, where the pids of both are valid.
-    const veth = `nsenter -t ${this.underlay.pid} -n ip link add ${port} type veth peer name eth0 netns ${machine.pid}`
+    const veth = `nsenter -t ${this.underlay.pid} -n ip link add ${port} type veth peer name eth0 address ${mac} netns ${machine.pid}`
     const result = Bun.spawnSync(veth.split(" "))
     if (result.exitCode !== 0) throw new Error(`${veth}: ${result.stderr.toString()}`)
     this.underlay.run(`ip link set ${port} master sw0 up`)

@@ -1,9 +1,9 @@
 /** Builds raw frames, also invalid ones. */
 
 const hex = (mac: string) => Buffer.from(mac.replaceAll(":", ""), "hex")
-const address4 = (text: string) => Buffer.from(text.split(".").map(Number))
+export const address4 = (text: string) => Buffer.from(text.split(".").map(Number))
 /** Supports no other abbreviation than `::`. */
-const address6 = (text: string) => {
+export const address6 = (text: string) => {
   const [left = "", right = ""] = text.split("::")
   const words = (part: string) => part.split(":").filter((word) => word !== "")
   const [head, tail] = [words(left), words(right)]

@@ -1,0 +1,68 @@
+/** All kinds of steps, and what a step does to the model. */
+import { type Chore, EXIT, type Situation } from "./chore.ts"
+import { emptyModel, hostOf, type Model } from "./model.ts"
+import type { Step } from "./step.ts"
+import { BACKUP_CHORES } from "./steps/backups.ts"
+import { FAULT_CHORES } from "./steps/faults.ts"
+import { HOST_CHORES } from "./steps/hosts.ts"
+import { KEY_CHORES } from "./steps/keys.ts"
+import { LISTING_CHORES } from "./steps/listings.ts"
+import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
+import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
+import { NETWORK_CHORES } from "./steps/networks.ts"
+import { WORKLOAD_CHORES } from "./steps/workloads.ts"
+
+export const CHORES: readonly Chore[] = [
+  ...NETWORK_CHORES,
+  ...WORKLOAD_CHORES,
+  ...NAMESPACE_CHORES,
+  ...KEY_CHORES,
+  ...HOST_CHORES,
+  ...MEMBERSHIP_CHORES,
+  ...BACKUP_CHORES,
+  ...FAULT_CHORES,
+  ...LISTING_CHORES,
+]
+
+const LONGEST_FIRST = CHORES.toSorted((a, b) => b.command.length - a.command.length)
+
+export function choreOf(step: Step): Chore {
+  const text = `${step.words.join(" ")} `
+  const chore = LONGEST_FIRST.find(({ command }) => text.startsWith(`${command} `))
+  if (chore === undefined) throw new Error(`unknown step: ${step.line}`)
+  return chore
+}
+
+export function situationOf(model: Model, step: Step): Situation {
+  return { model, host: hostOf(model, step), step, operands: step.operands(choreOf(step).command) }
+}
+
+export function isPossible(model: Model, step: Step): boolean {
+  return choreOf(step).possible(situationOf(model, step))
+}
+
+export function statusOf(model: Model, step: Step): number {
+  return choreOf(step).status?.(situationOf(model, step)) ?? EXIT.done
+}
+
+/** The model after a possible step. */
+export function advance(before: Model, step: Step, hasEffect = statusOf(before, step) === EXIT.done): Model {
+  const chore = choreOf(step)
+  const model = structuredClone(before)
+  model.now++
+  model.last = { doneOn: chore.isAsynchronous ? null : step.host, terminated: [] }
+  if (hasEffect) chore.apply?.(situationOf(model, step))
+  return model
+}
+
+/** The steps that are possible, each after those before it, and the model at their end. */
+export function simulate(steps: readonly Step[]): { possible: Step[]; model: Model } {
+  let model = emptyModel()
+  const possible: Step[] = []
+  for (const step of steps) {
+    if (!isPossible(model, step)) continue
+    possible.push(step)
+    model = advance(model, step)
+  }
+  return { possible, model }
+}

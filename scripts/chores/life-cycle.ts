@@ -1,0 +1,120 @@
+/** Changes of the model that several steps share: docs/workloads.md, and "Stop, leave, remove" of docs/cluster.md. */
+import {
+  type Host,
+  hasEgress,
+  hostOf,
+  isRunning,
+  type Link,
+  type Model,
+  type Network,
+  named,
+  type Workload,
+  workloadsOn,
+} from "./model.ts"
+
+export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
+  return { network, hasEndpoint: true, ip: null, ip6: null, ifname: null, isConnected: false, ...chosen }
+}
+
+export function addWorkload(model: Model, given: Pick<Workload, "name" | "host" | "kind"> & Partial<Workload>): void {
+  model.workloads.push({
+    state: "running",
+    policy: "no",
+    links: [],
+    alias: null,
+    port: null,
+    mayLackPort: false,
+    pidsLimit: null,
+    changedAt: model.now,
+    exempt: [],
+    ...given,
+  })
+}
+
+export function forget(model: Model, gone: readonly Workload[]): void {
+  model.workloads = model.workloads.filter((each) => !gone.includes(each))
+}
+
+export function countStart(model: Model, workload: Pick<Workload, "host" | "name">): void {
+  const { starts } = hostOf(model, workload)
+  starts[workload.name] = (starts[workload.name] ?? 0) + 1
+}
+
+/** Call after a change of its links. */
+export function noteChange(model: Model, workload: Workload): void {
+  workload.changedAt = model.now
+  if (!hasEgress(workload)) workload.mayLackPort = true
+}
+
+export function exit(model: Model, workload: Workload): void {
+  workload.state = "exited"
+  for (const link of workload.links) link.hasEndpoint = false
+  workload.changedAt = model.now
+}
+
+/** `down` and `leave` end commands as `stop` does. The old release kills them. */
+export function terminateCommands(model: Model, host: Host): void {
+  if (host.isOld || host.state === "down") return
+  const running = workloadsOn(model, host).filter((each) => each.kind === "command" && each.state === "running")
+  model.last.terminated = running.map(({ name }) => ({ host: host.name, name }))
+}
+
+export function endDaemon(model: Model, host: Host, state: Exclude<Host["state"], "running">): void {
+  if (isRunning(host)) host.stoppedAt = model.now
+  host.state = state
+  if (state !== "off") return
+  // Its namespaces are gone, but their endpoints stay in the store like those of commands without a policy.
+  for (const workload of workloadsOn(model, host)) workload.kind = "command"
+}
+
+export function startDaemon(model: Model, host: Host): void {
+  const hasLostKernelState = host.state !== "stopped" && host.state !== "running"
+  host.state = "running"
+  if (hasLostKernelState) for (const workload of workloadsOn(model, host)) comeBack(model, workload)
+  startWaiting(model)
+}
+
+function comeBack(model: Model, workload: Workload): void {
+  workload.changedAt = model.now
+  if (workload.kind === "namespace") return
+  if (workload.policy === "no") return forget(model, [workload])
+  if (workload.state === "exited" && workload.policy !== "always") return
+  exit(model, workload)
+  workload.state = "waiting"
+}
+
+/** Starts the workloads whose networks exist. A plain network never replaces a secure one. */
+export function startWaiting(model: Model): void {
+  for (const workload of model.workloads) {
+    const host = hostOf(model, workload)
+    if (workload.state !== "waiting" || !isRunning(host)) continue
+    const current = (link: Link) => named(model.networks, link.network.name)
+    if (!workload.links.every(current)) continue
+    const usable = workload.links.filter((link) => current(link)!.secure || !link.network.secure)
+    if (usable.length === 0) continue
+    for (const link of usable) {
+      const network = current(link)!
+      if (network.createdAt !== link.network.createdAt) Object.assign(link, { network, ip: null, ip6: null })
+      if (host.isOld && link.isConnected) Object.assign(link, { ip: null, ip6: null })
+      if (host.isOld) link.ifname = null
+      link.hasEndpoint = true
+    }
+    workload.state = "running"
+    workload.exempt = host.isOld ? ["loopback"] : []
+    noteChange(model, workload)
+    countStart(model, workload)
+    model.last.doneOn = null
+  }
+}
+
+/** The host is no longer a member. Namespaces of `ip netns` stay, without interfaces. */
+export function endMembership(model: Model, host: Host): void {
+  host.role = null
+  model.membersChangedAt = model.now
+  const workloads = workloadsOn(model, host)
+  for (const workload of workloads) workload.links = []
+  forget(
+    model,
+    workloads.filter((each) => each.kind === "command"),
+  )
+}

@@ -1,0 +1,132 @@
+import { describe, expect, test } from "bun:test"
+import { isPossible, simulate, statusOf } from "./chore-table.ts"
+import { endpointsOf, healthOf, type Model, named } from "./model.ts"
+import { answersTo, isSecret, receiverOf } from "./reachability.ts"
+import { parseSteps, Step } from "./step.ts"
+import { successorsOf } from "./walk.ts"
+
+const RED = "h1: ovl network create red --subnet=10.65.1.0/24"
+const GREEN = "h1: ovl network create green --subnet=10.65.1.0/24"
+const BLUE = "h1: ovl network create blue --subnet=10.65.2.0/24"
+
+/** The model of a server and a client after these steps, which must all be possible. */
+function after(...lines: string[]): Model {
+  const steps = parseSteps(["h1: ovl serve", "h2: ovl join", ...lines].join("\n"))
+  const { possible, model } = simulate(steps)
+  expect(possible).toEqual(steps)
+  return model
+}
+
+const run = (host: string, name: string, options: string) => `${host}: ovl run -d --name=${name} ${options}`
+const workload = (model: Model, name: string) => named(model.workloads, name)!
+const states = (model: Model) => model.workloads.map(({ name, state }) => `${name} ${state}`)
+const healths = (model: Model) => model.hosts.filter(({ state }) => state === "running").map((host) => healthOf(model, host))
+
+describe("workloads", () => {
+  const policies = ["no", "on-failure", "unless-stopped", "always"]
+  const all = [RED, ...policies.map((policy) => run("h2", policy, `--network=red --restart=${policy}`))]
+
+  test("a reboot brings back those with a policy, and of the stopped ones only `always`", () => {
+    expect(states(after(...all, "h2: reboot"))).toEqual(["on-failure running", "unless-stopped running", "always running"])
+    const stopped = after(...all, ...policies.map((name) => `h2: ovl stop ${name}`), "h2: reboot")
+    expect(states(stopped)).toEqual(["on-failure exited", "unless-stopped exited", "always running"])
+  })
+
+  test("a restart of the daemon starts nothing", () => {
+    const model = after(...all, "h2: stop-daemon --kill", "h2: start-daemon")
+    expect(Object.values(named(model.hosts, "h2")!.starts)).toEqual([1, 1, 1, 1])
+  })
+
+  test("one waits for its network, and a plain one does not replace a secure one", () => {
+    const lost = [`${RED} --secure`, run("h2", "w1", "--network=red --restart=always"), "h2: power-off"]
+    lost.push("h1: ovl network rm red --force", "h2: power-on")
+    expect(states(after(...lost))).toEqual(["w1 waiting"])
+    expect(states(after(...lost, RED))).toEqual(["w1 waiting"])
+    expect(states(after(...lost, `${RED} --secure`))).toEqual(["w1 running"])
+  })
+
+  test("the old release is exempt from its faults only for what happened before the upgrade", () => {
+    const old = ["h3: install-0.2.0", "h3: ovl join", RED, run("h3", "w1", "--network=red --restart=always")]
+    expect(workload(after(...old, "h3: reboot", "h3: upgrade"), "w1").exempt).toEqual(["loopback"])
+    expect(workload(after(...old, "h3: upgrade", "h3: reboot"), "w1").exempt).toEqual([])
+    expect(after(...old, "h3: ovl down").last.terminated).toEqual([])
+    expect(after(...old, "h3: upgrade", "h3: ovl down").last.terminated).toEqual([{ host: "h3", name: "w1" }])
+  })
+})
+
+describe("refusals", () => {
+  test("have their exit status and no effect", () => {
+    const lines = [RED, run("h2", "w1", "--network=red")]
+    const refused = { [RED]: 4, "h1: ovl network rm red": 4, "h1: ovl network rm blue": 3, "h2: ovl rm w1": 4, "h1: ovl leave": 4 }
+    for (const [line, status] of Object.entries(refused)) {
+      expect(statusOf(after(...lines), new Step(line))).toBe(status)
+      const { networks, workloads, hosts } = after(...lines)
+      expect(after(...lines, line)).toMatchObject({ networks, workloads, hosts })
+    }
+  })
+
+  test("a failed write may have had its effect only if it says so", () => {
+    const keysAfter = (status: number, stderr: string) =>
+      successorsOf(after("h1: stop-daemon"), new Step("h2: ovl kv put a 1"), { status, stdout: "", stderr }).map(({ keys }) => keys)
+    expect(keysAfter(6, "no leader")).toEqual([{}])
+    expect(keysAfter(6, "the change may have been made")).toEqual([{}, { a: "1" }])
+    expect(keysAfter(0, "")).toEqual([])
+  })
+})
+
+describe("health", () => {
+  test("a lost voter degrades all nodes, a lost client none", () => {
+    expect(healths(after("h2: power-off"))).toEqual(["ok"])
+    expect(healths(after("h3: ovl join --server", "h4: ovl join --server", "h4: power-off"))).toEqual(Array(3).fill("degraded"))
+  })
+
+  test("a blocked path degrades its two nodes once they share a network", () => {
+    const blocked = ["h3: ovl join", RED, run("h1", "w1", "--network=red"), "h1: block-vxlan h2"]
+    expect(healths(after(...blocked))).toEqual(["ok", "ok", "ok"])
+    expect(healths(after(...blocked, run("h2", "w2", "--network=red")))).toEqual(["degraded", "degraded", "ok"])
+  })
+})
+
+describe("packets and names", () => {
+  const lines = [
+    `${RED} --secure`,
+    GREEN,
+    run("h1", "w1", "--network=red --ip=10.65.1.2"),
+    run("h2", "w2", "--network=red --ip=10.65.1.3 --alias=db"),
+    run("h2", "w3", "--network=green --ip=10.65.1.4 --alias=db"),
+  ]
+
+  test("stay within a network, also where another has the same subnet", () => {
+    const model = after(...lines)
+    const from = workload(model, "w1")
+    expect(receiverOf(model, from, "10.65.1.3")?.name).toBe("w2")
+    expect(receiverOf(model, from, "10.65.1.4")).toBeNull()
+    expect(answersTo(model, from, "db").must).toEqual(["10.65.1.3"])
+  })
+
+  test("are open only for what changed while a daemon was stopped", () => {
+    const model = after(...lines, "h2: stop-daemon", run("h1", "w4", "--network=red --ip=10.65.1.5"))
+    expect(receiverOf(model, workload(model, "w1"), "10.65.1.3")?.name).toBe("w2")
+    expect(receiverOf(model, workload(model, "w4"), "10.65.1.3")).toBeUndefined()
+  })
+
+  test("are secret also after the secure network was removed", () => {
+    const model = after(...lines, "h1: ovl network rm red --force")
+    expect(isSecret(workload(model, "w1"), "10.65.1.3")).toBe(true)
+    expect(isSecret(workload(model, "w3"), "10.65.1.3")).toBe(false)
+  })
+})
+
+describe("a restored backup", () => {
+  test("has its keys and networks, and what clients still use", () => {
+    const saved = ["h1: ovl kv put a 1", "h2: ovl backup save", "h1: ovl kv put a 2", RED, BLUE]
+    const model = after(...saved, run("h1", "w1", "--network=red"), run("h2", "w2", "--network=blue"), "h1: restore-backup")
+    expect(model.keys).toEqual({ a: "1" })
+    expect(model.networks.map(({ name }) => name)).toEqual(["blue"])
+    expect(model.workloads.map((each) => [each.name, endpointsOf(each).length])).toEqual([["w2", 1]])
+  })
+
+  test("is not possible after the members have changed", () => {
+    expect(isPossible(after("h1: ovl backup save", "h3: ovl join"), new Step("h1: restore-backup"))).toBe(false)
+  })
+})

@@ -1,0 +1,173 @@
+/**
+ * What must be true after a list of steps, as the documentation describes it. Plain data and pure functions; nothing here
+ * imports ovl's sources.
+ */
+
+export const HOSTS = ["h1", "h2", "h3", "h4"] as const
+/** The release from which nodes are upgraded. Its known faults are exempt: see `isOld`. */
+export const OLD_RELEASE = "0.2.0"
+
+export interface Host {
+  name: string
+  /** `stopped`: no daemon, but the kernel state stays. `down`: neither. `off`: no power. */
+  state: "running" | "stopped" | "down" | "off"
+  /** Null unless the cluster lists it. */
+  role: "server" | "client" | null
+  hasData: boolean
+  /** Runs `OLD_RELEASE`. */
+  isOld: boolean
+  /** The step at which its daemon last ended. */
+  stoppedAt: number
+  /** How often the command of each workload name has started here. */
+  starts: Record<string, number>
+}
+
+export interface Network {
+  name: string
+  /** The step that created it, which tells it from an earlier network of this name. */
+  createdAt: number
+  /** A /24. */
+  subnet: string
+  subnet6: string | null
+  secure: boolean
+  internal: boolean
+}
+
+/** A network that a workload is on, or returns to at its next start. */
+export interface Link {
+  network: Network
+  hasEndpoint: boolean
+  /** Null while ovl may choose. The first listing fills these in, and they must not change afterwards. */
+  ip: string | null
+  ip6: string | null
+  ifname: string | null
+  /** Added by `network connect`. */
+  isConnected: boolean
+}
+
+export interface Workload {
+  name: string
+  host: string
+  /** A command of `ovl run`, or a namespace of `ip netns`. */
+  kind: "command" | "namespace"
+  /** On a host that is down or off, the state before that. */
+  state: "running" | "exited" | "waiting"
+  policy: string
+  links: Link[]
+  alias: string | null
+  /** Published for TCP and UDP. */
+  port: number | null
+  /** It was without egress at some time, so its port may be reported as lost. */
+  mayLackPort: boolean
+  pidsLimit: number | null
+  /** The last step that changed its endpoints. */
+  changedAt: number
+  /** What a known fault of `OLD_RELEASE` has damaged, and is not checked until the workload starts again. */
+  exempt: ("loopback" | "egress")[]
+}
+
+export interface Model {
+  /** The number of steps so far. */
+  now: number
+  hosts: Host[]
+  networks: Network[]
+  workloads: Workload[]
+  keys: Record<string, string>
+  /** Pairs of hosts between which the underlay drops VXLAN. */
+  blocked: [string, string][]
+  membersChangedAt: number
+  backup: { savedAt: number; networks: Network[]; keys: Record<string, string> } | null
+  snapshot: Record<string, string> | null
+  /** About the last step only. */
+  last: {
+    /** The host whose listings must show the effect as soon as the command has returned. */
+    doneOn: string | null
+    /** Commands that must have handled SIGTERM by then. */
+    terminated: { host: string; name: string }[]
+  }
+}
+
+export function emptyModel(): Model {
+  return {
+    now: 0,
+    hosts: HOSTS.map((name) => ({
+      name,
+      state: "down",
+      role: null,
+      hasData: false,
+      isOld: false,
+      stoppedAt: 0,
+      starts: {},
+    })),
+    networks: [],
+    workloads: [],
+    keys: {},
+    blocked: [],
+    membersChangedAt: 0,
+    backup: null,
+    snapshot: null,
+    last: { doneOn: null, terminated: [] },
+  }
+}
+
+export function named<T extends { name: string }>(items: readonly T[], name: string | null | undefined): T | undefined {
+  return items.find((each) => each.name === name)
+}
+
+export function hostOf(model: Model, { host }: { host: string }): Host {
+  const found = named(model.hosts, host)
+  if (found === undefined) throw new Error(`unknown host ${host}; known are ${HOSTS.join(", ")}`)
+  return found
+}
+
+export const isRunning = (host: Host) => host.state === "running"
+export const members = (model: Model) => model.hosts.filter((host) => host.role !== null)
+export const servers = (model: Model) => model.hosts.filter((host) => host.role === "server")
+export const workloadsOn = (model: Model, host: Host) => model.workloads.filter((each) => each.host === host.name)
+export const endpointsOf = (workload: Workload) => workload.links.filter((link) => link.hasEndpoint)
+export const hasEgress = (workload: Workload) => endpointsOf(workload).some((link) => !link.network.internal)
+export const linkTo = (workload: Workload, network: string | undefined) =>
+  workload.links.find((link) => link.network.name === network)
+export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true
+
+export function hasQuorum(model: Model): boolean {
+  return servers(model).filter(isRunning).length > servers(model).length / 2
+}
+
+/** Whether this host takes changes to the cluster. */
+export function isReady(model: Model, host: Host): boolean {
+  return isRunning(host) && hasQuorum(model)
+}
+
+/** Workloads whose namespace exists. */
+export function liveWorkloads(model: Model): Workload[] {
+  return model.workloads.filter((workload) => {
+    const { state } = hostOf(model, workload)
+    return workload.state === "running" && (state === "running" || state === "stopped")
+  })
+}
+
+/** False if the host's daemon ended before the workload's last change: its kernel has the former state. */
+export function isCurrentOn(host: Host, workload: Workload): boolean {
+  return isRunning(host) || workload.changedAt < host.stoppedAt
+}
+
+export function isBlocked(model: Model, one: string, other: string): boolean {
+  return one !== other && model.blocked.some((pair) => pair.includes(one) && pair.includes(other))
+}
+
+/** The networks on which both hosts have an endpoint. */
+function sharedNetworks(model: Model, one: Host, other: Host): Network[] {
+  const uses = (host: Host, { name }: Network) => workloadsOn(model, host).some((each) => isOn(each, name))
+  return model.networks.filter((network) => uses(one, network) && uses(other, network))
+}
+
+/** The health that a running node must report; null where the documentation allows both. */
+export function healthOf(model: Model, host: Host): "ok" | "degraded" | null {
+  if (!servers(model).every(isRunning)) return "degraded"
+  const cutOff = members(model).filter((other) => isRunning(other) && isBlocked(model, host.name, other.name))
+  const shared = cutOff.flatMap((other) => sharedNetworks(model, host, other))
+  if (shared.length === 0) return "ok"
+  // Secure networks do not use the blocked port. The old release only warns.
+  return host.isOld || shared.every((network) => network.secure) ? null : "degraded"
+}

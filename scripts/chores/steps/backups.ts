@@ -1,0 +1,96 @@
+/** Saves and restores the cluster, or its keys: docs/backup.md. All hosts share one file of each kind. */
+import { mkdirSync, rmSync, writeFileSync } from "node:fs"
+import { generateIdentity, identityToRecipient } from "age-encryption"
+import type { Chore } from "../chore.ts"
+import { endDaemon, forget, startDaemon } from "../life-cycle.ts"
+import {
+  type Host,
+  isOn,
+  isReady,
+  isRunning,
+  type Model,
+  members,
+  type Network,
+  named,
+  servers,
+  workloadsOn,
+} from "../model.ts"
+
+const saveBackup: Chore = {
+  command: "ovl backup save",
+  weight: 2,
+  possible: ({ model, host }) => isReady(model, host),
+  apply({ model }) {
+    model.backup = { savedAt: model.now, networks: [...model.networks], keys: { ...model.keys } }
+  },
+  // With a key, since a passphrase takes a second of processor time.
+  async perform(site, { step }) {
+    const identity = await generateIdentity()
+    writeFileSync(site.file("key"), identity, { mode: 0o600 })
+    return site.run(step, [site.file("backup"), "--recipient", await identityToRecipient(identity)])
+  },
+}
+
+/** The networks that clients report to a restored server. */
+function usedByOthers(model: Model, server: Host): Network[] {
+  return model.networks.filter(({ name }) =>
+    model.workloads.some((each) => each.host !== server.name && isOn(each, name)),
+  )
+}
+
+/** The only server is lost with its disk, and `ovl serve --restore` runs on a new machine at its address. */
+const restoreBackup: Chore = {
+  command: "restore-backup",
+  weight: 5,
+  possible({ model, host }) {
+    const { backup } = model
+    if (backup === null || backup.savedAt < model.membersChangedAt) return false
+    const wasReplaced = ({ name, createdAt }: Network) =>
+      (named(backup.networks, name)?.createdAt ?? createdAt) !== createdAt
+    return (
+      host.role === "server" &&
+      servers(model).length === 1 &&
+      members(model).every(isRunning) &&
+      !usedByOthers(model, host).some(wasReplaced)
+    )
+  },
+  apply({ model, host }) {
+    const { networks, keys } = model.backup!
+    model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
+    model.keys = { ...keys }
+    forget(model, workloadsOn(model, host))
+    endDaemon(model, host, "off")
+    startDaemon(model, host)
+  },
+  isAsynchronous: true,
+  async perform(site, { host }) {
+    const node = site.node(host.name)
+    await site.powerOff(host.name)
+    rmSync(node.dataDir, { recursive: true })
+    mkdirSync(node.dataDir, { mode: 0o700 })
+    await site.powerOn(host.name)
+    await node.serve({ extra: ["--restore", site.file("backup"), "--passphrase-file", site.file("key")] })
+  },
+}
+
+const saveSnapshot: Chore = {
+  command: "ovl snapshot save",
+  weight: 1,
+  possible: ({ model, host }) => isReady(model, host),
+  apply({ model }) {
+    model.snapshot = { ...model.keys }
+  },
+  perform: async (site, { step }) => site.run(step, [site.file("snapshot")]),
+}
+
+const restoreSnapshot: Chore = {
+  command: "ovl snapshot restore",
+  weight: 1,
+  possible: ({ model, host }) => isReady(model, host) && model.snapshot !== null,
+  apply({ model }) {
+    model.keys = { ...model.snapshot }
+  },
+  perform: async (site, { step }) => site.run(step, [site.file("snapshot")]),
+}
+
+export const BACKUP_CHORES = [saveBackup, restoreBackup, saveSnapshot, restoreSnapshot]

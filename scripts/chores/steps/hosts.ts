@@ -1,0 +1,121 @@
+/**
+ * Stops, starts, reboots and upgrades: docs/cluster.md and docs/upgrade.md. Nothing more is stopped while the majority of
+ * the servers is lost, so that one start always restores it.
+ */
+import type { Chore, Situation } from "../chore.ts"
+import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
+import { hasQuorum, isReady, isRunning, OLD_RELEASE, servers } from "../model.ts"
+
+const isReadyHost = ({ model, host }: Situation) => isReady(model, host)
+const signalOf = ({ step }: Situation) => (step.has("kill") ? "SIGKILL" : "SIGTERM")
+const drawSignal: NonNullable<Chore["draw"]> = (random) => [random.happens(0.5) && "--kill"]
+
+function canStart({ model, host }: Situation): boolean {
+  return host.role !== null && host.hasData && (hasQuorum(model) || host.role === "server")
+}
+
+const stop: Chore = {
+  command: "stop-daemon",
+  weight: 1.5,
+  draw: drawSignal,
+  possible: isReadyHost,
+  apply: ({ model, host }) => endDaemon(model, host, "stopped"),
+  perform: (site, situation) => site.stopDaemon(situation.host.name, signalOf(situation)),
+}
+
+const start: Chore = {
+  command: "start-daemon",
+  weight: 10,
+  possible: (situation) => canStart(situation) && ["stopped", "down"].includes(situation.host.state),
+  apply: ({ model, host }) => startDaemon(model, host),
+  isAsynchronous: true,
+  perform: (site, { host }) => site.node(host.name).resume(),
+}
+
+const restart: Chore = {
+  command: "restart-daemon",
+  weight: 3,
+  draw: drawSignal,
+  possible: isReadyHost,
+  isAsynchronous: true,
+  async perform(site, situation) {
+    await site.stopDaemon(situation.host.name, signalOf(situation))
+    await site.node(situation.host.name).resume()
+  },
+}
+
+const down: Chore = {
+  command: "ovl down",
+  weight: 1.5,
+  possible: ({ model, host }) =>
+    hasQuorum(model) && host.role !== null && (isRunning(host) || host.state === "stopped"),
+  apply({ model, host }) {
+    terminateCommands(model, host)
+    endDaemon(model, host, "down")
+  },
+}
+
+const powerOff: Chore = {
+  command: "power-off",
+  weight: 2,
+  possible: isReadyHost,
+  apply: ({ model, host }) => endDaemon(model, host, "off"),
+  perform: (site, { host }) => site.powerOff(host.name),
+}
+
+/** The daemon starts too, unless the node was removed meanwhile. */
+const powerOn: Chore = {
+  command: "power-on",
+  weight: 8,
+  possible: (situation) => situation.host.state === "off" && (situation.host.role === null || canStart(situation)),
+  apply({ model, host }) {
+    host.state = "down"
+    if (host.role !== null) startDaemon(model, host)
+  },
+  isAsynchronous: true,
+  async perform(site, { host }) {
+    await site.powerOn(host.name)
+    if (host.role !== null) await site.node(host.name).resume()
+  },
+}
+
+const reboot: Chore = {
+  command: "reboot",
+  weight: 3,
+  possible: isReadyHost,
+  apply({ model, host }) {
+    endDaemon(model, host, "off")
+    startDaemon(model, host)
+  },
+  isAsynchronous: true,
+  async perform(site, situation) {
+    await powerOff.perform!(site, situation)
+    await powerOn.perform!(site, situation)
+  },
+}
+
+const installOld: Chore = {
+  command: `install-${OLD_RELEASE}`,
+  weight: 0.5,
+  possible: ({ host }) => !host.hasData && !host.isOld && host.role === null,
+  apply({ host }) {
+    host.isOld = true
+  },
+  perform: async (site, { host }) => site.install(host.name, "old"),
+}
+
+const upgrade: Chore = {
+  command: "upgrade",
+  weight: 1.5,
+  possible: ({ model, host }) => host.isOld && isReady(model, host) && servers(model).every(isRunning),
+  apply({ host }) {
+    host.isOld = false
+  },
+  isAsynchronous: true,
+  async perform(site, situation) {
+    site.install(situation.host.name, "new")
+    await restart.perform!(site, situation)
+  },
+}
+
+export const HOST_CHORES = [stop, start, restart, down, powerOff, powerOn, reboot, installOld, upgrade]

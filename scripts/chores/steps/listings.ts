@@ -1,0 +1,26 @@
+/** The commands that list. After every step the checks read the same from the API, which costs no process. */
+import { type Chore, EXIT, type Situation } from "../chore.ts"
+import { healthOf, isReady, isRunning, members, workloadsOn } from "../model.ts"
+
+function listing(command: string, items: (situation: Situation) => { name: string }[]): Chore {
+  return {
+    command: `ovl ${command} --json`,
+    weight: 0.7,
+    possible: ({ model, host }) => isReady(model, host),
+    lists: (situation) => items(situation).map((each) => each.name),
+  }
+}
+
+const status: Chore = {
+  command: "ovl status",
+  weight: 2,
+  possible: ({ model, host }) => isRunning(host) && healthOf(model, host) !== null,
+  status: ({ model, host }) => (healthOf(model, host) === "ok" ? EXIT.done : EXIT.degraded),
+}
+
+export const LISTING_CHORES = [
+  listing("network ls", ({ model }) => model.networks),
+  listing("node ls", ({ model }) => members(model)),
+  listing("ps", ({ model, host }) => workloadsOn(model, host).filter((each) => each.kind === "command")),
+  status,
+]

@@ -1,0 +1,82 @@
+/** Forms the cluster and changes its members: docs/cluster.md. */
+import { anyName, type Chore, EXIT } from "../chore.ts"
+import { endDaemon, endMembership, terminateCommands } from "../life-cycle.ts"
+import { type Host, hasQuorum, isReady, isRunning, type Model, members, named, servers } from "../model.ts"
+
+const SERVERS_MAX = 3
+
+const isBlank = (host: Host) => host.role === null && !host.hasData && host.state === "down"
+
+/** A node that is away while the servers change may know none of them when it returns. */
+const othersRun = (model: Model, host: Host) => members(model).every((each) => each === host || isRunning(each))
+
+function admit(model: Model, host: Host, role: Host["role"]): void {
+  Object.assign(host, { role, state: "running", hasData: true })
+  model.membersChangedAt = model.now
+}
+
+const serve: Chore = {
+  command: "ovl serve",
+  weight: 0,
+  possible: ({ model, host }) => isBlank(host) && members(model).length === 0,
+  apply: ({ model, host }) => admit(model, host, "server"),
+  isAsynchronous: true,
+  perform: (site, { host }) => site.node(host.name).serve(),
+}
+
+/** With the address of a running server, and a new token. */
+const join: Chore = {
+  command: "ovl join",
+  weight: 6,
+  draw: (random, model) => [random.happens(servers(model).length === 2 ? 0.9 : 0.15) && "--server"],
+  optional: ["server"],
+  possible: ({ model, host, step }) =>
+    isBlank(host) &&
+    hasQuorum(model) &&
+    (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
+  apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
+  isAsynchronous: true,
+  async perform(site, { model, host, step }) {
+    const server = site.node(servers(model).find(isRunning)!.name)
+    const token = server.ovl(`token create --role ${step.has("server") ? "server" : "client"}`)
+    const node = site.node(host.name)
+    await node.launch([...step.words.slice(1), server.address, "--token", token, "--advertise", node.address])
+  },
+}
+
+const leave: Chore = {
+  command: "ovl leave",
+  weight: 1,
+  possible: ({ model, host }) => isReady(model, host) && (host.role === "client" || othersRun(model, host)),
+  status: ({ model, host }) => (host.role === "server" && servers(model).length === 1 ? EXIT.conflict : EXIT.done),
+  apply({ model, host }) {
+    terminateCommands(model, host)
+    endDaemon(model, host, "down")
+    endMembership(model, host)
+    host.hasData = false
+  },
+}
+
+const removeNode: Chore = {
+  command: "ovl node rm",
+  weight: 3,
+  draw: (random, model) => [anyName(random, members(model))],
+  possible({ model, host, operands: [name] }) {
+    const node = named(members(model), name)
+    return !!node && isReady(model, host) && !isRunning(node) && (node.role === "client" || othersRun(model, node))
+  },
+  apply: ({ model, operands: [name] }) => endMembership(model, named(model.hosts, name)!),
+}
+
+/** On a node that was removed. */
+const wipe: Chore = {
+  command: "ovl down --all",
+  weight: 8,
+  possible: ({ host }) => host.role === null && host.hasData && host.state !== "off",
+  apply({ model, host }) {
+    endDaemon(model, host, "down")
+    host.hasData = false
+  },
+}
+
+export const MEMBERSHIP_CHORES = [serve, join, leave, removeNode, wipe]
