@@ -20,6 +20,8 @@ export interface Chore {
   command: string
   /** How often the planner tries it, relative to the others. */
   weight: number
+  /** Raises the weight, to reach situations that chance alone seldom does. */
+  isFavoured?(model: Model): boolean
   /** The further words of a random step. The planner draws again if the step is not possible. */
   draw?(random: SeededRandom, model: Model, host: Host): Words
   /** Options that the shrinker may leave out. */

@@ -18,8 +18,6 @@ interface Expectation extends Omit<Probe, "isAwaited"> {
 }
 
 const OUTSIDE_PLACE = "outside"
-/** Warnings that say nothing about a port. */
-const UNRELATED_WARNINGS = ["single_server", "even_voters", "versions_differ"]
 
 const udp = (from: Workload, address: string) =>
   ({ from: from.name, protocol: "udp", address, port: SERVICE_PORT }) as const
@@ -51,7 +49,7 @@ function egress(model: Model, from: Workload): Expectation[] {
   return [{ ...udp(from, OUTSIDE), kind: "egress", receiver: hasEgress(from) ? OUTSIDE_PLACE : null }]
 }
 
-/** A port that was without egress must answer, unless its node lists it no longer or warns. */
+/** A port that was without egress must answer, unless its node lists it no longer or warns about the workload. */
 function portReceiver(site: Site, model: Model, owner: Workload | undefined): string | null | undefined {
   if (owner === undefined) return null
   if (!hasKnownEgress(model, owner)) return undefined
@@ -59,7 +57,7 @@ function portReceiver(site: Site, model: Model, owner: Workload | undefined): st
   if (!isRunning(hostOf(model, owner))) return undefined
   const node = site.node(owner.host)
   const isListed = named(node.get<WorkloadView[]>("workloads"), owner.name)?.ports.length !== 0
-  const warns = node.status().problems.some(({ code }) => !UNRELATED_WARNINGS.includes(code))
+  const warns = node.status().problems.some(({ message }) => message.includes(owner.name))
   return isListed && !warns ? owner.name : undefined
 }
 

@@ -82,6 +82,7 @@ const powerOn: Chore = {
 const reboot: Chore = {
   command: "reboot",
   weight: 3,
+  isFavoured: ({ workloads }) => workloads.some(({ state, policy }) => state === "exited" && policy === "always"),
   possible: isReadyHost,
   apply({ model, host }) {
     endDaemon(model, host, "off")

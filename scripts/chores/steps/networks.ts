@@ -39,6 +39,8 @@ export function overlap(networks: readonly Network[]): boolean {
 const create: Chore = {
   command: "ovl network create",
   weight: 9,
+  isFavoured: ({ networks, workloads }) =>
+    networks.length < 2 || workloads.some(({ links }) => links.some(({ network }) => !named(networks, network.name))),
   draw(random) {
     const name = random.pick(NAMES)
     return [
@@ -69,7 +71,8 @@ const isStoredOnOldNode = (model: Model, workload: Workload) =>
 
 const remove: Chore = {
   command: "ovl network rm",
-  weight: 4,
+  weight: 3,
+  isFavoured: (model) => model.workloads.some((each) => each.policy !== "no" && !isRunning(hostOf(model, each))),
   draw: (random) => [random.pick(NAMES), random.happens(0.7) && "--force"],
   possible: ({ model, host, operands: [name] }) =>
     isReady(model, host) && !model.workloads.some((each) => linkTo(each, name) && isStoredOnOldNode(model, each)),

@@ -21,7 +21,8 @@ function requestOf({ model, host, step }: Situation) {
 
 const run: Chore = {
   command: "ovl run -d",
-  weight: 18,
+  weight: 14,
+  isFavoured: (model) => liveWorkloads(model).length < 3,
   draw(random, model) {
     const name = random.pick(WORKLOAD_NAMES)
     const networks = random.sample(model.networks, random.pick([1, 1, 2])).map((each) => each.name)
@@ -83,7 +84,8 @@ const drawWorkload: NonNullable<Chore["draw"]> = (random, model, host) => [anyNa
 
 const stop: Chore = {
   command: "ovl stop",
-  weight: 3,
+  weight: 2,
+  isFavoured: ({ workloads }) => workloads.some((each) => endpointsOf(each).some((link) => link.isConnected)),
   draw: drawWorkload,
   possible: (situation) => isReady(situation.model, situation.host) && commandOf(situation)?.state === "running",
   apply(situation) {
