@@ -92,8 +92,8 @@ async function run({ program, shrinkSeconds, verbose }: Settings, name: string, 
   const started = performance.now()
   const { steps, failure } = await walk(plan, {
     programs,
-    onStep(step, status, ms) {
-      if (verbose) print(`${seconds(ms).padStart(6)}  ${step.line}${status === 0 ? "" : `  (exit ${status})`}`)
+    onStep(step, ms) {
+      if (verbose) print(`${seconds(ms).padStart(6)}  ${step.line}`)
     },
   })
   if (failure === null) {

@@ -1,5 +1,6 @@
 /** Changes of the model that several steps share: docs/workloads.md, and "Stop, leave, remove" of docs/cluster.md. */
 import {
+  endpointsOf,
   type Host,
   hasEgress,
   hostOf,
@@ -13,7 +14,7 @@ import {
 } from "./model.ts"
 
 export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
-  return { network, hasEndpoint: true, ip: null, ip6: null, ifname: null, isConnected: false, ...chosen }
+  return { network, hasEndpoint: true, ip: null, ip6: null, ifname: null, isConnected: false, isAwaited: false, ...chosen }
 }
 
 export function addWorkload(model: Model, given: Pick<Workload, "name" | "host" | "kind"> & Partial<Workload>): void {
@@ -24,6 +25,7 @@ export function addWorkload(model: Model, given: Pick<Workload, "name" | "host" 
     alias: null,
     port: null,
     mayLackPort: false,
+    mayRun: false,
     pidsLimit: null,
     changedAt: model.now,
     exempt: [],
@@ -37,7 +39,7 @@ export function forget(model: Model, gone: readonly Workload[]): void {
 
 export function countStart(model: Model, workload: Pick<Workload, "host" | "name">): void {
   const { starts } = hostOf(model, workload)
-  starts[workload.name] = (starts[workload.name] ?? 0) + 1
+  if (starts[workload.name] !== null) starts[workload.name] = (starts[workload.name] ?? 0) + 1
 }
 
 /** Call after a change of its links. */
@@ -48,7 +50,7 @@ export function noteChange(model: Model, workload: Workload): void {
 
 export function exit(model: Model, workload: Workload): void {
   workload.state = "exited"
-  for (const link of workload.links) link.hasEndpoint = false
+  for (const link of workload.links) Object.assign(link, { hasEndpoint: false, isAwaited: false })
   workload.changedAt = model.now
 }
 
@@ -75,34 +77,41 @@ export function startDaemon(model: Model, host: Host): void {
 }
 
 function comeBack(model: Model, workload: Workload): void {
+  const host = hostOf(model, workload)
+  const hasChangedMeanwhile = workload.changedAt > host.stoppedAt
   workload.changedAt = model.now
   if (workload.kind === "namespace") return
   if (workload.policy === "no") return forget(model, [workload])
   if (workload.state === "exited" && workload.policy !== "always") return
-  exit(model, workload)
   workload.state = "waiting"
+  workload.mayRun = hasChangedMeanwhile && host.role === "client"
+  workload.exempt = host.isOld ? ["loopback"] : []
+  for (const link of workload.links) {
+    link.isAwaited = true
+    if (host.isOld) Object.assign(link, { ifname: null }, link.isConnected && { ip: null, ip6: null })
+  }
 }
 
-/** Starts the workloads whose networks exist. A plain network never replaces a secure one. */
+/** Starts the workloads that wait, and connects them to the networks that they wait for, where that is possible. */
 export function startWaiting(model: Model): void {
-  for (const workload of model.workloads) {
-    const host = hostOf(model, workload)
-    if (workload.state !== "waiting" || !isRunning(host)) continue
+  for (const workload of model.workloads.filter((each) => isRunning(hostOf(model, each)))) {
     const current = (link: Link) => named(model.networks, link.network.name)
-    if (!workload.links.every(current)) continue
-    const usable = workload.links.filter((link) => current(link)!.secure || !link.network.secure)
-    if (usable.length === 0) continue
-    for (const link of usable) {
+    // A plain network never replaces a secure one.
+    const isUsable = (link: Link) => current(link) !== undefined && (current(link)!.secure || !link.network.secure)
+    const joining = workload.links.filter((link) => link.isAwaited && isUsable(link))
+    const mustWait = workload.state === "waiting" && endpointsOf(workload).length === 0 && !workload.links.every(current)
+    if (joining.length === 0 || mustWait) {
+      if (workload.mayRun) hostOf(model, workload).starts[workload.name] = null
+      continue
+    }
+    for (const link of joining) {
       const network = current(link)!
       if (network.createdAt !== link.network.createdAt) Object.assign(link, { network, ip: null, ip6: null })
-      if (host.isOld && link.isConnected) Object.assign(link, { ip: null, ip6: null })
-      if (host.isOld) link.ifname = null
-      link.hasEndpoint = true
+      Object.assign(link, { hasEndpoint: true, isAwaited: false })
     }
-    workload.state = "running"
-    workload.exempt = host.isOld ? ["loopback"] : []
+    if (workload.state === "waiting") countStart(model, workload)
+    Object.assign(workload, { state: "running", mayRun: false })
     noteChange(model, workload)
-    countStart(model, workload)
     model.last.doneOn = null
   }
 }

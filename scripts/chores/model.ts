@@ -18,8 +18,8 @@ export interface Host {
   isOld: boolean
   /** The step at which its daemon last ended. */
   stoppedAt: number
-  /** How often the command of each workload name has started here. */
-  starts: Record<string, number>
+  /** How often the command of each workload name has started here; null if that is open. */
+  starts: Record<string, number | null>
 }
 
 export interface Network {
@@ -43,6 +43,8 @@ export interface Link {
   ifname: string | null
   /** Added by `network connect`. */
   isConnected: boolean
+  /** It was missing when the workload came back, and is joined as soon as it exists. */
+  isAwaited: boolean
 }
 
 export interface Workload {
@@ -52,6 +54,8 @@ export interface Workload {
   kind: "command" | "namespace"
   /** On a host that is down or off, the state before that. */
   state: "running" | "exited" | "waiting"
+  /** While it waits: it may have started before a server told its node that the network is gone. */
+  mayRun: boolean
   policy: string
   links: Link[]
   alias: string | null

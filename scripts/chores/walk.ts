@@ -24,7 +24,7 @@ const UNKNOWN_OUTCOME = /outcome_unknown|\bmay have\b/
 export interface WalkOptions {
   programs: Programs
   /** Called when a step and its checks have passed. */
-  onStep?(step: Step, status: number, ms: number): void
+  onStep?(step: Step, ms: number): void
   /** Less patience after the last step, for replays that expect a failure there. */
   lastPatienceMs?: number
   /** Leaves out the final `ovl down --all` and its check. */
@@ -61,20 +61,29 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
       if (!models.every((model) => isPossible(model, step))) continue
       steps.push(step)
       const started = performance.now()
-      const result = await perform(site, models[0]!, step)
-      const successors = models.flatMap((model) => successorsOf(model, step, result))
-      if (successors.length === 0) return failed(resultProblems(models[0]!, step, result))
-      const patienceMs = (step === plan.at(-1) ? options.lastPatienceMs : undefined) ?? PATIENCE_MS
-      const verdict = await settle(site, successors, performance.now() + patienceMs)
+      const verdict = await performAndCheck(site, models, step, step === plan.at(-1) ? options.lastPatienceMs : undefined)
       if (verdict.models.length === 0) return failed(verdict.problems)
       models = verdict.models
-      options.onStep?.(step, result.status, performance.now() - started)
+      options.onStep?.(step, performance.now() - started)
     }
-    const problems = before === null ? [] : await leftovers(site, before)
+    const problems = before === null ? [] : await problemsOf(() => leftovers(site, before, steps))
     return problems.length > 0 ? failed(problems, true) : { steps, failure: null }
   } finally {
     await site.close()
   }
+}
+
+interface Verdict {
+  /** Those that match the hosts; none after a failure. */
+  models: Model[]
+  problems: Problem[]
+}
+
+export async function performAndCheck(site: Site, models: Model[], step: Step, patienceMs = PATIENCE_MS): Promise<Verdict> {
+  const result = await perform(site, models[0]!, step)
+  const successors = models.flatMap((model) => successorsOf(model, step, result))
+  if (successors.length === 0) return { models: [], problems: resultProblems(models[0]!, step, result) }
+  return settle(site, successors, performance.now() + patienceMs)
 }
 
 /** The status of a step that has no exit status: a daemon did not get ready, or a command did not end. */
@@ -112,14 +121,14 @@ export function successorsOf(model: Model, step: Step, result: CommandResult): M
   return mayHaveEffect ? [advance(model, step, false), advance(model, step, true)] : [advance(model, step)]
 }
 
-/** Repeats each check until it holds for some of the models, and returns those; or none, and the problems. */
-async function settle(site: Site, candidates: Model[], end: number): Promise<{ models: Model[]; problems: Problem[] }> {
+/** Repeats each check until it holds for some of the models, or the time is over. */
+async function settle(site: Site, candidates: Model[], end: number): Promise<Verdict> {
   let models = candidates
   for (const check of CHECKS) {
     for (let pauseMs = PAUSE_MS.first; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS.longest)) {
       const isLastTry = performance.now() > end
       const found: Problem[][] = []
-      for (const model of models) found.push(await problemsOf(check, site, model))
+      for (const model of models) found.push(await problemsOf(() => check(site, model)))
       if (found.some((problems) => problems.length === 0)) {
         models = models.filter((_, at) => found[at]!.length === 0)
         break
@@ -134,10 +143,10 @@ async function settle(site: Site, candidates: Model[], end: number): Promise<{ m
 }
 
 /** An error, such as that of a node that does not answer, is a problem too. */
-async function problemsOf(check: Check, site: Site, model: Model): Promise<Problem[]> {
+async function problemsOf(check: () => ReturnType<Check>): Promise<Problem[]> {
   try {
-    return await check(site, model)
+    return await check()
   } catch (error) {
-    return [{ kind: `check of ${check.name}`, text: (error as Error).message }]
+    return [{ kind: "no answer", text: (error as Error).message }]
   }
 }

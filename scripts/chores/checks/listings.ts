@@ -77,7 +77,8 @@ const endpoints: Listing = (node, model) => {
 
 const workloads: Listing = (node, model, host) => {
   const commands = workloadsOn(model, host).filter((each) => each.kind === "command")
-  const stateOf = (each: WorkloadView) => (each.restarting ? "waiting" : each.status)
+  const mayRun = ({ name, status }: WorkloadView) => status === "running" && named(commands, name)?.mayRun
+  const stateOf = (each: WorkloadView) => (each.restarting || mayRun(each) ? "waiting" : each.status)
   return [
     commands.map((each) => line(each.name, each.state, each.policy)),
     node.get<WorkloadView[]>("workloads").map((each) => line(each.name, stateOf(each), each.restart)),

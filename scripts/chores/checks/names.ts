@@ -1,5 +1,6 @@
 /** Each workload asks its name server for every name and alias that the walk uses. */
 import { readFileSync } from "node:fs"
+import { canonicalIp } from "../../../src/model/addresses/ip.ts"
 import { ask } from "../../../test/support/dns.ts"
 import { endpointsOf, hostOf, isRunning, liveWorkloads, type Model, type Workload } from "../model.ts"
 import { answersTo } from "../reachability.ts"
@@ -28,7 +29,7 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
     const isOfType = (address: string) => address.includes(":") === (type === "AAAA")
     if (type === "AAAA" && !may.some(isOfType)) return []
     const answer = await ask(namespace, server, name, type, { timeoutMs: TIMEOUT_MS })
-    const found: string[] = answer.match(/\b10\.65\.[\d.]+|\bfd00:[\da-f:]+/g) ?? []
+    const found = answer.split(/[; ]/).flatMap((word) => canonicalIp(word) ?? [])
     const expected = must.filter(isOfType)
     const isRight = expected.every((each) => found.includes(each)) && found.every((each) => may.includes(each))
     if (isRight && (found.length > 0 || answer.includes("NXDOMAIN"))) return []

@@ -1,6 +1,6 @@
 /** The commands that run are those of the model: started no more often, with their limits, and ended by SIGTERM. */
 import { pidsLimitOf } from "../control-groups.ts"
-import { type Host, liveWorkloads, type Model } from "../model.ts"
+import { type Host, liveWorkloads, type Model, named } from "../model.ts"
 import type { Site } from "../site.ts"
 import { type Check, differences, type Problem } from "./check.ts"
 
@@ -29,13 +29,13 @@ function commandsOf(site: Site, model: Model, { name: host }: Host): Problem[] {
     "commands",
     host,
     expected.map(({ name, pidsLimit }) => line(name, pidsLimit)),
-    [...site.services(host)].map(([name, pid]) => line(name, pidsLimitOf(machine, pid))),
+    [...site.services(host)].filter(([name]) => !named(model.workloads, name)?.mayRun).map(([name, pid]) => line(name, pidsLimitOf(machine, pid))),
   )
 }
 
 function startsOf(site: Site, host: Host): Problem[] {
   return Object.entries(host.starts).flatMap(([name, expected]) => {
     const found = site.journal(host.name, name).filter((entry) => entry === "started").length
-    return found === expected ? [] : [{ kind: "starts", text: `${name} on ${host.name}: ${found}, not ${expected}` }]
+    return expected === null || found === expected ? [] : [{ kind: "starts", text: `${name} on ${host.name}: ${found}, not ${expected}` }]
   })
 }

@@ -137,7 +137,15 @@ const disconnect: Chore = {
   draw: (random, model, host) => [anyName(random, model.networks), anyName(random, workloadsOn(model, host))],
   possible(situation) {
     const { network, workload } = operandsOf(situation) ?? {}
-    return !!network && !!workload && isOn(workload, network.name) && endpointsOf(workload).length > 1
+    if (!network || !workload || workload.exempt.includes("egress")) return false
+    return isOn(workload, network.name) && endpointsOf(workload).length > 1
+  },
+  // Published ports need a network with egress.
+  status(situation) {
+    const { network, workload } = operandsOf(situation)!
+    const egress = endpointsOf(workload).filter((link) => !link.network.internal)
+    const isLastEgress = egress.length === 1 && egress[0]!.network.name === network.name
+    return workload.port !== null && isLastEgress ? EXIT.conflict : EXIT.done
   },
   apply(situation) {
     const { network, workload } = operandsOf(situation)!

@@ -1,0 +1,84 @@
+/** Each check of `make chores` finds nothing on hosts that match its model, and finds the difference to a wrong model. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import type { Check } from "../../scripts/chores/checks/check.ts"
+import { health } from "../../scripts/chores/checks/health.ts"
+import { inventories, leftovers } from "../../scripts/chores/checks/leftovers.ts"
+import { listings } from "../../scripts/chores/checks/listings.ts"
+import { names } from "../../scripts/chores/checks/names.ts"
+import { packets } from "../../scripts/chores/checks/packets.ts"
+import { processes, terminations } from "../../scripts/chores/checks/processes.ts"
+import { advance } from "../../scripts/chores/chore-table.ts"
+import { emptyModel, type Model } from "../../scripts/chores/model.ts"
+import { programsOf } from "../../scripts/chores/programs.ts"
+import { Site } from "../../scripts/chores/site.ts"
+import { parseSteps, Step } from "../../scripts/chores/step.ts"
+import { performAndCheck } from "../../scripts/chores/walk.ts"
+import { describeAsRoot } from "../support/netns.ts"
+
+const STEPS = parseSteps(`
+  h1: ovl serve
+  h2: ovl join
+  h1: ovl network create red --subnet=10.65.1.0/24
+  h1: ovl run -d --name=w1 --network=red --publish=8001:7 --publish=8001:7/udp -- chores-service w1
+  h2: ovl run -d --name=w2 --network=red -- chores-service w2`)
+
+describeAsRoot("two hosts with a workload each", () => {
+  let site: Site
+  let model = emptyModel()
+  let before: Map<string, string[]>
+  beforeAll(async () => {
+    site = await Site.start(["h1", "h2"], programsOf())
+    before = inventories(site)
+    for (const step of STEPS) {
+      const { models, problems } = await performAndCheck(site, [model], step)
+      expect(problems).toEqual([])
+      model = models[0]!
+    }
+  }, 180_000)
+  afterAll(() => site?.close())
+
+  const kindsOf = async (check: Check, wrong: Model) => (await check(site, wrong)).map(({ kind }) => kind)
+  /** The model after a step that was not performed. */
+  const pretending = (line: string) => advance(model, new Step(line))
+  const changed = (change: (copy: Model) => void) => {
+    const copy = structuredClone(model)
+    change(copy)
+    return copy
+  }
+
+  test("a step without effect", async () => {
+    expect(await kindsOf(listings, pretending("h1: ovl kv put app/a 1"))).toContain("list of keys")
+    const stopped = pretending("h2: ovl stop w2")
+    expect(await kindsOf(listings, stopped)).toContain("list of endpoints")
+    expect(await kindsOf(processes, stopped)).toContain("commands")
+    expect(await kindsOf(terminations, stopped)).toContain("no clean end")
+    expect(await kindsOf(names, stopped)).toContain("name")
+    expect(await kindsOf(health, pretending("h1: block-vxlan h2"))).toContain("health is not degraded")
+  })
+
+  test("packets that must not pass", async () => {
+    const removed = await kindsOf(packets, pretending("h1: ovl network rm red --force"))
+    expect(removed).toContain("isolation")
+    expect(removed).toContain("egress")
+    const unpublished = changed(({ workloads }) => Object.assign(workloads[0]!, { port: null }))
+    expect(await kindsOf(packets, unpublished)).toContain("published port")
+  })
+
+  test("a plain frame of a secure network", async () => {
+    const secure = changed(({ networks }) => Object.assign(networks[0]!, { secure: true }))
+    expect(await kindsOf(packets, secure)).toContain("plain frame")
+  })
+
+  test("packets that are lost", async () => {
+    site.node("h2").ovl("exec w2 ip link set lo down")
+    site.cluster.underlay.run("ip link set p52 down")
+    expect(await kindsOf(packets, model)).toEqual(expect.arrayContaining(["overlay", "loopback", "egress"]))
+  })
+
+  test("what is left at the end", async () => {
+    site.node("h2").machine.run("ip route add unreachable 198.51.100.0/24")
+    const problems = await leftovers(site, before, STEPS)
+    expect(problems.map(({ text }) => text.slice(0, 2))).toEqual(["h2"])
+    expect(problems[0]!.text).toContain('unexpected "unreachable 198.51.100.0/24')
+  })
+})
