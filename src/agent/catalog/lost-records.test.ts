@@ -25,7 +25,12 @@ const endpoint = (id: string, nodeId: string, networkId: string, ip: string) =>
     id,
     value: { id, nodeId, networkId, workload: id, name: id, ip: `${ip}/24`, origin: "run" } as EndpointRecord,
   }) as const
-const NODES: Change[] = ["c1", "c2"].map((id) => ({ type: "node", id, value: { ...nodeRecord(id, "10.0.0.1"), id } }))
+const node = (id: string, role: "client" | "server"): Change => ({
+  type: "node",
+  id,
+  value: { ...nodeRecord(id, "10.0.0.1"), id, role, voter: role === "server" },
+})
+const NODES = [node("c1", "client"), node("c2", "client")]
 
 beforeEach(() => {
   clock = new ManualClock()
@@ -117,4 +122,11 @@ test("an address with another owner is not kept", () => {
   restore()
   arrive(endpoint("new", "c1", "red", "10.0.0.3"))
   expect(endpoints()).toBe("late,new,old,removed")
+})
+
+test("endpoints that the restored server has freed are not kept", () => {
+  const server = node("s1", "server")
+  catalog.apply({ revision: 10, snapshot: false, changes: [server, endpoint("freed", "s1", "red", "10.0.0.5")] })
+  restore(server)
+  expect(endpoints()).toBe("late,old,other,removed")
 })

@@ -46,10 +46,10 @@ export class LostRecords {
   begin(before: Catalog, snapshot: ChangeBatch): void {
     const { nodeId, isCreating, withdraw, log } = this.#o
     const known = new Set(snapshot.changes.map(({ id }) => id))
-    const members = new Set(snapshot.changes.flatMap((change) => (isMember(change) ? change.id : [])))
+    const awaited = new Set(snapshot.changes.flatMap((change) => (isAwaited(change) ? change.id : [])))
     for (const endpoint of before.endpoints.values()) {
       const network = before.networks.get(endpoint.networkId)
-      if (known.has(endpoint.id) || !members.has(endpoint.nodeId) || !network) continue
+      if (known.has(endpoint.id) || !awaited.has(endpoint.nodeId) || !network) continue
       this.#endpoints.set(endpoint.id, endpoint)
       if (!known.has(network.id)) this.#networks.set(network.id, network)
     }
@@ -153,8 +153,9 @@ export class LostRecords {
   }
 }
 
-function isMember(change: Change): boolean {
-  return change.type === "node" && change.value?.state === "member"
+/** A member that may have endpoints which the state lacks. A voter holds that state, and reports nothing more. */
+function isAwaited(change: Change): boolean {
+  return change.type === "node" && change.value?.state === "member" && !change.value.voter
 }
 
 /** The request that creates the same endpoint. */
