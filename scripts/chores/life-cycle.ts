@@ -14,7 +14,16 @@ import {
 } from "./model.ts"
 
 export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
-  return { network, hasEndpoint: true, ip: null, ip6: null, ifname: null, isConnected: false, isAwaited: false, ...chosen }
+  return {
+    network,
+    hasEndpoint: true,
+    ip: null,
+    ip6: null,
+    ifname: null,
+    isConnected: false,
+    isAwaited: false,
+    ...chosen,
+  }
 }
 
 export function addWorkload(model: Model, given: Pick<Workload, "name" | "host" | "kind"> & Partial<Workload>): void {
@@ -99,7 +108,8 @@ export function startWaiting(model: Model): void {
     // A plain network never replaces a secure one.
     const isUsable = (link: Link) => current(link) !== undefined && (current(link)!.secure || !link.network.secure)
     const joining = workload.links.filter((link) => link.isAwaited && isUsable(link))
-    const mustWait = workload.state === "waiting" && endpointsOf(workload).length === 0 && !workload.links.every(current)
+    const mustWait =
+      workload.state === "waiting" && endpointsOf(workload).length === 0 && !workload.links.every(current)
     if (joining.length === 0 || mustWait) {
       if (workload.mayRun) hostOf(model, workload).starts[workload.name] = null
       continue

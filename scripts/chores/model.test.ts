@@ -20,14 +20,19 @@ function after(...lines: string[]): Model {
 const run = (host: string, name: string, options: string) => `${host}: ovl run -d --name=${name} ${options}`
 const workload = (model: Model, name: string) => named(model.workloads, name)!
 const states = (model: Model) => model.workloads.map(({ name, state }) => `${name} ${state}`)
-const healths = (model: Model) => model.hosts.filter(({ state }) => state === "running").map((host) => healthOf(model, host))
+const healths = (model: Model) =>
+  model.hosts.filter(({ state }) => state === "running").map((host) => healthOf(model, host))
 
 describe("workloads", () => {
   const policies = ["no", "on-failure", "unless-stopped", "always"]
   const all = [RED, ...policies.map((policy) => run("h2", policy, `--network=red --restart=${policy}`))]
 
   test("a reboot brings back those with a policy, and of the stopped ones only `always`", () => {
-    expect(states(after(...all, "h2: reboot"))).toEqual(["on-failure running", "unless-stopped running", "always running"])
+    expect(states(after(...all, "h2: reboot"))).toEqual([
+      "on-failure running",
+      "unless-stopped running",
+      "always running",
+    ])
     const stopped = after(...all, ...policies.map((name) => `h2: ovl stop ${name}`), "h2: reboot")
     expect(states(stopped)).toEqual(["on-failure exited", "unless-stopped exited", "always running"])
   })
@@ -57,7 +62,13 @@ describe("workloads", () => {
 describe("refusals", () => {
   test("have their exit status and no effect", () => {
     const lines = [RED, run("h2", "w1", "--network=red")]
-    const refused = { [RED]: 4, "h1: ovl network rm red": 4, "h1: ovl network rm blue": 3, "h2: ovl rm w1": 4, "h1: ovl leave": 4 }
+    const refused = {
+      [RED]: 4,
+      "h1: ovl network rm red": 4,
+      "h1: ovl network rm blue": 3,
+      "h2: ovl rm w1": 4,
+      "h1: ovl leave": 4,
+    }
     for (const [line, status] of Object.entries(refused)) {
       expect(statusOf(after(...lines), new Step(line))).toBe(status)
       const { networks, workloads, hosts } = after(...lines)
@@ -67,7 +78,9 @@ describe("refusals", () => {
 
   test("a failed write may have had its effect only if it says so", () => {
     const keysAfter = (status: number, stderr: string) =>
-      successorsOf(after("h1: stop-daemon"), new Step("h2: ovl kv put a 1"), { status, stdout: "", stderr }).map(({ keys }) => keys)
+      successorsOf(after("h1: stop-daemon"), new Step("h2: ovl kv put a 1"), { status, stdout: "", stderr }).map(
+        ({ keys }) => keys,
+      )
     expect(keysAfter(6, "no leader")).toEqual([{}])
     expect(keysAfter(6, "the change may have been made")).toEqual([{}, { a: "1" }])
     expect(keysAfter(0, "")).toEqual([])
@@ -77,7 +90,9 @@ describe("refusals", () => {
 describe("health", () => {
   test("a lost voter degrades all nodes, a lost client none", () => {
     expect(healths(after("h2: power-off"))).toEqual(["ok"])
-    expect(healths(after("h3: ovl join --server", "h4: ovl join --server", "h4: power-off"))).toEqual(Array(3).fill("degraded"))
+    expect(healths(after("h3: ovl join --server", "h4: ovl join --server", "h4: power-off"))).toEqual(
+      Array(3).fill("degraded"),
+    )
   })
 
   test("a blocked path degrades its two nodes once they share a network", () => {
@@ -120,7 +135,12 @@ describe("packets and names", () => {
 describe("a restored backup", () => {
   test("has its keys and networks, and what clients still use", () => {
     const saved = ["h1: ovl kv put a 1", "h2: ovl backup save", "h1: ovl kv put a 2", RED, BLUE]
-    const model = after(...saved, run("h1", "w1", "--network=red"), run("h2", "w2", "--network=blue"), "h1: restore-backup")
+    const model = after(
+      ...saved,
+      run("h1", "w1", "--network=red"),
+      run("h2", "w2", "--network=blue"),
+      "h1: restore-backup",
+    )
     expect(model.keys).toEqual({ a: "1" })
     expect(model.networks.map(({ name }) => name)).toEqual(["blue"])
     expect(model.workloads.map((each) => [each.name, endpointsOf(each).length])).toEqual([["w2", 1]])

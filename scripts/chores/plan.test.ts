@@ -21,8 +21,17 @@ test("thirty plans use every chore", () => {
 })
 
 test("a plan has only the chosen chores after its opening, and ends when none is possible", () => {
-  const only = (command: string) => planSteps(7, 10, CHORES.filter((chore) => chore.command === command))
-  expect(only("reboot").slice(3).map(({ words }) => words[0])).toEqual(Array(7).fill("reboot"))
+  const only = (command: string) =>
+    planSteps(
+      7,
+      10,
+      CHORES.filter((chore) => chore.command === command),
+    )
+  expect(
+    only("reboot")
+      .slice(3)
+      .map(({ words }) => words[0]),
+  ).toEqual(Array(7).fill("reboot"))
   expect(only("power-on")).toHaveLength(3)
 })
 

@@ -22,7 +22,9 @@ async function replay(steps: Step[]): Promise<Step[] | null> {
   const { possible, model } = simulate(steps)
   expect(possible).toEqual(steps)
   const last = steps.at(-1)!
-  return choreOf(last).command === "reboot" && liveWorkloads(model).some(({ host }) => host === last.host) ? steps : null
+  return choreOf(last).command === "reboot" && liveWorkloads(model).some(({ host }) => host === last.host)
+    ? steps
+    : null
 }
 
 test("leaves only the steps and options that the failure needs", async () => {

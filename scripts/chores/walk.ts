@@ -61,7 +61,12 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
       if (!models.every((model) => isPossible(model, step))) continue
       steps.push(step)
       const started = performance.now()
-      const verdict = await performAndCheck(site, models, step, step === plan.at(-1) ? options.lastPatienceMs : undefined)
+      const verdict = await performAndCheck(
+        site,
+        models,
+        step,
+        step === plan.at(-1) ? options.lastPatienceMs : undefined,
+      )
       if (verdict.models.length === 0) return failed(verdict.problems)
       models = verdict.models
       options.onStep?.(step, performance.now() - started)
@@ -79,7 +84,12 @@ interface Verdict {
   problems: Problem[]
 }
 
-export async function performAndCheck(site: Site, models: Model[], step: Step, patienceMs = PATIENCE_MS): Promise<Verdict> {
+export async function performAndCheck(
+  site: Site,
+  models: Model[],
+  step: Step,
+  patienceMs = PATIENCE_MS,
+): Promise<Verdict> {
   const result = await perform(site, models[0]!, step)
   const successors = models.flatMap((model) => successorsOf(model, step, result))
   if (successors.length === 0) return { models: [], problems: resultProblems(models[0]!, step, result) }

@@ -96,7 +96,9 @@ const keys: Listing = (node, model) => {
 }
 
 export const listings: Check = (site, model) => {
-  const wanted: Record<string, Listing> = hasQuorum(model) ? { networks, nodes, endpoints, workloads, keys } : { workloads }
+  const wanted: Record<string, Listing> = hasQuorum(model)
+    ? { networks, nodes, endpoints, workloads, keys }
+    : { workloads }
   return model.hosts.filter(isRunning).flatMap((host) =>
     Object.entries(wanted).flatMap(([name, listing]): Problem[] => {
       const found = differences(`list of ${name}`, host.name, ...listing(site.node(host.name), model, host))

@@ -29,13 +29,17 @@ function commandsOf(site: Site, model: Model, { name: host }: Host): Problem[] {
     "commands",
     host,
     expected.map(({ name, pidsLimit }) => line(name, pidsLimit)),
-    [...site.services(host)].filter(([name]) => !named(model.workloads, name)?.mayRun).map(([name, pid]) => line(name, pidsLimitOf(machine, pid))),
+    [...site.services(host)]
+      .filter(([name]) => !named(model.workloads, name)?.mayRun)
+      .map(([name, pid]) => line(name, pidsLimitOf(machine, pid))),
   )
 }
 
 function startsOf(site: Site, host: Host): Problem[] {
   return Object.entries(host.starts).flatMap(([name, expected]) => {
     const found = site.journal(host.name, name).filter((entry) => entry === "started").length
-    return expected === null || found === expected ? [] : [{ kind: "starts", text: `${name} on ${host.name}: ${found}, not ${expected}` }]
+    return expected === null || found === expected
+      ? []
+      : [{ kind: "starts", text: `${name} on ${host.name}: ${found}, not ${expected}` }]
   })
 }
