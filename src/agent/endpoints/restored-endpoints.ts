@@ -2,8 +2,9 @@
  * Endpoints of workloads that got a new namespace, as after a reboot: they keep their records, and so their names and
  * addresses. This node accepts the new namespace at once; the cluster's records are updated when a server answers.
  */
+import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
-import { messageOf } from "../../base/errors.ts"
+import { asOvlError } from "../../base/errors.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -12,12 +13,15 @@ import { nodesWithout } from "../../model/features.ts"
 import { isGuest } from "../../model/guest.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 
+export const RECORD_RETRY_MS = 1_000
+
 export interface RestoredEndpointsOptions {
   kernel: Kernel
   catalog: Catalog
   cluster: Cluster
   dataplane: DataPlane
   nodeId: string
+  clock: Clock
   log: Log
 }
 
@@ -62,19 +66,21 @@ export class RestoredEndpoints {
   }
 
   /**
-   * Records the new namespaces in the cluster. Never throws: the next start of the daemon tries again. Servers of an older
-   * version cannot record them, which changes nothing for this node.
+   * Records the new namespaces in the cluster. Never throws, and repeats that until a server answers: `network connect`
+   * finds a workload's endpoints by these records. Servers of an older version cannot record them.
    */
-  async record(workload: string): Promise<void> {
-    const { kernel, catalog, cluster, log } = this.#o
+  async record(workload: string, isRetry = false): Promise<void> {
+    const { kernel, catalog, cluster, clock, log } = this.#o
     if (nodesWithout(catalog.nodes.values(), "placed_endpoints").length > 0) return
     const updates = this.of(workload).flatMap(({ id, netns, netnsId }) => {
       const found = netns === null ? null : kernel.identify(netns)
       return found === null || found === netnsId ? [] : [{ id, netnsId: found }]
     })
     if (updates.length === 0) return
-    await cluster
-      .updateEndpoints(updates)
-      .catch((error) => log.warn("cannot record the namespace of a workload", { workload, why: messageOf(error) }))
+    await cluster.updateEndpoints(updates).catch((error) => {
+      const { kind, message: why } = asOvlError(error)
+      if (kind === "unavailable") clock.after(RECORD_RETRY_MS, () => void this.record(workload, true))
+      if (kind !== "unavailable" || !isRetry) log.warn("cannot record the namespace of a workload", { workload, why })
+    })
   }
 }
