@@ -2,7 +2,6 @@
 import {
   endpointsOf,
   type Host,
-  hasEgress,
   hostOf,
   isRunning,
   type Link,
@@ -33,6 +32,7 @@ export function addWorkload(model: Model, given: Pick<Workload, "name" | "host" 
     links: [],
     alias: null,
     port: null,
+    egressNetwork: given.links?.find(({ network }) => !network.internal)?.network.name ?? null,
     mayLackPort: false,
     mayRun: false,
     pidsLimit: null,
@@ -54,11 +54,14 @@ export function countStart(model: Model, workload: Pick<Workload, "host" | "name
 /** Call after a change of its links. */
 export function noteChange(model: Model, workload: Workload): void {
   workload.changedAt = model.now
-  if (!hasEgress(workload)) workload.mayLackPort = true
+  const usable = endpointsOf(workload).flatMap(({ network }) => (network.internal ? [] : network.name))
+  if (usable.length === 0) workload.mayLackPort = true
+  if (!usable.includes(workload.egressNetwork ?? "")) workload.egressNetwork = usable.length === 1 ? usable[0]! : null
 }
 
 export function exit(model: Model, workload: Workload): void {
   workload.state = "exited"
+  workload.egressNetwork = null
   for (const link of workload.links) Object.assign(link, { hasEndpoint: false, isAwaited: false })
   workload.changedAt = model.now
 }

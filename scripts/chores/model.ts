@@ -61,6 +61,8 @@ export interface Workload {
   alias: string | null
   /** Published for TCP and UDP. */
   port: number | null
+  /** The network that its egress and its port use; null if it has none, or if that is open. */
+  egressNetwork: string | null
   /** It was without egress at some time, so its port may be reported as lost. */
   mayLackPort: boolean
   pidsLimit: number | null
@@ -143,11 +145,14 @@ export function isReady(model: Model, host: Host): boolean {
   return isRunning(host) && hasQuorum(model)
 }
 
-/** Workloads whose namespace exists. */
+/** Its workloads stay until `ovl down --all`, and are not checked. */
+export const isRemoved = (host: Host) => host.role === null && host.hasData
+
+/** Workloads of members whose namespace exists. */
 export function liveWorkloads(model: Model): Workload[] {
   return model.workloads.filter((workload) => {
-    const { state } = hostOf(model, workload)
-    return workload.state === "running" && (state === "running" || state === "stopped")
+    const host = hostOf(model, workload)
+    return workload.state === "running" && (isRunning(host) || host.state === "stopped") && !isRemoved(host)
   })
 }
 

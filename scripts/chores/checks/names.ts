@@ -12,17 +12,20 @@ import { type Check, namespaceOf, type Problem, processDirectory } from "./check
 const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...ALIASES]
 const TIMEOUT_MS = 2_000
 
-/** The first of its resolv.conf. An attached namespace has no such file, and uses a gateway. */
+/**
+ * The first of its resolv.conf that is on one of its networks: resolvers go on to the next server, and the file may name
+ * the gateway of a removed network until its next update. An attached namespace has no such file.
+ */
 function nameServerOf(site: Site, workload: Workload): string | undefined {
-  if (workload.kind === "namespace") return endpointsOf(workload)[0]!.network.subnet.replace("0/24", "1")
-  return /^nameserver (\S+)/m.exec(
-    readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8"),
-  )?.[1]
+  const gateways = endpointsOf(workload).map(({ network }) => network.subnet.replace("0/24", "1"))
+  if (workload.kind === "namespace") return gateways[0]
+  const words = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8").split(/\s+/)
+  return words.find((word) => gateways.includes(word))
 }
 
 async function queriesOf(site: Site, model: Model, from: Workload): Promise<Problem[]> {
   const server = nameServerOf(site, from)
-  if (server === undefined) return [{ kind: "name server", text: `${from.name} has none` }]
+  if (server === undefined) return [{ kind: "name server", text: `${from.name} has none on its networks` }]
   const namespace = namespaceOf(site, from)
   const query = async (name: string, type: "A" | "AAAA"): Promise<Problem[]> => {
     const { must, may } = answersTo(model, from, name)

@@ -1,6 +1,6 @@
 /** The commands that run are those of the model: started no more often, with their limits, and ended by SIGTERM. */
 import { pidsLimitOf } from "../control-groups.ts"
-import { type Host, liveWorkloads, type Model, named } from "../model.ts"
+import { type Host, isRemoved, liveWorkloads, type Model, named } from "../model.ts"
 import type { Site } from "../site.ts"
 import { type Check, differences, type Problem } from "./check.ts"
 
@@ -12,9 +12,6 @@ export const terminations: Check = (site, model) =>
       text: `${name} on ${host} had not handled SIGTERM when the command returned`,
       isFinal: true,
     }))
-
-/** The workloads of a removed node stay until `ovl down --all`. */
-const isRemoved = (host: Host) => host.role === null && host.hasData
 
 export const processes: Check = (site, model) =>
   model.hosts

@@ -1,7 +1,7 @@
 /** Forms the cluster and changes its members: docs/cluster.md. */
 import { anyName, type Chore, EXIT } from "../chore.ts"
 import { endDaemon, endMembership, terminateCommands } from "../life-cycle.ts"
-import { type Host, hasQuorum, isReady, isRunning, type Model, members, named, servers } from "../model.ts"
+import { type Host, hasQuorum, isReady, isRemoved, isRunning, type Model, members, named, servers } from "../model.ts"
 
 const SERVERS_MAX = 3
 
@@ -72,7 +72,7 @@ const removeNode: Chore = {
 const wipe: Chore = {
   command: "ovl down --all",
   weight: 8,
-  possible: ({ host }) => host.role === null && host.hasData && host.state !== "off",
+  possible: ({ host }) => isRemoved(host) && host.state !== "off",
   apply({ model, host }) {
     endDaemon(model, host, "down")
     host.hasData = false

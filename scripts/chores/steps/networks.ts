@@ -138,14 +138,12 @@ const disconnect: Chore = {
   possible(situation) {
     const { network, workload } = operandsOf(situation) ?? {}
     if (!network || !workload || workload.exempt.includes("egress")) return false
+    if (workload.port !== null && workload.egressNetwork === null && !network.internal) return false
     return isOn(workload, network.name) && endpointsOf(workload).length > 1
   },
-  // Published ports need a network with egress.
   status(situation) {
     const { network, workload } = operandsOf(situation)!
-    const egress = endpointsOf(workload).filter((link) => !link.network.internal)
-    const isLastEgress = egress.length === 1 && egress[0]!.network.name === network.name
-    return workload.port !== null && isLastEgress ? EXIT.conflict : EXIT.done
+    return workload.port !== null && workload.egressNetwork === network.name ? EXIT.conflict : EXIT.done
   },
   apply(situation) {
     const { network, workload } = operandsOf(situation)!
