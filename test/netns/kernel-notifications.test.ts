@@ -1,4 +1,5 @@
 /** Which changes of the real kernel the watch is notified of. */
+// Runs alone: the kernel gives a freed inode number to the next namespace of any process
 import { statSync, writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { expect, test } from "bun:test"
@@ -37,7 +38,7 @@ const CHANGES = `
   ip link del eth7`
 
 const TRIES = 100
-/** The kernel frees a namespace a moment after its last use. Another test may take its inode number meanwhile. */
+/** The kernel frees a namespace a moment after its last use. */
 const NAMESPACE_FREED_MS = 150
 const INODE_TRIES = 25
 /** Set elements whose notifications exceed the socket's buffer. */
