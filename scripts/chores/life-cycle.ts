@@ -84,7 +84,8 @@ export function endDaemon(model: Model, host: Host, state: Exclude<Host["state"]
 export function startDaemon(model: Model, host: Host): void {
   const hasLostKernelState = host.state !== "stopped" && host.state !== "running"
   host.state = "running"
-  if (hasLostKernelState) for (const workload of workloadsOn(model, host)) comeBack(model, workload)
+  for (const workload of workloadsOn(model, host))
+    if (hasLostKernelState || (workload.policy === "always" && workload.state === "exited")) comeBack(model, workload)
   startWaiting(model)
 }
 
@@ -111,8 +112,8 @@ export function startWaiting(model: Model): void {
     // A plain network never replaces a secure one.
     const isUsable = (link: Link) => current(link) !== undefined && (current(link)!.secure || !link.network.secure)
     const joining = workload.links.filter((link) => link.isAwaited && isUsable(link))
-    const mustWait =
-      workload.state === "waiting" && endpointsOf(workload).length === 0 && !workload.links.every(current)
+    const hasStarted = workload.state !== "waiting" || workload.mayRun || endpointsOf(workload).length > 0
+    const mustWait = !hasStarted && !workload.links.every(current)
     if (joining.length === 0 || mustWait) {
       if (workload.mayRun) hostOf(model, workload).starts[workload.name] = null
       continue

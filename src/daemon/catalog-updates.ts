@@ -54,7 +54,7 @@ export class CatalogUpdates {
     this.#o.secureContainers.applyBatch(batch)
     this.#o.endpoints.applyBatch(batch)
     this.#o.workloads.applyBatch(batch)
-    if (batch.snapshot) this.#refreshEtcFiles()
+    if (batch.snapshot || batch.changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
     if (batch.snapshot || batch.changes.length > 0) cache?.changed()
     if (source === "cluster") this.#report(batch)
   }

@@ -236,6 +236,9 @@ describeAsRoot("workloads come back", () => {
     const reports = () => two.status().problems.filter(({ code }) => code === "workload_incomplete")
     one.ovl("network rm --force first")
     await until(() => find("ports")?.networks.length === 1, "is removed")
+    // Not read by `exec`, which updates the file itself.
+    const servers = two.machine.read(`/proc/${find("ports")!.pid}/root/etc/resolv.conf`).match(/(?<=nameserver ).*/g)
+    expect([...servers!]).toEqual([two.network("second").subnets[0]!.gateway])
     await until(answers, "the port answers through the second network")
     await until(() => two.machine.try(`ip netns exec own ping -c1 -W1 ${OUTSIDE}`).status === 0, "own has egress")
     one.ovl("network rm --force second")

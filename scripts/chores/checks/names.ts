@@ -13,19 +13,21 @@ const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...ALIASES]
 const TIMEOUT_MS = 2_000
 
 /**
- * The first of its resolv.conf that is on one of its networks: resolvers go on to the next server, and the file may name
- * the gateway of a removed network until its next update. An attached namespace has no such file.
+ * The first of its resolv.conf, which must be on one of its networks. The old release leaves the gateway of a removed
+ * network there. An attached namespace has no such file.
  */
-function nameServerOf(site: Site, workload: Workload): string | undefined {
+function nameServerOf(site: Site, model: Model, workload: Workload): string | undefined {
   const gateways = endpointsOf(workload).map(({ network }) => network.subnet.replace("0/24", "1"))
   if (workload.kind === "namespace") return gateways[0]
-  const words = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8").split(/\s+/)
-  return words.find((word) => gateways.includes(word))
+  const text = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8")
+  const servers = text.match(/(?<=^nameserver ).*/gm) ?? []
+  return servers.slice(0, hostOf(model, workload).isOld ? undefined : 1).find((each) => gateways.includes(each))
 }
 
 async function queriesOf(site: Site, model: Model, from: Workload): Promise<Problem[]> {
-  const server = nameServerOf(site, from)
-  if (server === undefined) return [{ kind: "name server", text: `${from.name} has none on its networks` }]
+  const server = nameServerOf(site, model, from)
+  if (server === undefined)
+    return [{ kind: "name server", text: `${from.name} asks a server that is on none of its networks` }]
   const namespace = namespaceOf(site, from)
   const query = async (name: string, type: "A" | "AAAA"): Promise<Problem[]> => {
     const { must, may } = answersTo(model, from, name)

@@ -198,7 +198,7 @@ export class WorkloadManager {
     return new WorkloadPaths(this.#options.runDir, this.#find(name).name).log
   }
 
-  /** Call after a start: an older version may have written the files of running workloads differently. */
+  /** Call when a network was removed, and after a start: an older version may have written the files differently. */
   refreshEtcFiles(): void {
     for (const record of this.#records.values()) if (record.status === "running") this.#etcFiles.refresh(record)
   }
