@@ -28,6 +28,11 @@ test("continues without a notice after a trim, also if the log has grown beyond 
   expect(await follow(lines(0, 1_000), (path) => writeFileSync(path, lines(500, 3_000)))).toBe(lines(0, 3_000))
 })
 
+test("continues without a notice if the trim cut into the last lines that were sent, unless they repeat", async () => {
+  expect(await follow(lines(0, 10), (path) => writeFileSync(path, lines(8, 20)))).toBe(lines(0, 20))
+  expect(await follow("ok\nok\nok\n", (path) => writeFileSync(path, "ok\n"))).toBe(`ok\nok\nok\n${GAP_NOTICE}ok\n`)
+})
+
 test("reports lines that were trimmed before they were read, and cuts none", async () => {
   const text = await follow(`${lines(0, 10)}li`, (path) => writeFileSync(path, lines(500, 600)))
   expect(text).toBe(lines(0, 10) + GAP_NOTICE + lines(500, 600))

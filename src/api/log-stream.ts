@@ -102,6 +102,12 @@ class LogReader {
       // In output that repeats itself, the position is a guess.
       return kept.indexOf(this.#last) === at ? this.next(mayGrow) : notice
     }
+    const overlap = overlapOf(this.#last, kept)
+    if (overlap > 0) {
+      this.#offset = overlap
+      this.#last = this.#last.subarray(-overlap)
+      return this.next(mayGrow)
+    }
     this.isWaiting = !hasWaited
     if (this.isWaiting) return null
     this.#rewind()
@@ -112,6 +118,18 @@ class LogReader {
     this.#offset = 0
     this.#last = Buffer.alloc(0)
   }
+}
+
+/**
+ * The length of the lines at the end of `sent` with which `kept` begins: the log was cut within the remembered bytes.
+ * 0 if they also occur earlier in `sent`, since a command that repeats them may have written them after a truncation.
+ */
+function overlapOf(sent: Buffer, kept: Buffer): number {
+  for (let at = sent.indexOf(NEWLINE) + 1; at > 0 && at < sent.length; at = sent.indexOf(NEWLINE, at) + 1) {
+    const end = sent.subarray(at)
+    if (kept.subarray(0, end.length).equals(end)) return sent.indexOf(end) === at ? end.length : 0
+  }
+  return 0
 }
 
 /** Fewer bytes at the end of the file. */

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { appendFileSync, writeFileSync } from "node:fs"
 import { answer, refusal } from "./api-answers.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
+import { until } from "../support/machine.ts"
 
 let fixture: Fixture
 beforeAll(async () => {
@@ -173,8 +174,9 @@ test("workloads: run, started, stop, ended, enter, remove", async () => {
 })
 
 describe("logs", () => {
+  let text = ""
   const read = async (follow: boolean) => {
-    let text = ""
+    text = ""
     for await (const piece of fixture.client.logs("log", { follow })) text += Buffer.from(piece).toString()
     return text
   }
@@ -184,12 +186,13 @@ describe("logs", () => {
     await client.run({ networks: ["red"], name: "log", detach: true })
     expect(await read(false)).toBe("first line\n")
     const following = read(true)
-    await Bun.sleep(30)
+    const hasRead = (line: string) => until(() => text.endsWith(line), `${line} is read`)
+    await hasRead("first line\n")
     appendFileSync(`${dir}/log.log`, "second line\n")
-    await Bun.sleep(300)
+    await hasRead("second line\n")
     // Removes the older half of the log in place, like the supervisor, and continues.
     writeFileSync(`${dir}/log.log`, "second line\nthird\n")
-    await Bun.sleep(300)
+    await hasRead("third\n")
     appendFileSync(`${dir}/log.log`, "last words\n")
     await client.workloadEnded("log", 0)
     expect(await following).toBe("first line\nsecond line\nthird\nlast words\n")
