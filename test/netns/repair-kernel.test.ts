@@ -11,8 +11,8 @@ import { kernelText } from "../support/kernel-view.ts"
 import { type Background, until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 
-/** A repair takes at most 2 s on an idle machine; this leaves room for a busy one. */
-const REPAIRED_WITHIN_MS = 4_000
+/** Shorter than the interval of the periodic check, so that the repair is owed to a notification or a poll. */
+const REPAIRED_WITHIN_MS = 8_000
 /** Like `nft flush ruleset`; with a name, like `nft delete table ip NAME`. */
 const FLUSH = `${process.execPath} ${resolve(import.meta.dir, "../support/flush-ruleset.ts")}`
 
@@ -43,22 +43,33 @@ describeAsRoot("changes by others in the kernel", () => {
       .map((line) => JSON.parse(line.slice("data: ".length)) as EventView)
       .filter(({ type }) => type === "repaired")
 
-  /** Makes a harmful change, waits for the repair, and returns the events. */
-  async function harm(script: string): Promise<string[]> {
+  /** Makes a harmful change, and waits for the repair and for an event with the message. */
+  async function harm(script: string, message: string): Promise<void> {
     const before = kernelText(one)
     const { repairs } = one.status().kernel
     const eventCount = events().length
-    one.machine.sh(script)
+    // Stopped, so that it does not repair half of a change of several commands.
+    one.daemon!.signal("SIGSTOP")
+    try {
+      one.machine.sh(script)
+    } finally {
+      one.daemon!.signal("SIGCONT")
+    }
     await until(
       () => one.status().kernel.repairs > repairs && kernelText(one) === before,
       () => `all is as before\n${before}\n${kernelText(one)}\n${eventStream.stdout}`,
       REPAIRED_WITHIN_MS,
     )
-    await until(() => events().length > eventCount, "an event tells of it")
+    const reported = () =>
+      events()
+        .slice(eventCount)
+        .map((event) => event.message.replaceAll(hidden, "RED").replaceAll(port, "PORT"))
+        .join("\n")
+    await until(
+      () => reported().includes(message),
+      () => `an event says "${message}":\n${reported()}`,
+    )
     expect(one.status()).toMatchObject({ health: "ok", kernel: { inSync: true } })
-    return events()
-      .slice(eventCount)
-      .map(({ message }) => message.replaceAll(hidden, "RED").replaceAll(port, "PORT"))
   }
 
   const ROW = "02:42:0a:41:0a:03"
@@ -182,9 +193,7 @@ describeAsRoot("changes by others in the kernel", () => {
     ["the nat table itself (pain 38)", () => `${FLUSH} nat`, "iptables rules: expected as ovl made them"],
     ["the whole ruleset (pain 38)", () => FLUSH, "iptables rules: expected as ovl made them"],
   ]
-  test.each(cases)("%s", async (_, script, message) => {
-    expect((await harm(script(hidden))).join("\n")).toContain(message)
-  })
+  test.each(cases)("%s", (_, script, message) => harm(script(hidden), message))
 
   test("a single element of the anti-spoofing sets, deleted or added by others", async () => {
     const { mac } = one.endpoint("w_n1")

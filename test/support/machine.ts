@@ -27,6 +27,7 @@ export type Words = string | readonly string[]
 const COMMAND_TIMEOUT_MS = 30_000
 const WAIT_TIMEOUT_MS = 20_000
 const POLL_MS = 10
+const POLL_MAX_MS = 300
 /**
  * Unmounts what the new mount namespace has inherited below /run. Such mounts disappear when the real machine removes them,
  * which would look like a change of this machine.
@@ -114,7 +115,8 @@ export class Background {
     try {
       // Pid 0 would signal the process group of this test.
       if (pid !== null && pid > 1) process.kill(pid, name)
-      // `nsenter` stops with its child, and must be continued too.
+      // `nsenter` stops with its child, and must be continued too. It would miss a SIGCONT that came before its stop.
+      if (name === "SIGSTOP") awaitStop(this.#child.pid)
       if (name === "SIGCONT") process.kill(this.#child.pid, name)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error
@@ -159,14 +161,15 @@ export async function until(
   what: string | (() => string),
   timeoutMs = WAIT_TIMEOUT_MS,
 ): Promise<void> {
-  const end = performance.now() + timeoutMs
+  const begun = performance.now()
+  const end = begun + timeoutMs
   for (;;) {
     const start = performance.now()
     if (holds()) return
     const now = performance.now()
     if (now > end) throw new Error(`did not come true: ${typeof what === "string" ? what : what()}`)
-    // A check that starts a program must not take a processor from what it waits for.
-    await Bun.sleep(Math.max(POLL_MS, now - start))
+    // A check that starts a program must not take a processor from what it waits for, nor from other tests.
+    await Bun.sleep(Math.max(POLL_MS, now - start, Math.min((now - begun) / 4, POLL_MAX_MS)))
   }
 }
 
@@ -276,6 +279,15 @@ function readIfExists(path: string): string {
     return readFileSync(path, "utf8")
   } catch {
     return ""
+  }
+}
+
+/** Blocks until the process has stopped or ended. */
+function awaitStop(pid: number): void {
+  const end = performance.now() + WAIT_TIMEOUT_MS
+  while (/^State:\s+[RSD]/m.test(readIfExists(`/proc/${pid}/status`))) {
+    if (performance.now() > end) throw new Error(`process ${pid} does not stop`)
+    Bun.sleepSync(1)
   }
 }
 
