@@ -163,3 +163,10 @@ describe("views", () => {
     expect(nodeView(catalog, catalog.nodes.get("n1")!, null)).toMatchObject({ state: "failed", leader: false })
   })
 })
+
+test("a network keeps its name when a lost one of that name is removed", () => {
+  const catalog = new Catalog()
+  catalog.apply({ revision: 1, snapshot: true, changes: [network("red", "a"), network("red", "b")] })
+  catalog.applyUnversioned([{ type: "network", id: id("a"), value: null }])
+  expect(catalog.findNetwork("red")?.id).toBe(id("b"))
+})

@@ -191,7 +191,9 @@ export class Catalog {
   #applyNetwork(id: string, value: NetworkRecord | null): void {
     this.networksVersion++
     const before = this.networks.get(id)
-    if (before) this.#networkByName.delete(`${before.tenant}/${foldName(before.name)}`)
+    const name = before ? `${before.tenant}/${foldName(before.name)}` : ""
+    // After a restore, a lost network may be kept for a while beside the cluster's one of its name.
+    if (this.#networkByName.get(name) === id) this.#networkByName.delete(name)
     if (!value) {
       this.networks.delete(id)
       return
