@@ -3,7 +3,7 @@ import { messageOf } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 import { CONSTANT_CALLS } from "./constant-calls.ts"
 import { disconnectedContainers } from "./disconnected-containers.ts"
-import { type DockerEvent, type DockerNetwork, nullIfNotFound } from "./docker-api.ts"
+import { type DockerEvent, type DockerNetwork, nullIfNotFound, type ListedContainer } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginContext } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
@@ -31,7 +31,8 @@ export class DockerDriver {
   #isComparing = false
   #isRequested = false
   /** Found by the last comparison. */
-  #problems: Problem[] = []
+  #overlaps: Problem[] = []
+  #containers: ListedContainer[] = []
 
   constructor(context: PluginContext) {
     this.#c = context
@@ -52,7 +53,9 @@ export class DockerDriver {
   }
 
   problems(): Problem[] {
-    return [...this.#mirror.problems(), ...this.#problems, ...this.#endpoints.resolvers.problems()]
+    // Not kept from the comparison: a container loses its mark when it has started, and no comparison follows that.
+    const disconnected = disconnectedContainers(this.#c, this.#containers)
+    return [...this.#mirror.problems(), ...this.#overlaps, ...disconnected, ...this.#endpoints.resolvers.problems()]
   }
 
   /** Call when the event stream opens: earlier events may have been missed. */
@@ -129,9 +132,7 @@ export class DockerDriver {
     await this.#mirror.compare(networks, containers)
     await this.#endpoints.compare(networks)
     await this.#stopped.repair(networks, containers)
-    this.#problems = [
-      ...gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts()),
-      ...disconnectedContainers(this.#c, containers),
-    ]
+    this.#overlaps = gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts())
+    this.#containers = containers
   }
 }
