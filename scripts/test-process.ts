@@ -36,6 +36,13 @@ export interface TestRun extends Tally {
   processorSeconds: number
 }
 
+/**
+ * Unmounts what the new mount namespace has inherited below /run. Such mounts disappear when the real machine removes them,
+ * which would look like a change of this machine.
+ */
+export const FORGET_RUN =
+  "{ cut -d' ' -f5 /proc/self/mountinfo | grep '^/run/' | tac | xargs -r umount -n -l 2>/dev/null || true; }"
+
 /** Set in the sandbox. */
 export const SANDBOX_VARIABLE = "TEST_SANDBOX"
 
@@ -47,6 +54,7 @@ export const SANDBOX_VARIABLE = "TEST_SANDBOX"
  * without a handler that a first process sends itself.
  */
 const FIRST_PROCESS = `
+${FORGET_RUN}
 mount -t tmpfs -o mode=0755 run /run && mkdir -p /run/netns /run/lock && ip link set lo up || exit 70
 for dir in /etc /var/lib; do
   mount -n --rbind $dir $dir && mount -n -o remount,bind,ro $dir || exit 70

@@ -5,6 +5,7 @@
 import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { constants, tmpdir } from "node:os"
 import { join } from "node:path"
+import { FORGET_RUN } from "../../scripts/test-process.ts"
 
 /** Exit status and output of a program. */
 export interface CommandResult {
@@ -28,12 +29,6 @@ const COMMAND_TIMEOUT_MS = 30_000
 const WAIT_TIMEOUT_MS = 20_000
 const POLL_MS = 10
 const POLL_MAX_MS = 300
-/**
- * Unmounts what the new mount namespace has inherited below /run. Such mounts disappear when the real machine removes them,
- * which would look like a change of this machine.
- */
-export const FORGET_RUN =
-  "{ cut -d' ' -f5 /proc/self/mountinfo | grep '^/run/' | tac | xargs -r umount -n -l 2>/dev/null || true; }"
 const FIRST_PROCESS = `set -e
 hostname "$0"
 ${FORGET_RUN}
