@@ -43,7 +43,7 @@ export const TUNNEL_CODES = {
     problem: "warning",
     means: "A workload or container stays disconnected: its network was secure, and the one of that name is not.",
     causes: "The network was created again without --secure, or a restored backup or another cluster has a plain one.",
-    remedy: "Create the network again with --secure, or accept plain frames with the command in the hint.",
+    remedy: "Remove the network and create it with --secure, or accept plain frames with the command in the hint.",
   },
   node_cannot_encrypt: {
     kinds: ["forbidden"],
