@@ -11,6 +11,8 @@ const ACTIVATOR = /^(systemd|systemd-socket-|\(.*\))$/
 const LISTENER = /^\S+ \S+ \S+ 00010000 \S+ \S+ +(\d+) (\/.*)$/gm
 /** After a longer pause between two searches, a pid may belong to another process. */
 const PIDS_VALID_MS = 5_000
+/** The file appears at bind(2), before listen(2). For this long, a missing listener may be about to come. */
+const LISTEN_DELAY_MAX_MS = 1_000
 
 export class ActivatedSocket {
   readonly #path: string
@@ -29,7 +31,7 @@ export class ActivatedSocket {
     if (served && targetOf(served.pid, served.fd) === served.target) return false
     this.#served = null
     const targets = listenersAt(this.#path)
-    return targets.length > 0 && this.#hasOnlyActivators(targets)
+    return targets.length > 0 ? this.#hasOnlyActivators(targets) : isNew(this.#path)
   }
 
   #hasOnlyActivators(targets: readonly string[]): boolean {
@@ -59,6 +61,14 @@ function listenersAt(path: string): string[] {
   if (file === null) return []
   const listeners = [...readFileSync("/proc/thread-self/net/unix", "utf8").matchAll(LISTENER)]
   return listeners.flatMap(([, inode, name = ""]) => (identityOf(name) === file ? `socket:[${inode}]` : []))
+}
+
+function isNew(path: string): boolean {
+  try {
+    return Math.abs(Date.now() - statSync(path).mtimeMs) < LISTEN_DELAY_MAX_MS
+  } catch {
+    return false
+  }
 }
 
 function identityOf(path: string): string | null {
