@@ -10,7 +10,7 @@
  *                                                   title matches, and no checks
  *
  * SEED chooses other input for the property tests.
- * OVL_TEST_JOBS is how many processes run at a time: by default two for each processor, since they wait half of the time.
+ * OVL_TEST_JOBS is how many processes run at a time: by default three for each processor, since they mostly wait.
  */
 import { readFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
@@ -25,8 +25,8 @@ import { guestKernel } from "./vm/kernel.ts"
 /** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
 const TEST_TIMEOUT_MS = 120_000
 const PROCESS_TIMEOUT_MS = 900_000
-const JOBS_MAX = 4
-const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() * 2, JOBS_MAX))
+const JOBS_MAX = 6
+const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() * 3, JOBS_MAX))
 /** Files that take minutes and run only when they are named, as by `make dist-test`. */
 const LONG = "test/long/"
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
