@@ -2,6 +2,7 @@
  * When `run` returns, a first packet from any node arrives. A workload that comes up elsewhere under the same address
  * is reached there even if it is silent, and a long ping survives other endpoints coming and going.
  */
+// Runs alone: its attaches saturate the lock of rtnetlink, which all namespaces of the machine share
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { AttachSpec, EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
