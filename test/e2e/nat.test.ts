@@ -12,6 +12,7 @@ import {
   SECRET,
   UnderlayTap,
   untilPath,
+  wgShow,
 } from "../support/tunnel.ts"
 import { loadIdentity } from "../../src/agent/host/identity.ts"
 
@@ -132,16 +133,22 @@ describeAsRoot("nodes behind NAT", () => {
     await until(() => pings(home, "home", "laptop", { waitSeconds: 1 }), "the relay works again")
   })
 
-  test("reach a server at the public address that is forwarded to it", async () => {
+  test("reach a server at its forwarded public address, while its packets still arrive from the former one", async () => {
     const address = "198.51.100.7"
     hub.machine.run(`iptables -t nat -A PREROUTING -d ${address} -j DNAT --to-destination ${hub.address}`)
     laptopRouter.run(`ip route add ${address} via ${hub.address}`)
+    const noTunnel = "FORWARD -i lan -p udp -j DROP"
+    laptopRouter.run(`iptables -A ${noTunnel}`)
+    const stream = new PingStream(hub, "hub", "laptop")
     await hub.resume({ extra: ["--public-address", address] })
     await until(() => loadIdentity(laptop.dataDir)!.servers.includes(`${address}:8300`), "the node has the address")
     laptopRouter.run(`iptables -A FORWARD -d ${hub.address} -j DROP`)
     await laptop.launch(["join"])
     await until(() => laptop.status().cluster.leader === "hub", "the node is connected")
-    await new PingStream(hub, "hub", "laptop").stop()
+    const sessionLost = `${laptop.status().tunnel!.publicKey}\t0`
+    await until(() => wgShow(hub, "latest-handshakes").includes(sessionLost), "the server begins handshakes")
+    laptopRouter.run(`iptables -D ${noTunnel}`)
+    await stream.stop()
   })
 
   test.each(["0.0.0.0", "127.0.0.1", "224.0.0.1"])("are never told the public address %s", (address) => {

@@ -30,6 +30,16 @@ test("from behind NAT a peer is created again a few times; with a session only w
   expect(restarts(1, (now) => (now < 5_000 ? "a" : "b"))).toEqual([5_000])
 })
 
+test("from behind NAT a peer at another endpoint is created again: once with a session, each time without one", () => {
+  const restarts = (lastHandshake: number, turns = new HandshakeTurns()) =>
+    [0, 100, 200, 300].filter((now) => {
+      const present = { ...newObservedPeer("k"), lastHandshake, endpoint: now === 200 ? "new:1" : "old:1" }
+      return turns.apply([{ ...PEER, endpoint: "new:1" }], new Map([["k", present]]), now).restart.has("k")
+    })
+  expect(restarts(1)).toEqual([0])
+  expect(restarts(0)).toEqual([0, 100, 300])
+})
+
 test.each([0, 25])("a peer behind NAT is created again once if its new device is silent (own keepalive %d)", (own) => {
   const restarts = (receivedAt: (now: number) => number, turns = new HandshakeTurns()) =>
     TIMES.filter((now) => {

@@ -14,6 +14,8 @@ interface Attempt {
   since: number
   restarts: number
   instance: string
+  /** The endpoint for which the peer was created again. */
+  redirectedTo?: string | null
 }
 
 export class HandshakeTurns {
@@ -34,6 +36,7 @@ export class HandshakeTurns {
       // A peer whose device was recreated has lost the session and this node's endpoint.
       if (peer.turn === "only" && known && (known !== attempt || takeRestart(attempt, present, now)))
         restart.add(peer.publicKey)
+      if (peer.turn === "only" && present && takeRedirect(attempt, peer, present)) restart.add(peer.publicKey)
       const waits = peer.turn === "second" && !present?.keepaliveSeconds && now - attempt.since < SECOND_TURN_MS
       return waits ? { ...peer, keepaliveSeconds: 0 } : peer
     })
@@ -45,5 +48,16 @@ function takeRestart(attempt: Attempt, present: ObservedPeer, now: number): bool
   const due = RESTARTS_AFTER_MS.filter((after) => now - attempt.since >= after).length
   if (present.lastHandshake > 0 || due === attempt.restarts) return false
   attempt.restarts = due
+  return true
+}
+
+/**
+ * Whether to create the peer again to change its endpoint. Writing the endpoint is not enough: each packet that still comes
+ * through the NAT's old mapping sets it back (the WireGuard paper, 2.1), and answering handshakes keeps this node from
+ * beginning its own. A session is given up only once for an endpoint.
+ */
+function takeRedirect(attempt: Attempt, { endpoint }: DesiredPeer, present: ObservedPeer): boolean {
+  if (present.endpoint === endpoint || (present.lastHandshake > 0 && attempt.redirectedTo === endpoint)) return false
+  attempt.redirectedTo = endpoint
   return true
 }
