@@ -6,6 +6,7 @@
  */
 import { randomBytes } from "node:crypto"
 import { existsSync, readFileSync } from "node:fs"
+import type { Log } from "../../base/log.ts"
 
 /** Exists if systemd manages this host (sd_booted(3)). */
 const SYSTEMD_BOOTED = "/run/systemd/system"
@@ -20,7 +21,7 @@ export interface Scope {
 }
 
 /** Null where systemd does not run, or refuses. */
-export function startScope(workload: string, controllers: readonly string[]): Scope | null {
+export async function startScope(workload: string, controllers: readonly string[], log: Log): Promise<Scope | null> {
   if (!existsSync(SYSTEMD_BOOTED) || Bun.which("systemd-run") === null) return null
   // The scope of the workload's previous run may still be ending.
   const unit = `ovl-${workload}-${randomBytes(4).toString("hex")}.scope`
@@ -28,16 +29,19 @@ export function startScope(workload: string, controllers: readonly string[]): Sc
   // With KillMode=process a shutdown ends the workload after the daemon, like those in the daemon's unit.
   const properties = [`Delegate=${controllers.join(" ")}`, "KillMode=process", "TasksMax=infinity"]
   const options = [`--unit=${unit}`, `--slice=${slice}`, `--description=ovl workload ${workload}`]
-  const { success, stdout } = Bun.spawnSync(
+  const child = Bun.spawn(
     [
       ...["systemd-run", "--scope", "--quiet", "--collect", ...options],
       ...properties.map((property) => `--property=${property}`),
       ...["/bin/sh", "-s"],
     ],
-    { cwd: "/", stdin: Buffer.from(START_PLACEHOLDER), timeout: START_TIMEOUT_MS },
+    { cwd: "/", stdin: Buffer.from(START_PLACEHOLDER), stderr: "pipe", timeout: START_TIMEOUT_MS },
   )
-  const placeholder = Number(stdout.toString())
-  return success && placeholder > 0 ? { unit, placeholder } : null
+  const [stdout, stderr, status] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  if (status === 0 && Number(stdout) > 0) return { unit, placeholder: Number(stdout) }
+  const why = stderr.trim() || `systemd-run ended with ${child.signalCode ?? `status ${status}`}`
+  log.warn("cannot start a scope, the workload's control group is outside systemd's slices", { workload, why })
+  return null
 }
 
 /** The slice of a system service, by the text of its /proc/PID/cgroup; null for any other process. */

@@ -6,6 +6,7 @@
 import { existsSync, mkdirSync, openSync, readFileSync, rmdirSync, writeFileSync } from "node:fs"
 import { basename, dirname, join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
 import { kill } from "../../linux/libc.ts"
 import { INHERITED_FD } from "../../linux/process.ts"
 import type { WorkloadLimits } from "../../model/workload-limits.ts"
@@ -80,14 +81,18 @@ export function findHierarchy(
  * Creates the control groups of a workload, one directory for each hierarchy; none without limits. Errors:
  * `limits_unavailable`; then nothing remains.
  */
-export function createCgroups(workload: { name: string; id: string }, limits: WorkloadLimits): string[] {
+export async function createCgroups(
+  workload: { name: string; id: string },
+  limits: WorkloadLimits,
+  log: Log,
+): Promise<string[]> {
   const wanted = Object.entries({ memory: limits.memoryBytes, cpu: limits.cpus, pids: limits.pids })
   // The mount table has a line for every workload.
   const controllers = wanted.flatMap(([name, limit]) => (limit == null ? [] : name))
   if (controllers.length === 0) return []
   const created = new Set<string>()
   const mountinfo = readFileSync("/proc/self/mountinfo", "utf8")
-  const scope = startScope(workload.name, controllers)
+  const scope = await startScope(workload.name, controllers, log)
   try {
     for (const [name, limit] of wanted) {
       if (limit == null) continue
