@@ -92,6 +92,7 @@ export function startDaemon(model: Model, host: Host): void {
 function comeBack(model: Model, workload: Workload): void {
   const host = hostOf(model, workload)
   const hasChangedMeanwhile = workload.changedAt > host.stoppedAt
+  const wasStopped = workload.state === "exited"
   workload.changedAt = model.now
   if (workload.kind === "namespace") return
   if (workload.policy === "no") return forget(model, [workload])
@@ -101,7 +102,7 @@ function comeBack(model: Model, workload: Workload): void {
   workload.exempt = host.isOld ? ["loopback"] : []
   for (const link of workload.links) {
     link.isAwaited = true
-    if (host.isOld) Object.assign(link, { ifname: null }, link.isConnected && { ip: null, ip6: null })
+    if (host.isOld) Object.assign(link, { ifname: null }, (link.isConnected || wasStopped) && { ip: null, ip6: null })
   }
 }
 

@@ -37,9 +37,19 @@ describe("workloads", () => {
     expect(states(stopped)).toEqual(["on-failure exited", "unless-stopped exited", "always running"])
   })
 
-  test("a restart of the daemon starts nothing", () => {
-    const model = after(...all, "h2: stop-daemon --kill", "h2: start-daemon")
-    expect(Object.values(named(model.hosts, "h2")!.starts)).toEqual([1, 1, 1, 1])
+  test("a restart of the daemon starts only a stopped one with `always`", () => {
+    const starts = (...lines: string[]) => Object.values(named(after(...all, ...lines).hosts, "h2")!.starts)
+    expect(starts("h2: stop-daemon --kill", "h2: start-daemon")).toEqual([1, 1, 1, 1])
+    expect(starts(...policies.map((name) => `h2: ovl stop ${name}`), "h2: restart-daemon")).toEqual([1, 1, 1, 2])
+  })
+
+  test("after a connect one returns to a removed network only if that was secure", () => {
+    const networksAfter = (red: string) => {
+      const lost = [red, BLUE, run("h2", "w1", "--network=red --restart=always"), "h1: ovl network rm red --force"]
+      const model = after(...lost, "h2: ovl network connect blue w1", red, "h2: reboot")
+      return endpointsOf(workload(model, "w1")).map(({ network }) => network.name)
+    }
+    expect([networksAfter(RED), networksAfter(`${RED} --secure`)]).toEqual([["blue"], ["red", "blue"]])
   })
 
   test("one waits for its network, and a plain one does not replace a secure one", () => {

@@ -37,6 +37,10 @@ const restart: Chore = {
   weight: 3,
   draw: drawSignal,
   possible: isReadyHost,
+  apply({ model, host }) {
+    endDaemon(model, host, "stopped")
+    startDaemon(model, host)
+  },
   isAsynchronous: true,
   async perform(site, situation) {
     await site.stopDaemon(situation.host.name, signalOf(situation))
@@ -109,8 +113,9 @@ const upgrade: Chore = {
   command: "upgrade",
   weight: 1.5,
   possible: ({ model, host }) => host.isOld && isReady(model, host) && servers(model).every(isRunning),
-  apply({ host }) {
-    host.isOld = false
+  apply(situation) {
+    restart.apply!(situation)
+    situation.host.isOld = false
   },
   isAsynchronous: true,
   async perform(site, situation) {

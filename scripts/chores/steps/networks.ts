@@ -99,6 +99,15 @@ function operandsOf({ model, host, operands }: Situation): { network: Network; w
   return workload.kind === "namespace" && endpointsOf(workload).length === 0 ? null : { network, workload }
 }
 
+/** Drops the link to the network, and those to removed networks that were not secure. */
+function dropLinks(model: Model, workload: Workload, { name }: Network): void {
+  const isLostSecure = (network: Network) =>
+    network.secure && named(model.networks, network.name)?.createdAt !== network.createdAt
+  workload.links = workload.links.filter(
+    ({ network, hasEndpoint }) => network.name !== name && (hasEndpoint || isLostSecure(network)),
+  )
+}
+
 const connect: Chore = {
   command: "ovl network connect",
   weight: 8,
@@ -125,7 +134,7 @@ const connect: Chore = {
   apply(situation) {
     const { model, step } = situation
     const { network, workload } = operandsOf(situation)!
-    workload.links = workload.links.filter((link) => link.network.name !== network.name)
+    dropLinks(model, workload, network)
     workload.links.push(newLink(network, { ip: step.value("ip"), ifname: step.value("ifname"), isConnected: true }))
     noteChange(model, workload)
   },
@@ -147,7 +156,7 @@ const disconnect: Chore = {
   },
   apply(situation) {
     const { network, workload } = operandsOf(situation)!
-    workload.links = workload.links.filter((link) => link.network.name !== network.name)
+    dropLinks(situation.model, workload, network)
     noteChange(situation.model, workload)
   },
 }
