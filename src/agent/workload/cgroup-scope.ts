@@ -37,7 +37,11 @@ export async function startScope(workload: string, controllers: readonly string[
     ],
     { cwd: "/", stdin: Buffer.from(START_PLACEHOLDER), stderr: "pipe", timeout: START_TIMEOUT_MS },
   )
-  const [stdout, stderr, status] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  const [stdout, stderr, status] = await Promise.all([
+    new Response(child.stdout).text(),
+    new Response(child.stderr).text(),
+    child.exited,
+  ])
   if (status === 0 && Number(stdout) > 0) return { unit, placeholder: Number(stdout) }
   const why = stderr.trim() || `systemd-run ended with ${child.signalCode ?? `status ${status}`}`
   log.warn("cannot start a scope, the workload's control group is outside systemd's slices", { workload, why })
