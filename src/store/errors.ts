@@ -39,6 +39,15 @@ export function outcomeUnknown(action = WRITE, cause?: unknown): OvlError {
   })
 }
 
+/** The write is in the open file, which may or may not be the one that the next start finds. */
+export function perhapsWritten(replaced: OvlError): OvlError {
+  return new OvlError("outcome_unknown", `${replaced.message}; it may have been done`, {
+    kind: "unavailable",
+    hint: replaced.hint,
+    cause: replaced,
+  })
+}
+
 const UNANSWERED = new Set(["peer_closed", "peer_timeout"])
 
 /** Whether a request may have reached another node, whose answer is missing. */

@@ -7,7 +7,7 @@ import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { entryBytes } from "../../raft/log/entries.ts"
 import { type ConfState, type Entry, type EntryId, NO_MEMBERS } from "../../raft/types.ts"
-import type { Backend, PinnedTables } from "../tables/backend.ts"
+import type { Backend, FileCheck, PinnedTables } from "../tables/backend.ts"
 import type { CommitTables, ReadTable, ReadTables, Table } from "../tables/tables.ts"
 import { LogTail } from "./log-tail.ts"
 import type { WriteBatch, DurableRaft, Members, RaftDisk } from "./raft-disk.ts"
@@ -88,8 +88,8 @@ export class BackendDisk implements RaftDisk {
     return this.#backend.fullDiskError()
   }
 
-  replacedError(): OvlError | null {
-    return this.#backend.replacedError()
+  replacedError(check?: FileCheck): OvlError | null {
+    return this.#backend.replacedError(check)
   }
 
   get hasStaleRows(): boolean {

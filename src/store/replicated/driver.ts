@@ -19,7 +19,7 @@ import type { Raft } from "../../raft/raft.ts"
 import { type Entry, type EntryId, type NodeId, NONE, type Snapshot } from "../../raft/types.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
-import type { Stage } from "../tables/backend.ts"
+import type { FileCheck, Stage } from "../tables/backend.ts"
 import { dataOutdated } from "../tables/data-errors.ts"
 import type { Memtables } from "../tables/memtables.ts"
 import type { ReadTables } from "../tables/tables.ts"
@@ -31,7 +31,7 @@ import type { DriverEnvironment, DriverOptions, ProposalResult, RaftRole } from 
 import { IncomingSnapshot } from "./incoming-snapshot.ts"
 import { LastContacts } from "./last-contacts.ts"
 import { confChangeOf, isOnlyMember, membersAfter } from "./member-changes.ts"
-import { notLeader, outcomeUnknown } from "../errors.ts"
+import { notLeader, outcomeUnknown, perhapsWritten } from "../errors.ts"
 import { ProposalTracker } from "./proposals.ts"
 import type { Members, RaftDisk } from "./raft-disk.ts"
 import { membersText } from "./raft-rows.ts"
@@ -300,9 +300,11 @@ export class RaftDriver {
    * A single server continues to serve reads, so that a backup can rescue what only its open file has. One of several
    * stops, so that the others continue without it.
    */
-  #checkFiles(): void {
-    this.#replaced = this.#disk.replacedError()
-    if (this.#replaced && !this.isOnlyMember) this.#fail(this.#replaced)
+  #checkFiles(check?: FileCheck): void {
+    this.#replaced = this.#disk.replacedError(check)
+    if (!this.#replaced) return
+    if (this.isOnlyMember) this.#proposals.pending.failAll(perhapsWritten(this.#replaced))
+    else this.#fail(this.#replaced)
   }
 
   #handleReady(ready: Ready): void {
@@ -394,13 +396,16 @@ export class RaftDriver {
 
   #batchWritten({ batch, messages, snapshot, largeCommand, isRecovery }: BatchInProgress): void {
     this.#diskFullFailures = 0
-    if (isRecovery) return this.#recovered()
+    // Before anything is confirmed: the files may have been replaced during the write.
+    this.#checkFiles("path")
+    if (isRecovery) return this.#failure ? undefined : this.#recovered()
     if (snapshot) this.#snapshotInstalled(snapshot, batch.members!)
     else if (batch.applied) this.#state.flushed(largeCommand?.entry)
     if (largeCommand) {
       this.#committed.removeApplied(1)
       this.#reportApplied([largeCommand])
     }
+    if (this.#failure) return
     this.#sendConfirmations(messages)
     this.#applyCommitted()
   }

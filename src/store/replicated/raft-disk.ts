@@ -2,7 +2,7 @@
 import type { OvlError } from "../../base/errors.ts"
 import type { Storage } from "../../raft/log/storage.ts"
 import type { ConfState, Entry, EntryId, HardState, NodeId } from "../../raft/types.ts"
-import type { PinnableTables, Stage } from "../tables/backend.ts"
+import type { FileCheck, PinnableTables, Stage } from "../tables/backend.ts"
 import type { Tables } from "../tables/tables.ts"
 
 /** Servers of the cluster by node id. The Raft configuration itself only has numbers. */
@@ -63,7 +63,7 @@ export interface RaftDisk extends Omit<Storage, "snapshot" | "initialState">, Pi
   /** `store_full` while the disk has no space for commands that need more; null otherwise. */
   fullDiskError(): OvlError | null
   /** `store_replaced` while the next start would not find what is written now; null otherwise. */
-  replacedError(): OvlError | null
+  replacedError(check?: FileCheck): OvlError | null
   /** Whether rows of a replaced state are left. Each batch deletes some of them, an empty batch too. */
   readonly hasStaleRows: boolean
 }

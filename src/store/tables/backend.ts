@@ -2,6 +2,9 @@
 import type { OvlError } from "../../base/errors.ts"
 import type { CommitTables, DurableTables, ReadTables, Tables } from "./tables.ts"
 
+/** `path` leaves out the content of the file, which a commit has just written. Default: `all`. */
+export type FileCheck = "path" | "all"
+
 export interface Backend extends PinnableTables {
   /** The tables as of the last durable commit. They change only between two turns of the event loop. */
   readonly tables: DurableTables
@@ -34,8 +37,11 @@ export interface Backend extends PinnableTables {
   readonly hasStaleRows: boolean
   /** `store_full` while the disk has no space for commands that need more; null otherwise. */
   fullDiskError(): OvlError | null
-  /** `store_replaced` while the next start would not find what is committed now; null otherwise. */
-  replacedError(): OvlError | null
+  /**
+   * `store_replaced` while the next start would not find what is committed; null otherwise. A commit also succeeds in
+   * a file that has lost its path, so call this before acknowledging it.
+   */
+  replacedError(check?: FileCheck): OvlError | null
   /** Completes pending commits; refuses later ones with `store_closed`. */
   close(): Promise<void>
 }

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, utimesSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -7,6 +7,7 @@ import { silentLog } from "../../base/log.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { openStandaloneStore } from "../open.ts"
 import type { Store } from "../store.ts"
+import { DataFileGuard } from "./data-file-guard.ts"
 import { openLmdbBackend } from "./lmdb-backend.ts"
 
 let top: string
@@ -36,16 +37,43 @@ test.each<[string, (old: Buffer) => void]>([
     },
   ],
   ["overwritten by an older copy", (old) => writeFileSync(file(), old, { flag: "r+" })],
-])("a data file that was %s takes no commit", async (_, change) => {
+])("a data file that was %s is noticed", async (_, change) => {
   const backend = openLmdbBackend(dir, silentLog)
   const old = readFileSync(file())
   await backend.commit((tables) => tables.entries.put("a", new Uint8Array(1)))
   utimesSync(file(), 1, 1)
   expect(backend.replacedError()).toBeNull()
   change(old)
+  expect(backend.replacedError()?.code).toBe("store_replaced")
+  await backend.close()
+})
+
+test("a data file that was overwritten takes no commit", async () => {
+  const backend = openLmdbBackend(dir, silentLog)
+  const old = readFileSync(file())
+  await backend.commit((tables) => tables.entries.put("a", new Uint8Array(1)))
+  writeFileSync(file(), old, { flag: "r+" })
   const codes = [await codeOf(() => backend.commit(() => {})), await codeOf(() => backend.commitNow(() => {}))]
   expect(codes).toEqual(["store_replaced", "store_replaced"])
   await backend.close()
+})
+
+test("a write during which the directory is moved is not acknowledged, and reads continue", async () => {
+  const store = await openStandaloneStore({ dir, clock: systemClock, log: silentLog })
+  await put(store, "before")
+  const { beforeTransaction } = DataFileGuard.prototype
+  const spy = spyOn(DataFileGuard.prototype, "beforeTransaction").mockImplementation(function (this: DataFileGuard) {
+    spy.mockRestore()
+    beforeTransaction.call(this)
+    renameSync(dir, `${dir}.away`)
+  })
+  expect([await codeOf(() => put(store, "during")), await codeOf(() => store.barrier())]).toEqual([
+    "outcome_unknown",
+    "ok",
+  ])
+  renameSync(`${dir}.away`, dir)
+  await put(store, "after")
+  await store.close()
 })
 
 test("a single server serves reads while its directory is away, and writes again when it is back", async () => {

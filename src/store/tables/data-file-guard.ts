@@ -1,10 +1,11 @@
 /**
  * Detects that LMDB's data file was removed, moved, replaced or overwritten while it is open. LMDB would keep writing to
- * its descriptor, and the next start would not find these commits. A check costs one stat(2) and one pread(2).
+ * its descriptor, and the next start would not find these commits. The path costs one stat(2), the content one pread(2).
  */
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { FileCheck } from "./backend.ts"
 import { META_BYTES, PAGE_HEADER_BYTES } from "./lmdb-file-check.ts"
 
 const HEAD_BYTES = PAGE_HEADER_BYTES + META_BYTES
@@ -30,17 +31,20 @@ export class DataFileGuard {
   }
 
   /** `store_replaced` while the path does not lead to what was committed; null otherwise. */
-  error(): OvlError | null {
-    const error = this.#find()
+  error(check: FileCheck = "all"): OvlError | null {
+    const error = (check === "all" ? this.#contentError() : null) ?? this.#pathError()
     if (error && !this.#isReported) this.#log.error("writes refused", { why: error.message, hint: error.hint })
     if (!error && this.#isReported) this.#log.info("data file is back in its place", { path: this.#path })
     this.#isReported = error !== null
     return error
   }
 
-  /** Call before a write transaction, and `afterTransaction` after it, also if it failed. Throws `store_replaced`. */
+  /**
+   * Call before a write transaction, and `afterTransaction` after it, also if it failed. Throws `store_replaced` for an
+   * overwritten file, which the transaction would damage. The path is for the caller to check, after the commit.
+   */
   beforeTransaction(): void {
-    const error = this.error()
+    const error = this.#contentError()
     if (error) throw error
     this.#isInTransaction = true
   }
@@ -54,9 +58,12 @@ export class DataFileGuard {
     closeSync(this.#fd)
   }
 
-  #find(): OvlError | null {
-    if (!this.#isInTransaction && !this.#expected.equals(this.#readInto(this.#found)))
-      return this.#replaced("was overwritten", "stop the daemon, and start it when the file is complete")
+  #contentError(): OvlError | null {
+    if (this.#isInTransaction || this.#expected.equals(this.#readInto(this.#found))) return null
+    return this.#replaced("was overwritten", "stop the daemon, and start it when the file is complete")
+  }
+
+  #pathError(): OvlError | null {
     const rescue = "run `ovl backup save FILE` before you stop the daemon, or move the original back"
     try {
       const { dev, ino } = statSync(this.#path, { bigint: true })

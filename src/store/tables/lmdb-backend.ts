@@ -9,7 +9,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
-import type { Backend, PinnedTables, Scratch, Stage } from "./backend.ts"
+import type { Backend, FileCheck, PinnedTables, Scratch, Stage } from "./backend.ts"
 import { storeClosed } from "../errors.ts"
 import { explainFileError, lockStoreDirectory, storeFull, type StoreDirectory } from "./store-directory.ts"
 import { Generations, type RootDatabase } from "./generations.ts"
@@ -104,8 +104,8 @@ class LmdbBackend implements Backend {
     return this.#space.fullDiskError()
   }
 
-  replacedError(): OvlError | null {
-    return this.#isClosed ? null : this.#guard.error()
+  replacedError(check?: FileCheck): OvlError | null {
+    return this.#isClosed ? null : this.#guard.error(check)
   }
 
   commit<T>(work: (tables: CommitTables, pause: () => Promise<void>) => T | Promise<T>, install?: Stage): Promise<T> {
