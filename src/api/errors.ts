@@ -4,7 +4,8 @@
  */
 import type { ZodError } from "zod"
 import { AssertionError } from "../base/assert.ts"
-import { asOvlError, OvlError } from "../base/errors.ts"
+import type { ErrorCode } from "../base/codes/codes.ts"
+import { asOvlError, ERROR_CODE_HEADER, OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { isUnanswered } from "../store/errors.ts"
 
@@ -21,11 +22,12 @@ export function errorAnswer(thrown: unknown, log: Log): Response {
 export function consulErrorAnswer(thrown: unknown, log: Log): Response {
   const error = asOvlError(thrown)
   reportInternal(error, log)
-  if (error.kind === "unauthorized") return consulText(403, `Permission denied: ${error.message}`)
+  const headers = { [ERROR_CODE_HEADER]: error.code }
+  if (error.kind === "unauthorized") return consulText(403, `Permission denied: ${error.message}`, headers)
   if (error.kind === "unavailable")
-    return consulText(500, NO_LEADER.has(error.code) ? "No cluster leader" : error.message)
+    return consulText(500, NO_LEADER.has(error.code) ? "No cluster leader" : error.message, headers)
   // Consul never returns 422.
-  return consulText(error.kind === "invalid" ? 400 : error.httpStatus, error.message)
+  return consulText(error.kind === "invalid" ? 400 : error.httpStatus, error.message, headers)
 }
 
 /**
@@ -37,13 +39,19 @@ const NO_LEADER = new Set(["no_server", "not_leader", "no_leader", "leader_unrea
 
 /**
  * For errors of a change: where the answer of another node is missing, adds that the change may have been made. It is
- * part of the message, because Consul's paths send nothing else.
+ * part of the message, because Consul's clients show nothing else. `code` replaces that of the error.
  */
-export function unansweredChange(thrown: unknown): unknown {
+export function unansweredChange(thrown: unknown, code?: ErrorCode): unknown {
   if (!(thrown instanceof OvlError) || !isUnanswered(thrown)) return thrown
-  const { code, kind, message } = thrown
+  const { kind, message } = thrown
   const hint = "check whether it was done before you try again"
-  return OvlError.received({ code, kind, message: `${message}; it may have been done`, hint, cause: thrown })
+  return OvlError.received({
+    code: code ?? thrown.code,
+    kind,
+    message: `${message}; it may have been done`,
+    hint,
+    cause: thrown,
+  })
 }
 
 /** An error in Consul's format: plain text without a line end. */

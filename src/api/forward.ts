@@ -34,7 +34,7 @@ interface Forwarded {
   stale?: StaleRead
 }
 
-/** Errors, all unavailable: no_server; for a change also those of `unansweredChange`. */
+/** Errors, all unavailable: no_server; for a change also outcome_unknown. */
 export async function forward(
   node: LocalNode,
   { method, target, headers, body, signal, stale }: Forwarded,
@@ -42,7 +42,7 @@ export async function forward(
   const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))
   const question = { method, target: withoutToken(target), headers: passed, body }
   const answer = await node.forwardRequest(question, signal, stale ?? null).catch((error) => {
-    throw method === "GET" ? asNoServer(error) : unansweredChange(error)
+    throw method === "GET" ? asNoServer(error) : unansweredChange(error, "outcome_unknown")
   })
   const hasBody = answer.status !== 204 && answer.status !== 304
   return new Response(hasBody ? ownBytes(answer.body) : null, { status: answer.status, headers: answer.headers })

@@ -5,6 +5,9 @@
 import type { ErrorCode, KindOf } from "./codes/codes.ts"
 import { type ErrorKind, kindOfHttpStatus, statusesOf } from "./error-kind.ts"
 
+/** Has the code of an error on Consul's paths, whose body is plain text. */
+export const ERROR_CODE_HEADER = "X-Ovl-Error-Code"
+
 /** The JSON form of an error: on stderr with `--json`, and in HTTP answers. */
 export interface ErrorBody {
   error: { code: string; message: string; hint: string }

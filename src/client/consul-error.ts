@@ -1,11 +1,13 @@
-/** Translates errors of the Consul API, which have only a status and a line of text, to ovl's codes. */
+/** Translates errors of the Consul API, a status and a line of text, to ovl's codes. */
 import type { ErrorCode } from "../base/codes/codes.ts"
 import type { ErrorKind } from "../base/error-kind.ts"
 import { OvlError } from "../base/errors.ts"
 
 interface Meaning {
   status: number
-  matches: RegExp
+  matches?: RegExp
+  /** The daemon sends this code. The text counts only if it sends none, as before 0.3.0. */
+  isSent?: true
   code: ErrorCode
   kind: ErrorKind
   hint?: string
@@ -41,7 +43,7 @@ const MEANINGS: readonly Meaning[] = [
   { status: 422, matches: /snapshot/, code: "snapshot_invalid", kind: "invalid", hint: "nothing was changed" },
   {
     status: 500,
-    // The second form is that of a client node before 0.3.0.
+    isSent: true,
     matches: /it may have been done$|: timed out$/,
     code: "outcome_unknown",
     kind: "unavailable",
@@ -49,7 +51,7 @@ const MEANINGS: readonly Meaning[] = [
   },
   {
     status: 500,
-    matches: /^cannot write to the store: .* while the daemon runs$/,
+    isSent: true,
     code: "store_replaced",
     kind: "unavailable",
     hint: "`ovl status` on the server says what to do",
@@ -66,10 +68,23 @@ const MEANINGS: readonly Meaning[] = [
   { status: 501, matches: /^/, code: "not_available", kind: "failed" },
 ]
 
+interface ConsulFailure {
+  status: number
+  /** Of `ERROR_CODE_HEADER`. */
+  code: string | null
+  text: string
+}
+
+function applies(meaning: Meaning, { status, code, text }: ConsulFailure): boolean {
+  if (meaning.status !== status) return false
+  return meaning.isSent && code !== null ? meaning.code === code : (meaning.matches?.test(text) ?? false)
+}
+
 /** `what` is the beginning of the message: `cannot write config/a`. */
-export function consulError(what: string, status: number, text: string): OvlError {
+export function consulError(what: string, failure: ConsulFailure): OvlError {
+  const { status, text } = failure
   const line = text.split("\n", 1)[0]!.replace(/^(Permission denied|read snapshot): /, "")
-  const meaning = MEANINGS.find((each) => each.status === status && each.matches.test(text))
+  const meaning = MEANINGS.find((each) => applies(each, failure))
   if (meaning)
     return new OvlError(meaning.code, `${what}: ${line || status}`, { kind: meaning.kind, hint: meaning.hint })
   const [code, kind]: [ErrorCode, ErrorKind] =

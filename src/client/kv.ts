@@ -1,6 +1,6 @@
 /** The client of the key-value store and its snapshots, over Consul's API. Keys may have any bytes (`byte-text.ts`). */
 import { bytesFromText } from "../base/byte-text.ts"
-import type { OvlError } from "../base/errors.ts"
+import { ERROR_CODE_HEADER, type OvlError } from "../base/errors.ts"
 import { readBody, bodyChunks, type DaemonAddress, type HttpRequest, send } from "./http.ts"
 import { consulError } from "./consul-error.ts"
 import { jsonItems } from "./json-items.ts"
@@ -136,7 +136,8 @@ export class KvClient {
   }
 
   async #errorOf(what: string, response: Response, explain = (each: string) => each): Promise<OvlError> {
-    return consulError(what, response.status, explain(text(await readBody(this.#address, response))))
+    const answer = explain(text(await readBody(this.#address, response)))
+    return consulError(what, { status: response.status, code: response.headers.get(ERROR_CODE_HEADER), text: answer })
   }
 }
 

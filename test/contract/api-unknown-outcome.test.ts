@@ -3,9 +3,11 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import { createApp } from "../../src/api/app.ts"
 import { listenUnix } from "../../src/api/http-listeners.ts"
+import type { ErrorCode } from "../../src/base/codes/codes.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { createClient } from "../../src/client/client.ts"
+import { consulError } from "../../src/client/consul-error.ts"
 import { send } from "../../src/client/http.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 
@@ -39,6 +41,26 @@ test.each(["peer_timeout", "peer_closed"] as const)("%s between a client node an
   expect([await failure(kv.get("a")), await failure(client.tokens())]).toEqual(["no_leader 6", `${code} 6`])
   await listener.close()
 })
+
+test("the code of an error on Consul's paths does not depend on its text", async () => {
+  let error: OvlError
+  const node = Object.assign(Object.create(f.node), { store: null, forwardRequest: () => Promise.reject(error) })
+  const socket = join(f.dir, "codes.sock")
+  const listener = await listenUnix(createApp(node, { log: silentLog }), socket)
+  const reported = (code: ErrorCode, message: string) => {
+    error = new OvlError(code, message, { kind: "unavailable" })
+    return failure(createClient({ socket }).kv.put(WRITE))
+  }
+  expect(await reported("outcome_unknown", "other words")).toBe("outcome_unknown 6")
+  expect(await reported("store_replaced", "other words")).toBe("store_replaced 6")
+  expect(await reported("store_failed", "the disk: timed out")).toBe("kv_failed 1")
+  await listener.close()
+})
+
+test.each(["/v1/kv/a: timed out", "the leader was lost before it answered; it may have been done"])(
+  "a daemon before 0.3.0 sends only the text: %s",
+  (text) => expect(consulError("cannot write a", { status: 500, code: null, text }).code).toBe("outcome_unknown"),
+)
 
 test("a daemon that ends during the second write of a connection is not reported as absent", async () => {
   const socket = join(f.dir, "dying.sock")
