@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs"
 import { EGRESS_BRIDGE_NAME } from "../model/dataplane.ts"
 import { link, type NetlinkSocket, route } from "../netlink/index.ts"
 import { hasIptables, saveRules } from "./firewall/iptables.ts"
+import { nativelyAccepted } from "./firewall/native-accepts.ts"
 import type { HostState } from "./saved-host-state.ts"
 
 export const ALL_IPV6_FORWARDING = "net.ipv6.conf.all.forwarding"
@@ -27,15 +28,20 @@ export function devicesWithIpv6(): string[] {
   return [...new Set(names)].filter((name) => name !== EGRESS_BRIDGE_NAME && PLAIN_NAME.test(name)).sort()
 }
 
-/** Bridges of containers and virtual machines, such as those of Docker, Podman and libvirt. */
-export function laterBridges(socket: NetlinkSocket, saved: HostState): string[] {
-  return laterDevices(socket, saved).flatMap(({ name, kind }) => (kind === "bridge" ? name : []))
+/**
+ * Devices whose packets need not be accepted in ip6tables: bridges, such as those of Docker, Podman and libvirt, and
+ * devices that a native rule accepts.
+ */
+export function unguardedDevices(socket: NetlinkSocket, saved: HostState): string[] {
+  const devices = laterDevices(socket, saved)
+  const accepted = nativelyAccepted(devices.filter(({ kind }) => kind !== "bridge"))
+  return devices.filter((device) => device.kind === "bridge" || accepted.includes(device)).map(({ name }) => name)
 }
 
-/** True for such a bridge, and for a device whose forwarded packets a rule of ip6tables accepts, as for a VPN's server. */
+/** True for such a device, and for one whose forwarded packets a rule of ip6tables accepts, as for a VPN's server. */
 export function isIpv6ForwardingShared(socket: NetlinkSocket, saved: HostState): boolean {
+  if (unguardedDevices(socket, saved).length > 0) return true
   const devices = laterDevices(socket, saved)
-  if (devices.some(({ kind }) => kind === "bridge")) return true
   if (devices.length === 0 || !hasIptables(6)) return false
   const accepting = saveRules(6).match(/^-A \S*forward\S* .* -j ACCEPT$/gim) ?? []
   return devices.some(({ name }) =>

@@ -103,8 +103,8 @@ export interface Kernel {
   hostFacts(): HostFacts
   /** True if ovl has changed this sysctl of the host and not restored it yet. Reads no kernel state. */
   hasChangedSysctl(key: string): boolean
-  /** Bridges of other programs that rely on the IPv6 forwarding that ovl has switched on. Sorted. */
-  foreignIpv6Bridges(): string[]
+  /** Devices of other programs that rely on the IPv6 forwarding that ovl has switched on. Sorted. */
+  foreignIpv6Devices(): string[]
   /** Reads all devices and runs ip6tables, so call it only if an endpoint wants egress by IPv6. */
   ipv6Facts(): Ipv6Facts
   /** The MTU of the path between two VTEPs; null if there is no route now. */

@@ -28,7 +28,7 @@ import type { Operation } from "../model/operation.ts"
 import { link } from "../netlink/index.ts"
 import { OperationRunner } from "./apply/operation-runner.ts"
 import { listForeignVnis } from "./apply/vni-owner.ts"
-import { laterBridges } from "./forwarding-users.ts"
+import { unguardedDevices } from "./forwarding-users.ts"
 import { OwnedObjects } from "./owned-objects.ts"
 import { applyReplyRoutes, replyRoutesMatch } from "./firewall/reply-routes.ts"
 import { applySourceFilter, sourceFilterMatches } from "./firewall/source-filter.ts"
@@ -153,8 +153,8 @@ export class LinuxKernel implements Kernel {
     return readIpv6Facts(this.sockets.host)
   }
 
-  foreignIpv6Bridges(): string[] {
-    return laterBridges(this.sockets.host, this.saved.read())
+  foreignIpv6Devices(): string[] {
+    return unguardedDevices(this.sockets.host, this.saved.read())
   }
 
   hasChangedSysctl(key: string): boolean {

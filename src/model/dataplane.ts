@@ -240,7 +240,7 @@ export interface FirewallState {
       subnet: string
       /** The host forwards only because ovl enabled it: packets that no rule accepts are dropped. */
       guarded: boolean
-      /** Other programs' bridges, whose packets are not dropped for that reason. Default: none. */
+      /** Other programs' devices, whose packets are not dropped for that reason. Default: none. */
       unguarded?: readonly string[]
       /** Frames between two ports of a bridge pass through the host's rules, although they are not forwarded. */
       bridgesFiltered: boolean

@@ -14,9 +14,11 @@ import {
   text,
 } from "./nfnetlink.ts"
 
+type NftMeta = "protocol" | "iifname" | "oifname" | "nfproto" | "l4proto"
+
 /** What a rule reads of a packet. */
 export type NftField =
-  | { meta: "protocol" | "iifname" | "oifname" | "nfproto" | "l4proto" }
+  | { meta: NftMeta }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
   | { base: "link" | "network" | "transport"; offset: number; bytes: number }
@@ -48,22 +50,22 @@ export interface NftChain {
 }
 
 /** The hooks have the same numbers in all families (include/uapi/linux/netfilter.h, netfilter_bridge.h). */
-const HOOKS = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4 } as const
+export const HOOKS = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4 } as const
 /** enum nf_br_hook_priorities. */
 const PRIORITY_FILTER_BRIDGED = -200
 /** enum nf_ip_hook_priorities. */
 export const IP_PRIORITY = { raw: -300, dnat: -100, filter: 0, snat: 100 } as const
-const NF_ACCEPT = 1
+export const NF_ACCEPT = 1
 const NF_DROP = 0
 const NFT_NAT_DNAT = 1
 const NFT_TABLE_F_OWNER = 2
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
-const META_KEYS = { protocol: 1, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
+export const META_KEYS = { protocol: 1, iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
 const META_NFTRACE = 12
 /** enum nft_ct_keys. */
 const CT_DIRECTION = 1
 /** enum nft_cmp_ops. */
-const COMPARE = { equal: 0, notEqual: 1, atMost: 3, atLeast: 5 } as const
+export const COMPARE = { equal: 0, notEqual: 1, atMost: 3, atLeast: 5 } as const
 const PAYLOAD_BASES = { link: 0, network: 1, transport: 2 } as const
 /** The first register of four bytes; the parts of a key lie in consecutive registers. */
 const REGISTER_0 = 8
@@ -124,7 +126,7 @@ function verdictExpressions(verdict: NftRule["verdict"]): Attribute[] {
   ]
 }
 
-export function metaIs(meta: keyof typeof META_KEYS, value: Iterable<number>): NftMatch {
+export function metaIs(meta: NftMeta, value: Iterable<number>): NftMatch {
   return { field: { meta }, is: true, value: Uint8Array.from(value) }
 }
 

@@ -109,6 +109,23 @@ describeAsRoot("beside other programs", () => {
     expect(forwarding(one)).toBe("0 1")
   })
 
+  testUnless(notInstalled("nft"))("a later device that a native rule accepts is forwarded, and stays so", async () => {
+    one.ovl("run -d --network red --name web")
+    addSite("wg7", 9, "veth")
+    addSite("unnamed", 10, "veth")
+    one.machine.sh(`nft 'table inet vpn {
+      chain peers { iifname "wg*" counter accept; }
+      chain input { type filter hook input priority 0; iifname unnamed accept; }
+      chain routed { type filter hook forward priority 0; jump peers; iifname != unnamed accept; oif unnamed drop; }
+    }'`)
+    await until(() => reachesOutside("wg7"), "the device is forwarded", 60_000)
+    expect(one.machine.run("ip6tables -S OVL-GUARD")).not.toContain("unnamed")
+    one.ovl("rm --force web")
+    expect([forwarding(one), reachesOutside("wg7")]).toEqual(["1 2", true])
+    one.machine.sh(`nft delete table inet vpn; ip link del wg7; ip link del unnamed
+      sysctl -w net.ipv6.conf.all.forwarding=0 net.ipv6.conf.eth0.accept_ra=1`)
+  })
+
   test("ovl down leaves forwarding on for a later device whose packets a rule accepts", async () => {
     one.ovl("run -d --network red --name web")
     addSite("vpn", 9, "veth")

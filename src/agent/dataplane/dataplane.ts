@@ -237,9 +237,9 @@ export class DataPlane {
     if (this.#timer.last === null) return
     const { catalog, nodeId } = this.#o
     const repairs = this.#repairs.count
-    const hasOtherBridges =
-      namespaces.has(HOST_NAMESPACE) && this.#attempt("firewall", () => this.#firewall.readForeignBridges())
-    if (rules || hasOtherBridges) this.#repairFirewall(this.#hasNetworks, this.#hasEgress)
+    const hasOtherDevices =
+      namespaces.has(HOST_NAMESPACE) && this.#attempt("firewall", () => this.#firewall.readForeignDevices())
+    if (rules || hasOtherDevices) this.#repairFirewall(this.#hasNetworks, this.#hasEgress)
     const { byNamespace } = catalog.indexOfNode(nodeId)
     const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
     this.#containEach(touched)

@@ -45,7 +45,7 @@ export class HostFirewall {
   #published: readonly PublishedPort[] | null = null
   #cluster: ClusterInputs | null = null
   /** As last read: a change of the catalog does not read them. */
-  #foreignBridges: readonly string[] = []
+  #foreignDevices: readonly string[] = []
 
   constructor(options: HostFirewallOptions) {
     this.#o = options
@@ -61,10 +61,10 @@ export class HostFirewall {
   }
 
   /** Call when the host's devices or addresses may have changed. True if the rules must follow. */
-  readForeignBridges(): boolean {
-    const before = this.#foreignBridges
-    this.#foreignBridges = this.#o.kernel.foreignIpv6Bridges()
-    return before.join() !== this.#foreignBridges.join()
+  readForeignDevices(): boolean {
+    const before = this.#foreignDevices
+    this.#foreignDevices = this.#o.kernel.foreignIpv6Devices()
+    return before.join() !== this.#foreignDevices.join()
   }
 
   /** The changes that the rules need, one line each. Writes nothing. */
@@ -75,7 +75,7 @@ export class HostFirewall {
   /** Reads the rules and writes them if they differ. Returns what others had changed, one line each. */
   repair(networks: boolean, egress: boolean): string[] {
     const before = this.#key
-    this.readForeignBridges()
+    this.readForeignDevices()
     const key = this.#keyOf(networks, egress)
     const wanted = this.#wanted(networks, egress)
     const difference = this.#o.kernel.firewallDifference(wanted)
@@ -94,7 +94,7 @@ export class HostFirewall {
       ? this.#wantedPorts().map((each) => `${formatPortMapping(each)} ${each.to} ${each.to6}`)
       : []
     const ipv6 = egress ? this.#o.egressIpv6() : null
-    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6} ${this.#foreignBridges}`
+    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6} ${this.#foreignDevices}`
   }
 
   /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` does. */
@@ -139,7 +139,7 @@ export class HostFirewall {
     const ipv6 =
       address === null
         ? null
-        : { ...egressIpv6Rules(address, kernel.ipv6Facts(), facts), unguarded: this.#foreignBridges }
+        : { ...egressIpv6Rules(address, kernel.ipv6Facts(), facts), unguarded: this.#foreignDevices }
     const nodeAddress = catalog.nodes.get(this.#o.nodeId)?.address ?? ""
     const bridge = egress
       ? { address: egressAddress(), forwarding: forwardingDevices(facts), sources: egressSources(facts, nodeAddress) }

@@ -193,7 +193,7 @@ export class FakeKernel implements Kernel {
     }
   }
 
-  foreignIpv6Bridges(): string[] {
+  foreignIpv6Devices(): string[] {
     return []
   }
 

@@ -21,6 +21,7 @@ import {
   text,
   textOf,
 } from "../../netlink/nfnetlink.ts"
+import { NF_ACCEPT } from "../../netlink/nft-rules.ts"
 import {
   emptyTable,
   type InstalledJump,
@@ -31,14 +32,13 @@ import {
 import { CHAIN_PREFIX, TABLES, type TableName } from "./rules.ts"
 
 /** enum nft_chain_attributes and nft_rule_attributes (include/uapi/linux/netfilter/nf_tables.h). */
-const CHAIN = { table: 1, name: 3, policy: 5 } as const
-const RULE = { table: 1, chain: 2, handle: 3, expressions: 4, comment: 7 } as const
-const EXPRESSION = { name: 1, data: 2 } as const
+export const CHAIN = { table: 1, name: 3, hook: 4, policy: 5 } as const
+export const RULE = { table: 1, chain: 2, handle: 3, expressions: 4, comment: 7 } as const
+export const EXPRESSION = { name: 1, data: 2 } as const
 /** Of an `immediate` expression: its value, of which the verdict has the chain that the rule jumps to. */
 const IMMEDIATE_DATA = 2
 const DATA_VERDICT = 2
 const VERDICT_CHAIN = 2
-const NF_ACCEPT = 1
 
 export const nftBackend: RulesBackend = {
   read: (family) => withNfTables(family, readTables) ?? new Map(),
@@ -130,16 +130,18 @@ function readRules(rules: readonly Map<number, Buffer>[], found: InstalledTable)
   const lastHandles = new Map(rules.map((rule) => [textOf(rule.get(RULE.chain)), rule.get(RULE.handle)]))
   for (const rule of rules) {
     const chain = textOf(rule.get(RULE.chain))
-    const expressions = attributeList(rule.get(RULE.expressions) ?? Buffer.alloc(0)).map(([, each]) =>
-      attributesOf(each),
-    )
+    const expressions = expressionsOf(rule)
     const own = found.chains.get(chain)
     if (own !== undefined) own.push(fingerprint(rule, expressions))
     else found.jumps.push(...jumpOf(rule, chain, expressions, rule.get(RULE.handle) === lastHandles.get(chain)))
   }
 }
 
-type Expression = Map<number, Buffer>
+export type Expression = Map<number, Buffer>
+
+export function expressionsOf(rule: Map<number, Buffer>): Expression[] {
+  return attributeList(rule.get(RULE.expressions) ?? Buffer.alloc(0)).map(([, each]) => attributesOf(each))
+}
 
 function jumpOf(rule: Map<number, Buffer>, chain: string, expressions: Expression[], isLast: boolean): InstalledJump[] {
   const target = expressions.map(targetOf).find((each) => each.startsWith(CHAIN_PREFIX))
@@ -149,11 +151,15 @@ function jumpOf(rule: Map<number, Buffer>, chain: string, expressions: Expressio
 }
 
 /** The chain that an expression jumps to; empty if it does not. */
-function targetOf(expression: Expression): string {
-  if (textOf(expression.get(EXPRESSION.name)) !== "immediate") return ""
-  let value = expression.get(EXPRESSION.data)
-  for (const part of [IMMEDIATE_DATA, DATA_VERDICT, VERDICT_CHAIN]) value = value && attributesOf(value).get(part)
-  return textOf(value)
+export function targetOf(expression: Expression): string {
+  return textOf(verdictOf(expression).get(VERDICT_CHAIN))
+}
+
+/** The attributes of the verdict that an expression gives; none if it gives none. */
+export function verdictOf(expression: Expression): Map<number, Buffer> {
+  let value = textOf(expression.get(EXPRESSION.name)) === "immediate" ? expression.get(EXPRESSION.data) : undefined
+  for (const part of [IMMEDIATE_DATA, DATA_VERDICT]) value = value && attributesOf(value).get(part)
+  return attributesOf(value ?? Buffer.alloc(0))
 }
 
 /** All of a rule except its handle and its counters, which change. */

@@ -167,7 +167,7 @@ function filterTable(
 function guardRules({ guards, unguarded }: EgressRules): string[] {
   const exempt = unguarded.flatMap((device) => [`-i ${device}`, `-o ${device}`])
   return [
-    ...exempt.map((condition) => `${condition} ${comment("bridge of another program")} -j RETURN`),
+    ...exempt.map((condition) => `${condition} ${comment("device of another program")} -j RETURN`),
     ...guards.map((condition) => `${condition} ${comment("forwarding for workloads only")} -j DROP`),
   ]
 }
