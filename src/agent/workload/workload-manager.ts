@@ -10,7 +10,7 @@ import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/attach-target.ts"
-import type { ContainerAttach } from "../endpoints/endpoint-manager.ts"
+import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
 import { createRecord, identifyProcess } from "./create-record.ts"
 import { EtcFiles } from "./etc-files.ts"
 import {

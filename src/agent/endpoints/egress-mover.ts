@@ -1,0 +1,113 @@
+/** Moves a workload's egress interface and published ports to another of its endpoints. */
+import { asOvlError } from "../../base/errors.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
+import type { Log } from "../../base/log.ts"
+import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { foldName } from "../../model/names.ts"
+import type { PortMapping } from "../../model/port-mapping.ts"
+import type { Cluster } from "../../cluster/cluster.ts"
+import type { DataPlane } from "../dataplane/dataplane.ts"
+import type { EgressAddresses } from "./egress-addresses.ts"
+import type { PortReservations } from "./port-reservations.ts"
+import type { CatalogReplica } from "../catalog/catalog-replica.ts"
+import { endpointsOnNode } from "./endpoints-on-node.ts"
+
+export interface EgressMoverOptions {
+  cluster: Cluster
+  replica: CatalogReplica
+  dataplane: DataPlane
+  nodeId: string
+  log: Log
+}
+
+export interface WantedEgress {
+  ifname: string | null
+  ports: PortMapping[]
+  /** A listener of this host on the ports is no conflict: the workload had them a moment ago. */
+  areBound?: boolean
+}
+
+export class EgressMover {
+  readonly #o: EgressMoverOptions
+  readonly #egress: EgressAddresses
+  readonly #ports: PortReservations
+  readonly #queues = new KeyedQueue()
+  /** Endpoints of `attach` with egress, by id. The catalog has lost their records when their removal is handled. */
+  readonly #attachedEgress = new Map<string, EndpointRecord>()
+
+  constructor(options: EgressMoverOptions, egress: EgressAddresses, ports: PortReservations) {
+    this.#o = options
+    this.#egress = egress
+    this.#ports = ports
+  }
+
+  get #catalog(): Catalog {
+    return this.#o.replica.catalog
+  }
+
+  /** Call with each batch after the catalog has applied it: moves the egress of attached namespaces off removed networks. */
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    const removed = changes.flatMap(({ type, id, value }) => (type === "endpoint" && !value ? id : []))
+    for (const id of snapshot ? [...this.#attachedEgress.keys()] : removed) {
+      const endpoint = this.#attachedEgress.get(id)
+      this.#attachedEgress.delete(id)
+      if (!endpoint || this.#catalog.networks.has(endpoint.networkId)) continue
+      this.passOn(endpoint).catch((error) =>
+        this.#o.log.error("cannot move egress off a removed network", {
+          endpoint: endpoint.name,
+          why: asOvlError(error).message,
+        }),
+      )
+    }
+    for (const { type, id, value } of changes)
+      if (type === "endpoint" && value?.nodeId === this.#o.nodeId && value.origin === "attach" && value.egress)
+        this.#attachedEgress.set(id, value)
+  }
+
+  /** Call when the endpoint has been removed. */
+  async passOn({ workload, egress, ports = [] }: EndpointRecord): Promise<void> {
+    if (egress) await this.restore(workload, { ifname: egress.ifname, ports, areBound: true })
+  }
+
+  /**
+   * Gives a workload the egress interface `ifname` and the ports that it lacks, if one of its networks is not internal.
+   * `ifname` null: only an existing interface is used. Errors: port_taken, address_not_here, and those of the cluster.
+   */
+  restore(workload: string, wanted: WantedEgress): Promise<void> {
+    return this.#queues.run(foldName(workload), () => this.#restore(workload, wanted))
+  }
+
+  async #restore(workload: string, { ifname, ports, areBound }: WantedEgress): Promise<void> {
+    const own = this.#ownOf(workload)
+    if (ifname !== null && !own.some((each) => each.egress)) await this.#addEgress(workload, own, ifname)
+    const carrier = this.#ownOf(workload).find((each) => each.egress)
+    if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
+    const reserved = this.#ports.reserve(workload, ports, areBound)
+    try {
+      const { revision } = await this.#o.cluster.updateEndpoints([{ id: carrier.id, ports }])
+      await this.#o.replica.waitForRevision(revision)
+      this.#o.dataplane.reconcile()
+    } finally {
+      reserved.release()
+    }
+  }
+
+  async #addEgress(workload: string, own: readonly EndpointRecord[], ifname: string): Promise<void> {
+    const successor = own.find((each) => this.#catalog.networks.get(each.networkId)?.internal === false)
+    if (!successor) return
+    const networks = own.flatMap((each) => this.#catalog.networks.get(each.networkId) ?? [])
+    await this.#egress.reassign([{ id: successor.id, ifname, ipv6: this.#egress.getsIpv6(networks, workload) }])
+    const changed = this.#catalog.endpoints.get(successor.id)
+    try {
+      if (changed) this.#o.dataplane.attach([changed])
+    } catch (error) {
+      this.#o.log.warn("cannot move egress to another endpoint, will reconcile", { why: asOvlError(error).message })
+      this.#o.dataplane.reconcile()
+    }
+  }
+
+  #ownOf(workload: string): EndpointRecord[] {
+    return endpointsOnNode(this.#catalog, workload, this.#o.nodeId)
+  }
+}

@@ -1,0 +1,406 @@
+/**
+ * Creates this node's endpoints. The cluster assigns name and address in one transaction, then this
+ * kernel is programmed, then the call waits until every live node of the network has the endpoint's rows. When a step
+ * fails, the earlier ones are undone.
+ */
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
+import type { Log } from "../../base/log.ts"
+import { type Random, randomHex } from "../../base/random.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { withoutPrefix } from "../../model/addresses/requested-address.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import {
+  addressesOf,
+  type AttachSpec,
+  type Egress,
+  type EndpointOwner,
+  type EndpointRecord,
+} from "../../model/endpoint.ts"
+import { foldName } from "../../model/names.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import { isIpv6Only, parsePortMapping, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
+import { formatHostPorts } from "../../model/port-mapping-text.ts"
+import { requireFeature } from "../../cluster/features.ts"
+import { networkNotFound } from "../../cluster/networks/errors.ts"
+import type { EndpointSpec } from "../../cluster/cluster.ts"
+import { BridgeCapacity } from "./bridge-capacity.ts"
+import type { AttachTarget } from "./attach-target.ts"
+import type { EndpointRecords } from "./endpoint-records.ts"
+import type { EgressAddresses } from "./egress-addresses.ts"
+import { type TargetNamespace, requireFreeIfname, nextFreeIfname, resolveNamespace } from "./target-namespace.ts"
+import type { PortReservations } from "./port-reservations.ts"
+import type { CatalogReplica } from "../catalog/catalog-replica.ts"
+import type { PendingRemovals } from "./pending-removals.ts"
+import { endpointsOnNode } from "./endpoints-on-node.ts"
+
+export interface EndpointCreatorOptions {
+  replica: CatalogReplica
+  kernel: Kernel
+  pendingRemovals: PendingRemovals
+  /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
+  tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
+  nodeId: string
+  random: Random
+  log: Log
+}
+
+/**
+ * Name of the egress interface in containers. Runtimes name the interfaces of a container eth0, eth1, ... in the order of its
+ * networks, so ovl must not use these names.
+ */
+const CONTAINER_EGRESS_IFNAME = "egress0"
+
+/** An attach for a container runtime. */
+export interface ContainerAttach extends AttachSpec {
+  owner?: EndpointOwner
+  /** Published ports. They need an egress interface, so the network must not be internal. */
+  ports?: PortMapping[]
+  /** The runtime listens on the host ports itself, to reserve them. */
+  portsAreBound?: boolean
+  /** Additional DNS names of the workload. */
+  aliases?: string[]
+}
+
+/** An endpoint whose interface another program moves into its container. The cluster chooses omitted fields. */
+export interface PlacedEndpoint {
+  /** The program's name, such as `docker`; used in messages and in the endpoint's provisional name. */
+  program: string
+  /** Name or id. */
+  network: string
+  ip?: string
+  ip6?: string
+  mac?: string
+}
+
+/** Name prefix of interfaces that wait in the host's namespace; 11 random digits follow. */
+const PLACED_IFNAME_PREFIX = "ovlc"
+
+/** One interface of a workload of `run`. Null: chosen by the cluster. */
+export interface WorkloadInterface {
+  network: NetworkRecord
+  /** Left out, or taken: the first free ethN. */
+  ifname: string | undefined
+  ip: string | null
+  ip6: string | null
+  mac: string | null
+  /** Left out: it has the egress, if no earlier one has. */
+  egress: boolean | undefined
+}
+
+export interface WorkloadEndpoints {
+  workload: string
+  interfaces: WorkloadInterface[]
+  netns: string
+  egressIfname?: string | null
+  ports: PortMapping[]
+  /** Additional DNS names of the workload. */
+  aliases: string[]
+}
+
+export class EndpointCreator {
+  readonly #o: EndpointCreatorOptions
+  readonly #records: EndpointRecords
+  readonly #egress: EgressAddresses
+  readonly #ports: PortReservations
+  readonly #capacity: BridgeCapacity
+  /** Attaches to the same namespace run one after another, because they choose interface names there. */
+  readonly #queues = new KeyedQueue()
+
+  constructor(
+    options: EndpointCreatorOptions,
+    records: EndpointRecords,
+    egress: EgressAddresses,
+    ports: PortReservations,
+  ) {
+    this.#o = options
+    this.#records = records
+    this.#egress = egress
+    this.#ports = ports
+    this.#capacity = new BridgeCapacity(options.replica.catalog, options.nodeId)
+  }
+
+  get #catalog(): Catalog {
+    return this.#o.replica.catalog
+  }
+
+  /** Errors: network_not_found, network_repeated. */
+  resolveNetworks(references: readonly string[]): NetworkRecord[] {
+    const networks = references.map((reference) => {
+      const network = this.#catalog.findNetwork(reference)
+      if (network) return network
+      throw networkNotFound(reference, this.#catalog.namesOf("networks"))
+    })
+    if (new Set(networks).size < networks.length)
+      throw new OvlError("network_repeated", `cannot join ${references.join(", ")}: a network is named twice`, {
+        kind: "invalid",
+        hint: "name each network once",
+      })
+    return networks
+  }
+
+  /**
+   * Creates those endpoints that a workload of `run` does not have yet. Its first ones get the egress interface, which
+   * carries the published ports. Errors: port_without_egress, port_taken, address_not_here, and those of the cluster.
+   */
+  createForWorkload(request: WorkloadEndpoints): Promise<void> {
+    const netnsId = this.#o.kernel.identify(request.netns)
+    if (netnsId === null) throw new OvlError("netns_not_found", `no namespace ${request.netns}`, { kind: "not_found" })
+    return this.#queues.run(netnsId, async () => {
+      // One call of the cluster creates one egress interface.
+      const further = request.interfaces.filter(({ egress }, index) => index > 0 && egress)
+      for (const interfaces of [
+        request.interfaces.filter((each) => !further.includes(each)),
+        ...further.map((each) => [each]),
+      ])
+        await this.#createForWorkload({ ...request, interfaces }, netnsId)
+    })
+  }
+
+  #reservePorts(
+    { workload, networks, ports }: { workload: string; networks: NetworkRecord[]; ports: PortMapping[] },
+    ipv6: boolean,
+    areBound = false,
+  ) {
+    if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
+    const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
+    if (long) requireFeature(this.#catalog, "long_port_ranges", `port range ${formatHostPorts(long)}`)
+    return this.#ports.reserve(workload, ports, areBound)
+  }
+
+  async #createForWorkload(request: WorkloadEndpoints, netnsId: string): Promise<void> {
+    const { workload, netns } = request
+    const own = this.#ownOf(workload).filter((each) => each.netns === netns)
+    const interfaces = request.interfaces.filter(({ network }) => !own.some((each) => each.networkId === network.id))
+    if (interfaces.length === 0) return
+    const networks = interfaces.map(({ network }) => network)
+    const hasEgress = own.some((each) => each.egress)
+    const egress = interfaces.findIndex((each) => !each.network.internal && (each.egress ?? !hasEgress))
+    const ports = own.length === 0 ? request.ports : []
+    if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks)
+    const taken = own.length === 0 ? [] : [...(this.#o.kernel.observeWorkload(netns)?.interfaces ?? [])]
+    const claim = (wanted: string | null | undefined) => {
+      taken.push(wanted && !taken.includes(wanted) ? wanted : nextFreeIfname(taken))
+      return taken.at(-1)!
+    }
+    const isNameFree = own.every(({ name }) => foldName(name) !== foldName(workload))
+    const specs = interfaces.map(
+      ({ network, ifname, ip, ip6, mac }, index): EndpointSpec => ({
+        networkId: network.id,
+        nodeId: this.#o.nodeId,
+        workload,
+        name: index === 0 && isNameFree ? workload : `${workload}.${network.name}`,
+        ip: requestedOn(network, ip),
+        ip6: requestedOn(network, ip6),
+        mac,
+        ifname: claim(ifname),
+        netns,
+        netnsId,
+        origin: "run",
+        egress: null,
+        ports: index === egress ? ports : [],
+        ...aliasesField(request.aliases),
+      }),
+    )
+    const ipv6 = egress >= 0 && this.#egress.getsIpv6(networks, workload)
+    const reserved = this.#reservePorts({ workload, networks, ports }, ipv6)
+    await this.#create(specs, egress < 0 ? null : { index: egress, ifname: claim(request.egressIfname), ipv6 }).finally(
+      reserved.release,
+    )
+  }
+
+  /**
+   * Adds an interface to an existing namespace. Errors: netns_*, pid_not_found, ifname_*, already_connected (conflict),
+   * and those of the cluster; with ports, those of `createForWorkload`; with an owner, nodes_too_old.
+   */
+  attach(spec: ContainerAttach): Promise<EndpointRecord> {
+    const namespace = resolveNamespace(spec, this.#o.kernel)
+    const workload = spec.name ?? `e${randomHex(this.#o.random, 8)}`
+    return this.#attachIn(namespace, { workload, origin: "attach" }, spec)
+  }
+
+  /**
+   * Creates an endpoint whose interface another program moves into its container, as Docker does. The interface waits
+   * in the host's namespace under the record's `ifname`; call `recordPlacement` when it has been moved. Errors:
+   * network_not_found, nodes_too_old, and those of the cluster.
+   */
+  async createPlaced(spec: PlacedEndpoint): Promise<EndpointRecord> {
+    const network = this.resolveNetworks([spec.network])[0]!
+    requireFeature(this.#catalog, "placed_endpoints", `endpoint of ${spec.program}`)
+    const unnamed = `${spec.program}-${randomHex(this.#o.random, 12)}`
+    const endpoint: EndpointSpec = {
+      networkId: network.id,
+      nodeId: this.#o.nodeId,
+      workload: unnamed,
+      name: unnamed,
+      ip: requestedOn(network, spec.ip),
+      ip6: requestedOn(network, spec.ip6),
+      mac: spec.mac ?? null,
+      ifname: `${PLACED_IFNAME_PREFIX}${randomHex(this.#o.random, 11)}`,
+      netns: HOST_NAMESPACE,
+      netnsId: null,
+      origin: "attach",
+      egress: null,
+      owner: { program: spec.program, id: "", ifname: "" },
+    }
+    const [record] = await this.#create([endpoint], null)
+    return record!
+  }
+
+  /** Adds an interface to a workload of this node. Errors: those of `attach`. */
+  async connect(target: AttachTarget, spec: Omit<ContainerAttach, "netns" | "pid" | "name">): Promise<EndpointRecord> {
+    const endpoint = await this.#attachIn(
+      resolveNamespace({ ...spec, netns: target.netns }, this.#o.kernel),
+      target,
+      spec,
+    )
+    // A workload of `run` has IPv6 egress if any of its networks has IPv6.
+    if (target.origin === "run" && addressesOf(endpoint).some((address) => familyOf(address) === 6))
+      await this.#egress
+        .renumber()
+        .catch((error) =>
+          this.#o.log.warn("no IPv6 egress", { endpoint: endpoint.name, why: asOvlError(error).message }),
+        )
+    return endpoint
+  }
+
+  #attachIn(
+    namespace: TargetNamespace,
+    { workload, origin }: Pick<AttachTarget, "workload" | "origin">,
+    spec: ContainerAttach,
+  ): Promise<EndpointRecord> {
+    const { owner, ports = (spec.publish ?? []).map(parsePortMapping), aliases = [] } = spec
+    return this.#queues.run(namespace.id, async () => {
+      const network = this.resolveNetworks([spec.network])[0]!
+      if (owner) requireFeature(this.#catalog, "endpoint_owners", `endpoint of ${owner.program}`)
+      if (ports.length > 0 && network.internal) throw portsWithoutEgress(workload, [network])
+      if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)
+      const seen = this.#o.kernel.observeWorkload(namespace.path)
+      if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`, { kind: "not_found" })
+      this.#requireNotConnected(workload, namespace.id, network)
+      const ifname =
+        spec.ifname === undefined ? nextFreeIfname(seen.interfaces) : requireFreeIfname(spec.ifname, seen.interfaces)
+      const wantsEgress = !network.internal && (spec.egress ?? (ports.length > 0 || !seen.defaultRoute))
+      const wantsIpv6 = wantsEgress && (spec.egress === true || !seen.defaultRoute6)
+      const ipv6 = wantsIpv6 && this.#egress.getsIpv6([network], workload)
+      const endpoint: EndpointSpec = {
+        networkId: network.id,
+        nodeId: this.#o.nodeId,
+        workload,
+        name: this.#isNameInUse(workload, namespace.id) ? `${workload}.${network.name}` : workload,
+        ip: requestedOn(network, spec.ip),
+        ip6: requestedOn(network, spec.ip6),
+        mac: spec.mac ?? null,
+        ifname,
+        netns: namespace.path,
+        netnsId: namespace.id,
+        origin,
+        egress: null,
+        ports,
+        ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
+        ...(owner ? { owner } : {}),
+      }
+      const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])
+      const reserved = this.#reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)
+      try {
+        const [record] = await this.#create([endpoint], wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null)
+        return record!
+      } finally {
+        reserved.release()
+      }
+    })
+  }
+
+  #ownOf(workload: string): EndpointRecord[] {
+    return endpointsOnNode(this.#catalog, workload, this.#o.nodeId)
+  }
+
+  /**
+   * A workload can be on a network once. The same name in another namespace is another workload, which the cluster
+   * rejects.
+   */
+  #requireNotConnected(workload: string, netnsId: string, network: NetworkRecord): void {
+    if (!this.#ownOf(workload).some((each) => each.netnsId === netnsId && each.networkId === network.id)) return
+    throw new OvlError("already_connected", `workload ${workload}: on network ${network.name} already`, {
+      kind: "conflict",
+      hint: "`ovl endpoint ls` lists the endpoints of each network",
+    })
+  }
+
+  /** True if another endpoint of the same workload already has the plain name. */
+  #isNameInUse(workload: string, netnsId: string): boolean {
+    const folded = foldName(workload)
+    return this.#ownOf(workload).some((each) => foldName(each.name) === folded && each.netnsId === netnsId)
+  }
+
+  /** An additional endpoint inherits the aliases of the workload's other endpoints. */
+  #aliasesOf(workload: string, netnsId: string): string[] {
+    const others = this.#ownOf(workload).filter((each) => each.netnsId === netnsId)
+    return others.find(({ aliases }) => aliases)?.aliases ?? []
+  }
+
+  async #create(
+    specs: EndpointSpec[],
+    egress: { index: number; ifname: string; ipv6: boolean } | null,
+  ): Promise<EndpointRecord[]> {
+    const { replica, pendingRemovals, random, tunnel } = this.#o
+    const networkIds = [...new Set(specs.map((spec) => spec.networkId))]
+    await tunnel?.prepare(networkIds)
+    // All endpoints of the network must be known before its first local endpoint is programmed.
+    const release = await replica.holdNetworks(networkIds)
+    // A pending removal may still hold the requested name.
+    if (pendingRemovals.size > 0) await pendingRemovals.send()
+    let reserved: Egress | null = null
+    let ports: { release: () => void } | null = null
+    try {
+      reserved = egress ? this.#egress.reserve(egress.ifname, egress.ipv6) : null
+      const wanted = specs.map((spec, index) => ({
+        ...spec,
+        id: randomHex(random, 64),
+        egress: index === egress?.index ? reserved : null,
+      }))
+      ports = this.#capacity.reserve(wanted)
+      const records = await this.#records.create(wanted, () => this.#egress.reportSubnet(reserved))
+      await tunnel?.awaitHandshakes(networkIds)
+      return records
+    } finally {
+      ports?.release()
+      if (reserved) this.#egress.release(reserved)
+      release()
+    }
+  }
+}
+
+/** Left out without aliases, because an older server rejects the field. */
+function aliasesField(aliases: string[]): Pick<EndpointSpec, "aliases"> {
+  return aliases.length > 0 ? { aliases } : {}
+}
+
+function portsWithoutEgress(workload: string, networks: readonly NetworkRecord[]): OvlError {
+  const why = `${networks.map(({ name }) => name).join(", ")} ${networks.length > 1 ? "are" : "is"} internal`
+  return new OvlError("port_without_egress", `cannot publish ports of ${workload}: ${why}`, {
+    kind: "invalid",
+    hint: "connect it to a network that is not --internal",
+  })
+}
+
+function portsWithEgressOff(workload: string): OvlError {
+  return new OvlError("port_without_egress", `cannot publish ports of ${workload}: they need an egress interface`, {
+    kind: "invalid",
+    hint: "leave out --no-egress",
+  })
+}
+
+function portsWithoutIpv6(workload: string, networks: readonly NetworkRecord[]): OvlError {
+  const why = `${networks.map(({ name }) => name).join(", ")} ${networks.length > 1 ? "have" : "has"} no IPv6 egress`
+  return new OvlError("port_without_egress", `cannot publish IPv6 ports of ${workload}: ${why}`, {
+    kind: "invalid",
+    hint: "connect it to a network that has an IPv6 subnet and is not --internal, on a host with IPv6",
+  })
+}
+
+function requestedOn(network: NetworkRecord, address: string | null | undefined): string | null {
+  return address == null ? null : withoutPrefix(address, network.subnets)
+}
