@@ -8,6 +8,12 @@ export const CLUSTER_CODES = {
     causes: "It is not running, uses another --run-dir, or runs on another host.",
     remedy: "Check `systemctl status ovl`; start it with `ovl serve` or `ovl join`, or give its socket with --socket.",
   },
+  daemon_elsewhere: {
+    kinds: ["conflict"],
+    means: "`ovl down --socket PATH` names a node that is not known to be in the caller's namespaces.",
+    causes: "The node is in a container or a lab, or its daemon has ended and this host has another node.",
+    remedy: "Run `ovl down --run-dir DIR` in that node's network and mount namespaces.",
+  },
   daemon_silent: {
     kinds: ["unavailable"],
     means: "The daemon accepts the request but does not answer in time.",

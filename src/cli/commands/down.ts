@@ -1,5 +1,5 @@
 import { existsSync, readdirSync } from "node:fs"
-import { join, resolve } from "node:path"
+import { join } from "node:path"
 import { defineCommand } from "../command.ts"
 import { DATA_DIR_OPTION } from "../daemon/options.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../ended-objects.ts"
@@ -27,10 +27,11 @@ export const down = defineCommand({
     const { all, "dry-run": dryRun } = context.options
     requireRoot(context.io, "down", "to remove namespaces and interfaces")
     const { recordedDataDir } = await import("../../agent/host/run-dir.ts")
-    const { runDir } = context.settings
-    if (resolve(context.settings.socket) !== resolve(runDir, "ovl.sock"))
-      context.notice(`down: --socket has no effect: this stops the node of --run-dir ${runDir}`)
-    const isGiven = context.origins["data-dir"] !== "default"
+    const { runDirToRemove } = await import("../daemon/chosen-node.ts")
+    const runDir = runDirToRemove(context)
+    // A variable or the file has the data directory of the default node.
+    const origin = context.origins["data-dir"]
+    const isGiven = runDir === context.settings.runDir ? origin !== "default" : origin === "line"
     const dataDir = (isGiven ? null : recordedDataDir(runDir)) ?? context.options["data-dir"]
     const ended = await objectsOfNode(runDir)
     if (all) ended.push(`data in ${dataDir}`)

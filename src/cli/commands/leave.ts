@@ -15,10 +15,12 @@ export const leave = defineCommand({
   arguments: {},
   options: {},
   async run(context) {
+    const { socketBehind } = await import("../daemon/chosen-node.ts")
+    const runDir = dirname(socketBehind(context.settings.socket))
     const client = await context.client()
     await withProgress(context, client.leave(), "leaving the cluster")
     const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
-    const cleaned = awaitCleanUp(dirname(context.settings.socket), (ms) => context.sleep(ms))
+    const cleaned = awaitCleanUp(runDir, (ms) => context.sleep(ms))
     await withProgress(context, cleaned, "cleaning up")
     context.writeResult({ left: true }, () => "")
     context.notice("this node has left its cluster")

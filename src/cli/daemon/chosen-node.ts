@@ -1,0 +1,81 @@
+/** Finds the run directory of the node that `--socket` names, for commands that work on the node's files. */
+import { readdirSync, readlinkSync, realpathSync, type Stats, statSync } from "node:fs"
+import { basename, dirname, resolve } from "node:path"
+import { runningDaemon } from "../../agent/host/daemon-lock.ts"
+import { pidFile, recordedDataDir, socketPath } from "../../agent/host/run-dir.ts"
+import { OvlError } from "../../base/errors.ts"
+import type { Context } from "../context.ts"
+import { usageError } from "../usage-error.ts"
+
+/** The kernel's limit, see path_resolution(7). */
+const LINKS_MAX = 40
+
+/** Follows symbolic links to the socket, also when it is gone. */
+export function socketBehind(link: string): string {
+  let path = resolve(link)
+  try {
+    for (let links = 0; links < LINKS_MAX; links++) path = resolve(dirname(path), readlinkSync(path))
+  } catch {
+    // It is not a link.
+  }
+  return path
+}
+
+/**
+ * The run directory of the node that `down` removes. `down` clears the caller's own namespaces, so a node that only the
+ * socket names must be in them. Errors: options_conflict, no_daemon, daemon_elsewhere.
+ */
+export function runDirToRemove({ settings, origins }: Pick<Context, "settings" | "origins">): string {
+  const socket = socketBehind(settings.socket)
+  if (isSameFile(socket, resolve(socketPath(settings.runDir)))) return settings.runDir
+  if (origins["run-dir"] === "line") {
+    if (origins.socket !== "line") return settings.runDir
+    throw usageError("options_conflict", "down: --socket and --run-dir name different nodes", "leave out one of them")
+  }
+  const runDir = dirname(socket)
+  if (socket !== socketPath(runDir) || recordedDataDir(runDir) === null)
+    throw new OvlError("no_daemon", `down: no node has the socket ${settings.socket}`, {
+      kind: "unavailable",
+      hint: "if the node is down already, name it with --run-dir and --data-dir",
+    })
+  const pid = runningDaemon(runDir)
+  // Without a daemon, the objects in this kernel may be those of the default node.
+  const isHere =
+    pid === null ? recordedDataDir(settings.runDir) === null && isMountedHere(runDir) : runsHere(pid, runDir)
+  if (isHere) return runDir
+  throw new OvlError("daemon_elsewhere", `down: the node of ${settings.socket} may be in other namespaces`, {
+    kind: "conflict",
+    hint: "run `ovl down --run-dir DIR` in that node's network and mount namespaces",
+  })
+}
+
+/** False for a path through /proc/PID/root of another mount namespace. */
+function isMountedHere(dir: string): boolean {
+  try {
+    return isSameFile(dir, realpathSync(dir))
+  } catch {
+    return false
+  }
+}
+
+/** The pid may be one of another pid namespace, so the process must also hold the pid file. */
+function runsHere(pid: number, runDir: string): boolean {
+  if (!["net", "mnt"].every((kind) => isSameFile(`/proc/${pid}/ns/${kind}`, `/proc/self/ns/${kind}`))) return false
+  return readdirSync(`/proc/${pid}/fd`).some((fd) => isSameFile(`/proc/${pid}/fd/${fd}`, pidFile(runDir)))
+}
+
+/** Two absolute paths that do not exist are the same if they have one name in the same directory. */
+function isSameFile(a: string, b: string): boolean {
+  if (a === b) return true
+  const [first, second] = [statOrNull(a), statOrNull(b)]
+  if (first || second) return first?.dev === second?.dev && first?.ino === second?.ino
+  return basename(a) === basename(b) && isSameFile(dirname(a), dirname(b))
+}
+
+function statOrNull(path: string): Stats | null {
+  try {
+    return statSync(path)
+  } catch {
+    return null
+  }
+}
