@@ -73,6 +73,7 @@ describe("errors", () => {
 
   test("a closed pipe is not an error", async () => {
     const client = {
+      workloads: () => [],
       logs: () => {
         throw new BrokenPipe()
       },

@@ -86,6 +86,8 @@ export const workloadViewSchema = z.object({
   /** Why it ended or waits: `oom` if the memory limit was reached, or a sentence. */
   reason: z.string().nullish(),
   limits: limitsSchema.optional(),
+  /** True for an `ovl run` without -d. Daemons before 0.3.0 do not send it. */
+  foreground: z.boolean().optional(),
 })
 export type WorkloadView = z.infer<typeof workloadViewSchema>
 

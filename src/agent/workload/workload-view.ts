@@ -32,6 +32,7 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
     restarting: isRestarting(record),
     reason: record.reason,
     limits: record.limits,
+    foreground: record.foreground,
   }
 }
 

@@ -1,3 +1,6 @@
+import { findByIdPrefix } from "../../model/id-prefix.ts"
+import { foldName } from "../../model/names.ts"
+import type { WorkloadView } from "../../model/workload.ts"
 import { defineCommand } from "../command.ts"
 import { usageError } from "../usage-error.ts"
 
@@ -30,6 +33,8 @@ export const logs = defineCommand({
     if (json && follow)
       throw usageError("json_endless", "logs: --json and --follow exclude each other", "leave out one of them")
     const client = await context.client()
+    const why = whyNoLog(await client.workloads(), name)
+    if (why !== null) context.notice(`logs: ${why}`)
     const decoder = new TextDecoder()
     let text = ""
     for await (const chunk of client.logs(name, { follow, tail })) {
@@ -40,3 +45,11 @@ export const logs = defineCommand({
     return 0
   },
 })
+
+function whyNoLog(workloads: readonly WorkloadView[], reference: string): string | null {
+  const folded = foldName(reference)
+  const workload = workloads.find(({ name }) => foldName(name) === folded) ?? findByIdPrefix(workloads, folded)
+  if (workload?.foreground) return `${workload.name} has no log: its output goes to the caller of \`ovl run\``
+  if (workload?.command.length !== 0) return null
+  return `${workload.name} has no log: it has no command, and the output of \`ovl exec\` goes to its caller`
+}

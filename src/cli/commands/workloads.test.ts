@@ -105,6 +105,7 @@ test("ps, with escaped control characters in a command", async () => {
 test("logs are written unchanged", async () => {
   const asked: unknown[] = []
   const client = {
+    workloads: () => [{ ...WORKLOAD, command: ["httpd"] }],
     logs: async function* (name: string, options: unknown) {
       asked.push(name, options)
       yield new TextEncoder().encode("one\n")
@@ -115,6 +116,23 @@ test("logs are written unchanged", async () => {
   expect(asked).toEqual(["web", { follow: true }])
   const json = await ovl(line("logs web --json"), { client })
   expect(JSON.parse(json.stdout)).toEqual({ name: "web", text: "one\ntwo" })
+})
+
+test.each([
+  [
+    "WEB",
+    { command: [] },
+    "logs: web has no log: it has no command, and the output of `ovl exec` goes to its caller\n",
+  ],
+  [
+    WORKLOAD.id.slice(0, 12),
+    { foreground: true },
+    "logs: web has no log: its output goes to the caller of `ovl run`\n",
+  ],
+  ["web", { foreground: false }, ""],
+])("logs %s of a workload with %j", async (name, fields, stderr) => {
+  const client = { workloads: () => [{ ...WORKLOAD, command: ["httpd"], ...fields }], logs: () => [] }
+  expect(await ovl(["logs", name], { client })).toEqual({ status: 0, stdout: "", stderr })
 })
 
 test("--json and --follow exclude each other", async () => {
