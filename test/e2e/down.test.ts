@@ -76,8 +76,19 @@ describeAsRoot("down and leave", () => {
         .filter((line) => !line.startsWith(two.dataDir))
         .join("\n")
     const haveSaved = await runSavers(two, "down")
-    two.ovl("down")
+    const script = "trap 'exit 0' TERM; echo $$ up; while :; do sleep 0.1; done"
+    const foreground = two.machine.start([
+      ...ovlCommand(),
+      ..."run --network red --name fg -- sh -c".split(" "),
+      script,
+    ])
+    await foreground.waitForOutput(" up")
+    const pids = () => two.json<{ pid: number }[]>("ps").map(({ pid }) => pid)
+    await until(() => pids().includes(Number.parseInt(foreground.stdout, 10)), "the daemon has the command's pid")
+    expect(two.try("logs fg").stderr).toContain("fg has no log")
+    two.machine.run(["env", "OVL_RUN_DIR=/run/other", ...ovlCommand(), "down", "--socket", "/run/ovl/ovl.sock"])
     expect(haveSaved()).toBe(true)
+    expect((await foreground.ended).stderr).not.toContain("cannot reach the daemon")
     await two.daemon?.ended
     expect(withoutData(traces(two))).toBe(withoutData(before.get("n2")!))
     expect(existsSync(two.dataDir)).toBe(true)
@@ -178,6 +189,8 @@ describeAsRoot("two daemons on one machine, set up by hand", () => {
       const daemon = machine.start([...unshare.split(" "), inner])
       await daemon.waitForOutput("is ready")
       const pid = String(daemon.innerPid)
+      const outside = machine.try([...ovlCommand(), "down", "--socket", `/proc/${pid}/root/run/ovl/ovl.sock`])
+      expect(outside).toMatchObject({ status: 4, stderr: expect.stringContaining("other namespaces") })
       return (line: string) => machine.try(["nsenter", "-t", pid, "-m", "-n", ...ovl.split(" "), ...line.split(" ")])
     }
     const one = await byHand("h1", "serve --advertise 192.168.7.1")

@@ -211,7 +211,10 @@ export const run = defineCommand({
         context.notice(`run: ${workload.name} was killed: out of memory`)
     } finally {
       // If the daemon does not answer, it notices the end by itself; the exit status stays the command's.
-      await client.workloadEnded(workload.name, exitStatus).catch((error: unknown) => context.reportError(error))
+      await client.workloadEnded(workload.name, exitStatus).catch((error: unknown) => {
+        // `ovl down` stops the daemon before the command.
+        if (asOvlError(error).code !== "no_daemon") context.reportError(error)
+      })
     }
     return exitStatus
   },
