@@ -195,6 +195,16 @@ describeAsRoot("egress by IPv6", () => {
     await until(() => one.status().kernel.inSync, "in sync")
   })
 
+  test("a further egress interface has IPv6 at once, as after a restart of the daemon", () => {
+    one.ovl("network create only4 --subnet 10.99.0.0/24")
+    one.ovl("run -d --network six --name twice")
+    one.ovl("network connect only4 twice --egress")
+    expect(one.ovl("exec twice ip -6 addr show dev eth3 scope global")).toContain("inet6")
+    expect(reaches("twice", FAR)).toBe(true)
+    one.ovl("rm --force twice")
+    one.ovl("network rm only4")
+  })
+
   test("a device that accepts router advertisements keeps accepting them", () => {
     expect(one.machine.run("sysctl -n net.ipv6.conf.eth0.accept_ra").trim()).toBe("2")
     expect(before).toContain("net.ipv6.conf.eth0.accept_ra = 1")

@@ -257,7 +257,8 @@ export class EndpointCreator {
       spec,
     )
     // A workload of `run` has IPv6 egress if any of its networks has IPv6.
-    if (target.origin === "run" && addressesOf(endpoint).some((address) => familyOf(address) === 6))
+    const hasIpv6 = addressesOf(endpoint).some((address) => familyOf(address) === 6)
+    if (target.origin === "run" && (hasIpv6 || endpoint.egress))
       await this.#egress
         .renumber()
         .catch((error) =>
