@@ -45,6 +45,7 @@ export const uninstall = defineCommand({
       const { uninstallRuntime } = await import("../service/runtime-commands.ts")
       return uninstallRuntime(context, runtime)
     }
+    context.warnIgnored(["socket"], "uninstall stops the installed service")
     const root = rootOf(options.root, io.cwd())
     const dryRun = options["dry-run"]
     if (root === "" && !dryRun) {

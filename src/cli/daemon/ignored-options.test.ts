@@ -5,6 +5,7 @@ import { join } from "node:path"
 import { saveIdentity } from "../../agent/host/identity.ts"
 import { unitArguments } from "../service/unit-arguments.ts"
 import { ovl } from "../testing.ts"
+import { ignoredOnHost } from "./ignored-options.ts"
 
 const dir = mkdtempSync(join(tmpdir(), "ovl-ignored-"))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -57,7 +58,15 @@ test.each([
   [`install cni --root ${dir} --dry-run --force --name a`, "--force --name"],
   [`uninstall cni --root ${dir} --dry-run --purge`, "--purge"],
   [`uninstall --root ${dir} --dry-run --purge`, "--purge"],
+  [`uninstall podman --root ${dir} --dry-run --data-dir /d`, "--data-dir"],
+  [`uninstall --root ${dir} --dry-run --socket /s`, "--socket"],
+  [`uninstall --root ${dir} --dry-run --data-dir /d`, ""],
   ["serve --passphrase-file /p", "--passphrase-file"],
+  ["raft recover --data-dir /d", "--data-dir"],
+  ["raft recover", ""],
+  ["kv watch --json a -- true", "--json"],
+  ["kv watch --json a", ""],
+  ["graph --format dot", ""],
   ["kv get --keys --recurse --separator : a", "--separator"],
   ["kv get --keys --separator : a", ""],
   ["graph --json --format dot", "--format"],
@@ -68,9 +77,24 @@ test.each([
   const client = {
     networks: () => [],
     nodes: () => [],
+    recover: async () => ({ node: "n1", removed: [] }),
     attach: async () => endpoint(),
     connect: async () => endpoint(),
   }
   const { stderr } = await ovl(words.split(" "), { client, kv: { keys: () => [] } })
   expect(ignoredIn(stderr)).toBe(expected)
+})
+
+test.each([
+  [{}, {}, ""],
+  [{ socket: "/run/other.sock" }, {}, "--socket"],
+  [{ quiet: true, verbose: true }, {}, "--quiet"],
+  [{ quiet: true }, { docker: "off" }, ""],
+  [{}, { docker: dir }, ""],
+  [{}, { docker: join(dir, "docker.sock") }, "--docker"],
+])("a daemon with %j and %j ignores: %s", (given, { docker }: { docker?: string }, expected) => {
+  const settings = { socket: "/run/ovl/ovl.sock", runDir: "/run/ovl", quiet: false, verbose: false, ...given }
+  const origins = { docker: docker === undefined ? "default" : "line" } as const
+  const warnings = ignoredOnHost({ origins, settings }, { docker: docker ?? join(dir, "default.sock") })
+  expect(warnings.map((warning) => warning.split(" ")[0]).join(" ")).toBe(expected)
 })

@@ -1,5 +1,8 @@
-/** Finds the options of `serve`, `join` and `install` that have no effect on a node. Pure. */
+/** Finds the options of `serve`, `join` and `install` that have no effect on a node. */
+import { existsSync } from "node:fs"
+import { resolve } from "node:path"
 import type { Identity } from "../../agent/host/identity.ts"
+import type { Context, Settings } from "../context.ts"
 import type { Origin } from "../option.ts"
 import { KV_VALUE_MAX_BYTES } from "../../base/limits.ts"
 import { BACKUP_OPTIONS } from "./backup-options.ts"
@@ -43,6 +46,20 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
     warnings.push("--kv-max-value has no effect on transactions: this node is a client, and the servers check them")
   if (node.servers?.every((server) => portOf(server) !== portOf(options.bind)))
     ignored("bind", "a client only listens for servers that have moved, and they connect to their own port")
+  return warnings
+}
+
+/** The same for options that depend on the host or on each other. */
+export function ignoredOnHost(
+  { origins, settings }: Pick<Context, "origins"> & { settings: Omit<Settings, "config" | "json" | "noColor"> },
+  { docker }: Pick<DaemonValues, "docker">,
+): string[] {
+  const warnings: string[] = []
+  if (resolve(settings.socket) !== resolve(settings.runDir, "ovl.sock"))
+    warnings.push("--socket has no effect: a daemon's socket is always ovl.sock in its run directory")
+  if (origins.docker !== "default" && docker !== "off" && !existsSync(docker))
+    warnings.push(`--docker has no effect until ${docker} exists`)
+  if (settings.quiet && settings.verbose) warnings.push("--quiet has no effect: --verbose is set")
   return warnings
 }
 

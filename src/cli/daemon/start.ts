@@ -1,5 +1,4 @@
 /** Starts the daemon for `serve` and `join`. Everything large is imported after the options have been checked. */
-import { existsSync } from "node:fs"
 import { resolve } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
@@ -8,7 +7,7 @@ import type { RestoreRequest } from "../../daemon/restore/restore-backup.ts"
 import { backupSchedule } from "./backup-options.ts"
 import { requireRoot } from "../preconditions.ts"
 import type { TokenSource } from "./join-token.ts"
-import { ignoredOptions } from "./ignored-options.ts"
+import { ignoredOnHost, ignoredOptions } from "./ignored-options.ts"
 import { isJournal } from "./journal.ts"
 import { checkDaemonOptions, checkJoin, type DaemonValues } from "./options.ts"
 
@@ -82,16 +81,6 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   // The executable starts with raised thresholds of the JIT compiler (scripts/compile.ts).
   Bun.unsafe.setJITPolicy(1)
   return daemon.done
-}
-
-function ignoredOnHost({ origins, settings }: DaemonContext, { docker }: DaemonValues): string[] {
-  const warnings: string[] = []
-  if (resolve(settings.socket) !== resolve(settings.runDir, "ovl.sock"))
-    warnings.push("--socket has no effect: a daemon's socket is always ovl.sock in its run directory")
-  if (origins.docker !== "default" && docker !== "off" && !existsSync(docker))
-    warnings.push(`--docker has no effect until ${docker} exists`)
-  if (settings.quiet && settings.verbose) warnings.push("--quiet has no effect: --verbose is set")
-  return warnings
 }
 
 /** Undefined where the flag is neither switched on nor off. */
