@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { saveIdentity } from "../../agent/host/identity.ts"
+import { writeManifest } from "../service/manifest.ts"
 import { unitArguments } from "../service/unit-arguments.ts"
 import { ovl } from "../testing.ts"
 import { ignoredOnHost } from "./ignored-options.ts"
@@ -50,6 +51,21 @@ test("a prefix in the environment does not reach the unit of a join", async () =
   const given = { values: { "kv-prefix": "swarm" }, origins: { "kv-prefix": "variable" } } as const
   const start = unitArguments({ ...given, words: ["join"], cwd: "/", resumes: true, before: null })
   expect([start.words, ignoredIn(stderr)]).toEqual([["join"], "--kv-prefix"])
+})
+
+test.each([
+  ["install", {}, ""],
+  ["install --token x", {}, "--token"],
+  ["install", { OVL_HTTP: "off" }, "OVL_HTTP"],
+  ["install", { OVL_NAME: "n1" }, ""],
+  ["uninstall --data-dir /srv/ovl", {}, ""],
+  ["uninstall --data-dir /srv/other", {}, "--data-dir"],
+])("with an installed service, ovl %s and %j ignores: %s", async (words, env, expected) => {
+  const root = join(dir, "installed")
+  const directories = { dataDir: "/srv/ovl", runDir: "/run/ovl" }
+  writeManifest(root, { version: 1, start: ["serve", "--name=n1"], ...directories, files: [], directories: [] })
+  const { stderr } = await ovl([...words.split(" "), "--root", root, "--dry-run"], { env })
+  expect(ignoredIn(stderr)).toBe(expected)
 })
 
 const endpoint = () => ({ name: "a", network: "red", egress: null })
