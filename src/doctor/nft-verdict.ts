@@ -67,13 +67,16 @@ export class Ruleset {
   readonly #chains: Chain[]
   readonly #rules: Map<string, Rule[]>
 
-  /** Throws if the text is not nft's. */
-  constructor(json: string) {
+  /**
+   * Throws if the text is not nft's. nft does not show the arguments of iptables' matches, such as `-m conntrack`. In the
+   * chains that `assumesWorst` selects, such a match holds if its rule drops, and otherwise does not.
+   */
+  constructor(json: string, assumesWorst = (_chain: string) => false) {
     const { nftables } = rulesetSchema.parse(JSON.parse(json))
     const dormant = nftables.flatMap(({ table }) => (table && String(table.flags).includes("dormant") ? [table] : []))
     const isActive = (chain: Chain) => !dormant.some((it) => it.family === chain.family && it.name === chain.table)
     this.#chains = nftables.flatMap(({ chain }) => chain ?? []).filter(isActive)
-    const rules = nftables.flatMap(({ rule }) => rule ?? [])
+    const rules = nftables.flatMap(({ rule }) => (rule && assumesWorst(rule.chain) ? worstCaseOf(rule) : (rule ?? [])))
     this.#rules = Map.groupBy(rules, ({ family, table, chain }) => `${family} ${table} ${chain}`)
   }
 
@@ -107,8 +110,7 @@ export class Ruleset {
   /** Carries out the last statement of a rule. `goesOn`: the packet may reach the next rule. */
   #act(statement: Record<string, unknown>, rule: Dropper, packet: PacketFields): Outcomes & { goesOn: boolean } {
     const none = { accepted: false, returned: false, dropper: null, goesOn: false }
-    const isRejected = extensionSchema.safeParse(statement.xt).data?.name === "REJECT"
-    if ("drop" in statement || "reject" in statement || isRejected) return { ...none, dropper: rule }
+    if (drops(statement)) return { ...none, dropper: rule }
     if ("return" in statement) return { ...none, returned: true }
     // A verdict map or a program behind a queue may accept it.
     if (["accept", "vmap", "queue"].some((key) => key in statement))
@@ -122,6 +124,18 @@ export class Ruleset {
     const inner = this.#follow({ ...rule.chain, name }, packet)
     return "goto" in statement ? { ...inner, goesOn: false } : { ...inner, returned: false, goesOn: inner.returned }
   }
+}
+
+function drops(statement: Record<string, unknown>): boolean {
+  return "drop" in statement || "reject" in statement || extensionSchema.safeParse(statement.xt).data?.name === "REJECT"
+}
+
+function worstCaseOf(rule: Rule): Rule[] {
+  const shown = rule.expr.filter((statement) => {
+    const extension = extensionSchema.safeParse(statement.xt).data
+    return extension?.type !== "match" || NEUTRAL.has(extension.name)
+  })
+  return shown.length === rule.expr.length || shown.some(drops) ? [{ ...rule, expr: shown }] : []
 }
 
 const mapSchema = z.object({ key: z.unknown(), data: z.object({ set: z.array(z.tuple([z.unknown(), z.unknown()])) }) })

@@ -217,6 +217,16 @@ describeAsRoot("doctor on two hosts with daemons", () => {
         expect([rules, level()]).toEqual([rules!, expected!])
         one.machine.run("nft delete table inet theirs")
       }
+      const mangle = "-t mangle -A FORWARD -i eth0"
+      for (const rules of [
+        `iptables ${mangle} -m conntrack --ctstate ESTABLISHED -j ACCEPT; iptables ${mangle} -j DROP`,
+        `iptables ${mangle} -p tcp -m multiport --dports 80,443 -j DROP`,
+        `iptables-legacy ${mangle} -j DROP`,
+      ]) {
+        one.machine.sh(rules)
+        expect([rules, connects(), level()]).toEqual([rules, false, "skipped"])
+        one.machine.run(`${rules.split(" ")[0]} -t mangle -F FORWARD`)
+      }
       one.machine.run("iptables -A OVL-USER -p tcp --dport 80 -j REJECT")
       undo.push(() => one.machine.run("iptables -F OVL-USER"))
       expect([connects(), level()]).toEqual([false, "warning"])

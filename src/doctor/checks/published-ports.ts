@@ -5,7 +5,7 @@
 import { deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
 import { OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import { USER_CHAIN } from "../../kernel/firewall/rules.ts"
+import { CHAIN_PREFIX, USER_CHAIN } from "../../kernel/firewall/rules.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import { isIpv6Only, type PortMapping } from "../../model/port-mapping.ts"
@@ -16,6 +16,9 @@ import { type Dropper, type PacketFields, Ruleset } from "../nft-verdict.ts"
 
 /** NF_IP_PRI_NAT_DST: chains before it see the host's address and port. */
 const DNAT_PRIORITY = -100
+/** In the output of iptables-save: a rule or policy that drops, outside ovl's own chains. */
+const FOREIGN_DROP = new RegExp(`^:FORWARD DROP|^-A (${USER_CHAIN}|(?!${CHAIN_PREFIX})).* -j (DROP|REJECT)`, "m")
+const TRY_IT = "connect to the port from another host"
 
 interface Connection {
   mapping: PortMapping
@@ -37,14 +40,22 @@ export const publishedPorts: Check = {
     const json = outputOf("nft", ["--json", "list", "ruleset"])
     if (json === null) return [skipped("not checked: nft cannot list the rules", "install the package nftables")]
     const ruleset = new Ruleset(json)
-    const found = published.flatMap(({ name, mapping, egress }) => {
+    const worstCase = new Ruleset(json, (chain) => chain === USER_CHAIN || !chain.startsWith(CHAIN_PREFIX))
+    const connections = published.map(({ name, mapping, egress }) => {
       const device = deviceWithAddress(context.facts, mapping.address ?? self.address)
-      const dropper = dropperOf(ruleset, { mapping, device: device === "lo" ? null : device, to: bareIp(egress.ip) })
-      return dropper
-        ? [closed(`${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)} of ${name}`, dropper)]
-        : []
+      const what = `${mapping.protocol.toUpperCase()} port ${formatHostPorts(mapping)} of ${name}`
+      return { what, mapping, device: device === "lo" ? null : device, to: bareIp(egress.ip) }
     })
-    return found.length > 0 ? found : [ok("no rule found that closes one to all other hosts; no packet was sent")]
+    const found = connections.flatMap((connection) => {
+      const dropper = dropperOf(ruleset, connection)
+      return dropper ? [closed(connection.what, dropper)] : []
+    })
+    if (found.length > 0) return found
+    if (connections.some((connection) => dropperOf(worstCase, connection)))
+      return [skipped("not checked: it depends on a match of iptables that nft does not show", TRY_IT)]
+    if (FOREIGN_DROP.test(outputOf("iptables-legacy-save", []) ?? ""))
+      return [skipped("not checked: rules of iptables-legacy drop packets, and are not followed", TRY_IT)]
+    return [ok("no rule found that closes one to all other hosts; no packet was sent")]
   },
 }
 
