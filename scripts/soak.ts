@@ -15,6 +15,7 @@ import { Sampler } from "./soak/sampler.ts"
 const USAGE = `usage: soak.ts [options]
   --minutes N    duration (60)
   --round-ms N   time from one round of activities to the next; 0 for no pause (2000)
+  --warm-up N    rounds without a pause before the measured time (1800)
   --keep DIR     where samples and logs are saved (.cache/soak)`
 const SAMPLES = 120
 const SAMPLES_PER_PROGRESS_LINE = 10
@@ -22,17 +23,25 @@ const SAMPLES_PER_PROGRESS_LINE = 10
 interface Settings {
   durationMs: number
   roundMs: number
+  warmUpRounds: number
   keep: string
 }
 
 function readArguments(): Settings {
   const text = (value: string) => ({ type: "string", default: value }) as const
   try {
-    const options = { minutes: text("60"), "round-ms": text("2000"), keep: text(join(ROOT, ".cache/soak")) }
-    const { values } = parseArgs({ options })
-    for (const name of ["minutes", "round-ms"] as const)
+    const defaults = { minutes: text("60"), "round-ms": text("2000"), "warm-up": text("1800") }
+    const { values } = parseArgs({ options: { ...defaults, keep: text(join(ROOT, ".cache/soak")) } })
+    const number = (name: keyof typeof defaults) => {
       if (!/^\d+$/.test(values[name])) throw new Error(`--${name} requires a number, not ${values[name]}`)
-    return { durationMs: Number(values.minutes) * 60_000, roundMs: Number(values["round-ms"]), keep: values.keep }
+      return Number(values[name])
+    }
+    return {
+      durationMs: number("minutes") * 60_000,
+      roundMs: number("round-ms"),
+      warmUpRounds: number("warm-up"),
+      keep: values.keep,
+    }
   } catch (error) {
     console.error(`soak: ${messageOf(error)}\n${USAGE}`)
     process.exit(2)
@@ -60,12 +69,14 @@ function save(directory: string, cluster: SoakCluster, sampler: Sampler): void {
   for (const { name, daemon } of cluster.nodes) writeFileSync(join(directory, `${name}.log`), daemon?.stderr ?? "")
 }
 
-async function soak(cluster: SoakCluster, { durationMs, roundMs, keep }: Settings): Promise<boolean> {
+async function soak(cluster: SoakCluster, { durationMs, roundMs, warmUpRounds, keep }: Settings): Promise<boolean> {
   console.log("soak: filling the bounded histories first; this takes minutes")
   await fillHistories(cluster)
+  let [rounds, failures] = [0, 0]
+  console.log(`soak: ${warmUpRounds} rounds to warm up`)
+  while (rounds < warmUpRounds) failures += await runRound(cluster, rounds++)
   const sampler = new Sampler(cluster)
   const start = performance.now()
-  let [rounds, failures] = [0, 0]
   for (let sample = 1; sample <= SAMPLES; sample++) {
     do {
       const pause = Bun.sleep(roundMs)
