@@ -10,7 +10,7 @@ import { findHierarchy } from "../../src/agent/workload/cgroup.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
-import { testUnless } from "../support/needs.ts"
+import { notInstalled, testUnless } from "../support/needs.ts"
 
 type Controller = "memory" | "cpu" | "pids"
 
@@ -80,6 +80,18 @@ describeAsRoot("limits of workloads", () => {
       expect(existsSync(groupOf("pids"))).toBe(true)
       await node.resume()
       await until(() => !existsSync(groupOf("pids")), "the group is removed")
+    },
+  )
+
+  testUnless(obstacle("pids"), notInstalled("systemd-run"))(
+    "where systemd refuses a scope, the limit holds and the daemon warns",
+    () => {
+      // The machine has its own /run, so systemd-run finds no service manager.
+      node.machine.run("mkdir -p /run/systemd/system")
+      run("--pids-limit 9", "exec sleep 1000")
+      node.machine.run("rm -r /run/systemd")
+      expect(readFileSync(join(groupOf("pids"), "pids.max"), "utf8").trim()).toBe("9")
+      expect(node.daemon!.stderr).toContain("cannot start a scope")
     },
   )
 

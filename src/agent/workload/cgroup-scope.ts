@@ -20,8 +20,11 @@ export interface Scope {
   placeholder: number
 }
 
-/** Null where systemd does not run, or refuses. */
-export async function startScope(workload: string, controllers: readonly string[], log: Log): Promise<Scope | null> {
+/**
+ * Null where systemd does not run, or refuses. Synchronous, so that neither an `exec` nor the daemon's end comes between
+ * the scope's start and its entry in the workload's record.
+ */
+export function startScope(workload: string, controllers: readonly string[], log: Log): Scope | null {
   if (!existsSync(SYSTEMD_BOOTED) || Bun.which("systemd-run") === null) return null
   // The scope of the workload's previous run may still be ending.
   const unit = `ovl-${workload}-${randomBytes(4).toString("hex")}.scope`
@@ -29,21 +32,17 @@ export async function startScope(workload: string, controllers: readonly string[
   // With KillMode=process a shutdown ends the workload after the daemon, like those in the daemon's unit.
   const properties = [`Delegate=${controllers.join(" ")}`, "KillMode=process", "TasksMax=infinity"]
   const options = [`--unit=${unit}`, `--slice=${slice}`, `--description=ovl workload ${workload}`]
-  const child = Bun.spawn(
+  const { success, stdout, stderr } = Bun.spawnSync(
     [
       ...["systemd-run", "--scope", "--quiet", "--collect", ...options],
       ...properties.map((property) => `--property=${property}`),
       ...["/bin/sh", "-s"],
     ],
-    { cwd: "/", stdin: Buffer.from(START_PLACEHOLDER), stderr: "pipe", timeout: START_TIMEOUT_MS },
+    { cwd: "/", stdin: Buffer.from(START_PLACEHOLDER), timeout: START_TIMEOUT_MS },
   )
-  const [stdout, stderr, status] = await Promise.all([
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-    child.exited,
-  ])
-  if (status === 0 && Number(stdout) > 0) return { unit, placeholder: Number(stdout) }
-  const why = stderr.trim() || `systemd-run ended with ${child.signalCode ?? `status ${status}`}`
+  const placeholder = Number(stdout.toString())
+  if (success && placeholder > 0) return { unit, placeholder }
+  const why = stderr.toString().trim() || "no answer from systemd-run"
   log.warn("cannot start a scope, the workload's control group is outside systemd's slices", { workload, why })
   return null
 }

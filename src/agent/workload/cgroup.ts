@@ -81,18 +81,14 @@ export function findHierarchy(
  * Creates the control groups of a workload, one directory for each hierarchy; none without limits. Errors:
  * `limits_unavailable`; then nothing remains.
  */
-export async function createCgroups(
-  workload: { name: string; id: string },
-  limits: WorkloadLimits,
-  log: Log,
-): Promise<string[]> {
+export function createCgroups(workload: { name: string; id: string }, limits: WorkloadLimits, log: Log): string[] {
   const wanted = Object.entries({ memory: limits.memoryBytes, cpu: limits.cpus, pids: limits.pids })
   // The mount table has a line for every workload.
   const controllers = wanted.flatMap(([name, limit]) => (limit == null ? [] : name))
   if (controllers.length === 0) return []
   const created = new Set<string>()
   const mountinfo = readFileSync("/proc/self/mountinfo", "utf8")
-  const scope = await startScope(workload.name, controllers, log)
+  const scope = startScope(workload.name, controllers, log)
   try {
     for (const [name, limit] of wanted) {
       if (limit == null) continue

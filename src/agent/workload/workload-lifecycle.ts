@@ -240,12 +240,11 @@ export class WorkloadLifecycle {
 
   /** Creates whatever the description names and the host lacks: at the first start, and whenever the workload comes back. */
   async #bringUp(record: WorkloadRecord, options: { restored: boolean }): Promise<void> {
-    const { runDir, restoredEndpoints, saveCatalog } = this.#options
-    if (options.restored) saveRecord(runDir, record)
+    const { runDir, restoredEndpoints, saveCatalog, log } = this.#options
+    if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits, log)
+    if (record.cgroups.length > 0 || options.restored) saveRecord(runDir, record)
     const isNew = this.#ensureNamespace(record)
     if (options.restored) restoredEndpoints.rebind([record], isNew)
-    if (record.cgroups.length === 0) await this.#createCgroups(record)
-    if (!this.#isWanted(record)) return
     await this.networks.join(record, options)
     // After a power cut, the workload must find its endpoints without a server.
     if (record.restart !== "no") await saveCatalog()
@@ -258,13 +257,6 @@ export class WorkloadLifecycle {
     if (record.command.length > 0 && !record.foreground) await this.#startCommand(record, options)
     if (this.#isWanted(record)) this.#follow(record)
     else killAll(record, processesIn(record.netns))
-  }
-
-  async #createCgroups(record: WorkloadRecord): Promise<void> {
-    record.cgroups = await createCgroups(record, record.limits, this.#options.log)
-    // It may have been stopped or removed meanwhile.
-    if (!this.#isWanted(record)) await this.#removeCgroups(record)
-    else if (record.cgroups.length > 0) saveRecord(this.#options.runDir, record)
   }
 
   #follow(record: WorkloadRecord): void {
