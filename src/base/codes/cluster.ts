@@ -11,7 +11,7 @@ export const CLUSTER_CODES = {
   daemon_elsewhere: {
     kinds: ["conflict"],
     means: "`ovl down --socket PATH` names a node that is not known to be in the caller's namespaces.",
-    causes: "The node is in a container or a lab, or its daemon has ended and this host has another node.",
+    causes: "The node is in a container or a lab, or its daemon has ended.",
     remedy: "Run `ovl down --run-dir DIR` in that node's network and mount namespaces.",
   },
   daemon_silent: {

@@ -14,6 +14,7 @@ for (const node of ["main", "live", "dead", "foreign"]) {
 const locks = ["live", "foreign"].map((node) => acquireDaemonLock(join(dir, node)))
 // As a daemon in another pid namespace writes it: here the number is that of another process.
 writeFileSync(pidFile(join(dir, "foreign")), `${process.ppid}\n`)
+writeFileSync(join(dir, "live.yaml"), `socket: ${dir}/live/ovl.sock\n`)
 symlinkSync(".", join(dir, "alias"))
 symlinkSync("live/ovl.sock", join(dir, "live.sock"))
 symlinkSync("dead/ovl.sock", join(dir, "dead.sock"))
@@ -30,8 +31,8 @@ test.each([
   ["--socket @/live/ovl.sock", "OVL_RUN_DIR=@/main OVL_DATA_DIR=/srv/main", "data in /srv/live"],
   ["--socket @/live/ovl.sock --data-dir /srv/moved", "OVL_RUN_DIR=@/main", "data in /srv/moved"],
   ["", "OVL_RUN_DIR=@/main OVL_SOCKET=@/live.sock", "data in /srv/live"],
-  ["--socket @/dead/ovl.sock", "OVL_RUN_DIR=@/gone", "data in /srv/dead"],
-  ["--socket @/dead/ovl.sock", "OVL_RUN_DIR=@/main", "daemon_elsewhere"],
+  ["--socket @/dead/ovl.sock", "OVL_RUN_DIR=@/gone", "daemon_elsewhere"],
+  ["--config @/live.yaml", "OVL_RUN_DIR=@/main", "data in /srv/main"],
   ["--socket @/foreign/ovl.sock", "OVL_RUN_DIR=@/gone", "daemon_elsewhere"],
   ["--socket @/gone/ovl.sock", "OVL_RUN_DIR=@/main", "no_daemon"],
   ["--socket @/live/other.sock", "OVL_RUN_DIR=@/main", "no_daemon"],

@@ -1,14 +1,16 @@
 /** Finds the run directory of the node that `--socket` names, for commands that work on the node's files. */
-import { readdirSync, readlinkSync, realpathSync, type Stats, statSync } from "node:fs"
+import { readdirSync, readlinkSync, type Stats, statSync } from "node:fs"
 import { basename, dirname, resolve } from "node:path"
 import { runningDaemon } from "../../agent/host/daemon-lock.ts"
 import { pidFile, recordedDataDir, socketPath } from "../../agent/host/run-dir.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Context } from "../context.ts"
+import type { Origin } from "../option.ts"
 import { usageError } from "../usage-error.ts"
 
 /** The kernel's limit, see path_resolution(7). */
 const LINKS_MAX = 40
+const PRECEDENCE: readonly (Origin | undefined)[] = ["line", "variable", "file", "default"]
 
 /** Follows symbolic links to the socket, also when it is gone. */
 export function socketBehind(link: string): string {
@@ -28,10 +30,9 @@ export function socketBehind(link: string): string {
 export function runDirToRemove({ settings, origins }: Pick<Context, "settings" | "origins">): string {
   const socket = socketBehind(settings.socket)
   if (isSameFile(socket, resolve(socketPath(settings.runDir)))) return settings.runDir
-  if (origins["run-dir"] === "line") {
-    if (origins.socket !== "line") return settings.runDir
+  if (PRECEDENCE.indexOf(origins["run-dir"]) < PRECEDENCE.indexOf(origins.socket)) return settings.runDir
+  if (origins["run-dir"] === "line")
     throw usageError("options_conflict", "down: --socket and --run-dir name different nodes", "leave out one of them")
-  }
   const runDir = dirname(socket)
   if (socket !== socketPath(runDir) || recordedDataDir(runDir) === null)
     throw new OvlError("no_daemon", `down: no node has the socket ${settings.socket}`, {
@@ -39,23 +40,12 @@ export function runDirToRemove({ settings, origins }: Pick<Context, "settings" |
       hint: "if the node is down already, name it with --run-dir and --data-dir",
     })
   const pid = runningDaemon(runDir)
-  // Without a daemon, the objects in this kernel may be those of the default node.
-  const isHere =
-    pid === null ? recordedDataDir(settings.runDir) === null && isMountedHere(runDir) : runsHere(pid, runDir)
-  if (isHere) return runDir
+  // Only a running daemon shows in which namespaces the node is.
+  if (pid !== null && runsHere(pid, runDir)) return runDir
   throw new OvlError("daemon_elsewhere", `down: the node of ${settings.socket} may be in other namespaces`, {
     kind: "conflict",
     hint: "run `ovl down --run-dir DIR` in that node's network and mount namespaces",
   })
-}
-
-/** False for a path through /proc/PID/root of another mount namespace. */
-function isMountedHere(dir: string): boolean {
-  try {
-    return isSameFile(dir, realpathSync(dir))
-  } catch {
-    return false
-  }
 }
 
 /** The pid may be one of another pid namespace, so the process must also hold the pid file. */
