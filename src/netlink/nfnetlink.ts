@@ -56,6 +56,7 @@ export const FAMILY_IPV6 = 10
 export const NEW_TABLE = 0
 export const DELETE_TABLE = 2
 export const NEW_CHAIN = 3
+export const GET_TABLE = 1
 export const GET_CHAIN = 4
 export const DELETE_CHAIN = 5
 export const NEW_RULE = 6

@@ -114,15 +114,16 @@ describeAsRoot("beside other programs", () => {
     addSite("wg7", 9, "veth")
     addSite("unnamed", 10, "veth")
     one.machine.sh(`nft 'table inet vpn {
-      chain peers { iifname "wg*" counter accept; }
+      chain peers { iifname "wg*" counter accept; iifname unnamed ip saddr 10.8.0.0/24 accept; }
       chain input { type filter hook input priority 0; iifname unnamed accept; }
       chain routed { type filter hook forward priority 0; jump peers; iifname != unnamed accept; oif unnamed drop; }
-    }'`)
+    }
+    table inet off { flags dormant; chain routed { type filter hook forward priority 0; iifname unnamed accept; }; }'`)
     await until(() => reachesOutside("wg7"), "the device is forwarded", 60_000)
     expect(one.machine.run("ip6tables -S OVL-GUARD")).not.toContain("unnamed")
     one.ovl("rm --force web")
     expect([forwarding(one), reachesOutside("wg7")]).toEqual(["1 2", true])
-    one.machine.sh(`nft delete table inet vpn; ip link del wg7; ip link del unnamed
+    one.machine.sh(`nft delete table inet vpn; nft delete table inet off; ip link del wg7; ip link del unnamed
       sysctl -w net.ipv6.conf.all.forwarding=0 net.ipv6.conf.eth0.accept_ra=1`)
   })
 

@@ -5,6 +5,7 @@ import {
   FAMILY_IPV6,
   GET_CHAIN,
   GET_RULE,
+  GET_TABLE,
   isUnsupported,
   NetfilterSocket,
   textOf,
@@ -12,7 +13,9 @@ import {
 import { COMPARE, deviceNameBytes, HOOKS, META_KEYS, NF_ACCEPT } from "../../netlink/nft-rules.ts"
 import { CHAIN, EXPRESSION, type Expression, expressionsOf, RULE, targetOf, verdictOf } from "./nft-backend.ts"
 
-/** Attributes of a chain's hook and of the expressions `meta` and `cmp` (include/uapi/linux/netfilter/nf_tables.h). */
+/** Attributes of a table, a chain's hook and the expressions `meta` and `cmp` (include/uapi/linux/netfilter/nf_tables.h). */
+const TABLE = { name: 1, flags: 2 } as const
+const TABLE_DORMANT = 1
 const HOOK_NUMBER = 1
 const META_KEY = 2
 const CMP = { operator: 2, data: 3 } as const
@@ -33,7 +36,8 @@ export function nativelyAccepted<T extends Device>(devices: readonly T[]): T[] {
     const accepting = NetfilterSocket.use("", (socket) =>
       [FAMILY_INET, FAMILY_IPV6].flatMap((family) => forwardRules(socket, family)),
     ).filter((rule) => rule.some((each) => verdictOf(each).get(VERDICT_CODE)?.readInt32BE(0) === NF_ACCEPT))
-    return devices.filter((device) => accepting.some((rule) => namesDevice(rule, device)))
+    const forIpv6 = accepting.filter((rule) => valuesOf(rule, [META_KEYS.nfproto]).every(([to]) => to === FAMILY_IPV6))
+    return devices.filter((device) => device.name !== "lo" && forIpv6.some((rule) => namesDevice(rule, device)))
   } catch (error) {
     if (isUnsupported(error)) return []
     throw error
@@ -42,12 +46,19 @@ export function nativelyAccepted<T extends Device>(devices: readonly T[]): T[] {
 
 /** The rules of the forward chains, except that of ip6tables, and of the chains that they jump to. */
 function forwardRules(socket: NetfilterSocket, family: number): Expression[][] {
+  const dormant = socket
+    .dump(GET_TABLE, [], family)
+    .map(attributesOf)
+    .flatMap((table) =>
+      (table.get(TABLE.flags)?.readUInt32BE(0) ?? 0) & TABLE_DORMANT ? textOf(table.get(TABLE.name)) : [],
+    )
   const reached = new Set(
     socket.dump(GET_CHAIN, [], family).flatMap((object) => {
       const chain = attributesOf(object)
       const hook = chain.get(CHAIN.hook)
       const isForward = hook && attributesOf(hook).get(HOOK_NUMBER)?.readUInt32BE(0) === HOOKS.forward
-      return isForward ? `${textOf(chain.get(CHAIN.table))} ${textOf(chain.get(CHAIN.name))}` : []
+      const table = textOf(chain.get(CHAIN.table))
+      return isForward && !dormant.includes(table) ? `${table} ${textOf(chain.get(CHAIN.name))}` : []
     }),
   )
   if (family === FAMILY_IPV6) reached.delete("filter FORWARD")
@@ -69,16 +80,21 @@ function forwardRules(socket: NetfilterSocket, family: number): Expression[][] {
   return found
 }
 
-/** A match is a `meta` expression followed by a `cmp`. A name with a wildcard compares only its first bytes. */
+/** A name with a wildcard compares only its first bytes. */
 function namesDevice(rule: readonly Expression[], { name, index }: Device): boolean {
-  return rule.some((expression, at) => {
+  return (
+    valuesOf(rule, INDEX_KEYS).some((value) => value.equals(new Uint8Array(Uint32Array.of(index).buffer))) ||
+    valuesOf(rule, NAME_KEYS).some((value) => value.equals(deviceNameBytes(name).subarray(0, value.length)))
+  )
+}
+
+/** The values that the rule requires of these keys. Such a match is a `meta` expression followed by a `cmp`. */
+function valuesOf(rule: readonly Expression[], keys: readonly number[]): Buffer[] {
+  return rule.flatMap((expression, at) => {
     const key = dataOf(expression, "meta")?.get(META_KEY)?.readUInt32BE(0)
     const comparison = dataOf(rule[at + 1], "cmp")
-    if (key === undefined || comparison?.get(CMP.operator)?.readUInt32BE(0) !== COMPARE.equal) return false
-    const value = attributesOf(comparison.get(CMP.data) ?? Buffer.alloc(0)).get(DATA_VALUE)
-    if (value === undefined) return false
-    if (INDEX_KEYS.includes(key)) return value.equals(new Uint8Array(Uint32Array.of(index).buffer))
-    return NAME_KEYS.includes(key) && value.equals(deviceNameBytes(name).subarray(0, value.length))
+    if (!keys.includes(key ?? -1) || comparison?.get(CMP.operator)?.readUInt32BE(0) !== COMPARE.equal) return []
+    return attributesOf(comparison.get(CMP.data) ?? Buffer.alloc(0)).get(DATA_VALUE) ?? []
   })
 }
 
