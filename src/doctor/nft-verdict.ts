@@ -69,15 +69,16 @@ export class Ruleset {
 
   /**
    * Throws if the text is not nft's. nft does not show the arguments of iptables' matches, such as `-m conntrack`. In the
-   * chains that `assumesWorst` selects, such a match holds if its rule drops, and otherwise does not.
+   * chains that `assumesWorst` selects, a rule with such a match drops every packet if it can drop any, and accepts none.
    */
   constructor(json: string, assumesWorst = (_chain: string) => false) {
     const { nftables } = rulesetSchema.parse(JSON.parse(json))
     const dormant = nftables.flatMap(({ table }) => (table && String(table.flags).includes("dormant") ? [table] : []))
     const isActive = (chain: Chain) => !dormant.some((it) => it.family === chain.family && it.name === chain.table)
     this.#chains = nftables.flatMap(({ chain }) => chain ?? []).filter(isActive)
-    const rules = nftables.flatMap(({ rule }) => (rule && assumesWorst(rule.chain) ? worstCaseOf(rule) : (rule ?? [])))
-    this.#rules = Map.groupBy(rules, ({ family, table, chain }) => `${family} ${table} ${chain}`)
+    const rules = nftables.flatMap(({ rule }) => rule ?? [])
+    const written = byChain(rules)
+    this.#rules = byChain(rules.flatMap((rule) => (assumesWorst(rule.chain) ? worstCaseOf(rule, written) : rule)))
   }
 
   /** The filter chains that IPv4 packets pass at a hook. */
@@ -130,12 +131,24 @@ function drops(statement: Record<string, unknown>): boolean {
   return "drop" in statement || "reject" in statement || extensionSchema.safeParse(statement.xt).data?.name === "REJECT"
 }
 
-function worstCaseOf(rule: Rule): Rule[] {
+function byChain(rules: readonly Rule[]): Map<string, Rule[]> {
+  return Map.groupBy(rules, ({ family, table, chain }) => `${family} ${table} ${chain}`)
+}
+
+function canDrop({ family, table, expr }: Rule, rules: Map<string, Rule[]>): boolean {
+  const last = expr.at(-1) ?? {}
+  const target = targetSchema.safeParse(last.jump ?? last.goto).data?.target
+  if (target === undefined) return drops(last)
+  return (rules.get(`${family} ${table} ${target}`) ?? []).some((rule) => canDrop(rule, rules))
+}
+
+function worstCaseOf(rule: Rule, rules: Map<string, Rule[]>): Rule[] {
   const shown = rule.expr.filter((statement) => {
     const extension = extensionSchema.safeParse(statement.xt).data
     return extension?.type !== "match" || NEUTRAL.has(extension.name)
   })
-  return shown.length === rule.expr.length || shown.some(drops) ? [{ ...rule, expr: shown }] : []
+  if (shown.length === rule.expr.length) return [rule]
+  return canDrop(rule, rules) ? [{ ...rule, expr: [...shown.slice(0, -1), { drop: null }] }] : []
 }
 
 const mapSchema = z.object({ key: z.unknown(), data: z.object({ set: z.array(z.tuple([z.unknown(), z.unknown()])) }) })

@@ -220,7 +220,7 @@ describeAsRoot("doctor on two hosts with daemons", () => {
       const mangle = "-t mangle -A FORWARD -i eth0"
       for (const rules of [
         `iptables ${mangle} -m conntrack --ctstate ESTABLISHED -j ACCEPT; iptables ${mangle} -j DROP`,
-        `iptables ${mangle} -p tcp -m multiport --dports 80,443 -j DROP`,
+        `iptables -t mangle -N B; iptables -t mangle -A B -j DROP; iptables ${mangle} -p tcp -m multiport --dports 80,443 -j B`,
         `iptables-legacy ${mangle} -j DROP`,
       ]) {
         one.machine.sh(rules)
