@@ -5,7 +5,7 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { noLeader, outcomeUnknown, storeClosed } from "../errors.ts"
+import { noLeader, outcomeUnknown, perhapsWritten, storeClosed } from "../errors.ts"
 import { LEADER_GRACE_MS, LEADER_RETRY_MS } from "../../base/limits.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import type { LeaderLink } from "./leader-link.ts"
@@ -76,6 +76,7 @@ export class LeaderRoute {
         return await (isLeader() ? call.local(mayBeDone) : this.#callRemote(call, mayBeDone, deadline))
       } catch (thrown) {
         const error = asOvlError(thrown, call.action)
+        if (mayBeDone && error.code === "store_replaced") throw perhapsWritten(error)
         if (!NOT_DONE.has(error.code) && !MAY_BE_DONE.has(error.code)) throw error
         mayBeDone ||= MAY_BE_DONE.has(error.code)
         if (mayBeDone && (this.#closed || !call.isRetrySafe)) throw outcomeUnknown(call.action, error)
