@@ -21,7 +21,11 @@ function run(context: Context): Promise<Row[]> {
     const anonymous = Math.max(filled, mebibytesOf(pid, "RssAnon"))
     return [
       medianRow(`\`?keys&separator=/\` over ${keys} in ${FOLDERS} folders`, "ms", listings),
-      { what: "the daemon's heap and stacks, 2 s after these keys were written", unit: "MiB", ovl: anonymous },
+      {
+        what: "the daemon's heap and stacks, 2 s after these keys were written or after the listings, the larger",
+        unit: "MiB",
+        ovl: anonymous,
+      },
       { what: "its resident pages of files, LMDB's included", unit: "MiB", ovl: mebibytesOf(pid, "RssFile") },
     ]
   })
