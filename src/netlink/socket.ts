@@ -263,7 +263,7 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
   private throwIfRefused(message: ReceivedMessage): void {
     if (message.end - message.start < 4) {
       if (message.type === NLMSG_DONE) return
-      throw malformed("an error without its number")
+      throw malformed("NLMSG_ERROR is shorter than its errno field")
     }
     const error = message.view.getInt32(message.start, true)
     if (error === 0) return
@@ -280,9 +280,9 @@ function extendedText(bytes: Uint8Array, view: DataView, at: number, length: num
   const limit = at + Math.min(view.getUint32(at, true), length)
   let start = at + NLMSG_HEADER_BYTES + 4
   if (view.getUint16(at + 4, true) === NLMSG_ERROR) {
-    if (limit - start < NLMSG_HEADER_BYTES) throw malformed("an error without the request's header")
-    const echoed = (flags & NLM_F_CAPPED) !== 0 ? NLMSG_HEADER_BYTES : (view.getUint32(start, true) + 3) & ~3
-    start += echoed
+    if (limit - start < NLMSG_HEADER_BYTES) throw malformed("NLMSG_ERROR is shorter than struct nlmsgerr")
+    const requestBytes = (flags & NLM_F_CAPPED) !== 0 ? NLMSG_HEADER_BYTES : (view.getUint32(start, true) + 3) & ~3
+    start += requestBytes
   }
   const reader = new AttributeReader(bytes, view).setRange(start, limit)
   while (reader.next()) if (reader.type === NLMSGERR_ATTR_MSG) return reader.string()

@@ -128,8 +128,7 @@ onBothRoles("Consul's members", (kv) => {
       const answer = await kv.ask("DELETE", `/v1/operator/raft/peer${query}`, undefined, headers)
       return `${answer.status} ${await answer.text()}`
     }
-    expect(await peer("")).toMatch(/^400 Must specify either/)
-    expect(await peer("?id=x&address=y")).toBe("400 Must specify only one of ?id or ?address")
+    for (const query of ["", "?id=x&address=y"]) expect(await peer(query)).toMatch(/^400 .* exactly one of/)
     expect(await peer("?id=x")).toBe('500 id "x" was not found in the Raft configuration')
     const transfer = await kv.ask("POST", "/v1/operator/raft/transfer-leader", undefined, headers)
     expect([transfer.status, await transfer.text()]).toEqual([

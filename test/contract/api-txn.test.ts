@@ -47,12 +47,12 @@ onBothRoles("Consul transactions", (kv) => {
   test("a failed transaction applies nothing and reports all errors", async () => {
     expect(
       await errors(
-        op("lock", "t2/lock", { Session: "nope" }),
-        op("get", "t2/lock"),
         op("set", "t2/new", { Value: b64("x") }),
+        op("get", "t2/absent"),
         op("get", "t2/new"),
+        op("lock", "t2/new", { Session: "gone" }),
       ),
-    ).toEqual(['0 invalid session "nope"', '1 key "t2/lock" doesn\'t exist'])
+    ).toEqual(['1 key "t2/absent" doesn\'t exist', '3 invalid session "gone"'])
     expect((await kv.ask("GET", "/v1/kv/t2/new")).status).toBe(404)
   })
 

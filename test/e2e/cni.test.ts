@@ -1,7 +1,4 @@
-/**
- * The CNI plugin, called as runtimes call it: the cases of containernetworking's tests for plugins (pkg/skel, and the
- * bridge plugin). `cni-runtimes.test.ts` has the calls of single runtimes.
- */
+/** The CNI plugin, called as the specification says. `cni-runtimes.test.ts` has the calls of single runtimes. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import type { CniResult as Result } from "../support/libcni.ts"
@@ -95,33 +92,35 @@ describeAsRoot("the CNI plugin", () => {
     expect(succeed("VERSION", { id: "", netns: null, ifname: "", input: "" }).cniVersion).toBe("1.1.0")
   })
 
-  test.each([".", "..", "a/b", "a:b", "a b"])("refuses the interface name %p", (ifname) => {
-    expect(fail("ADD", { ifname }).code).toBe(4)
-  })
-
+  // By the error codes of the specification.
   test.each([
-    ["several missing variables", "CHECK", { id: "", netns: null, ifname: "" }, 4, /CONTAINERID,CNI_NETNS,CNI_IFNAME/],
-    ["DEL without an id", "DEL", { id: "" }, 4, /\[CNI_CONTAINERID\] missing/],
+    ["a later version", "ADD", { config: { cniVersion: "2.0.0" } }, 1, /cniVersion "2.0.0" .* not supported/],
+    ["the version that none stands for", "DEL", { config: { cniVersion: undefined } }, 1, /"0.1.0"/],
+    ["STATUS in 1.0.0", "STATUS", { config: { cniVersion: "1.0.0" } }, 1, /STATUS needs a later cniVersion/],
+    ["GC in 0.4.0", "GC", { config: { cniVersion: "0.4.0" } }, 1, /GC needs a later cniVersion than 0.4.0/],
+    ["CHECK in 0.3.1", "CHECK", { config: { cniVersion: "0.3.1" } }, 1, /CHECK needs a later cniVersion/],
+    ["an SCTP port", "ADD", { config: portConfig([{ hostPort: 1, containerPort: 1, protocol: "sctp" }]) }, 2, /sctp/],
+    ["a missing namespace", "ADD", { netns: "nowhere" }, 3, /nowhere/],
+    ["an unknown command", "REMOVE", {}, 4, /CNI_COMMAND "REMOVE"/],
+    ["ADD without a namespace", "ADD", { netns: null }, 4, /ADD needs CNI_NETNS: not set/],
+    ["DEL without its object", "DEL", { id: "", ifname: "" }, 4, /DEL needs CNI_CONTAINERID, CNI_IFNAME:/],
+    ["CHECK without a namespace", "CHECK", { netns: null }, 4, /CHECK needs CNI_NETNS:/],
+    ["a path as container id", "ADD", { id: "../c" }, 4, /CNI_CONTAINERID/],
+    ["an interface name of 16 bytes", "ADD", { ifname: "eth4567890123456" }, 4, /CNI_IFNAME/],
+    ["an address label as interface", "ADD", { ifname: "eth0:1" }, 4, /CNI_IFNAME/],
+    ["a path as interface", "ADD", { ifname: "net/eth0" }, 4, /CNI_IFNAME/],
+    ["a directory as interface", "ADD", { ifname: ".." }, 4, /CNI_IFNAME/],
+    ["white space in an interface name", "ADD", { ifname: "eth0\t" }, 4, /CNI_IFNAME/],
     ["input that is no JSON", "ADD", { input: "{" }, 6, /not a JSON object/],
-    ["a configuration without a version", "ADD", { config: { cniVersion: undefined } }, 1, /"0.1.0"/],
     ["a configuration without a name", "ADD", { config: { name: undefined } }, 7, /name/],
-    ["a malformed name", "GC", { config: { name: "r%d" } }, 7, /invalid characters/],
-    ["CHECK before 0.4.0", "CHECK", { config: { cniVersion: "0.3.1" } }, 1, /does not allow CHECK/],
+    ["a name that begins like an option", "GC", { config: { name: "-red" } }, 7, /name.*letters and digits/],
+    ["a name with a space", "GC", { config: { name: "red net" } }, 7, /name.*letters and digits/],
+    ["an unknown network", "ADD", { config: { network: "blue" } }, 7, /blue/],
+    ["a malformed field", "ADD", { config: { runtimeConfig: { ips: ["10.65.10.300"] } } }, 7, /10\.65\.10\.300/],
     ["CHECK without prevResult", "CHECK", {}, 7, /prevResult/],
-    ["STATUS before 1.1.0", "STATUS", { config: { cniVersion: "1.0.0" } }, 1, /does not allow STATUS/],
-    ["STATUS of an unknown network", "STATUS", { config: { network: "blue" } }, 50, /blue/],
     ["the host's namespace", "ADD", { env: { CNI_NETNS: "/proc/1/ns/net" } }, 8, /host's own/],
     ["a file that is no namespace", "ADD", { env: { CNI_NETNS: "/etc/passwd" } }, 8, /not a network namespace/],
-    ["an unknown command", "REMOVE", {}, 4, /CNI_COMMAND "REMOVE"/],
-    ["a missing variable", "ADD", { netns: null }, 4, /\[CNI_NETNS\] missing/],
-    ["a malformed container id", "ADD", { id: "../c" }, 4, /CNI_CONTAINERID/],
-    ["an interface name that the kernel refuses", "ADD", { ifname: "a-name-that-is-too-long" }, 4, /CNI_IFNAME/],
-    ["an unknown version", "ADD", { config: { cniVersion: "2.0.0" } }, 1, /incompatible CNI version "2.0.0"/],
-    ["GC before 1.1.0", "GC", { config: { cniVersion: "1.0.0" } }, 1, /does not allow GC/],
-    ["an unknown network", "ADD", { config: { network: "blue" } }, 7, /blue/],
-    ["a missing namespace", "ADD", { netns: "nowhere" }, 3, /nowhere/],
-    ["a malformed field", "ADD", { config: { runtimeConfig: { ips: ["10.65.10.300"] } } }, 7, /10\.65\.10\.300/],
-    ["an SCTP port", "ADD", { config: portConfig([{ hostPort: 1, containerPort: 1, protocol: "sctp" }]) }, 2, /sctp/],
+    ["STATUS of an unknown network", "STATUS", { config: { network: "blue" } }, 50, /blue/],
   ] satisfies [string, string, Call, number, RegExp][])("refuses %s", (_what, command, options, code, message) => {
     const failure = fail(command, options)
     expect(failure.code).toBe(code)

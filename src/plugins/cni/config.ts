@@ -51,7 +51,7 @@ const resultSchema = z.looseObject({
 export type CniResult = z.infer<typeof resultSchema>
 
 const configSchema = z.object({
-  name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/, "invalid characters in the network's name"),
+  name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/, "must be letters and digits, and after the first also _ . -"),
   /** Name or id of ovl's network. Left out: the name of the configuration. */
   network: z.string().min(1).nullish(),
   dns: dnsSchema.nullish(),

@@ -33,7 +33,7 @@ export function readEnvironment(env: Readonly<Record<string, string | undefined>
   const command = CNI_COMMANDS.find((each) => each === env.CNI_COMMAND)
   if (!command) throw invalid(`CNI_COMMAND ${JSON.stringify(env.CNI_COMMAND ?? "")}: not ${CNI_COMMANDS.join(", ")}`)
   const missing = REQUIRED[command].filter((name) => !env[name])
-  if (missing.length > 0) throw invalid(`required env variables [${missing.join(",")}] missing`)
+  if (missing.length > 0) throw invalid(`${command} needs ${missing.join(", ")}: not set`)
   const { CNI_CONTAINERID: containerId = "", CNI_IFNAME: ifname = "" } = env
   if (REQUIRED[command].length > 0) {
     if (!CONTAINER_ID.test(containerId)) throw invalid(`CNI_CONTAINERID ${JSON.stringify(containerId)}: malformed`)

@@ -55,13 +55,13 @@ function parseConfig(text: string): Record<string, unknown> {
 function checkVersion({ cniVersion }: Record<string, unknown>, command: string): CniVersion {
   const supported = `supported versions: ${CNI_VERSIONS.join(", ")}`
   if (!isCniVersion(cniVersion)) {
-    const what = `incompatible CNI version ${JSON.stringify(cniVersion ?? "0.1.0")} in the configuration`
+    const what = `cniVersion ${JSON.stringify(cniVersion ?? "0.1.0")} of the configuration is not supported`
     throw new CniError(CNI_ERRORS.incompatibleVersion, what, supported)
   }
   if (hasCommand(cniVersion, command)) return cniVersion
   throw new CniError(
     CNI_ERRORS.incompatibleVersion,
-    `config version ${cniVersion} does not allow ${command}`,
+    `${command} needs a later cniVersion than ${cniVersion}`,
     supported,
   )
 }

@@ -1,4 +1,4 @@
-/** Error messages of failed operations in a KV transaction. They are Consul's own, because its clients match them. */
+/** Error messages of failed operations in a KV transaction. They are part of Consul's API, which has no error codes. */
 import type { KvProblem, KvVerb } from "../store.ts"
 import type { Problem } from "./verbs.ts"
 

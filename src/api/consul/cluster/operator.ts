@@ -66,13 +66,10 @@ async function configuration(call: LocalCall): Promise<Response> {
   return consulJson({ Servers: rows, Index: commit }, call.pretty)
 }
 
-/** Like Consul, requires exactly one of `id` and `address`. */
 async function removePeer(call: LocalCall): Promise<Response> {
   const id = toText(call.query.get("id") ?? "")
   const address = toText(call.query.get("address") ?? "")
-  if (id === "" && address === "")
-    return consulText(400, "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")
-  if (id !== "" && address !== "") return consulText(400, "Must specify only one of ?id or ?address")
+  if ((id === "") === (address === "")) return consulText(400, "name the server by exactly one of ?id and ?address")
   const { servers } = await raft(call)
   const found = servers.find((server) => (id === "" ? server.address === address : server.id === id))
   if (!found) {

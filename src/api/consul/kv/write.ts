@@ -13,7 +13,7 @@ export const KV_OPTIONS = { root: KV_PREFIX }
 export async function put(call: ConsulCall, key: string): Promise<Response> {
   const { node, query, store, pretty } = call
   if (key === "") return consulText(400, "Missing key name")
-  const conflict = conflictingFlags(query, ["cas", "acquire", "release"])
+  const conflict = refuseSeveralOf(query, ["cas", "acquire", "release"])
   if (conflict) return conflict
   const flags = parseUint64(query.get("flags") || "0")
   if ("problem" in flags) return consulText(500, flags.problem)
@@ -35,7 +35,7 @@ function putVerb({ query, body }: ConsulCall, key: string, flags: bigint): KvVer
 
 export async function remove(call: ConsulCall, key: string): Promise<Response> {
   const { node, query, store, pretty } = call
-  const conflict = conflictingFlags(query, ["recurse", "cas"])
+  const conflict = refuseSeveralOf(query, ["recurse", "cas"])
   if (conflict) return conflict
   if (key === "" && !query.has("recurse")) return consulText(400, "Missing key name")
   const index = casIndex(query)
@@ -72,8 +72,8 @@ function casIndex(query: Map<string, string>): number | null | Response {
   return "problem" in parsed ? consulText(500, parsed.problem) : Number(parsed.value)
 }
 
-/** The refusal when more than one of these parameters is given. */
-function conflictingFlags(query: Map<string, string>, names: string[]): Response | null {
+/** The parameters exclude each other. */
+function refuseSeveralOf(query: Map<string, string>, names: string[]): Response | null {
   if (names.filter((name) => query.has(name)).length < 2) return null
   const present = [...query]
     .sort(([a], [b]) => (a < b ? -1 : 1))

@@ -81,7 +81,7 @@ async function renew({ store, pretty }: ConsulCall, id: string): Promise<Respons
   try {
     return consulJson([sessionJson(await store.renewSession(id))], pretty)
   } catch (error) {
-    // Clients recognise an expired session by this text and status.
+    // Clients recognise an expired session by this status.
     if (error instanceof OvlError && error.kind === "not_found") {
       return consulText(404, `Session id '${id}' not found`)
     }
