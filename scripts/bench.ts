@@ -56,7 +56,17 @@ const GROUPS: Record<string, Benchmark[]> = {
 }
 const BENCHMARKS = Object.values(GROUPS).flat()
 /** Those that `--released` runs. */
-const COMPARED = [attach, daemon, lab, scaleHost, scaleJoin, kvPut, replicatedPut, replicatedCatchUp]
+const COMPARED = [
+  attach,
+  daemon,
+  lab,
+  scaleHost,
+  scaleJoin,
+  kvPut,
+  replicatedPut,
+  replicatedFailover,
+  replicatedCatchUp,
+]
 
 const USAGE = `usage: bench.ts [NAME...] [--json] [--profile] [--long] [--released] [--write-docs]
   --json          one JSON document on stdout

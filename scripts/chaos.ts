@@ -13,6 +13,7 @@ import { saveRun } from "./chaos/saved-runs.ts"
 import { runChaos } from "./chaos/run.ts"
 import { SeededRandom } from "./seeded-random.ts"
 import { StreamFollowers } from "./chaos/stream-followers.ts"
+import { LAST_RELEASE, releasedProgram } from "../test/compat/released.ts"
 
 const USAGE = `usage: chaos.ts [options]
   --seed N         seed of the fault plan (random, printed)
@@ -23,6 +24,7 @@ const USAGE = `usage: chaos.ts [options]
   --seconds N      approximate duration of the fault plan (60)
   --faults A,B     any of: ${FAULTS.join(", ")} (all that the store supports)
   --store NAME     ovl, or etcd to test the harness (ovl)
+  --mixed          every second server runs ovl ${LAST_RELEASE}
   --keep DIR       save history and logs there, also of a run that passed
   --plan           only print the plan`
 
@@ -37,6 +39,7 @@ interface Settings {
   seconds: number
   faults: FaultKind[]
   store: "ovl" | "etcd"
+  mixed: boolean
   keep: string | null
   planOnly: boolean
 }
@@ -55,6 +58,7 @@ function readArguments(argv: string[]): Settings | null {
         seconds: text("60"),
         faults: { type: "string" },
         store: text("ovl"),
+        mixed: { type: "boolean", default: false },
         keep: { type: "string" },
         plan: { type: "boolean", default: false },
         help: { type: "boolean", short: "h", default: false },
@@ -67,6 +71,7 @@ function readArguments(argv: string[]): Settings | null {
     }
     const { store } = values
     if (store !== "ovl" && store !== "etcd") throw new UsageError(`--store must be ovl or etcd, not ${store}`)
+    if (values.mixed && store !== "ovl") throw new UsageError("--mixed requires --store ovl")
     const servers = number("servers")
     if (servers < 1) throw new UsageError("--servers must be at least 1")
     return {
@@ -78,6 +83,7 @@ function readArguments(argv: string[]): Settings | null {
       seconds: number("seconds"),
       faults: faultsOf(values.faults?.split(",") ?? faultsFor(store, servers)),
       store,
+      mixed: values.mixed,
       keep: values.keep ?? null,
       planOnly: values.plan,
     }
@@ -103,11 +109,16 @@ function planOf({ servers, seconds, faults }: Settings, seed: number) {
   return planFaults(new SeededRandom(seed).fork("plan"), servers, seconds * 1000, faults)
 }
 
-function repetition({ servers, clientNodes, clients, seconds, faults, store }: Settings, seed: number): string {
+function repetition({ servers, clientNodes, clients, seconds, faults, store, mixed }: Settings, seed: number): string {
   const words = { seed, store, servers, "client-nodes": clientNodes, clients, seconds, faults: faults.join(",") }
-  return `bun scripts/chaos.ts ${Object.entries(words)
-    .map(([name, value]) => `--${name} ${value}`)
-    .join(" ")}`
+  const options = Object.entries(words).map(([name, value]) => `--${name} ${value}`)
+  return ["bun scripts/chaos.ts", ...options, ...(mixed ? ["--mixed"] : [])].join(" ")
+}
+
+function lastRelease(): string {
+  const program = releasedProgram(LAST_RELEASE)
+  if ("missing" in program) throw new Error(program.missing)
+  return program.path
 }
 
 /** Whether the run passed. */
@@ -115,7 +126,8 @@ async function run(settings: Settings, seed: number): Promise<boolean> {
   const print = (line: string) => console.log(`chaos: seed ${seed}: ${line}`)
   print(`${settings.servers} members of ${settings.store}: starting`)
   const { servers, clientNodes } = settings
-  const ovl = settings.store === "ovl" ? await OvlCluster.start({ servers, clients: clientNodes }) : null
+  const released = settings.mixed ? lastRelease() : undefined
+  const ovl = settings.store === "ovl" ? await OvlCluster.start({ servers, clients: clientNodes, released }) : null
   const cluster = ovl ?? (await EtcdCluster.start(servers))
   try {
     const streams = ovl !== null && clientNodes > 0 ? new StreamFollowers(ovl, new SeededRandom(seed)) : null

@@ -111,7 +111,6 @@ describe("licences", () => {
       Bun: "Bun statically links these libraries",
       "JavaScriptCore and WebKit": "GNU LIBRARY GENERAL PUBLIC LICENSE",
       tinycc: "GNU LESSER GENERAL PUBLIC LICENSE",
-      "etcd-io/raft": "Copyright The etcd Authors",
       LMDB: "The OpenLDAP Public License",
       LZ4: "Redistribution and use",
     }

@@ -21,6 +21,8 @@ const DUMP_TIMEOUT_MS = 10_000
 export interface OvlClusterOptions {
   servers: number
   clients: number
+  /** The executable of a release, which every second server runs. These are named `released-N`. */
+  released?: string
 }
 
 interface NodeRow {
@@ -34,18 +36,20 @@ export class OvlMember extends MachineMember {
   readonly node: TestNode
   readonly status: HttpConnection
   readonly control: HttpConnection
+  readonly program: string[]
 
-  constructor(node: TestNode) {
+  constructor(node: TestNode, program = ovlCommand()) {
     const httpAddress = { namespace: `/proc/${node.machine.pid}/ns/net`, port: HTTP_PORT }
     super({ machine: node.machine, address: node.address, place: httpAddress, command: [] })
     this.node = node
+    this.program = program
     this.status = new HttpConnection(httpAddress)
     this.control = new HttpConnection({ unix: node.machine.file("/run/ovl/ovl.sock") })
   }
 
   /** Runs `ovl` on the member without blocking this process. Throws with its output where the exit status is not 0. */
   async ovl(...words: string[]): Promise<string> {
-    const background = this.machine.start([...ovlCommand(), ...words])
+    const background = this.machine.start([...this.program, ...words])
     const watchdog = setTimeout(() => background.signal("SIGKILL"), COMMAND_TIMEOUT_MS)
     const done = await background.ended
     clearTimeout(watchdog)
@@ -70,12 +74,14 @@ export class OvlCluster implements ClusterUnderTest {
     this.machines = machines
   }
 
-  static async start({ servers, clients }: OvlClusterOptions): Promise<OvlCluster> {
-    const names = [...numbered("server", servers), ...numbered("client", clients)]
+  static async start({ servers, clients, released }: OvlClusterOptions): Promise<OvlCluster> {
+    const programOf = (index: number) => (released !== undefined && index % 2 === 1 ? [released] : undefined)
+    const serverNames = Array.from({ length: servers }, (_, i) => `${programOf(i) ? "released" : "server"}-${i + 1}`)
+    const names = [...serverNames, ...Array.from({ length: clients }, (_, i) => `client-${i + 1}`)]
     const cluster = new OvlCluster(await TestCluster.start({ nodes: names, start: false }))
     try {
       const nodes = cluster.machines.nodes
-      for (const node of nodes.slice(0, servers)) await cluster.addServer(node)
+      for (const [i, node] of nodes.slice(0, servers).entries()) await cluster.addServer(node, programOf(i))
       for (const node of nodes.slice(servers)) await cluster.#addClient(node)
       await cluster.settled()
       return cluster
@@ -91,8 +97,8 @@ export class OvlCluster implements ClusterUnderTest {
   }
 
   /** Adds a server; it may not vote yet when this resolves. */
-  async addServer(node: TestNode): Promise<OvlMember> {
-    const member = new OvlMember(node)
+  async addServer(node: TestNode, program?: string[]): Promise<OvlMember> {
+    const member = new OvlMember(node, program)
     this.members.push(member)
     await this.#startEmpty(member)
     return member
@@ -121,9 +127,9 @@ export class OvlCluster implements ClusterUnderTest {
   /** Resolves when the daemon answers and is a node of the cluster. Later starts resume. */
   async #launch(member: OvlMember, verb: string[]): Promise<void> {
     const { name, address } = member
-    member.command = [...ovlCommand(), ...verb, "--name", name, "--advertise", address]
+    member.command = [...member.program, ...verb, "--name", name, "--advertise", address]
     await member.start()
-    member.command = [...ovlCommand(), "join", "--advertise", address]
+    member.command = [...member.program, "join", "--advertise", address]
     await eventually(
       `${name} answers`,
       async () => {
@@ -229,10 +235,6 @@ export class OvlCluster implements ClusterUnderTest {
     }
     await this.machines.close()
   }
-}
-
-function numbered(kind: string, count: number): string[] {
-  return Array.from({ length: count }, (_, index) => `${kind}-${index + 1}`)
 }
 
 /** Parsed; null where no answer of status 200 came. */

@@ -9,23 +9,11 @@ import { packageNotices, standardText } from "./npm-packages.ts"
 /** The file's name in `dist` and in the packages. */
 export const NOTICES_FILE = "THIRD-PARTY-NOTICES"
 
-const RAFT: Notice = {
-  name: "etcd-io/raft",
-  version: null,
-  license: "Apache-2.0",
-  text: `Copyright The etcd Authors
-
-ovl's Raft core (src/raft in its sources) is derived from https://github.com/etcd-io/raft.
-It was ported from Go to TypeScript and changed.
-The original is licensed under the Apache License, Version 2.0, whose text is given for ovl above.
-`,
-}
-
 /** Throws if a bundled package has no licence text. */
 export async function allNotices(version: string): Promise<Notice[]> {
   const inputs = [...(await bundledFiles(join(ROOT, "src/main.ts"))), ...(await bundlePage(ROOT)).inputs]
   const own = { name: "ovl", version, license: "Apache-2.0", text: readFileSync(join(ROOT, "LICENSE"), "utf8") }
-  return [own, RAFT, ...runtimeNotices(), ...packageNotices(inputs)]
+  return [own, ...runtimeNotices(), ...packageNotices(inputs)]
 }
 
 /** The npm packages of the runtime have no licence file; `bun-types` of the same release has it. */

@@ -78,10 +78,10 @@ function regressions(before: Numbers | null, after: Numbers | null): string[] {
   if (before === null) return []
   if (after === null) return ["the Raft rows are missing"]
   const problems: string[] = []
-  if (after.hardState.term < before.hardState.term) problems.push("the term went back")
+  if (after.persistent.term < before.persistent.term) problems.push("the term went back")
   if (after.applied.index < before.applied.index) problems.push("the applied entry went back")
   if (after.lastIndex < before.lastIndex) problems.push("the log was truncated")
-  const voted = before.hardState.vote !== 0 && before.hardState.term === after.hardState.term
-  if (voted && after.hardState.vote !== before.hardState.vote) problems.push("the vote was changed")
+  const voted = before.persistent.votedFor !== 0 && before.persistent.term === after.persistent.term
+  if (voted && after.persistent.votedFor !== before.persistent.votedFor) problems.push("the vote was changed")
   return problems
 }

@@ -57,7 +57,7 @@ function readTables(tables: DurableTables, outcome: Expected): DiskImage {
     return { problems, numbers: null, full, alone: false }
   }
   const numbers = decodeNumbers(numbersRow)
-  const { voters, learners } = decodeMembers(membersRow).confState
+  const { voters, learners } = decodeMembers(membersRow)
   const alone = voters.length === 1 && learners.length === 0
   const problems = numberProblems(numbers)
   const log = problems.length > 0 ? null : readLog(tables, numbers)
@@ -68,17 +68,18 @@ function readTables(tables: DurableTables, outcome: Expected): DiskImage {
     problems.push(`the state differs from the log up to ${numbers.applied.index}`)
   const rest = log.filter(({ index }) => index > numbers.applied.index)
   applyEntries(full, rest)
-  return { problems, numbers, full, alone: alone && rest.every(({ type }) => type === "EntryNormal") }
+  return { problems, numbers, full, alone: alone && rest.every(({ type }) => type === "command") }
 }
 
 /** The commit index on disk may be behind the applied index: it is written with the next batch. */
-function numberProblems({ hardState, applied, base, lastIndex }: Numbers): string[] {
+function numberProblems({ persistent, applied, base, lastIndex }: Numbers): string[] {
   const problems: string[] = []
   if (lastIndex < base.index) problems.push(`the log ends at ${lastIndex}, and begins behind ${base.index}`)
-  if (hardState.commit > lastIndex) problems.push(`commit ${hardState.commit} is beyond the last entry, ${lastIndex}`)
+  if (persistent.commitIndex > lastIndex)
+    problems.push(`commit ${persistent.commitIndex} is beyond the last entry, ${lastIndex}`)
   if (applied.index > lastIndex) problems.push(`applied ${applied.index} is beyond the last entry, ${lastIndex}`)
   if (applied.index < base.index) problems.push(`entries up to ${base.index} are gone, applied is ${applied.index}`)
-  if (hardState.term < base.term) problems.push(`the term is ${hardState.term}, and the log begins with ${base.term}`)
+  if (persistent.term < base.term) problems.push(`the term is ${persistent.term}, and the log begins with ${base.term}`)
   return problems
 }
 
@@ -90,7 +91,7 @@ function readLog({ log }: DurableTables, { base, lastIndex }: Numbers): Entry[] 
   return indexes.map((index) => decodeLogRow(index, log.get(logKey(index))))
 }
 
-function logProblems(log: readonly Entry[], { hardState, applied, base, logBytes }: Numbers): string[] {
+function logProblems(log: readonly Entry[], { persistent, applied, base, logBytes }: Numbers): string[] {
   const problems: string[] = []
   let before = base.term
   for (const { index, term } of log) {
@@ -99,7 +100,7 @@ function logProblems(log: readonly Entry[], { hardState, applied, base, logBytes
       problems.push(`applied is of term ${applied.term}, not ${term}`)
     before = term
   }
-  if (before > hardState.term) problems.push(`the last entry is of term ${before}, above ${hardState.term}`)
+  if (before > persistent.term) problems.push(`the last entry is of term ${before}, above ${persistent.term}`)
   const bytes = log.reduce((sum, { data }) => sum + data.length, 0)
   if (bytes !== logBytes) problems.push(`the log has ${bytes} bytes, and says ${logBytes}`)
   return problems
@@ -110,8 +111,8 @@ function entryOf({ reference, last }: Expected, index: number): Entry | undefine
 }
 
 /** Entries that differ from the final log although they were committed, or have the same term. */
-function departures(log: readonly Entry[], { hardState, applied }: Numbers, outcome: Expected): string[] {
-  const decided = Math.max(hardState.commit, applied.index)
+function departures(log: readonly Entry[], { persistent, applied }: Numbers, outcome: Expected): string[] {
+  const decided = Math.max(persistent.commitIndex, applied.index)
   return log.flatMap(({ index, term, data }) => {
     const finalEntry = entryOf(outcome, index)
     if (finalEntry?.term !== term)

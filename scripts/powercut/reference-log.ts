@@ -58,8 +58,7 @@ export class ReferenceLog {
 
 export function applyEntries(state: Tables, entries: readonly Entry[]): void {
   const machine = new StateMachine(state)
-  for (const { type, data } of entries)
-    if (type === "EntryNormal" && data.length > 0) machine.apply(decodeCommand(data))
+  for (const { type, data } of entries) if (type === "command" && data.length > 0) machine.apply(decodeCommand(data))
   machine.finish()
 }
 

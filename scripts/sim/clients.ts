@@ -218,7 +218,6 @@ export class Clients {
     const termsBefore = terms.count
     this.send(client.server, "receives a read", key, (driver) => {
       driver.readBarrier((error) => {
-        if (driver.raft.pendingReads.length > 0) cluster.situations.add("read waited for the first commit of a leader")
         const inTime = client.operation === turn
         if (error !== null) {
           this.history.splice(this.history.lastIndexOf(record), 1)
@@ -237,7 +236,9 @@ export class Clients {
         this.endOperation(client)
       })
       driver.process()
-      if (driver.raft.pendingReads.length > 0) cluster.situations.add("read waited for the first commit of a leader")
+      const { role, log, commitIndex, term } = driver.raft
+      if (role === "leader" && log.term(commitIndex) !== term)
+        cluster.situations.add("read waited for the first commit of a leader")
     })
   }
 

@@ -3,12 +3,12 @@
  * from the event queue, and randomness from generators that start with the seed.
  */
 import type { OvlError } from "../../src/base/errors.ts"
-import type { Message } from "../../src/raft/message.ts"
-import { type ConfState, type Entry, type NodeId, NO_MEMBERS } from "../../src/raft/types.ts"
+import type { Message } from "../../src/raft/messages.ts"
+import type { Entry, NodeId } from "../../src/raft/types.ts"
 import type { AppliedCommand } from "../../src/store/state/applied-command.ts"
 import type { StateMachineOptions } from "../../src/store/state/state-machine.ts"
 import { decodeCommand } from "../../src/store/state/command-codec.ts"
-import type { WriteBatch } from "../../src/store/replicated/raft-disk.ts"
+import { NO_MEMBERS, type WriteBatch } from "../../src/store/replicated/raft-disk.ts"
 import { EventQueue } from "./event-queue.ts"
 import { SeededRandom } from "../seeded-random.ts"
 import { Clients } from "./clients.ts"
@@ -74,7 +74,7 @@ export class SimCluster implements ClusterView, ServerHost {
     this.disks = new DiskScheduler(events, random.fork(), plan.disk, situations)
     this.snapshots = new SnapshotTransfers(this)
     this.operator = new Operator(this)
-    for (const _ of voters) this.add({ ...NO_MEMBERS, voters })
+    for (const _ of voters) this.add(voters)
     this.clients = new Clients(this)
     this.planFaults()
   }
@@ -88,14 +88,13 @@ export class SimCluster implements ClusterView, ServerHost {
     const { configurations } = this.oracle.committedLog
     const known = ({ id }: SimServer) =>
       configurations.all.some(({ voters, learners }) => voters.has(id) || learners.has(id))
-    return this.servers.find((server) => !known(server)) ?? this.add(NO_MEMBERS)
+    return this.servers.find((server) => !known(server)) ?? this.add([])
   }
 
-  private add(members: ConfState): SimServer {
+  private add(voters: NodeId[]): SimServer {
     const id = this.nextId++
-    const isFirst = members.voters.length > 0
-    const nodes = new Map(members.voters.map((voter) => [voter, nodeIdOf(voter)]))
-    const disk = new SimDisk(isFirst ? BASE : { term: 0, index: 0 }, members, nodes)
+    const nodes = new Map(voters.map((voter) => [voter, nodeIdOf(voter)]))
+    const disk = new SimDisk(voters.length > 0 ? BASE : { term: 0, index: 0 }, { ...NO_MEMBERS, voters, nodes })
     const server = new SimServer(this, id, nodeIdOf(id), disk)
     const { drift, slowMs } = this.plan.process
     server.clockRate = 1 + this.random.between(-drift, drift)
@@ -187,7 +186,7 @@ export class SimCluster implements ClusterView, ServerHost {
     situations.add("crash during a write")
     if (keep) situations.add("crash kept an unacknowledged write")
     if (!keep && batch.entries.length > 0) situations.add("crash lost written entries")
-    if (!keep && batch.hardState?.vote) situations.add("crash lost a vote")
+    if (!keep && batch.persistent?.votedFor) situations.add("crash lost a vote")
   }
 
   /** The host of `gone` resets its connections, which some of the others notice at once. */
@@ -196,7 +195,7 @@ export class SimCluster implements ClusterView, ServerHost {
       if (server === gone || server.paused || !this.random.happens(0.5)) continue
       server.do("is disconnected from", gone.id, (driver) => {
         driver.unreachable(gone.id)
-        if (driver.raft.lead === gone.id) driver.leaderConnectionReset()
+        if (driver.raft.leader === gone.id) driver.leaderConnectionReset()
       })
     }
   }

@@ -4,8 +4,7 @@
  */
 import { assert } from "../../src/base/assert.ts"
 import { OvlError } from "../../src/base/errors.ts"
-import { limitBytes, entriesBytes } from "../../src/raft/log/entries.ts"
-import type { ConfState, Entry, EntryId, HardState, NodeId } from "../../src/raft/types.ts"
+import type { Entry, EntryId, PersistentState } from "../../src/raft/types.ts"
 import type { PinnedTables, Stage } from "../../src/store/tables/backend.ts"
 import type { WriteBatch, DurableRaft, Members, RaftDisk } from "../../src/store/replicated/raft-disk.ts"
 import {
@@ -90,8 +89,7 @@ export class SimStage implements Stage {
 export class SimDisk implements RaftDisk {
   readonly tables: Readonly<Record<TableName, ReplaceableTable>> = eachTable(() => new ReplaceableTable())
   readonly hasStaleRows = false
-  hardState: HardState | undefined
-  confState: ConfState
+  persistent: PersistentState
   members: Members
   applied: EntryId
   /** The entry before the first one that is kept. */
@@ -102,13 +100,12 @@ export class SimDisk implements RaftDisk {
   private writing: { batch: WriteBatch; done: Done } | null = null
   host: DiskHost | null = null
 
-  /** The log starts after `base`, where `confState` was in force; a new, empty server has index 0. */
-  constructor(base: EntryId, confState: ConfState, nodes: ReadonlyMap<NodeId, string>) {
+  /** The log starts after `base`, where `members` were in force; a new, empty server has index 0. */
+  constructor(base: EntryId, members: Members) {
     this.base = base
     this.applied = base
-    this.confState = confState
-    this.members = { nodes, removed: new Set() }
-    this.hardState = base.index === 0 ? undefined : { term: base.term, vote: 0, commit: base.index }
+    this.members = members
+    this.persistent = { term: base.term, votedFor: 0, commitIndex: base.index }
   }
 
   /** Called when a server starts from this disk. */
@@ -131,8 +128,8 @@ export class SimDisk implements RaftDisk {
   }
 
   load(): DurableRaft {
-    const { hardState, confState, members, applied } = this
-    return { hardState, confState, members, applied }
+    const { persistent, members, applied } = this
+    return { persistent, members, applied }
   }
 
   get logEntries(): number {
@@ -140,7 +137,7 @@ export class SimDisk implements RaftDisk {
   }
 
   get logBytes(): number {
-    return entriesBytes(this.log)
+    return this.log.reduce((sum, { data }) => sum + data.length, 0)
   }
 
   pin(): PinnedTables {
@@ -156,11 +153,10 @@ export class SimDisk implements RaftDisk {
     return this.isFull ? new OvlError("store_full", "write to the store: the disk is full") : null
   }
 
-  entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | undefined {
-    if (lo <= this.base.index) return undefined
-    assert(hi <= this.lastIndex() + 1, `entries up to ${hi} asked for, the last one is ${this.lastIndex()}`)
-    const first = this.firstIndex()
-    return limitBytes(this.log.slice(lo - first, hi - first), maxBytes)
+  entry(index: number): Entry {
+    const entry = this.log[index - this.firstIndex()]
+    assert(entry !== undefined, "an entry is read that is not on the disk", index)
+    return entry
   }
 
   term(index: number): number | undefined {
@@ -195,18 +191,7 @@ export class SimDisk implements RaftDisk {
   }
 
   private commit(batch: WriteBatch): void {
-    const {
-      installState,
-      resetLogTo,
-      entries,
-      hardState,
-      flush,
-      largeCommand,
-      applied,
-      confState,
-      members,
-      compactTo,
-    } = batch
+    const { installState, resetLogTo, entries, persistent, flush, largeCommand, applied, members, compactTo } = batch
     this.host?.before(batch)
     if (installState instanceof SimStage) {
       assert(!installState.discarded, "a discarded snapshot is installed")
@@ -217,11 +202,10 @@ export class SimDisk implements RaftDisk {
       this.log = []
     }
     if (entries.length > 0) this.append(entries)
-    if (hardState !== undefined) this.hardState = hardState
+    if (persistent !== undefined) this.persistent = persistent
     flush?.(this.tables)
     if (largeCommand !== null) for (const _ of largeCommand(this.tables));
     if (applied !== undefined) this.applied = applied
-    if (confState !== undefined) this.confState = confState
     if (members !== undefined) this.members = members
     if (compactTo > this.base.index) this.compact(compactTo)
     this.host?.after()

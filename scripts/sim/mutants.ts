@@ -2,6 +2,7 @@
  * Versions of the Raft core and its driver with one bug each: known bugs of real systems, and bugs that the simulation found
  * here. The simulation must catch every one of them.
  */
+import type { Message } from "../../src/raft/messages.ts"
 import type { Patch } from "./patches.ts"
 
 export interface Mutant {
@@ -9,135 +10,139 @@ export interface Mutant {
   readonly patches: readonly Patch[]
 }
 
-const SEND_MESSAGES = "    if (ready.messages.length > 0) this.#send(ready.messages)\n"
-
 function mutant(name: string, file: string, find: string, replace: string): Mutant {
   return { name, patches: [{ file, find, replace }] }
 }
 
-/** A message that attests a write is sent to others, or handled by this server itself, before the write. */
-function early(name: string, type: string, to: "self" | "others"): Mutant {
-  const comparison = to === "self" ? "===" : "!=="
-  const delivery = to === "self" ? "this.#node.step(m)" : "this.#environment.send([m])"
-  const loop = `    for (const m of ready.messagesAfterAppend) if (m.type === "${type}" && m.to ${comparison} this.self) ${delivery}\n`
-  return mutant(name, "store/replicated/driver.ts", SEND_MESSAGES, SEND_MESSAGES + loop)
+/** An answer of this type leaves before the write that it attests. */
+function early(name: string, type: Message["type"]): Mutant {
+  return mutant(name, "raft/server.ts", "if (this.isDurable) ", `if (this.isDurable || body.type === "${type}") `)
 }
 
 const CORE: readonly Mutant[] = [
   mutant(
     "an entry of an earlier term is committed by counting",
-    "raft/log/log.ts",
-    "if (index <= this.committed || !this.matches({ index, term })) return false",
-    "if (index <= this.committed || term === 0) return false",
+    "raft/leader.ts",
+    "index < this.termStartIndex || index <= server.commitIndex",
+    "index <= server.commitIndex",
   ),
-  mutant(
-    "a second vote in one term",
-    "raft/election.ts",
-    "(raft.vote === NONE && raft.lead === NONE) ||",
-    "raft.lead === NONE ||",
-  ),
+  {
+    name: "a second vote in one term",
+    patches: [
+      {
+        file: "raft/election.ts",
+        find: "&& server.votedFor !== from) return false",
+        replace: "&& false) return false",
+      },
+      { file: "raft/raft.ts", find: "isGranted && this.server.votedFor === NONE", replace: "isGranted" },
+    ],
+  },
   mutant(
     "a pre-vote is stored as a vote",
-    "raft/election.ts",
-    `  if (type === "MsgVote") {\n`,
-    `  if (type === "MsgVote" || type === "MsgPreVote") {\n`,
+    "raft/raft.ts",
+    "    const term = isGranted ? request.term : this.term\n",
+    "    const term = isGranted ? request.term : this.term\n    if (isGranted) this.server.votedFor = request.from\n",
   ),
   mutant(
     "a candidate leads before its own vote is stored",
     "raft/election.ts",
-    "!raft.config.leadNeedsOwnVote ||",
-    "raft.config.leadNeedsOwnVote ||",
+    "return !this.isOwnVotePending && ",
+    "return (!this.isOwnVotePending || this.granted.size > 2) && ",
   ),
   mutant(
-    "a shorter log with the same last term wins",
-    "raft/log/log.ts",
-    "return theirs.term > ours.term || (theirs.term === ours.term && theirs.index >= ours.index)",
-    "return theirs.term >= ours.term",
+    "a candidate counts itself before its disk",
+    "raft/election.ts",
+    "return !this.isOwnVotePending && ",
+    "return ",
   ),
+  mutant(
+    "the leader counts itself before its disk",
+    "raft/leader.ts",
+    "this.majorityValue(server.log.durableIndex,",
+    "this.majorityValue(server.log.lastIndex(),",
+  ),
+  early("a follower acknowledges before its disk", "appendAccepted"),
+  early("a vote is given before it is stored", "voteResponse"),
+  mutant("the vote is not stored", "raft/server.ts", "votedFor: this.votedFor,", "votedFor: NONE,"),
+  mutant("a shorter log with the same last term wins", "raft/election.ts", "lastEntry.index >= own.index", "true"),
   mutant(
     "conflicting entries are not truncated",
-    "raft/log/unstable.ts",
-    "      this.entries = [...entries]\n",
-    "      this.entries = [...entries, ...this.entries.slice(Math.max(0, from + entries.length - this.offset))]\n",
+    "raft/follower.ts",
+    "if (this.server.log.has(entry)) return",
+    "if (entry.index <= this.server.log.lastIndex()) return",
+  ),
+  mutant(
+    "a late append cuts off the entries after it",
+    "raft/follower.ts",
+    "if (this.server.log.has(entry)) return",
+    "if (entry.index <= this.server.commitIndex) return",
+  ),
+  mutant(
+    "conflicting entries are written all the same",
+    "raft/log.ts",
+    "    this.tail.length = index - this.baseIndex\n",
+    "    if (index === this.baseIndex) this.tail.length = 0\n",
+  ),
+  mutant(
+    "the end of a write counts for entries that replaced those in it",
+    "raft/log.ts",
+    "this.tailInWrite = Math.min(this.tailInWrite, this.tail.length)",
+    "this.tailInWrite = Math.min(this.tailInWrite, this.tail.length + 1)",
   ),
   mutant(
     "heartbeats carry a commit index beyond the match index",
-    "raft/replication.ts",
-    "const commit = Math.min(progress.match, raft.log.committed)",
-    "const commit = raft.log.committed",
+    "raft/replicator.ts",
+    "Math.min(this.server.commitIndex, this.matchIndex)",
+    "this.server.commitIndex",
   ),
+  {
+    name: "a read before the first commit of the leader",
+    patches: [
+      { file: "raft/leader.ts", find: " || !this.hasCommittedInTerm) return\n", replace: ") return\n" },
+      { file: "raft/leader.ts", find: "commitIndex, this.termStartIndex)", replace: "commitIndex)" },
+    ],
+  },
+  mutant("a read without asking a quorum", "raft/leader.ts", "round: this.round + 1 }", "round: 0 }"),
   mutant(
-    "a read before the first commit of the leader",
-    "raft/reads.ts",
-    "if (committedInOwnTerm(raft)) confirm(raft, [request])",
-    "if (raft.term > 0) confirm(raft, [request])",
-  ),
-  mutant(
-    "a read without asking a quorum",
-    "raft/reads.ts",
-    `if (raft.config.readOnly === "leaseBased") {`,
-    `if (raft.config.readOnly === "safe") {`,
+    "a read is confirmed by heartbeats that were sent before it",
+    "raft/leader.ts",
+    "round: this.round + 1 }",
+    "round: Math.max(1, this.round - 3) }",
   ),
   mutant(
     "a member change before the first commit of the leader",
-    "raft/proposals.ts",
-    "if (raft.config.confChangeNeedsOwnCommit && !committedInOwnTerm(raft)) {",
-    "if (raft.config.confChangeNeedsOwnCommit && raft.term === 0) {",
+    "raft/leader.ts",
+    "if (!this.hasCommittedInTerm) return",
+    "if (false) return",
   ),
-  {
-    name: "two member changes at once",
-    patches: [
-      { file: "raft/proposals.ts", find: "if (raft.pendingConfIndex > applied) {", replace: "if (applied < 0) {" },
-    ],
-  },
+  mutant("two member changes at once", "raft/leader.ts", "if (log.hasUnappliedChange) return", "if (false) return"),
   mutant(
     "a learner counts towards the quorum",
-    "raft/tracker/tracker.ts",
-    "return jointCommittedIndex(this.configuration.voters, (id)",
-    `const { voters, learners } = this.configuration
-    return jointCommittedIndex({ ...voters, incoming: voters.incoming.union(learners) }, (id)`,
+    "raft/leader.ts",
+    "return majorityValue(configuration,",
+    "return majorityValue({ voters: [...configuration.voters, ...configuration.learners] },",
   ),
-  {
-    name: "an outdated snapshot is installed",
-    patches: [
-      { file: "raft/follower.ts", find: "if (snapshot.index <= log.committed) return false", replace: "" },
-      {
-        file: "store/replicated/driver.ts",
-        find: " && snapshot.index > this.raft.log.committed",
-        replace: "",
-      },
-    ],
-  },
+  mutant("an outdated snapshot is installed", "raft/follower.ts", "    snapshot.index > server.commitIndex &&\n", ""),
   mutant(
     "sent entries count as acknowledged",
-    "raft/tracker/progress.ts",
-    "      this.next += count\n",
-    "      this.next += count\n      this.match = Math.max(this.match, this.next - count - 1)\n",
+    "raft/replicator.ts",
+    "      this.nextIndex += entries.length\n",
+    "      this.matchIndex = this.nextIndex - 1\n      this.nextIndex += entries.length\n",
+  ),
+  mutant(
+    "a single voter commits entries behind a member change at its start",
+    "raft/server.ts",
+    "Math.min(this.log.lastIndex(), this.log.nextChangeIndex)",
+    "this.log.lastIndex()",
   ),
 ]
 
 const DRIVER: readonly Mutant[] = [
-  early("the leader counts itself before its disk", "MsgAppResp", "self"),
-  early("a follower acknowledges before its disk", "MsgAppResp", "others"),
-  early("a vote is given before it is stored", "MsgVoteResp", "others"),
-  early("a candidate counts itself before its disk", "MsgVoteResp", "self"),
-  mutant(
-    "the vote is not stored",
-    "store/replicated/write-batches.ts",
-    "this.hardState = hardState ?? this.hardState",
-    "this.hardState = hardState ? { ...hardState, vote: 0 } : this.hardState",
-  ),
   mutant(
     "term and vote are stored only with entries",
     "store/replicated/write-batches.ts",
-    "this.hardState = hardState ?? this.hardState",
-    "this.hardState = entries.length > 0 ? (hardState ?? this.hardState) : this.hardState",
-  ),
-  mutant(
-    "conflicting entries are written all the same",
-    "store/replicated/write-batches.ts",
-    "if (first !== undefined) this.#removeFrom(first.index)",
-    "if (first === undefined) this.#removeFrom(0)",
+    "{ entries, persistent, compactTo,",
+    "{ entries, persistent: entries.length > 0 ? persistent : undefined, compactTo,",
   ),
   mutant(
     "the applied index is written without the rows",
@@ -158,16 +163,10 @@ const DRIVER: readonly Mutant[] = [
     "    if (this.#flush !== null) {\n      this.#membersChanged = false\n      return this.#flush\n    }\n",
   ),
   mutant(
-    "a single voter commits entries behind a member change at its start",
-    "store/replicated/core-storage.ts",
-    "if (isConfChange(entry)) return at\n",
-    "if (entry.index < 0) return at\n",
-  ),
-  mutant(
     "the configuration is not stored with the state",
     "store/replicated/applied-state.ts",
-    "? { confState: this.confState, members: this.members }",
-    "? { confState: undefined, members: undefined }",
+    "this.#membersChanged ? this.members : undefined",
+    "undefined",
   ),
   mutant(
     "the server continues after a failed write",

@@ -3,7 +3,7 @@
  * are cut in one or both directions, or drop one type of message. Old messages are delivered again, also those that a
  * server sent before its last restart.
  */
-import type { Message, MessageType } from "../../src/raft/message.ts"
+import type { Message } from "../../src/raft/messages.ts"
 import type { NodeId } from "../../src/raft/types.ts"
 import type { EventQueue } from "./event-queue.ts"
 import type { SeededRandom } from "../seeded-random.ts"
@@ -12,7 +12,14 @@ import type { NetworkPlan } from "./plan.ts"
 
 /** Messages kept for later replay. */
 const MEMORY_MAX_MESSAGES = 300
-const FILTERED: readonly MessageType[] = ["MsgApp", "MsgAppResp", "MsgHeartbeat", "MsgHeartbeatResp", "MsgVoteResp"]
+const FILTERED: readonly Message["type"][] = [
+  "appendEntries",
+  "appendAccepted",
+  "appendRejected",
+  "heartbeat",
+  "heartbeatResponse",
+  "voteResponse",
+]
 
 interface RecordedMessage {
   readonly message: Message
@@ -24,7 +31,7 @@ interface Path {
   inFlight: number
   cut: boolean
   clogged: boolean
-  filtered: MessageType | null
+  filtered: Message["type"] | null
 }
 
 export interface NetworkOptions {
@@ -98,17 +105,16 @@ export class Network {
 
   private record(entry: RecordedMessage): void {
     if (this.options.plan.staleEveryMs === 0) return
-    if (entry.message.type === "MsgSnap") this.snapshots.push(entry)
+    if (entry.message.type === "installSnapshot") this.snapshots.push(entry)
     else if (this.recorded.length < MEMORY_MAX_MESSAGES) this.recorded.push(entry)
     else if (this.options.random.happens(0.1)) this.recorded[this.options.random.below(this.recorded.length)] = entry
   }
 
   /** An old answer does harm only just after a request with the same number, a moment that `replay` rarely hits. */
   private replayReadAnswer(message: Message): void {
-    const { type, from, to, context } = message
     if (this.faultsStopped || this.options.plan.staleEveryMs === 0) return
-    if (type === "MsgReadIndexResp") this.readAnswers.set(`${to} ${context}`, message)
-    const old = type === "MsgReadIndex" ? this.readAnswers.get(`${from} ${context}`) : undefined
+    if (message.type === "readIndexResponse") this.readAnswers.set(`${message.to} ${message.id}`, message)
+    const old = message.type === "readIndex" ? this.readAnswers.get(`${message.from} ${message.id}`) : undefined
     if (old) this.transmit(old, this.path(old.from, old.to))
   }
 

@@ -2,11 +2,11 @@
  * Administers the cluster: adds servers, promotes learners, removes members, replaces servers whose disk is lost, and
  * transfers leadership. Every configuration in use keeps a majority of its disks.
  */
-import { decodeConfChange, isConfChange, type SingleChange } from "../../src/raft/confchange/change.ts"
-import type { ConfState, Entry, NodeId } from "../../src/raft/types.ts"
-import { memberChange } from "../../src/store/replicated/member-changes.ts"
+import type { Entry, NodeId, StoredLog } from "../../src/raft/types.ts"
+import { decodeMemberChange, type MemberChange } from "../../src/store/replicated/member-changes.ts"
 import { nodeIdOf, type SimServer } from "./server.ts"
 import type { ClusterView } from "./cluster-view.ts"
+import { entriesOf } from "./oracle/observed-server.ts"
 
 const SERVERS_MAX = 7
 const VOTERS_MAX = 5
@@ -44,13 +44,11 @@ export class Operator {
     else situations.add("member change refused")
   }
 
-  private propose(leader: SimServer, type: SingleChange["type"], node: NodeId): void {
+  private propose(leader: SimServer, type: MemberChange["type"], node: NodeId): void {
     const { cluster } = this
     leader.do(`is asked to ${type}`, node, (driver) => {
-      const change = memberChange(type, node, nodeIdOf(node))
-      const refused =
-        driver.memberChangeRefusal(change) !== undefined || driver.proposeMemberChange(change, () => {}) !== null
-      if (refused) cluster.situations.add("member change refused")
+      const refusal = driver.proposeMemberChange({ type, id: node, nodeId: nodeIdOf(node) }, () => {})
+      if (refusal) cluster.situations.add("member change refused")
     })
   }
 
@@ -101,23 +99,21 @@ export class Operator {
       ...this.cluster.servers
         .filter((server) => !committedLog.configurations.removed.has(server.id))
         .flatMap(({ disk, raft }) => {
-          const log = [
-            ...disk.log.filter(({ index }) => index > disk.applied.index),
-            ...(raft?.log.unstable.entries ?? []),
-          ]
-          return [disk.confState, ...pending(disk.confState, log)]
+          const unapplied = (log: StoredLog) => entriesOf(log, Math.max(log.firstIndex(), disk.applied.index + 1))
+          const logs = raft === null ? [disk] : [disk, raft.log]
+          return [disk.members, ...logs.flatMap((log) => pending(disk.members.voters, unapplied(log)))]
         }),
     ]
   }
 }
 
-function pending(before: ConfState, log: readonly Entry[]): { voters: NodeId[] }[] {
-  let voters = [...before.voters]
-  return log.filter(isConfChange).map((entry) => {
-    for (const { type, node } of decodeConfChange(entry.data)?.changes ?? []) {
-      voters = voters.filter((id) => id !== node)
-      if (type === "addNode") voters.push(node)
-    }
-    return { voters }
-  })
+function pending(before: readonly NodeId[], log: readonly Entry[]): { voters: readonly NodeId[] }[] {
+  let voters = before
+  return log
+    .filter(({ type }) => type === "memberChange")
+    .map(decodeMemberChange)
+    .map(({ type, id }) => {
+      voters = [...voters.filter((other) => other !== id), ...(type === "addNode" ? [id] : [])]
+      return { voters }
+    })
 }

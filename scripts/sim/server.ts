@@ -4,7 +4,7 @@
  */
 import type { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
-import type { Message } from "../../src/raft/message.ts"
+import type { Message } from "../../src/raft/messages.ts"
 import type { Raft } from "../../src/raft/raft.ts"
 import type { NodeId } from "../../src/raft/types.ts"
 import type { WriteBatch } from "../../src/store/replicated/raft-disk.ts"

@@ -91,10 +91,10 @@ function hasConverged(cluster: SimCluster): boolean {
   const { committedLog } = cluster.oracle
   const members = membersOf(cluster)
   if (members.filter((server) => server.isLeader).length !== 1) return false
-  return members.every(({ disk, raft }) => {
+  return members.every(({ disk, raft, appliedIndex }) => {
     return (
-      raft!.log.committed === committedLog.index &&
-      raft!.log.applied === committedLog.index &&
+      raft!.commitIndex === committedLog.index &&
+      appliedIndex === committedLog.index &&
       disk.applied.index === committedLog.index
     )
   })
@@ -128,9 +128,9 @@ function describeServers(cluster: SimCluster): string {
   return cluster.servers
     .map(({ id, raft, disk, driver, failed }) => {
       if (raft === null || driver === null) return `${id} is down`
-      const { log, role, term, lead } = raft
-      const { voters, learners } = disk.confState
-      return `${id} ${failed ? "failed " : ""}${role} term ${term} lead ${lead} log ${log.firstIndex()}..${log.lastIndex()} committed ${log.committed} applied ${log.applied}/${disk.applied.index} voters ${voters} learners ${learners}`
+      const { log, role, term, leader, commitIndex } = raft
+      const { voters, learners } = disk.members
+      return `${id} ${failed ? "failed " : ""}${role} term ${term} leader ${leader} log ${log.firstIndex()}..${log.lastIndex()} committed ${commitIndex} applied ${driver.applied.index}/${disk.applied.index} voters ${voters} learners ${learners}`
     })
     .join("; ")
 }

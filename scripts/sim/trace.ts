@@ -1,6 +1,5 @@
 /** A ring buffer of the last events; they are formatted only when they are read. */
-import { describeMessage } from "../../src/raft/describe.ts"
-import type { Message } from "../../src/raft/message.ts"
+import type { Message } from "../../src/raft/messages.ts"
 
 const KEPT = 256
 
@@ -10,6 +9,11 @@ interface Note {
   id: number
   what: string
   about: Message | string | number | null
+}
+
+export function describeMessage({ type, from, to, term, ...fields }: Message): string {
+  const withoutData = (key: string, value: unknown) => (key === "data" ? undefined : value)
+  return `${type} ${from}>${to} term ${term} ${JSON.stringify(fields, withoutData).replaceAll('"', "")}`
 }
 
 export class Trace {

@@ -11,7 +11,8 @@ export const TUNED = [
   "COMMIT_BATCH_MAX_COMMANDS",
   "RAFT_APPEND_MAX_BYTES",
   "RAFT_INFLIGHT_MAX_MESSAGES",
-  "RAFT_APPLY_MAX_BYTES",
+  "RAFT_INFLIGHT_MAX_BYTES",
+  "APPLY_MAX_BYTES",
   "RAFT_UNCOMMITTED_MAX_BYTES",
   "RAFT_READS_MAX",
   "MEMTABLE_MAX_ROWS",
@@ -27,22 +28,10 @@ export type Bounds = Record<(typeof TUNED)[number], number>
 
 /** Files that define the limits. */
 const FILES = ["store/limits.ts", "raft/limits.ts"] as const
-/** The core reads these limits once; the patch makes it read them for each server that starts. */
-const READ_ONCE = "const config = { ...DEFAULTS, ...options, ...required }"
-const READ_EACH_TIME = `const config = {
-    ...DEFAULTS,
-    maxBytesPerMessage: RAFT_APPEND_MAX_BYTES,
-    maxApplyingBytes: RAFT_APPLY_MAX_BYTES,
-    maxUncommittedBytes: RAFT_UNCOMMITTED_MAX_BYTES,
-    maxInflightMessages: RAFT_INFLIGHT_MAX_MESSAGES,
-    maxReads: RAFT_READS_MAX,
-    ...options,
-    ...required,
-  }`
 
 /** Makes the limits variables. */
 export function tuningPatches(): Patch[] {
-  return [...FILES.flatMap(variablesIn), { file: "raft/config.ts", find: READ_ONCE, replace: READ_EACH_TIME }]
+  return FILES.flatMap(variablesIn)
 }
 
 function variablesIn(file: string): Patch[] {

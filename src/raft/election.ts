@@ -1,113 +1,86 @@
-/** Elections: eligibility, vote requests, granting and counting votes (section 5.2, 5.4.1; thesis 4.2.3, 9.6). */
-import { assert } from "../base/assert.ts"
-import { isConfChange } from "./confchange/change.ts"
-import { type Message, message } from "./message.ts"
-import { appendAsLeader } from "./proposals.ts"
-import { voterIds } from "./quorum/joint.ts"
-import type { Raft } from "./raft.ts"
-import { broadcastAppend } from "./replication.ts"
-import { NO_DATA, NONE } from "./types.ts"
+/** Elections: the roles that collect pre-votes and votes, and the rules for standing and for voting. */
 
-/** `transfer`: requested by the leader, so the leader's lease does not prevent votes. */
-export type Campaign = "preElection" | "election" | "transfer"
+import { hasMajority, isOnlyVoter, isVoter } from "./configuration.ts"
+import type { MessageBody, MessageOf } from "./messages.ts"
+import type { Server } from "./server.ts"
+import { electionTimeout } from "./timeouts.ts"
+import { NONE, type NodeId } from "./types.ts"
 
-/** Starts a campaign after an election timeout or a leadership transfer, if this server is eligible. */
-export function hup(raft: Raft, campaign: Campaign): void {
-  if (raft.role === "leader") return
-  if (!raft.promotable()) {
-    raft.logEvent("warn", `${raft.id} cannot campaign: not a voter, or a snapshot is not applied yet`)
-    return
+/** One round of pre-votes or votes. A candidate's server must have entered the term and voted for itself. */
+export class Candidate {
+  ticksToTimeout: number
+  /** The term that this server wants to lead. */
+  private readonly term: number
+  private readonly request: MessageBody
+  private readonly answered = new Set<NodeId>()
+  private readonly granted = new Set<NodeId>()
+
+  constructor(
+    private readonly server: Server,
+    readonly role: "preCandidate" | "candidate",
+    isTransfer = false,
+  ) {
+    const lastEntry = server.log.idAt(server.log.lastIndex())
+    const isPreVote = role === "preCandidate"
+    this.ticksToTimeout = electionTimeout(server.random)
+    this.term = isPreVote ? server.term + 1 : server.term
+    this.request = isPreVote ? { type: "requestPreVote", lastEntry } : { type: "requestVote", lastEntry, isTransfer }
+    this.answered.add(server.id)
+    this.granted.add(server.id)
   }
-  if (hasUnappliedConfChange(raft)) {
-    raft.logEvent("warn", `${raft.id} cannot campaign: a committed configuration change is not applied yet`)
-    return
+
+  get hasWon(): boolean {
+    return !this.isOwnVotePending && hasMajority(this.server.configuration, (voter) => this.granted.has(voter))
   }
-  startCampaign(raft, campaign)
-}
 
-/**
- * A change takes effect when it is applied. A server with a committed, unapplied change would count votes by a
- * configuration that a majority may have left already.
- */
-function hasUnappliedConfChange(raft: Raft): boolean {
-  const { log } = raft
-  return log.some(log.applied, log.committed, raft.config.maxApplyingBytes, isConfChange)
-}
-
-/**
- * Requests votes from all voters. A pre-vote names the term of the future election without entering it, so that a
- * server that cannot win does not increase the term of the cluster.
- */
-export function startCampaign(raft: Raft, campaign: Campaign): void {
-  if (campaign === "preElection") raft.becomePreCandidate()
-  else raft.becomeCandidate()
-  const type = campaign === "preElection" ? "MsgPreVote" : "MsgVote"
-  const term = campaign === "preElection" ? raft.term + 1 : raft.term
-  const last = raft.log.lastId()
-  for (const id of voterIds(raft.tracker.configuration.voters)) {
-    // The own vote is counted when this message is stepped, after the vote is durable.
-    if (id === raft.id) raft.send(message(responseTo(type), id, { term }))
-    else raft.send(message(type, id, { term, index: last.index, logTerm: last.term, force: campaign === "transfer" }))
+  tick(): void {
+    // Otherwise a disk that is slower than the timeout would lose every election, even for a single server.
+    if (!this.isOwnVotePending) this.ticksToTimeout--
+    if (this.ticksToTimeout > 0) this.sendRequests()
   }
-}
 
-function responseTo(type: "MsgVote" | "MsgPreVote"): "MsgVoteResp" | "MsgPreVoteResp" {
-  return type === "MsgVote" ? "MsgVoteResp" : "MsgPreVoteResp"
-}
-
-/**
- * Whether this server had contact with a leader within the minimum election timeout and therefore ignores vote
- * requests: a removed or isolated server would otherwise end a working leadership (thesis 4.2.3).
- */
-export function inLease(raft: Raft): boolean {
-  return raft.config.checkQuorum && raft.lead !== NONE && raft.electionElapsed < raft.config.electionTicks
-}
-
-/** Answers MsgVote and MsgPreVote of the own term, and MsgPreVote of a later one. */
-export function handleVoteRequest(raft: Raft, request: Message): void {
-  assert(request.type === "MsgVote" || request.type === "MsgPreVote", `${request.type} asks for no vote`)
-  const { type, from, term } = request
-  const mayVote =
-    // The same candidate again: the first response may have been lost.
-    raft.vote === from ||
-    // The first candidate of this term, as long as no leader is known.
-    (raft.vote === NONE && raft.lead === NONE) ||
-    // A pre-vote does not record a vote.
-    (type === "MsgPreVote" && term > raft.term)
-  // A learner votes too: it may have been promoted without knowing it yet, and its vote may be needed for it to find out
-  // (etcd issue 7625). The candidate counts only the votes of voters.
-  if (!mayVote || !raft.log.isUpToDate({ term: request.logTerm, index: request.index })) {
-    raft.send(message(responseTo(type), from, { term: raft.term, reject: true }))
-    return
+  /** Asks the voters that have not answered. */
+  sendRequests(): void {
+    for (const voter of this.server.configuration.voters) {
+      if (!this.answered.has(voter)) this.server.send(voter, this.request, this.term)
+    }
   }
-  // With the term of the request: the candidate ignores responses of an earlier term.
-  raft.send(message(responseTo(type), from, { term }))
-  if (type === "MsgVote") {
-    // Only a real vote counts as contact; a pre-vote must not keep this server from campaigning (hashicorp 609).
-    raft.electionElapsed = 0
-    raft.vote = from
-  }
-}
 
-/** Counts a vote response and changes the role when the election is decided. */
-export function handleVoteResponse(raft: Raft, response: Message): void {
-  raft.tracker.recordVote(response.from, !response.reject)
-  const result = raft.tracker.tallyVotes()
-  if (result === "won") {
-    if (raft.role === "preCandidate") startCampaign(raft, "election")
-    else if (!raft.config.leadNeedsOwnVote || raft.tracker.votes.has(raft.id)) takeLead(raft)
-  } else if (result === "lost") {
-    raft.becomeFollower(raft.term, NONE)
+  onResponse({ type, from, term, isGranted }: MessageOf<"voteResponse" | "preVoteResponse">): void {
+    if (type !== (this.role === "candidate" ? "voteResponse" : "preVoteResponse")) return
+    if (isGranted && term !== this.term) return
+    this.answered.add(from)
+    if (isGranted) this.granted.add(from)
+  }
+
+  private get isOwnVotePending(): boolean {
+    return this.role === "candidate" && !this.server.isDurable
   }
 }
 
 /**
- * A new leader first appends an empty entry: committing an entry of its own term commits all earlier entries (section
- * 5.4.2) and tells the leader its commit index (section 8).
+ * Whether the server may ask for votes: it is a voter, has applied every committed change, and has its log on disk.
+ * A vote for entries that a crash then loses could arrive late, and elect the shorter log in the same term.
  */
-function takeLead(raft: Raft): void {
-  raft.becomeLeader()
-  const accepted = appendAsLeader(raft, [{ type: "EntryNormal", data: NO_DATA }])
-  assert(accepted, "an empty entry was refused for its size")
-  broadcastAppend(raft)
+export function mayCampaign({ id, configuration, log, commitIndex }: Server): boolean {
+  return isVoter(configuration, id) && log.nextChangeIndex > commitIndex && log.durableIndex === log.lastIndex()
+}
+
+/** Whether the server would give the sender its vote in the request's term (figure 2, section 5.4.1). */
+export function wouldVote(server: Server, request: MessageOf<"requestVote" | "requestPreVote">): boolean {
+  const { from, term, lastEntry } = request
+  if (term === server.term && server.votedFor !== NONE && server.votedFor !== from) return false
+  const own = server.log.idAt(server.log.lastIndex())
+  const isUpToDate = lastEntry.term === own.term ? lastEntry.index >= own.index : lastEntry.term > own.term
+  return isUpToDate || (isNeededForEveryCommit(server, from) && lastEntry.index >= server.commitIndex)
+}
+
+/**
+ * Whether no entry of this log can be committed without `candidate`. The last voter may not have applied the removal
+ * of the other one. It then needs the vote of a server that may have a longer log and can no longer campaign.
+ */
+function isNeededForEveryCommit(server: Server, candidate: NodeId): boolean {
+  return (
+    isOnlyVoter(server.configuration, candidate) && !server.log.hasUnappliedChange && !server.log.hasPendingSnapshot
+  )
 }

@@ -1,101 +1,103 @@
-/** Messages handled by a follower, and replication of the leader's log. */
-import { hup } from "./election.ts"
-import { type Message, message } from "./message.ts"
-import { restoreConfiguration } from "./membership.ts"
-import type { Raft } from "./raft.ts"
-import { isMember } from "./replication.ts"
-import { NONE, type Refusal, type Snapshot } from "./types.ts"
+/** The follower role: its election timeout, and its handling of the leader's appends, heartbeats and snapshots. */
 
-export function stepFollower(raft: Raft, m: Message): Refusal | undefined {
-  switch (m.type) {
-    case "MsgProp":
-      if (raft.lead === NONE) return "noLeader"
-      if (raft.config.disableProposalForwarding) return "notForwarding"
-      raft.send({ ...m, to: raft.lead })
-      return undefined
-    case "MsgReadIndex":
-    case "MsgTransferLeader":
-      if (raft.lead === NONE) return "noLeader"
-      raft.send({ ...m, to: raft.lead })
-      return undefined
-    case "MsgReadIndexResp":
-      raft.readStates.push({ index: m.index, context: m.context })
-      return undefined
-    case "MsgApp":
-    case "MsgHeartbeat":
-    case "MsgSnap":
-      raft.electionElapsed = 0
-      raft.lead = m.from
-      followLeader(raft, m)
-      return undefined
-    case "MsgTimeoutNow":
-      // No pre-vote: the leader itself requested this election.
-      hup(raft, "transfer")
-      return undefined
-    case "MsgForgetLeader":
-      forgetLeader(raft)
-      return undefined
+import { assert } from "../base/assert.ts"
+import { isMember } from "./configuration.ts"
+import type { MessageOf } from "./messages.ts"
+import type { Server } from "./server.ts"
+import { ELECTION_MIN_TICKS, electionTimeout, leaderLostTimeout } from "./timeouts.ts"
+import { type Entry, NONE, type NodeId } from "./types.ts"
+
+export class Follower {
+  readonly role = "follower"
+  leader: NodeId = NONE
+  private ticksSinceLeader = 0
+
+  constructor(
+    private readonly server: Server,
+    public ticksToTimeout = electionTimeout(server.random),
+  ) {}
+
+  get hasWorkingLeader(): boolean {
+    return this.leader !== NONE && this.ticksSinceLeader < ELECTION_MIN_TICKS
   }
-  return undefined
+
+  tick(): void {
+    this.ticksSinceLeader++
+    this.ticksToTimeout--
+  }
+
+  restartTimeout(): void {
+    this.ticksToTimeout = electionTimeout(this.server.random)
+  }
+
+  /** Records a message from the leader of the current term. Call it before that message's handler. */
+  follow(leader: NodeId): void {
+    this.leader = leader
+    this.ticksSinceLeader = 0
+    this.restartTimeout()
+  }
+
+  forgetLeader(): void {
+    this.leader = NONE
+    this.ticksToTimeout = Math.min(this.ticksToTimeout, leaderLostTimeout(this.server.random))
+  }
+
+  /** The append must be well-formed. */
+  onAppend({ previous, entries, leaderCommit }: MessageOf<"appendEntries">): void {
+    const { server } = this
+    // Committed entries equal the leader's (section 5.4.3), and may be compacted.
+    if (previous.index < server.commitIndex) return this.accept(server.commitIndex)
+    if (!server.log.has(previous)) {
+      const hint = server.log.lastAtOrBelow(previous.index, previous.term)
+      return server.sendWhenDurable(this.leader, { type: "appendRejected", previousIndex: previous.index, hint })
+    }
+    for (const entry of entries) this.store(entry)
+    // The log may go on after the append, with entries that the leader does not have.
+    const matchIndex = previous.index + entries.length
+    server.commitUpTo(Math.min(leaderCommit, matchIndex))
+    this.accept(matchIndex)
+  }
+
+  onHeartbeat({ leaderCommit, round }: MessageOf<"heartbeat">): void {
+    this.server.commitUpTo(leaderCommit)
+    this.server.send(this.leader, { type: "heartbeatResponse", round })
+  }
+
+  onSnapshot(offer: MessageOf<"installSnapshot">): void {
+    const { server } = this
+    if (needsState(server, offer)) server.log.replaceWith(offer.snapshot)
+    if (server.log.has(offer.snapshot)) server.commitUpTo(offer.snapshot.index)
+    this.accept(server.commitIndex)
+  }
+
+  private store(entry: Entry): void {
+    // A late append must not cut off the entries that followed it (figure 2).
+    if (this.server.log.has(entry)) return
+    assert(entry.index > this.server.commitIndex, "append replaces a committed entry", entry.index)
+    this.server.log.put(entry)
+  }
+
+  private accept(matchIndex: number): void {
+    this.server.sendWhenDurable(this.leader, { type: "appendAccepted", matchIndex })
+  }
 }
 
-/**
- * The driver knows that the leader is gone, so its lease need not expire first. Ignored with lease-based reads: the
- * leader may be alive and still serving them.
- */
-function forgetLeader(raft: Raft): void {
-  if (raft.config.readOnly === "leaseBased")
-    raft.logEvent("error", "ignoring MsgForgetLeader due to ReadOnlyLeaseBased")
-  else raft.lead = NONE
+/** Whether the offer replaces the server's log. */
+export function needsState(server: Server, { term, snapshot }: MessageOf<"installSnapshot">): boolean {
+  return (
+    term >= server.term &&
+    snapshot.index > server.commitIndex &&
+    !server.log.has(snapshot) &&
+    isMember(snapshot.configuration, server.id)
+  )
 }
 
-/** MsgApp, MsgHeartbeat or MsgSnap from the leader of this term. */
-export function followLeader(raft: Raft, m: Message): void {
-  if (m.type === "MsgApp") {
-    handleAppend(raft, m)
-  } else if (m.type === "MsgHeartbeat") {
-    raft.log.commitTo(m.commit)
-    raft.send(message("MsgHeartbeatResp", m.from, { context: m.context }))
-  } else {
-    // Whether the snapshot was restored or ignored, the response carries the state of this log.
-    const index = m.snapshot !== undefined && restore(raft, m.snapshot) ? raft.log.lastIndex() : raft.log.committed
-    raft.send(message("MsgAppResp", m.from, { index }))
+/** Whether the entries follow `previous` without a gap, with terms that neither fall nor pass the append's. */
+export function isWellFormed(append: MessageOf<"appendEntries">): boolean {
+  let previous = append.previous
+  for (const entry of append.entries) {
+    if (entry.index !== previous.index + 1 || entry.term < previous.term || entry.term > append.term) return false
+    previous = entry
   }
-}
-
-/** AppendEntries of Figure 2. */
-function handleAppend(raft: Raft, m: Message): void {
-  const { log } = raft
-  if (m.index < log.committed) {
-    // An old message: committed entries are known to match.
-    raft.send(message("MsgAppResp", m.from, { index: log.committed }))
-    return
-  }
-  const matched = log.maybeAppend({ term: m.logTerm, index: m.index }, m.entries, m.commit)
-  if (matched !== undefined) {
-    raft.send(message("MsgAppResp", m.from, { index: matched }))
-    return
-  }
-  const hint = log.findConflictByTerm(Math.min(m.index, log.lastIndex()), m.logTerm)
-  const { index, term: logTerm } = hint
-  raft.send(message("MsgAppResp", m.from, { index: m.index, reject: true, rejectHint: index, logTerm }))
-}
-
-/** InstallSnapshot of Figure 13. False when the snapshot is not needed, or not for this server. */
-function restore(raft: Raft, snapshot: Snapshot): boolean {
-  const { log } = raft
-  if (snapshot.index <= log.committed) return false
-  if (!isMember(snapshot.confState, raft.id)) {
-    raft.logEvent("warn", `${raft.id} ignores a snapshot whose configuration does not include this server`)
-    return false
-  }
-  if (log.matches(snapshot)) {
-    // The log has all of it already; only the commit index is new.
-    log.commitTo(snapshot.index)
-    return false
-  }
-  log.restore(snapshot)
-  restoreConfiguration(raft, snapshot.confState)
-  raft.logEvent("info", `${raft.id} restores the snapshot at ${snapshot.index}`)
   return true
 }

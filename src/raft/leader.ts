@@ -1,137 +1,194 @@
-/** Messages handled by a leader. */
-import { releasePendingReads, answerConfirmed, readAsLeader } from "./reads.ts"
-import { type Message, message } from "./message.ts"
-import { proposeAsLeader } from "./proposals.ts"
-import type { Raft } from "./raft.ts"
-import { broadcastAppend, broadcastHeartbeat, maybeCommit, maybeSendAppend } from "./replication.ts"
-import type { Progress } from "./tracker/progress.ts"
-import { NONE, type Refusal } from "./types.ts"
+/** The leader role: proposals, the commit index, reads, member changes and the transfer of leadership. */
 
-export function stepLeader(raft: Raft, m: Message): Refusal | undefined {
-  switch (m.type) {
-    case "MsgBeat":
-      broadcastHeartbeat(raft)
-      return undefined
-    case "MsgCheckQuorum":
-      checkQuorum(raft)
-      return undefined
-    case "MsgProp":
-      return proposeAsLeader(raft, m.entries)
-    case "MsgReadIndex":
-      return readAsLeader(raft, m)
-  }
-  // Everything else concerns one member; a message from a non-member is stale.
-  const progress = raft.tracker.get(m.from)
-  if (progress === undefined) return undefined
-  switch (m.type) {
-    case "MsgAppResp":
-      progress.recentActive = true
-      if (m.reject) handleRejection(raft, m, progress)
-      else handleAcknowledgement(raft, m, progress)
-      return undefined
-    case "MsgHeartbeatResp":
-      handleHeartbeatResponse(raft, m, progress)
-      return undefined
-    case "MsgSnapStatus":
-      handleSnapshotStatus(m, progress)
-      return undefined
-    case "MsgUnreachable":
-      // Unacknowledged appends are probably lost.
-      if (progress.state === "replicate") progress.becomeProbe()
-      return undefined
-    case "MsgTransferLeader":
-      transferLeadership(raft, m, progress)
-      return undefined
-  }
-  return undefined
+import { countVoterChanges, hasMajority, isMember, isVoter, majorityValue } from "./configuration.ts"
+import { RAFT_READS_MAX } from "./limits.ts"
+import type { MessageOf } from "./messages.ts"
+import { ProposalBudget } from "./proposal-budget.ts"
+import { Replicator } from "./replicator.ts"
+import type { Server } from "./server.ts"
+import { TRANSFER_TICKS } from "./timeouts.ts"
+import type { Configuration, ConfirmedRead, Entry, MemberProgress, NodeId } from "./types.ts"
+
+interface WaitingRead extends ConfirmedRead {
+  readonly from: NodeId
+  /** The first round of heartbeats that is sent after the read arrived. */
+  readonly round: number
 }
 
-/** A leader without a quorum steps down, so that clients do not wait for a leader that cannot commit (thesis 6.2). */
-function checkQuorum(raft: Raft): void {
-  if (!raft.tracker.quorumActive()) {
-    raft.logEvent("warn", `${raft.id} steps down: no contact with a quorum for an election timeout`)
-    raft.becomeFollower(raft.term, NONE)
+interface Transfer {
+  readonly to: NodeId
+  ticksLeft: number
+  isTimeoutNowDue: boolean
+}
+
+export class Leader {
+  readonly role = "leader"
+  /** One for each other member. */
+  readonly replicators = new Map<NodeId, Replicator>()
+  /** In order of arrival. */
+  readonly waitingReads: WaitingRead[] = []
+  readonly budget: ProposalBudget
+  /** The index of this term's first entry. */
+  private readonly termStartIndex: number
+  /** The last round of heartbeats that was sent. */
+  private round = 0
+  private heartbeatsDue: "members" | "voters" | null = null
+  private transfer: Transfer | null = null
+
+  /** Starts the term with an empty command (section 5.4.2). */
+  constructor(private readonly server: Server) {
+    this.updateReplicators()
+    this.termStartIndex = this.append("command", new Uint8Array(0))
+    this.budget = new ProposalBudget(this.termStartIndex)
   }
-  for (const [id, progress] of raft.tracker.progress) if (id !== raft.id) progress.recentActive = false
-}
 
-/**
- * The logs do not match at the probed index. The follower's hint is the last index in its log with a term not larger
- * than the probed one; the leader searches backwards from there for a term not larger than the hint's. Each round trip
- * therefore skips a whole term in one of the logs (end of section 5.3).
- */
-function handleRejection(raft: Raft, m: Message, progress: Progress): void {
-  const hint = m.logTerm > 0 ? raft.log.findConflictByTerm(m.rejectHint, m.logTerm).index : m.rejectHint
-  if (!progress.maybeDecrease(m.index, hint)) return
-  if (progress.state === "replicate") progress.becomeProbe()
-  maybeSendAppend(raft, m.from, true)
-}
+  get reachesMajority(): boolean {
+    const { id, configuration } = this.server
+    return hasMajority(configuration, (voter) => voter === id || this.replicators.get(voter)!.isReachable)
+  }
 
-/** The member's log is durable up to `m.index`; the leader acknowledges its own writes by the same message. */
-function handleAcknowledgement(raft: Raft, m: Message, progress: Progress): void {
-  // A response without progress still ends probing: the server is reachable again.
-  const probed = progress.state === "probe" && progress.match === m.index
-  if (!progress.maybeUpdate(m.index) && !probed) return
-  if (progress.state === "probe") {
-    progress.becomeReplicate()
-  } else if (progress.state === "snapshot") {
-    // Replication can continue from the log, whichever snapshot the member has received.
-    if (progress.match + 1 >= raft.log.firstIndex()) {
-      progress.becomeProbe()
-      progress.becomeReplicate()
+  progress(id: NodeId): MemberProgress | undefined {
+    if (id === this.server.id) return { matchIndex: this.server.log.durableIndex, mode: "replicate" }
+    const replicator = this.replicators.get(id)
+    return replicator && { matchIndex: replicator.matchIndex, mode: replicator.state.mode }
+  }
+
+  tick(): void {
+    this.heartbeatsDue = "members"
+    for (const replicator of this.replicators.values()) replicator.tick()
+    if (!this.transfer) return
+    this.transfer.isTimeoutNowDue = true
+    this.transfer.ticksLeft--
+    if (this.transfer.ticksLeft === 0) this.transfer = null
+  }
+
+  propose(commands: readonly Uint8Array[]): boolean {
+    if (this.transfer || !this.budget.admits(commands)) return false
+    for (const command of commands) this.budget.charge(this.append("command", command), command.length)
+    return true
+  }
+
+  proposeMemberChange(data: Uint8Array, next: Configuration): string | null {
+    const { id, configuration, log } = this.server
+    if (this.transfer) return "a transfer of leadership is in progress"
+    // An uncommitted change of another leader could otherwise return, with a disjoint majority (Ongaro, raft-dev 2015).
+    if (!this.hasCommittedInTerm) return "the leader has not committed an entry of its term yet"
+    if (log.hasUnappliedChange) return "another member change is in progress"
+    if (countVoterChanges(configuration, next) > 1) return "a change may add or remove only one voter"
+    if (!isVoter(next, id)) return "the leader cannot give up its own vote; transfer leadership first"
+    this.append("memberChange", data)
+    return null
+  }
+
+  /** `from` is the server that serves the read. Returns false at the limit. */
+  read(id: number, from: NodeId): boolean {
+    if (this.waitingReads.length >= RAFT_READS_MAX) return false
+    // Earlier leaders may have committed any entry before this term's first one.
+    const index = Math.max(this.server.commitIndex, this.termStartIndex)
+    this.waitingReads.push({ id, index, from, round: this.round + 1 })
+    this.heartbeatsDue ??= "voters"
+    // A single voter needs no answers.
+    if (this.server.configuration.voters.length === 1) this.confirmReads()
+    return true
+  }
+
+  startTransfer(to: NodeId): void {
+    if (to === this.server.id || to === this.transfer?.to || !isVoter(this.server.configuration, to)) return
+    this.transfer = { to, ticksLeft: TRANSFER_TICKS, isTimeoutNowDue: true }
+  }
+
+  /** The sender must be a member. */
+  onResponse(response: MessageOf<"appendAccepted" | "appendRejected" | "heartbeatResponse">): void {
+    const replicator = this.replicators.get(response.from)
+    switch (response.type) {
+      case "appendAccepted":
+        replicator?.onAccepted(response.matchIndex)
+        return this.advanceCommitIndex()
+      case "appendRejected":
+        return replicator?.onRejected(response)
+      case "heartbeatResponse":
+        replicator?.onHeartbeatResponse(response.round)
+        return this.confirmReads()
     }
-  } else {
-    progress.inflights.freeTo(m.index)
   }
-  if (maybeCommit(raft)) {
-    releasePendingReads(raft)
-    broadcastAppend(raft)
-  } else if (m.from !== raft.id && progress.canBumpCommit(raft.log.committed)) {
-    maybeSendAppend(raft, m.from, true)
-  }
-  if (m.from !== raft.id) {
-    // Fill the window.
-    let sent = true
-    while (sent) sent = maybeSendAppend(raft, m.from, false)
-  }
-  if (m.from === raft.leadTransferee && progress.match === raft.log.lastIndex()) {
-    raft.send(message("MsgTimeoutNow", m.from))
-  }
-}
 
-function handleHeartbeatResponse(raft: Raft, m: Message, progress: Progress): void {
-  progress.recentActive = true
-  progress.paused = false
-  // The follower is behind or its position is unknown: probe. With a full window this sends an empty append, whose
-  // response resumes replication if the whole window was lost.
-  if (progress.match < raft.log.lastIndex() || progress.state === "probe") maybeSendAppend(raft, m.from, true)
-  if (m.context === 0) return
-  raft.readOnly.acknowledge(m.from, m.context)
-  answerConfirmed(raft)
-}
+  /** This server must be a voter of the new configuration. */
+  onConfigurationChanged(): void {
+    this.updateReplicators()
+    if (this.transfer && !isVoter(this.server.configuration, this.transfer.to)) this.transfer = null
+    this.advanceCommitIndex()
+    this.confirmReads()
+  }
 
-/** The driver reports whether a snapshot was delivered. Sending resumes after the member's next response. */
-function handleSnapshotStatus(m: Message, progress: Progress): void {
-  if (progress.state !== "snapshot") return
-  // After a failure, probing must not continue after the snapshot.
-  if (m.reject) progress.pendingSnapshot = 0
-  progress.becomeProbe()
-  progress.paused = true
-}
+  advanceCommitIndex(): void {
+    const { server } = this
+    const index = this.majorityValue(server.log.durableIndex, (replicator) => replicator.matchIndex)
+    // Replicas are counted only for entries of the current term (figure 8).
+    if (index < this.termStartIndex || index <= server.commitIndex) return
+    server.commitUpTo(index)
+    this.confirmReads()
+  }
 
-/**
- * Transfers leadership to `m.from` (thesis 3.10): proposals are refused from now on; as soon as the target has the whole
- * log it receives MsgTimeoutNow. If it is not elected within an election timeout, the transfer is aborted (`tick.ts`).
- */
-function transferLeadership(raft: Raft, m: Message, progress: Progress): void {
-  const target = m.from
-  if (progress.isLearner || target === raft.leadTransferee) return
-  // A transfer to the leader itself cancels a pending transfer.
-  raft.leadTransferee = NONE
-  if (target === raft.id) return
-  raft.logEvent("info", `${raft.id} transfers leadership to ${target}`)
-  raft.electionElapsed = 0
-  raft.leadTransferee = target
-  if (progress.match === raft.log.lastIndex()) raft.send(message("MsgTimeoutNow", target))
-  else maybeSendAppend(raft, target, true)
+  /** Sends what the inputs since the last call made due. */
+  flush(): void {
+    for (const replicator of this.replicators.values()) replicator.flush()
+    this.flushHeartbeats()
+    this.flushTransfer()
+  }
+
+  private get hasCommittedInTerm(): boolean {
+    return this.server.commitIndex >= this.termStartIndex
+  }
+
+  /** Returns the entry's index. */
+  private append(type: Entry["type"], data: Uint8Array): number {
+    const { log, term } = this.server
+    const index = log.lastIndex() + 1
+    log.put({ index, term, type, data })
+    return index
+  }
+
+  private updateReplicators(): void {
+    const { server, replicators } = this
+    for (const id of replicators.keys()) {
+      if (!isMember(server.configuration, id)) replicators.delete(id)
+    }
+    for (const id of [...server.configuration.voters, ...server.configuration.learners]) {
+      if (id !== server.id && !replicators.has(id)) replicators.set(id, new Replicator(server, id))
+    }
+  }
+
+  private majorityValue(own: number, value: (replicator: Replicator) => number): number {
+    const { id, configuration } = this.server
+    return majorityValue(configuration, (voter) => (voter === id ? own : value(this.replicators.get(voter)!)))
+  }
+
+  private confirmReads(): void {
+    const { server, waitingReads } = this
+    if (waitingReads.length === 0 || !this.hasCommittedInTerm) return
+    const confirmedRound = this.majorityValue(this.round + 1, (replicator) => replicator.answeredRound)
+    const firstUnconfirmed = waitingReads.findIndex((read) => read.round > confirmedRound)
+    const count = firstUnconfirmed === -1 ? waitingReads.length : firstUnconfirmed
+    for (const { id, index, from } of waitingReads.splice(0, count)) {
+      if (from === server.id) server.confirmedReads.push({ id, index })
+      else server.send(from, { type: "readIndexResponse", id, index })
+    }
+  }
+
+  private flushHeartbeats(): void {
+    if (this.heartbeatsDue === null) return
+    this.round++
+    for (const replicator of this.replicators.values()) {
+      const isDue = this.heartbeatsDue === "members" || isVoter(this.server.configuration, replicator.follower)
+      if (isDue) replicator.sendHeartbeat(this.round)
+    }
+    this.heartbeatsDue = null
+  }
+
+  private flushTransfer(): void {
+    const { server, transfer } = this
+    if (!transfer?.isTimeoutNowDue || this.replicators.get(transfer.to)!.matchIndex < server.log.lastIndex()) return
+    transfer.isTimeoutNowDue = false
+    server.send(transfer.to, { type: "timeoutNow" })
+  }
 }

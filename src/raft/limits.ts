@@ -1,12 +1,16 @@
-/** Default limits of the Raft core; `config.ts` uses them. The simulation replaces them by small ones. */
+/** Bounds on a leader's memory and traffic. Read them at the point of use: the simulation replaces them at run time. */
 
-/** Size of the entries in one append. */
-export const RAFT_APPEND_MAX_BYTES = 1_048_576
-/** Unacknowledged appends to one follower. */
+/** Size of the entries of one append. An append takes at least one entry. */
+export const RAFT_APPEND_MAX_BYTES = 1024 * 1024
+
+/** Unanswered appends with entries to one follower. */
 export const RAFT_INFLIGHT_MAX_MESSAGES = 64
-/** Committed entries that are handed out and not yet applied. */
-export const RAFT_APPLY_MAX_BYTES = 16_777_216
-/** Proposed entries that are not committed yet; more are refused as busy. */
-export const RAFT_UNCOMMITTED_MAX_BYTES = 16_777_216
-/** Reads that wait for the confirmation of a quorum. */
+
+/** Size of the unanswered appends to one follower. The last one may pass it. */
+export const RAFT_INFLIGHT_MAX_BYTES = 4 * 1024 * 1024
+
+/** Data of the commands that this leader appended and has not applied. A single proposal may pass it. */
+export const RAFT_UNCOMMITTED_MAX_BYTES = 16 * 1024 * 1024
+
+/** Reads that wait on a leader. */
 export const RAFT_READS_MAX = 16_384

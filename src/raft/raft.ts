@@ -1,196 +1,315 @@
 /**
- * The state of one server and its role changes, without I/O. Input comes through `step.ts` and `tick.ts`; output
- * collects in `messages` and in the log until the driver takes it (`node.ts`). The protocol rules are in `election.ts`,
- * `leader.ts`, `replication.ts`, `follower.ts`, `reads.ts` and `membership.ts`. Only those files write the fields; tests
- * and simulations may read them to check invariants.
+ * The Raft core, without I/O, clock or randomness of its own. docs/internals/raft.md is the specification.
+ * This file has the driver's interface, the rules for terms and the changes of role.
  */
-import { assert } from "../base/assert.ts"
-import type { LogLevel, RaftConfig } from "./config.ts"
-import { RaftLog } from "./log/log.ts"
-import { promisesDurability, type Message } from "./message.ts"
-import { ReadOnly } from "./read-only.ts"
-import { ProgressTracker } from "./tracker/tracker.ts"
-import { type HardState, type NodeId, NONE, type ReadState, type Role, type SoftState } from "./types.ts"
+
+import { assert, unreachable } from "../base/assert.ts"
+import { isMember, isVoter } from "./configuration.ts"
+import { Candidate, mayCampaign, wouldVote } from "./election.ts"
+import { Follower, isWellFormed, needsState } from "./follower.ts"
+import { Leader } from "./leader.ts"
+import type { Message, MessageOf } from "./messages.ts"
+import { Server } from "./server.ts"
+import type { Configuration, ConfirmedRead, MemberProgress, NodeId, RaftOptions, Role } from "./types.ts"
+import { NONE, type StoredLog, type Write } from "./types.ts"
+
+export type { RaftOptions }
 
 export class Raft {
-  readonly config: RaftConfig
-  readonly id: NodeId
-  readonly log: RaftLog
-  /** Figure 2: latest term seen, and the candidate that received this server's vote in it. */
-  term = 0
-  vote: NodeId = NONE
-  role: Role = "follower"
-  lead: NodeId = NONE
-  readonly tracker = new ProgressTracker()
-  isLearner = false
+  private readonly server: Server
+  private current: Follower | Candidate | Leader
 
-  /** May be sent at once. */
-  messages: Message[] = []
-  /** May be sent, or stepped here, only after everything unstable is durable. */
-  messagesAfterAppend: Message[] = []
-  readStates: ReadState[] = []
-
-  /** The target of a leadership transfer in progress (thesis 3.10). */
-  leadTransferee: NodeId = NONE
-  /** A leader refuses configuration changes until this index is applied: at most one change is unapplied at a time. */
-  pendingConfIndex = 0
-  /** Payload bytes in a leader's log that are not known to be applied. */
-  uncommittedBytes = 0
-  readOnly = new ReadOnly()
-  /** Reads received before this leader had committed an entry of its own term (thesis 6.4, step 1). */
-  pendingReads: Message[] = []
-
-  /** Ticks since the last contact with the leader; on a leader, since its last quorum check. */
-  electionElapsed = 0
-  heartbeatElapsed = 0
-  randomizedElectionTimeout = 0
-
-  constructor(config: RaftConfig) {
-    this.config = config
-    this.id = config.id
-    this.log = new RaftLog(config.storage, config.maxApplyingBytes)
+  constructor(options: RaftOptions) {
+    this.server = new Server(options)
+    this.current = new Follower(this.server)
   }
 
-  logEvent(level: LogLevel, text: string): void {
-    this.config.log?.(level, text)
+  get id(): NodeId {
+    return this.server.id
   }
 
-  softState(): SoftState {
-    return { lead: this.lead, role: this.role }
+  get role(): Role {
+    return this.current.role
   }
 
-  hardState(): HardState {
-    return { term: this.term, vote: this.vote, commit: this.log.committed }
+  /** The state that exists only in the present role. For inspection: do not change it or call its methods. */
+  get roleState(): Readonly<Follower> | Readonly<Candidate> | Readonly<Leader> {
+    return this.current
   }
 
-  /** Restores the hard state after a restart. */
-  loadState(state: HardState): void {
-    const last = this.log.lastIndex()
-    const { committed } = this.log
-    const known = committed <= state.commit && state.commit <= last
-    assert(known, `stored commit index ${state.commit} is outside of the stored log [${committed}, ${last}]`)
-    this.log.committed = state.commit
-    this.term = state.term
-    this.vote = state.vote
+  get term(): number {
+    return this.server.term
   }
 
-  /** Whether this server may become leader: a voter without an unapplied snapshot. */
-  promotable(): boolean {
-    const progress = this.tracker.get(this.id)
-    return progress !== undefined && !progress.isLearner && this.log.unstable.snapshot === undefined
+  /** `NONE` if unknown. */
+  get leader(): NodeId {
+    if (this.current.role === "leader") return this.id
+    return this.current.role === "follower" ? this.current.leader : NONE
   }
 
-  /**
-   * Queues a message. Messages that promise durability are held back until the write is done (thesis 3.8), also those to
-   * this server itself: a leader counts its own log, and a candidate its own vote, only once they are on disk (etcd issue
-   * 14370).
-   */
-  send(draft: Message): void {
-    const { type, to, logTerm, index, entries, commit, reject, rejectHint, snapshot, context, force } = draft
-    const from = draft.from === NONE ? this.id : draft.from
-    const term = this.termOf(draft)
-    const message: Message = {
-      type,
-      to,
-      from,
-      term,
-      logTerm,
-      index,
-      entries,
-      commit,
-      reject,
-      rejectHint,
-      snapshot,
-      context,
-      force,
-    }
-    if (promisesDurability(message.type)) {
-      this.messagesAfterAppend.push(message)
-    } else {
-      assert(message.to !== this.id, `${message.type} to oneself`)
-      this.messages.push(message)
+  get commitIndex(): number {
+    return this.server.commitIndex
+  }
+
+  /** As of the last applied entry. */
+  get configuration(): Configuration {
+    return this.server.configuration
+  }
+
+  /** Includes what is not on disk yet. */
+  get log(): StoredLog {
+    return this.server.log
+  }
+
+  /** Entries up to here are committed and on disk. The driver applies them, and then calls `applied()`. */
+  get applicableIndex(): number {
+    const { appliedIndex, commitIndex, log } = this.server
+    return Math.max(appliedIndex, Math.min(commitIndex, log.durableIndex))
+  }
+
+  /** Whether a term, vote, entry or snapshot is neither on disk nor being written. */
+  get needsWrite(): boolean {
+    return this.server.needsWrite
+  }
+
+  /** Undefined unless this server leads and `id` is a member. */
+  progress(id: NodeId): MemberProgress | undefined {
+    return this.asLeader?.progress(id)
+  }
+
+  /** Whether `receive(offer)` would replace the log. If so, fetch the state first. */
+  needsState(offer: MessageOf<"installSnapshot">): boolean {
+    return needsState(this.server, offer)
+  }
+
+  tick(): void {
+    const { current } = this
+    current.tick()
+    if (current.role === "leader") {
+      if (!current.reachesMajority) this.stepDown()
+    } else if (current.ticksToTimeout <= 0) {
+      this.campaign()
     }
   }
 
+  /** The driver must drop a heartbeat whose commit index is beyond the log. */
+  receive(message: Message): void {
+    if (this.isIgnored(message)) return
+    if (message.term < this.term && message.type !== "readIndex") return this.answerEarlierTerm(message)
+    if (message.term > this.term && !namesProposedTerm(message)) {
+      this.server.enterTerm(message.term)
+      this.stepDown()
+    }
+    this.dispatch(message)
+  }
+
+  /** Acts as if the election timeout had passed. */
+  campaign(): void {
+    if (this.asLeader || !mayCampaign(this.server)) return
+    this.stand(new Candidate(this.server, "preCandidate"))
+  }
+
+  /** Appends all commands or none. False if this server does not lead, is transferring, or is at the limit. */
+  propose(commands: readonly Uint8Array[]): boolean {
+    return this.asLeader?.propose(commands) ?? false
+  }
+
+  /** Appends a change that leads to `next`. Returns the reason for a refusal as a phrase for users, or null. */
+  proposeMemberChange(data: Uint8Array, next: Configuration): string | null {
+    return this.asLeader ? this.asLeader.proposeMemberChange(data, next) : "this server is not the leader"
+  }
+
   /**
-   * Vote messages carry the term of the election, which a pre-candidate has not entered yet. Forwarded proposals and
-   * reads belong to no term. All other messages carry this server's term.
+   * Asks for the index of a read, which `takeReads()` returns. False if no leader is known or it is at the limit.
+   * The request may be lost. Ask again with a new id: an id must never be used twice.
    */
-  private termOf({ type, term }: Message): number {
-    switch (type) {
-      case "MsgVote":
-      case "MsgVoteResp":
-      case "MsgPreVote":
-        assert(term !== 0, `${type} without a term`)
-        return term
-      case "MsgPreVoteResp":
-        // A rejection carries the own term, which is 0 on a server that has not seen an election.
-        return term
-      case "MsgProp":
-      case "MsgReadIndex":
-        return 0
+  read(id: number): boolean {
+    if (this.asLeader) return this.asLeader.read(id, this.id)
+    if (this.leader === NONE) return false
+    this.server.send(this.leader, { type: "readIndex", id }, 0)
+    return true
+  }
+
+  /** Has no effect unless this server leads and `to` is another voter. */
+  transfer(to: NodeId): void {
+    this.asLeader?.startTransfer(to)
+  }
+
+  /** Reports that the connection to the leader was reset. */
+  leaderLost(): void {
+    if (this.current.role === "follower") this.current.forgetLeader()
+  }
+
+  messagesLost(to: NodeId): void {
+    this.asLeader?.replicators.get(to)?.onMessagesLost()
+  }
+
+  /** Call it also if the offer or its answer may be lost: the leader does not repeat an offer by itself. */
+  snapshotFailed(to: NodeId): void {
+    this.asLeader?.replicators.get(to)?.onSnapshotFailed()
+  }
+
+  /** Reports that entries up to `index` are applied, and the configuration that results. */
+  applied(index: number, configuration: Configuration): void {
+    const before = this.configuration
+    this.server.markApplied(index, configuration)
+    const leader = this.asLeader
+    if (!leader) return
+    leader.budget.releaseUpTo(index)
+    if (this.configuration === before) return
+    if (isVoter(this.configuration, this.id)) leader.onConfigurationChanged()
+    else this.stepDown()
+  }
+
+  /** Returns everything that is to be sent now. Call it after a group of inputs, and before applying entries. */
+  takeMessages(): Message[] {
+    this.asLeader?.flush()
+    return this.server.outbox.take()
+  }
+
+  /** Returns this server's reads that got their index. A repeated message can repeat an id. */
+  takeReads(): ConfirmedRead[] {
+    return this.server.confirmedReads.splice(0)
+  }
+
+  /** Returns all that is not on disk. Write it atomically and call `endWrite()`; discard the core if that fails. */
+  beginWrite(): Write {
+    return this.server.beginWrite()
+  }
+
+  /** Reports that the write is on disk and visible in the stored log, and that its snapshot is applied. */
+  endWrite(): void {
+    this.server.endWrite()
+    this.asLeader?.advanceCommitIndex()
+    this.checkElection()
+  }
+
+  private get asLeader(): Leader | undefined {
+    return this.current.role === "leader" ? this.current : undefined
+  }
+
+  /** Whether the message has no effect, not even by its term. */
+  private isIgnored(message: Message): boolean {
+    switch (message.type) {
+      case "appendEntries":
+        return !isWellFormed(message)
+      case "requestVote":
+        return message.term > this.term && this.hasWorkingLeader && !message.isTransfer
+      case "requestPreVote":
+        return message.term > this.term && this.hasWorkingLeader
+      case "appendAccepted":
+      case "appendRejected":
+      case "heartbeatResponse":
+      case "voteResponse":
+      case "preVoteResponse":
+        return !isMember(this.configuration, message.from)
       default:
-        return this.term
+        return false
     }
   }
 
-  becomeFollower(term: number, lead: NodeId): void {
-    this.reset(term)
-    this.role = "follower"
-    this.lead = lead
-    this.logEvent("info", `${this.id} is a follower in term ${term}`)
+  private get hasWorkingLeader(): boolean {
+    return this.current.role === "leader" || (this.current.role === "follower" && this.current.hasWorkingLeader)
   }
 
-  /** Changes the role only: neither term nor vote (thesis 9.6). */
-  becomePreCandidate(): void {
-    assert(this.role !== "leader", "a leader does not ask for votes")
-    this.tracker.resetVotes()
-    this.role = "preCandidate"
-    this.lead = NONE
-    this.logEvent("info", `${this.id} asks whether it could be elected after term ${this.term}`)
-  }
-
-  /** Section 5.2: increments the term and votes for itself. */
-  becomeCandidate(): void {
-    assert(this.role !== "leader", "a leader does not ask for votes")
-    this.reset(this.term + 1)
-    this.role = "candidate"
-    this.vote = this.id
-    this.logEvent("info", `${this.id} is a candidate in term ${this.term}`)
-  }
-
-  /** Becomes leader; the caller must append the first entry of the term (`election.ts`). */
-  becomeLeader(): void {
-    assert(this.role === "candidate", `a ${this.role} does not become leader`)
-    this.reset(this.term)
-    this.role = "leader"
-    this.lead = this.id
-    const own = this.tracker.get(this.id)
-    assert(own !== undefined, "a server outside of the configuration won an election")
-    own.becomeReplicate()
-    own.recentActive = true
-    // Entries of earlier leaders may contain a configuration change: no other is accepted until they are applied.
-    this.pendingConfIndex = this.log.lastIndex()
-    this.logEvent("info", `${this.id} is the leader in term ${this.term}`)
-  }
-
-  private reset(term: number): void {
-    if (this.term !== term) {
-      this.term = term
-      this.vote = NONE
+  private answerEarlierTerm({ type, from }: Message): void {
+    if (type === "requestPreVote") {
+      this.server.sendWhenDurable(from, { type: "preVoteResponse", isGranted: false })
+    } else if (type === "appendEntries" || type === "heartbeat") {
+      // Ends the old term. Its working leader would ignore this server's requests for votes.
+      this.server.sendWhenDurable(from, { type: "appendAccepted", matchIndex: 0 })
     }
-    this.lead = NONE
-    this.electionElapsed = 0
-    this.heartbeatElapsed = 0
-    this.randomizedElectionTimeout = this.config.electionTicks + this.config.random(this.config.electionTicks)
-    this.leadTransferee = NONE
-    this.tracker.resetVotes()
-    const last = this.log.lastIndex()
-    for (const [id, progress] of this.tracker.progress) progress.reset(id === this.id ? last : 0, last + 1)
-    this.pendingConfIndex = 0
-    this.uncommittedBytes = 0
-    // Pending reads are dropped; clients repeat them.
-    this.readOnly = new ReadOnly()
-    this.pendingReads = []
   }
+
+  private dispatch(message: Message): void {
+    switch (message.type) {
+      case "appendEntries":
+        return this.follow(message.from).onAppend(message)
+      case "heartbeat":
+        return this.follow(message.from).onHeartbeat(message)
+      case "installSnapshot":
+        return this.follow(message.from).onSnapshot(message)
+      case "timeoutNow":
+        if (mayCampaign(this.server)) this.startElection({ isTransfer: true })
+        return
+      case "appendAccepted":
+      case "appendRejected":
+      case "heartbeatResponse":
+        return this.asLeader?.onResponse(message)
+      case "requestPreVote":
+        return this.answerPreVote(message)
+      case "requestVote":
+        return this.answerVote(message)
+      case "preVoteResponse":
+      case "voteResponse":
+        if (this.current instanceof Candidate) this.current.onResponse(message)
+        return this.checkElection()
+      case "readIndex":
+        this.asLeader?.read(message.id, message.from)
+        return
+      case "readIndexResponse":
+        this.server.confirmedReads.push({ id: message.id, index: message.index })
+        return
+      default:
+        unreachable(message)
+    }
+  }
+
+  private answerPreVote(request: MessageOf<"requestPreVote">): void {
+    const isGranted = wouldVote(this.server, request)
+    const term = isGranted ? request.term : this.term
+    this.server.sendWhenDurable(request.from, { type: "preVoteResponse", isGranted }, term)
+  }
+
+  private answerVote(request: MessageOf<"requestVote">): void {
+    const isGranted = wouldVote(this.server, request)
+    if (isGranted && this.server.votedFor === NONE) {
+      this.server.votedFor = request.from
+      this.asFollower().restartTimeout()
+    }
+    this.server.sendWhenDurable(request.from, { type: "voteResponse", isGranted })
+  }
+
+  private startElection({ isTransfer }: { isTransfer: boolean }): void {
+    this.server.enterTerm(this.term + 1)
+    this.server.votedFor = this.id
+    this.stand(new Candidate(this.server, "candidate", isTransfer))
+  }
+
+  private stand(candidate: Candidate): void {
+    this.current = candidate
+    candidate.sendRequests()
+    this.checkElection()
+  }
+
+  private checkElection(): void {
+    if (!(this.current instanceof Candidate && this.current.hasWon)) return
+    if (this.current.role === "preCandidate") this.startElection({ isTransfer: false })
+    else this.current = new Leader(this.server)
+  }
+
+  private follow(leader: NodeId): Follower {
+    assert(!this.asLeader, "term has two leaders", this.term)
+    const follower = this.asFollower()
+    follower.follow(leader)
+    return follower
+  }
+
+  /** Steps down unless this server is a follower already. */
+  private asFollower(): Follower {
+    return this.current.role === "follower" ? this.current : this.stepDown()
+  }
+
+  /** Continues as a follower without a leader. */
+  private stepDown(): Follower {
+    // A running timeout goes on, so that a candidate that cannot win does not delay one that can (figure 2).
+    const ticksToTimeout = this.current.role === "leader" ? undefined : this.current.ticksToTimeout
+    this.current = new Follower(this.server, ticksToTimeout)
+    return this.current
+  }
+}
+
+/** Whether the message's term is one that a pre-candidate would enter, rather than one that has begun. */
+function namesProposedTerm(message: Message): boolean {
+  return message.type === "requestPreVote" || (message.type === "preVoteResponse" && message.isGranted)
 }

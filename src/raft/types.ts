@@ -1,108 +1,81 @@
-/**
- * Types of the Raft core: log entries, snapshots, configurations and server state. Names follow the Raft paper (Ongaro
- * and Ousterhout, 2014) and etcd's raft library, whose transcripts this core replays. "Thesis" in this folder is Diego
- * Ongaro's "Consensus: Bridging Theory and Practice" (2014); "section" and "figure" without it refer to the paper.
- * This folder is derived from etcd-io/raft (Copyright The etcd Authors, Apache-2.0): ported to TypeScript, and changed.
- * All numbers are integers below 2^53; `Infinity` stands for "no limit".
- */
+/** The data that the Raft core shares with its driver. docs/internals/raft.md is the specification. */
 
-/** A server's id: random and never reused. A server with a wiped disk is a new server, because its old votes are lost. */
+/** A positive number, or `NONE`. */
 export type NodeId = number
 
-/** No server: no vote given, or no leader known. */
 export const NONE: NodeId = 0
-/** Ids of the driver's two threads: the one that writes the log, and the one that applies committed entries. */
-export const APPEND_THREAD: NodeId = -1
-export const APPLY_THREAD: NodeId = -2
 
-/** Figure 4 of the paper, and the pre-candidate of section 9.6 of the thesis. */
 export type Role = "follower" | "preCandidate" | "candidate" | "leader"
 
-/** `EntryConfChange` holds one change, `EntryConfChangeV2` any number; both are decoded by `confchange/change.ts`. */
-export type EntryType = "EntryNormal" | "EntryConfChange" | "EntryConfChangeV2"
-
-/** A log entry. Immutable: log, messages and storage share the same object. */
-export interface Entry {
-  readonly term: number
-  readonly index: number
-  readonly type: EntryType
-  readonly data: Uint8Array
-}
-
-/** A proposed entry; the leader assigns term and index. */
-export interface Proposal {
-  readonly type: EntryType
-  readonly data: Uint8Array
-}
-
-/** Identifies an entry: two logs with the same term at an index are identical up to that index (section 5.3). */
 export interface EntryId {
-  readonly term: number
-  readonly index: number
-}
-
-/** State that must be durable before the server acts on it (Figure 2, "persistent state"), and the commit index. */
-export interface HardState {
-  readonly term: number
-  readonly vote: NodeId
-  readonly commit: number
-}
-
-/** Volatile state, for information. */
-export interface SoftState {
-  readonly lead: NodeId
-  readonly role: Role
-}
-
-/** A configuration as stored with a snapshot. `votersOutgoing` is empty unless the configuration is joint. */
-export interface ConfState {
-  readonly voters: readonly NodeId[]
-  readonly votersOutgoing: readonly NodeId[]
-  readonly learners: readonly NodeId[]
-  readonly learnersNext: readonly NodeId[]
-  readonly autoLeave: boolean
-}
-
-/** Replaces all entries up to and including `index` (section 7). */
-export interface Snapshot {
   readonly index: number
   readonly term: number
-  readonly confState: ConfState
+}
+
+export interface Entry extends EntryId {
+  readonly type: "command" | "memberChange"
   readonly data: Uint8Array
 }
 
-/** The response to `readIndex`: the read with the id `context` may be served once `index` is applied. */
-export interface ReadState {
+export interface Configuration {
+  readonly voters: readonly NodeId[]
+  readonly learners: readonly NodeId[]
+}
+
+export interface Snapshot extends EntryId {
+  readonly configuration: Configuration
+  readonly data: Uint8Array
+}
+
+export interface PersistentState {
+  readonly term: number
+  readonly votedFor: NodeId
+  readonly commitIndex: number
+}
+
+/** One atomic write to disk. */
+export interface Write {
+  readonly state: PersistentState
+  /** Replaces the state machine and the whole log, before `entries` are written. */
+  readonly snapshot: Snapshot | null
+  /** Replace the log from their first index on. */
+  readonly entries: readonly Entry[]
+}
+
+/** The log as of the last completed write. Any write may also compact entries that are applied. */
+export interface StoredLog {
+  /** `lastIndex() + 1` if there are no entries. */
+  firstIndex(): number
+  lastIndex(): number
+  /** Known from `firstIndex() - 1` to `lastIndex()`. */
+  term(index: number): number | undefined
+  /** From `firstIndex()` to `lastIndex()`. Old entries are slow. */
+  entry(index: number): Entry
+}
+
+/** The read `id` may be served once `index` is applied. */
+export interface ConfirmedRead {
+  readonly id: number
   readonly index: number
-  readonly context: number
 }
 
-export const NO_DATA = new Uint8Array(0)
-export const NO_MEMBERS: ConfState = {
-  voters: [],
-  votersOutgoing: [],
-  learners: [],
-  learnersNext: [],
-  autoLeave: false,
+export type ReplicationMode = "probe" | "replicate" | "snapshot"
+
+export interface MemberProgress {
+  readonly matchIndex: number
+  readonly mode: ReplicationMode
 }
 
-/** Why a call was refused. The state is unchanged when one of these is returned. */
-export type Refusal =
-  /** No leader is known. */
-  | "noLeader"
-  /** A leader is known, but proposal forwarding is disabled. */
-  | "notForwarding"
-  /** This leader has been removed from the cluster. */
-  | "notMember"
-  /** A leadership transfer is in progress. */
-  | "transferring"
-  /** The limit of uncommitted payload is reached. */
-  | "uncommittedFull"
-  /** The limit of unconfirmed reads is reached. */
-  | "readsFull"
-  /** A message type reserved for this server's own driver came from another source. */
-  | "localMessage"
-  /** A response came from a server that is not in the configuration. */
-  | "unknownPeer"
-  /** A message that no correct server can send. */
-  | "malformed"
+export interface RaftOptions {
+  readonly id: NodeId
+  readonly log: StoredLog
+  /** As stored. Its commit index may be below `appliedIndex`. */
+  readonly state: PersistentState
+  readonly appliedIndex: number
+  /** As of the entry at `appliedIndex`. */
+  readonly configuration: Configuration
+  /** Returns an integer from 0 to `bound - 1`. */
+  readonly random: (bound: number) => number
+  /** Returns the applied state for an offer and keeps it for the fetch; null if that is not possible now. */
+  readonly snapshot: () => Snapshot | null
+}

@@ -4,6 +4,8 @@
 export const DELETE_SLICE_KEYS = 1_024
 /** Size of all log entries and commands in one disk commit. */
 export const COMMIT_BATCH_MAX_BYTES = 8_388_608
+/** Size of the entries that are applied before their results are reported. */
+export const APPLY_MAX_BYTES = 16_777_216
 /** Log entries in one disk commit. */
 export const COMMIT_BATCH_MAX_COMMANDS = 256
 /** Events that the history of watches keeps. A command that changes more keys ends all watches with `compacted`. */

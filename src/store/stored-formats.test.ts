@@ -9,6 +9,7 @@ import { kvCommand } from "./state/commands.ts"
 import { encodeEntry, encodeHeader, encodeLease, encodeRevision, encodeSession } from "./state/rows.ts"
 import type { Entry, SessionSpec } from "./store.ts"
 import { memoryTables } from "./tables/tables.ts"
+import { decodeMemberChange, encodeMemberChange } from "./replicated/member-changes.ts"
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex")
 const value = Uint8Array.of(0, 1, 255)
@@ -73,11 +74,11 @@ test("commands in the log", () => {
 
 test("rows of the log", () => {
   expect(Buffer.from(logKey(2 ** 30 + 7), "latin1").toString("hex")).toBe("000040000007")
-  expect(hex(encodeLogRow({ term: 2 ** 33 + 1, index: 2 ** 34, type: "EntryNormal", data: value }))).toBe(
+  expect(hex(encodeLogRow({ term: 2 ** 33 + 1, index: 2 ** 34, type: "command", data: value }))).toBe(
     "d8dd62f301000002000000010001ff",
   )
   const numbers = {
-    hardState: { term: 5, vote: 2 ** 47 + 1, commit: 100 },
+    persistent: { term: 5, votedFor: 2 ** 47 + 1, commitIndex: 100 },
     applied: { index: 99, term: 4 },
     base: { index: 10, term: 1 },
     lastIndex: 2 ** 35,
@@ -86,11 +87,18 @@ test("rows of the log", () => {
   expect(hex(encodeNumbers(numbers))).toBe(
     "4f9fe3a00100000000000580000000000100000000006400000000006300000000000400000000000a000000000001000800000000000000003039",
   )
-  const members = { nodes: new Map([[1, "a1"]]), removed: new Set([2]) }
-  const confState = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false }
-  expect(hex(encodeMembers(confState, members))).toBe(
+  const members = { voters: [1], learners: [], nodes: new Map([[1, "a1"]]), removed: new Set([2]) }
+  expect(hex(encodeMembers(members))).toBe(
     "848c643c01000000837b22636f6e665374617465223a7b22766f74657273223a5b315d2c22766f746572734f7574676f696e67223a5b5d2c226c6561726e657273223a5b5d2c226c6561726e6572734e657874223a5b5d2c226175746f4c65617665223a66616c73657d2c226e6f646573223a5b5b312c226131225d5d2c2272656d6f766564223a5b325d7d",
   )
+})
+
+test("a change of the members", () => {
+  const change = { type: "addLearnerNode", id: 7, nodeId: "07ab" } as const
+  const data = Buffer.from('{"transition":"auto","changes":[{"type":"addLearnerNode","node":7}],"context":"07ab"}')
+  const entry = { index: 3, term: 2, type: "memberChange", data } as const
+  expect([hex(encodeMemberChange(change)), decodeMemberChange(entry)]).toEqual([hex(data), change])
+  expect(hex(encodeLogRow(entry).subarray(4, 12))).toBe("0102000000000002")
 })
 
 test("calls between servers", () => {

@@ -1,246 +1,210 @@
-/** Elections: section 5.2 and 5.4.1 of the paper, thesis 4.2.3 and 6.2. */
 import { describe, expect, test } from "bun:test"
-import { raftConfig } from "../../src/raft/config.ts"
-import { message } from "../../src/raft/message.ts"
-import { RaftNode } from "../../src/raft/node.ts"
-import { NO_DATA } from "../../src/raft/types.ts"
-import { SingleServer, entriesOf, freshStorage, Network, PLAIN, Server, short } from "./raft-network.ts"
+import type { MessageBody } from "../../src/raft/messages.ts"
+import { append, command, ledBy1, loneFollower, Network, voters } from "./raft-network.ts"
 
-describe.each([false, true])("with pre-vote %j", (preVote) => {
-  test.each([
-    [3, [], "leader"],
-    [3, [3], "leader"],
-    [3, [2, 3], preVote ? "preCandidate" : "candidate"],
-    [4, [3, 4], preVote ? "preCandidate" : "candidate"],
-    [5, [4, 5], "leader"],
-    [1, [], "leader"],
-  ])("of %i servers, with %j unreachable, the first becomes %s", (count, away, role) => {
-    const net = Network.of(count, { preVote })
-    for (const id of away) net.isolate(id)
-    net.campaign(1)
-    expect(net.raft(1).role).toBe(role as never)
-    // A pre-candidate that cannot win has not entered a term.
-    expect(net.raft(1).term).toBe(role === "preCandidate" ? 0 : 1)
-  })
-
-  test("every server can become leader", () => {
-    const net = Network.of(3, { preVote })
-    for (const id of [1, 2, 3]) {
-      net.campaign(id)
-      expect([...net.servers.values()].map((s) => s.raft.role === "leader")).toEqual([1, 2, 3].map((i) => i === id))
-    }
-    expect(net.text()).toBe(
-      ["1: follower", "2: follower", "3: leader"].map((s) => `${s} term=3 log=1,2,3 commit=3`).join("\n"),
-    )
-  })
-
-  test("a server with an outdated log does not win", () => {
-    const withLog = (id: number, ...terms: number[]) => {
-      const storage = freshStorage([1, 2, 3])
-      storage.append(entriesOf(...terms))
-      storage.setHardState({ term: terms.at(-1)!, vote: 0, commit: 0 })
-      return new Server(id, storage, { preVote })
-    }
-    const net = new Network([withLog(1, 1, 1), withLog(2, 2), withLog(3, 2)])
-    net.campaign(1)
-    expect(net.raft(1).role).toBe("follower")
-    net.campaign(2)
-    // Its log is now replicated to all.
-    for (const id of [1, 2, 3]) expect(net.get(id).text()).toContain("log=2,")
-  })
+const vote = (index = 1, term = 1): MessageBody => ({
+  type: "requestVote",
+  lastEntry: { index, term },
+  isTransfer: false,
 })
+const preVote = (index = 1, term = 1): MessageBody => ({ type: "requestPreVote", lastEntry: { index, term } })
 
-describe("a vote", () => {
-  test.each([
-    // [the voter's vote, last entry of the candidate, granted]
-    [0, 2, 2, true],
-    [2, 2, 2, true],
-    [3, 2, 2, false],
-    [0, 2, 3, true],
-    [0, 3, 1, true],
-    [0, 2, 1, false],
-    [0, 1, 9, false],
-  ])("of a server that voted for %i, asked with (%i, %i): %j", (vote, logTerm, index, granted) => {
-    const storage = freshStorage([1, 2, 3])
-    storage.append(entriesOf(2, 2))
-    storage.setHardState({ term: 3, vote, commit: 0 })
-    const voter = new SingleServer(1, [1, 2, 3], {}, storage)
-    const [answer] = voter.receive("MsgVote", 2, 3, { index, logTerm })
-    expect(answer).toMatchObject({ type: "MsgVoteResp", to: 2, term: 3, reject: !granted })
-    expect(voter.storage.initialState().hardState?.vote).toBe(granted ? 2 : vote)
-  })
-
-  test("is given once in a term, also over a restart", () => {
-    const voter = new SingleServer(1, [1, 2, 3])
-    expect(voter.receive("MsgVote", 2, 5)[0]!.reject).toBe(false)
-    voter.restart()
-    expect(voter.receive("MsgVote", 3, 5)[0]!.reject).toBe(true)
-    expect(voter.receive("MsgVote", 2, 5)[0]!.reject).toBe(false)
-    expect(voter.receive("MsgVote", 3, 6)[0]!.reject).toBe(false)
-  })
-
-  test("is not granted when there is a leader in the term", () => {
-    const voter = new SingleServer(1, [1, 2, 3])
-    voter.receive("MsgHeartbeat", 2, 4)
-    expect(voter.receive("MsgVote", 3, 4)[0]!.reject).toBe(true)
-  })
-
-  test("is sent only after it is durable", () => {
-    const node = new RaftNode(raftConfig({ id: 1, storage: freshStorage([1, 2, 3]), random: () => 0 }))
-    node.step(message("MsgVote", 1, { from: 2, term: 1 }))
-    const ready = node.ready()
-    expect(ready.messages).toEqual([])
-    expect(ready).toMatchObject({ hardState: { term: 1, vote: 2 }, mustSync: true })
-    expect(short(ready.messagesAfterAppend)).toEqual(["MsgVoteResp->2"])
-  })
-
-  test("for oneself counts only after it is durable", () => {
-    const options = { preVote: false, checkQuorum: false }
-    const node = new RaftNode(raftConfig({ id: 1, storage: freshStorage([1, 2, 3]), random: () => 0 }, options))
-    node.campaign()
-    const ready = node.ready()
-    expect(short(ready.messages)).toEqual(["MsgVote->2", "MsgVote->3"])
-    expect(short(ready.messagesAfterAppend)).toEqual(["MsgVoteResp->1"])
-    node.step(message("MsgVoteResp", 1, { from: 2, term: 1 }))
-    expect(node.raft.role).toBe("candidate")
-    node.step(ready.messagesAfterAppend[0]!)
-    expect(node.raft.role).toBe("leader")
-  })
-
-  test("for oneself of an election that is over does not count", () => {
-    const options = { preVote: false, checkQuorum: false }
-    const node = new RaftNode(raftConfig({ id: 1, storage: freshStorage([1, 2, 3]), random: () => 0 }, options))
-    node.campaign()
-    const old = node.ready().messagesAfterAppend[0]!
-    node.step(message("MsgHeartbeat", 1, { from: 2, term: 1 }))
-    node.step(old)
-    expect(node.raft).toMatchObject({ role: "follower", lead: 2 })
-  })
-
-  test("response to a pre-vote does not count in the election", () => {
-    const node = new RaftNode(raftConfig({ id: 1, storage: freshStorage([1, 2, 3]), random: () => 0 }))
-    node.campaign()
-    const own = node.ready().messagesAfterAppend[0]!
-    node.step(message("MsgPreVoteResp", 1, { from: 2, term: 1 }))
-    node.step(message("MsgPreVoteResp", 1, { from: 3, term: 1 }))
-    expect(node.raft.role).toBe("candidate")
-    node.step(own)
-    node.step(message("MsgVoteResp", 1, { from: 2, term: 1 }))
-    expect(node.raft.role).toBe("candidate")
-  })
-
-  test("is granted by a learner, and counted only from voters", () => {
-    const learner = new SingleServer(2, [1], {}, freshStorage([1], [2]))
-    expect(learner.receive("MsgVote", 1, 2)[0]).toMatchObject({ type: "MsgVoteResp", reject: false })
-    const leader = new SingleServer(1, [1, 2, 3], {}, freshStorage([1, 2, 3], [4]))
-    leader.node.campaign()
-    leader.work()
-    leader.receive("MsgVoteResp", 4, 1)
-    expect(leader.raft.role).toBe("candidate")
-  })
-})
-
-describe("a candidate", () => {
-  test.each(["MsgApp", "MsgHeartbeat", "MsgSnap"] as const)("follows the winner of its term: %s", (type) => {
-    const candidate = new SingleServer(1, [1, 2, 3])
-    candidate.node.campaign()
-    candidate.work()
-    candidate.receive(type, 2, 1)
-    expect(candidate.raft).toMatchObject({ role: "follower", term: 1, lead: 2 })
-  })
-
-  test("gives up when it can no longer win, and counts each vote once", () => {
-    const candidate = new SingleServer(1, [1, 2, 3, 4, 5])
-    candidate.node.campaign()
-    candidate.work()
-    candidate.receive("MsgVoteResp", 2, 1)
-    candidate.receive("MsgVoteResp", 2, 1)
-    candidate.receive("MsgVoteResp", 3, 1, { reject: true })
-    candidate.receive("MsgVoteResp", 3, 1)
-    expect(candidate.raft.role).toBe("candidate")
-    candidate.receive("MsgVoteResp", 4, 1, { reject: true })
-    candidate.receive("MsgVoteResp", 5, 1, { reject: true })
-    expect(candidate.raft).toMatchObject({ role: "follower", term: 1 })
-  })
-
-  test("must be a voter without a pending snapshot or configuration change", () => {
-    const learner = new SingleServer(2, [1], {}, freshStorage([1], [2]))
-    learner.node.campaign()
-    expect(learner.raft.role).toBe("follower")
-    const outsider = new SingleServer(9, [1, 2])
-    for (let i = 0; i < 50; i++) outsider.node.tick()
-    expect(outsider.raft.role).toBe("follower")
-    const changing = new RaftNode(raftConfig({ id: 1, storage: freshStorage([1, 2]), random: () => 0 }, PLAIN))
-    const entries = [{ term: 1, index: 1, type: "EntryConfChangeV2" as const, data: NO_DATA }]
-    changing.step(message("MsgApp", 1, { from: 2, term: 1, entries, commit: 1 }))
-    changing.campaign()
-    expect(changing.raft.role).toBe("follower")
-  })
-
-  test("waits between one and two election timeouts, at random", () => {
-    const seen = new Set<number>()
-    for (let draw = 0; draw < 10; draw++) {
-      const config = raftConfig({ id: 1, storage: freshStorage([1, 2]), random: () => draw }, PLAIN)
-      const node = new RaftNode(config)
-      let ticks = 0
-      while (node.raft.role === "follower") {
-        node.tick()
-        ticks++
-      }
-      seen.add(ticks)
-    }
-    expect([...seen].sort((a, b) => a - b)).toEqual([10, 11, 12, 13, 14, 15, 16, 17, 18, 19])
-  })
-})
-
-describe("terms", () => {
-  test.each(["follower", "candidate", "leader"] as const)("a %s enters a later one and follows", (role) => {
-    const server = new SingleServer(1, [1, 2, 3])
-    if (role === "candidate") server.node.campaign()
-    if (role === "leader") server.lead()
-    server.work()
-    expect(server.raft.role).toBe(role)
-    server.receive("MsgApp", 2, 7)
-    expect(server.raft).toMatchObject({ role: "follower", term: 7, lead: 2, vote: 0 })
-  })
-
-  test("messages of an earlier one are ignored", () => {
-    const follower = new SingleServer(1, [1, 2, 3])
-    follower.receive("MsgHeartbeat", 2, 4)
-    expect(follower.receive("MsgApp", 3, 3, { entries: entriesOf(3), commit: 1 })).toEqual([])
-    expect(follower.text()).toBe("follower term=4 log= commit=0")
-    expect(follower.raft.lead).toBe(2)
-  })
-
-  test.each(["MsgApp", "MsgHeartbeat"] as const)(
-    "with check-quorum or pre-vote, a leader of an earlier one learns the term from an answer to %s",
-    (type) => {
-      for (const options of [{ checkQuorum: true }, { preVote: true }]) {
-        const ahead = new SingleServer(1, [1, 2, 3], options)
-        ahead.receive("MsgHeartbeat", 2, 4)
-        expect(ahead.receive(type, 3, 3)).toMatchObject([{ type: "MsgAppResp", to: 3, term: 4, reject: false }])
-      }
-    },
-  )
-
-  test("a pre-vote of an earlier one is rejected with the current term", () => {
-    const ahead = new SingleServer(1, [1, 2, 3])
-    ahead.receive("MsgHeartbeat", 2, 4)
-    expect(ahead.receive("MsgPreVote", 3, 3)).toMatchObject([{ type: "MsgPreVoteResp", term: 4, reject: true }])
-  })
-})
-
-describe("a leader", () => {
-  test("sends heartbeats to all members, with the commit index limited to the matching part of each log", () => {
-    const net = Network.of(3).campaign(1)
-    net.isolate(3)
-    net.propose(1, "a", "b")
+describe("elections", () => {
+  test("the first server to time out leads, and commits an empty command", () => {
+    const net = new Network(voters(1, 2, 3))
+    net.tick(5)
+    expect(net.history).toEqual([])
     net.tick(1)
-    expect(short(net.get(1).work())).toEqual(["MsgHeartbeat->2 commit=3", "MsgHeartbeat->3 commit=1"])
+    net.tick(30)
+    expect(net.at(3).raft).toMatchObject({ leader: 1, term: 2, commitIndex: 2 })
+    expect(net.at(3).disk.entry(2).data).toHaveLength(0)
   })
 
-  test("ignores a campaign request", () => {
-    const net = Network.of(3).campaign(1).campaign(1)
-    expect(net.raft(1)).toMatchObject({ role: "leader", term: 1 })
+  test("a server without a majority keeps its term, and asks again only those that did not answer", () => {
+    const net = new Network(voters(1, 2, 3, 4))
+    net.connectOnly(1, 2)
+    net.campaign(1)
+    net.tick(2, [1])
+    expect(net.sent("requestPreVote").map((request) => request.to)).toEqual([2, 3, 4, 3, 4, 3, 4])
+    expect(net.at(1).raft).toMatchObject({ role: "preCandidate", term: 1 })
+  })
+
+  test("a vote needs a log with a later last term, or the same term and at least the same length", () => {
+    const answer = (request: MessageBody) => loneFollower([2, 2]).answer(1, 5, request)
+    expect(answer(vote(9, 1))).toMatchObject([{ isGranted: false }])
+    expect(answer(vote(2, 2))).toMatchObject([{ isGranted: false }])
+    expect(answer(vote(3, 2))).toMatchObject([{ isGranted: true }])
+    expect(answer(vote(2, 3))).toMatchObject([{ isGranted: true }])
+  })
+
+  test("a vote restarts the timeout; a refusal and a granted pre-vote do not", () => {
+    const roleAfter = (request: MessageBody) => {
+      const server = loneFollower()
+      for (let tick = 0; tick < 6; tick++) server.raft.tick()
+      server.answer(1, 2, request)
+      server.raft.tick()
+      return server.raft.role
+    }
+    expect([vote(), vote(0, 0), preVote()].map(roleAfter)).toEqual(["follower", "preCandidate", "preCandidate"])
+  })
+
+  test("a pre-vote changes nothing, and only its grant carries the proposed term", () => {
+    const server = loneFollower()
+    expect(server.receive(1, 7, preVote())).toMatchObject([{ isGranted: true, term: 7 }])
+    expect(server.receive(3, 7, preVote(0, 0))).toMatchObject([{ isGranted: false, term: 1 }])
+    expect(server.raft).toMatchObject({ term: 1, needsWrite: false })
+  })
+
+  test("a grant counts only for its term and its kind of request", () => {
+    const server = loneFollower([3])
+    server.raft.campaign()
+    server.answer(1, 3, { type: "preVoteResponse", isGranted: true })
+    expect(server.raft.role).toBe("preCandidate")
+    server.answer(1, 4, { type: "preVoteResponse", isGranted: true })
+    server.answer(3, 4, { type: "preVoteResponse", isGranted: true })
+    expect(server.raft).toMatchObject({ role: "candidate", term: 4 })
+  })
+
+  test("a leader ignores candidates of later terms, and refuses a pre-vote for its own term", () => {
+    const { leader } = ledBy1()
+    expect(leader.answer(3, 3, preVote(9, 2))).toEqual([])
+    expect(leader.answer(3, 3, vote(9, 2))).toEqual([])
+    expect(leader.answer(3, 2, preVote(9, 2))).toMatchObject([{ isGranted: false }])
+    leader.raft.campaign()
+    expect(leader.raft).toMatchObject({ role: "leader", term: 2 })
+  })
+
+  test("a follower ignores candidates for 6 ticks after a message of its leader", () => {
+    const { net } = ledBy1()
+    net.tick(5, [3])
+    expect(net.at(3).answer(2, 3, vote(2, 2))).toEqual([])
+    net.tick(1, [3])
+    expect(net.at(3).answer(2, 3, vote(2, 2))).toMatchObject([{ isGranted: true }])
+  })
+
+  test("a reset connection shortens the timeout", () => {
+    const { net } = ledBy1()
+    net.connectOnly(2, 3)
+    for (const id of [2, 3]) net.at(id).raft.leaderLost()
+    net.tick(2)
+    expect(net.at(3).raft.leader).toBe(2)
+  })
+
+  test("a leader steps down after 12 ticks in which only a learner answers", () => {
+    const { net, leader } = ledBy1({ voters: [1, 2, 3], learners: [4] })
+    net.connectOnly(1, 4)
+    net.tick(11, [1])
+    expect(leader.raft.role).toBe("leader")
+    net.tick(1, [1])
+    expect(leader.raft).toMatchObject({ role: "follower", leader: 0, term: 2 })
+  })
+
+  test("a server with the longer log learns the later term of the only other voter, and wins", () => {
+    const net = new Network(voters(1, 2, 3), { 1: [1, 1] })
+    net.at(2).answer(3, 9, vote())
+    net.connectOnly(1, 2)
+    net.tick(14)
+    expect(net.at(2).raft).toMatchObject({ leader: 1, term: 10 })
+  })
+
+  test("a server that is ahead of a working leader ends that leader's term", () => {
+    const { net } = ledBy1()
+    net.tick(6, [3])
+    net.at(3).answer(2, 9, vote())
+    net.tick(1, [1])
+    expect(net.sent("appendAccepted", 1)).toMatchObject([{ term: 9, matchIndex: 0 }])
+    net.tick(12)
+    expect(net.at(3).raft).toMatchObject({ term: 10, commitIndex: 3 })
+  })
+})
+
+describe("votes and the disk", () => {
+  test.each(["before the write", "during the write"])("a vote that a crash loses %s was never sent", (point) => {
+    const server = loneFollower()
+    expect(server.receive(1, 2, vote())).toEqual([])
+    if (point === "during the write") server.beginWrite()
+    expect(server.receive(1, 2, vote())).toEqual([])
+    server.restart()
+    expect(server.answer(3, 2, vote())).toMatchObject([{ to: 3, isGranted: true }])
+  })
+
+  test("a vote on disk binds the server after a crash, also if the term was written earlier", () => {
+    const server = loneFollower()
+    server.answer(3, 2, vote(0, 0))
+    expect(server.receive(1, 2, vote())).toEqual([])
+    server.store(server.beginWrite())
+    server.restart()
+    expect(server.answer(3, 2, vote())).toMatchObject([{ isGranted: false }])
+    expect(server.answer(1, 2, vote())).toMatchObject([{ isGranted: true }])
+  })
+
+  test("a server asks for no vote with entries that a crash could lose", () => {
+    const server = loneFollower()
+    server.receive(1, 2, append([1, 1], [command(2, 2)]))
+    server.beginWrite()
+    for (let tick = 0; tick < 12; tick++) server.raft.tick()
+    expect(server.receive(1, 2, { type: "timeoutNow" })).toEqual([])
+    server.write()
+    server.raft.tick()
+    expect(server.raft.role).toBe("preCandidate")
+  })
+
+  test("a candidate with all other votes waits for its own, however slow its disk is", () => {
+    const net = new Network(voters(1, 2, 3))
+    net.at(1).isDiskPaused = true
+    net.campaign(1)
+    net.tick(20, [1])
+    expect(net.at(1).raft).toMatchObject({ role: "candidate", term: 2 })
+    net.at(1).write()
+    expect(net.at(1).raft.role).toBe("leader")
+  })
+})
+
+describe("transfer of leadership", () => {
+  test("a target that lags catches up first, while proposals are refused", () => {
+    const { net, leader } = ledBy1()
+    net.connectOnly(1, 2)
+    net.propose(1)
+    leader.raft.transfer(3)
+    expect(net.propose(1)).toBe(false)
+    expect(net.change(1, voters(1, 2))).toContain("transfer")
+    expect(net.sent("timeoutNow")).toEqual([])
+    net.heal()
+    net.tick(2)
+    expect(leader.raft).toMatchObject({ leader: 3, term: 3 })
+    expect(net.sent("requestPreVote")).toEqual([])
+  })
+
+  test("the leader repeats timeoutNow and gives up after 12 ticks; a late one cannot elect a shorter log", () => {
+    const { net, leader } = ledBy1()
+    net.connectOnly(1, 2)
+    leader.raft.transfer(3)
+    net.settle()
+    net.tick(11, [1])
+    expect(net.propose(1)).toBe(false)
+    net.tick(1, [1])
+    expect(net.propose(1)).toBe(true)
+    expect(net.sent("timeoutNow")).toHaveLength(12)
+    net.heal()
+    net.at(3).raft.receive(net.sent("timeoutNow")[0]!)
+    net.tick(12)
+    expect(net.at(3).terms).toEqual([2, 2, 4])
+    expect(net.at(3).answer(1, 2, { type: "timeoutNow" })).toEqual([])
+  })
+
+  test("the removal of the target ends the transfer", () => {
+    const { net, leader } = ledBy1()
+    net.connectOnly(1, 2)
+    leader.proposeChange(voters(1, 2))
+    leader.raft.transfer(3)
+    net.settle()
+    expect(net.propose(1)).toBe(true)
+  })
+
+  test("only another voter can be the target", () => {
+    const { net, leader } = ledBy1({ voters: [1, 2], learners: [3] })
+    for (const to of [1, 3, 9]) leader.raft.transfer(to)
+    expect(net.propose(1)).toBe(true)
+    expect(net.at(3).answer(1, 2, { type: "timeoutNow" })).toEqual([])
   })
 })

@@ -1,218 +1,227 @@
-/**
- * A few Raft servers in one process, for tests of the protocol: writes complete at once, and messages are delivered until
- * none is left, except over links that a test has cut.
- */
-import { decodeConfChange } from "../../src/raft/confchange/change.ts"
-import { type RaftConfig, raftConfig } from "../../src/raft/config.ts"
-import { MemoryStorage } from "../../src/raft/log/memory-storage.ts"
-import { type Message, type MessageType, message } from "../../src/raft/message.ts"
-import { RaftNode } from "../../src/raft/node.ts"
-import { confStateOf } from "../../src/raft/tracker/tracker.ts"
-import { type ConfState, type Entry, NO_DATA, type ReadState, type Snapshot } from "../../src/raft/types.ts"
+/** Several Raft cores with in-memory disks. The test decides which messages arrive and when writes end. */
 
-export type Options = Partial<Omit<RaftConfig, "id" | "storage" | "random">>
+import { assert } from "../../src/base/assert.ts"
+import type { Message, MessageBody, MessageOf } from "../../src/raft/messages.ts"
+import { Raft } from "../../src/raft/raft.ts"
+import type { Configuration, Entry, EntryId, NodeId, Snapshot, StoredLog, Write } from "../../src/raft/types.ts"
 
-/** Raft as in the paper: none of the later safeguards, and synchronous writes. */
-export const PLAIN: Options = {
-  asyncStorageWrites: false,
-  electionTicks: 10,
-  heartbeatTicks: 1,
-  checkQuorum: false,
-  preVote: false,
+export const DATA = new Uint8Array([1])
+
+export function voters(...ids: NodeId[]): Configuration {
+  return { voters: ids, learners: [] }
 }
 
-export function confState(voters: number[], learners: number[] = []): ConfState {
-  return { voters, learners, votersOutgoing: [], learnersNext: [], autoLeave: false }
+export function command(index: number, term: number): Entry {
+  return { index, term, type: "command", data: DATA }
 }
 
-/** Storage of a server that has never run, in a cluster with these members. */
-export function freshStorage(voters: number[], learners: number[] = []): MemoryStorage {
-  const storage = new MemoryStorage()
-  storage.applySnapshot({ index: 0, term: 0, confState: confState(voters, learners), data: NO_DATA })
-  return storage
+/** In these tests the data of a change is the configuration that it leads to. */
+export function change(index: number, term: number, next: Configuration): Entry {
+  return { index, term, type: "memberChange", data: Buffer.from(JSON.stringify(next)) }
 }
 
-/** A log that has one entry of each of these terms, from index 1 on. */
-export function entriesOf(...terms: number[]): Entry[] {
-  return terms.map((term, i) => ({ term, index: i + 1, type: "EntryNormal", data: NO_DATA }))
+export function append(previous: [index: number, term: number], entries: Entry[], leaderCommit = 1): MessageBody {
+  return { type: "appendEntries", previous: { index: previous[0], term: previous[1] }, entries, leaderCommit }
 }
 
-export function text(data: string): Uint8Array {
-  return new TextEncoder().encode(data)
+class MemoryLog implements StoredLog {
+  base: EntryId = { index: 0, term: 0 }
+  entries: Entry[] = []
+  firstIndex = () => this.base.index + 1
+  lastIndex = () => this.base.index + this.entries.length
+  term = (index: number) => (index === this.base.index ? this.base.term : this.entry(index)?.term)
+  entry = (index: number) => this.entries[index - this.firstIndex()]!
 }
 
-/** A server and its disk. */
-export class Server {
-  node: RaftNode
-  readonly storage: MemoryStorage
-  readonly reads: ReadState[] = []
-  readonly applied: string[] = []
-  private readonly config: RaftConfig
+export class TestServer {
+  raft!: Raft
+  readonly disk = new MemoryLog()
+  state = { term: 0, votedFor: 0, commitIndex: 0 }
+  appliedIndex = 0
+  configuration = voters()
+  /** While set, only the test writes or applies. */
+  isDiskPaused = false
+  isApplyPaused = false
+  canSnapshot = true
+  private runningWrite: Write | null = null
 
-  constructor(id: number, storage: MemoryStorage, options: Options = {}) {
-    this.storage = storage
-    // A snapshot of the applied state is always available.
-    storage.snapshot = () => this.snapshot()
-    this.config = raftConfig({ id, storage, random: () => 0 }, { ...PLAIN, ...options })
-    this.node = new RaftNode(this.config)
+  constructor(readonly id: NodeId) {
+    this.restart()
   }
 
-  get raft() {
-    return this.node.raft
+  /** Loses all that is not on disk. The election timeout of server N is 5 + N ticks. */
+  restart(): void {
+    const { id, disk: log, state, appliedIndex, configuration } = this
+    const snapshot = () => (this.canSnapshot ? this.snapshot() : null)
+    this.runningWrite = null
+    this.raft = new Raft({ id, log, state, appliedIndex, configuration, random: (n) => (id - 1) % n, snapshot })
   }
 
-  /** Restarts from storage. */
-  restart(options: Options = {}): void {
-    this.node = new RaftNode({ ...this.config, ...options })
+  snapshot(): Snapshot {
+    const index = this.appliedIndex
+    return { index, term: this.disk.term(index)!, configuration: this.configuration, data: DATA }
   }
 
-  /** Processes all pending work and returns the messages to send. */
-  work(): Message[] {
-    const sent: Message[] = []
-    while (this.node.hasReady()) {
-      const ready = this.node.ready()
-      if (ready.hardState !== undefined) this.storage.setHardState(ready.hardState)
-      if (ready.snapshot !== undefined) this.storage.applySnapshot(ready.snapshot)
-      this.storage.append(ready.entries)
-      for (const entry of ready.committedEntries) this.apply(entry)
-      this.reads.push(...ready.readStates)
-      sent.push(...ready.messages, ...ready.messagesAfterAppend.filter((m) => m.to !== this.raft.id))
-      this.node.advance()
+  /** Receives one message, and returns what leaves at once. */
+  receive(from: NodeId, term: number, body: MessageBody): Message[] {
+    this.raft.receive({ from, to: this.id, term, ...body })
+    return this.raft.takeMessages()
+  }
+
+  /** Receives one message, and returns what has left after the next write. */
+  answer(from: NodeId, term: number, body: MessageBody): Message[] {
+    return [...this.receive(from, term, body), ...this.write()]
+  }
+
+  beginWrite(): Write {
+    this.runningWrite = this.raft.beginWrite()
+    return this.runningWrite
+  }
+
+  /** Ends the running write, or does a whole one. Returns the messages that leave then. */
+  write(): Message[] {
+    this.store(this.runningWrite ?? this.beginWrite())
+    this.runningWrite = null
+    this.raft.endWrite()
+    return this.raft.takeMessages()
+  }
+
+  store({ state, snapshot, entries }: Write): void {
+    this.state = state
+    if (snapshot) {
+      Object.assign(this.disk, { base: snapshot, entries: [] })
+      this.appliedIndex = snapshot.index
+      this.configuration = snapshot.configuration
     }
-    return sent
+    if (entries[0]) this.disk.entries.splice(entries[0].index - this.disk.firstIndex(), Infinity, ...entries)
   }
 
-  private apply(entry: Entry): void {
-    if (entry.type === "EntryNormal") this.applied.push(new TextDecoder().decode(entry.data))
-    else this.node.applyConfChange(decodeConfChange(entry.data)!)
+  apply(): Entry[] {
+    const entries: Entry[] = []
+    while (this.appliedIndex < this.raft.applicableIndex) {
+      const entry = this.disk.entry(++this.appliedIndex)
+      if (entry.type === "memberChange") this.configuration = JSON.parse(Buffer.from(entry.data).toString())
+      this.raft.applied(entry.index, this.configuration)
+      entries.push(entry)
+    }
+    return entries
   }
 
-  private snapshot(): Snapshot {
-    const { tracker, log } = this.raft
-    const term = log.term(log.applied)!
-    return { index: log.applied, term, confState: confStateOf(tracker.configuration), data: NO_DATA }
-  }
-
-  /** Compacts all applied entries. */
   compact(): void {
-    this.storage.compact(this.raft.log.applied)
+    const base = this.snapshot()
+    Object.assign(this.disk, { base, entries: this.disk.entries.filter((entry) => entry.index > base.index) })
   }
 
-  /** `leader term=2 log=1,1,2 commit=3`: the terms of its log, and how far it is committed. */
-  text(): string {
-    const { role, term, log } = this.raft
-    const terms: string[] = []
-    for (let i = log.firstIndex(); i <= log.lastIndex(); i++) terms.push(String(log.term(i)))
-    return `${role} term=${term} log=${terms.join()} commit=${log.committed}`
+  proposeChange(next: Configuration): string | null {
+    return this.raft.proposeMemberChange(change(0, 0, next).data, next)
+  }
+
+  /** The terms of the stored entries, from entry 2 on unless more is compacted. */
+  get terms(): number[] {
+    return this.disk.entries.map((entry) => entry.term)
   }
 }
 
 export class Network {
-  readonly servers = new Map<number, Server>()
-  /** Kinds of messages that get lost. */
-  readonly lost = new Set<MessageType>()
-  /** All that was delivered, oldest first. */
-  readonly log: Message[] = []
-  private readonly cuts = new Set<string>()
+  /** Messages for which this returns true are lost. */
+  drops: (message: Message) => boolean = () => false
+  /** Every message that was sent, lost ones included. */
+  history: Message[] = []
+  private readonly servers = new Map<NodeId, TestServer>()
+  private readonly appliedTerms = new Map<number, number>()
 
-  constructor(servers: Server[]) {
-    for (const server of servers) this.servers.set(server.raft.id, server)
+  /** Members start from entry 1 of term 1. `logs` has the terms of further entries, which are not committed. */
+  constructor(configuration: Configuration, logs: Record<NodeId, number[]> = {}) {
+    const term = Math.max(1, ...Object.values(logs).flat())
+    for (const id of [...configuration.voters, ...configuration.learners]) {
+      this.at(id).store({
+        state: { term, votedFor: 0, commitIndex: 1 },
+        snapshot: { index: 1, term: 1, configuration, data: DATA },
+        entries: (logs[id] ?? []).map((entryTerm, offset) => command(2 + offset, entryTerm)),
+      })
+      this.at(id).restart()
+    }
   }
 
-  /** Servers 1 to `count`, all of them voters. */
-  static of(count: number, options: Options = {}): Network {
-    const ids = Array.from({ length: count }, (_, i) => i + 1)
-    return new Network(ids.map((id) => new Server(id, freshStorage(ids), options)))
-  }
-
-  get(id: number): Server {
+  /** An unknown id starts a new, empty server. */
+  at(id: NodeId): TestServer {
+    if (!this.servers.has(id)) this.servers.set(id, new TestServer(id))
     return this.servers.get(id)!
   }
 
-  raft(id: number) {
-    return this.get(id).raft
-  }
-
-  /** Drops all further messages between these two servers. */
-  cut(a: number, b: number): void {
-    this.cuts.add(`${a}-${b}`).add(`${b}-${a}`)
-  }
-
-  isolate(id: number): void {
-    for (const other of this.servers.keys()) if (other !== id) this.cut(id, other)
+  /** Only messages between these servers arrive. */
+  connectOnly(...ids: NodeId[]): void {
+    this.drops = ({ from, to }) => !ids.includes(from) || !ids.includes(to)
   }
 
   heal(): void {
-    this.cuts.clear()
-    this.lost.clear()
+    this.drops = () => false
   }
 
-  /** Processes work and messages of all servers until none is left. */
-  settle(): this {
-    let inFlight = [...this.servers.values()].flatMap((server) => server.work())
-    while (inFlight.length > 0) {
-      for (const m of inFlight) this.deliver(m)
-      inFlight = [...this.servers.values()].flatMap((server) => server.work())
+  /** Writes, delivers and applies until nothing is left to do. */
+  settle(): void {
+    for (let round = 0; this.runRound(); round++) assert(round < 200, "network does not settle")
+  }
+
+  /** Ticks the given servers, or all, and settles after each tick. */
+  tick(count = 1, ids = [...this.servers.keys()]): void {
+    for (let tick = 0; tick < count; tick++) {
+      for (const id of ids) this.at(id).raft.tick()
+      this.settle()
     }
-    return this
   }
 
-  private deliver(m: Message): void {
-    if (this.cuts.has(`${m.from}-${m.to}`) || this.lost.has(m.type)) return
-    this.log.push(m)
-    this.servers.get(m.to)?.node.step(m)
+  /** The other servers forget their leader first, as they would after a timeout. */
+  campaign(id: NodeId): void {
+    for (const server of this.servers.values()) server.raft.leaderLost()
+    this.at(id).raft.campaign()
+    this.settle()
   }
 
-  campaign(id: number): this {
-    this.get(id).node.campaign()
-    return this.settle()
+  propose(id: NodeId, data: Uint8Array = DATA): boolean {
+    const isAppended = this.at(id).raft.propose([data])
+    this.settle()
+    return isAppended
   }
 
-  propose(id: number, ...data: string[]): this {
-    for (const one of data) this.get(id).node.propose([{ type: "EntryNormal", data: text(one) }])
-    return this.settle()
+  change(id: NodeId, next: Configuration): string | null {
+    const refusal = this.at(id).proposeChange(next)
+    this.settle()
+    return refusal
   }
 
-  tick(id: number, count = 1): this {
-    for (let i = 0; i < count; i++) this.get(id).node.tick()
-    return this
+  sent<T extends Message["type"]>(type: T, to?: NodeId): MessageOf<T>[] {
+    return this.history.filter((m): m is MessageOf<T> => m.type === type && (to === undefined || m.to === to))
   }
 
-  /** One line a server. */
-  text(): string {
-    return [...this.servers].map(([id, server]) => `${id}: ${server.text()}`).join("\n")
-  }
-}
-
-/** A single server with simulated peers; `sent` collects its messages. */
-export class SingleServer extends Server {
-  constructor(id: number, voters: number[], options: Options = {}, storage = freshStorage(voters)) {
-    super(id, storage, options)
-  }
-
-  /** Steps a message of `from` in `term`, and returns the responses. */
-  receive(type: MessageType, from: number, term: number, fields: Partial<Message> = {}): Message[] {
-    this.node.step(message(type, this.raft.id, { ...fields, from, term }))
-    return this.work()
-  }
-
-  /** Makes it leader with the votes of all peers. */
-  lead(): this {
-    this.node.campaign()
-    const requests = this.work()
-    for (const { to, term } of requests) this.receive("MsgVoteResp", to, term)
-    return this
+  private runRound(): boolean {
+    const messages: Message[] = []
+    let hasWorked = false
+    for (const server of this.servers.values()) {
+      const writes = server.raft.needsWrite && !server.isDiskPaused
+      messages.push(...server.raft.takeMessages(), ...(writes ? server.write() : []))
+      const applied = server.isApplyPaused ? [] : server.apply()
+      for (const { index, term } of applied) {
+        assert((this.appliedTerms.get(index) ?? term) === term, "servers applied different entries", index)
+        this.appliedTerms.set(index, term)
+      }
+      hasWorked ||= writes || applied.length > 0
+    }
+    this.history.push(...messages)
+    for (const message of messages) if (!this.drops(message)) this.at(message.to).raft.receive(message)
+    return hasWorked || messages.length > 0
   }
 }
 
-/** Messages in short: `MsgApp->2 index=1 entries=2 commit=1`. */
-export function short(messages: readonly Message[]): string[] {
-  return messages.map((m) => {
-    const parts = [`${m.type}->${m.to}`]
-    if (m.index > 0) parts.push(`index=${m.index}`)
-    if (m.entries.length > 0) parts.push(`entries=${m.entries.length}`)
-    if (m.commit > 0) parts.push(`commit=${m.commit}`)
-    if (m.reject) parts.push("reject")
-    return parts.join(" ")
-  })
+/** Server 1 leads term 2, and all members have applied its entry 2. */
+export function ledBy1(configuration = voters(1, 2, 3)) {
+  const net = new Network(configuration)
+  net.campaign(1)
+  net.history = []
+  return { net, leader: net.at(1) }
+}
+
+/** Server 2 of three, for a test that plays the other two. */
+export function loneFollower(terms: number[] = []): TestServer {
+  return new Network(voters(1, 2, 3), { 2: terms }).at(2)
 }

@@ -1,10 +1,8 @@
 /** The state in which a server starts: from its disk, from another server's state, or as the first server. */
 import { expect, test } from "bun:test"
-import { bench, conf, leadThree, named, nodeId, put } from "./store-driver.ts"
-import { confChangeProposal } from "../../src/raft/confchange/change.ts"
-import { message } from "../../src/raft/message.ts"
+import { bench, leadThree, membersOf, nodeId, put } from "./store-driver.ts"
 import type { Entry } from "../../src/raft/types.ts"
-import { memberChange } from "../../src/store/replicated/member-changes.ts"
+import { encodeMemberChange } from "../../src/store/replicated/member-changes.ts"
 import { membersText } from "../../src/store/replicated/raft-rows.ts"
 
 test("pending writes of a former leader that installs a snapshot end with outcome_unknown", async () => {
@@ -12,10 +10,10 @@ test("pending writes of a former leader that installs a snapshot end with outcom
   await leadThree(at)
   at.propose(put("a"))
   while (at.disk.held) await at.disk.release()
-  const confState = conf([1, 2, 3])
-  const data = new TextEncoder().encode(membersText(confState, named([1, 2, 3])))
-  const snapshot = { index: 9, term: 3, confState, data }
-  at.driver.receive(message("MsgSnap", 1, { from: 2, term: 3, snapshot }))
+  const configuration = membersOf([1, 2, 3])
+  const data = new TextEncoder().encode(membersText(configuration))
+  const snapshot = { index: 9, term: 3, configuration, data }
+  at.driver.receive({ type: "installSnapshot", from: 2, to: 1, term: 3, snapshot })
   at.driver.snapshotFetched(await at.backend.stage())
   at.driver.process()
   while (at.disk.held) await at.disk.release()
@@ -24,16 +22,16 @@ test("pending writes of a former leader that installs a snapshot end with outcom
 
 const entries = (types: Entry["type"][]): Entry[] =>
   types.map((type, i) => {
-    const change = memberChange("addNode", 2, nodeId(2))
-    const data = type === "EntryNormal" ? new Uint8Array() : confChangeProposal(change, type).data
+    const change = encodeMemberChange({ type: "addNode", id: 2, nodeId: nodeId(2) })
+    const data = type === "command" ? new Uint8Array() : change
     return { term: 1, index: 2 + i, type, data }
   })
 
 test("a single server treats its log as committed up to a change of the members", async () => {
-  const normal = "EntryNormal"
-  const change = "EntryConfChangeV2"
+  const normal = "command"
+  const change = "memberChange"
   const committed = async (types: Entry["type"][], voters = [1]): Promise<number> =>
-    (await bench(voters, { entries: entries(types) })).driver.raft.log.committed
+    (await bench(voters, { entries: entries(types) })).driver.raft.commitIndex
   expect(await committed([normal, normal, normal])).toBe(4)
   expect(await committed([normal, change, normal])).toBe(3)
   expect(await committed([normal, normal, normal], [1, 2, 3])).toBe(1)
@@ -42,23 +40,23 @@ test("a single server treats its log as committed up to a change of the members"
 test("applied entries are committed, even if the commit index on disk is older", async () => {
   const applied = { index: 3, term: 1 }
   const { driver } = await bench([1, 2, 3], {
-    entries: entries(["EntryNormal", "EntryNormal", "EntryNormal"]),
+    entries: entries(["command", "command", "command"]),
     applied,
   })
-  expect(driver.raft.log.committed).toBe(3)
+  expect(driver.raft.commitIndex).toBe(3)
 })
 
 test("a server that recovers alone commits its whole log in a later term", async () => {
-  const at = await bench([1, 2, 3], { entries: entries(["EntryNormal", "EntryNormal"]) })
+  const at = await bench([1, 2, 3], { entries: entries(["command", "command"]) })
   const before = at.driver.raft.term
   let settled: unknown = "not yet"
   at.driver.recoverAlone((error) => {
     settled = error
   })
   at.driver.process()
-  const { hardState, confState, members } = at.disk.held!.round
-  expect(hardState).toEqual({ term: before + 1, vote: 0, commit: 3 })
-  expect([confState?.voters, [...members!.removed]]).toEqual([[1], [2, 3]])
+  const { persistent, members } = at.disk.held!.round
+  expect(persistent).toEqual({ term: before + 1, votedFor: 0, commitIndex: 3 })
+  expect([members?.voters, [...members!.removed]]).toEqual([[1], [2, 3]])
   while (at.disk.held) await at.disk.release()
   expect([settled, at.driver.isOnlyMember]).toEqual([null, true])
 })

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { bench, lead, leadThree, put } from "./store-driver.ts"
 import { OvlError } from "../../src/base/errors.ts"
-import { message } from "../../src/raft/message.ts"
+import { append, command, requestVote } from "../support/raft-messages.ts"
 
 test("a single server acknowledges and shows a write only when it is on disk", async () => {
   const at = await bench([1])
@@ -25,52 +25,52 @@ test("all proposals that arrive during a disk write share the next one", async (
 
 test("a follower confirms entries and votes only when they are on disk", async () => {
   const at = await bench([1, 2, 3])
-  at.driver.receive(message("MsgVote", 1, { from: 2, term: 5, index: 9, logTerm: 4 }))
+  at.driver.receive(requestVote({ from: 2, to: 1, term: 5 }, { index: 9, term: 4 }))
   at.driver.process()
   expect(at.sent()).toBe("")
-  expect(at.disk.held!.round.hardState).toMatchObject({ term: 5, vote: 2 })
+  expect(at.disk.held!.round.persistent).toMatchObject({ term: 5, votedFor: 2 })
   await at.disk.release()
-  expect(at.sent()).toBe("MsgVoteResp>2")
-  const entries = [{ term: 5, index: 2, type: "EntryNormal" as const, data: new Uint8Array() }]
-  at.driver.receive(message("MsgApp", 1, { from: 2, term: 5, index: 1, logTerm: 1, entries, commit: 1 }))
+  expect(at.sent()).toBe("voteResponse>2")
+  at.driver.receive(append({ from: 2, to: 1, term: 5 }, { index: 1, term: 1 }, [command(2, 5)], 1))
   at.driver.process()
   expect(at.sent()).toBe("")
   await at.disk.release()
-  expect(at.sent()).toBe("MsgAppResp>2")
+  expect(at.sent()).toBe("appendAccepted>2")
 })
 
 test("an entry that is overwritten before it reaches the disk is not confirmed", async () => {
   const at = await bench([1, 2, 3])
-  const append = (from: number, term: number, index: number): void => {
-    const entries = [{ term, index, type: "EntryNormal" as const, data: new Uint8Array() }]
-    at.driver.receive(message("MsgApp", 1, { from, term, index: index - 1, logTerm: index === 2 ? 1 : 5, entries }))
+  const receive = (from: number, term: number, index: number): void => {
+    const previous = { index: index - 1, term: index === 2 ? 1 : 5 }
+    at.driver.receive(append({ from, to: 1, term }, previous, [command(index, term)]))
     at.driver.process()
   }
-  append(2, 5, 2)
-  append(2, 5, 3)
-  append(3, 6, 3)
+  receive(2, 5, 2)
+  receive(2, 5, 3)
+  receive(3, 6, 3)
   expect(at.disk.held!.round.entries.map(({ index, term }) => `${index}/${term}`)).toEqual(["2/5"])
   await at.disk.release()
-  expect(at.sent()).toBe("MsgAppResp>2")
+  // The acceptance for 2 waited while a later term began.
+  expect(at.sent()).toBe("")
   expect(at.disk.held!.round.entries.map(({ index, term }) => `${index}/${term}`)).toEqual(["3/6"])
   await at.disk.release()
-  expect(at.sent()).toBe("MsgAppResp>3")
+  expect(at.sent()).toBe("appendAccepted>3")
 })
 
 test("a leader sends entries while it writes them, and counts its own disk like any other", async () => {
   const at = await bench([1, 2, 3])
   await leadThree(at)
-  at.driver.receive(message("MsgAppResp", 1, { from: 2, term: 2, index: 2 }))
+  at.driver.receive({ type: "appendAccepted", from: 2, to: 1, term: 2, matchIndex: 2 })
   at.driver.process()
   while (at.disk.held) await at.disk.release()
   at.sent()
   at.propose(put("a"))
-  expect(at.sent()).toContain("MsgApp>2")
+  expect(at.sent()).toContain("appendEntries>2")
   expect(at.disk.held).not.toBeNull()
-  at.driver.receive(message("MsgAppResp", 1, { from: 2, term: 2, index: 3 }))
+  at.driver.receive({ type: "appendAccepted", from: 2, to: 1, term: 2, matchIndex: 3 })
   at.driver.process()
   expect(at.events).toEqual([])
-  at.driver.receive(message("MsgAppResp", 1, { from: 3, term: 2, index: 3 }))
+  at.driver.receive({ type: "appendAccepted", from: 3, to: 1, term: 2, matchIndex: 3 })
   at.driver.process()
   // Decided by the others, and not durable here: reads would show what this member could forget.
   expect([at.keys(), at.events]).toEqual(["", []])
@@ -86,7 +86,7 @@ test("after a failed write nothing more is written, sent or confirmed", async ()
   at.disk.fail(new OvlError("store_failed", "write: no", { kind: "unavailable" }))
   // It was sent before: the others may yet decide it.
   expect(at.events).toEqual(["put outcome_unknown", "fatal store_failed"])
-  at.driver.receive(message("MsgVote", 1, { from: 2, term: 9, index: 9, logTerm: 9 }))
+  at.driver.receive(requestVote({ from: 2, to: 1, term: 9 }, { index: 9, term: 9 }))
   for (let i = 0; i < 20; i++) at.driver.tick()
   at.driver.process()
   at.propose(put("b"))
@@ -124,8 +124,8 @@ test("applied changes are flushed with a later write; after a crash only unflush
     at.driver.tick()
     at.driver.process()
   }
-  const { applied, hardState } = at.disk.held!.round
-  expect([applied?.index, (hardState?.commit ?? 0) >= applied!.index]).toEqual([at.driver.applied.index, true])
+  const { applied, persistent } = at.disk.held!.round
+  expect([applied?.index, (persistent?.commitIndex ?? 0) >= applied!.index]).toEqual([at.driver.applied.index, true])
   await at.disk.release()
   expect(at.disk.tables.entries.get("a")).toBeDefined()
   expect(at.disk.load().applied.index).toBe(at.driver.applied.index)

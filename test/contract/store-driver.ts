@@ -2,7 +2,7 @@
 import type { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
-import { type Message, message } from "../../src/raft/message.ts"
+import type { Message } from "../../src/raft/messages.ts"
 import type { Backend } from "../../src/store/tables/backend.ts"
 import { type ValidatedCommand, transactionCommand } from "../../src/store/state/commands.ts"
 import { memoryBackend } from "../../src/store/tables/memory-backend.ts"
@@ -57,7 +57,7 @@ export interface Bench {
 export async function bench(voters: number[], before: Partial<WriteBatch> = {}): Promise<Bench> {
   const backend = memoryBackend()
   const disk = new HeldDisk(backend, systemClock)
-  disk.write({ ...bootstrapBatch(1, nodeId(1)), confState: conf(voters), members: named(voters) }, () => {})
+  disk.write({ ...bootstrapBatch(1, nodeId(1)), members: membersOf(voters) }, () => {})
   await disk.release()
   disk.write(writeBatch(before), () => {})
   await disk.release()
@@ -95,15 +95,10 @@ export async function bench(voters: number[], before: Partial<WriteBatch> = {}):
   return { driver, backend, disk, sent, events, keys, propose }
 }
 
-export const conf = (voters: number[]) => ({
+export const membersOf = (voters: number[]) => ({
   voters,
-  votersOutgoing: [],
   learners: [],
-  learnersNext: [],
-  autoLeave: false,
-})
-export const named = (ids: number[]) => ({
-  nodes: new Map(ids.map((id) => [id, nodeId(id)])),
+  nodes: new Map(voters.map((id) => [id, nodeId(id)])),
   removed: new Set<number>(),
 })
 export const put = (key: string): Operation => ({ op: "put", key, value: new Uint8Array(3) })
@@ -118,10 +113,10 @@ export async function leadThree(at: Bench): Promise<void> {
   at.driver.leaderConnectionReset()
   for (let i = 0; i < 8; i++) at.driver.tick()
   at.driver.process()
-  at.driver.receive(message("MsgPreVoteResp", 1, { from: 2, term: 2 }))
+  at.driver.receive({ type: "preVoteResponse", from: 2, to: 1, term: 2, isGranted: true })
   at.driver.process()
   while (at.disk.held) await at.disk.release()
-  at.driver.receive(message("MsgVoteResp", 1, { from: 2, term: 2 }))
+  at.driver.receive({ type: "voteResponse", from: 2, to: 1, term: 2, isGranted: true })
   at.driver.process()
   while (at.disk.held) await at.disk.release()
   at.sent()

@@ -11,7 +11,7 @@ test("a lost snapshot offer is repeated: at once where the loss is known, else s
     const first = members.start(1, false)
     await members.during(first.store.transact(put("a")))
     const second = members.start(2, true)
-    members.lost.add("MsgSnap")
+    members.lost.add("installSnapshot")
     await members.during(first.replication.addLearner(second.nodeId))
     await members.ticks(3)
     const progress = () => first.replication.status().members.find(({ nodeId }) => nodeId === idOf(2))!.progress!

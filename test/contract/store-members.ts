@@ -5,7 +5,7 @@
 import type { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { raftIdOf } from "../../src/model/node.ts"
-import type { Message } from "../../src/raft/message.ts"
+import type { Message } from "../../src/raft/messages.ts"
 import type { NodeId } from "../../src/raft/types.ts"
 import { StoreEngine } from "../../src/store/engine.ts"
 import { memoryBackend } from "../../src/store/tables/memory-backend.ts"

@@ -1,5 +1,5 @@
 /** A server for tests of the Raft transport: a listener, the transport, and a record of everything it received. */
-import type { Message } from "../../src/raft/message.ts"
+import type { Message } from "../../src/raft/messages.ts"
 import { lineLog } from "../../src/base/log.ts"
 import { systemClock, systemRandom } from "../../src/linux/system-clock.ts"
 import { raftIdOf } from "../../src/model/node.ts"

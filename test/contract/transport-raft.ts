@@ -1,7 +1,8 @@
 /** Contract of the Raft transport over every transport: order, limits, identity checks, reconnecting. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
-import { type Message, message } from "../../src/raft/message.ts"
+import * as raft from "../support/raft-messages.ts"
+import type { Message } from "../../src/raft/messages.ts"
 import type { PeerIdentity } from "../../src/transport/peer.ts"
 import { encodeRaftMessage } from "../../src/transport/raft/message-codec.ts"
 import { RAFT_PIECE_METHOD, RAFT_POST_KIND } from "../../src/transport/raft/raft-transport.ts"
@@ -39,20 +40,18 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
     }
     const pair = async () => (await group(2)) as [RaftServer, RaftServer]
 
+    const route = (from: RaftServer, to: RaftServer) => ({ from: from.raftId, to: to.raftId, term: 1 })
     const append = (from: RaftServer, to: RaftServer, index: number, data = new Uint8Array([index & 255])): Message =>
-      message("MsgApp", to.raftId, {
-        from: from.raftId,
-        term: 1,
-        index: index - 1,
-        entries: [{ term: 1, index, type: "EntryNormal", data }],
-      })
-    const heartbeat = (from: RaftServer, to: RaftServer, commit = 0) =>
-      message("MsgHeartbeat", to.raftId, { from: from.raftId, term: 1, commit })
+      raft.append(route(from, to), { index: index - 1, term: 0 }, [raft.command(index, 1, data)])
+    const heartbeat = (from: RaftServer, to: RaftServer, commit = 0) => raft.heartbeat(route(from, to), commit)
+    const appended = ({ got }: RaftServer) =>
+      got.flatMap((m) => (m.type === "appendEntries" ? m.entries[0]!.index : []))
+    const heartbeats = ({ got }: RaftServer) => got.flatMap((m) => (m.type === "heartbeat" ? m.leaderCommit : []))
 
     test("messages arrive at their receiver, in both directions", async () => {
       const [a, b, c] = (await group(3)) as [RaftServer, RaftServer, RaftServer]
-      const vote = message("MsgVote", c.raftId, { from: a.raftId, term: 3, index: 7, logTerm: 2, force: true })
-      const answer = message("MsgVoteResp", a.raftId, { from: c.raftId, term: 3, reject: true })
+      const vote = raft.requestVote(route(a, c), { index: 7, term: 2 })
+      const answer: Message = { type: "voteResponse", ...route(c, a), isGranted: false }
       a.transport.send([append(a, b, 1), vote])
       c.transport.send([answer])
       await until(() => a.got.length + b.got.length + c.got.length === 3)
@@ -64,19 +63,13 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
       for (let i = 1; i <= 500; i++) a.transport.send([append(a, b, i), heartbeat(a, b, i)])
       await until(() => b.got.length === 1_000)
       const counted = Array.from({ length: 500 }, (_, i) => i + 1)
-      expect(b.got.filter((m) => m.type === "MsgApp").map((m) => m.index + 1)).toEqual(counted)
-      expect(b.got.filter((m) => m.type === "MsgHeartbeat").map((m) => m.commit)).toEqual(counted)
+      expect(appended(b)).toEqual(counted)
+      expect(heartbeats(b)).toEqual(counted)
     })
 
-    test("messages for non-members, for itself or of other senders are dropped", async () => {
+    test("messages for non-members are dropped", async () => {
       const [a, b] = await pair()
-      a.transport.send([
-        message("MsgHeartbeat", 99, { from: a.raftId }),
-        message("MsgHeartbeat", b.raftId, { from: b.raftId }),
-        message("MsgHup", b.raftId, { from: a.raftId }),
-        message("MsgStorageAppendResp", -1, { from: a.raftId }),
-        heartbeat(a, b),
-      ])
+      a.transport.send([raft.heartbeat({ ...route(a, b), to: 99 }), heartbeat(a, b)])
       await until(() => b.got.length > 0)
       expect(b.got).toEqual([heartbeat(a, b)])
     })
@@ -93,10 +86,9 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
       expect(state?.queuedBytes).toBeLessThan(1.2 * RAFT_QUEUE_MAX_BYTES)
       expect(new Set(a.unreachable)).toEqual(new Set([b.raftId]))
       held.thaw()
-      const heartbeats = () => b.got.filter((m) => m.type === "MsgHeartbeat").map((m) => m.commit)
-      await until(() => heartbeats().length === 60 && b.got.some((m) => m.type === "MsgApp" && m.index === 59))
-      expect(heartbeats()).toEqual(Array.from({ length: 60 }, (_, i) => i + 1))
-      const indexes = b.got.filter((m) => m.type === "MsgApp").map((m) => m.index)
+      await until(() => heartbeats(b).length === 60 && appended(b).includes(60))
+      expect(heartbeats(b)).toEqual(Array.from({ length: 60 }, (_, i) => i + 1))
+      const indexes = appended(b)
       expect(indexes).toEqual(indexes.toSorted((x, y) => x - y))
       expect(indexes.length).toBe(60 - (state?.droppedMessages ?? 0))
     })
@@ -112,7 +104,7 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
       await b.listen(harness, b.port)
       await until(() => a.reached === 1)
       a.transport.send([heartbeat(a, b, 2)])
-      await until(() => b.got.some((m) => m.commit === 2))
+      await until(() => b.got.some((m) => "leaderCommit" in m && m.leaderCommit === 2))
       expect(a.lost.length).toBe(1)
     })
 
@@ -181,7 +173,8 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
 
     test("clients, forged senders and malformed messages are disconnected and ignored", async () => {
       const [a, b] = await pair()
-      const vote = (from: number, to: number) => encodeRaftMessage(message("MsgVote", to, { from, term: 9 }))
+      const vote = (from: number, to: number) =>
+        encodeRaftMessage(raft.requestVote({ from, to, term: 9 }, { index: 0, term: 0 }))
       const postAs = async (identity: PeerIdentity, bytes: Uint8Array, kind = RAFT_POST_KIND) => {
         const connection = await harness.connect({ address: b.address, expect: CLUSTER }, identity)
         connection.post(kind, bytes)

@@ -3,7 +3,6 @@
  * committed, and its effect. A reference state machine applies them in order, once: whatever a server answers or stores
  * must equal its result.
  */
-import { isConfChange } from "../../../src/raft/confchange/change.ts"
 import type { Entry, EntryId, NodeId } from "../../../src/raft/types.ts"
 import type { AppliedCommand } from "../../../src/store/state/applied-command.ts"
 import type { Command } from "../../../src/store/state/commands.ts"
@@ -84,11 +83,11 @@ export class CommittedLog {
 
   /** Takes the next committed entry; returns the kind of member change that it is. */
   append(entry: Entry, inTerm: number): ReturnType<Configurations["append"]> {
-    const command = isConfChange(entry) ? undefined : this.options.decode(entry)
+    const command = entry.type === "memberChange" ? undefined : this.options.decode(entry)
     const effect = command === undefined ? null : this.apply(command, entry.index)
     const revision = effect?.revision ?? this.revision(entry.index - 1)
     this.entries.push({ term: entry.term, committedInTerm: inTerm, revision, effect })
-    return isConfChange(entry) ? this.configurations.append(entry) : "nothing"
+    return entry.type === "memberChange" ? this.configurations.append(entry) : "nothing"
   }
 
   private apply(command: Command, index: number): AppliedCommand {

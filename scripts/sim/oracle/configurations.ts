@@ -2,9 +2,9 @@
  * The sequence of configurations that the committed entries make, computed independently of the core and more simply: ovl
  * changes one member at a time, so there are voters, learners, and removed ids that may never return.
  */
-import { decodeConfChange } from "../../../src/raft/confchange/change.ts"
-import type { ConfState, Entry, NodeId } from "../../../src/raft/types.ts"
+import type { Configuration, Entry, NodeId } from "../../../src/raft/types.ts"
 import { violated } from "../violation.ts"
+import { decodeMemberChange } from "../../../src/store/replicated/member-changes.ts"
 
 export interface Members {
   /** The entry that made this configuration. */
@@ -37,16 +37,10 @@ export class Configurations {
 
   /** Takes the next committed member change; returns its kind. */
   append(entry: Entry): "joined" | "promoted" | "removed" | "nothing" {
-    const change = decodeConfChange(entry.data)
-    if (change === undefined) violated("I15", `entry ${entry.index} is a change of the members that cannot be read`)
-    const [single] = change.changes
-    if (change.changes.length !== 1 || single === undefined) {
-      violated("I15", `entry ${entry.index} changes ${change.changes.length} members at once`)
-    }
     const before = this.last
     const voters = new Set(before.voters)
     const learners = new Set(before.learners)
-    const { node, type } = single
+    const { id: node, type } = decodeMemberChange(entry)
     voters.delete(node)
     learners.delete(node)
     if (type !== "removeNode" && this.removed.has(node)) violated("I15", `${node} was removed and is back`)
@@ -62,11 +56,8 @@ export class Configurations {
 }
 
 /** Whether a configuration of a server equals the expected one. */
-export function sameMembers(members: Members, state: ConfState): boolean {
-  const { voters, learners, votersOutgoing, learnersNext } = state
+export function sameMembers(members: Members, { voters, learners }: Configuration): boolean {
   return (
-    votersOutgoing.length === 0 &&
-    learnersNext.length === 0 &&
     voters.length === members.voters.size &&
     learners.length === members.learners.size &&
     voters.every((id) => members.voters.has(id)) &&

@@ -2,37 +2,38 @@
  * Checks each message as it is sent: it must not attest anything that a crash could undo (invariants I9, I11, I12 and
  * I16 in docs/simulation.md).
  */
-import { describeMessage } from "../../../src/raft/describe.ts"
-import type { Message } from "../../../src/raft/message.ts"
+import type { Message, MessageOf } from "../../../src/raft/messages.ts"
 import type { Raft } from "../../../src/raft/raft.ts"
 import { violated } from "../violation.ts"
 import { sameMembers } from "./configurations.ts"
 import type { Oracle } from "./oracle.ts"
 import type { ObservedServer } from "./observed-server.ts"
+import { describeMessage } from "../trace.ts"
 
 export function checkSent(oracle: Oracle, server: ObservedServer, m: Message): void {
   const { raft } = server
   if (raft === null) violated("I11", `${server.id} is down and sends ${describeMessage(m)}`)
-  if (m.from !== server.id && m.term !== 0) violated("I9", `${server.id} sends in the name of ${m.from}`)
+  if (m.from !== server.id) violated("I9", `${server.id} sends in the name of ${m.from}`)
   switch (m.type) {
-    case "MsgPreVote":
-    case "MsgPreVoteResp":
+    case "requestPreVote":
+    case "preVoteResponse":
       return
-    case "MsgVoteResp":
+    case "voteResponse":
       checkTerm(raft, m)
-      if (!m.reject) checkVote(oracle, server, m)
+      if (m.isGranted) checkVote(oracle, server, m)
       return
-    case "MsgAppResp":
+    case "appendAccepted":
+    case "appendRejected":
       checkTerm(raft, m)
       checkAttested(server, m)
-      if (!m.reject) checkAcknowledged(oracle, server, m)
+      if (m.type === "appendAccepted") checkAcknowledged(oracle, server, m)
       return
-    case "MsgApp":
-    case "MsgHeartbeat":
+    case "appendEntries":
+    case "heartbeat":
       checkTerm(raft, m)
       checkLeads(oracle, m)
       return
-    case "MsgSnap":
+    case "installSnapshot":
       checkLeads(oracle, m)
       checkSnapshot(oracle, m)
       return
@@ -47,15 +48,15 @@ function checkTerm(raft: Raft, m: Message): void {
 
 /** I11: the term of a message is on disk before it is sent. */
 function checkAttested({ disk }: ObservedServer, m: Message): void {
-  const stored = disk.hardState?.term ?? 0
+  const stored = disk.persistent.term
   if (stored < m.term) violated("I11", `the disk of ${m.from} has term ${stored}, it sends ${describeMessage(m)}`)
 }
 
 function checkVote(oracle: Oracle, server: ObservedServer, m: Message): void {
-  const { hardState } = server.disk
+  const { persistent } = server.disk
   checkAttested(server, m)
-  if (hardState?.term === m.term && hardState.vote !== m.to) {
-    violated("I11", `the disk of ${m.from} has a vote for ${hardState.vote}, it sends ${describeMessage(m)}`)
+  if (persistent.term === m.term && persistent.votedFor !== m.to) {
+    violated("I11", `the disk of ${m.from} has a vote for ${persistent.votedFor}, it sends ${describeMessage(m)}`)
   }
   oracle.terms.recordVote(m.from, m.term, m.to)
 }
@@ -63,21 +64,21 @@ function checkVote(oracle: Oracle, server: ObservedServer, m: Message): void {
 /**
  * I12: an acknowledged entry is on disk and equals the leader's. An acknowledgement that waited for the disk while a later
  * term began may name an entry that was truncated meanwhile. That is harmless, as the later leader was elected by a majority
- * without that entry, so that the old leader cannot commit it (etcd-io/raft sends it too).
+ * without that entry, so that the old leader cannot commit it.
  */
-function checkAcknowledged(oracle: Oracle, { disk, raft }: ObservedServer, m: Message): void {
+function checkAcknowledged(oracle: Oracle, { disk, raft }: ObservedServer, m: MessageOf<"appendAccepted">): void {
   if (m.term !== raft!.term) return
-  if (disk.lastIndex() < m.index)
+  if (disk.lastIndex() < m.matchIndex)
     violated("I12", `the disk of ${m.from} ends at ${disk.lastIndex()}: ${describeMessage(m)}`)
   // Entries that were compacted or replaced by a snapshot were committed.
-  const term = disk.term(m.index)
-  if (term === undefined || raft!.log.term(m.index) === undefined) return
-  const committedTerm = oracle.committedLog.term(m.index)
-  if (committedTerm !== undefined && m.index <= raft!.log.committed && term !== committedTerm) {
-    violated("I12", `the disk of ${m.from} has ${term}/${m.index}, which is not committed: ${describeMessage(m)}`)
+  const term = disk.term(m.matchIndex)
+  if (term === undefined || raft!.log.term(m.matchIndex) === undefined) return
+  const committedTerm = oracle.committedLog.term(m.matchIndex)
+  if (committedTerm !== undefined && m.matchIndex <= raft!.commitIndex && term !== committedTerm) {
+    violated("I12", `the disk of ${m.from} has ${term}/${m.matchIndex}, which is not committed: ${describeMessage(m)}`)
   }
-  if (raft!.log.term(m.index) !== term) {
-    violated("I12", `the disk of ${m.from} has ${term}/${m.index}, its log has another: ${describeMessage(m)}`)
+  if (raft!.log.term(m.matchIndex) !== term) {
+    violated("I12", `the disk of ${m.from} has ${term}/${m.matchIndex}, its log has another: ${describeMessage(m)}`)
   }
 }
 
@@ -87,12 +88,10 @@ function checkLeads(oracle: Oracle, m: Message): void {
 }
 
 /** I16: a snapshot is of a committed entry, with the configuration at that entry. */
-function checkSnapshot({ committedLog }: Oracle, m: Message): void {
-  const { snapshot } = m
-  if (snapshot === undefined) violated("I16", `no snapshot in ${describeMessage(m)}`)
-  const { index, term, confState } = snapshot
+function checkSnapshot({ committedLog }: Oracle, m: MessageOf<"installSnapshot">): void {
+  const { index, term, configuration } = m.snapshot
   if (index > committedLog.index || committedLog.term(index) !== term)
     violated("I16", `not committed: ${describeMessage(m)}`)
-  if (!sameMembers(committedLog.configurations.at(index), confState))
+  if (!sameMembers(committedLog.configurations.at(index), configuration))
     violated("I16", `wrong members: ${describeMessage(m)}`)
 }

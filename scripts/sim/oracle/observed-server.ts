@@ -1,7 +1,6 @@
 /** What the oracle observes of a server, and what it last observed. */
 import type { Raft } from "../../../src/raft/raft.ts"
-import type { Configuration } from "../../../src/raft/tracker/tracker.ts"
-import type { NodeId, Role } from "../../../src/raft/types.ts"
+import type { Configuration, Entry, NodeId, Role, StoredLog } from "../../../src/raft/types.ts"
 import type { SimDisk } from "../disk.ts"
 
 export interface ObservedServer {
@@ -9,8 +8,12 @@ export interface ObservedServer {
   readonly disk: SimDisk
   /** Null while the server is down. */
   readonly raft: Raft | null
-  /** Last entry applied to its state; `raft.log.applied` follows a little later. */
+  /** Last entry applied to its state. */
   readonly appliedIndex: number
+}
+
+export function entriesOf(log: StoredLog, first: number, last = log.lastIndex()): Entry[] {
+  return Array.from({ length: Math.max(0, last + 1 - first) }, (_, i) => log.entry(first + i))
 }
 
 /** Indexes of a running core at the last check. */
@@ -20,8 +23,6 @@ export class LastObservation {
   role: Role = "follower"
   committed: number
   applied: number
-  /** Last entry applied to its state. */
-  stateIndex: number
   firstIndex: number
   lastIndex: number
   /** Applied commands were published up to this entry. */
@@ -30,11 +31,10 @@ export class LastObservation {
 
   /** `published`: entry up to which applied commands were published; `committed`: last entry known as committed. */
   constructor(raft: Raft, published: number, committed: number) {
-    this.stateIndex = published
     this.raft = raft
     this.term = raft.term
-    this.committed = Math.min(raft.log.committed, committed)
-    this.applied = raft.log.applied
+    this.committed = Math.min(raft.commitIndex, committed)
+    this.applied = published
     this.firstIndex = raft.log.firstIndex()
     this.lastIndex = raft.log.lastIndex()
     this.published = published

@@ -2,18 +2,15 @@
  * Checks the invariants of docs/simulation.md after each step, on the server that took it, against everything recorded
  * before. Checks are incremental, so that they can stay on at a hundred thousand steps a second.
  */
-import { isConfChange } from "../../../src/raft/confchange/change.ts"
 import type { Raft } from "../../../src/raft/raft.ts"
-import { committedInOwnTerm } from "../../../src/raft/replication.ts"
-import { confStateOf } from "../../../src/raft/tracker/tracker.ts"
 import type { Entry, NodeId } from "../../../src/raft/types.ts"
 import type { AppliedCommand } from "../../../src/store/state/applied-command.ts"
 import type { SituationCounts } from "../coverage.ts"
 import { violated } from "../violation.ts"
 import { type Members, membersText, sameMembers } from "./configurations.ts"
-import { checkBounds } from "./queue-limits.ts"
+import { checkBounds, checkUnapplied } from "./queue-limits.ts"
 import { CommittedLog, type CommittedLogOptions, isSameEffect } from "./committed-log.ts"
-import { type ObservedServer, LastObservation } from "./observed-server.ts"
+import { entriesOf, type ObservedServer, LastObservation } from "./observed-server.ts"
 import { TermHistory } from "./term-history.ts"
 
 export interface OracleOptions extends CommittedLogOptions {
@@ -55,10 +52,10 @@ export class Oracle {
     const { raft, disk } = server
     if (raft === null) return
     this.observations.set(server.id, new LastObservation(raft, disk.applied.index, this.committedLog.index))
-    const stored = disk.hardState?.term ?? 0
+    const stored = disk.persistent.term
     if (raft.term !== stored) violated("I10", `${server.id} starts in term ${raft.term}, its disk has ${stored}`)
-    if (raft.log.applied !== disk.applied.index) {
-      violated("I10", `${server.id} starts with ${raft.log.applied} applied, on its disk is ${disk.applied.index}`)
+    if (server.appliedIndex !== disk.applied.index) {
+      violated("I10", `${server.id} starts with ${server.appliedIndex} applied, on its disk is ${disk.applied.index}`)
     }
     if (raft.log.lastIndex() > disk.applied.index) this.situations.add("log replayed after a crash")
     this.checkStep(server)
@@ -69,10 +66,10 @@ export class Oracle {
     const seen = this.checkRaft(server)
     const { raft, id } = server
     if (raft === null || seen === undefined) return
-    if (raft.log.applied !== seen.applied) this.checkAppliedIndex(id, raft, seen)
+    if (server.appliedIndex !== seen.applied) this.checkAppliedIndex(server, seen)
     this.checkConfiguration(server, raft, seen)
     this.checkFirstIndex(id, raft, seen)
-    seen.stateIndex = server.appliedIndex
+    checkBounds(raft)
   }
 
   /** Checks role, log and commit index; also within a step, before a message is sent or a write starts. */
@@ -80,16 +77,12 @@ export class Oracle {
     const { raft, id } = server
     const seen = this.lastObservation(server)
     if (raft === null || seen === undefined) return undefined
-    const { committed, applied, applying } = raft.log
+    const { commitIndex: committed, applicableIndex: applicable } = raft
     const last = raft.log.lastIndex()
-    if (applied > applying || applying > committed || committed > last) {
-      violated(
-        "I14",
-        `indexes of ${id}: applied ${applied}, applying ${applying}, committed ${committed}, last ${last}`,
-      )
-    }
+    if (applicable > committed || committed > last)
+      violated("I14", `indexes of ${id}: applicable ${applicable}, committed ${committed}, last ${last}`)
     if (raft.term !== seen.term || raft.role !== seen.role) this.checkRoleChange(server, raft, seen)
-    if (raft.role === "leader") this.checkLeaderLog(id, raft, seen, last)
+    if (raft.role === "leader") this.checkLeaderLog(server, raft, seen, last)
     if (committed !== seen.committed) this.checkCommitIndex(server, raft, seen)
     seen.lastIndex = last
     return seen
@@ -101,9 +94,9 @@ export class Oracle {
     const seen = this.observations.get(id)
     if (raft === null || seen === undefined || seen.raft === raft) return seen
     const fresh = new LastObservation(raft, seen.published, this.committedLog.index)
-    fresh.applied = Math.max(raft.log.applied, seen.applied)
+    fresh.applied = seen.applied
     this.observations.set(id, fresh)
-    const stored = server.disk.hardState?.term ?? 0
+    const stored = server.disk.persistent.term
     if (raft.term < stored) violated("I10", `${id} has a new core in term ${raft.term}, its disk has ${stored}`)
     return fresh
   }
@@ -129,8 +122,8 @@ export class Oracle {
     const members = this.committedLog.configurations.at(server.appliedIndex)
     if (!members.voters.has(id))
       violated("I15", `${id} leads term ${raft.term} and is no voter: ${membersText(members)}`)
-    const { hardState } = server.disk
-    if (hardState?.term !== raft.term || hardState.vote !== id) {
+    const { persistent } = server.disk
+    if (persistent.term !== raft.term || persistent.votedFor !== id) {
       violated("I11", `${id} leads term ${raft.term}, and its own vote is not on its disk`)
     }
     // Its log already has the first entry of its own term.
@@ -160,30 +153,30 @@ export class Oracle {
   }
 
   /** I10: a leader only appends. I15: one member change at a time, and none before its first commit. */
-  private checkLeaderLog(id: NodeId, raft: Raft, seen: LastObservation, last: number): void {
+  private checkLeaderLog(server: ObservedServer, raft: Raft, seen: LastObservation, last: number): void {
+    const { id } = server
     if (last < seen.lastIndex) violated("I10", `${id} leads term ${raft.term} and truncates its log at ${last}`)
     if (last === seen.lastIndex) return
-    const entries = raft.log.slice(seen.lastIndex + 1, last + 1, Number.POSITIVE_INFINITY) ?? []
-    checkBounds(id, raft, entries)
+    const entries = entriesOf(raft.log, seen.lastIndex + 1)
+    checkUnapplied(raft, server.appliedIndex, entries)
     for (const entry of entries) {
       this.terms.entryCreated(entry)
-      if (isConfChange(entry)) this.checkMemberChange(id, raft, entry)
+      if (entry.type === "memberChange") this.checkMemberChange(server, raft, entry)
     }
   }
 
-  private checkMemberChange(id: NodeId, raft: Raft, entry: Entry): void {
-    const { log } = raft
-    const before = log.slice(log.applied + 1, entry.index, Number.POSITIVE_INFINITY) ?? []
-    const pending = before.find(isConfChange)
+  private checkMemberChange({ id, appliedIndex }: ObservedServer, raft: Raft, entry: Entry): void {
+    const pending = entriesOf(raft.log, appliedIndex + 1, entry.index - 1).find(({ type }) => type === "memberChange")
     if (pending !== undefined) violated("I15", `${id} changes members at ${entry.index}, ${pending.index} is pending`)
-    if (!committedInOwnTerm(raft)) violated("I15", `${id} changes members before its first commit in its term`)
+    if (raft.log.term(raft.commitIndex) !== raft.term)
+      violated("I15", `${id} changes members before its first commit in its term`)
     if (this.isCut()) this.situations.add("members changed during a partition")
   }
 
   /** I4: committed entries never change. I5, I13: they are on a quorum of disks as soon as any server knows them as committed. */
   private checkCommitIndex(server: ObservedServer, raft: Raft, seen: LastObservation): void {
     const { id } = server
-    const { committed } = raft.log
+    const committed = raft.commitIndex
     if (committed < seen.committed) violated("I10", `${id} goes from ${seen.committed} committed back to ${committed}`)
     const { committedLog } = this
     for (let at = Math.max(seen.committed, committedLog.index) + 1; at <= committed; at++)
@@ -201,8 +194,8 @@ export class Oracle {
 
   private appendCommitted(server: ObservedServer, raft: Raft, at: number, committed: number): void {
     const { id } = server
-    const [entry] = raft.log.slice(at, at + 1, 0) ?? []
-    if (entry === undefined) violated("I4", `${id} takes ${at} as committed, which is not in its log`)
+    if (at < raft.log.firstIndex()) violated("I4", `${id} takes ${at} as committed, which is not in its log`)
+    const entry = raft.log.entry(at)
     // Entries of an earlier term are committed only together with one of the current term (Raft paper, figure 8).
     if (at === committed && entry.term !== raft.term && raft.role === "leader") {
       violated("I6", `${id} leads term ${raft.term} and commits ${entry.term}/${at} by counting`)
@@ -221,7 +214,7 @@ export class Oracle {
   /** By the configuration in force; it may have changed within the step, before or after the commit. */
   private checkQuorum({ id, appliedIndex }: ObservedServer, at: number, term: number): void {
     const { configurations } = this.committedLog
-    const before = configurations.at(this.observations.get(id)!.stateIndex)
+    const before = configurations.at(this.observations.get(id)!.applied)
     const members = configurations.at(appliedIndex)
     if (this.isOnQuorum(members, at, term) || (before !== members && this.isOnQuorum(before, at, term))) return
     violated(
@@ -243,8 +236,8 @@ export class Oracle {
   }
 
   /** I14: every applied command was published, once and in order (see `commandsApplied`). */
-  private checkAppliedIndex(id: NodeId, raft: Raft, seen: LastObservation): void {
-    const { applied } = raft.log
+  private checkAppliedIndex({ id, appliedIndex: applied }: ObservedServer, seen: LastObservation): void {
+    if (applied > this.committedLog.index) violated("I14", `${id} has applied ${applied}, which is not committed`)
     if (applied < seen.applied) violated("I10", `${id} goes from ${seen.applied} applied back to ${applied}`)
     for (let at = seen.published + 1; at <= applied; at++) {
       if (this.committedLog.entry(at)?.effect)
@@ -256,21 +249,20 @@ export class Oracle {
 
   /** I15: the configuration of a server is that of its applied entry. */
   private checkConfiguration({ id, appliedIndex }: ObservedServer, raft: Raft, seen: LastObservation): void {
-    const { configuration } = raft.tracker
+    const { configuration } = raft
     if (configuration === seen.configuration) return
     seen.configuration = configuration
-    if (raft.log.unstable.snapshot !== undefined || raft.tracker.ids.length === 0) return
+    if (appliedIndex === 0) return
     const expected = this.committedLog.configurations.at(appliedIndex)
-    if (!sameMembers(expected, confStateOf(configuration))) {
-      const actual = JSON.stringify(confStateOf(configuration))
+    if (!sameMembers(expected, configuration)) {
+      const actual = JSON.stringify(configuration)
       violated("I15", `${id} uses ${actual}, at ${appliedIndex} it is ${membersText(expected)}`)
     }
   }
 
   private checkFirstIndex(id: NodeId, raft: Raft, seen: LastObservation): void {
     const first = raft.log.firstIndex()
-    if (first < seen.firstIndex)
-      violated("I10", `the log of ${id} isNewLeader at ${first} again, it was ${seen.firstIndex}`)
+    if (first < seen.firstIndex) violated("I10", `the log of ${id} begins at ${first} again, it was ${seen.firstIndex}`)
     if (first > seen.firstIndex) this.situations.add("log compacted")
     seen.firstIndex = first
   }

@@ -1,21 +1,25 @@
 /** Queues of a leader are bounded (invariant I20 in docs/simulation.md). */
-import { payloadBytes } from "../../../src/raft/log/entries.ts"
+import { RAFT_INFLIGHT_MAX_MESSAGES, RAFT_READS_MAX, RAFT_UNCOMMITTED_MAX_BYTES } from "../../../src/raft/limits.ts"
 import type { Raft } from "../../../src/raft/raft.ts"
-import type { Entry, NodeId } from "../../../src/raft/types.ts"
+import type { Entry } from "../../../src/raft/types.ts"
 import { violated } from "../violation.ts"
+import { entriesOf } from "./observed-server.ts"
 
-/** Called after a leader has appended `entries` to its log. */
-export function checkBounds(id: NodeId, raft: Raft, entries: readonly Entry[]): void {
-  const { maxUncommittedBytes, maxReads, maxInflightMessages } = raft.config
-  // A single proposal may exceed the limit where nothing else is uncommitted.
-  const limit = Math.max(maxUncommittedBytes, payloadBytes(entries))
-  if (raft.uncommittedBytes > limit)
-    violated("I20", `${id} has ${raft.uncommittedBytes} bytes uncommitted, not ${limit}`)
-  const reads = raft.readOnly.count + raft.pendingReads.length
-  if (reads > maxReads) violated("I20", `${reads} reads wait at ${id}, the limit is ${maxReads}`)
-  for (const [to, { inflights }] of raft.tracker.progress) {
-    if (inflights.count > maxInflightMessages) {
-      violated("I20", `${inflights.count} messages are in flight from ${id} to ${to}`)
-    }
+export function checkBounds({ id, roleState }: Raft): void {
+  if (roleState.role !== "leader") return
+  const reads = roleState.waitingReads.length
+  if (reads > RAFT_READS_MAX) violated("I20", `${reads} reads wait at ${id}, the limit is ${RAFT_READS_MAX}`)
+  for (const [to, { state }] of roleState.replicators) {
+    if (state.mode === "replicate" && state.inFlight.length > RAFT_INFLIGHT_MAX_MESSAGES)
+      violated("I20", `${state.inFlight.length} messages are in flight from ${id} to ${to}`)
   }
+}
+
+/** Called after a leader has appended `entries` to its log. They may exceed the limit where nothing else is unapplied. */
+export function checkUnapplied({ id, log, term }: Raft, appliedIndex: number, entries: readonly Entry[]): void {
+  const bytesOf = (some: readonly Entry[]) =>
+    some.reduce((sum, entry) => sum + (entry.term === term && entry.type === "command" ? entry.data.length : 0), 0)
+  const [added, unapplied] = [bytesOf(entries), bytesOf(entriesOf(log, appliedIndex + 1))]
+  if (added > 0 && unapplied > Math.max(RAFT_UNCOMMITTED_MAX_BYTES, added))
+    violated("I20", `${id} has ${unapplied} bytes unapplied, the limit is ${RAFT_UNCOMMITTED_MAX_BYTES}`)
 }

@@ -14,7 +14,7 @@ import type { ObservedServer } from "./observed-server.ts"
 export function checkWrite(oracle: Oracle, server: ObservedServer, batch: WriteBatch): void {
   checkInstall(oracle, server, batch)
   checkEntries(oracle, server, batch)
-  checkHardState(oracle, server, batch)
+  checkPersistent(oracle, server, batch)
   checkApplied(oracle, server, batch)
 }
 
@@ -82,24 +82,25 @@ function checkEntries(
 }
 
 /** I8, I11: term and vote never regress, and the commit index is within the log. */
-function checkHardState({ terms }: Oracle, { id, disk }: ObservedServer, batch: WriteBatch): void {
-  const { hardState, entries, resetLogTo } = batch
-  if (hardState === undefined) return
-  const before = disk.hardState
-  if (before !== undefined && hardState.term < before.term) {
-    violated("I10", `${id} writes term ${hardState.term} over ${before.term}`)
+function checkPersistent({ terms }: Oracle, { id, disk }: ObservedServer, batch: WriteBatch): void {
+  const { persistent, entries, resetLogTo } = batch
+  if (persistent === undefined) return
+  const before = disk.persistent
+  if (persistent.term < before.term) {
+    violated("I10", `${id} writes term ${persistent.term} over ${before.term}`)
   }
-  if (before !== undefined && hardState.commit < before.commit) {
-    violated("I10", `${id} writes ${hardState.commit} as committed over ${before.commit}`)
+  if (persistent.commitIndex < before.commitIndex) {
+    violated("I10", `${id} writes ${persistent.commitIndex} as committed over ${before.commitIndex}`)
   }
-  if (hardState.vote !== 0) terms.recordVote(id, hardState.term, hardState.vote)
+  if (persistent.votedFor !== 0) terms.recordVote(id, persistent.term, persistent.votedFor)
   const last = entries.at(-1)?.index ?? resetLogTo?.index ?? disk.lastIndex()
-  if (hardState.commit > last) violated("I8", `${id} writes ${hardState.commit} as committed, its log ends at ${last}`)
+  if (persistent.commitIndex > last)
+    violated("I8", `${id} writes ${persistent.commitIndex} as committed, its log ends at ${last}`)
 }
 
 /** I14: state, applied index and configuration are written together. */
 function checkApplied({ committedLog }: Oracle, { id, disk }: ObservedServer, batch: WriteBatch): void {
-  const { flush, largeCommand, applied, confState, compactTo } = batch
+  const { flush, largeCommand, applied, members = disk.members, compactTo } = batch
   if (applied === undefined) {
     if (flush !== null || largeCommand !== null) violated("I14", `${id} writes state without an applied index`)
   } else {
@@ -110,8 +111,8 @@ function checkApplied({ committedLog }: Oracle, { id, disk }: ObservedServer, ba
       violated("I14", `${id} has applied ${applied.index}, which is not committed`)
   }
   const index = applied?.index ?? disk.applied.index
-  if (!sameMembers(committedLog.configurations.at(index), confState ?? disk.confState) && index > 0) {
-    const actual = JSON.stringify(confState ?? disk.confState)
+  if (!sameMembers(committedLog.configurations.at(index), members) && index > 0) {
+    const actual = JSON.stringify(members)
     violated("I14", `${id} stores ${actual} at ${index}, it is ${membersText(committedLog.configurations.at(index))}`)
   }
   if (compactTo > index) violated("I10", `${id} drops its log up to ${compactTo}, applied is ${index}`)

@@ -3,16 +3,17 @@
  * Committed entries are applied in log order, each once.
  */
 import { assert } from "../../base/assert.ts"
-import type { Entry, EntryId, ConfState } from "../../raft/types.ts"
-import { isConfChange } from "../../raft/confchange/change.ts"
+import type { Entry, EntryId } from "../../raft/types.ts"
+import { APPLY_MAX_BYTES } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { Command } from "../state/commands.ts"
 import { StateMachine, type StateMachineOptions } from "../state/state-machine.ts"
 import { Memtables } from "../tables/memtables.ts"
 import type { Tables } from "../tables/tables.ts"
 import { decodeCommand } from "../state/command-codec.ts"
-import type { WriteBatch, DurableRaft, Members, RaftDisk } from "./raft-disk.ts"
+import type { WriteBatch, Members, RaftDisk } from "./raft-disk.ts"
 import { fitsInMemory } from "./large-commands.ts"
+import { decodeMemberChange, membersAfter } from "./member-changes.ts"
 
 export interface AppliedEntry {
   entry: EntryId
@@ -20,31 +21,31 @@ export interface AppliedEntry {
   result: AppliedCommand | null
 }
 
-type StateFlush = Pick<WriteBatch, "flush" | "applied" | "confState" | "members">
-
-/** Carries out a change of the configuration; null while the server is recovering and ignores them. */
-export type OnConfChange = (entry: Entry) => { confState: ConfState; members: Members } | null
+type StateFlush = Pick<WriteBatch, "flush" | "applied" | "members">
 
 export class AppliedState {
   readonly memtables: Memtables
+  readonly #disk: RaftDisk
   readonly #options: StateMachineOptions
   /** Reused as long as nothing else writes to the tables. */
   #machine: StateMachine | null = null
   applied: EntryId
-  confState: ConfState
   members: Members
+  /** The next entry, if it is committed and its command is too large for memory: a batch applies it on disk. */
+  largeEntry: Entry | null = null
   /** The last entry whose effects are on disk. */
   #flushedEntry: EntryId
   #membersChanged = false
   /** The flush that is being written. A failed one is repeated unchanged. */
   #flush: StateFlush | null = null
 
-  constructor(disk: RaftDisk, { applied, confState, members }: DurableRaft, options: StateMachineOptions) {
+  constructor(disk: RaftDisk, options: StateMachineOptions) {
+    const { applied, members } = disk.load()
+    this.#disk = disk
     this.memtables = new Memtables(disk)
     this.#options = options
     this.applied = applied
     this.#flushedEntry = applied
-    this.confState = confState
     this.members = members
   }
 
@@ -62,25 +63,32 @@ export class AppliedState {
     return this.#flush !== null
   }
 
-  /** Applies entries up to the first one whose command is too large for memory. Throws if an entry cannot be read. */
-  apply(entries: readonly Entry[], onConfChange: OnConfChange): AppliedEntry[] {
-    const effects: AppliedEntry[] = []
+  /**
+   * Applies the next entries of the log on disk, at most up to `last`; some may be left for a further call. Stops at a
+   * `largeEntry`. Throws if an entry cannot be read.
+   */
+  apply(last: number, memberChanges: "apply" | "skip"): AppliedEntry[] {
+    const done: AppliedEntry[] = []
+    if (this.largeEntry || this.applied.index >= last) return done
     this.#machine ??= new StateMachine(this.memtables.tables, this.#options)
     const machine = this.#machine
-    for (const entry of entries) {
-      assert(entry.index === this.applied.index + 1, "entry applied out of order", entry.index)
-      let applied: AppliedCommand | null = null
-      if (isConfChange(entry)) this.#changeMembers(onConfChange(entry))
-      else if (entry.data.length > 0) {
-        const command = decodeCommand(entry.data)
-        if (!fitsInMemory(command, machine)) break
-        applied = machine.apply(command)
+    for (let bytes = 0; this.applied.index < last && bytes < APPLY_MAX_BYTES; ) {
+      const entry = this.#disk.entry(this.applied.index + 1)
+      const command = entry.type === "command" && entry.data.length > 0 ? decodeCommand(entry.data) : null
+      if (command && !fitsInMemory(command, machine)) {
+        this.largeEntry = entry
+        break
       }
+      if (entry.type === "memberChange" && memberChanges === "apply") {
+        this.members = membersAfter(this.members, decodeMemberChange(entry))
+        this.#membersChanged = true
+      }
+      done.push({ entry, result: command && machine.apply(command) })
       this.applied = { index: entry.index, term: entry.term }
-      effects.push({ entry, result: applied })
+      bytes += entry.data.length
     }
     machine.finish()
-    return effects
+    return done
   }
 
   /**
@@ -107,9 +115,7 @@ export class AppliedState {
     this.#flush = {
       flush: this.memtables.hasUnflushed ? this.memtables.freeze() : null,
       applied: this.applied,
-      ...(this.#membersChanged
-        ? { confState: this.confState, members: this.members }
-        : { confState: undefined, members: undefined }),
+      members: this.#membersChanged ? this.members : undefined,
     }
     this.#membersChanged = false
     return this.#flush
@@ -120,6 +126,7 @@ export class AppliedState {
     this.#flushedEntry = largeEntry ?? this.#flush?.applied ?? this.#flushedEntry
     if (largeEntry) {
       this.applied = largeEntry
+      this.largeEntry = null
       this.#machine = null
     }
     this.#flush = null
@@ -127,7 +134,7 @@ export class AppliedState {
   }
 
   /** A snapshot has replaced the state on disk. */
-  installed(at: EntryId, confState: ConfState, members: Members): void {
+  installed(at: EntryId, members: Members): void {
     assert(
       !this.memtables.hasUnflushed && this.#flush === null,
       "a snapshot was installed over changes that are not flushed",
@@ -135,16 +142,9 @@ export class AppliedState {
     this.applied = at
     this.#flushedEntry = at
     this.#machine = null
-    this.confState = confState
+    this.largeEntry = null
     this.members = members
     this.#membersChanged = false
     this.memtables.flushed()
-  }
-
-  #changeMembers(changed: ReturnType<OnConfChange>): void {
-    if (changed === null) return
-    this.confState = changed.confState
-    this.members = changed.members
-    this.#membersChanged = true
   }
 }

@@ -11,19 +11,22 @@ import { writeBatch, bootstrapBatch } from "./write-batches.ts"
 const entry = (index: number, term: number, data = `${index}/${term}`): Entry => ({
   index,
   term,
-  type: "EntryNormal",
+  type: "command",
   data: new TextEncoder().encode(data),
 })
 const write = (disk: BackendDisk, round: Partial<WriteBatch>): Promise<OvlError | null> =>
   new Promise((resolve) => disk.write(writeBatch(round), resolve))
 const terms = (disk: BackendDisk): string =>
-  (disk.entries(disk.firstIndex(), disk.lastIndex() + 1, 1e9) ?? []).map(({ term }) => term).join("")
+  Array.from({ length: disk.logEntries }, (_, i) => disk.entry(disk.firstIndex() + i).term).join("")
 
 async function started(): Promise<{ backend: ReturnType<typeof memoryBackend>; disk: BackendDisk }> {
   const backend = memoryBackend()
   const disk = new BackendDisk(backend, systemClock)
   await write(disk, bootstrapBatch(7, "7"))
-  await write(disk, { entries: [2, 3, 4].map((index) => entry(index, 1)), hardState: { term: 1, vote: 7, commit: 3 } })
+  await write(disk, {
+    entries: [2, 3, 4].map((index) => entry(index, 1)),
+    persistent: { term: 1, votedFor: 7, commitIndex: 3 },
+  })
   return { backend, disk }
 }
 
@@ -42,11 +45,10 @@ test("a reopened log has the entries that were written, less those removed at ei
       undefined,
     ])
     expect([found.logEntries, found.logBytes]).toEqual([2, 6])
-    expect(found.entries(3, 5, 1e9)).toBeUndefined()
   }
   expect(again.load().applied).toEqual({ index: 3, term: 1 })
-  expect(again.load().hardState).toEqual({ term: 1, vote: 7, commit: 3 })
-  expect(again.load().confState.voters).toEqual([7])
+  expect(again.load().persistent).toEqual({ term: 1, votedFor: 7, commitIndex: 3 })
+  expect(again.load().members.voters).toEqual([7])
   expect(backend.tables.log.pageKeys("", null, 99)).toEqual([logKey(4), logKey(5)])
   await write(again, { entries: [entry(4, 3)] })
   expect(backend.tables.log.pageKeys("", null, 99)).toEqual([logKey(4)])

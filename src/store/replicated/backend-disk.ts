@@ -5,12 +5,11 @@
 import { assert } from "../../base/assert.ts"
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
-import { entryBytes } from "../../raft/log/entries.ts"
-import { type ConfState, type Entry, type EntryId, NO_MEMBERS } from "../../raft/types.ts"
+import type { Entry, EntryId } from "../../raft/types.ts"
 import type { Backend, FileCheck, PinnedTables } from "../tables/backend.ts"
-import type { CommitTables, ReadTable, ReadTables, Table } from "../tables/tables.ts"
+import type { CommitTables, ReadTables, Table } from "../tables/tables.ts"
 import { LogTail } from "./log-tail.ts"
-import type { WriteBatch, DurableRaft, Members, RaftDisk } from "./raft-disk.ts"
+import { type DurableRaft, NO_MEMBERS, type RaftDisk, type WriteBatch } from "./raft-disk.ts"
 import {
   decodeLogRow,
   decodeMembers,
@@ -35,22 +34,19 @@ const RAFT_TAIL_MAX_ENTRIES = 4_096
 
 const NO_ENTRY: EntryId = { term: 0, index: 0 }
 const NEVER_STARTED: Numbers = {
-  hardState: { term: 0, vote: 0, commit: 0 },
+  persistent: { term: 0, votedFor: 0, commitIndex: 0 },
   applied: NO_ENTRY,
   base: NO_ENTRY,
   lastIndex: 0,
   logBytes: 0,
 }
-const EMPTY_MEMBERS: Members = { nodes: new Map(), removed: new Set() }
 
 export class BackendDisk implements RaftDisk {
   readonly #backend: Backend
   readonly #clock: Clock
   readonly #tail = new LogTail(RAFT_TAIL_MAX_BYTES, RAFT_TAIL_MAX_ENTRIES)
   #numbers: Numbers
-  #isStarted: boolean
-  #confState: ConfState = NO_MEMBERS
-  #members: Members = EMPTY_MEMBERS
+  #members = NO_MEMBERS
   /** Moving average of synchronous commits, and how many batches since the last one could have been synchronous. */
   #syncCommitMs = 0
   #skippedSyncCommits = 0
@@ -68,12 +64,11 @@ export class BackendDisk implements RaftDisk {
     this.#clock = clock
     const { raft } = backend.tables
     const numbers = raft.get(NUMBERS_KEY)
-    this.#isStarted = numbers !== undefined
     this.#numbers = numbers ? decodeNumbers(numbers) : NEVER_STARTED
     const members = raft.get(MEMBERS_KEY)
-    if (members) ({ confState: this.#confState, members: this.#members } = decodeMembers(members))
+    if (members) this.#members = decodeMembers(members)
     // Fails at once if the last entry is missing or damaged; others are verified when they are read.
-    if (this.logEntries > 0) this.#entry(this.lastIndex())
+    if (this.logEntries > 0) this.entry(this.lastIndex())
   }
 
   get tables(): ReadTables {
@@ -97,13 +92,8 @@ export class BackendDisk implements RaftDisk {
   }
 
   load(): DurableRaft {
-    const { hardState, applied } = this.#numbers
-    return {
-      hardState: this.#isStarted ? hardState : undefined,
-      applied,
-      confState: this.#confState,
-      members: this.#members,
-    }
+    const { persistent, applied } = this.#numbers
+    return { persistent, applied, members: this.#members }
   }
 
   get logEntries(): number {
@@ -125,21 +115,11 @@ export class BackendDisk implements RaftDisk {
   term(index: number): number | undefined {
     const { base, lastIndex } = this.#numbers
     if (index === base.index) return base.term
-    return index < base.index || index > lastIndex ? undefined : this.#entry(index).term
+    return index < base.index || index > lastIndex ? undefined : this.entry(index).term
   }
 
-  entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | undefined {
-    if (lo < this.firstIndex()) return undefined
-    assert(hi <= this.lastIndex() + 1, "entries beyond the end of the log requested", hi)
-    const entries: Entry[] = []
-    let bytes = 0
-    for (let index = lo; index < hi; index++) {
-      const entry = this.#entry(index)
-      bytes += entryBytes(entry)
-      if (bytes > maxBytes && entries.length > 0) break
-      entries.push(entry)
-    }
-    return entries
+  entry(index: number): Entry {
+    return this.#tail.get(index) ?? decodeLogRow(index, this.#backend.tables.log.get(logKey(index)))
   }
 
   write(batch: WriteBatch, done: (error: OvlError | null) => void): void {
@@ -223,12 +203,12 @@ export class BackendDisk implements RaftDisk {
     deleteEntries(log, base.index + 1, Math.min(kept, numbers.base.index))
     for (const entry of batch.entries) log.put(logKey(entry.index), encodeLogRow(entry))
     raft.put(NUMBERS_KEY, encodeNumbers(numbers))
-    if (batch.confState && batch.members) raft.put(MEMBERS_KEY, encodeMembers(batch.confState, batch.members))
+    if (batch.members) raft.put(MEMBERS_KEY, encodeMembers(batch.members))
     batch.flush?.(tables)
   }
 
   /** The numbers row as the batch leaves it. */
-  #numbersAfter({ resetLogTo: startsAt, entries, hardState, applied, compactTo }: WriteBatch): Numbers {
+  #numbersAfter({ resetLogTo: startsAt, entries, persistent, applied, compactTo }: WriteBatch): Numbers {
     let { base, lastIndex, logBytes } = this.#numbers
     if (startsAt) {
       base = startsAt
@@ -239,7 +219,7 @@ export class BackendDisk implements RaftDisk {
     if (first !== undefined) {
       assert(first.index <= lastIndex + 1, "the entries leave a gap in the log", first.index)
       assert(first.index > base.index, "the entry is already compacted", first.index)
-      for (let index = first.index; index <= lastIndex; index++) logBytes -= this.#entry(index).data.length
+      for (let index = first.index; index <= lastIndex; index++) logBytes -= this.entry(index).data.length
       for (const { data } of entries) logBytes += data.length
       lastIndex = entries.at(-1)!.index
     }
@@ -250,9 +230,9 @@ export class BackendDisk implements RaftDisk {
       logBytes -= Math.floor((logBytes * (compactTo - base.index)) / (lastIndex - base.index))
       base = { index: compactTo, term }
     }
-    const { hardState: hardStateBefore, applied: appliedBefore } = this.#numbers
+    const { persistent: persistentBefore, applied: appliedBefore } = this.#numbers
     return {
-      hardState: hardState ?? hardStateBefore,
+      persistent: persistent ?? persistentBefore,
       applied: applied ?? appliedBefore,
       base,
       lastIndex,
@@ -262,19 +242,9 @@ export class BackendDisk implements RaftDisk {
 
   #committed(batch: WriteBatch, numbers: Numbers): void {
     this.#numbers = numbers
-    this.#isStarted = true
     if (batch.resetLogTo) this.#tail.clear()
     this.#tail.append(batch.entries)
-    if (batch.confState) this.#confState = batch.confState
     if (batch.members) this.#members = batch.members
-  }
-
-  #entry(index: number): Entry {
-    return this.#tail.get(index) ?? decodeLogRow(index, this.#log.get(logKey(index)))
-  }
-
-  get #log(): ReadTable {
-    return this.#backend.tables.log
   }
 }
 

@@ -1,27 +1,28 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { type Message, message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import { CommitAppends } from "./commit-appends.ts"
 
-const entry = { term: 1, index: 1, type: "EntryNormal" as const, data: new Uint8Array(1) }
-const commit = (to: number): Message => message("MsgApp", to, { commit: 1 })
-const append = (to: number): Message => message("MsgApp", to, { commit: 1, entries: [entry] })
+const ENTRY = { index: 2, term: 1, type: "command", data: new Uint8Array(1) } as const
+const FIELDS = { from: 1, term: 1, leaderCommit: 1, previous: { index: 1, term: 1 } }
+const commit = (to: number): Message => ({ type: "appendEntries", to, ...FIELDS, entries: [] })
+const append = (to: number): Message => ({ type: "appendEntries", to, ...FIELDS, entries: [ENTRY] })
 
 function appends() {
   const clock = new ManualClock()
   const sent: string[] = []
-  const describe = ({ type, to, entries }: Message) => `${type}${entries.length > 0 ? "+" : ""}>${to}`
+  const describe = (m: Message) => `${m.type}${"entries" in m && m.entries.length > 0 ? "+" : ""}>${m.to}`
   const queue = new CommitAppends(clock, (messages) => void sent.push(...messages.map(describe)))
   return { clock, queue, sent: () => sent.splice(0).join(" ") }
 }
 
 test("an append with entries replaces the delayed one to the same follower", () => {
   const { clock, queue, sent } = appends()
-  queue.send([commit(2), commit(3), message("MsgHeartbeat", 2)])
-  expect(sent()).toBe("MsgHeartbeat>2")
+  queue.send([commit(2), commit(3), { type: "heartbeat", to: 2, ...FIELDS, round: 0 }])
+  expect(sent()).toBe("heartbeat>2")
   queue.send([append(2), append(3)])
   clock.advance(10)
-  expect(sent()).toBe("MsgApp+>2 MsgApp+>3")
+  expect(sent()).toBe("appendEntries+>2 appendEntries+>3")
 })
 
 test("one write after another needs no append without entries", () => {
@@ -31,7 +32,7 @@ test("one write after another needs no append without entries", () => {
     clock.advance(0.5)
     queue.send([append(2)])
     clock.advance(0.4)
-    expect(sent()).toBe("MsgApp+>2")
+    expect(sent()).toBe("appendEntries+>2")
   }
 })
 
@@ -40,9 +41,9 @@ test("a delayed append is sent after a moment, and the next ones at once", () =>
   queue.send([commit(2), commit(3)])
   queue.send([append(3)])
   clock.advance(2)
-  expect(sent()).toBe("MsgApp+>3 MsgApp>2")
+  expect(sent()).toBe("appendEntries+>3 appendEntries>2")
   queue.send([commit(2)])
-  expect(sent()).toBe("MsgApp>2")
+  expect(sent()).toBe("appendEntries>2")
   for (let i = 0; i < 100; i++) queue.send([commit(3)])
   sent()
   queue.close()

@@ -3,7 +3,7 @@
  * there are writes the next one follows soon: this saves up to half of all messages between servers.
  */
 import type { Clock } from "../../base/clock.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 
 const DELAY_MS = 2
@@ -43,7 +43,7 @@ export class CommitAppends {
   }
 
   #delay(message: Message): boolean {
-    if (message.type !== "MsgApp") return false
+    if (message.type !== "appendEntries") return false
     if (message.entries.length > 0) {
       this.#delayed.delete(message.to)
       // Otherwise the timer would cut the next delay short, which would then count as one in vain.

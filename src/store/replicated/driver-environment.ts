@@ -4,7 +4,7 @@
  */
 import type { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { StateMachineOptions } from "../state/state-machine.ts"

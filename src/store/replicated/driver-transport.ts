@@ -4,14 +4,13 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { Backend, Stage } from "../tables/backend.ts"
 import type { ReadTables } from "../tables/tables.ts"
 import { exportStateChunkSteps, importStateChunk } from "./state-chunks.ts"
 import type { RaftConsensus } from "./raft-consensus.ts"
 import type { RaftDriver } from "./driver.ts"
-import type { Members } from "./raft-disk.ts"
 import type { ReplicationTransport, SnapshotChunk } from "./replication-transport.ts"
 import type { SnapshotOffer } from "./driver-environment.ts"
 
@@ -79,10 +78,6 @@ export class DriverTransport implements ReplicationTransport {
   leaderReset(): void {
     this.#driver.leaderConnectionReset()
     this.#consensus.scheduleProcess()
-  }
-
-  members(): Members {
-    return this.#driver.members
   }
 
   async #fetchState(offer: SnapshotOffer): Promise<void> {

@@ -7,30 +7,23 @@
  * - Entries are applied when they are committed and on this server's disk: once each, in log order.
  * - After a failed write nothing more is written, sent or confirmed.
  */
-import { assert } from "../../base/assert.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
-import { COMMIT_BATCH_MAX_BYTES } from "../limits.ts"
 import { raftIdOf } from "../../model/node.ts"
-import type { ConfChange } from "../../raft/confchange/change.ts"
-import { raftConfig } from "../../raft/config.ts"
-import type { Message } from "../../raft/message.ts"
-import { RaftNode, type Ready } from "../../raft/node.ts"
-import type { Raft } from "../../raft/raft.ts"
-import { type Entry, type EntryId, type NodeId, NONE, type Snapshot } from "../../raft/types.ts"
+import type { Message } from "../../raft/messages.ts"
+import { Raft } from "../../raft/raft.ts"
+import type { EntryId, NodeId, Snapshot } from "../../raft/types.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import type { FileCheck, Stage } from "../tables/backend.ts"
 import { dataOutdated } from "../tables/data-errors.ts"
 import type { Memtables } from "../tables/memtables.ts"
 import type { ReadTables } from "../tables/tables.ts"
-import { type AppliedEntry, AppliedState, type OnConfChange } from "./applied-state.ts"
-import { CommittedEntries } from "./committed-entries.ts"
-import { coreStorage } from "./core-storage.ts"
+import { type AppliedEntry, AppliedState } from "./applied-state.ts"
 import { newDriverCounters } from "./counters.ts"
 import type { DriverEnvironment, DriverOptions, ProposalResult, RaftRole } from "./driver-environment.ts"
 import { IncomingSnapshot } from "./incoming-snapshot.ts"
 import { LastContacts } from "./last-contacts.ts"
-import { confChangeOf, isOnlyMember, membersAfter } from "./member-changes.ts"
+import { encodeMemberChange, type MemberChange, memberChangeBusy, membersAfter } from "./member-changes.ts"
 import { notLeader, outcomeUnknown, perhapsWritten } from "../errors.ts"
 import { ProposalTracker } from "./proposals.ts"
 import type { Members, RaftDisk } from "./raft-disk.ts"
@@ -53,21 +46,17 @@ export class RaftDriver {
   readonly #disk: RaftDisk
   readonly #state: AppliedState
   readonly #planner: BatchPlanner
-  readonly #committed = new CommittedEntries()
   readonly #proposals = new ProposalTracker()
   readonly #reads: ReadIndexRequests
   readonly #role = new RoleTracker(this.counters)
   readonly #contacts: LastContacts
   readonly #snapshotPins = new SnapshotPins()
   readonly #incomingSnapshot: IncomingSnapshot
-  #node: RaftNode
+  #raft: Raft
   /** The batch that is being written. */
   #batch: BatchInProgress | null = null
   #isProcessing = false
-  #membersChanged = false
   #tick = 0
-  /** When to start an election without waiting for the election timeout. */
-  #campaignAt = Number.POSITIVE_INFINITY
   #diskFullFailures = 0
   #writeNotBefore = 0
   #onRecovered: ((error: OvlError | null) => void) | null = null
@@ -81,14 +70,14 @@ export class RaftDriver {
     this.self = raftIdOf(self)
     this.#environment = environment
     this.#disk = environment.disk
-    this.#state = new AppliedState(this.#disk, this.#disk.load(), machine)
+    this.#state = new AppliedState(this.#disk, machine)
     this.#planner = new BatchPlanner(this.#disk, this.#state)
     this.#incomingSnapshot = new IncomingSnapshot((offer) => environment.fetch(offer))
     this.#contacts = new LastContacts(() => environment.monotonic())
-    this.#node = this.#createNode()
+    this.#raft = this.#createCore()
     // A late answer to a read of an earlier run of this process must not match a new read.
     const firstRead = (1 + environment.random(2 ** 30)) * 2 ** 20
-    this.#reads = new ReadIndexRequests(firstRead, (context) => this.#node.readIndex(context))
+    this.#reads = new ReadIndexRequests(firstRead, (id) => this.#raft.read(id))
   }
 
   /** The applied state, for reads. */
@@ -98,7 +87,7 @@ export class RaftDriver {
 
   /** Read-only. */
   get raft(): Raft {
-    return this.#node.raft
+    return this.#raft
   }
 
   get applied(): EntryId {
@@ -119,7 +108,8 @@ export class RaftDriver {
 
   /** A single server commits without others. */
   get isOnlyMember(): boolean {
-    return isOnlyMember(this.#state.confState, this.self)
+    const { voters, learners } = this.#state.members
+    return voters.length === 1 && voters[0] === this.self && learners.length === 0
   }
 
   /** No proposal is pending and nothing is being written. */
@@ -136,37 +126,31 @@ export class RaftDriver {
   }
 
   start(): void {
-    if (this.isOnlyMember) this.#node.campaign()
+    if (this.isOnlyMember) this.#raft.campaign()
   }
 
   tick(): void {
     this.#checkFiles()
     if (this.#failure) return
     this.#tick++
-    this.#node.tick()
+    this.#raft.tick()
     this.#reads.tick()
-    if (this.#tick >= this.#campaignAt) {
-      this.#campaignAt = Number.POSITIVE_INFINITY
-      if (this.raft.lead === NONE) this.#node.campaign()
-    }
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
-    for (const id of this.raft.tracker.ids) {
-      // If the log was compacted past the snapshot meanwhile, the core sends nothing more until it gets this report.
-      if (this.#snapshotPins.acknowledged(id, this.raft.tracker.get(id)!.match)) this.#node.reportSnapshot(id, true)
-    }
-    for (const id of this.#snapshotPins.tick(this.#tick)) this.#node.reportSnapshot(id, false)
+    for (const id of this.members.nodes.keys())
+      this.#snapshotPins.acknowledged(id, this.#raft.progress(id)?.matchIndex ?? 0)
+    for (const id of this.#snapshotPins.tick(this.#tick)) this.#raft.snapshotFailed(id)
   }
 
   /** Takes a message of another server. */
   receive(message: Message): void {
     if (this.#failure || this.#onRecovered) return
-    this.#contacts.record(message, this.raft.term)
-    const lastIndex = this.raft.log.lastIndex()
+    this.#contacts.record(message, this.#raft.term)
+    const lastIndex = this.#raft.log.lastIndex()
     // A leader sends a commit index only up to the entry that this server has acknowledged.
-    if (message.type === "MsgHeartbeat" && message.commit > lastIndex)
-      this.#fail(dataOutdated(lastIndex, message.commit))
-    else if (message.type === "MsgSnap" && this.#needsSnapshot(message)) this.#incomingSnapshot.begin(message)
-    else this.#node.step(message)
+    if (message.type === "heartbeat" && message.leaderCommit > lastIndex)
+      this.#fail(dataOutdated(lastIndex, message.leaderCommit))
+    else if (message.type === "installSnapshot" && this.#raft.needsState(message)) this.#incomingSnapshot.begin(message)
+    else this.#raft.receive(message)
   }
 
   /** Returns an error if the command is refused at once. Otherwise calls `settle` once, later. */
@@ -175,23 +159,19 @@ export class RaftDriver {
     const diskFull = command.needsSpace ? this.#disk.fullDiskError() : null
     if (diskFull) return diskFull
     // A single server is leader again as soon as its disk allows.
-    if (this.raft.role !== "leader" && !this.isOnlyMember) return notLeader()
+    if (this.#raft.role !== "leader" && !this.isOnlyMember) return notLeader()
     return this.#proposals.add(command, settle)
   }
 
-  /** Like `propose`, for a change that `memberChangeRefusal` allows. */
-  proposeMemberChange(change: ConfChange, settle: (error: OvlError | null) => void): OvlError | null {
+  /** Like `propose`. */
+  proposeMemberChange(change: MemberChange, settle: (error: OvlError | null) => void): OvlError | null {
     if (this.#failure) return this.#failure
-    if (this.raft.role !== "leader") return notLeader()
-    if (this.#node.proposeConfChange(change) !== undefined) return notLeader()
-    const entry = { term: this.raft.term, index: this.raft.log.lastIndex() }
+    if (this.#raft.role !== "leader") return notLeader()
+    const refusal = this.#raft.proposeMemberChange(encodeMemberChange(change), membersAfter(this.members, change))
+    if (refusal !== null) return memberChangeBusy(refusal)
+    const entry = { term: this.#raft.term, index: this.#raft.log.lastIndex() }
     this.#proposals.pending.add(entry, this.#tick, (result) => settle("error" in result ? result.error : null))
     return null
-  }
-
-  /** Why the core would refuse the change; undefined if it would not. */
-  memberChangeRefusal(change: ConfChange): string | undefined {
-    return this.#node.whyNotConfChange(change)
   }
 
   /** Calls `settle` when reads show every write that any server acknowledged before this call. */
@@ -202,29 +182,28 @@ export class RaftDriver {
   }
 
   transfer(to: NodeId): void {
-    this.#node.transferLeader(to)
+    this.#raft.transfer(to)
   }
 
   /** Recent messages to this server were lost, perhaps with the offer of a snapshot: that is then repeated. */
   unreachable(id: NodeId): void {
     if (this.#failure) return
-    this.#node.reportUnreachable(id)
-    if (this.#snapshotPins.messagesLost(id)) this.#node.reportSnapshot(id, false)
+    this.#raft.messagesLost(id)
+    if (this.#snapshotPins.messagesLost(id)) this.#raft.snapshotFailed(id)
   }
 
-  /** The leader is known to be gone. A random delay keeps the followers from starting elections together. */
+  /** The leader is known to be gone. */
   leaderConnectionReset(): void {
-    if (this.raft.role !== "follower") return
-    this.#node.forgetLeader()
-    this.#campaignAt = this.#tick + 1 + this.#environment.random(3)
+    this.#raft.leaderLost()
   }
 
   /** Ends a `fetch`. `stage`: the fetched state; null if the fetch failed. */
   snapshotFetched(stage: Stage | null): void {
     const isWanted = !this.#failure && !this.#onRecovered
     this.#incomingSnapshot.fetched(isWanted ? stage : null, (offer) => {
-      this.#node.step(offer)
-      return this.raft.log.unstable.snapshot?.index === offer.snapshot?.index
+      const isNeeded = this.#raft.needsState(offer)
+      this.#raft.receive(offer)
+      return isNeeded
     })
     if (!isWanted) stage?.discard()
   }
@@ -248,7 +227,6 @@ export class RaftDriver {
     if (refusal) return settle(refusal)
     this.#onRecovered = settle
     this.#proposals.refuseQueued(notLeader())
-    this.#planner.discardPending()
   }
 
   /** Writes applied changes that are only in memory with the next batch. */
@@ -269,12 +247,8 @@ export class RaftDriver {
     if (this.#isProcessing || this.#failure || this.#isClosed) return
     this.#isProcessing = true
     try {
-      do {
-        this.#appendQueuedProposals()
-        this.#reads.send()
-        while (this.#hasReady()) this.#handleReady(this.#node.ready())
-      } while (this.#writeNextBatch() || this.#hasReady())
-      this.#reportRole()
+      while (this.#runCore() || this.#writeNextBatch());
+      if (!this.#failure) this.#reportRole()
     } catch (thrown) {
       this.#fail(asOvlError(thrown, "cannot run the store"))
     } finally {
@@ -282,18 +256,33 @@ export class RaftDriver {
     }
   }
 
-  #hasReady(): boolean {
-    return !this.#onRecovered && this.#node.hasReady()
+  /** Passes on what waits for the core, and what it has decided. Returns whether entries were applied. */
+  #runCore(): boolean {
+    if (this.#failure || this.#onRecovered) return false
+    this.#appendQueuedProposals()
+    this.#reads.send()
+    // Before entries are applied: a server that one of them removes still learns that it is committed.
+    this.#send(this.#raft.takeMessages())
+    for (const { id, index } of this.#raft.takeReads()) this.#reads.confirmed(id, index)
+    const { members } = this.#state
+    const applied = this.#state.apply(this.#raft.applicableIndex, "apply")
+    this.#reportApplied(applied)
+    this.#reads.applied(this.applied.index)
+    if (members !== this.#state.members) {
+      this.requestFlush()
+      this.#environment.onMembers()
+    }
+    return applied.length > 0
   }
 
   #appendQueuedProposals(): void {
-    if (this.#proposals.queued === 0 || this.#onRecovered) return
-    if (this.raft.role !== "leader") return this.isOnlyMember ? undefined : this.#proposals.refuseQueued(notLeader())
+    if (this.#proposals.queued === 0) return
+    if (this.#raft.role !== "leader") return this.isOnlyMember ? undefined : this.#proposals.refuseQueued(notLeader())
     // Proposals that arrive during a disk write share the next batch, and one append to each follower.
-    if (this.#batch) return
+    if (this.#batch || this.#raft.needsWrite) return
     if (this.isOnlyMember) this.#checkFiles()
     if (this.#replaced) return this.#proposals.refuseQueued(this.#replaced)
-    this.counters.proposals += this.#proposals.appendQueued(this.#node, this.#planner.pending, this.#tick)
+    this.counters.proposals += this.#proposals.appendQueued(this.#raft, this.#tick)
   }
 
   /**
@@ -307,79 +296,41 @@ export class RaftDriver {
     else this.#fail(this.#replaced)
   }
 
-  #handleReady(ready: Ready): void {
-    const [first] = ready.entries
-    if (first !== undefined) this.#proposals.pending.overwritten(first.index, first.term)
-    this.#planner.pending.add(ready)
-    if (ready.messages.length > 0) this.#send(ready.messages)
-    if (ready.committedEntries.length > 0) this.#committed.add(ready.committedEntries, ready.messagesAfterApply)
-    for (const { context, index } of ready.readStates) this.#reads.confirmed(context, index)
-    this.#applyCommitted()
-  }
-
   #send(messages: readonly Message[]): void {
-    for (const { to, snapshot } of messages) {
-      if (!snapshot) continue
-      this.#snapshotPins.offered(to, snapshot.index)
+    for (const message of messages) {
+      if (message.type !== "installSnapshot") continue
+      this.#snapshotPins.offered(message.to, message.snapshot.index)
       this.counters.snapshotsSent++
     }
-    this.#environment.send(messages)
-  }
-
-  /** Applies committed entries in memory, up to a command that is too large for that: the next batch applies it. */
-  #applyCommitted(): void {
-    const applied: AppliedEntry[] = []
-    while (!this.#committed.isEmpty && !this.#batch?.largeCommand) {
-      const entries = this.#committed.nextGroup
-      const done = this.#state.apply(entries, (entry) => this.#applyMemberChange(entry))
-      for (const each of done) applied.push(each)
-      if (done.length < entries.length) {
-        this.#committed.removeApplied(done.length)
-        break
-      }
-      for (const message of this.#committed.finishGroup()) this.#node.step(message)
-    }
-    this.#reportApplied(applied)
-    this.#reads.applied(this.#state.applied.index)
-  }
-
-  #applyMemberChange(entry: Entry): ReturnType<OnConfChange> {
-    if (this.#onRecovered) return null
-    const change = confChangeOf(entry)
-    const confState = this.#node.applyConfChange(change)
-    this.requestFlush()
-    this.#membersChanged = true
-    return { confState, members: membersAfter(this.#state.members, change) }
+    if (messages.length > 0) this.#environment.send(messages)
   }
 
   /** Reports results to the store first, so that reads show them when their proposers are answered. */
   #reportApplied(entries: readonly AppliedEntry[]): void {
     if (entries.length === 0) return
+    if (!this.#onRecovered) this.#raft.applied(this.applied.index, this.members)
     this.#planner.flushPolicy.applied(this.#tick)
     const results: AppliedCommand[] = []
     for (const { result } of entries) if (result) results.push(result)
     if (results.length > 0) this.#environment.onApplied(results)
     for (const { entry, result } of entries) this.#proposals.pending.applied(entry, result)
-    if (!this.#membersChanged) return
-    this.#membersChanged = false
-    this.#environment.onMembers()
   }
 
   /** Starts the next disk write, if there is one. Returns whether it is already done. */
   #writeNextBatch(): boolean {
     if (this.#batch || this.#failure || this.#replaced || this.#tick < this.#writeNotBefore) return false
     const batch = this.#onRecovered ? this.#nextRecoveryBatch() : this.#nextBatch()
-    if (batch === null) {
-      this.#sendConfirmations(this.#planner.pending.takeMessages())
-      return false
-    }
+    if (batch === null) return false
     this.#batch = batch
     this.#disk.write(batch.batch, (error) => this.#batchEnded(batch, error))
     return this.#batch === null
   }
 
   #nextBatch(): BatchInProgress | null {
-    return this.#planner.next(this.#committed.next, this.#incomingSnapshot.stage, this.#tick)
+    const next = this.#planner.next(this.#raft, this.#incomingSnapshot.stage, this.#tick)
+    const replacing = next?.batch.entries.find(({ term }) => term === this.#raft.term)
+    if (replacing) this.#proposals.pending.overwritten(replacing.index, replacing.term)
+    return next
   }
 
   #batchEnded(batch: BatchInProgress, error: OvlError | null): void {
@@ -394,35 +345,21 @@ export class RaftDriver {
     this.process()
   }
 
-  #batchWritten({ batch, messages, snapshot, largeCommand, isRecovery }: BatchInProgress): void {
+  #batchWritten({ batch, hasCoreWrite, largeCommand, isRecovery }: BatchInProgress): void {
     this.#diskFullFailures = 0
     // Before anything is confirmed: the files may have been replaced during the write.
     this.#checkFiles("path")
     if (isRecovery) return this.#failure ? undefined : this.#recovered()
-    if (snapshot) this.#snapshotInstalled(snapshot, batch.members!)
+    if (hasCoreWrite) this.#raft.endWrite()
+    if (batch.resetLogTo) this.#snapshotInstalled(batch.resetLogTo, batch.members!)
     else if (batch.applied) this.#state.flushed(largeCommand?.entry)
-    if (largeCommand) {
-      this.#committed.removeApplied(1)
-      this.#reportApplied([largeCommand])
-    }
-    if (this.#failure) return
-    this.#sendConfirmations(messages)
-    this.#applyCommitted()
+    if (largeCommand) this.#reportApplied([largeCommand])
   }
 
-  /** Messages that confirm a write. The core itself waits for some of them. */
-  #sendConfirmations(messages: readonly Message[]): void {
-    const toOthers = messages.filter(({ to }) => to !== this.self)
-    if (toOthers.length > 0) this.#send(toOthers)
-    for (const message of messages) if (message.to === this.self) this.#node.step(message)
-  }
-
-  #snapshotInstalled(snapshot: Snapshot, members: Members): void {
+  #snapshotInstalled(snapshot: EntryId, members: Members): void {
     this.#incomingSnapshot.installed()
     this.counters.snapshotsInstalled++
-    this.#state.installed({ index: snapshot.index, term: snapshot.term }, snapshot.confState, members)
-    // The snapshot contains the effects of the entries that were still to be applied.
-    for (const message of this.#committed.clear()) this.#node.step(message)
+    this.#state.installed(snapshot, members)
     this.#proposals.pending.coveredBySnapshot(snapshot.index)
     this.#environment.onInstalled()
     this.#environment.onMembers()
@@ -436,31 +373,25 @@ export class RaftDriver {
   #diskFull(error: OvlError): void {
     if (this.#diskFullFailures++ > 0) this.#writeNotBefore = this.#tick + DISK_FULL_RETRY_TICKS
     if (this.isOnlyMember) this.#proposals.withdrawAbove(this.#disk.lastIndex(), error)
-    this.#incomingSnapshot.discard()
     this.#restartCore()
   }
 
   #restartCore(): void {
-    this.#planner.discardPending()
-    this.#committed.clear()
-    this.#node = this.#createNode()
+    this.#incomingSnapshot.discard()
+    this.#state.largeEntry = null
+    this.#raft = this.#createCore()
     this.#reportRole()
-    if (this.isOnlyMember) this.#node.campaign()
+    if (this.isOnlyMember) this.#raft.campaign()
   }
 
-  /** Applies the rest of the log, then writes the new configuration. */
+  /** Applies the rest of the log, except its changes of the members, then writes the new configuration. */
   #nextRecoveryBatch(): BatchInProgress {
-    const disk = this.#disk
-    while (this.#committed.isEmpty && this.#state.applied.index < disk.lastIndex()) {
-      const entries = disk.entries(this.#state.applied.index + 1, disk.lastIndex() + 1, COMMIT_BATCH_MAX_BYTES)
-      assert(entries !== undefined, "the log was compacted beyond the applied index")
-      this.#committed.add(entries, [])
-      this.#applyCommitted()
-    }
-    const largeEntry = this.#committed.next
-    if (this.#state.isFlushing) return this.#planner.flush()
-    if (largeEntry) return this.#planner.flush(largeEntry)
-    return { batch: recoveryBatch(this.self, this.raft.term, disk, this.#state), messages: [], isRecovery: true }
+    const state = this.#state
+    while (!state.largeEntry && state.applied.index < this.#disk.lastIndex())
+      this.#reportApplied(state.apply(this.#disk.lastIndex(), "skip"))
+    if (state.isFlushing) return this.#planner.flush(null)
+    if (state.largeEntry) return this.#planner.flush(state.largeEntry)
+    return { batch: recoveryBatch(this.self, this.#raft.term, this.#disk, state), isRecovery: true }
   }
 
   #recovered(): void {
@@ -468,8 +399,7 @@ export class RaftDriver {
     this.#onRecovered = null
     this.#state.flushed()
     this.#proposals.pending.failAll(outcomeUnknown())
-    const { confState, members } = this.#disk.load()
-    this.#state.installed(this.#state.applied, confState, members)
+    this.#state.installed(this.#state.applied, this.#disk.load().members)
     this.#restartCore()
     this.#environment.onMembers()
     settle?.(null)
@@ -490,37 +420,33 @@ export class RaftDriver {
   }
 
   #reportRole(): void {
-    const before = this.#role.update(this.raft)
+    const before = this.#role.update(this.#raft)
     if (before === null) return
-    if (before.isLeader && !this.role.isLeader) this.#proposals.pending.restartTimeouts(this.#tick)
+    if (before.isLeader && !this.role.isLeader) {
+      this.#proposals.pending.restartTimeouts(this.#tick)
+      const { term } = this.role
+      if (term === before.term) this.#environment.log.warn("stepped down as leader without a successor", { term })
+    }
     this.#environment.onRole(this.role)
   }
 
-  #needsSnapshot({ term, snapshot }: Message): boolean {
-    return snapshot !== undefined && term >= this.raft.term && snapshot.index > this.raft.log.committed
+  #createCore(): Raft {
+    return new Raft({
+      id: this.self,
+      log: this.#disk,
+      state: this.#disk.load().persistent,
+      appliedIndex: this.applied.index,
+      configuration: this.members,
+      random: (below) => this.#environment.random(below),
+      snapshot: () => this.#pinSnapshot(),
+    })
   }
 
-  #createNode(): RaftNode {
-    return new RaftNode(
-      raftConfig(
-        {
-          id: this.self,
-          storage: coreStorage(this.self, this.#disk, this.#state, () => this.#createSnapshot()),
-          random: (below) => this.#environment.random(below),
-        },
-        {
-          applied: this.#state.applied.index,
-          disableProposalForwarding: true,
-          log: (level, text) => (level === "error" || level === "warn") && this.#environment.log[level](text),
-        },
-      ),
-    )
-  }
-
-  /** Pins the present state for a server that lags too far; undefined if too many states are pinned. */
-  #createSnapshot(): Snapshot | undefined {
-    const { applied, confState, members } = this.#state
-    if (!this.#snapshotPins.pin(applied.index, this.#state.memtables, this.#tick)) return undefined
-    return { ...applied, confState, data: new TextEncoder().encode(membersText(confState, members)) }
+  /** Pins the present state for a server that lags too far; null if too many states are pinned. */
+  #pinSnapshot(): Snapshot | null {
+    const { applied, members, memtables } = this.#state
+    if (!this.#snapshotPins.pin(applied.index, memtables, this.#tick)) return null
+    const { voters, learners } = members
+    return { ...applied, configuration: { voters, learners }, data: new TextEncoder().encode(membersText(members)) }
   }
 }

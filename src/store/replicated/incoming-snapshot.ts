@@ -1,14 +1,16 @@
 /**
  * The snapshot that this server fetches because it lags too far. Once it has arrived, the core receives the leader's
- * MsgSnap as if the data had come with it. Only one is fetched at a time.
+ * offer as if the data had come with it. Only one is fetched at a time.
  */
-import type { Message } from "../../raft/message.ts"
+import type { MessageOf } from "../../raft/messages.ts"
 import type { Stage } from "../tables/backend.ts"
 import type { SnapshotOffer } from "./driver-environment.ts"
 
+type Offer = MessageOf<"installSnapshot">
+
 export class IncomingSnapshot {
   readonly #fetch: (offer: SnapshotOffer) => void
-  #offer: Message | null = null
+  #offer: Offer | null = null
   #stage: Stage | null = null
 
   /** `fetch` starts to fetch; `fetched` must be called when it ends. */
@@ -21,18 +23,17 @@ export class IncomingSnapshot {
     return this.#stage
   }
 
-  /** Fetches the state that a MsgSnap offers. */
-  begin(message: Message): void {
+  begin(offer: Offer): void {
     if (this.#offer !== null || this.#stage !== null) return
-    this.#offer = message
-    this.#fetch({ from: message.from, index: message.snapshot!.index, term: message.snapshot!.term })
+    this.#offer = offer
+    this.#fetch({ from: offer.from, index: offer.snapshot.index, term: offer.snapshot.term })
   }
 
   /**
    * `stage`: the state; null if fetching it failed. `accepts` gives the offer to the core and returns whether it will
    * install it.
    */
-  fetched(stage: Stage | null, accepts: (offer: Message) => boolean): void {
+  fetched(stage: Stage | null, accepts: (offer: Offer) => boolean): void {
     const offer = this.#offer
     this.#offer = null
     if (stage === null) return

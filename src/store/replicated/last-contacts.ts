@@ -2,7 +2,7 @@
  * Time of the last message from each other server, for status output and for decisions that do no harm if they are
  * wrong.
  */
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 
 export class LastContacts {
@@ -18,7 +18,7 @@ export class LastContacts {
   record({ type, from, term: theirs }: Message, term: number): void {
     const now = this.#now()
     this.#lastMessageAt.set(from, now)
-    const isLeaders = type === "MsgApp" || type === "MsgHeartbeat" || type === "MsgSnap"
+    const isLeaders = type === "appendEntries" || type === "heartbeat" || type === "installSnapshot"
     if (isLeaders && theirs >= term) this.#lastLeaderMessageAt = now
   }
 

@@ -1,46 +1,46 @@
 /** Changes of the Raft configuration: their effect on the table of members, and the errors that refuse them. */
 import { assert } from "../../base/assert.ts"
 import { OvlError } from "../../base/errors.ts"
-import { decodeConfChange, type ConfChange, type SingleChange } from "../../raft/confchange/change.ts"
-import type { ConfState, Entry, NodeId } from "../../raft/types.ts"
+import type { Entry, NodeId } from "../../raft/types.ts"
 import type { Members } from "./raft-disk.ts"
 
 /** A change of one server. It carries the node id, so that every server knows the ids of the others. */
-export function memberChange(type: SingleChange["type"], node: NodeId, nodeId: string): ConfChange {
-  return { transition: "auto", changes: [{ type, node }], context: nodeId }
+export interface MemberChange {
+  /** `addNode` makes a voter. */
+  readonly type: "addLearnerNode" | "addNode" | "removeNode"
+  readonly id: NodeId
+  readonly nodeId: string
 }
 
-export function confChangeOf(entry: Entry): ConfChange {
-  const change = decodeConfChange(entry.data)
-  assert(change !== undefined, `entry ${entry.index}: unreadable configuration change`)
-  return change
+/** The JSON in an entry, as all releases write it. */
+interface StoredChange {
+  transition: "auto"
+  changes: [{ type: MemberChange["type"]; node: NodeId }]
+  context: string
 }
 
-/** The members after the change. */
-export function membersAfter({ nodes, removed }: Members, { changes, context }: ConfChange): Members {
-  const named = new Map(nodes)
-  const gone = new Set(removed)
-  for (const { type, node } of changes) {
-    if (type === "removeNode") {
-      named.delete(node)
-      gone.add(node)
-    } else if (context !== "") named.set(node, context)
-  }
-  return { nodes: named, removed: gone }
+export function encodeMemberChange({ type, id, nodeId }: MemberChange): Uint8Array {
+  const stored: StoredChange = { transition: "auto", changes: [{ type, node: id }], context: nodeId }
+  return new TextEncoder().encode(JSON.stringify(stored))
 }
 
-export function isVoterIn({ voters, votersOutgoing }: ConfState, node: NodeId): boolean {
-  return voters.includes(node) || votersOutgoing.includes(node)
+export function decodeMemberChange({ index, data }: Entry): MemberChange {
+  const { changes, context } = JSON.parse(new TextDecoder().decode(data)) as StoredChange
+  assert(changes.length === 1, `entry ${index} does not change exactly one server`)
+  return { type: changes[0].type, id: changes[0].node, nodeId: context }
 }
 
-/** Whether this server can commit without others. */
-export function isOnlyMember({ voters, votersOutgoing, learners }: ConfState, node: NodeId): boolean {
-  return voters.length === 1 && voters[0] === node && votersOutgoing.length + learners.length === 0
-}
-
-export function isIn(confState: ConfState, node: NodeId): boolean {
-  const { learners, learnersNext } = confState
-  return isVoterIn(confState, node) || learners.includes(node) || learnersNext.includes(node)
+export function membersAfter(before: Members, { type, id, nodeId }: MemberChange): Members {
+  const listAfter = (ids: readonly NodeId[], joins: boolean): NodeId[] =>
+    [...ids.filter((other) => other !== id), ...(joins ? [id] : [])].sort((a, b) => a - b)
+  const nodes = new Map(before.nodes)
+  const removed = new Set(before.removed)
+  if (type === "removeNode") {
+    nodes.delete(id)
+    removed.add(id)
+  } else nodes.set(id, nodeId)
+  const voters = listAfter(before.voters, type === "addNode")
+  return { voters, learners: listAfter(before.learners, type === "addLearnerNode"), nodes, removed }
 }
 
 export function memberUnknown(nodeId: string): OvlError {

@@ -4,18 +4,13 @@ import type { OvlError } from "../../base/errors.ts"
 import { MEMBER_LAG_MAX_ENTRIES, MEMBER_LIVE_MAX_MS } from "../../base/limits.ts"
 import { RAFT_TICK_MS } from "../limits.ts"
 import { raftIdOf } from "../../model/node.ts"
-import type { SingleChange } from "../../raft/confchange/change.ts"
-import { confStateOf } from "../../raft/tracker/tracker.ts"
-import { type ConfState, type NodeId, NONE } from "../../raft/types.ts"
+import { type NodeId, NONE } from "../../raft/types.ts"
 import type { MemberProgress, Replication, ReplicationMember, ReplicationStatus } from "../replication.ts"
 import type { RaftConsensus } from "./raft-consensus.ts"
 import type { RaftDriver } from "./driver.ts"
 import { notLeader } from "../errors.ts"
 import {
-  isIn,
-  isVoterIn,
-  memberChange,
-  memberChangeBusy,
+  type MemberChange,
   memberLagging,
   memberRemoved,
   memberUnknown,
@@ -40,24 +35,24 @@ export class Membership implements Replication {
   status(): ReplicationStatus {
     const { raft, self, failure, applied, members } = this.#driver
     const { leaderId: lead, term } = this.#driver.role
-    const { index: lastIndex, term: lastTerm } = raft.log.lastId()
-    const confState = this.#confState
+    const lastIndex = raft.log.lastIndex()
+    const ids = [...members.voters, ...members.learners].sort((a, b) => a - b)
     const name = (id: NodeId): string => members.nodes.get(id) ?? id.toString(16).padStart(12, "0")
     return {
       self: this.#consensus.nodeId,
-      role: this.#role(confState),
+      role: this.#role(),
       leader: lead === NONE ? null : name(lead),
       term,
-      commit: raft.log.committed,
+      commit: raft.commitIndex,
       applied: applied.index,
       lastIndex,
-      lastTerm,
+      lastTerm: raft.log.term(lastIndex) ?? 0,
       logEntries: lastIndex + 1 - raft.log.firstIndex(),
       lastContactMs: this.#consensus.lastContactMs(),
-      members: raft.tracker.ids.map(
+      members: ids.map(
         (id): ReplicationMember => ({
           nodeId: name(id),
-          voter: isVoterIn(confState, id),
+          voter: this.#isVoter(id),
           leader: id === lead,
           progress: this.#progress(id, self),
         }),
@@ -78,14 +73,14 @@ export class Membership implements Replication {
     const known = members.nodes.get(id)
     // Raft ids are prefixes of node ids. The join procedure never hands out two node ids with the same prefix.
     if (known !== undefined && known !== nodeId) throw memberRemoved(nodeId)
-    if (!isIn(this.#confState, id)) await this.#change("addLearnerNode", nodeId)
+    if (!this.#isMember(id)) await this.#change("addLearnerNode", nodeId)
   }
 
   async promote(nodeId: string): Promise<void> {
     this.#checkIsLeader()
     const id = raftIdOf(nodeId)
-    if (!isIn(this.#confState, id)) throw memberUnknown(nodeId)
-    if (isVoterIn(this.#confState, id)) return
+    if (!this.#isMember(id)) throw memberUnknown(nodeId)
+    if (this.#isVoter(id)) return
     const lag = this.#lag(id)
     if (lag > MEMBER_LAG_MAX_ENTRIES) throw memberLagging(nodeId, lag)
     await this.#change("addNode", nodeId)
@@ -95,8 +90,8 @@ export class Membership implements Replication {
     this.#checkIsLeader()
     const id = raftIdOf(nodeId)
     if (this.#driver.members.removed.has(id)) return
-    if (!isIn(this.#confState, id)) throw memberUnknown(nodeId)
-    if (isVoterIn(this.#confState, id)) this.#checkQuorumWithout(id, nodeId)
+    if (!this.#isMember(id)) throw memberUnknown(nodeId)
+    if (this.#isVoter(id)) this.#checkQuorumWithout(id, nodeId)
     if (id === this.#driver.self) {
       // The next leader must remove this server: the caller repeats the request there.
       await this.transfer(null)
@@ -110,7 +105,7 @@ export class Membership implements Replication {
     const to = nodeId === null ? this.#mostUpToDateVoter() : raftIdOf(nodeId)
     if (to === this.#driver.self) return
     if (to === null) throw transferFailed("no other voter answers")
-    if (!isVoterIn(this.#confState, to)) throw transferFailed(`${nodeId} has no vote`)
+    if (!this.#isVoter(to)) throw transferFailed(`${nodeId} has no vote`)
     this.#driver.transfer(to)
     this.#consensus.scheduleProcess()
     const taken = await this.#leaderOtherThan(this.#driver.self)
@@ -125,24 +120,28 @@ export class Membership implements Replication {
     })
   }
 
-  get #confState(): ConfState {
-    return confStateOf(this.#driver.raft.tracker.configuration)
+  #isVoter(id: NodeId): boolean {
+    return this.#driver.members.voters.includes(id)
   }
 
-  #role(confState: ConfState): ReplicationStatus["role"] {
+  #isMember(id: NodeId): boolean {
+    return this.#isVoter(id) || this.#driver.members.learners.includes(id)
+  }
+
+  #role(): ReplicationStatus["role"] {
     const { raft, self, role } = this.#driver
-    if (!isIn(confState, self)) return "outsider"
+    if (!this.#isMember(self)) return "outsider"
     if (role.isLeader) return "leader"
-    if (!isVoterIn(confState, self)) return "learner"
+    if (!this.#isVoter(self)) return "learner"
     return raft.role === "candidate" || raft.role === "preCandidate" ? "candidate" : "follower"
   }
 
   #progress(id: NodeId, self: NodeId): MemberProgress | null {
     const { raft, role } = this.#driver
-    const progress = role.isLeader ? raft.tracker.get(id) : undefined
+    const progress = role.isLeader ? raft.progress(id) : undefined
     if (progress === undefined) return null
-    const lag = Math.max(0, raft.log.lastIndex() - progress.match)
-    return { match: progress.match, lag, state: progress.state, lastContactMs: id === self ? 0 : this.#contactMs(id) }
+    const lastContactMs = id === self ? 0 : this.#contactMs(id)
+    return { match: progress.matchIndex, lag: this.#lag(id), state: progress.mode, lastContactMs }
   }
 
   #contactMs(id: NodeId): number | null {
@@ -152,7 +151,7 @@ export class Membership implements Replication {
 
   #lag(id: NodeId): number {
     const { raft } = this.#driver
-    return raft.log.lastIndex() - (raft.tracker.get(id)?.match ?? 0)
+    return raft.log.lastIndex() - (raft.progress(id)?.matchIndex ?? 0)
   }
 
   #checkIsLeader(): void {
@@ -168,25 +167,22 @@ export class Membership implements Replication {
 
   /** Refuses a removal after which the remaining servers that answer would not form a majority. */
   #checkQuorumWithout(id: NodeId, nodeId: string): void {
-    const remaining = this.#confState.voters.filter((voter) => voter !== id)
+    const remaining = this.#driver.members.voters.filter((voter) => voter !== id)
     const live = remaining.filter((voter) => this.#isReachable(voter)).length
     if (live < Math.floor(remaining.length / 2) + 1) throw quorumWouldBeLost(nodeId)
   }
 
   #mostUpToDateVoter(): NodeId | null {
     const { raft, self } = this.#driver
-    const others = this.#confState.voters.filter((voter) => voter !== self && this.#isReachable(voter))
-    const match = (id: NodeId): number => raft.tracker.get(id)?.match ?? 0
+    const others = this.#driver.members.voters.filter((voter) => voter !== self && this.#isReachable(voter))
+    const match = (id: NodeId): number => raft.progress(id)?.matchIndex ?? 0
     return others.reduce<NodeId | null>((best, id) => (best === null || match(id) > match(best) ? id : best), null)
   }
 
-  #change(type: SingleChange["type"], nodeId: string): Promise<void> {
-    const change = memberChange(type, raftIdOf(nodeId), nodeId)
-    const why = this.#driver.memberChangeRefusal(change)
-    if (why !== undefined) throw memberChangeBusy(why)
+  #change(type: MemberChange["type"], nodeId: string): Promise<void> {
     return new Promise((resolve, reject) => {
       const settle = (error: OvlError | null): void => (error ? reject(error) : resolve())
-      const error = this.#driver.proposeMemberChange(change, settle)
+      const error = this.#driver.proposeMemberChange({ type, id: raftIdOf(nodeId), nodeId }, settle)
       if (error) reject(error)
       else this.#consensus.scheduleProcess()
     })

@@ -18,8 +18,8 @@ const STANDALONE_NODE_ID = `1${"0".repeat(63)}`
 export function openMember(options: RaftConsensusOptions, joining: boolean): RaftConsensus {
   const { backend, clock, nodeId } = options
   const disk = new BackendDisk(backend, clock)
-  const { hardState, members } = disk.load()
-  if (hardState !== undefined)
+  const { persistent, members } = disk.load()
+  if (persistent.term > 0)
     return new RaftConsensus({ ...options, nodeId: joining ? nodeId : onlyMemberOf(members, nodeId) }, disk)
   const hasData = new StateReader(backend.tables).header().revision > 0
   if (!joining || hasData) bootstrap(disk, nodeId)

@@ -36,9 +36,8 @@ export class ProposalQueue {
     return null
   }
 
-  /** Takes the first proposals, up to both limits, but at least one if both limits are above 0. */
+  /** Takes the first proposals, up to both limits, but at least one. */
   take(count: number, bytes: number): QueuedProposal[] {
-    if (count <= 0 || bytes <= 0) return []
     let taken = 0
     let sum = 0
     while (taken < this.#waiting.length && taken < count) {

@@ -2,13 +2,12 @@
 import { assert } from "../../base/assert.ts"
 import type { OvlError } from "../../base/errors.ts"
 import { COMMIT_BATCH_MAX_COMMANDS } from "../limits.ts"
-import type { RaftNode } from "../../raft/node.ts"
+import type { Raft } from "../../raft/raft.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import { outcomeUnknown } from "../errors.ts"
 import { type EntryResult, PendingProposals } from "./pending-proposals.ts"
 import type { ProposalResult } from "./driver-environment.ts"
 import { ProposalQueue, type QueuedProposal } from "./proposal-queue.ts"
-import type { PendingWrites } from "./write-batches.ts"
 
 /** Entries of one batch; more only if a single entry is larger. */
 const RAFT_ROUND_MAX_BYTES = 1_048_576
@@ -29,17 +28,14 @@ export class ProposalTracker {
   }
 
   /** Appends as many proposals to the log as fit into the next batch. Returns their number. */
-  appendQueued(node: RaftNode, writes: PendingWrites, tick: number): number {
-    const free = COMMIT_BATCH_MAX_COMMANDS - writes.entries.length
-    const batch = this.#queue.take(free, RAFT_ROUND_MAX_BYTES - writes.bytes)
-    if (batch.length === 0) return 0
-    const refusal = node.propose(batch.map(({ data }) => ({ type: "EntryNormal", data })))
-    if (refusal !== undefined) {
+  appendQueued(raft: Raft, tick: number): number {
+    const batch = this.#queue.take(COMMIT_BATCH_MAX_COMMANDS, RAFT_ROUND_MAX_BYTES)
+    if (!raft.propose(batch.map(({ data }) => data))) {
       // A leader transfer is under way, or too much is uncommitted: tried again later.
       this.#queue.putBack(batch)
       return 0
     }
-    const { log, term } = node.raft
+    const { log, term } = raft
     const first = log.lastIndex() - batch.length + 1
     for (const [i, waiting] of batch.entries()) {
       const settle = (result: EntryResult): void => this.#settle(waiting, result)

@@ -6,7 +6,7 @@ import type { Clock } from "../../base/clock.ts"
 import type { OvlError } from "../../base/errors.ts"
 import { RAFT_TICK_MS } from "../limits.ts"
 import type { Log } from "../../base/log.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import { NONE } from "../../raft/types.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { Backend, PinnableTables } from "../tables/backend.ts"
@@ -99,7 +99,7 @@ export class RaftConsensus implements Consensus {
    */
   async ready(): Promise<void> {
     const { driver } = this
-    while (driver.isOnlyMember && driver.failure === null && driver.applied.index < driver.raft.log.committed)
+    while (driver.isOnlyMember && driver.failure === null && driver.applied.index < driver.raft.commitIndex)
       await this.#disk.idle()
     if (driver.failure) throw driver.failure
   }

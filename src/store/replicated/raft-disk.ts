@@ -1,23 +1,24 @@
-/** Persistent storage of one server: Raft log, hard state, and the state that committed commands produced. */
+/** Persistent storage of one server: Raft log, term and vote, and the state that committed commands produced. */
 import type { OvlError } from "../../base/errors.ts"
-import type { Storage } from "../../raft/log/storage.ts"
-import type { ConfState, Entry, EntryId, HardState, NodeId } from "../../raft/types.ts"
+import type { Configuration, Entry, EntryId, NodeId, PersistentState, StoredLog } from "../../raft/types.ts"
 import type { FileCheck, PinnableTables, Stage } from "../tables/backend.ts"
 import type { Tables } from "../tables/tables.ts"
 
-/** Servers of the cluster by node id. The Raft configuration itself only has numbers. */
-export interface Members {
+/** The servers of the cluster. */
+export interface Members extends Configuration {
   /** Node ids by Raft id. */
   readonly nodes: ReadonlyMap<NodeId, string>
   /** Raft ids of removed servers. An id is never used again. */
   readonly removed: ReadonlySet<NodeId>
 }
 
+/** Those of a server that has not joined yet. */
+export const NO_MEMBERS: Members = { voters: [], learners: [], nodes: new Map(), removed: new Set() }
+
 /** The Raft state that survives a restart. */
 export interface DurableRaft {
-  /** Undefined on a server that has never been started. */
-  readonly hardState: HardState | undefined
-  readonly confState: ConfState
+  /** The term is 0 on a server that has never written anything. */
+  readonly persistent: PersistentState
   readonly members: Members
   /** The last entry whose effects are in the tables. */
   readonly applied: EntryId
@@ -31,14 +32,13 @@ export interface WriteBatch {
   readonly resetLogTo: EntryId | undefined
   /** Replaces what the log has from the index of the first entry on. */
   readonly entries: readonly Entry[]
-  readonly hardState: HardState | undefined
+  readonly persistent: PersistentState | undefined
   /** Writes rows that applied commands changed in memory. */
   readonly flush: ((tables: Tables) => void) | null
   /** Applies a command that may change very many rows: in slices, directly to the disk's tables. */
   readonly largeCommand: ((tables: Tables) => Generator<void, void>) | null
   /** The last entry whose effects are in the tables after this batch. Required with every change of the tables. */
   readonly applied: EntryId | undefined
-  readonly confState: ConfState | undefined
   readonly members: Members | undefined
   /** Deletes log entries up to and including this index; 0 deletes none. */
   readonly compactTo: number
@@ -47,10 +47,10 @@ export interface WriteBatch {
 }
 
 /**
- * The `Storage` methods answer from the last completed write. Reading a damaged row throws `data_corrupt`: the server stops
- * and never truncates its log, because the damaged entry may be committed.
+ * Reading a damaged row throws `data_corrupt`: the server stops and never truncates its log, because the damaged entry
+ * may be committed.
  */
-export interface RaftDisk extends Omit<Storage, "snapshot" | "initialState">, PinnableTables {
+export interface RaftDisk extends StoredLog, PinnableTables {
   load(): DurableRaft
   /** Number of log entries, and approximately the size of their data. */
   readonly logEntries: number

@@ -5,7 +5,7 @@
  */
 import { ByteReader, ByteWriter, setUint32, setUint48 } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
-import type { ConfState, Entry, EntryId, HardState, NodeId } from "../../raft/types.ts"
+import type { Entry, EntryId, NodeId, PersistentState } from "../../raft/types.ts"
 import { dataCorrupt } from "../tables/data-errors.ts"
 import type { Members } from "./raft-disk.ts"
 
@@ -18,7 +18,8 @@ const MEMBERS_CHECKSUM_SEED = 2
 
 const VERSION = 1
 const CHECKSUM_BYTES = 4
-const ENTRY_TYPES = ["EntryNormal", "EntryConfChange", "EntryConfChangeV2"] as const satisfies Entry["type"][]
+/** By number; 1 is not used. */
+const ENTRY_TYPES = ["command", undefined, "memberChange"] as const
 
 /** Size of checksum, version, type and term. */
 const ENTRY_HEAD_BYTES = CHECKSUM_BYTES + 8
@@ -54,7 +55,7 @@ export function decodeLogRow(index: number, row: Uint8Array | undefined): Entry 
 
 /** The Raft state that is written with almost every commit. */
 export interface Numbers {
-  hardState: HardState
+  persistent: PersistentState
   applied: EntryId
   /** The last entry that was removed by compaction. */
   base: EntryId
@@ -63,11 +64,11 @@ export interface Numbers {
   logBytes: number
 }
 
-export function encodeNumbers({ hardState, applied, base, lastIndex, logBytes }: Numbers): Uint8Array {
+export function encodeNumbers({ persistent, applied, base, lastIndex, logBytes }: Numbers): Uint8Array {
   const to = rowWriter()
-  to.uint48(hardState.term)
-  to.uint48(hardState.vote)
-  to.uint48(hardState.commit)
+  to.uint48(persistent.term)
+  to.uint48(persistent.votedFor)
+  to.uint48(persistent.commitIndex)
   for (const { index, term } of [applied, base]) {
     to.uint48(index)
     to.uint48(term)
@@ -79,37 +80,47 @@ export function encodeNumbers({ hardState, applied, base, lastIndex, logBytes }:
 
 export function decodeNumbers(row: Uint8Array): Numbers {
   const from = verifyRow(row, NUMBERS_CHECKSUM_SEED, "the state of the log")
-  const hardState = { term: from.uint48(), vote: from.uint48(), commit: from.uint48() }
+  const persistent = { term: from.uint48(), votedFor: from.uint48(), commitIndex: from.uint48() }
   const applied = { index: from.uint48(), term: from.uint48() }
   const base = { index: from.uint48(), term: from.uint48() }
-  return { hardState, applied, base, lastIndex: from.uint48(), logBytes: from.uint48() }
+  return { persistent, applied, base, lastIndex: from.uint48(), logBytes: from.uint48() }
 }
 
+/** The empty lists and `autoLeave` never have another value, but servers of 0.2.0 and before need them. */
 interface MembersRow {
-  confState: ConfState
+  confState: {
+    voters: readonly NodeId[]
+    votersOutgoing: []
+    learners: readonly NodeId[]
+    learnersNext: []
+    autoLeave: false
+  }
   nodes: [NodeId, string][]
   removed: NodeId[]
 }
 
-export function encodeMembers(confState: ConfState, members: Members): Uint8Array {
+export function encodeMembers(members: Members): Uint8Array {
   const to = rowWriter()
-  to.text(membersText(confState, members))
+  to.text(membersText(members))
   return withChecksum(to, MEMBERS_CHECKSUM_SEED)
 }
 
-export function decodeMembers(row: Uint8Array): { confState: ConfState; members: Members } {
+export function decodeMembers(row: Uint8Array): Members {
   return membersOfText(verifyRow(row, MEMBERS_CHECKSUM_SEED, "the list of servers").text())
 }
 
 /** The JSON form, which is also sent with a snapshot. */
-export function membersText(confState: ConfState, { nodes, removed }: Members): string {
-  const row: MembersRow = { confState, nodes: [...nodes], removed: [...removed] }
-  return JSON.stringify(row)
+export function membersText({ voters, learners, nodes, removed }: Members): string {
+  return JSON.stringify({
+    confState: { voters, votersOutgoing: [], learners, learnersNext: [], autoLeave: false },
+    nodes: [...nodes],
+    removed: [...removed],
+  } satisfies MembersRow)
 }
 
-export function membersOfText(text: string): { confState: ConfState; members: Members } {
+export function membersOfText(text: string): Members {
   const { confState, nodes, removed } = JSON.parse(text) as MembersRow
-  return { confState, members: { nodes: new Map(nodes), removed: new Set(removed) } }
+  return { voters: confState.voters, learners: confState.learners, nodes: new Map(nodes), removed: new Set(removed) }
 }
 
 function rowWriter(): ByteWriter {

@@ -5,7 +5,6 @@
  */
 import type { OvlError } from "../../base/errors.ts"
 import { noLeader } from "../errors.ts"
-import type { Refusal } from "../../raft/types.ts"
 
 /** A read fails if it is not confirmed within TIMEOUT; an unanswered request is repeated after RETRY. */
 const RAFT_READ_TIMEOUT_TICKS = 60
@@ -25,17 +24,17 @@ interface Request {
 }
 
 export class ReadIndexRequests {
-  readonly #send: (context: number) => Refusal | undefined
-  #context: number
+  readonly #send: (id: number) => boolean
+  #nextId: number
   #new: Reader[] = []
   readonly #requests = new Map<number, Request>()
   /** Answered by the leader; the index is not applied yet. */
   #confirmed: { index: number; readers: Reader[] }[] = []
   #tick = 0
 
-  /** `firstContext`: a request number that no earlier run of this server has reached. */
-  constructor(firstContext: number, send: (context: number) => Refusal | undefined) {
-    this.#context = firstContext
+  /** `firstId`: a request number that no earlier run of this server has reached. */
+  constructor(firstId: number, send: (id: number) => boolean) {
+    this.#nextId = firstId
     this.#send = send
   }
 
@@ -46,16 +45,16 @@ export class ReadIndexRequests {
   /** Sends one request for all new reads, unless the core refuses it for now. */
   send(): void {
     if (this.#new.length === 0) return
-    const context = this.#context++
-    if (this.#send(context) !== undefined) return
-    this.#requests.set(context, { at: this.#tick, readers: this.#new })
+    const id = this.#nextId++
+    if (!this.#send(id)) return
+    this.#requests.set(id, { at: this.#tick, readers: this.#new })
     this.#new = []
   }
 
-  confirmed(context: number, index: number): void {
-    const request = this.#requests.get(context)
+  confirmed(id: number, index: number): void {
+    const request = this.#requests.get(id)
     if (!request) return
-    this.#requests.delete(context)
+    this.#requests.delete(id)
     this.#confirmed.push({ index, readers: request.readers })
   }
 
@@ -68,9 +67,9 @@ export class ReadIndexRequests {
 
   tick(): void {
     this.#tick++
-    for (const [context, { at, readers }] of this.#requests) {
+    for (const [id, { at, readers }] of this.#requests) {
       if (this.#tick - at < RAFT_READ_RETRY_TICKS) break
-      this.#requests.delete(context)
+      this.#requests.delete(id)
       this.#new.push(...readers)
     }
     const isOver = ({ since }: Reader): boolean => this.#tick - since >= RAFT_READ_TIMEOUT_TICKS

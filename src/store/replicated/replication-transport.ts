@@ -1,7 +1,6 @@
 /** What the daemon connects to its peer connections: Raft messages, and the transfer of whole states. */
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
-import type { Members } from "./raft-disk.ts"
 
 /** A part of a server's state, sent to a server that lags too far for the log. */
 export interface SnapshotChunk {
@@ -25,5 +24,4 @@ export interface ReplicationTransport {
   unreachable(id: NodeId): void
   /** The leader's host reset its connection: a new election need not wait for the election timeout. */
   leaderReset(): void
-  members(): Members
 }

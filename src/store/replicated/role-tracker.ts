@@ -19,15 +19,15 @@ export class RoleTracker {
   }
 
   /** Returns the role before, if it has changed. */
-  update({ role, lead, term }: Raft): RaftRole | null {
+  update({ role, leader, term }: Raft): RaftRole | null {
     const before = this.#role
     const isLeader = role === "leader"
-    if (isLeader === before.isLeader && lead === before.leaderId && term === before.term) return null
-    this.#role = { isLeader, leaderId: lead, term }
+    if (isLeader === before.isLeader && leader === before.leaderId && term === before.term) return null
+    this.#role = { isLeader, leaderId: leader, term }
     if (isLeader && !before.isLeader) this.#counters.electionsWon++
-    if (lead !== NONE && lead !== this.#lastLeader) {
+    if (leader !== NONE && leader !== this.#lastLeader) {
       this.#counters.leaderChanges++
-      this.#lastLeader = lead
+      this.#lastLeader = leader
     }
     return before
   }

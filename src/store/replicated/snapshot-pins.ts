@@ -53,17 +53,13 @@ export class SnapshotPins {
     return this.#offered.delete(to)
   }
 
-  /**
-   * A server has acknowledged the log up to `match`. Returns whether this ends its transfer; then the state is released,
-   * unless another server needs it.
-   */
-  acknowledged(by: NodeId, match: number): boolean {
+  /** A server has the log up to `matchIndex`. If that ends its transfer, the state is released, unless another needs it. */
+  acknowledged(by: NodeId, matchIndex: number): void {
     const index = this.#offered.get(by)
-    if (index === undefined || match < index) return false
+    if (index === undefined || matchIndex < index) return
     this.#offered.delete(by)
     const state = this.#states.get(index)
     if (state && ![...this.#offered.values()].includes(index)) this.#drop(index, state)
-    return true
   }
 
   /** Releases states that are not fetched any more. Returns the servers to which they were offered. */

@@ -1,50 +1,60 @@
 import { describe, expect, test } from "bun:test"
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
 import fc from "fast-check"
 import { OvlError } from "../../base/errors.ts"
-import { type Message, message } from "../../raft/message.ts"
-import { decodeRaftMessage, encodeRaftMessage, isRaftWireMessage, raftMessageLength } from "./message-codec.ts"
+import type { Message } from "../../raft/messages.ts"
+import type { Entry } from "../../raft/types.ts"
+import { decodeRaftMessage, encodeRaftMessage, raftMessageLength } from "./message-codec.ts"
 
 const number = fc.oneof(fc.nat(), fc.maxSafeNat())
 const ids = fc.array(fc.integer({ min: 1, max: 2 ** 48 - 1 }), { maxLength: 5 })
 const data = fc.uint8Array({ maxLength: 40 })
 
-const messages: fc.Arbitrary<Message> = fc.record({
-  type: fc.constantFrom("MsgApp", "MsgVote", "MsgSnap", "MsgHeartbeat", "MsgAppResp", "MsgProp", "MsgReadIndexResp"),
-  to: number,
-  from: number,
-  term: number,
-  logTerm: number,
+const entryId = fc.record({ index: number, term: number })
+const entry = fc.record({ index: number, term: number, type: fc.constantFrom("command", "memberChange"), data })
+const snapshot = fc.record({
   index: number,
-  commit: number,
-  rejectHint: number,
-  context: number,
-  reject: fc.boolean(),
-  force: fc.boolean(),
-  entries: fc.array(
-    fc.record({
-      term: number,
-      index: number,
-      type: fc.constantFrom("EntryNormal", "EntryConfChange", "EntryConfChangeV2"),
-      data,
-    }),
-    { maxLength: 5 },
-  ),
-  snapshot: fc.option(
-    fc.record({
-      index: number,
-      term: number,
-      confState: fc.record({
-        voters: ids,
-        votersOutgoing: ids,
-        learners: ids,
-        learnersNext: ids,
-        autoLeave: fc.boolean(),
-      }),
-      data,
-    }),
-    { nil: undefined },
-  ),
+  term: number,
+  configuration: fc.record({ voters: ids, learners: ids }),
+  data,
 })
+
+const ofType = <T extends Message["type"]>(type: T) => ({
+  type: fc.constant(type),
+  from: number,
+  to: number,
+  term: number,
+})
+
+const messages = fc.oneof(
+  fc.record({
+    ...ofType("appendEntries"),
+    previous: entryId,
+    entries: fc.array(entry, { maxLength: 5 }),
+    leaderCommit: number,
+  }),
+  fc.record({ ...ofType("appendAccepted"), matchIndex: number }),
+  fc.record({ ...ofType("appendRejected"), previousIndex: number, hint: entryId }),
+  fc.record({ ...ofType("requestVote"), lastEntry: entryId, isTransfer: fc.boolean() }),
+  fc.record({ ...ofType("voteResponse"), isGranted: fc.boolean() }),
+  fc.record({ ...ofType("requestPreVote"), lastEntry: entryId }),
+  fc.record({ ...ofType("preVoteResponse"), isGranted: fc.boolean() }),
+  fc.record({ ...ofType("installSnapshot"), snapshot }),
+  fc.record({ ...ofType("heartbeat"), leaderCommit: number, round: number }),
+  fc.record({ ...ofType("heartbeatResponse"), round: number }),
+  fc.record({ ...ofType("timeoutNow") }),
+  fc.record({ ...ofType("readIndex"), id: number }),
+  fc.record({ ...ofType("readIndexResponse"), id: number, index: number }),
+) satisfies fc.Arbitrary<Message>
+
+const ROUTE = { from: 1, to: 2 ** 48 - 1, term: 3 }
+const EIGHTH = { index: 8, term: 2 }
+const ninth = (data: Uint8Array): Entry => ({ index: 9, term: 3, type: "command", data })
+
+function append(entries: Entry[] = [], leaderCommit = 7): Message {
+  return { ...ROUTE, type: "appendEntries", previous: EIGHTH, entries, leaderCommit }
+}
 
 /** The result of decoding, as one word. */
 function verdict(bytes: Uint8Array): string {
@@ -68,32 +78,37 @@ describe("Raft message codec", () => {
     )
   })
 
-  test("the encoding does not change", () => {
-    const entry = { term: 2, index: 9, type: "EntryNormal" as const, data: new Uint8Array([0xab]) }
-    const bytes = encodeRaftMessage(message("MsgApp", 2 ** 48 - 1, { from: 1, term: 2, index: 8, entries: [entry] }))
-    expect(Buffer.from(bytes).toString("hex")).toBe(
-      "010100" +
-        "0000ffffffffffff" +
-        "0000000000000001" +
-        "0000000000000002" +
-        "0000000000000000" +
-        "0000000000000008" +
-        "000000000000000000000000000000000000000000000000" +
-        "00000001" +
-        "0000000000000002" +
-        "0000000000000009" +
-        "00" +
-        "00000001ab",
-    )
+  test("every message has the bytes that 0.2.0 sends", () => {
+    const data = new Uint8Array([0xab])
+    const configuration = { voters: [1, 4], learners: [5] }
+    const sent: Message[] = [
+      append([ninth(data), { index: 10, term: 3, type: "memberChange", data }]),
+      { ...ROUTE, type: "appendAccepted", matchIndex: 8 },
+      { ...ROUTE, type: "appendRejected", previousIndex: 8, hint: { index: 5, term: 2 } },
+      { ...ROUTE, type: "requestVote", lastEntry: EIGHTH, isTransfer: true },
+      { ...ROUTE, type: "voteResponse", isGranted: false },
+      { ...ROUTE, type: "requestPreVote", lastEntry: EIGHTH },
+      { ...ROUTE, type: "preVoteResponse", isGranted: true },
+      { ...ROUTE, type: "installSnapshot", snapshot: { ...EIGHTH, configuration, data } },
+      { ...ROUTE, type: "heartbeat", leaderCommit: 7, round: 6 },
+      { ...ROUTE, type: "heartbeatResponse", round: 6 },
+      { ...ROUTE, type: "timeoutNow" },
+      { ...ROUTE, type: "readIndex", term: 0, id: 6 },
+      { ...ROUTE, type: "readIndexResponse", id: 6, index: 8 },
+    ]
+    const lines = readFileSync(join(import.meta.dir, "testdata/messages-0.2.0.base64"), "utf8")
+      .trim()
+      .split("\n")
+    expect(sent.map((message) => encodeRaftMessage(message).toBase64())).toEqual(lines)
+    expect(lines.map((line) => decodeRaftMessage(Uint8Array.fromBase64(line)))).toEqual(sent)
   })
 
   test("decoded entries are copies, so the frame can be reused", () => {
-    const entry = { term: 1, index: 1, type: "EntryNormal" as const, data: new Uint8Array([1, 2, 3]) }
-    const frame = Buffer.from(encodeRaftMessage(message("MsgApp", 2, { entries: [entry] })))
+    const frame = Buffer.from(encodeRaftMessage(append([ninth(new Uint8Array([1, 2, 3]))])))
     const got = decodeRaftMessage(frame)
     frame.fill(0)
-    expect(got.entries[0]?.data).toEqual(new Uint8Array([1, 2, 3]))
-    expect(got.entries[0]?.data.buffer.byteLength).toBe(3)
+    const kept = got.type === "appendEntries" ? got.entries[0]?.data : undefined
+    expect([kept, kept?.buffer.byteLength]).toEqual([new Uint8Array([1, 2, 3]), 3])
   })
 
   test("truncated messages and trailing bytes are refused", () => {
@@ -125,7 +140,7 @@ describe("Raft message codec", () => {
   })
 
   test("false lengths allocate no memory", () => {
-    const bytes = encodeRaftMessage(message("MsgApp", 2))
+    const bytes = encodeRaftMessage(append())
     const lying = (at: number) => {
       const changed = new Uint8Array(bytes)
       changed.set([0xff, 0xff, 0xff, 0xff], at)
@@ -133,27 +148,21 @@ describe("Raft message codec", () => {
     }
     // The number of entries; the upper half of a number.
     expect([lying(bytes.length - 4), lying(3)]).toEqual(["raft_message_malformed", "raft_message_malformed"])
-    const withEntry = encodeRaftMessage(
-      message("MsgApp", 2, { entries: [{ term: 1, index: 1, type: "EntryNormal", data: new Uint8Array(1) }] }),
-    )
+    const withEntry = encodeRaftMessage(append([ninth(new Uint8Array(1))]))
     withEntry.set([0xff, 0xff, 0xff, 0xff], withEntry.length - 5)
     expect(verdict(withEntry)).toBe("raft_message_malformed")
   })
 
   test("an unknown version, type or flag is refused", () => {
-    const bytes = encodeRaftMessage(message("MsgVote", 2))
+    const bytes = encodeRaftMessage({ ...ROUTE, type: "timeoutNow" })
     const changed = (at: number, value: number) =>
       verdict(Uint8Array.from(bytes, (byte, i) => (i === at ? value : byte)))
-    expect([changed(0, 2), changed(1, 13), changed(2, 8), changed(2, 4)]).toEqual(
-      Array(4).fill("raft_message_malformed"),
+    expect([changed(0, 2), changed(1, 0), changed(1, 13), changed(1, 7), changed(2, 8), changed(2, 4)]).toEqual(
+      Array(6).fill("raft_message_malformed"),
     )
   })
 
-  test("local messages are not encoded", () => {
-    const words = [message("MsgHup", 2), message("MsgStorageAppendResp", 2), message("MsgTransferLeader", 2)]
-    expect([...words, message("MsgApp", -1)].map(isRaftWireMessage)).toEqual([false, false, false, false])
-    expect(isRaftWireMessage(message("MsgApp", 2))).toBe(true)
-    expect(() => encodeRaftMessage(message("MsgHup", 2))).toThrow()
-    expect(() => encodeRaftMessage(message("MsgApp", 2, { commit: Number.POSITIVE_INFINITY }))).toThrow()
+  test("a number that does not fit is not encoded", () => {
+    expect(() => encodeRaftMessage(append([], Number.POSITIVE_INFINITY))).toThrow("53-bit")
   })
 })

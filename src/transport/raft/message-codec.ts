@@ -1,44 +1,34 @@
-/**
- * Binary encoding of Raft messages:
- *
- *     u8 version | u8 type | u8 flags | to, from, term, logTerm, index, commit, rejectHint, context: 8 bytes each
- *     | u32 number of entries | each: term, index: 8 bytes each, u8 type, u32 length, data
- *     | if flagged, the snapshot: index, term: 8 bytes each, u8 autoLeave,
- *       voters, outgoing voters, learners, next learners: u32 number, 8 bytes each; u32 length, data
- *
- * Only message types between servers have a number, so that local messages can be neither sent nor accepted. The same
- * holds for MsgTransferLeader, whose sender is another server: a transfer is requested by a call to the leader instead.
- * Numbers must never be reused.
- */
-import { assert } from "../../base/assert.ts"
+/** Binary encoding of Raft messages; docs/internals/raft.md has the layout. */
+import { unreachable } from "../../base/assert.ts"
 import { ByteReader, ByteWriter, COPY_MAX_BYTES } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
-import type { Message, MessageType } from "../../raft/message.ts"
-import type { ConfState, Entry, EntryType, NodeId, Snapshot } from "../../raft/types.ts"
+import type { Message } from "../../raft/messages.ts"
+import type { Entry, NodeId, Snapshot } from "../../raft/types.ts"
 
 /** Incremented when the encoding changes, together with the protocol version of the greeting. */
 export const RAFT_MESSAGE_VERSION = 1
 
-const TYPES: readonly MessageType[] = [
-  "MsgProp",
-  "MsgApp",
-  "MsgAppResp",
-  "MsgVote",
-  "MsgVoteResp",
-  "MsgPreVote",
-  "MsgPreVoteResp",
-  "MsgSnap",
-  "MsgHeartbeat",
-  "MsgHeartbeatResp",
-  "MsgTimeoutNow",
-  "MsgReadIndex",
-  "MsgReadIndexResp",
-]
-const TYPE_NUMBERS = new Map(TYPES.map((type, number) => [type, number]))
-const ENTRY_TYPES: readonly EntryType[] = ["EntryNormal", "EntryConfChange", "EntryConfChangeV2"]
+/** Numbers must never be reused; 0 is taken. */
+const NUMBERS = {
+  appendEntries: 1,
+  appendAccepted: 2,
+  appendRejected: 2,
+  requestVote: 3,
+  voteResponse: 4,
+  requestPreVote: 5,
+  preVoteResponse: 6,
+  installSnapshot: 7,
+  heartbeat: 8,
+  heartbeatResponse: 9,
+  timeoutNow: 10,
+  readIndex: 11,
+  readIndexResponse: 12,
+} as const satisfies Record<Message["type"], number>
+/** By number; 1 is not used. */
+const ENTRY_TYPES = ["command", undefined, "memberChange"] as const
 
-const REJECT = 1
-const FORCE = 2
+const REFUSAL = 1
+const TRANSFER = 2
 const SNAPSHOT = 4
 const FLAGS_END = 8
 
@@ -46,38 +36,76 @@ const FLAGS_END = 8
 const NUMBER_BYTES = 8
 const HEAD_BYTES = 3 + 8 * NUMBER_BYTES + 4
 const ENTRY_HEAD_BYTES = 2 * NUMBER_BYTES + 1 + 4
+/** Index, term, a zero byte, and the lengths of four lists and of the data. */
+const SNAPSHOT_HEAD_BYTES = 2 * NUMBER_BYTES + 1 + 5 * 4
 
-/** Whether the message is one between servers. */
-export function isRaftWireMessage(message: Message): boolean {
-  return TYPE_NUMBERS.has(message.type) && message.to > 0
+/** The part of the head whose meaning depends on the type. */
+interface Slots {
+  flags: number
+  logTerm: number
+  index: number
+  commit: number
+  hint: number
+  context: number
 }
 
 /** The length of the encoded message. */
-export function raftMessageLength({ entries, snapshot }: Message): number {
-  let length = HEAD_BYTES
-  for (const entry of entries) length += ENTRY_HEAD_BYTES + entry.data.length
-  return snapshot === undefined ? length : length + snapshotLength(snapshot)
+export function raftMessageLength(message: Message): number {
+  if (message.type === "appendEntries")
+    return message.entries.reduce((sum, { data }) => sum + ENTRY_HEAD_BYTES + data.length, HEAD_BYTES)
+  if (message.type !== "installSnapshot") return HEAD_BYTES
+  const { configuration, data } = message.snapshot
+  const members = configuration.voters.length + configuration.learners.length
+  return HEAD_BYTES + SNAPSHOT_HEAD_BYTES + members * NUMBER_BYTES + data.length
 }
 
-/** Encodes a message between servers; others fail an assertion. */
 export function encodeRaftMessage(message: Message): Uint8Array {
-  const type = TYPE_NUMBERS.get(message.type)
-  assert(type !== undefined, "only messages between servers are sent")
+  const { flags = 0, logTerm = 0, index = 0, commit = 0, hint = 0, context = 0 } = slotsOf(message)
   const writer = new ByteWriter(raftMessageLength(message))
   writer.uint8(RAFT_MESSAGE_VERSION)
-  writer.uint8(type)
-  writer.uint8((message.reject ? REJECT : 0) | (message.force ? FORCE : 0) | (message.snapshot ? SNAPSHOT : 0))
-  writer.uint53(message.to)
-  writer.uint53(message.from)
-  writer.uint53(message.term)
-  writer.uint53(message.logTerm)
-  writer.uint53(message.index)
-  writer.uint53(message.commit)
-  writer.uint53(message.rejectHint)
-  writer.uint53(message.context)
-  writer.list(message.entries, writeEntry)
-  if (message.snapshot) writeSnapshot(writer, message.snapshot)
+  writer.uint8(NUMBERS[message.type])
+  writer.uint8(flags)
+  for (const number of [message.to, message.from, message.term, logTerm, index, commit, hint, context])
+    writer.uint53(number)
+  writer.list(message.type === "appendEntries" ? message.entries : [], writeEntry)
+  if (message.type === "installSnapshot") writeSnapshot(writer, message.snapshot)
   return writer.done()
+}
+
+function slotsOf(message: Message): Partial<Slots> {
+  switch (message.type) {
+    case "appendEntries":
+      return { index: message.previous.index, logTerm: message.previous.term, commit: message.leaderCommit }
+    case "appendAccepted":
+      return { index: message.matchIndex }
+    case "appendRejected":
+      return { flags: REFUSAL, index: message.previousIndex, hint: message.hint.index, logTerm: message.hint.term }
+    case "requestVote":
+      return {
+        flags: message.isTransfer ? TRANSFER : 0,
+        index: message.lastEntry.index,
+        logTerm: message.lastEntry.term,
+      }
+    case "requestPreVote":
+      return { index: message.lastEntry.index, logTerm: message.lastEntry.term }
+    case "voteResponse":
+    case "preVoteResponse":
+      return { flags: message.isGranted ? 0 : REFUSAL }
+    case "installSnapshot":
+      return { flags: SNAPSHOT }
+    case "heartbeat":
+      return { commit: message.leaderCommit, context: message.round }
+    case "heartbeatResponse":
+      return { context: message.round }
+    case "timeoutNow":
+      return {}
+    case "readIndex":
+      return { context: message.id }
+    case "readIndexResponse":
+      return { context: message.id, index: message.index }
+    default:
+      return unreachable(message)
+  }
 }
 
 /** Decodes a message; the data of entries are copied. Throws only `raft_message_malformed` (kind invalid). */
@@ -87,33 +115,62 @@ export function decodeRaftMessage(bytes: Uint8Array): Message {
   const reader = new ByteReader(plain, () => malformed("it is cut off"))
   const version = reader.uint8()
   if (version !== RAFT_MESSAGE_VERSION) throw malformed(`unknown version ${version}`)
-  const type = TYPES[readChoice(reader, TYPES.length, "message type")] as MessageType
-  const flags = readChoice(reader, FLAGS_END, "a flag in")
+  const message = readMessage(reader)
+  if (!reader.isAtEnd) throw malformed("something follows its end")
+  return message
+}
+
+function readMessage(reader: ByteReader): Message {
+  const number = reader.uint8()
+  const flags = reader.uint8()
+  const hasSnapshot = (flags & SNAPSHOT) !== 0
+  if (flags >= FLAGS_END || hasSnapshot !== (number === NUMBERS.installSnapshot)) throw malformed(`flags ${flags}`)
   const to = readNumber(reader)
   const from = readNumber(reader)
   const term = readNumber(reader)
   const logTerm = readNumber(reader)
   const index = readNumber(reader)
   const commit = readNumber(reader)
-  const rejectHint = readNumber(reader)
+  const hint = readNumber(reader)
   const context = readNumber(reader)
   const entries = reader.list(ENTRY_HEAD_BYTES, readEntry)
-  const snapshot = (flags & SNAPSHOT) === 0 ? undefined : readSnapshot(reader)
-  if (!reader.isAtEnd) throw malformed("something follows its end")
-  const [reject, force] = [(flags & REJECT) !== 0, (flags & FORCE) !== 0]
-  return { type, to, from, term, logTerm, index, entries, commit, reject, rejectHint, snapshot, context, force }
+  const entry = { index, term: logTerm }
+  const isGranted = (flags & REFUSAL) === 0
+  switch (number) {
+    case NUMBERS.appendEntries:
+      return { type: "appendEntries", from, to, term, previous: entry, entries, leaderCommit: commit }
+    case NUMBERS.appendAccepted:
+      return isGranted
+        ? { type: "appendAccepted", from, to, term, matchIndex: index }
+        : { type: "appendRejected", from, to, term, previousIndex: index, hint: { index: hint, term: logTerm } }
+    case NUMBERS.requestVote:
+      return { type: "requestVote", from, to, term, lastEntry: entry, isTransfer: (flags & TRANSFER) !== 0 }
+    case NUMBERS.voteResponse:
+      return { type: "voteResponse", from, to, term, isGranted }
+    case NUMBERS.requestPreVote:
+      return { type: "requestPreVote", from, to, term, lastEntry: entry }
+    case NUMBERS.preVoteResponse:
+      return { type: "preVoteResponse", from, to, term, isGranted }
+    case NUMBERS.installSnapshot:
+      return { type: "installSnapshot", from, to, term, snapshot: readSnapshot(reader) }
+    case NUMBERS.heartbeat:
+      return { type: "heartbeat", from, to, term, leaderCommit: commit, round: context }
+    case NUMBERS.heartbeatResponse:
+      return { type: "heartbeatResponse", from, to, term, round: context }
+    case NUMBERS.timeoutNow:
+      return { type: "timeoutNow", from, to, term }
+    case NUMBERS.readIndex:
+      return { type: "readIndex", from, to, term, id: context }
+    case NUMBERS.readIndexResponse:
+      return { type: "readIndexResponse", from, to, term, id: context, index }
+    default:
+      throw malformed(`message type ${number} is not known`)
+  }
 }
 
 function readNumber(reader: ByteReader): number {
   const value = reader.uint53()
   if (!Number.isSafeInteger(value)) throw malformed("a number is too large")
-  return value
-}
-
-/** A byte below `end`. */
-function readChoice(reader: ByteReader, end: number, what: string): number {
-  const value = reader.uint8()
-  if (value >= end) throw malformed(`${what} ${value} is not known`)
   return value
 }
 
@@ -133,42 +190,27 @@ function writeEntry(writer: ByteWriter, entry: Entry): void {
 function readEntry(reader: ByteReader): Entry {
   const term = readNumber(reader)
   const index = readNumber(reader)
-  const type = ENTRY_TYPES[readChoice(reader, ENTRY_TYPES.length, "entry type")] as EntryType
-  return { term, index, type, data: readData(reader) }
+  const type = ENTRY_TYPES[reader.uint8()]
+  if (type === undefined) throw malformed(`the type of entry ${index} is not known`)
+  return { index, term, type, data: readData(reader) }
 }
 
-function memberLists(conf: ConfState): (readonly NodeId[])[] {
-  return [conf.voters, conf.votersOutgoing, conf.learners, conf.learnersNext]
-}
-
-function snapshotLength({ confState, data }: Snapshot): number {
-  const lists = memberLists(confState).reduce((sum, list) => sum + 4 + list.length * NUMBER_BYTES, 0)
-  return 2 * NUMBER_BYTES + 1 + lists + 4 + data.length
-}
-
-function writeSnapshot(writer: ByteWriter, { index, term, confState, data }: Snapshot): void {
+function writeSnapshot(writer: ByteWriter, { index, term, configuration, data }: Snapshot): void {
   writer.uint53(index)
   writer.uint53(term)
-  writer.uint8(confState.autoLeave ? 1 : 0)
-  for (const list of memberLists(confState)) {
-    writer.list(list, (to, id) => to.uint53(id))
-  }
+  writer.uint8(0)
+  for (const ids of [configuration.voters, [], configuration.learners, []]) writer.list(ids, (to, id) => to.uint53(id))
   writer.bytes(data)
 }
 
 function readSnapshot(reader: ByteReader): Snapshot {
+  const readIds = (): NodeId[] => reader.list(NUMBER_BYTES, readNumber)
   const index = readNumber(reader)
   const term = readNumber(reader)
-  const autoLeave = readChoice(reader, 2, "a yes or no of") === 1
-  const ids = () => reader.list(NUMBER_BYTES, readNumber)
-  const confState: ConfState = {
-    voters: ids(),
-    votersOutgoing: ids(),
-    learners: ids(),
-    learnersNext: ids(),
-    autoLeave,
-  }
-  return { index, term, confState, data: readData(reader) }
+  const zero = reader.uint8()
+  const [voters, second, learners, fourth] = [readIds(), readIds(), readIds(), readIds()]
+  if (zero + second.length + fourth.length > 0) throw malformed("its configuration has more than voters and learners")
+  return { index, term, configuration: { voters, learners }, data: readData(reader) }
 }
 
 function malformed(why: string): OvlError {

@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
-import { message } from "../../raft/message.ts"
 import { openRaftTransport } from "./open-raft-transport.ts"
 
 test("a snapshot for a non-member is reported as lost asynchronously, other messages are not", async () => {
@@ -18,11 +17,11 @@ test("a snapshot for a non-member is reported as lost asynchronously, other mess
     random: systemRandom,
     log: silentLog,
   })
-  const confState = { voters: [1], votersOutgoing: [], learners: [2], learnersNext: [], autoLeave: false }
-  const snapshot = { index: 5, term: 1, confState, data: new Uint8Array() }
+  const configuration = { voters: [1], learners: [2] }
+  const snapshot = { index: 5, term: 1, configuration, data: new Uint8Array() }
   transport.send([
-    { ...message("MsgApp", 3), from: 1 },
-    { ...message("MsgSnap", 2, { snapshot }), from: 1 },
+    { type: "timeoutNow", from: 1, to: 3, term: 1 },
+    { type: "installSnapshot", from: 1, to: 2, term: 1, snapshot },
   ])
   expect(reported).toEqual([])
   await Promise.resolve()

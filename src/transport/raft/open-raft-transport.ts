@@ -4,10 +4,10 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { raftIdOf } from "../../model/node.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { CallContext, PeerIdentity } from "../peer.ts"
-import { decodeRaftMessage, isRaftWireMessage } from "./message-codec.ts"
+import { decodeRaftMessage } from "./message-codec.ts"
 import { RaftLink } from "./raft-link.ts"
 import {
   type PieceRequest,
@@ -45,10 +45,9 @@ class ConnectedRaftTransport implements RaftTransport {
 
   send(messages: readonly Message[]): void {
     for (const message of messages) {
-      if (message.from !== this.#options.self.raftId || !isRaftWireMessage(message)) continue
       const link = this.#links.get(message.to)
       if (link) link.push(message)
-      else if (message.type === "MsgSnap") this.#reportLostSnapshot(message.to)
+      else if (message.type === "installSnapshot") this.#reportLostSnapshot(message.to)
     }
   }
 

@@ -3,7 +3,7 @@
  * and for snapshot pieces, whose size must not delay the former. Logs each change of the connection state once.
  */
 import type { OvlError } from "../../base/errors.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 import { FRAME_HEAD_BYTES } from "../session/frames.ts"
 import type { PeerConnection } from "../peer.ts"
@@ -45,7 +45,7 @@ export class RaftLink {
       this.#options.log.error("Raft message exceeds the frame limit", { node: this.peer.nodeId })
       this.#countDropped(1)
     } else {
-      const queue = message.type === "MsgApp" || message.entries.length > 0 ? this.#entries : this.#control
+      const queue = message.type === "appendEntries" ? this.#entries : this.#control
       queue.push(message)
       if (isAwaited(message)) queue.flush()
     }
@@ -128,6 +128,6 @@ export class RaftLink {
 }
 
 /** All except an append without entries, which only carries the commit index and may be sent with the next write. */
-function isAwaited({ type, entries }: Message): boolean {
-  return type !== "MsgApp" || entries.length > 0
+function isAwaited(message: Message): boolean {
+  return message.type !== "appendEntries" || message.entries.length > 0
 }

@@ -8,7 +8,7 @@ import type { Clock } from "../../base/clock.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Random } from "../../base/random.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { CallContext, ClusterIdentity, ConnectOptions, PeerConnection, PeerHandler } from "../peer.ts"
 
@@ -56,7 +56,7 @@ export interface RaftTransportOptions {
    * Receives a message that is well-formed, addressed to this server, and sent by the server of the peer certificate.
    */
   onMessage: (message: Message) => void
-  /** Messages to this server were dropped: report `MsgUnreachable`. At most once per event-loop turn and server. */
+  /** Messages to this server were dropped. At most once per event-loop turn and server. */
   onUnreachable: (raftId: NodeId) => void
   /**
    * An open control connection to this server was closed by the peer, was reset or has timed out. If the server was the
@@ -75,8 +75,7 @@ export interface RaftTransportOptions {
 export interface RaftTransport {
   /**
    * Queues this server's messages for their receivers. Never throws or blocks. Silently drops messages for unknown
-   * peers (but calls `onUnreachable` for a snapshot), local messages (`isRaftWireMessage`), and messages of other
-   * servers.
+   * peers (but calls `onUnreachable` for a snapshot).
    */
   send(messages: readonly Message[]): void
   /**

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
-import { type Message, message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { PeerConnection } from "../peer.ts"
 import { decodeRaftMessage } from "./message-codec.ts"
 import { RaftSendQueue, RAFT_QUEUE_MAX_MESSAGES } from "./send-queue.ts"
@@ -83,8 +83,17 @@ class Fixture {
   }
 }
 
-const app = (index: number) => message("MsgApp", 2, { from: 1, index })
-const vote = (index: number) => message("MsgVote", 2, { from: 1, index })
+const ROUTE = { from: 1, to: 2 }
+const previous = { index: 1, term: 1 }
+const app = (term: number): Message => ({
+  type: "appendEntries",
+  ...ROUTE,
+  term,
+  previous,
+  entries: [],
+  leaderCommit: 0,
+})
+const vote = (term: number): Message => ({ type: "voteResponse", ...ROUTE, term, isGranted: true })
 
 test("a full queue drops the oldest append, and other messages only without appends", async () => {
   const queue = new Fixture()
@@ -97,8 +106,8 @@ test("a full queue drops the oldest append, and other messages only without appe
   expect(queue.givenUp).toBe(1 + RAFT_QUEUE_MAX_MESSAGES)
   queue.queue.push(vote(last))
   await queue.accept()
-  expect(queue.posted.map(({ type, index }) => `${type} ${index}`)).toEqual(
-    Array.from({ length: RAFT_QUEUE_MAX_MESSAGES }, (_, i) => `MsgVote ${i}`),
+  expect(queue.posted.map(({ type, term }) => `${type} ${term}`)).toEqual(
+    Array.from({ length: RAFT_QUEUE_MAX_MESSAGES }, (_, i) => `voteResponse ${i}`),
   )
   expect(queue.queue.queuedBytes).toBe(0)
 })
@@ -107,7 +116,7 @@ test("without appends, the oldest message is dropped", async () => {
   const queue = new Fixture()
   for (let i = 0; i < RAFT_QUEUE_MAX_MESSAGES + 3; i++) queue.queue.push(vote(i))
   await queue.accept()
-  expect([queue.givenUp, queue.posted[0]?.index, queue.posted.length]).toEqual([3, 3, RAFT_QUEUE_MAX_MESSAGES])
+  expect([queue.givenUp, queue.posted[0]?.term, queue.posted.length]).toEqual([3, 3, RAFT_QUEUE_MAX_MESSAGES])
 })
 
 test("a failed connection attempt drops the queue", async () => {
@@ -120,7 +129,7 @@ test("a failed connection attempt drops the queue", async () => {
   queue.queue.push(vote(2))
   queue.wait(500)
   await queue.accept()
-  expect(queue.posted.map(({ index }) => index)).toEqual([2])
+  expect(queue.posted.map(({ term }) => term)).toEqual([2])
   expect(queue.seen).toEqual(["not reached: peer_refused", "up"])
 })
 

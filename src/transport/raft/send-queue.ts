@@ -5,7 +5,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import type { Random } from "../../base/random.ts"
-import type { Message } from "../../raft/message.ts"
+import type { Message } from "../../raft/messages.ts"
 import type { PeerConnection } from "../peer.ts"
 import { encodeRaftMessage, raftMessageLength } from "./message-codec.ts"
 import { RAFT_POST_KIND } from "./raft-transport.ts"
@@ -168,7 +168,7 @@ export class RaftSendQueue {
   #dropExcess(): void {
     let givenUp = 0
     while (this.#queue.length > RAFT_QUEUE_MAX_MESSAGES || this.#queuedBytes > RAFT_QUEUE_MAX_BYTES) {
-      const oldest = this.#queue.findIndex(({ type }) => type === "MsgApp")
+      const oldest = this.#queue.findIndex(({ type }) => type === "appendEntries")
       const [dropped] = this.#queue.splice(Math.max(oldest, 0), 1)
       if (dropped === undefined) break
       this.#queuedBytes -= raftMessageLength(dropped)

@@ -1,0 +1,32 @@
+/** The messages between servers. All releases exchange them, so their meanings are fixed (docs/internals/raft.md). */
+
+import type { Entry, EntryId, NodeId, Snapshot } from "./types.ts"
+
+export type MessageBody =
+  | {
+      readonly type: "appendEntries"
+      readonly previous: EntryId
+      readonly entries: readonly Entry[]
+      readonly leaderCommit: number
+    }
+  | { readonly type: "appendAccepted"; readonly matchIndex: number }
+  | { readonly type: "appendRejected"; readonly previousIndex: number; readonly hint: EntryId }
+  | { readonly type: "requestVote"; readonly lastEntry: EntryId; readonly isTransfer: boolean }
+  | { readonly type: "voteResponse"; readonly isGranted: boolean }
+  | { readonly type: "requestPreVote"; readonly lastEntry: EntryId }
+  | { readonly type: "preVoteResponse"; readonly isGranted: boolean }
+  | { readonly type: "installSnapshot"; readonly snapshot: Snapshot }
+  | { readonly type: "heartbeat"; readonly leaderCommit: number; readonly round: number }
+  | { readonly type: "heartbeatResponse"; readonly round: number }
+  | { readonly type: "timeoutNow" }
+  | { readonly type: "readIndex"; readonly id: number }
+  | { readonly type: "readIndexResponse"; readonly id: number; readonly index: number }
+
+export type Message = MessageBody & {
+  readonly from: NodeId
+  readonly to: NodeId
+  /** The sender's term. A request for a pre-vote and its grant name the proposed term; `readIndex` has 0. */
+  readonly term: number
+}
+
+export type MessageOf<T extends Message["type"]> = Extract<Message, { readonly type: T }>

@@ -1,0 +1,106 @@
+/** The state that a server has in every role (figure 2), and how much of it is on disk. */
+
+import { assert } from "../base/assert.ts"
+import { isOnlyVoter } from "./configuration.ts"
+import { Log } from "./log.ts"
+import type { MessageBody } from "./messages.ts"
+import { Outbox } from "./outbox.ts"
+import type { Configuration, ConfirmedRead, NodeId, PersistentState, RaftOptions, Write } from "./types.ts"
+import { NONE } from "./types.ts"
+
+export class Server {
+  readonly id: NodeId
+  readonly log: Log
+  readonly outbox = new Outbox()
+  readonly random: RaftOptions["random"]
+  readonly snapshot: RaftOptions["snapshot"]
+  term: number
+  votedFor: NodeId
+  commitIndex = 0
+  appliedIndex: number
+  configuration: Configuration
+  confirmedReads: ConfirmedRead[] = []
+  /** The state in the running write, or else on disk. */
+  private lastWritten: PersistentState
+  /** `hasChanges` is false for a write that stores only a commit index. */
+  private runningWrite: { readonly write: Write; readonly hasChanges: boolean } | null = null
+
+  constructor(options: RaftOptions) {
+    this.id = options.id
+    this.log = new Log(options.log, options.appliedIndex)
+    this.random = options.random
+    this.snapshot = options.snapshot
+    this.term = options.state.term
+    this.votedFor = options.state.votedFor
+    this.appliedIndex = options.appliedIndex
+    this.configuration = options.configuration
+    this.lastWritten = options.state
+    this.commitUpTo(Math.max(options.state.commitIndex, options.appliedIndex))
+    if (isOnlyVoter(this.configuration, this.id) && this.configuration.learners.length === 0) {
+      // This disk is a majority, until the next change takes effect.
+      this.commitUpTo(Math.min(this.log.lastIndex(), this.log.nextChangeIndex))
+    }
+  }
+
+  enterTerm(term: number): void {
+    this.term = term
+    this.votedFor = NONE
+    this.outbox.dropHeld()
+  }
+
+  /** Has no effect for an index that is committed already. */
+  commitUpTo(index: number): void {
+    if (index <= this.commitIndex) return
+    assert(index <= this.log.lastIndex(), "commit index is beyond the log", index)
+    this.commitIndex = index
+  }
+
+  markApplied(index: number, configuration: Configuration): void {
+    assert(index <= this.commitIndex, "applied entry is not committed", index)
+    if (index < this.appliedIndex) return
+    this.appliedIndex = index
+    this.configuration = configuration
+    this.log.markApplied(index)
+  }
+
+  send(to: NodeId, body: MessageBody, term = this.term): void {
+    this.outbox.send({ from: this.id, to, term, ...body })
+  }
+
+  /** Sends once the present term, vote, entries and snapshot are on disk. */
+  sendWhenDurable(to: NodeId, body: MessageBody, term = this.term): void {
+    const answer = { from: this.id, to, term, ...body }
+    if (this.isDurable) this.outbox.send(answer)
+    else if (this.needsWrite) this.outbox.holdForNextWrite(answer)
+    else this.outbox.holdForRunningWrite(answer)
+  }
+
+  /** Whether term, vote, entries and snapshot are all on disk. */
+  get isDurable(): boolean {
+    return !this.needsWrite && !this.runningWrite?.hasChanges
+  }
+
+  get needsWrite(): boolean {
+    return this.term !== this.lastWritten.term || this.votedFor !== this.lastWritten.votedFor || this.log.needsWrite
+  }
+
+  beginWrite(): Write {
+    assert(!this.runningWrite, "a write is already running")
+    const hasChanges = this.needsWrite
+    const state = { term: this.term, votedFor: this.votedFor, commitIndex: this.commitIndex }
+    const write = { state, ...this.log.beginWrite() }
+    this.lastWritten = state
+    this.runningWrite = { write, hasChanges }
+    this.outbox.beginWrite()
+    return write
+  }
+
+  endWrite(): void {
+    assert(this.runningWrite, "no write is running")
+    const { snapshot } = this.runningWrite.write
+    this.runningWrite = null
+    this.log.endWrite()
+    this.outbox.endWrite()
+    if (snapshot) this.markApplied(snapshot.index, snapshot.configuration)
+  }
+}
