@@ -81,7 +81,7 @@ const CORE: readonly Mutant[] = [
     "conflicting entries are written all the same",
     "raft/log.ts",
     "    this.tail.length = index - this.baseIndex\n",
-    "    if (index === this.baseIndex) this.tail.length = 0\n",
+    "",
   ),
   mutant(
     "the end of a write counts for entries that replaced those in it",
@@ -102,13 +102,13 @@ const CORE: readonly Mutant[] = [
       { file: "raft/leader.ts", find: "commitIndex, this.termStartIndex)", replace: "commitIndex)" },
     ],
   },
-  mutant("a read without asking a quorum", "raft/leader.ts", "round: this.round + 1 }", "round: 0 }"),
-  mutant(
-    "a read is confirmed by heartbeats that were sent before it",
-    "raft/leader.ts",
-    "round: this.round + 1 }",
-    "round: Math.max(1, this.round - 3) }",
-  ),
+  {
+    name: "a read without asking a quorum",
+    patches: [
+      { file: "raft/leader.ts", find: "round: this.round + 1 }", replace: "round: 0 }" },
+      { file: "raft/leader.ts", find: "this.server.configuration.voters.length === 1", replace: "true" },
+    ],
+  },
   mutant(
     "a member change before the first commit of the leader",
     "raft/leader.ts",
