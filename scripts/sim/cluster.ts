@@ -139,6 +139,7 @@ export class SimCluster implements ClusterView, ServerHost {
       checkWrite(this.oracle, server, batch)
     })
     if (batch.installState !== null) this.situations.add("follower's log replaced by a snapshot")
+    if (batch.entries.some(({ type }) => type === "memberChange")) this.mayCrashNext(server)
   }
 
   afterWrite(server: SimServer): void {
@@ -252,6 +253,14 @@ export class SimCluster implements ClusterView, ServerHost {
       if (this.random.happens(0.3)) this.resetConnections(server)
       this.events.schedule(this.random.exponential(this.plan.process.downMs), () => this.restart(server))
     }
+  }
+
+  /** Between the write of a member change and that of its effect, where a crash at a random time rarely falls. */
+  private mayCrashNext(server: SimServer): void {
+    if (this.plan.process.crashEveryMs === 0 || !this.random.happens(0.25)) return
+    this.events.schedule(0, () => {
+      if (!this.faultsStopped) this.crashAndRestart([server])
+    })
   }
 
   private pause(server: SimServer): void {

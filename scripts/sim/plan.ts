@@ -87,7 +87,7 @@ const NEVER = 0
 export function drawPlan(random: SeededRandom, events: number | undefined): Plan {
   const sometimes = (rate: number, low: number, high: number) =>
     random.happens(rate) ? Math.round(random.between(low, high)) : NEVER
-  const voters = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5])
+  const voters = random.pick([1, 1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5])
   return {
     voters,
     events: events ?? random.pick([3_000, 6_000, 6_000, 12_000]),

@@ -23,7 +23,8 @@ export class Follower {
 
   tick(): void {
     this.ticksSinceLeader++
-    this.ticksToTimeout--
+    // A vote that waits for a slow disk has not had its chance yet.
+    if (this.leader !== NONE || this.server.isDurable) this.ticksToTimeout--
   }
 
   restartTimeout(): void {

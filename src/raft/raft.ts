@@ -13,8 +13,6 @@ import { Server } from "./server.ts"
 import type { Configuration, ConfirmedRead, MemberProgress, NodeId, RaftOptions, Role } from "./types.ts"
 import { NONE, type StoredLog, type Write } from "./types.ts"
 
-export type { RaftOptions }
-
 export class Raft {
   private readonly server: Server
   private current: Follower | Candidate | Leader
@@ -92,7 +90,7 @@ export class Raft {
     }
   }
 
-  /** The driver must drop a heartbeat whose commit index is beyond the log. */
+  /** The driver must stop at a heartbeat whose commit index is beyond the log: the disk has lost accepted entries. */
   receive(message: Message): void {
     if (this.isIgnored(message)) return
     if (message.term < this.term && message.type !== "readIndex") return this.answerEarlierTerm(message)

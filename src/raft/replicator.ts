@@ -67,7 +67,9 @@ export class Replicator {
     const { state } = this
     if (state.mode === "replicate" && matchIndex > this.matchIndex) releaseInFlight(state, matchIndex)
     this.matchIndex = Math.max(this.matchIndex, matchIndex)
-    const awaitedIndex = state.mode === "snapshot" ? state.snapshotIndex : this.nextIndex - 1
+    // The log may also continue an earlier snapshot, which the follower was still fetching when this one was offered.
+    const awaitedIndex =
+      state.mode === "snapshot" ? Math.min(state.snapshotIndex, this.server.log.firstIndex() - 1) : this.nextIndex - 1
     if (state.mode !== "replicate" && matchIndex >= awaitedIndex) {
       this.state = { mode: "replicate", inFlight: [], inFlightBytes: 0, stalledTicks: 0, isCheckDue: false }
     }

@@ -158,6 +158,15 @@ describe("votes and the disk", () => {
     net.at(1).write()
     expect(net.at(1).raft.role).toBe("leader")
   })
+
+  test("a voter whose vote waits for a slow disk starts no election of its own", () => {
+    const net = new Network(voters(1, 2))
+    net.at(2).raft.campaign()
+    net.at(1).isDiskPaused = true
+    net.settle()
+    net.tick(20, [1])
+    expect(net.at(1).raft).toMatchObject({ role: "follower", term: 2 })
+  })
 })
 
 describe("transfer of leadership", () => {

@@ -234,6 +234,20 @@ describe("snapshots", () => {
     expect(net.sent("installSnapshot")).toHaveLength(2)
   })
 
+  test("a follower that installs an earlier offer is fed from the log, without waiting for the later one", () => {
+    const { net, leader } = withCompactedEntry()
+    net.drops = ({ type }) => type === "installSnapshot"
+    net.tick(3)
+    net.propose(1)
+    leader.raft.snapshotFailed(3)
+    net.tick(1)
+    const [earlier, later] = net.sent("installSnapshot")
+    expect(later!.snapshot.index).toBeGreaterThan(earlier!.snapshot.index)
+    net.at(3).raft.receive(earlier!)
+    net.settle()
+    expect(leader.raft.progress(3)).toEqual({ mode: "replicate", matchIndex: later!.snapshot.index })
+  })
+
   test("a follower that has been silent for 12 ticks gets no offer", () => {
     const { net, leader } = withCompactedEntry()
     net.connectOnly(1, 2)

@@ -122,6 +122,19 @@ describe("member changes", () => {
     expect(answers).toMatchObject([{ isGranted: false }])
   })
 
+  test("a server refuses its only voter for a log below its commit index, or while it installs a snapshot", () => {
+    const configuration = { voters: [1], learners: [2] }
+    const request = (index: number) =>
+      ({ type: "requestVote", lastEntry: { index, term: 1 }, isTransfer: true }) as const
+    const committed = new Network(configuration).at(2)
+    committed.answer(1, 2, append([1, 1], [command(2, 2)], 2))
+    expect(committed.answer(1, 3, request(1))).toMatchObject([{ isGranted: false }])
+    const installing = new Network(configuration).at(2)
+    const snapshot = { index: 5, term: 2, configuration: voters(1, 2), data: DATA }
+    installing.receive(1, 2, { type: "installSnapshot", snapshot })
+    expect(installing.answer(1, 3, request(5))).toMatchObject([{ isGranted: false }])
+  })
+
   test("the only member starts with its log committed, up to the first change", () => {
     const { leader } = ledBy1(voters(1))
     leader.raft.propose([DATA])

@@ -114,6 +114,18 @@ test("on a full disk a single server refuses writes and retries deletions", asyn
   expect(at.keys()).toBe("d")
 })
 
+test("a single server whose files are replaced during its election refuses writes and changes", async () => {
+  const at = await bench([1])
+  at.driver.start()
+  at.driver.process()
+  const replaced = new OvlError("store_replaced", "the files were replaced", { kind: "unavailable" })
+  at.disk.replacedError = () => replaced
+  await at.disk.release()
+  at.propose(put("a"))
+  expect(at.events).toEqual(["put store_replaced"])
+  expect(at.driver.proposeMemberChange({ type: "addLearnerNode", id: 2, nodeId: "2" }, () => {})).toBe(replaced)
+})
+
 test("applied changes are flushed with a later write; after a crash only unflushed entries are applied again", async () => {
   const at = await bench([1])
   await lead(at)

@@ -61,13 +61,8 @@ function checkVote(oracle: Oracle, server: ObservedServer, m: Message): void {
   oracle.terms.recordVote(m.from, m.term, m.to)
 }
 
-/**
- * I12: an acknowledged entry is on disk and equals the leader's. An acknowledgement that waited for the disk while a later
- * term began may name an entry that was truncated meanwhile. That is harmless, as the later leader was elected by a majority
- * without that entry, so that the old leader cannot commit it.
- */
+/** I12: an acknowledged entry is on disk and equals the leader's. */
 function checkAcknowledged(oracle: Oracle, { disk, raft }: ObservedServer, m: MessageOf<"appendAccepted">): void {
-  if (m.term !== raft!.term) return
   if (disk.lastIndex() < m.matchIndex)
     violated("I12", `the disk of ${m.from} ends at ${disk.lastIndex()}: ${describeMessage(m)}`)
   // Entries that were compacted or replaced by a snapshot were committed.

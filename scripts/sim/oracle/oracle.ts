@@ -57,6 +57,12 @@ export class Oracle {
     if (server.appliedIndex !== disk.applied.index) {
       violated("I10", `${server.id} starts with ${server.appliedIndex} applied, on its disk is ${disk.applied.index}`)
     }
+    // The stored state may lack changes that were in force before the crash, so it says nothing about entries behind one.
+    const passed = entriesOf(disk, disk.applied.index + 1, raft.commitIndex - 1).find(
+      ({ type }) => type === "memberChange",
+    )
+    if (passed && raft.commitIndex > disk.persistent.commitIndex)
+      violated("I15", `${server.id} starts by committing ${raft.commitIndex}, behind the change at ${passed.index}`)
     if (raft.log.lastIndex() > disk.applied.index) this.situations.add("log replayed after a crash")
     this.checkStep(server)
   }

@@ -1,5 +1,5 @@
 /**
- * Delays appends without entries. They only tell a follower the commit index, which the next append does too, and while
+ * Delays appends without entries. They carry the commit index and check the follower's log, as the next append does. While
  * there are writes the next one follows soon: this saves up to half of all messages between servers.
  */
 import type { Clock } from "../../base/clock.ts"

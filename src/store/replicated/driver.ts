@@ -12,6 +12,7 @@ import { raftIdOf } from "../../model/node.ts"
 import type { Message } from "../../raft/messages.ts"
 import { Raft } from "../../raft/raft.ts"
 import type { EntryId, NodeId, Snapshot } from "../../raft/types.ts"
+import { COMMIT_BATCH_MAX_COMMANDS } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import type { FileCheck, Stage } from "../tables/backend.ts"
@@ -133,7 +134,10 @@ export class RaftDriver {
     this.#checkFiles()
     if (this.#failure) return
     this.#tick++
+    const { role, term } = this.#raft
     this.#raft.tick()
+    if (role === "leader" && this.#raft.role !== role)
+      this.#environment.log.warn("leader steps down: no answers from a majority", { term })
     this.#reads.tick()
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
     for (const id of this.members.nodes.keys())
@@ -165,7 +169,7 @@ export class RaftDriver {
 
   /** Like `propose`. */
   proposeMemberChange(change: MemberChange, settle: (error: OvlError | null) => void): OvlError | null {
-    if (this.#failure) return this.#failure
+    if (this.#failure || this.#replaced) return this.#failure ?? this.#replaced
     if (this.#raft.role !== "leader") return notLeader()
     const refusal = this.#raft.proposeMemberChange(encodeMemberChange(change), membersAfter(this.members, change))
     if (refusal !== null) return memberChangeBusy(refusal)
@@ -279,10 +283,11 @@ export class RaftDriver {
     if (this.#proposals.queued === 0) return
     if (this.#raft.role !== "leader") return this.isOnlyMember ? undefined : this.#proposals.refuseQueued(notLeader())
     // Proposals that arrive during a disk write share the next batch, and one append to each follower.
-    if (this.#batch || this.#raft.needsWrite) return
+    if (this.#batch) return
     if (this.isOnlyMember) this.#checkFiles()
     if (this.#replaced) return this.#proposals.refuseQueued(this.#replaced)
-    this.counters.proposals += this.#proposals.appendQueued(this.#raft, this.#tick)
+    const room = COMMIT_BATCH_MAX_COMMANDS - (this.#raft.log.lastIndex() - this.#disk.lastIndex())
+    if (room > 0) this.counters.proposals += this.#proposals.appendQueued(this.#raft, room, this.#tick)
   }
 
   /**
@@ -422,11 +427,7 @@ export class RaftDriver {
   #reportRole(): void {
     const before = this.#role.update(this.#raft)
     if (before === null) return
-    if (before.isLeader && !this.role.isLeader) {
-      this.#proposals.pending.restartTimeouts(this.#tick)
-      const { term } = this.role
-      if (term === before.term) this.#environment.log.warn("stepped down as leader without a successor", { term })
-    }
+    if (before.isLeader && !this.role.isLeader) this.#proposals.pending.restartTimeouts(this.#tick)
     this.#environment.onRole(this.role)
   }
 

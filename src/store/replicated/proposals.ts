@@ -1,7 +1,6 @@
 /** Follows each proposal from the queue through the log to its result. */
 import { assert } from "../../base/assert.ts"
 import type { OvlError } from "../../base/errors.ts"
-import { COMMIT_BATCH_MAX_COMMANDS } from "../limits.ts"
 import type { Raft } from "../../raft/raft.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import { outcomeUnknown } from "../errors.ts"
@@ -9,7 +8,7 @@ import { type EntryResult, PendingProposals } from "./pending-proposals.ts"
 import type { ProposalResult } from "./driver-environment.ts"
 import { ProposalQueue, type QueuedProposal } from "./proposal-queue.ts"
 
-/** Entries of one batch; more only if a single entry is larger. */
+/** Size of the proposals that are appended together; more only if a single entry is larger. */
 const RAFT_ROUND_MAX_BYTES = 1_048_576
 
 export class ProposalTracker {
@@ -27,9 +26,9 @@ export class ProposalTracker {
     return this.#queue.add(proposal, settle)
   }
 
-  /** Appends as many proposals to the log as fit into the next batch. Returns their number. */
-  appendQueued(raft: Raft, tick: number): number {
-    const batch = this.#queue.take(COMMIT_BATCH_MAX_COMMANDS, RAFT_ROUND_MAX_BYTES)
+  /** Appends at most `count` proposals to the log. Returns their number. */
+  appendQueued(raft: Raft, count: number, tick: number): number {
+    const batch = this.#queue.take(count, RAFT_ROUND_MAX_BYTES)
     if (!raft.propose(batch.map(({ data }) => data))) {
       // A leader transfer is under way, or too much is uncommitted: tried again later.
       this.#queue.putBack(batch)

@@ -127,7 +127,7 @@ export class RaftLink {
   }
 }
 
-/** All except an append without entries, which only carries the commit index and may be sent with the next write. */
+/** All except an append without entries, for which no write waits: it may be sent with the next write. */
 function isAwaited(message: Message): boolean {
   return message.type !== "appendEntries" || message.entries.length > 0
 }
