@@ -122,6 +122,8 @@ export class Guest {
   async resume(directory: string): Promise<void> {
     await this.cutPower()
     copyFileSync(join(directory, this.name), this.#file("qcow2"))
+    // The saved disk names its image by an absolute path, and the checkout may have moved since.
+    run("qemu-img", ["rebase", "-u", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
     await this.#start(["-loadvm", SNAPSHOT])
     await this.sh(`date -s @${Date.now() / 1_000}`)
   }
