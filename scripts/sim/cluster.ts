@@ -79,6 +79,10 @@ export class SimCluster implements ClusterView, ServerHost {
     this.planFaults()
   }
 
+  start(): void {
+    for (const server of this.servers) server.start()
+  }
+
   server(id: NodeId): SimServer | undefined {
     return this.servers.find((server) => server.id === id)
   }
@@ -88,7 +92,11 @@ export class SimCluster implements ClusterView, ServerHost {
     const { configurations } = this.oracle.committedLog
     const known = ({ id }: SimServer) =>
       configurations.all.some(({ voters, learners }) => voters.has(id) || learners.has(id))
-    return this.servers.find((server) => !known(server)) ?? this.add([])
+    const spare = this.servers.find((server) => !known(server))
+    if (spare) return spare
+    const added = this.add([])
+    added.start()
+    return added
   }
 
   private add(voters: NodeId[]): SimServer {
@@ -102,7 +110,6 @@ export class SimCluster implements ClusterView, ServerHost {
     if (slowMs > 0 && this.random.happens(0.3)) this.network.slow.set(id, slowMs)
     this.servers.push(server)
     this.oracle.addServer(server)
-    server.start()
     return server
   }
 

@@ -88,9 +88,11 @@ export function drawPlan(random: SeededRandom, events: number | undefined): Plan
   const sometimes = (rate: number, low: number, high: number) =>
     random.happens(rate) ? Math.round(random.between(low, high)) : NEVER
   const voters = random.pick([1, 1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5])
+  // Drawn in any case, so that `events` changes nothing else of the plan.
+  const planned = random.pick([3_000, 6_000, 6_000, 12_000])
   return {
     voters,
-    events: events ?? random.pick([3_000, 6_000, 6_000, 12_000]),
+    events: events ?? planned,
     network: {
       delayMs: random.pick([0.5, 2, 5, 20, 60]),
       lossRate: random.happens(0.5) ? random.between(0, 0.3) : 0,

@@ -125,7 +125,8 @@ export class SimServer {
 
   /** Crashes at once. `keep`: the write in progress reached the disk. */
   crash(keep: boolean): WriteBatch | null {
-    if (this.uncertainWrite !== null) this.disk.settle(this.uncertainWrite, keep)
+    // A write that is going to fail may still be in progress, and must not reach the disk twice.
+    if (this.uncertainWrite !== null && !this.disk.isWriting) this.disk.settle(this.uncertainWrite, keep)
     this.uncertainWrite = null
     const round = this.disk.crash(keep)
     this.driver = null

@@ -49,7 +49,12 @@ export function simulate({ seed, events, off, tune }: SimulationOptions): Simula
   let eventsRun = 0
   let failure: Failure | null = null
   try {
-    while (eventsRun < plan.events && cluster.events.runNext()) eventsRun++
+    cluster.start()
+    while (eventsRun < plan.events) {
+      // Counted first: a repetition must include the event that fails.
+      eventsRun++
+      cluster.events.runNext()
+    }
     checkConvergence(cluster)
   } catch (error) {
     const text =

@@ -56,6 +56,13 @@ test("one seed gives one simulation", async () => {
   expect(again).toEqual(first!)
 })
 
+test("the seed and the number of events that a failure prints repeat it", async () => {
+  const mutant = "a shorter log with the same last term wins"
+  const { seed, failure } = (await simulate({ count: 100, untilFailure: true, mutant })).at(-1)!
+  const [again] = await simulate({ first: seed, events: failure!.events, mutant })
+  expect(again!.failure?.trace).toEqual(failure!.trace)
+})
+
 test.each([
   ["the vote is not stored", "I11"],
   ["a follower acknowledges before its disk", "I12"],
