@@ -11,6 +11,8 @@ export interface HttpNode {
   readonly http: ServerAddress
   /** Name and run of the process, such as `server-1#3`: a restart gives it another one. */
   readonly source: string
+  /** It runs the latest release, not this build. */
+  readonly isReleased?: boolean
 }
 
 /** Packets that are dropped: those to the member, those from it, or both. */

@@ -37,12 +37,14 @@ export class OvlMember extends MachineMember {
   readonly status: HttpConnection
   readonly control: HttpConnection
   readonly program: string[]
+  readonly isReleased: boolean
 
-  constructor(node: TestNode, program = ovlCommand()) {
+  constructor(node: TestNode, released?: string) {
     const httpAddress = { namespace: `/proc/${node.machine.pid}/ns/net`, port: HTTP_PORT }
     super({ machine: node.machine, address: node.address, place: httpAddress, command: [] })
     this.node = node
-    this.program = program
+    this.isReleased = released !== undefined
+    this.program = released === undefined ? ovlCommand() : [released]
     this.status = new HttpConnection(httpAddress)
     this.control = new HttpConnection({ unix: node.machine.file("/run/ovl/ovl.sock") })
   }
@@ -75,13 +77,13 @@ export class OvlCluster implements ClusterUnderTest {
   }
 
   static async start({ servers, clients, released }: OvlClusterOptions): Promise<OvlCluster> {
-    const programOf = (index: number) => (released !== undefined && index % 2 === 1 ? [released] : undefined)
-    const serverNames = Array.from({ length: servers }, (_, i) => `${programOf(i) ? "released" : "server"}-${i + 1}`)
+    const releaseOf = (index: number) => (index % 2 === 1 ? released : undefined)
+    const serverNames = Array.from({ length: servers }, (_, i) => `${releaseOf(i) ? "released" : "server"}-${i + 1}`)
     const names = [...serverNames, ...Array.from({ length: clients }, (_, i) => `client-${i + 1}`)]
     const cluster = new OvlCluster(await TestCluster.start({ nodes: names, start: false }))
     try {
       const nodes = cluster.machines.nodes
-      for (const [i, node] of nodes.slice(0, servers).entries()) await cluster.addServer(node, programOf(i))
+      for (const [i, node] of nodes.slice(0, servers).entries()) await cluster.addServer(node, releaseOf(i))
       for (const node of nodes.slice(servers)) await cluster.#addClient(node)
       await cluster.settled()
       return cluster
@@ -97,8 +99,8 @@ export class OvlCluster implements ClusterUnderTest {
   }
 
   /** Adds a server; it may not vote yet when this resolves. */
-  async addServer(node: TestNode, program?: string[]): Promise<OvlMember> {
-    const member = new OvlMember(node, program)
+  async addServer(node: TestNode, released?: string): Promise<OvlMember> {
+    const member = new OvlMember(node, released)
     this.members.push(member)
     await this.#startEmpty(member)
     return member
