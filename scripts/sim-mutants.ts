@@ -11,7 +11,7 @@ import { inParallel } from "./in-parallel.ts"
 import { runWorker } from "./sim/worker-process.ts"
 import { MUTANTS } from "./sim/mutants.ts"
 
-/** Most mutants are caught within a hundred seeds; the rarest needs about ten thousand. */
+/** Most mutants are caught within a hundred seeds; the rarest need about a thousand. */
 const SEEDS = 20_000
 const JOBS = 2
 
