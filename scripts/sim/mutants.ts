@@ -63,7 +63,12 @@ const CORE: readonly Mutant[] = [
   ),
   early("a follower acknowledges before its disk", "appendAccepted"),
   early("a vote is given before it is stored", "voteResponse"),
-  mutant("the vote is not stored", "raft/server.ts", "votedFor: this.votedFor,", "votedFor: NONE,"),
+  mutant(
+    "the vote is not stored",
+    "raft/server.ts",
+    "const write = { state,",
+    "const write = { state: { ...state, votedFor: NONE },",
+  ),
   mutant("a shorter log with the same last term wins", "raft/election.ts", "lastEntry.index >= own.index", "true"),
   mutant(
     "conflicting entries are not truncated",
