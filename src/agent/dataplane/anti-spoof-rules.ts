@@ -76,7 +76,13 @@ export class AntiSpoofRules {
     const guarded = this.#bridges.get(ns)
     if (!guarded) return
     const before = ports.flatMap(({ device }) => guarded.removed.get(device) ?? guarded.ports.get(device) ?? [])
-    this.#o.kernel.changeAntiSpoofPorts(ns, before, ports)
+    try {
+      this.#o.kernel.changeAntiSpoofPorts(ns, before, ports)
+    } catch {
+      // Another program has removed or changed the rules, and the repair has not run yet. Other causes recur here.
+      const all = new Map([...guarded.ports, ...ports.map((port) => [port.device, port] as const)])
+      return this.install(ns, { ...guarded.state, ports: [...all.values()] })
+    }
     for (const port of ports) {
       guarded.removed.delete(port.device)
       guarded.ports.set(port.device, port)
