@@ -3,16 +3,9 @@
  * passes frames between the endpoint's interface and the tap device (docs/virtual-machines.md).
  */
 import { type NamespacePath, NETNS_DIRECTORY } from "./dataplane.ts"
-import type { EndpointRecord } from "./endpoint.ts"
 
-/** `owner.program` of a guest's endpoint; `owner.id` is the name of the tap device. */
-export const TAP_PROGRAM = "tap"
 /** Namespaces of workloads begin with `ovl-`, so these names cannot collide with theirs. */
 export const RELAY_PREFIX = "ovl_tap-"
-
-export function isGuest({ owner }: Pick<EndpointRecord, "owner">): boolean {
-  return owner?.program === TAP_PROGRAM
-}
 
 export function relayNamespace(tap: string): NamespacePath {
   return `${NETNS_DIRECTORY}/${RELAY_PREFIX}${tap}`

@@ -1,5 +1,6 @@
 /** The state that a guest's tap device and relay should have, as a function of the catalog. */
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
+import { attachmentOf } from "../model/endpoint-kind.ts"
 import { subnetOfAddress } from "../model/addresses/network-subnets.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
@@ -15,11 +16,12 @@ export function desiredGuest(
 ): GuestState | null {
   const network = catalog.networks.get(endpoint.networkId)
   const base = networkBase(catalog, endpoint.nodeId, endpoint.networkId)
-  if (!network || !base || !endpoint.owner) return null
+  const guest = attachmentOf(endpoint)
+  if (!network || !base || guest.kind !== "guest") return null
   return {
     endpointId: endpoint.id,
-    tap: endpoint.owner.id,
-    uid: endpoint.owner.uid ?? 0,
+    tap: guest.tap,
+    uid: guest.uid,
     overlayDevice: endpoint.ifname,
     egressDevice: endpoint.egress?.ifname ?? null,
     mac: endpoint.mac,

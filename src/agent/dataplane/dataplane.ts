@@ -18,7 +18,7 @@ import {
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/guest.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"

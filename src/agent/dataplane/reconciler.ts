@@ -4,6 +4,7 @@
  */
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
+import { rulesOf } from "../../model/endpoint-kind.ts"
 import {
   type EgressState,
   HOST_NAMESPACE,
@@ -88,9 +89,9 @@ export class Reconciler {
     const { kernel, catalog, onRenamed } = this.#o
     const { netns, ifname, mac } = port.workload
     const observed = kernel.observeInterface(netns, ifname)
-    // Interfaces of `run` workloads belong to ovl and get their own name again.
-    const isForeign = catalog.endpoints.get(id)?.origin === "attach"
-    if (!isForeign || observed?.alias === mark(id) || observed?.mac === mac) return observed
+    const endpoint = catalog.endpoints.get(id)
+    const keepsNewName = endpoint && rulesOf(endpoint).onRename === "record"
+    if (!keepsNewName || observed?.alias === mark(id) || observed?.mac === mac) return observed
     const renamed = kernel.observeMarked(netns, mark(id), mac)
     if (renamed === null) return observed
     port.workload = { ...port.workload, ifname: renamed.name }

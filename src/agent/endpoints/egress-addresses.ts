@@ -3,6 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
+import { endpointsOfKind } from "../../model/endpoint-kind.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
 import type { Egress, EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
@@ -127,9 +128,9 @@ export class EgressAddresses {
   #endpointsWithIpv6(endpoints: readonly EndpointRecord[]): Set<string> {
     const { kernel, replica } = this.#o
     const workloads = new Set<string>()
-    for (const { workload, networkId, origin } of this.#own()) {
+    for (const { workload, networkId } of endpointsOfKind(this.#own(), "workload")) {
       const network = replica.catalog.networks.get(networkId)
-      if (origin === "run" && network && !network.internal && hasIpv6Subnet(network)) workloads.add(foldName(workload))
+      if (network && !network.internal && hasIpv6Subnet(network)) workloads.add(foldName(workload))
     }
     const candidates = endpoints.filter(({ egress, workload }) => egress?.ip6 || workloads.has(foldName(workload)))
     if (candidates.length === 0 || kernel.ipv6Facts().missing !== null) return new Set()

@@ -3,6 +3,7 @@ import { asOvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Log } from "../../base/log.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import { kindOf } from "../../model/endpoint-kind.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
@@ -61,7 +62,7 @@ export class EgressMover {
       )
     }
     for (const { type, id, value } of changes)
-      if (type === "endpoint" && value?.nodeId === this.#o.nodeId && value.origin === "attach" && value.egress)
+      if (type === "endpoint" && value?.nodeId === this.#o.nodeId && kindOf(value) !== "workload" && value.egress)
         this.#attachedEgress.set(id, value)
   }
 

@@ -9,6 +9,7 @@ import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
+import { kindOf } from "../../model/endpoint-kind.ts"
 import { withoutPrefix } from "../../model/addresses/requested-address.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
@@ -258,7 +259,7 @@ export class EndpointCreator {
     )
     // A workload of `run` has IPv6 egress if any of its networks has IPv6.
     const hasIpv6 = addressesOf(endpoint).some((address) => familyOf(address) === 6)
-    if (target.origin === "run" && (hasIpv6 || endpoint.egress))
+    if (kindOf(endpoint) === "workload" && (hasIpv6 || endpoint.egress))
       await this.#egress
         .renumber()
         .catch((error) =>

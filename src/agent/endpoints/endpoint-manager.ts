@@ -7,7 +7,7 @@ import { readListeningSockets } from "../../linux/listening-sockets.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/guest.ts"
+import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { endpointNotFound } from "../../cluster/endpoints/errors.ts"
@@ -121,7 +121,7 @@ export class EndpointManager {
         hint: "run the command on that node",
       })
     }
-    if (own.some((each) => each.origin === "run"))
+    if (own.some((each) => kindOf(each) === "workload"))
       throw new OvlError(
         "endpoint_of_workload",
         `cannot detach ${reference}: it belongs to a workload started by \`ovl run\``,
@@ -153,21 +153,16 @@ export class EndpointManager {
   /** Withdraws all endpoints of a workload of `run`; there may be none, and an attach may have its name by now. */
   async withdrawWorkload(workload: string): Promise<void> {
     await this.#records.remove(
-      endpointsOnNode(this.#catalog, workload, this.#o.nodeId).filter(({ origin }) => origin === "run"),
+      endpointsOnNode(this.#catalog, workload, this.#o.nodeId).filter((each) => kindOf(each) === "workload"),
     )
   }
 
-  /**
-   * Withdraws endpoints whose namespace is gone. Workloads of `run` are ended by the workload manager, except at a
-   * start (`starting`). The namespace of a guest is created again.
-   */
+  /** Withdraws endpoints whose namespace is gone, if the rules of their kind say so. `starting`: the daemon starts. */
   async withdrawVanished(starting: boolean): Promise<void> {
     const { events } = this.#o
     const { presence } = this.#o.dataplane
     const vanished = (each: EndpointRecord) =>
-      (starting || each.origin === "attach") &&
-      !each.owner?.followed &&
-      !isGuest(each) &&
+      rulesOf(each)[starting ? "onRestart" : "onLoss"] === "withdraw" &&
       !presence.isAttaching(each) &&
       !presence.hasNamespace(each)
     // A removal may take longer than the time to the next check.

@@ -5,7 +5,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type ConnectSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/guest.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { AttachTarget } from "./attach-target.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"

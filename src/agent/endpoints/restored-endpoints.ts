@@ -10,7 +10,7 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { nodesWithout } from "../../model/features.ts"
-import { isGuest } from "../../model/guest.ts"
+import { rulesOf } from "../../model/endpoint-kind.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 
 export const RECORD_RETRY_MS = 1_000
@@ -36,7 +36,7 @@ export class RestoredEndpoints {
   of(workload: string): EndpointRecord[] {
     const { catalog, nodeId } = this.#o
     return [...catalog.endpointsOfWorkload(workload)].filter(
-      (each) => each.nodeId === nodeId && (each.origin === "run" || isGuest(each)),
+      (each) => each.nodeId === nodeId && rulesOf(each).onRestore === "rebind",
     )
   }
 

@@ -11,7 +11,7 @@ import { parseJsonOrNull } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/guest.ts"
+import { attachmentOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
@@ -107,12 +107,13 @@ export class SecureContainers {
 
   /** Guests and followed containers are tied to their endpoint, which ends with its network. */
   #follow(endpoint: EndpointRecord): void {
-    const { owner, workload } = endpoint
+    const attachment = attachmentOf(endpoint)
     const network = this.#o.catalog.networks.get(endpoint.networkId)
-    if (!network || !owner?.id || owner.followed || isGuest(endpoint)) return
+    if (!network || attachment.kind !== "container" || !attachment.owner.id) return
+    const { owner } = attachment
     const isSame = (each: SecureMark) => isOn(each, network.name) && isOf(each, owner, [])
     if (!network.secure) this.#remove(isSame)
-    else this.#mark(network, owner, this.#marks.find(isSame)?.workload ?? workload)
+    else this.#mark(network, owner, this.#marks.find(isSame)?.workload ?? endpoint.workload)
   }
 
   #mark(network: NetworkRecord, owner: EndpointOwner, workload: string): void {

@@ -9,7 +9,8 @@ import { ensureGuest, removeGuests, requireFreeTap, tapTaken } from "../../kerne
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest, relayNamespace, TAP_PROGRAM } from "../../model/guest.ts"
+import { type EndpointOfKind, endpointsOfKind, TAP_PROGRAM } from "../../model/endpoint-kind.ts"
+import { relayNamespace } from "../../model/guest.ts"
 import { checkTapName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
@@ -68,7 +69,7 @@ export class GuestManager {
       const owner = { program: TAP_PROGRAM, id: tap, ifname: tap, ...user }
       const netns = this.#ensureRelay(tap)
       const endpoint = await this.#o.endpoints.attach({ ...spec, name: spec.name ?? tap, netns, owner })
-      const { failure } = this.#ensure(endpoint)
+      const { failure } = this.#ensure(endpoint, tap)
       if (failure === null) return endpoint
       await this.#o.endpoints.detach(endpoint.id)
       throw failure
@@ -92,9 +93,9 @@ export class GuestManager {
     if (this.#isChecking || this.#isClosed) return
     this.#isChecking = true
     try {
-      const endpoints = candidates.filter(({ owner }) => !this.#attaching.has(owner!.id))
+      const endpoints = endpointsOfKind(candidates, "guest").filter(({ tap }) => !this.#attaching.has(tap))
       this.#restoreRelays(endpoints)
-      for (const endpoint of endpoints) this.#ensure(endpoint)
+      for (const endpoint of endpoints) this.#ensure(endpoint, endpoint.tap)
     } finally {
       this.#isChecking = false
     }
@@ -139,12 +140,12 @@ export class GuestManager {
     for (const { server } of this.#guests.values()) server?.close()
   }
 
-  #endpoints(): EndpointRecord[] {
-    return this.#o.catalog.endpointsOfNode(this.#o.nodeId).filter(isGuest)
+  #endpoints(): EndpointOfKind<"guest">[] {
+    return endpointsOfKind(this.#o.catalog.endpointsOfNode(this.#o.nodeId), "guest")
   }
 
   #isInUse(tap: string): boolean {
-    return this.#attaching.has(tap) || this.#endpoints().some(({ owner }) => owner!.id === tap)
+    return this.#attaching.has(tap) || this.#endpoints().some((each) => each.tap === tap)
   }
 
   /** Returns the path of the namespace. */
@@ -159,12 +160,12 @@ export class GuestManager {
     return this.#o.kernel.identify(netns!) !== netnsId
   }
 
-  #restoreRelays(endpoints: readonly EndpointRecord[]): void {
+  #restoreRelays(endpoints: readonly EndpointOfKind<"guest">[]): void {
     const { restoredEndpoints, log } = this.#o
     try {
       const lost = endpoints.filter((each) => this.#hasLostRelay(each))
       restoredEndpoints.rebind(
-        lost.map(({ workload, owner }) => ({ name: workload, netns: this.#ensureRelay(owner!.id) })),
+        lost.map(({ workload, tap }) => ({ name: workload, netns: this.#ensureRelay(tap) })),
         lost.length > 0,
       )
       for (const { workload } of lost) void restoredEndpoints.record(workload)
@@ -173,8 +174,8 @@ export class GuestManager {
     }
   }
 
-  #ensure(endpoint: EndpointRecord): Guest {
-    const guest = this.#guests.get(endpoint.id) ?? { tap: endpoint.owner!.id, server: null, failure: null }
+  #ensure(endpoint: EndpointRecord, tap: string): Guest {
+    const guest = this.#guests.get(endpoint.id) ?? { tap, server: null, failure: null }
     this.#guests.delete(endpoint.id)
     this.#guests.set(endpoint.id, guest)
     this.#scheduleCheck()

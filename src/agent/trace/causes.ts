@@ -1,7 +1,7 @@
 /** Finds the first broken step of a trace and its cause. Pure. */
 import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
-import { isGuest } from "../../model/guest.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { addressesIn, type Loss, lossOf, type Step, type TraceFacts } from "./steps.ts"
 import { subnetOf } from "./trace-plan.ts"

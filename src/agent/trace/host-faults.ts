@@ -6,7 +6,7 @@ import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/guest.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
 import { NetlinkSocket, neigh } from "../../netlink/index.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
 

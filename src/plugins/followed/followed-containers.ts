@@ -12,6 +12,7 @@ import type { Log } from "../../base/log.ts"
 import type { EndpointUpdate } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
+import { type EndpointOfKind, endpointsOfKind } from "../../model/endpoint-kind.ts"
 import { type ContainerManager, findRunning } from "./container-managers.ts"
 
 /** Time between two checks of the namespaces. There is no timer without followed endpoints. */
@@ -64,18 +65,18 @@ export class FollowedContainers {
   #check(): void {
     const { node, dataplane } = this.#o
     clearTimeout(this.#timer)
-    const followed = node.catalog.endpointsOfNode(node.id).filter(({ owner }) => owner?.followed)
+    const followed = endpointsOfKind(node.catalog.endpointsOfNode(node.id), "followed")
     if (this.#closed || followed.length === 0) return
     this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS)
     for (const endpoint of followed) {
       if (this.#waiting.has(endpoint.id) || dataplane.presence.hasNamespace(endpoint)) continue
       this.#waiting.add(endpoint.id)
-      void this.#awaitContainer(endpoint.id).then(() => this.#waiting.delete(endpoint.id))
+      void this.#awaitContainer(endpoint).then(() => this.#waiting.delete(endpoint.id))
     }
   }
 
   /** Returns when the endpoint is in its container again, or gone. Never throws. */
-  async #awaitContainer(id: string): Promise<void> {
+  async #awaitContainer({ id, program, container }: EndpointOfKind<"followed">): Promise<void> {
     const { node, log } = this.#o
     const endedAt = performance.now()
     const seen = { unknownSince: null }
@@ -86,7 +87,7 @@ export class FollowedContainers {
       endpoint = node.catalog.endpoints.get(id)
     ) {
       try {
-        if (await this.#follow(endpoint, seen)) return
+        if (await this.#follow(endpoint, { program, container }, seen)) return
       } catch (error) {
         const why = messageOf(error)
         if (why !== reported) log.warn("cannot follow a container, will retry", { endpoint: endpoint.name, why })
@@ -99,14 +100,18 @@ export class FollowedContainers {
   }
 
   /** One step; true if the endpoint is in its container. */
-  async #follow(endpoint: EndpointRecord, seen: { unknownSince: number | null }): Promise<boolean> {
-    const { id, owner, netns } = endpoint
+  async #follow(
+    endpoint: EndpointRecord,
+    { program, container }: { program: string; container: string },
+    seen: { unknownSince: number | null },
+  ): Promise<boolean> {
+    const { id, netns } = endpoint
     if (netns !== null) await this.#update({ id, netns: null, netnsId: null, state: "pending" })
-    const manager = this.#o.managers.find(({ program }) => program === owner!.program)
+    const manager = this.#o.managers.find((each) => each.program === program)
     if (!manager?.isPresent()) return false
-    const found = await manager.find(owner!.id)
+    const found = await manager.find(container)
     // Docker and Podman also find another container whose id begins with the name.
-    if (found?.name !== owner!.id) {
+    if (found?.name !== container) {
       seen.unknownSince ??= performance.now()
       if (performance.now() - seen.unknownSince >= manager.goneAfterMs) await this.#o.node.detach(id)
       return false

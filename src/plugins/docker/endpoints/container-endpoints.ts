@@ -4,6 +4,7 @@
  */
 import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts"
+import { kindOf } from "../../../model/endpoint-kind.ts"
 import { HOST_NAMESPACE } from "../../../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import { type DockerNetwork, nullIfNotFound } from "../docker-api.ts"
@@ -208,7 +209,9 @@ export class ContainerEndpoints {
 
   #own(): EndpointRecord[] {
     const { node } = this.#c
-    return node.catalog.endpointsOfNode(node.id).filter(({ owner }) => owner?.program === PROGRAM && !owner.followed)
+    return node.catalog
+      .endpointsOfNode(node.id)
+      .filter((each) => kindOf(each) === "container" && each.owner?.program === PROGRAM)
   }
 
   #unbound(networkId: string, addresses: string[]): EndpointRecord[] {

@@ -1,0 +1,75 @@
+/**
+ * The kinds of endpoint, and what a node does with each. The kind is not stored: `attachmentOf` derives it from the
+ * record, and nothing else does.
+ */
+import type { EndpointOwner, EndpointRecord } from "./endpoint.ts"
+
+/** `owner.program` of a guest's endpoint; `owner.id` is the name of the tap device. */
+export const TAP_PROGRAM = "tap"
+
+/** What an endpoint is attached to. */
+export type Attachment =
+  /** The namespace that `ovl run` created. */
+  | { kind: "workload" }
+  /** A namespace of `attach --netns` or `attach --pid`. */
+  | { kind: "namespace" }
+  /** A container whose runtime asked for the endpoint. `owner.id` is empty until Docker has named its container. */
+  | { kind: "container"; owner: EndpointOwner }
+  /** A container of `attach --container`, by its name. The record has no namespace while the container is stopped. */
+  | { kind: "followed"; program: string; container: string }
+  /** A virtual machine behind a tap device, which `uid` may open besides root. The record's namespace is the relay. */
+  | { kind: "guest"; tap: string; uid: number }
+
+export type EndpointKind = Attachment["kind"]
+type Stored = Pick<EndpointRecord, "origin" | "owner">
+
+export function attachmentOf({ origin, owner }: Stored): Attachment {
+  if (origin === "run") return { kind: "workload" }
+  if (!owner) return { kind: "namespace" }
+  if (owner.program === TAP_PROGRAM) return { kind: "guest", tap: owner.id, uid: owner.uid ?? 0 }
+  if (owner.followed) return { kind: "followed", program: owner.program, container: owner.id }
+  return { kind: "container", owner }
+}
+
+export function kindOf(endpoint: Stored): EndpointKind {
+  return attachmentOf(endpoint).kind
+}
+
+export function isGuest(endpoint: Stored): boolean {
+  return kindOf(endpoint) === "guest"
+}
+
+export type EndpointOfKind<Kind extends EndpointKind> = EndpointRecord & Extract<Attachment, { kind: Kind }>
+
+/** The endpoints of one kind, each with the fields of its attachment. */
+export function endpointsOfKind<Kind extends EndpointKind>(
+  endpoints: readonly EndpointRecord[],
+  kind: Kind,
+): EndpointOfKind<Kind>[] {
+  return endpoints
+    .filter((each) => kindOf(each) === kind)
+    .map((each) => ({ ...each, ...attachmentOf(each) }) as EndpointOfKind<Kind>)
+}
+
+export interface KindRules {
+  /** The namespace ends while the daemon runs. Unless the endpoint is withdrawn, the manager of its kind acts. */
+  onLoss: "withdraw" | "end-workload" | "await-container" | "recreate"
+  /** The daemon starts, has restored what it can, and the namespace is missing. */
+  onRestart: "withdraw" | "keep"
+  /** ovl has created the namespace again, as after a reboot. `rebind`: the endpoint moves into the new one. */
+  onRestore: "rebind" | "ignore"
+  /** Another program renames the interface. */
+  onRename: "revert" | "record"
+}
+
+const KIND_RULES: Record<EndpointKind, KindRules> = {
+  workload: { onLoss: "end-workload", onRestart: "withdraw", onRestore: "rebind", onRename: "revert" },
+  namespace: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore", onRename: "record" },
+  container: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore", onRename: "record" },
+  followed: { onLoss: "await-container", onRestart: "keep", onRestore: "ignore", onRename: "record" },
+  guest: { onLoss: "recreate", onRestart: "keep", onRestore: "rebind", onRename: "record" },
+}
+
+export function rulesOf(endpoint: Stored): KindRules {
+  return KIND_RULES[kindOf(endpoint)]
+}
