@@ -31,7 +31,8 @@ function isInput(path: string): boolean {
 function inputsHash(commit: string): string {
   const files = [...new Bun.Glob("src/**/*").scanSync({ cwd: ROOT })].filter(isInput)
   files.push(
-    ...new Bun.Glob("scripts/notices/**/*").scanSync({ cwd: ROOT }),
+    ...new Bun.Glob("scripts/notices/*").scanSync({ cwd: ROOT }),
+    ...new Bun.Glob("licenses/*").scanSync({ cwd: ROOT }),
     "LICENSE",
     "labs/red-green.yaml",
     "package.json",

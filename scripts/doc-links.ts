@@ -9,11 +9,11 @@ import { dirname, join, normalize } from "node:path"
 const LINE_MAX_CHARS = 200
 const PAGES = ["*.md", "{docs,labs,src}/**/*.md"]
 /** Tests contain samples of broken references. */
-const SOURCES = ["{src,scripts,test}/**/!(*.test).{ts,c,sh}"]
+const SOURCES = ["{src,scripts,test,bench}/**/!(*.test).{ts,c,sh}"]
 
 const LINK = /\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]+))?\)/g
 /** In a code span; patterns and placeholders, as in `src/<folder>`, are left out. */
-const REPOSITORY_PATH = /`((?:src|scripts|test|docs|labs|schemas)\/[\w./-]+)`/g
+const REPOSITORY_PATH = /`((?:src|scripts|test|bench|docs|labs|schemas)\/[\w./-]+)`/g
 /** Without the generated pages, which `staleReference` checks. */
 const PAGE_NAME = /\bdocs\/(?!reference\/)[\w/-]+\.md\b/g
 

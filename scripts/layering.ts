@@ -196,7 +196,7 @@ function readSources(root: string, folder: string): Map<string, string> {
 /** Reads the sources of the project at `root` and checks them. Returns one line for each violation. */
 export function checkTree(root: string): string[] {
   const sources = readSources(root, "src")
-  const all = ["src", "scripts", "test"].flatMap((folder) =>
+  const all = ["src", "scripts", "test", "bench"].flatMap((folder) =>
     [...readSources(root, folder)].map(([path, text]): [string, string] => [`${folder}/${path}`, text]),
   )
   return [

@@ -6,6 +6,7 @@
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { delimiter, join } from "node:path"
+import { FORGET_RUN, SANDBOX_VARIABLE } from "../test/support/environment.ts"
 
 export interface Tally {
   passed: number
@@ -35,16 +36,6 @@ export interface TestRun extends Tally {
   /** Processor time of the process and its descendants. */
   processorSeconds: number
 }
-
-/**
- * Unmounts what the new mount namespace has inherited below /run. Such mounts disappear when the real machine removes them,
- * which would look like a change of this machine.
- */
-export const FORGET_RUN =
-  "{ cut -d' ' -f5 /proc/self/mountinfo | grep '^/run/' | tac | xargs -r umount -n -l 2>/dev/null || true; }"
-
-/** Set in the sandbox. */
-export const SANDBOX_VARIABLE = "TEST_SANDBOX"
 
 /**
  * The first process of the sandbox: network, mount, process and host-name namespaces with an empty /run, in which ovl's

@@ -18,9 +18,9 @@ import { join } from "node:path"
 import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { ROOT } from "./compile.ts"
-import { inParallel } from "./in-parallel.ts"
+import { inParallel } from "../test/support/in-parallel.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
-import { guestKernel } from "./vm/kernel.ts"
+import { guestKernel } from "../test/vm/kernel.ts"
 
 /** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
 const TEST_TIMEOUT_MS = 120_000
@@ -85,7 +85,7 @@ async function main(): Promise<Tally> {
   })
   const total = emptyTally()
   const isWhole = wanted.length === 0 && values.pattern === undefined
-  const unit = [...testFiles("src", wanted), ...testFiles("scripts", wanted)]
+  const unit = [...testFiles("src", wanted), ...testFiles("bench", wanted)]
   const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
   const runsAlone = (file: string) => RUNS_ALONE.test(sourceOf(file))
   // Prepared here: they may need a package registry, which cannot be reached from the sandbox.

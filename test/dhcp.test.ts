@@ -1,6 +1,6 @@
 /** Replies to guests that real clients rarely cause; `e2e/guests.test.ts` has the usual ones. */
 import { expect, test } from "bun:test"
-import { SeededRandom } from "../scripts/seeded-random.ts"
+import { SeededRandom } from "./support/seeded-random.ts"
 import type { GuestLease } from "../src/model/guest.ts"
 import { answerGuest } from "../src/packets/dhcp/answer.ts"
 

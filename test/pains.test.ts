@@ -41,7 +41,7 @@ function markedTitles(source: string): { title: string; numbers: number[] }[] {
 }
 
 function filesWithMarks(): Map<string, ReturnType<typeof markedTitles>> {
-  const paths = [...new Bun.Glob("{src,test,scripts}/**/*.{ts,tsx}").scanSync({ cwd: ROOT })]
+  const paths = [...new Bun.Glob("{src,test,scripts,bench}/**/*.{ts,tsx}").scanSync({ cwd: ROOT })]
   const sources = paths.sort().map((path) => [path, readFileSync(join(ROOT, path), "utf8")] as const)
   return new Map(sources.flatMap(([path, text]) => (text.includes("(pain ") ? [[path, markedTitles(text)]] : [])))
 }

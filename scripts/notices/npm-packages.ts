@@ -11,9 +11,9 @@ const NOTICE_FILE = /^(notice|copyright)/i
 /** Releases whose manifest names the MIT licence and whose authors publish no text of it. */
 const MIT_WITHOUT_TEXT = new Set(["weak-lru-cache@1.2.2"])
 
-/** A standard licence text that is kept in `texts`. */
+/** A standard licence text that is kept in `licenses`. */
 export function standardText(name: "MIT" | "LGPL-2" | "LGPL-2.1"): string {
-  return readFileSync(join(import.meta.dir, "texts", name), "utf8")
+  return readFileSync(join(import.meta.dir, "../../licenses", name), "utf8")
 }
 
 /** `inputs` are absolute paths. Throws if a package has no licence text. */

@@ -4,14 +4,14 @@
  */
 // Runs alone: a busy machine adds faults to those that are planned
 import { expect, test } from "bun:test"
-import { EtcdCluster } from "../../scripts/chaos/etcd-cluster.ts"
-import { OvlCluster } from "../../scripts/chaos/ovl-cluster.ts"
-import { FAULTS, type FaultKind, planFaults } from "../../scripts/chaos/fault-plan.ts"
-import { saveRun } from "../../scripts/chaos/saved-runs.ts"
-import { runChaos } from "../../scripts/chaos/run.ts"
-import { SeededRandom } from "../../scripts/seeded-random.ts"
-import { StreamFollowers } from "../../scripts/chaos/stream-followers.ts"
-import type { ClusterUnderTest } from "../../scripts/chaos/cluster-under-test.ts"
+import { EtcdCluster } from "./etcd-cluster.ts"
+import { OvlCluster } from "./ovl-cluster.ts"
+import { FAULTS, type FaultKind, planFaults } from "./fault-plan.ts"
+import { saveRun } from "./saved-runs.ts"
+import { runChaos } from "./run.ts"
+import { SeededRandom } from "../support/seeded-random.ts"
+import { StreamFollowers } from "./stream-followers.ts"
+import type { ClusterUnderTest } from "./cluster-under-test.ts"
 import { describeAsRoot } from "../support/netns.ts"
 
 const MEMBERS = 3

@@ -1,12 +1,12 @@
 /** The judges of chaos runs find the bug of each incorrect store, and none in a correct one. */
 import { expect, test } from "bun:test"
-import { KvClients, readAll } from "../../scripts/chaos/kv-clients.ts"
-import { judgeRecorded } from "../../scripts/chaos/judge-run.ts"
-import { LockClients } from "../../scripts/chaos/lock-clients.ts"
-import { becomesTrue } from "../../scripts/chaos/eventually.ts"
-import { HistoryRecorder } from "../../scripts/chaos/recorder.ts"
-import { SeededRandom } from "../../scripts/seeded-random.ts"
-import { BlockingQueries } from "../../scripts/chaos/blocking-queries.ts"
+import { KvClients, readAll } from "./kv-clients.ts"
+import { judgeRecorded } from "./judge-run.ts"
+import { LockClients } from "./lock-clients.ts"
+import { becomesTrue } from "./eventually.ts"
+import { HistoryRecorder } from "./recorder.ts"
+import { SeededRandom } from "../support/seeded-random.ts"
+import { BlockingQueries } from "./blocking-queries.ts"
 import { type Wrong, WrongStore } from "./wrong-store.ts"
 
 const CLIENTS = 12

@@ -2,8 +2,8 @@
  * A store in one process that looks like a cluster of ovl nodes to clients (keys, transactions, locks and blocking queries, on
  * a port for each node) and has one chosen bug, or none.
  */
-import { consulApi } from "../../scripts/chaos/consul-api.ts"
-import type { HttpNode } from "../../scripts/chaos/cluster-under-test.ts"
+import { consulApi } from "./consul-api.ts"
+import type { HttpNode } from "./cluster-under-test.ts"
 
 export type Wrong =
   | "nothing"

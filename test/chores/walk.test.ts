@@ -1,10 +1,10 @@
 /** The short form of `make chores`. */
 import { expect } from "bun:test"
-import { OLD_RELEASE } from "../../scripts/chores/model.ts"
-import { planSteps } from "../../scripts/chores/plan.ts"
-import { programsOf } from "../../scripts/chores/programs.ts"
-import { describeFailure, saveFailure } from "../../scripts/chores/report.ts"
-import { walk } from "../../scripts/chores/walk.ts"
+import { OLD_RELEASE } from "./model.ts"
+import { planSteps } from "./plan.ts"
+import { programsOf } from "./programs.ts"
+import { describeFailure, saveFailure } from "./report.ts"
+import { walk } from "./walk.ts"
 import { releasedProgram } from "../compat/released.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
 

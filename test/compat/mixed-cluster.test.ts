@@ -3,7 +3,7 @@
  * node is upgraded in place and taken back, while a pair of workloads talks and keys are written.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { becomesTrue } from "../../scripts/chaos/eventually.ts"
+import { becomesTrue } from "../chaos/eventually.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Background, until } from "../support/machine.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"

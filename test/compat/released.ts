@@ -5,7 +5,7 @@
 import { spawnSync } from "node:child_process"
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs"
 import { join } from "node:path"
-import { ROOT } from "../../scripts/compile.ts"
+import { ROOT } from "../support/environment.ts"
 
 /** Oldest first. */
 const COMMITS = {

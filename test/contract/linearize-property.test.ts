@@ -4,14 +4,14 @@
  */
 import { expect, test } from "bun:test"
 import fc from "fast-check"
-import { check } from "../../scripts/linearize/checker.ts"
-import type { Operation } from "../../scripts/linearize/history.ts"
-import { judgeStore } from "../../scripts/linearize/judge.ts"
-import { type KvAnswer, type KvCall, kvModel } from "../../scripts/linearize/kv.ts"
-import type { Model } from "../../scripts/linearize/model.ts"
-import { type RegisterAnswer, type RegisterCall, registerModel } from "../../scripts/linearize/register.ts"
-import { checkByBruteForce } from "../../scripts/linearize/testing/brute-force.ts"
-import { simulate, type Turn } from "../../scripts/linearize/testing/simulate.ts"
+import { check } from "../linearize/checker.ts"
+import type { Operation } from "../linearize/history.ts"
+import { judgeStore } from "../linearize/judge.ts"
+import { type KvAnswer, type KvCall, kvModel } from "../linearize/kv.ts"
+import type { Model } from "../linearize/model.ts"
+import { type RegisterAnswer, type RegisterCall, registerModel } from "../linearize/register.ts"
+import { checkByBruteForce } from "../linearize/testing/brute-force.ts"
+import { simulate, type Turn } from "../linearize/testing/simulate.ts"
 
 const limits = { maxStates: 100_000, stop: () => false }
 const options = { limits, explain: false }

@@ -1,6 +1,6 @@
 /** What the tunnel reads: messages of other nodes, and the answers of both implementations of WireGuard. Fuzzed. */
 import { expect, test } from "bun:test"
-import { SeededRandom } from "../../scripts/seeded-random.ts"
+import { SeededRandom } from "../support/seeded-random.ts"
 import { decodeHello, decodeProbe, encodeHello, encodeProbe, type Hello } from "../../src/agent/tunnel/messages.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { errnoOf, parseDevice, setRequest } from "../../src/kernel/tunnel/uapi.ts"

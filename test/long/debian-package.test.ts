@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import { version } from "../../package.json"
-import { ROOT } from "../../scripts/compile.ts"
+import { ROOT } from "../support/environment.ts"
 import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/machine.ts"

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
-import { ROOT } from "../../scripts/compile.ts"
+import { ROOT } from "../support/environment.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { DockerHost } from "../support/docker-host.ts"
 import { until } from "../support/machine.ts"

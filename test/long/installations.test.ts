@@ -4,7 +4,7 @@
  */
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { join } from "node:path"
-import { ROOT } from "../../scripts/compile.ts"
+import { ROOT } from "../support/environment.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot, run } from "../support/netns.ts"
 import { OWN_SYSTEM } from "../support/own-system.ts"

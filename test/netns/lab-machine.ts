@@ -7,7 +7,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import type { LabVerify } from "../../src/model/lab.ts"
 import { ovlCommand } from "../support/cluster.ts"
-import { FORGET_RUN } from "../../scripts/test-process.ts"
+import { FORGET_RUN } from "../support/environment.ts"
 
 const SETUP = [
   FORGET_RUN,

@@ -1,7 +1,7 @@
 /** The short form of `make powercut`: power cuts of real daemons. A disk with delayed flushes shows that losses are detected. */
 import { expect } from "bun:test"
-import { judge, type Summary } from "../../scripts/powercut/judge.ts"
-import { type RecordingOptions, record } from "../../scripts/powercut/recording.ts"
+import { judge, type Summary } from "./judge.ts"
+import { type RecordingOptions, record } from "./recording.ts"
 import { NOT_ROOT, testUnless } from "../support/needs.ts"
 
 const TEST_TIMEOUT_MS = 120_000

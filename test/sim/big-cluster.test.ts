@@ -1,6 +1,6 @@
 /** The short form of `make big-cluster`. Tasks take no processor time in it, so a busy machine changes nothing. */
 import { expect, test } from "bun:test"
-import { runSimulation } from "../../scripts/big-cluster/run.ts"
+import { runSimulation } from "../big-cluster/run.ts"
 import { PACER_TURN_MS } from "../../src/cluster/stream/stream-pacer.ts"
 
 const SIZE = { nodes: 300, agents: 2, networks: 30, networksPerNode: 2, endpoints: 900, attachesPerSecond: 10 }

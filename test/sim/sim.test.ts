@@ -3,16 +3,16 @@
  * found fastest, and reports an outdated patch.
  */
 import { expect, test } from "bun:test"
-import { EventQueue } from "../../scripts/sim/event-queue.ts"
-import { SeededRandom } from "../../scripts/seeded-random.ts"
-import { SituationCounts } from "../../scripts/sim/coverage.ts"
-import { inParallel } from "../../scripts/in-parallel.ts"
-import { runWorker } from "../../scripts/sim/worker-process.ts"
-import type { SimulationResult } from "../../scripts/sim/simulation.ts"
-import { MUTANTS } from "../../scripts/sim/mutants.ts"
-import { patchedTexts, StalePatch } from "../../scripts/sim/patches.ts"
-import { tuningPatches } from "../../scripts/sim/tuning.ts"
-import type { WorkerOutput, WorkerTask } from "../../scripts/sim/worker.ts"
+import { EventQueue } from "./event-queue.ts"
+import { SeededRandom } from "../support/seeded-random.ts"
+import { SituationCounts } from "./coverage.ts"
+import { inParallel } from "../support/in-parallel.ts"
+import { runWorker } from "./worker-process.ts"
+import type { SimulationResult } from "./simulation.ts"
+import { MUTANTS } from "./mutants.ts"
+import { patchedTexts, StalePatch } from "./patches.ts"
+import { tuningPatches } from "./tuning.ts"
+import type { WorkerOutput, WorkerTask } from "./worker.ts"
 
 /** So many meet every situation. */
 const SIMULATIONS = 300

@@ -1,7 +1,7 @@
 /** A CNI runtime whose calls are killed at random moments, and that never calls DEL. */
 import { expect } from "bun:test"
 import { writeFileSync } from "node:fs"
-import { SeededRandom } from "../../scripts/seeded-random.ts"
+import { SeededRandom } from "./seeded-random.ts"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
 import { until } from "./machine.ts"

@@ -5,7 +5,7 @@
 import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { constants, tmpdir } from "node:os"
 import { join } from "node:path"
-import { FORGET_RUN } from "../../scripts/test-process.ts"
+import { FORGET_RUN } from "./environment.ts"
 
 /** Exit status and output of a program. */
 export interface CommandResult {

@@ -1,6 +1,6 @@
 /** Runs before the test files in every process of `bun test` (bunfig.toml). */
 import fc from "fast-check"
-import { SANDBOX_VARIABLE } from "../../scripts/test-process.ts"
+import { SANDBOX_VARIABLE } from "./environment.ts"
 import { isRoot } from "./needs.ts"
 import { SEED } from "./seed.ts"
 

@@ -1,5 +1,5 @@
 /** The seed of all property tests and fuzzing: fixed, so that every run tests the same input. `SEED=N` chooses another. */
-import { SeededRandom } from "../../scripts/seeded-random.ts"
+import { SeededRandom } from "./seeded-random.ts"
 
 const text = process.env.SEED || "1"
 if (!/^-?\d{1,10}$/.test(text)) throw new Error(`SEED=${text}: not an integer`)

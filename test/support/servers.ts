@@ -1,6 +1,6 @@
 /** Clusters of several servers: starting them, and reading their state. */
 import { join } from "node:path"
-import { eventually } from "../../scripts/chaos/eventually.ts"
+import { eventually } from "../chaos/eventually.ts"
 import type { RaftView } from "../../src/model/raft.ts"
 import { TestCluster, type TestNode } from "./cluster.ts"
 import { type CommandResult, until } from "./machine.ts"

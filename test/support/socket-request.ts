@@ -3,7 +3,7 @@
  * processor time: tests that poll the state of a node would otherwise spend most of their time on that.
  */
 import { dlopen, ptr } from "bun:ffi"
-import { type HttpResponse, parseResponse } from "../../scripts/http-connection.ts"
+import { type HttpResponse, parseResponse } from "./http-connection.ts"
 import { AF_UNIX, close, recv, send, setsockopt, SOCK_CLOEXEC, SOL_SOCKET, socket } from "../../src/linux/libc.ts"
 
 const SOCK_STREAM = 1

@@ -2,7 +2,7 @@
 // Runs alone: a network is replaced between two commands that follow each other at once.
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
-import { ROOT } from "../../../scripts/compile.ts"
+import { ROOT } from "../../support/environment.ts"
 import { composeOnTwoHosts } from "../../support/compose.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
 import { until } from "../../support/machine.ts"

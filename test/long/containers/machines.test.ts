@@ -1,7 +1,7 @@
 /** `make containers`: `attach --container` with LXC and systemd-machined. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
-import { ROOT } from "../../../scripts/compile.ts"
+import { ROOT } from "../../support/environment.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { until } from "../../support/machine.ts"
 import { describeAsRoot } from "../../support/netns.ts"

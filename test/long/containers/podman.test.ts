@@ -1,7 +1,7 @@
 /** `make containers`: Debian's Podman by CNI, and a current one by netavark. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
-import { ROOT } from "../../../scripts/compile.ts"
+import { ROOT } from "../../support/environment.ts"
 import type { EndpointView } from "../../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { until } from "../../support/machine.ts"

@@ -1,0 +1,130 @@
+/** Docker's commands on a network of ovl, alternating with a bridge network of the same engine. */
+import { bareIp } from "../src/model/addresses/ip.ts"
+import { type DockerHost, whyNoDocker } from "../test/support/docker-host.ts"
+import { type DockerLab, startDockerLab } from "../test/support/docker-lab.ts"
+import { Pinger } from "../test/support/pinger.ts"
+import type { Benchmark, Context, Row } from "./benchmark.ts"
+import { workloadNamespace } from "./nodes.ts"
+import { isAnswered } from "./ping.ts"
+import { faultRow, type Pair, pairedRow, slowestRow } from "./rows.ts"
+import { timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
+
+const PAIRS = 12
+const PINGS = { short: 50, long: 200 }
+const PARALLEL = 50
+const PING_TIMEOUT_MS = 1_000
+const NEW_NETWORKS = 5
+
+async function run({ long }: Context): Promise<Row[]> {
+  const missing = whyNoDocker()
+  if (missing !== null) throw new Error(missing)
+  const lab = await startDockerLab()
+  try {
+    const { one, two } = lab
+    one.node.ovl("network create red --subnet 10.65.0.0/16")
+    two.docker("network create local")
+    for (const host of [one, two]) await host.hasNetwork("red")
+    one.node.ovl("run -d --network red --name peer")
+    for (const network of ["red", "local"]) two.run(`first-${network}`, `--network ${network}`)
+    return [
+      await runRow(two),
+      await connectRow(two),
+      await mirrorRow(lab),
+      ...(await parallelRows(lab, long ? PINGS.long : PINGS.short)),
+    ]
+  } finally {
+    await lab.close()
+  }
+}
+
+/** Asynchronous, so that the daemons' logs are read meanwhile. */
+async function command({ node }: DockerHost, line: string): Promise<void> {
+  const { status, stderr } = await node.machine.start(`docker ${line}`).ended
+  if (status !== 0) throw new Error(`docker ${line}: ${stderr}`)
+}
+
+function runRow(host: DockerHost): Promise<Row> {
+  return besideBridge("`docker run -d`", async (network) => {
+    const ms = await timed(() => command(host, `run -d --name timed --network ${network} busybox sleep 600`))
+    await command(host, "rm -f timed")
+    return ms
+  })
+}
+
+/** The container has a resolver and a default route already, and keeps them: the gateway is chosen by name. */
+function connectRow(host: DockerHost): Promise<Row> {
+  host.docker("network create base")
+  host.run("connected", "--network base")
+  return besideBridge("`docker network connect`", async (network) => {
+    const ms = await timed(() => command(host, `network connect ${network} connected`))
+    await command(host, `network disconnect ${network} connected`)
+    return ms
+  })
+}
+
+async function besideBridge(what: string, measure: (network: string) => Promise<number>): Promise<Row> {
+  const pairs: Pair[] = []
+  for (let n = 0; n < PAIRS; n++) pairs.push([await measure("red"), await measure("local")])
+  return pairedRow(what, "ms", `a bridge network of ${versioned("Docker", ["dockerd", "--version"])}`, pairs)
+}
+
+async function mirrorRow({ one, two }: DockerLab): Promise<Row> {
+  const times: number[] = []
+  for (let n = 0; n < NEW_NETWORKS; n++) {
+    one.node.ovl(`network create new${n}`)
+    times.push(await timed(() => two.hasNetwork(`new${n}`)))
+    two.docker(`network rm new${n}`)
+    times.push(await timed(() => two.hasNetwork(`new${n}`)))
+  }
+  const what = "until Docker lists a network, after `ovl network create` on another host or after `docker network rm`"
+  return slowestRow(what, "ms", times)
+}
+
+/** Starts PARALLEL containers at a time, half on each host. The other host pings each once, when its `run` returns. */
+async function parallelRows({ one, two }: DockerLab, count: number): Promise<Row[]> {
+  two.node.ovl("run -d --network red --name peer2")
+  const sides = [
+    { host: one, pinger: new Pinger(workloadNamespace(two.node, "peer2")) },
+    { host: two, pinger: new Pinger(workloadNamespace(one.node, "peer")) },
+  ]
+  const results: StartResult[] = []
+  while (results.length < count) {
+    for (const { host } of sides) host.removeContainers()
+    const starts = Array.from({ length: PARALLEL }, (_, n) => startAndPing(sides[n % 2]!, `c${results.length + n}`))
+    results.push(...(await Promise.all(starts)))
+  }
+  for (const { pinger } of sides) pinger.close()
+  const countOf = (kind: StartResult) => results.filter((each) => each === kind).length
+  const failed = countOf("failed")
+  return [
+    faultRow(`failed \`docker run -d\`, ${PARALLEL} at a time on two hosts`, failed, results.length),
+    faultRow(
+      "first pings from the other host to these containers that were lost",
+      countOf("lost"),
+      results.length - failed,
+    ),
+  ]
+}
+
+type StartResult = "failed" | "lost" | "answered"
+
+async function startAndPing(
+  { host, pinger }: { host: DockerHost; pinger: Pinger },
+  name: string,
+): Promise<StartResult> {
+  const { status, stderr } = await host.node.machine.start(
+    `docker run -d --name ${name} --network red busybox sleep 600`,
+  ).ended
+  if (status !== 0) {
+    console.error(stderr.trim())
+    return "failed"
+  }
+  return (await isAnswered(pinger, bareIp(host.node.endpoint(name).ip), PING_TIMEOUT_MS)) ? "answered" : "lost"
+}
+
+export const docker: Benchmark = {
+  name: "docker",
+  summary: "docker run and docker network connect beside a bridge network; parallel starts and their first ping",
+  run,
+}

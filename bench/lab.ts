@@ -1,0 +1,38 @@
+/** `ovl lab up` and `ovl lab verify` on a machine of its own. */
+import { ovlCommand } from "../test/support/cluster.ts"
+import { Machine, scratchDirectory } from "../test/support/machine.ts"
+import type { Benchmark, Row } from "./benchmark.ts"
+import { medianRow } from "./rows.ts"
+import { timed } from "./statistics.ts"
+
+const ROUNDS = 3
+const TIMEOUT_MS = 60_000
+
+async function run(): Promise<Row[]> {
+  const scratch = scratchDirectory()
+  const machine = await Machine.start("bench")
+  try {
+    // The lab keeps its data below /var/lib: a private directory on the real disk.
+    machine.run(`mount --bind ${scratch.path} /var/lib`)
+    const seconds: number[] = []
+    for (let round = 0; round < ROUNDS; round++) {
+      const ms = await timed(() => {
+        ovl(machine, "lab up")
+        ovl(machine, "lab verify")
+      })
+      seconds.push(ms / 1000)
+      ovl(machine, "lab down")
+    }
+    return [medianRow("`ovl lab up` and `ovl lab verify`", "s", seconds)]
+  } finally {
+    await machine.close()
+    scratch.remove()
+  }
+}
+
+/** Throws unless the exit status is 0. */
+function ovl(machine: Machine, line: string): void {
+  machine.run([...ovlCommand(), ...line.split(" ")], { timeoutMs: TIMEOUT_MS })
+}
+
+export const lab: Benchmark = { name: "lab", summary: "`ovl lab up` from nothing to verified", run }

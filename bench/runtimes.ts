@@ -1,0 +1,74 @@
+/** Whole processes, as a runtime or a user starts them: CNI's ADD beside the reference plugin, and `ovl version` beside docker. */
+import { writeFileSync } from "node:fs"
+import type { TestNode } from "../test/support/cluster.ts"
+import type { Benchmark, Row } from "./benchmark.ts"
+import { withCluster } from "./nodes.ts"
+import { type Pair, pairedRow } from "./rows.ts"
+import { Shell } from "./shell.ts"
+import { timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
+
+const ROUNDS = 40
+const WARM_UP_ROUNDS = 10
+/** Of Debian's package containernetworking-plugins. */
+const PLUGINS = "/usr/lib/cni"
+/** What ovl gives a container too: an address, a default route and NAT. */
+const BRIDGE = {
+  type: "bridge",
+  isDefaultGateway: true,
+  ipMasq: true,
+  ipam: { type: "host-local", subnet: "10.65.10.0/24", dataDir: "/run/ipam" },
+}
+
+/** Returns the duration in ms. */
+type Measurement = (round: number) => Promise<number>
+
+function run(): Promise<Row[]> {
+  return withCluster({ nodes: ["ovl"] }, async (cluster) => {
+    const [node, other] = [cluster.node("ovl"), await cluster.addNode("reference")]
+    node.ovl("network create red --subnet 10.65.10.0/24")
+    const [shell, otherShell] = [new Shell(node.machine), new Shell(other.machine)]
+    const ovl = node.program.join(" ")
+    const start = (line: string) => () => timed(() => shell.run(`${line} >/dev/null`))
+    try {
+      const adds = await alternate(
+        adding(node, shell, ovl, { type: "ovl" }),
+        adding(other, otherShell, `${PLUGINS}/bridge`, BRIDGE),
+      )
+      const starts = await alternate(start(`${ovl} version`), start("docker --version"))
+      const plugins = versioned("CNI plugins", ["dpkg-query", "--show", "containernetworking-plugins"])
+      return [
+        pairedRow("CNI ADD, the whole process", "ms", `\`bridge\` with NAT, of ${plugins}`, adds),
+        pairedRow("`ovl version`, the whole process", "ms", `\`--version\` of ${versioned("docker")}`, starts),
+      ]
+    } finally {
+      await Promise.all([shell.close(), otherShell.close()])
+    }
+  })
+}
+
+/** The first container stays, and with it the network. */
+function adding({ machine }: TestNode, shell: Shell, plugin: string, config: object): Measurement {
+  writeFileSync(machine.file("/run/red.json"), JSON.stringify({ cniVersion: "1.0.0", name: "red", ...config }))
+  return async (round) => {
+    const id = `c${round}`
+    const variables = `CNI_CONTAINERID=${id} CNI_NETNS=/run/netns/${id} CNI_IFNAME=eth0 CNI_PATH=${PLUGINS}`
+    const call = (command: string) => `CNI_COMMAND=${command} ${variables} ${plugin} </run/red.json >/dev/null`
+    await shell.run(`ip netns add ${id}`)
+    const duration = await timed(() => shell.run(call("ADD")))
+    if (round > 0) await shell.run(call("DEL"))
+    return duration
+  }
+}
+
+async function alternate(ovl: Measurement, reference: Measurement): Promise<Pair[]> {
+  const pairs: Pair[] = []
+  for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) pairs.push([await ovl(round), await reference(round)])
+  return pairs.slice(WARM_UP_ROUNDS)
+}
+
+export const runtimes: Benchmark = {
+  name: "runtimes",
+  summary: "CNI ADD beside the reference bridge plugin; ovl version beside docker's client",
+  run,
+}

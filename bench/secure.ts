@@ -1,0 +1,79 @@
+/** A secure network beside a bare WireGuard tunnel between the same two hosts, and the loss during a key rotation. */
+import type { TestNode } from "../test/support/cluster.ts"
+import { addressOf, PingStream } from "../test/support/tunnel.ts"
+import type { Benchmark, Row } from "./benchmark.ts"
+import { IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
+import { withCluster } from "./nodes.ts"
+import { faultRow, type Pair, pairedRow } from "./rows.ts"
+import { median, timed } from "./statistics.ts"
+import { versioned } from "./versions.ts"
+
+const LATENCY_ROUNDS = 15
+const PINGS_PER_ROUND = 50
+const BARE_PORT = 51_820
+const bareAddress = (at: number) => `10.99.0.${at + 1}`
+
+async function run(): Promise<Row[]> {
+  return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async (cluster) => {
+    const [sender, receiver] = cluster.nodes as [TestNode, TestNode]
+    sender.ovl("network create vault --secure")
+    sender.ovl("run -d --network vault --name sender")
+    receiver.ovl("run -d --network vault --name receiver")
+    const { implementation } = sender.status().tunnel!
+    const inKernel = implementation === "kernel"
+    buildBareTunnel([sender, receiver], inKernel)
+    await startReceiver(receiver.machine, "ovl-receiver").waitForOutput("Server listening")
+    await receiver.machine.start(`iperf3 --server --forceflush --port ${IPERF_PORT}`).waitForOutput("Server listening")
+    const from = { sender: sender.machine, port: IPERF_PORT }
+    const secure: Path = { ...from, netns: "ovl-sender", to: addressOf(sender, "receiver") }
+    const bare: Path = { ...from, netns: null, to: bareAddress(1) }
+    const beside = `a bare tunnel of ${inKernel ? "the kernel's WireGuard" : versioned("wireguard-go")}`
+    return [
+      throughputRow("TCP through a secure network", beside, inPairs(secure, bare)),
+      latencyRow(secure, bare, beside),
+      ...(await rotationRows(sender)),
+    ]
+  })
+}
+
+/** From host to host, with the default MTU. In a session of its own like ovl's, as the scheduler groups by session. */
+function buildBareTunnel(nodes: readonly [TestNode, TestNode], inKernel: boolean): void {
+  const keys = nodes.map(({ machine }) => machine.sh("wg genkey | tee /run/bare.key | wg pubkey").trim())
+  for (const [at, { machine }] of nodes.entries()) {
+    const peer = `peer ${keys[1 - at]} allowed-ips ${bareAddress(1 - at)} endpoint ${nodes[1 - at]!.address}:${BARE_PORT}`
+    machine.sh(`set -e
+      ${inKernel ? "ip link add bare type wireguard" : "setsid -w wireguard-go bare"}
+      wg set bare private-key /run/bare.key listen-port ${BARE_PORT} ${peer}
+      ip addr add ${bareAddress(at)}/24 dev bare
+      ip link set bare up`)
+  }
+}
+
+function roundTripMs({ sender, netns, to }: Path): number {
+  const output = sender.run(
+    `${netns === null ? "" : `ip netns exec ${netns}`} ping -n -i 0.002 -c ${PINGS_PER_ROUND} ${to}`,
+  )
+  return median([...output.matchAll(/time=([\d.]+) ms/g)].map(([, ms]) => Number(ms)))
+}
+
+function latencyRow(secure: Path, bare: Path, beside: string): Row {
+  const pairs = Array.from({ length: LATENCY_ROUNDS }, (): Pair => [roundTripMs(secure), roundTripMs(bare)])
+  return pairedRow(`round trip through a secure network, in runs of ${PINGS_PER_ROUND} pings`, "ms", beside, pairs)
+}
+
+async function rotationRows(sender: TestNode): Promise<Row[]> {
+  const stream = new PingStream(sender, "sender", "receiver")
+  await stream.flows()
+  const ms = await timed(() => sender.ovl("node rotate-key --all"))
+  const lost = await stream.stop()
+  return [
+    { what: "`ovl node rotate-key --all` with two nodes, once", unit: "s", ovl: ms / 1_000 },
+    faultRow("pings lost during that key rotation", lost.length, stream.requests),
+  ]
+}
+
+export const secure: Benchmark = {
+  name: "secure",
+  summary: "a secure network beside a bare WireGuard tunnel, and key rotation",
+  run,
+}

@@ -1,0 +1,19 @@
+/** Time and timers of the simulated host whose task is running. */
+import type { Clock } from "../../../src/base/clock.ts"
+import type { Random } from "../../../src/base/random.ts"
+import { SeededRandom } from "../../support/seeded-random.ts"
+import { Host } from "../host.ts"
+
+const START = Date.now()
+const random = new SeededRandom(1)
+
+export const systemClock: Clock = {
+  now: () => START + Host.current.now,
+  monotonic: () => Host.current.now,
+  // As `setTimeout`, which waits for at least a millisecond.
+  after: (ms, callback) => Host.current.after(Math.max(1, ms), callback),
+}
+
+export const systemRandom: Random = {
+  bytes: (length) => new Uint8Array(length).map(() => random.below(256)),
+}

@@ -1,0 +1,133 @@
+/** Executes a fault plan on a cluster and ends each fault after its time. */
+import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
+import { HttpConnection } from "../support/http-connection.ts"
+import { type Fault, type Round, roundText, type Target } from "./fault-plan.ts"
+import type { Member, ClusterUnderTest } from "./cluster-under-test.ts"
+
+const ALL_ADDRESSES = "0.0.0.0/0"
+/** More than RAFT_LOG_MAX_BYTES, in values just below the size limit. */
+const FLOOD_BYTES = 72_000_000
+const FLOOD_VALUE_BYTES = 500_000
+const FLOOD_KEYS = 4
+const FLOOD_TIMEOUT_MS = 30_000
+const FLOOD_PAUSE_MS = 100
+
+export interface NemesisOptions {
+  cluster: ClusterUnderTest
+  rounds: readonly Round[]
+  say: (line: string) => void
+}
+
+export interface NemesisCounts {
+  rounds: number
+  /** Transfers, replacements and floods that the cluster could not complete. */
+  refused: number
+  leaderChanges: number
+}
+
+/** Resolves when every member runs and is connected. */
+export async function runNemesis(options: NemesisOptions): Promise<NemesisCounts> {
+  const { cluster, rounds, say } = options
+  const counts: NemesisCounts = { rounds: 0, refused: 0, leaderChanges: 0 }
+  let leader = await cluster.leader()
+  for (const [number, round] of rounds.entries()) {
+    const now = await cluster.leader()
+    if (now !== null && now !== leader) counts.leaderChanges++
+    leader = now ?? leader
+    say(`${number + 1} of ${rounds.length}: ${roundText(round)} (${now?.name ?? "no member"} leads)`)
+    const done = await Promise.allSettled(round.faults.map((fault) => applyFault(cluster, fault, round.holdMs, now)))
+    for (const one of done) {
+      if (one.status === "fulfilled") continue
+      counts.refused++
+      say(`  not done: ${(one.reason as Error).message}`)
+    }
+    counts.rounds++
+    await Bun.sleep(round.restMs)
+  }
+  return counts
+}
+
+/** Starts the fault, waits, and ends it, also after an error. */
+async function applyFault(
+  cluster: ClusterUnderTest,
+  fault: Fault,
+  holdMs: number,
+  leader: Member | null,
+): Promise<void> {
+  const { members } = cluster
+  const resolve = (target: Target): Member =>
+    target === "leader" ? (leader ?? members[0]!) : members[target % members.length]!
+  const during = async (
+    victims: Iterable<Member>,
+    begin: (one: Member) => Promise<void>,
+    end: (one: Member) => Promise<void>,
+  ) => {
+    const all = [...new Set(victims)]
+    try {
+      await Promise.all(all.map(begin))
+      await Bun.sleep(holdMs)
+    } finally {
+      await Promise.all(all.map(end))
+    }
+  }
+  const heal = (one: Member) => one.heal()
+  const addresses = (group: readonly Member[]) => group.map((one) => one.address)
+  switch (fault.kind) {
+    case "kill":
+    case "kill-all": {
+      const victims = fault.kind === "kill" ? fault.targets.map(resolve) : members
+      return during(
+        victims,
+        (one) => one.kill(),
+        (one) => one.start(),
+      )
+    }
+    case "pause":
+      return during(
+        fault.targets.map(resolve),
+        (one) => one.pause(),
+        (one) => one.resume(),
+      )
+    case "cut": {
+      const victim = resolve(fault.target)
+      const others = members.filter((one) => one !== victim).slice(0, fault.others)
+      return during([victim], (one) => one.cut(addresses(others), fault.direction), heal)
+    }
+    case "isolate":
+      return during([resolve(fault.target)], (one) => one.cut([ALL_ADDRESSES], fault.direction), heal)
+    case "split": {
+      const ordered = fault.order.map(resolve)
+      const [group, rest] = [ordered.slice(0, fault.size), ordered.slice(fault.size)]
+      return during(group, (one) => one.cut(addresses(rest), "both"), heal)
+    }
+    case "transfer":
+      await cluster.transfer(resolve(fault.target))
+      return Bun.sleep(holdMs)
+    case "replace":
+      return cluster.replace(resolve(fault.target))
+    case "flood": {
+      const victim = resolve(fault.target)
+      const flood = () => writeFlood(cluster, victim)
+      await victim.kill()
+      return flood().finally(() => victim.start())
+    }
+  }
+}
+
+/** Writes through the other members. Throws if the volume is not reached in time. */
+async function writeFlood({ api: dialect, members }: ClusterUnderTest, dead: Member): Promise<void> {
+  const connections = members.filter((member) => member !== dead).map((member) => new HttpConnection(member.http))
+  const end = performance.now() + FLOOD_TIMEOUT_MS
+  let written = 0
+  for (let number = 0; written < FLOOD_BYTES && performance.now() < end; number++) {
+    const value = String(number).padStart(FLOOD_VALUE_BYTES, "flood ")
+    const call = { op: "put", key: `flood/${number % FLOOD_KEYS}`, value } as const
+    const request = { call, form: "plain", consistency: "default" } as const
+    const connection = connections[number % connections.length]!
+    const answer = await connection.request(dialect.encode(request), REQUEST_TIMEOUT_MS).catch(() => null)
+    if (answer !== null && dialect.decode(request, answer).type === "ok") written += FLOOD_VALUE_BYTES
+    else await Bun.sleep(FLOOD_PAUSE_MS)
+  }
+  for (const connection of connections) connection.close()
+  if (written < FLOOD_BYTES) throw new Error(`only ${written} of ${FLOOD_BYTES} bytes were written in time`)
+}

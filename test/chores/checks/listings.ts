@@ -1,0 +1,108 @@
+/** Every running node lists the networks, nodes, endpoints, workloads and keys of the model. */
+import type { EndpointView } from "../../../src/model/endpoint.ts"
+import type { NetworkView } from "../../../src/model/network.ts"
+import type { WorkloadView } from "../../../src/model/workload.ts"
+import type { TestNode } from "../../support/cluster.ts"
+import { requestSync } from "../../support/socket-request.ts"
+import { endpointsOf, type Host, hasQuorum, isRunning, type Model, members, named, workloadsOn } from "../model.ts"
+import { KEY_PREFIX } from "../steps/keys.ts"
+import { type Check, differences, type Problem } from "./check.ts"
+
+/** What the model expects and what the node lists, as lines of the same form. */
+type Listing = (node: TestNode, model: Model, host: Host) => [expected: string[], found: string[]]
+
+const line = (...parts: (string | number | false | null | undefined)[]) => parts.filter(Boolean).join(" ")
+
+const networks: Listing = (node, model) => [
+  model.networks.map((each) =>
+    line(each.name, each.subnet, each.subnet6, each.secure && "secure", each.internal && "internal"),
+  ),
+  node
+    .get<NetworkView[]>("networks")
+    .map((each) =>
+      line(
+        each.name,
+        ...each.subnets.map(({ subnet }) => subnet),
+        each.secure && "secure",
+        each.internal && "internal",
+      ),
+    ),
+]
+
+/** A node without a daemon is `alive` until its lease ends; the walk does not wait for that. */
+const nodes: Listing = (node, model) => {
+  const runs = (name: string) => named(model.hosts, name)?.state === "running"
+  const listed = node.nodes().filter(({ state }) => state !== "left")
+  return [
+    members(model).map(({ name, role }) => line(name, role, role === "server" && "voter", runs(name) && "alive")),
+    listed.map(({ name, role, voter, state }) => line(name, role, voter && "voter", runs(name) && state)),
+  ]
+}
+
+const withoutLength = (address: string | null) => address?.split("/")[0] ?? null
+
+/** Also records in the model the addresses and interface names that ovl has chosen. */
+const endpoints: Listing = (node, model) => {
+  const listed = node.get<EndpointView[]>("endpoints").map((each) => ({
+    ...each,
+    workload: each.name.split(".")[0],
+    ip: withoutLength(each.ip),
+    ip6: withoutLength(each.ip6),
+  }))
+  const runs = (name: string) => named(model.hosts, name)?.state === "running"
+  const expected = model.workloads.flatMap((workload) =>
+    endpointsOf(workload).map((link) => {
+      const { name, subnet, subnet6 } = link.network
+      const onNetwork = listed.filter((each) => each.network === name)
+      const own = onNetwork.find((each) => each.workload === workload.name && each.node === workload.host)
+      const isUnique = !onNetwork.some(
+        (each) => each !== own && (each.ip === own?.ip || (each.ip6 && each.ip6 === own?.ip6)),
+      )
+      if (own?.state === "up" && isUnique) {
+        if (own.ip?.startsWith(subnet.replace("0/24", ""))) link.ip ??= own.ip
+        if (subnet6 !== null && own.ip6?.startsWith(subnet6.replace("/64", ""))) link.ip6 ??= own.ip6
+        link.ifname ??= own.ifname
+      }
+      const addresses = [link.ip ?? `(free in ${subnet})`, subnet6 && (link.ip6 ?? `(free in ${subnet6})`)]
+      return line(workload.name, workload.host, name, ...addresses, link.ifname, runs(workload.host) && "up")
+    }),
+  )
+  return [
+    expected,
+    listed.map((each) =>
+      line(each.workload, each.node, each.network, each.ip, each.ip6, each.ifname, runs(each.node) && each.state),
+    ),
+  ]
+}
+
+const workloads: Listing = (node, model, host) => {
+  const commands = workloadsOn(model, host).filter((each) => each.kind === "command")
+  const mayRun = ({ name, status }: WorkloadView) => status === "running" && named(commands, name)?.mayRun
+  const stateOf = (each: WorkloadView) => (each.restarting || mayRun(each) ? "waiting" : each.status)
+  return [
+    commands.map((each) => line(each.name, each.state, each.policy)),
+    node.get<WorkloadView[]>("workloads").map((each) => line(each.name, stateOf(each), each.restart)),
+  ]
+}
+
+const keys: Listing = (node, model) => {
+  const { status, body } = requestSync(node.machine.file("/run/ovl/ovl.sock"), "GET", `/v1/kv/${KEY_PREFIX}?recurse`)
+  if (status !== 200 && status !== 404) throw new Error(`${node.name}: GET keys: ${status} ${body}`)
+  const listed = status === 404 ? [] : (JSON.parse(body) as { Key: string; Value: string }[])
+  return [
+    Object.entries(model.keys).map((entry) => line(...entry)),
+    listed.map(({ Key, Value }) => line(Key, atob(Value))),
+  ]
+}
+
+export const listings: Check = (site, model) => {
+  const wanted: Record<string, Listing> = hasQuorum(model)
+    ? { networks, nodes, endpoints, workloads, keys }
+    : { workloads }
+  return model.hosts.filter(isRunning).flatMap((host) =>
+    Object.entries(wanted).flatMap(([name, listing]): Problem[] => {
+      const found = differences(`list of ${name}`, host.name, ...listing(site.node(host.name), model, host))
+      return found.map((problem) => ({ ...problem, isFinal: model.last.doneOn === host.name }))
+    }),
+  )
+}

@@ -1,0 +1,50 @@
+/** Each workload asks its name server for every name and alias that the walk uses. */
+import { readFileSync } from "node:fs"
+import { canonicalIp } from "../../../src/model/addresses/ip.ts"
+import { ask } from "../../support/dns.ts"
+import { endpointsOf, hostOf, isRunning, liveWorkloads, type Model, type Workload } from "../model.ts"
+import { answersTo } from "../reachability.ts"
+import type { Site } from "../site.ts"
+import { NAMESPACE_NAMES } from "../steps/namespaces.ts"
+import { ALIASES, WORKLOAD_NAMES } from "../steps/workloads.ts"
+import { type Check, namespaceOf, type Problem, processDirectory } from "./check.ts"
+
+const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...ALIASES]
+const TIMEOUT_MS = 2_000
+
+/**
+ * The first of its resolv.conf, which must be on one of its networks. The old release leaves the gateway of a removed
+ * network there. An attached namespace has no such file.
+ */
+function nameServerOf(site: Site, model: Model, workload: Workload): string | undefined {
+  const gateways = endpointsOf(workload).map(({ network }) => network.subnet.replace("0/24", "1"))
+  if (workload.kind === "namespace") return gateways[0]
+  const text = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8")
+  const servers = text.match(/(?<=^nameserver ).*/gm) ?? []
+  return servers.slice(0, hostOf(model, workload).isOld ? undefined : 1).find((each) => gateways.includes(each))
+}
+
+async function queriesOf(site: Site, model: Model, from: Workload): Promise<Problem[]> {
+  const server = nameServerOf(site, model, from)
+  if (server === undefined)
+    return [{ kind: "name server", text: `${from.name} asks a server that is on none of its networks` }]
+  const namespace = namespaceOf(site, from)
+  const query = async (name: string, type: "A" | "AAAA"): Promise<Problem[]> => {
+    const { must, may } = answersTo(model, from, name)
+    const isOfType = (address: string) => address.includes(":") === (type === "AAAA")
+    if (type === "AAAA" && !may.some(isOfType)) return []
+    const answer = await ask(namespace, server, name, type, { timeoutMs: TIMEOUT_MS })
+    const found = answer.split(/[; ]/).flatMap((word) => canonicalIp(word) ?? [])
+    const expected = must.filter(isOfType)
+    const isRight = expected.every((each) => found.includes(each)) && found.every((each) => may.includes(each))
+    if (isRight && (found.length > 0 || answer.includes("NXDOMAIN"))) return []
+    const text = `${from.name} asks ${server} for ${type} of ${name}: expected ${expected.join(" ") || "NXDOMAIN"}, got ${answer}`
+    return [{ kind: "name", text }]
+  }
+  return (await Promise.all(NAMES.flatMap((name) => [query(name, "A"), query(name, "AAAA")]))).flat()
+}
+
+export const names: Check = async (site, model) => {
+  const clients = liveWorkloads(model).filter((each) => isRunning(hostOf(model, each)) && endpointsOf(each).length > 0)
+  return (await Promise.all(clients.map((from) => queriesOf(site, model, from)))).flat()
+}

@@ -1,0 +1,52 @@
+/** The steps of a seed. They depend on the model only, never on what the daemons do. */
+import { SeededRandom } from "../support/seeded-random.ts"
+import { type Chore, EXIT } from "./chore.ts"
+import { advance, CHORES, isPossible, simulate, statusOf } from "./chore-table.ts"
+import { HOSTS, hasQuorum, type Model, OLD_RELEASE } from "./model.ts"
+import { Step } from "./step.ts"
+
+const DRAWS_PER_HOST = 3
+const FAVOUR_FACTOR = 5
+/** How often a step that must fail is accepted. */
+const REFUSAL_PROBABILITY = { withQuorum: 0.1, without: 0.5 }
+
+/** Ends early only if `chores` has no possible step. */
+export function planSteps(seed: number, count: number, chores: readonly Chore[] = CHORES): Step[] {
+  const random = new SeededRandom(seed).fork("plan")
+  let { possible: steps, model } = simulate(opening(random, chores))
+  while (steps.length < count) {
+    const step = nextStep(random, model, chores)
+    if (step === null) break
+    steps.push(step)
+    model = advance(model, step)
+  }
+  return steps.slice(0, count)
+}
+
+/** Three nodes, of which one or all are servers. The fourth host joins later. */
+function opening(random: SeededRandom, chores: readonly Chore[]): Step[] {
+  const install = `install-${OLD_RELEASE}`
+  const old = random.sample(HOSTS.slice(0, 3), random.pick([0, 0, 1, 2]))
+  const join = random.happens(0.4) ? "ovl join --server" : "ovl join"
+  const installs = chores.some(({ command }) => command === install) ? old.map((host) => `${host}: ${install}`) : []
+  return [...installs, "h1: ovl serve", `h2: ${join}`, `h3: ${join}`].map((line) => new Step(line))
+}
+
+function nextStep(random: SeededRandom, model: Model, chores: readonly Chore[]): Step | null {
+  const weightOf = (chore: Chore) => chore.weight * (chore.isFavoured?.(model) ? FAVOUR_FACTOR : 1)
+  const weights = Object.fromEntries(chores.filter(weightOf).map((chore) => [chore.command, weightOf(chore)]))
+  const mayFail = random.happens(REFUSAL_PROBABILITY[hasQuorum(model) ? "withQuorum" : "without"])
+  while (Object.keys(weights).length > 0) {
+    const command = random.weighted(weights)
+    const chore = chores.find((each) => each.command === command)!
+    for (const host of random.shuffled(model.hosts)) {
+      for (let drawn = 0; drawn < DRAWS_PER_HOST; drawn++) {
+        const words = (chore.draw?.(random, model, host) ?? []).filter((word) => typeof word === "string")
+        const step = new Step([`${host.name}:`, command, ...words].join(" "))
+        if (isPossible(model, step) && (mayFail || statusOf(model, step) === EXIT.done)) return step
+      }
+    }
+    delete weights[command]
+  }
+  return null
+}

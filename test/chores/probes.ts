@@ -1,0 +1,162 @@
+/**
+ * Sends packets between network namespaces and records where they arrive. The sockets belong to this process, so a round
+ * of some hundred probes starts no program. None outlives its round, as it would keep its namespace alive.
+ */
+import { LinuxError } from "../../src/linux/errno.ts"
+import * as libc from "../../src/linux/libc.ts"
+import { withNamespace } from "../../src/linux/namespaces.ts"
+import { AF_INET6, socketAddress } from "../../src/linux/socket-address.ts"
+import { address4, address6 } from "../support/frames.ts"
+import { SECRET } from "../support/tunnel.ts"
+import { SERVICE_PORT } from "./service.ts"
+
+export interface Probe {
+  /** The name of a place. */
+  from: string
+  protocol: "udp" | "tcp"
+  address: string
+  port: number
+  /** Whether the round waits for its answer. */
+  isAwaited: boolean
+  /** Whether its payload is `SECRET`, else `PUBLIC`. */
+  isSecret?: boolean
+}
+
+export interface Outcome {
+  /** The place that received it. */
+  receiver: string | null
+  isAnswered: boolean
+}
+
+export const PUBLIC = "marked-as-public"
+
+const ANSWER_TIMEOUT_MS = 1_000
+/**
+ * The wait after the last awaited answer. Probes that must not arrive are sent first, by the same devices and queues, and
+ * the kernel forwards most within the system call.
+ */
+const GRACE_MS = 5
+const SOCK_DGRAM = 2
+const AF_PACKET = 17
+/** ETH_P_ALL in network byte order. */
+const ALL_PROTOCOLS = 0x0300
+const TAP_BUFFER_BYTES = 16 << 20
+const FLAGS = libc.SOCK_CLOEXEC | libc.SOCK_NONBLOCK
+
+/** `places` has the path of each namespace by its name; all of them listen on `SERVICE_PORT`. */
+export async function sendProbes(places: Map<string, string>, probes: readonly Probe[]): Promise<Outcome[]> {
+  using round = new Round(places, probes)
+  for (const isAwaited of [false, true])
+    for (const [id, probe] of probes.entries()) if (probe.isAwaited === isAwaited) round.send(id, probe)
+  const end = performance.now() + ANSWER_TIMEOUT_MS
+  for (let pauseMs = 1; !round.receive() && performance.now() < end; pauseMs *= 2) await Bun.sleep(pauseMs)
+  await Bun.sleep(GRACE_MS)
+  round.receive()
+  return round.outcomes
+}
+
+class Round {
+  readonly outcomes: Outcome[]
+  readonly #sockets = new Map<string, { listener: number; sender: number }>()
+  readonly #resources = new DisposableStack()
+  /** Tells this round's packets from late ones of an earlier round. */
+  readonly #id = crypto.randomUUID()
+
+  constructor(
+    private readonly places: Map<string, string>,
+    private readonly probes: readonly Probe[],
+  ) {
+    this.outcomes = probes.map(() => ({ receiver: null, isAnswered: false }))
+    try {
+      for (const [place, path] of places) withNamespace(path, () => this.#listen(place))
+    } catch (error) {
+      this.#resources.dispose()
+      throw error
+    }
+  }
+
+  #listen(place: string): void {
+    const open = () => this.#resources.adopt(libc.socket(AF_INET6, SOCK_DGRAM | FLAGS, 0), libc.close)
+    const [listener, sender] = [open(), open()]
+    libc.bind(listener, socketAddress(address6("::"), SERVICE_PORT))
+    this.#sockets.set(place, { listener, sender })
+    const greeter = { open: (socket: Bun.Socket) => void socket.write(place), data() {}, error() {} }
+    const server = Bun.listen({ hostname: "0.0.0.0", port: SERVICE_PORT, socket: greeter })
+    this.#resources.defer(() => server.stop(true))
+  }
+
+  send(id: number, { from, protocol, address, port, isSecret }: Probe): void {
+    if (protocol === "tcp") return this.#connect(id, from, address, port)
+    const bytes = address.includes(":")
+      ? address6(address)
+      : Buffer.concat([address6("::ffff:0:0").subarray(0, 12), address4(address)])
+    const payload = Buffer.from(`${this.#id} ${id} ${isSecret ? SECRET : PUBLIC}`)
+    trySend(this.#sockets.get(from)!.sender, payload, socketAddress(bytes, port))
+  }
+
+  #connect(id: number, from: string, hostname: string, port: number): void {
+    const data = (socket: Bun.Socket, name: Buffer) => {
+      this.outcomes[id] = { receiver: name.toString(), isAnswered: true }
+      socket.terminate()
+    }
+    const connect = () => Bun.connect({ hostname, port, socket: { data, error() {} } })
+    const connecting = withNamespace(this.places.get(from)!, connect).catch(() => null)
+    this.#resources.defer(() => void connecting.then((socket) => socket?.terminate()))
+  }
+
+  /** Echoes the datagrams that have arrived. True if all awaited probes are answered. */
+  receive(): boolean {
+    for (const [place, { listener }] of this.#sockets)
+      for (const { outcome, payload, source } of this.#datagrams(listener)) {
+        outcome.receiver = place
+        trySend(listener, payload, source)
+      }
+    for (const { sender } of this.#sockets.values())
+      for (const { outcome } of this.#datagrams(sender)) outcome.isAnswered = true
+    return this.probes.every((probe, id) => !probe.isAwaited || this.outcomes[id]!.isAnswered)
+  }
+
+  *#datagrams(fd: number) {
+    const [buffer, source] = [Buffer.alloc(128), new Uint8Array(28)]
+    for (let length = libc.recvfrom(fd, buffer, source); length >= 0; length = libc.recvfrom(fd, buffer, source)) {
+      const [round, id] = buffer.toString("latin1", 0, length).split(" ")
+      if (round === this.#id) yield { outcome: this.outcomes[Number(id)]!, payload: buffer.subarray(0, length), source }
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#resources.dispose()
+  }
+}
+
+/** A packet that the kernel refuses, as without a route, counts as lost. */
+function trySend(fd: number, payload: Uint8Array, address: Uint8Array): void {
+  try {
+    libc.sendto(fd, payload, address)
+  } catch (error) {
+    if (!(error instanceof LinuxError)) throw error
+  }
+}
+
+/** Records the frames of all devices of a namespace. */
+export class Tap {
+  readonly #fd: number
+
+  constructor(namespace: string) {
+    this.#fd = withNamespace(namespace, () => libc.socket(AF_PACKET, libc.SOCK_RAW | FLAGS, ALL_PROTOCOLS))
+    libc.setsockopt(this.#fd, libc.SOL_SOCKET, libc.SO_RCVBUFFORCE, TAP_BUFFER_BYTES)
+  }
+
+  /** The beginnings of the frames since the last call, as one text. */
+  read(): string {
+    const frame = Buffer.alloc(256)
+    let text = ""
+    for (let length = libc.recv(this.#fd, frame); length >= 0; length = libc.recv(this.#fd, frame))
+      text += frame.toString("latin1", 0, length)
+    return text
+  }
+
+  [Symbol.dispose](): void {
+    libc.close(this.#fd)
+  }
+}

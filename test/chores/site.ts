@@ -1,0 +1,132 @@
+/** The real hosts of a walk, and what can be done to them. */
+import { dirname, join } from "node:path"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { inventory } from "../support/inventory.ts"
+import type { CommandResult } from "../support/machine.ts"
+import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
+import { installService, journalOf, runningServices } from "./service.ts"
+import type { Step } from "./step.ts"
+
+export interface Programs {
+  /** The program under test. */
+  new: readonly string[]
+  /** The release that nodes are upgraded from. Throws if it is not available. */
+  old(): readonly string[]
+}
+
+/** The kernel's id is that of the real machine. */
+const NEW_BOOT_ID =
+  "cat /proc/sys/kernel/random/uuid > /run/boot-id; mount --bind /run/boot-id /proc/sys/kernel/random/boot_id"
+
+export class Site {
+  readonly hasLimits = mayUseControlGroups()
+  /** The output of daemons that have ended. */
+  readonly #logs = new Map<string, string>()
+  readonly #groups = new Map<string, HostGroup>()
+  readonly #powered = new Set<string>()
+
+  private constructor(
+    readonly cluster: TestCluster,
+    private readonly programs: Programs,
+  ) {}
+
+  /** Starts the hosts, without daemons. */
+  static async start(hosts: string[], programs: Programs): Promise<Site> {
+    const site = new Site(await TestCluster.start({ nodes: hosts, start: false }), programs)
+    try {
+      // Answers of the outside must come from the address that was asked.
+      site.cluster.outside.run(`ip route change 192.168.1.0/24 dev eth0 src ${OUTSIDE}`)
+      for (const host of hosts) {
+        site.install(host, "new")
+        installService(site.#directory(host))
+        site.#boot(host)
+      }
+      return site
+    } catch (error) {
+      await site.close()
+      throw error
+    }
+  }
+
+  node(host: string): TestNode {
+    return this.cluster.node(host)
+  }
+
+  /** A file that all hosts can read and write. */
+  file(name: string): string {
+    return join(this.cluster.scratch, name)
+  }
+
+  install(host: string, program: keyof Programs): void {
+    this.node(host).program = program === "new" ? this.programs.new : this.programs.old()
+  }
+
+  /** Runs the words of the step, and further ones. */
+  run({ host, words }: Step, further: string[] = []): CommandResult {
+    const node = this.node(host)
+    return words[0] === "ovl" ? node.try([...words.slice(1), ...further]) : node.machine.try([...words, ...further])
+  }
+
+  async stopDaemon(host: string, signal: NodeJS.Signals): Promise<void> {
+    const ended = await this.node(host).stop(signal)
+    if (ended !== null) this.#logs.set(host, `${this.#logs.get(host) ?? ""}${ended.stderr}--- exit ${ended.status}\n`)
+  }
+
+  isPowered(host: string): boolean {
+    return this.#powered.has(host)
+  }
+
+  async powerOff(host: string): Promise<void> {
+    await this.cluster.powerOff(this.node(host))
+    await this.stopDaemon(host, "SIGKILL")
+    this.#powered.delete(host)
+    this.#groups.get(host)?.remove()
+    this.#groups.delete(host)
+  }
+
+  async powerOn(host: string): Promise<void> {
+    await this.cluster.powerOn(this.node(host))
+    this.#boot(host)
+  }
+
+  #boot(host: string): void {
+    const { machine } = this.node(host)
+    machine.env.PATH = `${this.#directory(host)}:${process.env.PATH}`
+    machine.sh(NEW_BOOT_ID)
+    if (this.hasLimits) this.#groups.set(host, new HostGroup(machine))
+    this.#powered.add(host)
+  }
+
+  /** On the host's disk. */
+  #directory(host: string): string {
+    return dirname(this.node(host).dataDir)
+  }
+
+  /** The pid on the host of each workload's command. */
+  services(host: string): Map<string, number> {
+    return runningServices(this.node(host).machine)
+  }
+
+  journal(host: string, workload: string): string[] {
+    return journalOf(this.#directory(host), workload)
+  }
+
+  /** One line for each kernel object, process, file and control group of the host. */
+  inventory(host: string): string[] {
+    const { machine, dataDir } = this.node(host)
+    // The mount of the host's control group has another name after each boot.
+    const lines = inventory(machine, [dataDir]).split("\n")
+    return [...lines.filter((line) => !line.startsWith("/ovl-chores-")), ...(this.#groups.get(host)?.children() ?? [])]
+  }
+
+  /** What the daemons of each host have logged. */
+  logs(): Record<string, string> {
+    const logOf = ({ name, daemon }: TestNode) => [name, (this.#logs.get(name) ?? "") + (daemon?.stderr ?? "")]
+    return Object.fromEntries(this.cluster.nodes.map(logOf))
+  }
+
+  async close(): Promise<void> {
+    await this.cluster.close()
+    for (const group of this.#groups.values()) group.remove()
+  }
+}

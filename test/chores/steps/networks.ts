@@ -1,0 +1,164 @@
+/** Creates and removes networks, and moves workloads between them: docs/networks.md. */
+import type { SeededRandom } from "../../support/seeded-random.ts"
+import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
+import { newLink, noteChange, startWaiting } from "../life-cycle.ts"
+import {
+  endpointsOf,
+  hasQuorum,
+  hostOf,
+  isOn,
+  isReady,
+  isRunning,
+  linkTo,
+  type Model,
+  type Network,
+  named,
+  type Workload,
+  workloadsOn,
+} from "../model.ts"
+
+/** Red and green have the same addresses. */
+const SUBNET_NUMBERS: Record<string, number> = { red: 1, green: 1, blue: 2, gold: 3 }
+const NAMES = Object.keys(SUBNET_NUMBERS)
+
+/** An address far above those that ovl chooses. */
+export function drawAddress(random: SeededRandom, network: string | undefined): string {
+  return `10.65.${SUBNET_NUMBERS[network ?? ""]}.${random.whole(200, 250)}`
+}
+
+/** True also for null, which requests no address. */
+export function isAddressFree(model: Model, ip: string | null): boolean {
+  return ip === null || !model.workloads.some((each) => each.links.some((link) => link.ip === ip))
+}
+
+/** A workload on networks that overlap reaches only one of them. */
+export function overlap(networks: readonly Network[]): boolean {
+  return new Set(networks.map((each) => each.subnet)).size < networks.length
+}
+
+const create: Chore = {
+  command: "ovl network create",
+  weight: 9,
+  isFavoured: ({ networks, workloads }) =>
+    networks.length < 2 || workloads.some(({ links }) => links.some(({ network }) => !named(networks, network.name))),
+  draw(random) {
+    const name = random.pick(NAMES)
+    return [
+      name,
+      `--subnet=10.65.${SUBNET_NUMBERS[name]}.0/24`,
+      random.happens(0.3) && `--subnet=fd00:65:${SUBNET_NUMBERS[name]}::/64`,
+      random.happens(0.35) && "--secure",
+      random.happens(0.2) && "--internal",
+    ]
+  },
+  optional: ["secure", "internal"],
+  possible: ({ host }) => isRunning(host),
+  status({ model, operands: [name] }) {
+    if (!hasQuorum(model)) return EXIT.unavailable
+    return named(model.networks, name) ? EXIT.conflict : EXIT.done
+  },
+  apply({ model, step, operands: [name = ""] }) {
+    const [subnet = "", subnet6 = null] = step.values("subnet")
+    const [secure, internal] = [step.has("secure"), step.has("internal")]
+    model.networks.push({ name, createdAt: model.now, subnet, subnet6, secure, internal })
+    startWaiting(model)
+  },
+}
+
+/** The old release does not bring such a workload back reliably once it has lost a network. */
+const isStoredOnOldNode = (model: Model, workload: Workload) =>
+  hostOf(model, workload).isOld && workload.policy !== "no"
+
+const remove: Chore = {
+  command: "ovl network rm",
+  weight: 3,
+  isFavoured: (model) => model.workloads.some((each) => each.policy !== "no" && !isRunning(hostOf(model, each))),
+  draw: (random) => [random.pick(NAMES), random.happens(0.7) && "--force"],
+  possible: ({ model, host, operands: [name] }) =>
+    isReady(model, host) && !model.workloads.some((each) => linkTo(each, name) && isStoredOnOldNode(model, each)),
+  status({ model, step, operands: [name = ""] }) {
+    if (!named(model.networks, name)) return EXIT.notFound
+    return !step.has("force") && model.workloads.some((each) => isOn(each, name)) ? EXIT.conflict : EXIT.done
+  },
+  apply({ model, operands: [name = ""] }) {
+    model.networks = model.networks.filter((each) => each.name !== name)
+    for (const workload of model.workloads.filter((each) => isOn(each, name))) {
+      linkTo(workload, name)!.hasEndpoint = false
+      if (hostOf(model, workload).isOld) workload.exempt.push("egress")
+      noteChange(model, workload)
+    }
+  },
+}
+
+/** The operands NETWORK WORKLOAD, if both exist and the workload runs on this host. */
+function operandsOf({ model, host, operands }: Situation): { network: Network; workload: Workload } | null {
+  const network = named(model.networks, operands[0])
+  const workload = named(workloadsOn(model, host), operands[1])
+  if (!isReady(model, host) || network === undefined || workload?.state !== "running") return null
+  // A namespace without an endpoint is unknown to ovl.
+  return workload.kind === "namespace" && endpointsOf(workload).length === 0 ? null : { network, workload }
+}
+
+/** Drops the link to the network, and those to removed networks that were not secure. */
+function dropLinks(model: Model, workload: Workload, { name }: Network): void {
+  const isLostSecure = (network: Network) =>
+    network.secure && named(model.networks, network.name)?.createdAt !== network.createdAt
+  workload.links = workload.links.filter(
+    ({ network, hasEndpoint }) => network.name !== name && (hasEndpoint || isLostSecure(network)),
+  )
+}
+
+const connect: Chore = {
+  command: "ovl network connect",
+  weight: 8,
+  draw(random, model, host) {
+    const network = anyName(random, model.networks)
+    return [
+      network,
+      anyName(random, workloadsOn(model, host)),
+      random.happens(0.4) && `--ip=${drawAddress(random, network)}`,
+      random.happens(0.4) && `--ifname=to-${network}`,
+    ]
+  },
+  optional: ["ip", "ifname"],
+  possible(situation) {
+    const { network, workload } = operandsOf(situation) ?? {}
+    if (!network || !workload || !isAddressFree(situation.model, situation.step.value("ip"))) return false
+    const others = workload.links.map((link) => link.network).filter((each) => each.name !== network.name)
+    return !overlap([network, ...others])
+  },
+  status(situation) {
+    const { network, workload } = operandsOf(situation)!
+    return isOn(workload, network.name) ? EXIT.conflict : EXIT.done
+  },
+  apply(situation) {
+    const { model, step } = situation
+    const { network, workload } = operandsOf(situation)!
+    dropLinks(model, workload, network)
+    workload.links.push(newLink(network, { ip: step.value("ip"), ifname: step.value("ifname"), isConnected: true }))
+    noteChange(model, workload)
+  },
+}
+
+const disconnect: Chore = {
+  command: "ovl network disconnect",
+  weight: 4,
+  draw: (random, model, host) => [anyName(random, model.networks), anyName(random, workloadsOn(model, host))],
+  possible(situation) {
+    const { network, workload } = operandsOf(situation) ?? {}
+    if (!network || !workload || workload.exempt.includes("egress")) return false
+    if (workload.port !== null && workload.egressNetwork === null && !network.internal) return false
+    return isOn(workload, network.name) && endpointsOf(workload).length > 1
+  },
+  status(situation) {
+    const { network, workload } = operandsOf(situation)!
+    return workload.port !== null && workload.egressNetwork === network.name ? EXIT.conflict : EXIT.done
+  },
+  apply(situation) {
+    const { network, workload } = operandsOf(situation)!
+    dropLinks(situation.model, workload, network)
+    noteChange(situation.model, workload)
+  },
+}
+
+export const NETWORK_CHORES = [create, remove, connect, disconnect]

@@ -1,0 +1,162 @@
+/** Performs steps on real hosts, and compares them with the model after each. */
+import type { CommandResult } from "../support/machine.ts"
+import { type Check, differences, type Problem } from "./checks/check.ts"
+import { health, leader } from "./checks/health.ts"
+import { inventories, leftovers } from "./checks/leftovers.ts"
+import { listings } from "./checks/listings.ts"
+import { names } from "./checks/names.ts"
+import { packets } from "./checks/packets.ts"
+import { processes, terminations } from "./checks/processes.ts"
+import { EXIT } from "./chore.ts"
+import { advance, choreOf, isPossible, situationOf, statusOf } from "./chore-table.ts"
+import { emptyModel, HOSTS, type Model } from "./model.ts"
+import { type Programs, Site } from "./site.ts"
+import type { Step } from "./step.ts"
+
+/** In this order: the listings tell the model the addresses that the probes use. */
+const CHECKS: Check[] = [terminations, listings, processes, leader, health, packets, names]
+/** From the end of a step until all checks must hold. It is the time within which `status` reports a fault. */
+export const PATIENCE_MS = 30_000
+const PAUSE_MS = { first: 20, longest: 500 }
+/** How a failed command says that it may have had its effect. */
+const UNKNOWN_OUTCOME = /outcome_unknown|\bmay have\b/
+
+export interface WalkOptions {
+  programs: Programs
+  /** Called when a step and its checks have passed. */
+  onStep?(step: Step, ms: number): void
+  /** Less patience after the last step, for replays that expect a failure there. */
+  lastPatienceMs?: number
+  /** Leaves out the final `ovl down --all` and its check. */
+  skipsEnd?: boolean
+}
+
+export interface Failure {
+  problems: Problem[]
+  /** It was found after the last step, by the final `ovl down --all`. */
+  isAtEnd: boolean
+  logs: Record<string, string>
+}
+
+export interface Walked {
+  /** The steps that were performed. After a failure, the last is the one that failed. */
+  steps: Step[]
+  failure: Failure | null
+}
+
+/** Steps that are not possible at their turn are left out. */
+export async function walk(plan: readonly Step[], options: WalkOptions): Promise<Walked> {
+  const hosts = HOSTS.filter((host) => plan.some((step) => step.host === host))
+  const site = await Site.start(hosts, options.programs)
+  const steps: Step[] = []
+  const failed = (problems: Problem[], isAtEnd = false) => ({
+    steps,
+    failure: { problems, isAtEnd, logs: site.logs() },
+  })
+  try {
+    const before = options.skipsEnd ? null : inventories(site)
+    // More than one while the outcome of a step is unknown.
+    let models = [emptyModel()]
+    for (const step of plan) {
+      if (!models.every((model) => isPossible(model, step))) continue
+      steps.push(step)
+      const started = performance.now()
+      const verdict = await performAndCheck(
+        site,
+        models,
+        step,
+        step === plan.at(-1) ? options.lastPatienceMs : undefined,
+      )
+      if (verdict.models.length === 0) return failed(verdict.problems)
+      models = verdict.models
+      options.onStep?.(step, performance.now() - started)
+    }
+    const problems = before === null ? [] : await problemsOf(() => leftovers(site, before, steps))
+    return problems.length > 0 ? failed(problems, true) : { steps, failure: null }
+  } finally {
+    await site.close()
+  }
+}
+
+interface Verdict {
+  /** Those that match the hosts; none after a failure. */
+  models: Model[]
+  problems: Problem[]
+}
+
+export async function performAndCheck(
+  site: Site,
+  models: Model[],
+  step: Step,
+  patienceMs = PATIENCE_MS,
+): Promise<Verdict> {
+  const result = await perform(site, models[0]!, step)
+  const successors = models.flatMap((model) => successorsOf(model, step, result))
+  if (successors.length === 0) return { models: [], problems: resultProblems(models[0]!, step, result) }
+  return settle(site, successors, performance.now() + patienceMs)
+}
+
+/** The status of a step that has no exit status: a daemon did not get ready, or a command did not end. */
+const NO_STATUS = -1
+
+async function perform(site: Site, model: Model, step: Step): Promise<CommandResult> {
+  const { perform: custom } = choreOf(step)
+  try {
+    if (custom === undefined) return site.run(step)
+    return (await custom(site, situationOf(model, step))) || { status: EXIT.done, stdout: "", stderr: "" }
+  } catch (error) {
+    return { status: NO_STATUS, stdout: "", stderr: (error as Error).message }
+  }
+}
+
+function resultProblems(model: Model, step: Step, { status, stdout, stderr }: CommandResult): Problem[] {
+  const expected = statusOf(model, step)
+  if (status !== expected)
+    return [{ kind: `exit status ${status}`, text: `expected ${expected}: ${`${stderr} ${stdout}`.trim()}` }]
+  const listed = choreOf(step).lists?.(situationOf(model, step))
+  if (listed === undefined) return []
+  const printed = (JSON.parse(stdout) as { name: string; state?: string }[]).filter(({ state }) => state !== "left")
+  return differences(
+    "output",
+    step.host,
+    listed,
+    printed.map(({ name }) => name),
+  )
+}
+
+/** The models that the result of a step allows. */
+export function successorsOf(model: Model, step: Step, result: CommandResult): Model[] {
+  if (resultProblems(model, step, result).length > 0) return []
+  const mayHaveEffect = result.status === EXIT.unavailable && UNKNOWN_OUTCOME.test(result.stderr)
+  return mayHaveEffect ? [advance(model, step, false), advance(model, step, true)] : [advance(model, step)]
+}
+
+/** Repeats each check until it holds for some of the models, or the time is over. */
+async function settle(site: Site, candidates: Model[], end: number): Promise<Verdict> {
+  let models = candidates
+  for (const check of CHECKS) {
+    for (let pauseMs = PAUSE_MS.first; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS.longest)) {
+      const isLastTry = performance.now() > end
+      const found: Problem[][] = []
+      for (const model of models) found.push(await problemsOf(() => check(site, model)))
+      if (found.some((problems) => problems.length === 0)) {
+        models = models.filter((_, at) => found[at]!.length === 0)
+        break
+      }
+      const final = found.map((problems) => problems.filter((problem) => problem.isFinal))
+      if (final.every((problems) => problems.length > 0)) return { models: [], problems: final[0]! }
+      if (isLastTry) return { models: [], problems: found[0]! }
+      await Bun.sleep(pauseMs)
+    }
+  }
+  return { models, problems: [] }
+}
+
+/** An error, such as that of a node that does not answer, is a problem too. */
+async function problemsOf(check: () => ReturnType<Check>): Promise<Problem[]> {
+  try {
+    return await check()
+  } catch (error) {
+    return [{ kind: "no answer", text: (error as Error).message }]
+  }
+}

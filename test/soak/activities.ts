@@ -1,0 +1,166 @@
+/**
+ * Ordinary use of a cluster. Each activity removes what it creates and never uses a name twice, so that anything that is
+ * kept by name shows as growth.
+ */
+import { strict as assert } from "node:assert"
+import { RAFT_LOG_MAX_ENTRIES } from "../../src/store/limits.ts"
+import type { TestNode } from "../support/cluster.ts"
+import { allVote } from "../support/servers.ts"
+import { eventually } from "../chaos/eventually.ts"
+import type { SoakCluster } from "./cluster.ts"
+
+interface Activity {
+  name: string
+  everyRounds: number
+  /** `turn` counts the runs of this activity. Throws if the cluster misbehaves. */
+  run(cluster: SoakCluster, turn: number): Promise<void> | void
+}
+
+const TIMEOUT_MS = 120_000
+const FILL_WRITERS = 32
+const FILL_TOMBSTONES = 65_536
+const FILL_CATALOG_CHANGES = 4_096
+const KEYS_PER_TRANSACTION = 64
+/** Larger than the average key and entry of the activities, or tombstones and log would grow as theirs replace these. */
+const FILL_KEY_BYTES = 128
+const FILL_VALUE = "x".repeat(600)
+
+/** The periods are prime, so that the activities meet in every combination. */
+export const ACTIVITIES: Activity[] = [
+  { name: "keys", everyRounds: 1, run: onNextNode(watchKey) },
+  { name: "leases", everyRounds: 1, run: onNextNode(lockKey) },
+  { name: "attach", everyRounds: 2, run: onNextNode((node, turn) => attach(node, "steady", `ns-${turn}`)) },
+  { name: "monitoring", everyRounds: 3, run: onNextNode(monitor) },
+  { name: "network", everyRounds: 7, run: onNextNode(useNetwork) },
+  { name: "workload", everyRounds: 17, run: onNextNode(runWorkload) },
+  { name: "token", everyRounds: 61, run: onNextNode(createToken) },
+  { name: "restart", everyRounds: 101, run: restartServer },
+  { name: "labs", everyRounds: 293, run: useTwoLabs },
+]
+
+/** Fills the Raft log, the tombstones and the histories of keys and catalog, which grow up to their limits by design. */
+export async function fillHistories({ servers }: SoakCluster): Promise<void> {
+  await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, FILL_WRITERS, async (turn) => {
+    const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) =>
+      `fill/${turn}/${at}-`.padEnd(FILL_KEY_BYTES, "x"),
+    )
+    const sets = keys.map((Key) => ({ KV: { Verb: "set", Key } }))
+    await call(servers[0]!, "PUT", "/v1/txn", sets)
+    // A key that is set and deleted in one transaction leaves no tombstone.
+    await call(servers[0]!, "DELETE", `/v1/kv/fill/${turn}/?recurse`)
+  })
+  await repeat(RAFT_LOG_MAX_ENTRIES, FILL_WRITERS, () => call(servers[0]!, "PUT", "/v1/kv/fill", FILL_VALUE))
+  // The cluster creates networks one at a time.
+  await repeat(FILL_CATALOG_CHANGES / 2, 1, async (turn) => {
+    // The network may exist from an attempt whose answer was lost.
+    await call(servers[0]!, "POST", "/api/v1/networks", { name: `fill-${turn}` }).catch(() => {})
+    await call(servers[0]!, "DELETE", `/api/v1/networks/fill-${turn}`)
+  })
+}
+
+async function repeat(times: number, writers: number, write: (turn: number) => Promise<unknown>): Promise<void> {
+  let turn = 0
+  const writer = async () => {
+    while (turn < times) {
+      const own = turn++
+      // On a busy machine, this burst can cause an election.
+      await eventually(
+        "a write succeeds",
+        () =>
+          write(own).then(
+            () => true,
+            () => false,
+          ),
+        TIMEOUT_MS,
+      )
+    }
+  }
+  await Promise.all(Array.from({ length: writers }, writer))
+}
+
+function onNextNode(run: (node: TestNode, turn: number) => Promise<void> | void): Activity["run"] {
+  return ({ nodes }, turn) => run(nodes[turn % nodes.length]!, turn)
+}
+
+function send(node: TestNode, target: string, init: RequestInit): Promise<Response> {
+  const unix = node.machine.file("/run/ovl/ovl.sock")
+  return fetch(`http://localhost${target}`, { ...init, unix, keepalive: false })
+}
+
+/** The body of the response. Throws if it is an error. */
+async function call(node: TestNode, method: string, target: string, body?: unknown): Promise<string> {
+  const headers = { "content-type": "application/json" }
+  const signal = AbortSignal.timeout(TIMEOUT_MS)
+  const response = await send(node, target, { method, headers, body: JSON.stringify(body), signal })
+  const text = await response.text()
+  assert(response.ok, `${node.name}: ${method} ${target}: ${response.status} ${text}`)
+  return text
+}
+
+async function watchKey(node: TestNode, turn: number): Promise<void> {
+  const key = `/v1/kv/soak/${turn}`
+  await call(node, "PUT", key, 1)
+  const [{ ModifyIndex }] = JSON.parse(await call(node, "GET", key))
+  const [seen] = await Promise.all([call(node, "GET", `${key}?raw&index=${ModifyIndex}`), call(node, "PUT", key, 2)])
+  assert.equal(seen, "2")
+  await call(node, "DELETE", key)
+}
+
+/** Every third session is left to expire. */
+async function lockKey(node: TestNode, turn: number): Promise<void> {
+  const { ID } = JSON.parse(await call(node, "PUT", "/v1/session/create", { TTL: "10s", Behavior: "delete" }))
+  assert.equal(JSON.parse(await call(node, "PUT", `/v1/kv/locks/${turn}?acquire=${ID}`)), true)
+  await call(node, "PUT", `/v1/session/renew/${ID}`)
+  if (turn % 3 !== 0) await call(node, "PUT", `/v1/session/destroy/${ID}`)
+}
+
+async function attach(node: TestNode, network: string, name: string): Promise<void> {
+  node.machine.run(`ip netns add ${name}`)
+  try {
+    await call(node, "POST", "/api/v1/endpoints", { network, name, netns: `/run/netns/${name}` })
+    await call(node, "DELETE", `/api/v1/endpoints/${name}`)
+  } finally {
+    node.machine.run(`ip netns del ${name}`)
+  }
+}
+
+/** Reads metrics and status, and abandons a stream of events and a blocking query. */
+async function monitor(node: TestNode, turn: number): Promise<void> {
+  const abort = new AbortController()
+  const targets = ["/api/v1/events?follow=true", `/v1/kv/never/${turn}?index=${node.status().cluster.index}`]
+  const abandoned = Promise.allSettled(targets.map((target) => send(node, target, { signal: abort.signal })))
+  await call(node, "GET", "/metrics").finally(() => abort.abort())
+  await abandoned
+}
+
+async function useNetwork(node: TestNode, turn: number): Promise<void> {
+  const name = `net-${turn}`
+  await call(node, "POST", "/api/v1/networks", { name })
+  await attach(node, name, `in-${name}`)
+  await call(node, "DELETE", `/api/v1/networks/${name}`)
+}
+
+function runWorkload(node: TestNode, turn: number): void {
+  const name = `job-${turn}`
+  node.ovl(`run -d --network steady --name ${name} --restart always -p ${10_000 + (turn % 10_000)}:80 -- sleep 600`)
+  try {
+    node.exec(name, "ping -c1 -W20 on-s3")
+  } finally {
+    node.ovl(`rm --force ${name}`)
+  }
+}
+
+function createToken(node: TestNode): void {
+  node.ovl("token create --ttl 1m")
+}
+
+async function restartServer({ restarted, servers }: SoakCluster, turn: number): Promise<void> {
+  await restarted.stop(turn % 2 === 0 ? "SIGTERM" : "SIGKILL")
+  await restarted.resume()
+  await allVote(servers)
+}
+
+function useTwoLabs({ labHost }: SoakCluster): void {
+  for (const verb of ["up", "verify", "down"])
+    for (const name of ["first", "second"]) labHost.ovl(`lab ${verb} --name ${name}`, { timeoutMs: TIMEOUT_MS })
+}

@@ -1,0 +1,38 @@
+/** The machines of a soak: three servers, a client, and a machine for labs. */
+import { copyFileSync } from "node:fs"
+import { join } from "node:path"
+import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { allVote, joinServer } from "../support/servers.ts"
+
+export interface SoakCluster {
+  /** All nodes. Each has a workload `on-NODE` on the network `steady`. */
+  nodes: TestNode[]
+  servers: TestNode[]
+  /** The only daemon that is restarted, because a restart hides a leak. */
+  restarted: TestNode
+  labHost: TestNode
+  close(): Promise<void>
+}
+
+export async function startSoakCluster(): Promise<SoakCluster> {
+  const cluster = await TestCluster.start({ nodes: ["s1", "s2", "s3", "c1", "labs"], start: false })
+  // A copy, which a build in the meantime does not change.
+  const program = join(cluster.scratch, "ovl")
+  copyFileSync(ovlCommand()[0]!, program)
+  for (const node of cluster.nodes) node.program = [program]
+
+  const [first, client, labHost] = [cluster.node("s1"), cluster.node("c1"), cluster.node("labs")]
+  const servers = cluster.nodes.slice(0, 3)
+  await first.serve()
+  for (const server of servers.slice(1)) await joinServer(server, first)
+  await allVote(servers)
+  await client.join(first)
+
+  const nodes = [...servers, client]
+  first.ovl("network create steady --subnet 10.65.10.0/24")
+  for (const node of nodes) node.ovl(`run -d --network steady --name on-${node.name}`)
+  client.ovl("run -d --network steady --name restarting --restart always -- sleep 11")
+  labHost.machine.run("mount -t tmpfs lib /var/lib")
+  delete labHost.machine.env.OVL_DATA_DIR
+  return { nodes, servers, restarted: cluster.node("s3"), labHost, close: () => cluster.close() }
+}

@@ -1,0 +1,74 @@
+/** Measures the daemons and their machines from outside, by /proc and the system's tools. */
+import { readdirSync, readFileSync } from "node:fs"
+import type { TestNode } from "../support/cluster.ts"
+import type { SoakCluster } from "./cluster.ts"
+import type { Series } from "./growth.ts"
+
+/** Shell commands that print one line for each object. */
+const OBJECTS = {
+  "links, routes, rows": `ip -o link; ip route show table all; ip rule
+    for ns in /run/netns/1-*; do
+      [ -e $ns ] && nsenter --net=$ns sh -c 'ip -o link; ip neigh show nud permanent; bridge fdb; nft list ruleset'
+    done`,
+  "firewall rules": "iptables-save | grep -v '^#'",
+  "mounts, namespaces": "cat /proc/mounts; ip netns list-id",
+  processes: "grep -sLxE 'bash|grep|wc' /proc/[0-9]*/comm",
+  files: "find /run $DATA",
+}
+
+export class Sampler {
+  readonly series: Series[] = []
+  readonly #cluster: SoakCluster
+  readonly #logBytes = new Map<TestNode, number>()
+  #rounds = 0
+
+  constructor(cluster: SoakCluster) {
+    this.#cluster = cluster
+  }
+
+  /** Adds a value to every series. Call it between two rounds, when the activities have removed their objects. */
+  sample(rounds: number): void {
+    const { nodes, restarted, labHost } = this.#cluster
+    for (const node of nodes) {
+      if (node !== restarted) this.#sampleDaemon(node, rounds - this.#rounds)
+      this.#sampleMachine(node, node.dataDir)
+    }
+    this.#sampleMachine(labHost, "/var/lib")
+    this.#sampleRecords(nodes[0]!)
+    this.#rounds = rounds
+  }
+
+  /** The free pages of the store's file would hide forgotten records for a long time; a backup has none. */
+  #sampleRecords(server: TestNode): void {
+    const bytes = server.machine.sh(
+      "set -o pipefail; curl -fsS --unix-socket /run/ovl/ovl.sock localhost/api/v1/backup | wc -c",
+    )
+    this.#add(server, "records, bytes", "size", Number(bytes))
+  }
+
+  #sampleDaemon(node: TestNode, newRounds: number): void {
+    const { pid, stderr } = node.daemon!
+    if (pid === null) throw new Error(`the daemon of ${node.name} has ended: ${stderr.slice(-2_000)}`)
+    // Without mapped files: the program and the store, whose pages the kernel takes back when it needs them.
+    const kilobytes = /^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))![1]
+    this.#add(node, "memory, MB", "size", Number(kilobytes) / 1_024)
+    this.#add(node, "descriptors", "count", readdirSync(`/proc/${pid}/fd`).length)
+    this.#add(node, "log, bytes a round", "rate", (stderr.length - (this.#logBytes.get(node) ?? 0)) / newRounds)
+    this.#logBytes.set(node, stderr.length)
+  }
+
+  #sampleMachine(node: TestNode, data: string): void {
+    const counts = Object.values(OBJECTS).map((command) => `{ ${command}; } | wc -l`)
+    const script = [...counts, "du -skc /run $DATA | tail -n 1"].join("\n")
+    const lines = node.machine.sh(script, { env: { DATA: data } }).split("\n")
+    const next = () => Number.parseInt(lines.shift()!, 10)
+    for (const name of Object.keys(OBJECTS)) this.#add(node, name, "count", next())
+    this.#add(node, "data, kB", "size", next())
+  }
+
+  #add({ name: machine }: TestNode, name: string, kind: Series["kind"], value: number): void {
+    const series = this.series.find((each) => each.machine === machine && each.name === name)
+    if (series) series.values.push(value)
+    else this.series.push({ machine, name, kind, values: [value] })
+  }
+}
