@@ -1,13 +1,6 @@
 /** What a backup contains: a snapshot file of the store with ovl's own records too, and how much of each kind. */
-import {
-  ALIVE_PREFIX,
-  CLUSTER_KEY,
-  ENDPOINTS_PREFIX,
-  KV_PREFIX,
-  NETWORKS_PREFIX,
-  NODES_PREFIX,
-} from "../cluster/keys.ts"
-import { OVL_PREFIX, TOKENS_PREFIX } from "../cluster/keys.ts"
+import { ALIVE_PREFIX, CLUSTER_KEY, ENDPOINTS_PREFIX, KV_PREFIX, NETWORKS_PREFIX, NODES_PREFIX } from "../model/keys.ts"
+import { OVL_PREFIX, TOKENS_PREFIX } from "../model/keys.ts"
 import type { ClusterRecord } from "../cluster/context.ts"
 import { decode } from "../cluster/records.ts"
 import type { NodeRecord } from "../model/node.ts"

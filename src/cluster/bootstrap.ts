@@ -8,7 +8,7 @@ import { type Authority, createAuthority } from "../transport/tls/certificates.t
 import { put } from "./records.ts"
 import { type ClusterRecord, clusterRecord, timestamp } from "./context.ts"
 import { nodeOperations } from "./nodes/join.ts"
-import { AUTHORITY_KEY, CLUSTER_KEY, checkKvPrefix } from "./keys.ts"
+import { AUTHORITY_KEY, CLUSTER_KEY, checkKvPrefix } from "../model/keys.ts"
 import { checkNodeAddress } from "./nodes/nodes.ts"
 import { clusterAuthority } from "./nodes/tokens.ts"
 

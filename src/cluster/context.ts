@@ -5,7 +5,7 @@ import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
-import { CLUSTER_KEY } from "./keys.ts"
+import { CLUSTER_KEY } from "../model/keys.ts"
 import { read } from "./records.ts"
 import type { OptimisticTransactions } from "./transactions.ts"
 

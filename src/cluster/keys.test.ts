@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { checkKvPrefix, idOf, isProtectedKey, protectedPrefix, recordKey } from "./keys.ts"
+import { checkKvPrefix, idOf, isProtectedKey, protectedPrefix, recordKey } from "../model/keys.ts"
 
 test("only keys of Docker's records are protected", () => {
   expect(protectedPrefix("swarm")).toBe("swarm/docker/network/")

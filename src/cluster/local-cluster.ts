@@ -13,7 +13,7 @@ import type { CatalogSubscription, Cluster, ClusterInfo, Interest } from "./clus
 import { type ClusterContext, type ClusterRecord, clusterRecord } from "./context.ts"
 import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
 import { renameEndpoint } from "./endpoints/rename.ts"
-import { endpointKey, nodeKey } from "./keys.ts"
+import { endpointKey, nodeKey } from "../model/keys.ts"
 import { createNetwork } from "./networks/creation.ts"
 import { removeNetwork } from "./networks/removal.ts"
 import { restoreNetwork } from "./networks/restoring.ts"

@@ -9,7 +9,7 @@ import type { Clock } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
 import { DECISION_QUEUE_MAX_CALLS } from "./limits.ts"
 import type { Compare, Operation, Store } from "../store/store.ts"
-import { OVL_PREFIX } from "./keys.ts"
+import { OVL_PREFIX } from "../model/keys.ts"
 
 /** How often a transaction is repeated after conflicts. */
 export const DECISION_ATTEMPTS_MAX = 32

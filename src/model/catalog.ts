@@ -5,7 +5,7 @@
 import { unreachable } from "../base/assert.ts"
 import type { EndpointRecord } from "./endpoint.ts"
 import { EndpointIndex, NodeIndex } from "./endpoint-index.ts"
-import { findByIdPrefix } from "./id-prefix.ts"
+import { findByIdPrefix } from "./lookup.ts"
 import { DEFAULT_TENANT, foldName } from "./names.ts"
 import type { NetworkRecord } from "./network.ts"
 import type { NodeRecord } from "./node.ts"

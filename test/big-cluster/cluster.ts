@@ -1,7 +1,7 @@
 /** A simulated cluster: starts its hosts, and observes them from outside. */
 import { heapStats } from "bun:jsc"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
-import { ALIVE_PREFIX, ENDPOINTS_PREFIX, idOf } from "../../src/cluster/keys.ts"
+import { ALIVE_PREFIX, ENDPOINTS_PREFIX, idOf } from "../../src/model/keys.ts"
 import { recordsWithPrefix } from "../../src/cluster/records.ts"
 import { catalogRevision } from "../../src/cluster/transactions.ts"
 import type { EndpointRecord } from "../../src/model/endpoint.ts"

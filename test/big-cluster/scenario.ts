@@ -1,5 +1,5 @@
 /** The phases of a simulation: no changes, attaches, a new network, waves of reboots, and the loss of the leader. */
-import { workloadKey } from "../../src/cluster/keys.ts"
+import { workloadKey } from "../../src/model/keys.ts"
 import { NODE_LEASE_TTL_MS } from "../../src/cluster/limits.ts"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
 import { DEFAULT_TENANT } from "../../src/model/names.ts"

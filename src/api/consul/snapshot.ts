@@ -2,7 +2,7 @@
  * Consul's `/v1/snapshot`: saves a consistent state of all keys and sessions as one file, and restores it atomically. The
  * file includes the protected network records, but a restore does not change them: they follow from the existing networks.
  */
-import { KV_PREFIX, kvKey, protectedPrefix } from "../../cluster/keys.ts"
+import { KV_PREFIX, kvKey, protectedPrefix } from "../../model/keys.ts"
 import { consulText } from "../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "./endpoint.ts"
 import { beforeReading, freshness } from "./consistency.ts"

@@ -1,4 +1,4 @@
-import { findByIdPrefix } from "../../model/id-prefix.ts"
+import { findByIdPrefix } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { defineCommand } from "../command.ts"

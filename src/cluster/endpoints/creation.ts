@@ -27,7 +27,7 @@ import { decode, entriesWithPrefix, put, read, readVersioned } from "../records.
 import type { Decision } from "../transactions.ts"
 import { addressOutsideSubnets, addressTaken, macTaken, nameTaken, tooManyNetworks } from "./errors.ts"
 import { endpointRecord, hasListedMac, type WorkloadName } from "./removal.ts"
-import * as keys from "../keys.ts"
+import * as keys from "../../model/keys.ts"
 import { networkNotFound } from "../networks/errors.ts"
 import { memberNode } from "../nodes/nodes.ts"
 import type { EndpointSpec } from "../cluster.ts"

@@ -12,7 +12,7 @@ import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { put, read, readVersioned, remove } from "../records.ts"
-import * as keys from "../keys.ts"
+import * as keys from "../../model/keys.ts"
 
 /** The reservation of a workload's name: its node and its endpoints. Deleted with the last endpoint. */
 export interface WorkloadName {

@@ -4,7 +4,7 @@ import { nameHint } from "../../base/nearest.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Store } from "../../store/store.ts"
-import * as keys from "../keys.ts"
+import * as keys from "../../model/keys.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { read } from "../records.ts"
 

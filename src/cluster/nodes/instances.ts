@@ -8,7 +8,7 @@ import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../limits.ts"
 import type { ClusterContext } from "../context.ts"
-import { aliveKey } from "../keys.ts"
+import { aliveKey } from "../../model/keys.ts"
 import type { Params } from "../rpc/methods.ts"
 import { memberRecord } from "./nodes.ts"
 

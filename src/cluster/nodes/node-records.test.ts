@@ -2,7 +2,7 @@ import { expect, spyOn, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Operation } from "../../store/store.ts"
-import { nodeKey, OVL_PREFIX } from "../keys.ts"
+import { nodeKey, OVL_PREFIX } from "../../model/keys.ts"
 import { put, remove } from "../records.ts"
 import { nodeRecords, serverRecords } from "./node-records.ts"
 

@@ -4,7 +4,7 @@
  */
 import type { NodeRecord } from "../../model/node.ts"
 import type { Store, Watch, WatchBatch } from "../../store/store.ts"
-import { idOf, NODES_PREFIX } from "../keys.ts"
+import { idOf, NODES_PREFIX } from "../../model/keys.ts"
 import { decode, recordsWithPrefix } from "../records.ts"
 
 const caches = new WeakMap<Store, NodeCache>()

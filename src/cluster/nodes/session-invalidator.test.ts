@@ -5,7 +5,7 @@ import type { Change } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Entry, Store } from "../../store/store.ts"
 import { encode } from "../records.ts"
-import { aliveKey, nodeKey, nodeNameKey } from "../keys.ts"
+import { aliveKey, nodeKey, nodeNameKey } from "../../model/keys.ts"
 import { SessionInvalidator } from "./session-invalidator.ts"
 import { FakeReplication } from "../servers/replication-fake.ts"
 

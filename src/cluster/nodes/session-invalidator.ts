@@ -11,7 +11,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
 import { read } from "../records.ts"
-import { aliveKey, nodeKey, nodeNameKey } from "../keys.ts"
+import { aliveKey, nodeKey, nodeNameKey } from "../../model/keys.ts"
 
 export interface SessionInvalidatorOptions {
   store: Store

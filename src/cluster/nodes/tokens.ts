@@ -12,7 +12,7 @@ import { entriesWithPrefix, decode, put, read, readVersioned, recordsWithPrefix,
 import { type ClusterContext, noCluster, timestamp } from "../context.ts"
 import { TOKENS_LOCK } from "../locks.ts"
 import type { Decision } from "../transactions.ts"
-import * as keys from "../keys.ts"
+import * as keys from "../../model/keys.ts"
 
 /** Valid tokens of one cluster. */
 const TOKENS_MAX = 10_000

@@ -13,7 +13,7 @@ import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { read } from "../records.ts"
-import { nodeKey } from "../keys.ts"
+import { nodeKey } from "../../model/keys.ts"
 
 /** Time to connect to the leader. */
 const LEADER_CONNECT_TIMEOUT_MS = 1_000

@@ -5,7 +5,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Store } from "../../store/store.ts"
 import { put, read, remove } from "../records.ts"
-import { nodeKey } from "../keys.ts"
+import { nodeKey } from "../../model/keys.ts"
 import { startMembershipController } from "./membership.ts"
 import { FakeReplication } from "./replication-fake.ts"
 

@@ -7,7 +7,7 @@ import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
 import type { Entry, Store, Watch, WatchBatch } from "../../store/store.ts"
 import type { CatalogSubscription, Interest } from "../cluster.ts"
-import { ALIVE_PREFIX, ENDPOINTS_PREFIX, idOf, NETWORKS_PREFIX, NODES_PREFIX, OVL_PREFIX } from "../keys.ts"
+import { ALIVE_PREFIX, ENDPOINTS_PREFIX, idOf, NETWORKS_PREFIX, NODES_PREFIX, OVL_PREFIX } from "../../model/keys.ts"
 import { decode, entriesWithPrefix } from "../records.ts"
 import { endpointsOf, InterestFilter, LocatedBatch, snapshotNetworks, snapshotOf } from "./interest-filter.ts"
 

@@ -9,7 +9,7 @@ import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { put } from "../../cluster/records.ts"
-import { nodeKey } from "../../cluster/keys.ts"
+import { nodeKey } from "../../model/keys.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { recoverOffline } from "./recover-offline.ts"
 

@@ -11,8 +11,8 @@ import {
   NETWORKS_PREFIX,
   NODES_PREFIX,
   nodeKey,
-} from "../../cluster/keys.ts"
-import { addressCursorKey, aliveKey, nodeAddressKey, nodeLease } from "../../cluster/keys.ts"
+} from "../../model/keys.ts"
+import { addressCursorKey, aliveKey, nodeAddressKey, nodeLease } from "../../model/keys.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import { type ClusterRecord, clusterRecord } from "../../cluster/context.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "../../cluster/networks/cursor.ts"

@@ -5,7 +5,7 @@
  * that ran last.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { NETWORKS_PREFIX } from "../../cluster/keys.ts"
+import { NETWORKS_PREFIX } from "../../model/keys.ts"
 import { secureNetworkIn } from "../../cluster/nodes/tunnels.ts"
 import type { Store } from "../../store/store.ts"
 import type { PeerConnection } from "../../transport/peer.ts"

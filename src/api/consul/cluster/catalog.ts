@@ -1,5 +1,5 @@
 /** Consul's `/v1/catalog/` and `/v1/health/`, read-only: the cluster's members, and the service `consul` of the servers. */
-import { ALIVE_PREFIX, NODES_PREFIX } from "../../../cluster/keys.ts"
+import { ALIVE_PREFIX, NODES_PREFIX } from "../../../model/keys.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
 import { afterWaiting, beforeReading, freshness } from "../consistency.ts"

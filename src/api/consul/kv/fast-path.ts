@@ -5,7 +5,7 @@
  */
 import { KV_KEY_MAX_BYTES } from "../../../base/limits.ts"
 import type { Log } from "../../../base/log.ts"
-import { isProtectedKey } from "../../../cluster/keys.ts"
+import { isProtectedKey } from "../../../model/keys.ts"
 import type { Store } from "../../../store/store.ts"
 import { refuseCrossSite } from "../../access.ts"
 import { declaredBody } from "../../body.ts"

@@ -1,6 +1,6 @@
 /** Keys of `/v1/kv/`: decoding from a path, protected keys, and their names in the store. */
 import { KV_KEY_MAX_BYTES } from "../../../base/limits.ts"
-import { isProtectedKey, KV_PREFIX, protectedPrefix } from "../../../cluster/keys.ts"
+import { isProtectedKey, KV_PREFIX, protectedPrefix } from "../../../model/keys.ts"
 import { consulText } from "../../errors.ts"
 import { isPrintable, percentDecode, toText } from "../decode.ts"
 

@@ -3,7 +3,7 @@
  * from a consistent view of the store, page by page and only as fast as the client reads, so that memory does not depend
  * on the number of keys.
  */
-import { kvKey } from "../../../cluster/keys.ts"
+import { kvKey } from "../../../model/keys.ts"
 import type { StoreReads, Store, View } from "../../../store/store.ts"
 import { toLosslessText, toText } from "../decode.ts"
 import { indentJson } from "../json.ts"

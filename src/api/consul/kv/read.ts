@@ -1,5 +1,5 @@
 /** `GET /v1/kv/`: one key, or a listing of all keys below a prefix. */
-import { KV_PREFIX, kvKey } from "../../../cluster/keys.ts"
+import { KV_PREFIX, kvKey } from "../../../model/keys.ts"
 import type { Entry, Store, WaitTarget } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall } from "../endpoint.ts"

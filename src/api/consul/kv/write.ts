@@ -1,5 +1,5 @@
 /** `PUT` and `DELETE /v1/kv/`, each carried out by the corresponding transaction verb. */
-import { KV_PREFIX, kvKey, protectedPrefix } from "../../../cluster/keys.ts"
+import { KV_PREFIX, kvKey, protectedPrefix } from "../../../model/keys.ts"
 import { isRefusal, type KvResult, type KvVerb, type Store } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall } from "../endpoint.ts"

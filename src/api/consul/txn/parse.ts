@@ -1,5 +1,5 @@
 /** Parses the body of `PUT /v1/txn` to verbs of the store, by Consul's rules. */
-import { isProtectedKey, kvKey, protectedPrefix } from "../../../cluster/keys.ts"
+import { isProtectedKey, kvKey, protectedPrefix } from "../../../model/keys.ts"
 import type { KvVerb } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import { parseUint64, toByteString } from "../decode.ts"

@@ -5,10 +5,10 @@
  */
 import { assert } from "../base/assert.ts"
 import { OvlError } from "../base/errors.ts"
-import { foldName } from "../model/names.ts"
-import type { PortMapping } from "../model/port-mapping.ts"
-import { dockerRecordKey, dockerRecordsPrefix } from "../model/docker-record.ts"
-import type { NodeRecord } from "../model/node.ts"
+import { foldName } from "./names.ts"
+import type { PortMapping } from "./port-mapping.ts"
+import { dockerRecordKey, dockerRecordsPrefix } from "./docker-record.ts"
+import type { NodeRecord } from "./node.ts"
 
 export const OVL_PREFIX = "ovl/"
 export const KV_PREFIX = "kv/"
