@@ -17,7 +17,7 @@ const REPOSITORY_PATH = /`((?:src|scripts|test|bench|docs|labs|schemas)\/[\w./-]
 /** Without the generated pages, which `staleReference` checks. */
 const PAGE_NAME = /\bdocs\/(?!reference\/)[\w/-]+\.md\b/g
 
-/** One line for each problem, such as `docs/names.md:12: no heading #dns in docs/host.md`. */
+/** One line for each problem, such as `docs/guide/names.md:12: no heading #dns in docs/operate/host.md`. */
 export function docProblems(root: string): string[] {
   const pages = filesOf(root, PAGES)
   const anchors = new Map([...pages].map(([path, text]) => [path, anchorsOf(text)]))

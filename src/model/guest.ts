@@ -1,6 +1,6 @@
 /**
  * Guests: virtual machines behind a tap device. For the data plane a guest is an attached namespace, its relay, which
- * passes frames between the endpoint's interface and the tap device (docs/virtual-machines.md).
+ * passes frames between the endpoint's interface and the tap device (docs/integrations/virtual-machines.md).
  */
 import { type NamespacePath, NETNS_DIRECTORY } from "./dataplane.ts"
 

@@ -1,4 +1,4 @@
-/** The messages between servers. All releases exchange them, so their meanings are fixed (docs/internals/raft.md). */
+/** The messages between servers. All releases exchange them, so their meanings are fixed (docs/development/internals/raft.md). */
 
 import type { Entry, EntryId, NodeId, Snapshot } from "./types.ts"
 

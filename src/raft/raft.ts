@@ -1,5 +1,5 @@
 /**
- * The Raft core, without I/O, clock or randomness of its own. docs/internals/raft.md is the specification.
+ * The Raft core, without I/O, clock or randomness of its own. docs/development/internals/raft.md is the specification.
  * This file has the driver's interface, the rules for terms and the changes of role.
  */
 

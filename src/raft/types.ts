@@ -1,4 +1,4 @@
-/** The data that the Raft core shares with its driver. docs/internals/raft.md is the specification. */
+/** The data that the Raft core shares with its driver. docs/development/internals/raft.md is the specification. */
 
 /** A positive number, or `NONE`. */
 export type NodeId = number

@@ -1,4 +1,4 @@
-/** Simulates large clusters and prints what they cost: `make big-cluster`. See docs/big-cluster.md. */
+/** Simulates large clusters and prints what they cost: `make big-cluster`. See docs/operate/big-cluster.md. */
 import { parseArgs } from "node:util"
 import { messageOf } from "../../src/base/errors.ts"
 import { type Results, resultTable, type Size } from "./results.ts"

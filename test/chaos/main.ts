@@ -1,5 +1,5 @@
 /**
- * Applies faults to a cluster of real processes and checks its guarantees: docs/chaos.md.
+ * Applies faults to a cluster of real processes and checks its guarantees: docs/development/chaos.md.
  *
  *     bun scripts/chaos.ts [--seed N] [--runs N] [--servers N] [--seconds N] [--faults A,B] [--store ovl|etcd] ...
  *

@@ -1,5 +1,5 @@
 /**
- * Records the operations of all clients as a history (docs/linearizability.md) that `scripts/linearize.ts` can check again.
+ * Records the operations of all clients as a history (docs/development/linearizability.md) that `scripts/linearize.ts` can check again.
  * Stale reads are kept separately, as weaker rules apply to them.
  */
 import type { KvCall } from "../linearize/kv.ts"

@@ -1,4 +1,4 @@
-/** Changes of the model that several steps share: docs/workloads.md, and "Stop, leave, remove" of docs/cluster.md. */
+/** Changes of the model that several steps share: docs/guide/workloads.md, and "Stop, leave, remove" of docs/operate/cluster.md. */
 import {
   endpointsOf,
   type Host,

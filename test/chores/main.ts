@@ -1,5 +1,5 @@
 /**
- * A seeded random walk through an operator's life, on real daemons and the real kernel: docs/chores.md.
+ * A seeded random walk through an operator's life, on real daemons and the real kernel: docs/development/chores.md.
  *
  *     bun scripts/chores.ts [--seed N] [--seeds N] [--steps N] [--program PATH] [--replay FILE] ...
  *

@@ -1,4 +1,4 @@
-/** Where a packet or a query must end, by the model: docs/isolation.md, docs/encryption.md and docs/names.md. */
+/** Where a packet or a query must end, by the model: docs/guide/isolation.md, docs/guide/encryption.md and docs/guide/names.md. */
 import {
   endpointsOf,
   hostOf,

@@ -1,6 +1,6 @@
 /**
  * A lone server dies with its disk. A new machine continues its cluster from a backup, while the workloads talk. Runs the
- * commands and the configuration of docs/backup.md.
+ * commands and the configuration of docs/operate/backup.md.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs"
@@ -12,7 +12,7 @@ import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { http, succeeds } from "../support/servers.ts"
 
-const PAGE = readFileSync(resolve(import.meta.dir, "../../docs/backup.md"), "utf8")
+const PAGE = readFileSync(resolve(import.meta.dir, "../../docs/operate/backup.md"), "utf8")
 /** Deriving a key from a passphrase takes seconds on a busy machine. */
 const PASSPHRASE_TIMEOUT_MS = 60_000
 

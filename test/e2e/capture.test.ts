@@ -178,7 +178,7 @@ describeAsRoot("frames of two hosts", () => {
     for (const [at, each] of reported.entries()) expect(each).toBeWithin(before[at]!, after[at]! + 1)
     expect(value('ovl_network_transmit_drops_total{network="red"}')).toBeGreaterThanOrEqual(7)
     for (const file of ["alerts.yaml", "dashboard.json"]) {
-      const used = readFileSync(`${import.meta.dir}/../../docs/monitoring/${file}`, "utf8").match(/ovl_\w+/g)!
+      const used = readFileSync(`${import.meta.dir}/../../docs/operate/monitoring/${file}`, "utf8").match(/ovl_\w+/g)!
       expect(used.filter((name) => !text.includes(`# TYPE ${name} `))).toEqual([])
     }
   })

@@ -1,4 +1,4 @@
-/** Runs the commands of docs/first-day.md and compares their output. `bun scripts/first-day.ts --write` updates the page. */
+/** Runs the commands of docs/guide/first-day.md and compares their output. `bun scripts/first-day.ts --write` updates the page. */
 import { describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
@@ -7,7 +7,7 @@ import { MASKS, masked } from "../support/masks.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { differences, runPage } from "../support/page-runner.ts"
 
-const SOURCE = readFileSync(join(resolve(import.meta.dir, "../.."), "docs/first-day.md"), "utf8")
+const SOURCE = readFileSync(join(resolve(import.meta.dir, "../.."), "docs/guide/first-day.md"), "utf8")
 const TIMEOUT_MS = 120_000
 
 const pageOf = (...lines: string[]) => parsePage(lines.join("\n"))

@@ -1,5 +1,5 @@
 /**
- * `ovl trace` of real breaks between two hosts. Each must be named, and its hint must mend it. docs/trace.md has the table of
+ * `ovl trace` of real breaks between two hosts. Each must be named, and its hint must mend it. docs/guide/trace.md has the table of
  * what it says; with OVL_WRITE_DOCS=1 this test writes it.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
@@ -12,7 +12,7 @@ import { until } from "../support/machine.ts"
 import { describeAsRoot } from "../support/netns.ts"
 import { type Break, OWN_OBJECTS, SURROUNDINGS } from "../support/trace-breaks.ts"
 
-const PAGE = join(import.meta.dir, "../../docs/trace.md")
+const PAGE = join(import.meta.dir, "../../docs/guide/trace.md")
 const TABLE = /(?<=\| break \|.*\n\| --- .*\n)(?:\|.*\n)*/
 const NO_REPAIRS = { env: { OVL_REPAIRS: "off" } }
 const TIMEOUT_MS = 60_000
@@ -163,7 +163,7 @@ describeAsRoot("two hosts that do not repair", () => {
   )
 
   test(
-    "docs/trace.md has what was said, and no table of a trace is left",
+    "docs/guide/trace.md has what was said, and no table of a trace is left",
     async () => {
       const table = rows.join("")
       if (process.env.OVL_WRITE_DOCS === "1")

@@ -1,4 +1,4 @@
-/** Parses a history of ovl's store in JSON lines. docs/linearizability.md describes the format. */
+/** Parses a history of ovl's store in JSON lines. docs/development/linearizability.md describes the format. */
 import { z } from "zod"
 import { HistoryError, type Operation, Recorder } from "./history.ts"
 import type { KvAnswer, KvCall } from "./kv.ts"

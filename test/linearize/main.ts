@@ -1,5 +1,5 @@
 /**
- * Checks recorded histories for linearizability: docs/linearizability.md.
+ * Checks recorded histories for linearizability: docs/development/linearizability.md.
  *
  *     bun run scripts/linearize.ts [--explain] [--max-seconds N] [--max-states N] FILE...
  *

@@ -1,4 +1,4 @@
-/** The configuration and the job of docs/nomad.md with a real Nomad, which Debian does not have. */
+/** The configuration and the job of docs/integrations/nomad.md with a real Nomad, which Debian does not have. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
@@ -7,7 +7,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { type Background, until } from "../support/machine.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
-const PAGE = readFileSync(join(import.meta.dir, "../../docs/nomad.md"), "utf8")
+const PAGE = readFileSync(join(import.meta.dir, "../../docs/integrations/nomad.md"), "utf8")
 const [CLIENT, JOB] = [...PAGE.matchAll(/```hcl\n(.*?)```/gs)].map(([, text]) => text!)
 const TIMEOUT_MS = 180_000
 const CGROUP = `ovl-test-${crypto.randomUUID()}`

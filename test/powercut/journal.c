@@ -1,6 +1,6 @@
 /*
  * The recorder: loaded into a daemon by LD_PRELOAD, it writes down what the daemon does to one file, and what it reads
- * from and answers to its HTTP callers, in the order in which it happened. journal.ts reads that; docs/power-cuts.md
+ * from and answers to its HTTP callers, in the order in which it happened. journal.ts reads that; docs/development/power-cuts.md
  * tells why the order can be trusted.
  *
  * One journal may be shared by several daemons: it is opened for appending, and a record is one call of writev, so that

@@ -1,6 +1,6 @@
 /**
  * Simulates power cuts of running servers at hundreds of moments, and checks that the disks have everything that was
- * acknowledged: docs/power-cuts.md.
+ * acknowledged: docs/development/power-cuts.md.
  *
  *     bun scripts/powercut.ts [--seed N] [--images N] [--clients N] [--operations N] [--run NAME,NAME]
  *

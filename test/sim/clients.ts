@@ -2,7 +2,7 @@
  * Simulated clients. Each sends one operation at a time to the server that it believes to lead, with a timeout. Every
  * answer is compared with the reference state machine at once: a write is in the committed log, a read shows everything
  * committed before it was sent, and a refused write never happened. The invariants I1 to I20 are listed in
- * docs/simulation.md.
+ * docs/development/simulation.md.
  */
 import type { Entry } from "../../src/store/store.ts"
 import {

@@ -1,5 +1,5 @@
 /**
- * Simulates whole clusters with faults: `make sim`, or one simulation again by its seed (docs/simulation.md).
+ * Simulates whole clusters with faults: `make sim`, or one simulation again by its seed (docs/development/simulation.md).
  *
  *   bun scripts/sim.ts [--seeds N] [--first SEED] [--seconds N] [--jobs N]
  *   bun scripts/sim.ts --seed SEED [--events N] [--off FAULT,...] [--shrink] [--lines N]

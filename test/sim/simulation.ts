@@ -1,6 +1,6 @@
 /**
  * One simulation: a phase with faults, then one without, in which all members must converge (invariant I19 in
- * docs/simulation.md).
+ * docs/development/simulation.md).
  */
 import { TABLE_NAMES } from "../../src/store/tables/tables.ts"
 import { judgeStore } from "../linearize/judge.ts"

@@ -1,4 +1,4 @@
-/** A violated invariant, by its name in docs/simulation.md. */
+/** A violated invariant, by its name in docs/development/simulation.md. */
 export class Violation extends Error {
   readonly invariant: string
 

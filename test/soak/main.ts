@@ -1,5 +1,5 @@
 /**
- * Runs a cluster through hours of ordinary use and checks that nothing grows: docs/soak.md.
+ * Runs a cluster through hours of ordinary use and checks that nothing grows: docs/development/soak.md.
  * The exit status is 0 if nothing grew and no activity failed, 1 otherwise, 2 for a usage error.
  */
 import { mkdirSync, writeFileSync } from "node:fs"

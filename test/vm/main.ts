@@ -1,5 +1,5 @@
 /**
- * Runs scenarios on virtual Debian machines: docs/vm-scenarios.md.
+ * Runs scenarios on virtual Debian machines: docs/development/vm-scenarios.md.
  *
  *     bun scripts/vm.ts [SCENARIO...]
  *

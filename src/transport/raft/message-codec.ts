@@ -1,4 +1,4 @@
-/** Binary encoding of Raft messages; docs/internals/raft.md has the layout. */
+/** Binary encoding of Raft messages; docs/development/internals/raft.md has the layout. */
 import { unreachable } from "../../base/assert.ts"
 import { ByteReader, ByteWriter, COPY_MAX_BYTES } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"

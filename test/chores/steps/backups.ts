@@ -1,4 +1,4 @@
-/** Saves and restores the cluster, or its keys: docs/backup.md. All hosts share one file of each kind. */
+/** Saves and restores the cluster, or its keys: docs/operate/backup.md. All hosts share one file of each kind. */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { Chore } from "../chore.ts"

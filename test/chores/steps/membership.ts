@@ -1,4 +1,4 @@
-/** Forms the cluster and changes its members: docs/cluster.md. */
+/** Forms the cluster and changes its members: docs/operate/cluster.md. */
 import { anyName, type Chore, EXIT } from "../chore.ts"
 import { endDaemon, endMembership, terminateCommands } from "../life-cycle.ts"
 import { type Host, hasQuorum, isReady, isRemoved, isRunning, type Model, members, named, servers } from "../model.ts"

@@ -1,4 +1,4 @@
-/** Runs, ends and removes commands: docs/workloads.md. Each runs the script of `service.ts`. */
+/** Runs, ends and removes commands: docs/guide/workloads.md. Each runs the script of `service.ts`. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { addWorkload, countStart, exit, forget, newLink } from "../life-cycle.ts"
 import { endpointsOf, isReady, liveWorkloads, named, type Workload, workloadsOn } from "../model.ts"

@@ -1,6 +1,6 @@
 /**
  * Checks each message as it is sent: it must not attest anything that a crash could undo (invariants I9, I11, I12 and
- * I16 in docs/simulation.md).
+ * I16 in docs/development/simulation.md).
  */
 import type { Message, MessageOf } from "../../../src/raft/messages.ts"
 import type { Raft } from "../../../src/raft/raft.ts"

@@ -1,5 +1,5 @@
 /**
- * Checks the invariants of docs/simulation.md after each step, on the server that took it, against everything recorded
+ * Checks the invariants of docs/development/simulation.md after each step, on the server that took it, against everything recorded
  * before. Checks are incremental, so that they can stay on at a hundred thousand steps a second.
  */
 import type { Raft } from "../../../src/raft/raft.ts"

@@ -1,4 +1,4 @@
-/** Queues of a leader are bounded (invariant I20 in docs/simulation.md). */
+/** Queues of a leader are bounded (invariant I20 in docs/development/simulation.md). */
 import { RAFT_INFLIGHT_MAX_MESSAGES, RAFT_READS_MAX, RAFT_UNCOMMITTED_MAX_BYTES } from "../../../src/raft/limits.ts"
 import type { Raft } from "../../../src/raft/raft.ts"
 import type { Entry } from "../../../src/raft/types.ts"

@@ -1,6 +1,6 @@
 /**
  * Checks each disk write right before and after it is applied (invariants I8, I10 and I13 to I16 in
- * docs/simulation.md).
+ * docs/development/simulation.md).
  */
 import { StateReader } from "../../../src/store/state/state-reader.ts"
 import type { WriteBatch } from "../../../src/store/replicated/raft-disk.ts"

@@ -1,10 +1,10 @@
-/** The only server loses its disk and comes back by the commands of docs/backup.md. */
+/** The only server loses its disk and comes back by the commands of docs/operate/backup.md. */
 import { strict as assert } from "node:assert"
 import { pageCommand } from "../../support/page-commands.ts"
 import type { Scenario } from "../scenario.ts"
 import { API, APP, copyFile, healthy, installPackage } from "./steps.ts"
 
-const typed = (start: string) => pageCommand("backup.md", start)
+const typed = (start: string) => pageCommand("docs/operate/backup.md", start)
 
 export const restore: Scenario = {
   name: "restore",

@@ -1,4 +1,4 @@
-/** From the released build to this one and back, by the commands of docs/upgrade.md. */
+/** From the released build to this one and back, by the commands of docs/operate/upgrade.md. */
 import { strict as assert } from "node:assert"
 import { version } from "../../../package.json"
 import { pageCommand } from "../../support/page-commands.ts"
@@ -7,7 +7,7 @@ import type { Scenario } from "../scenario.ts"
 import type { Site } from "../site.ts"
 import { API, apt, copyFile, DAEMON_PID, healthy, IN_MEDIA, installPackage, WEB, withoutLoss } from "./steps.ts"
 
-const typed = (start: string) => pageCommand("upgrade.md", start)
+const typed = (start: string) => pageCommand("docs/operate/upgrade.md", start)
 
 const WRITER = `for ((n = 0; ; n++)); do ${API}/v1/kv/w/$n -X PUT && echo w/$n >> acknowledged; sleep 2; done`
 
@@ -34,13 +34,15 @@ export const upgrade: Scenario = {
       await client.sh(`ovl run -d --network red --name app; (${WRITER}) > /dev/null 2>&1 &`)
     },
     "apt install upgrades the server, and no packet is lost": () =>
-      changeTo("this", site, server, () => apt(server, "upgrade.md", "apt install ./")),
+      changeTo("this", site, server, () => apt(server, "docs/operate/upgrade.md", "apt install ./")),
     "status and version --cluster name the older node": async () => {
       assert.match(await server.sh(typed("ovl status")), /different versions.*host-b/)
       assert.match(await server.sh(typed("ovl version --cluster")), /host-b/)
     },
     "apt takes the server back, and no packet is lost": () =>
-      changeTo("released", site, server, () => apt(server, "upgrade.md", "apt install --allow", "released")),
+      changeTo("released", site, server, () =>
+        apt(server, "docs/operate/upgrade.md", "apt install --allow", "released"),
+      ),
     "./ovl install upgrades the client, and no packet is lost": () =>
       changeTo("this", site, client, () => client.sh(`${IN_MEDIA}; ${typed("./ovl install")}`)),
     "the client changes to the package as its hint says, and no packet is lost": () =>
@@ -52,7 +54,7 @@ export const upgrade: Scenario = {
     "an upgrade of the server that stopped after unpacking is run again": () =>
       changeTo("this", site, server, async () => {
         await server.sh(`${IN_MEDIA}; dpkg --unpack ovl_*.deb`)
-        await apt(server, "upgrade.md", "apt install ./")
+        await apt(server, "docs/operate/upgrade.md", "apt install ./")
       }),
     "every key that was acknowledged meanwhile is there": async () => {
       const acknowledged = new Set((await client.sh("cat acknowledged")).split("\n"))

@@ -1,0 +1,80 @@
+# Alerting rules for Prometheus. They expect a scrape job named ovl: see docs/operate/metrics.md.
+groups:
+  - name: ovl
+    rules:
+      - alert: OvlDaemonDown
+        expr: up{job="ovl"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The daemon at {{ $labels.instance }} does not answer"
+          description: Packets still flow, but names do not resolve there and no change arrives. See journalctl -u ovl.
+      - alert: OvlNoLeader
+        expr: ovl_raft_has_leader == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The server at {{ $labels.instance }} has no leader"
+          description: Nothing can be changed without a majority of the servers. See ovl raft ls.
+      - alert: OvlStoreFailed
+        expr: ovl_raft_failed == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The store at {{ $labels.instance }} has stopped after a failed write"
+          description: Check the disk of its data directory. See ovl status.
+      - alert: OvlDegraded
+        expr: ovl_healthy == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The node at {{ $labels.instance }} is degraded"
+          description: ovl status names the problems.
+      - alert: OvlNodeFailed
+        expr: max by (job) (ovl_nodes{state="failed"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Nodes without a heartbeat: {{ $value }}"
+          description: ovl node ls names them.
+      - alert: OvlPathBroken
+        expr: ovl_problems{code=~"path_blocked|path_mtu|handshake_failed|tunnel_mtu|tunnel_missing"} > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Frames between {{ $labels.instance }} and another node are lost: {{ $labels.code }}"
+          description: ovl trace between two workloads of these nodes names the hop.
+      - alert: OvlBackupFailed
+        expr: ovl_problems{code="backup_failed"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The scheduled backup at {{ $labels.instance }} has failed or does not finish"
+          description: ovl status has the reason, and the time of the newest backup.
+      - alert: OvlAuditLogUnwritable
+        expr: ovl_problems{code="audit_log_unwritable"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Audit records at {{ $labels.instance }} are lost"
+          description: ovl status has the reason, and the number of lost records.
+      - alert: OvlRepairsRepeat
+        expr: increase(ovl_kernel_repairs_total[10m]) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Another program keeps changing ovl's kernel objects at {{ $labels.instance }}"
+          description: ovl events shows what was repaired.
+      - alert: OvlNetworkDrops
+        expr: >-
+          rate(ovl_network_transmit_drops_total[5m]) + rate(ovl_network_receive_drops_total[5m])
+          > 1 + 0.01 * (rate(ovl_network_transmit_packets_total[5m]) + rate(ovl_network_receive_packets_total[5m]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Network {{ $labels.network }} drops more than 1% of its packets at {{ $labels.instance }}"
+          description: Broadcasts without --multicast count too. ovl capture shows the frames.
+      - alert: OvlEndpointDrops
+        expr: rate(ovl_endpoint_receive_drops_total[5m]) > 1 + 0.01 * rate(ovl_endpoint_receive_packets_total[5m])
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than 1% of the packets to {{ $labels.endpoint }} are dropped"
+          description: ovl trace to it checks its interface and MTU.
