@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync } from "node:fs"
 import { ovlCommand, type TestNode } from "../test/support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../test/support/docker-host.ts"
-import type { Background } from "../test/support/machine.ts"
+import type { Background } from "../test/support/host.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { startEtcd } from "./kv/store.ts"
 import { clientOf, mebibytesOf, withCluster } from "./nodes.ts"

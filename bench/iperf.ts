@@ -1,5 +1,5 @@
 /** TCP throughput through ovl and through an equal hand-built path: one iperf3 stream over each, alternating. */
-import type { Background, Machine } from "../test/support/machine.ts"
+import type { Background, TestHost } from "../test/support/host.ts"
 import type { Row } from "./benchmark.ts"
 import { type Pair, pairedRow } from "./rows.ts"
 
@@ -11,14 +11,14 @@ export const IPERF_PORT = 5201
 
 /** Source and destination of a stream. */
 export interface Path {
-  sender: Machine
+  sender: TestHost
   /** Namespace of the sender on its machine; null for the machine itself. */
   netns: string | null
   to: string
   port: number
 }
 
-export function startReceiver(machine: Machine, netns: string): Background {
+export function startReceiver(machine: TestHost, netns: string): Background {
   return machine.start(`ip netns exec ${netns} iperf3 --server --forceflush --port ${IPERF_PORT}`)
 }
 

@@ -1,6 +1,6 @@
 /** `ovl lab up` and `ovl lab verify` on a machine of its own. */
 import { ovlCommand } from "../test/support/cluster.ts"
-import { Machine, scratchDirectory } from "../test/support/machine.ts"
+import { TestHost, scratchDirectory } from "../test/support/host.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { medianRow } from "./rows.ts"
 import { timed } from "./statistics.ts"
@@ -10,7 +10,7 @@ const TIMEOUT_MS = 60_000
 
 async function run(): Promise<Row[]> {
   const scratch = scratchDirectory()
-  const machine = await Machine.start("bench")
+  const machine = await TestHost.start("bench")
   try {
     // The lab keeps its data below /var/lib: a private directory on the real disk.
     machine.run(`mount --bind ${scratch.path} /var/lib`)
@@ -31,7 +31,7 @@ async function run(): Promise<Row[]> {
 }
 
 /** Throws unless the exit status is 0. */
-function ovl(machine: Machine, line: string): void {
+function ovl(machine: TestHost, line: string): void {
   machine.run([...ovlCommand(), ...line.split(" ")], { timeoutMs: TIMEOUT_MS })
 }
 

@@ -1,5 +1,5 @@
 /** A running shell on a test machine, so that only the script is measured and not the start of a process there. */
-import type { Machine } from "../test/support/machine.ts"
+import type { TestHost } from "../test/support/host.ts"
 
 const DONE = "--done--"
 
@@ -7,7 +7,7 @@ export class Shell {
   readonly #child: Bun.Subprocess<"pipe", "pipe", "inherit">
   readonly #answers: AsyncIterator<string>
 
-  constructor(machine: Machine) {
+  constructor(machine: TestHost) {
     const enter = ["nsenter", "-t", String(machine.pid), "-m", "-n", "-u", "-p", "--", "sh"]
     this.#child = Bun.spawn(enter, { env: machine.env, stdin: "pipe", stdout: "pipe", stderr: "inherit" })
     this.#answers = lines(this.#child.stdout)

@@ -11,8 +11,7 @@ import { type Notice, noticesText } from "../src/cli/notices.ts"
 import { ROOT } from "./support/environment.ts"
 import { packageNotices } from "../scripts/notices/npm-packages.ts"
 import { manPages } from "../scripts/packaging/man-pages.ts"
-import { describeAsRoot } from "./support/netns.ts"
-import { describeUnless, notInstalled, testUnless } from "./support/needs.ts"
+import { describeAsRoot, describeUnless, notInstalled, testUnless } from "./support/needs.ts"
 
 const PROGRAM = '#!/bin/sh\necho "small $*"\n'
 const VERSION = "7.8.9"

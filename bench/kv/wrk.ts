@@ -1,6 +1,6 @@
 /** Runs wrk on one of the stores, with equivalent requests for each API: put.lua and get.lua. */
 import { resolve } from "node:path"
-import type { Machine } from "../../test/support/machine.ts"
+import type { TestHost } from "../../test/support/host.ts"
 import type { Context, Row } from "../benchmark.ts"
 import { type Pair, pairedRow } from "../rows.ts"
 import { versioned } from "../versions.ts"
@@ -30,7 +30,7 @@ export interface Load {
   ovl: OvlTarget
   etcd: readonly EtcdTarget[]
   /** wrk runs there, and reaches the target over loopback. */
-  machines: { ovl: Machine; etcd: Machine }
+  machines: { ovl: TestHost; etcd: TestHost }
 }
 
 export function etcdName(target: EtcdTarget): string {
@@ -69,7 +69,7 @@ export function wrkCommand(script: "put" | "get", target: Target, run: number, s
 }
 
 /** Requests per second. Throws if one failed. */
-function wrk(machine: Machine, script: "put" | "get", target: Target, run: number, seconds: number): number {
+function wrk(machine: TestHost, script: "put" | "get", target: Target, run: number, seconds: number): number {
   const timeoutMs = seconds * 1000 + SPARE_MS
   return rateOf(target, machine.run(wrkCommand(script, target, run, seconds), { timeoutMs }))
 }

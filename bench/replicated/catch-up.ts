@@ -1,7 +1,7 @@
 /** A fourth server joins a cluster with many keys: time until it has them all, and latency of writes meanwhile. */
 import { HttpConnection } from "../../test/support/http-connection.ts"
 import type { OvlMember } from "../../test/chaos/ovl-cluster.ts"
-import { eventually } from "../../test/chaos/eventually.ts"
+import { eventually } from "../../test/support/wait.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { grouped } from "../figures.ts"
 import { OVL_PORT, runProgramWithin } from "../kv/store.ts"

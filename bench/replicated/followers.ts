@@ -1,8 +1,8 @@
 /** A thousand clients follow one network, each on its own connection: time until all have received a change. */
 import { resolve } from "node:path"
-import type { Background } from "../../test/support/machine.ts"
+import type { Background } from "../../test/support/host.ts"
 import type { OvlMember } from "../../test/chaos/ovl-cluster.ts"
-import { eventually } from "../../test/chaos/eventually.ts"
+import { eventually } from "../../test/support/wait.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { grouped } from "../figures.ts"
 import { clientOf } from "../nodes.ts"

@@ -4,7 +4,7 @@
  * watcher sees the last change.
  */
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
-import { RECOVERY_TIMEOUT_MS, becomesTrue } from "./eventually.ts"
+import { RECOVERY_TIMEOUT_MS, becomesTrue } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
 import type { HttpNode } from "./cluster-under-test.ts"

@@ -12,7 +12,7 @@ import { runChaos } from "./run.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
 import { StreamFollowers } from "./stream-followers.ts"
 import type { ClusterUnderTest } from "./cluster-under-test.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const MEMBERS = 3
 const CLIENTS = 12

@@ -4,7 +4,7 @@ import { TestCluster } from "../support/cluster.ts"
 import { etcdApi } from "./etcd-api.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import { MachineMember } from "./machine-member.ts"
-import { eventually } from "./eventually.ts"
+import { eventually } from "../support/wait.ts"
 import type { StoreApi } from "./store-api.ts"
 import type { Member, ClusterUnderTest } from "./cluster-under-test.ts"
 

@@ -3,7 +3,7 @@
  * used by a few clients for a few seconds, which keeps the search of the linearizability checker short.
  */
 import type { KvCall } from "../linearize/kv.ts"
-import { RECOVERY_TIMEOUT_MS, eventually } from "./eventually.ts"
+import { RECOVERY_TIMEOUT_MS, eventually } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { HistoryRecorder } from "./recorder.ts"
 import type { Consistency, StoreApi, Form, Outcome, StoreRequest } from "./store-api.ts"

@@ -1,5 +1,6 @@
 /** A member on a test machine of its own: its process can be killed, paused and restarted, and its packets dropped. */
-import { type Background, type Machine, until } from "../support/machine.ts"
+import type { Background, TestHost } from "../support/host.ts"
+import { until } from "../support/wait.ts"
 import type { ServerAddress } from "../support/http-connection.ts"
 import type { Direction, Member } from "./cluster-under-test.ts"
 
@@ -11,14 +12,14 @@ const RUNS_LOGGED = 8
 const FILTER = ["-t", "raw"]
 
 export interface MachineMemberOptions {
-  machine: Machine
+  machine: TestHost
   address: string
   place: ServerAddress
   command: string[]
 }
 
 export class MachineMember implements Member {
-  readonly machine: Machine
+  readonly machine: TestHost
   readonly name: string
   readonly address: string
   readonly http: ServerAddress

@@ -2,7 +2,7 @@
 import { rmSync } from "node:fs"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { consulApi } from "./consul-api.ts"
-import { eventually } from "./eventually.ts"
+import { eventually } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import { MachineMember } from "./machine-member.ts"
 import type { StoreApi } from "./store-api.ts"

@@ -3,9 +3,9 @@
  * breaks. `judge-streams.ts` checks what they received.
  */
 import { resolve } from "node:path"
-import type { Background } from "../support/machine.ts"
+import type { Background } from "../support/host.ts"
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
-import { RECOVERY_TIMEOUT_MS, becomesTrue } from "./eventually.ts"
+import { RECOVERY_TIMEOUT_MS, becomesTrue } from "../support/wait.ts"
 import { type HttpResponse, HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { OvlCluster } from "./ovl-cluster.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"

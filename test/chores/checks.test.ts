@@ -13,7 +13,7 @@ import { programsOf } from "./programs.ts"
 import { Site } from "./site.ts"
 import { parseSteps, Step } from "./step.ts"
 import { performAndCheck } from "./walk.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const STEPS = parseSteps(`
   h1: ovl serve

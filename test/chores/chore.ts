@@ -1,5 +1,5 @@
 /** The definition of a kind of step. */
-import type { CommandResult } from "../support/machine.ts"
+import type { CommandResult } from "../support/host.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
 import type { Host, Model } from "./model.ts"
 import type { Site } from "./site.ts"

@@ -4,7 +4,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from "node:fs"
 import { join } from "node:path"
-import type { Machine } from "../support/machine.ts"
+import type { TestHost } from "../support/host.ts"
 
 const V1 = "/sys/fs/cgroup/pids"
 const HIERARCHY = existsSync(V1) ? V1 : "/sys/fs/cgroup"
@@ -23,7 +23,7 @@ export function mayUseControlGroups(): boolean {
 }
 
 /** The limit of a process of the machine; null without one. */
-export function pidsLimitOf(machine: Machine, pid: number): number | null {
+export function pidsLimitOf(machine: TestHost, pid: number): number | null {
   const file = join(HIERARCHY, groupIn(machine.read(`/proc/${pid}/cgroup`)), "pids.max")
   return (existsSync(file) && Number(readFileSync(file, "utf8"))) || null
 }
@@ -31,7 +31,7 @@ export function pidsLimitOf(machine: Machine, pid: number): number | null {
 export class HostGroup {
   readonly #path = join(HIERARCHY, `ovl-chores-${crypto.randomUUID()}`)
 
-  constructor(machine: Machine) {
+  constructor(machine: TestHost) {
     mkdirSync(this.#path)
     process.on("exit", this.remove)
     machine.run(`mount --bind ${this.#path} ${HIERARCHY}`)

@@ -1,7 +1,7 @@
 /** The command of every workload. It only records its starts and its clean ends; the probes bring their own sockets. */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import type { Machine } from "../support/machine.ts"
+import type { TestHost } from "../support/host.ts"
 
 export const SERVICE = "chores-service"
 /** Where probes listen in each workload. */
@@ -28,7 +28,7 @@ export function journalOf(directory: string, name: string): string[] {
 }
 
 /** The pid on the machine of each workload's command. */
-export function runningServices(machine: Machine): Map<string, number> {
+export function runningServices(machine: TestHost): Map<string, number> {
   const found = new Map<string, number>()
   for (const pid of readdirSync(machine.file("/proc")).filter((name) => /^\d+$/.test(name))) {
     const [, script, name] = commandLine(machine, pid)
@@ -37,7 +37,7 @@ export function runningServices(machine: Machine): Map<string, number> {
   return found
 }
 
-function commandLine(machine: Machine, pid: string): string[] {
+function commandLine(machine: TestHost, pid: string): string[] {
   try {
     return machine.read(`/proc/${pid}/cmdline`).split("\0")
   } catch {

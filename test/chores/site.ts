@@ -2,7 +2,7 @@
 import { dirname, join } from "node:path"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { inventory } from "../support/inventory.ts"
-import type { CommandResult } from "../support/machine.ts"
+import type { CommandResult } from "../support/host.ts"
 import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
 import { installService, journalOf, runningServices } from "./service.ts"
 import type { Step } from "./step.ts"

@@ -1,5 +1,5 @@
 /** Performs steps on real hosts, and compares them with the model after each. */
-import type { CommandResult } from "../support/machine.ts"
+import type { CommandResult } from "../support/host.ts"
 import { type Check, differences, type Problem } from "./checks/check.ts"
 import { health, leader } from "./checks/health.ts"
 import { inventories, leftovers } from "./checks/leftovers.ts"

@@ -3,10 +3,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import type { StatusView } from "../../src/model/node.ts"
 import type { WorkloadView } from "../../src/model/workload.ts"
-import { becomesTrue } from "../chaos/eventually.ts"
+import { becomesTrue, until } from "../support/wait.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { http, leaderOf } from "../support/servers.ts"
 import {
   CLIENT,

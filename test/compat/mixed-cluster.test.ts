@@ -3,9 +3,9 @@
  * node is upgraded in place and taken back, while a pair of workloads talks and keys are written.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { becomesTrue } from "../chaos/eventually.ts"
+import { becomesTrue, until } from "../support/wait.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import { type Background, until } from "../support/machine.ts"
+import type { Background } from "../support/host.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, dumpsEqual, joinServer, leaderOf, Load } from "../support/servers.ts"
 import { nodesOf, readCluster } from "./cluster-data.ts"

@@ -1,7 +1,7 @@
 /** Secure networks beside the releases: 0.1 would send them in plain, and 0.2 does not mark its workloads. */
 import { expect } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { isRoot, testUnless } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { pings, SECRET, UnderlayTap } from "../support/tunnel.ts"

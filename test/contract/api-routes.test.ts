@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { appendFileSync, writeFileSync } from "node:fs"
 import { answer, refusal } from "./api-answers.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 
 let fixture: Fixture
 beforeAll(async () => {

@@ -1,7 +1,8 @@
 /** For a test file that treats the runner's sandbox itself as a host. */
 import { beforeAll } from "bun:test"
 import { ensureNamespaceDirectory } from "../../src/linux/namespaces.ts"
-import { describeAsRoot, run } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { run } from "../support/netns.ts"
 
 const UPLINK = [
   "ip link add up0 type veth peer up1",

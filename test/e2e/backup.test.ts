@@ -8,8 +8,8 @@ import { join, resolve } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { http, succeeds } from "../support/servers.ts"
 
 const PAGE = readFileSync(resolve(import.meta.dir, "../../docs/operate/backup.md"), "utf8")

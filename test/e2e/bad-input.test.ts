@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { refusalCode } from "../support/refusal.ts"
 import { inventory } from "../support/inventory.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** Exit status, code of the error, and the command line after `ovl`. */
 type Case = readonly [status: number, code: string | RegExp, line: string]

@@ -4,8 +4,8 @@ import { existsSync } from "node:fs"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { refusalCode } from "../support/refusal.ts"
 import { inventory } from "../support/inventory.ts"
-import type { CommandResult } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { CommandResult } from "../support/host.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("a failing start", () => {
   let cluster: TestCluster

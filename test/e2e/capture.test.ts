@@ -4,9 +4,9 @@ import { readFileSync } from "node:fs"
 import type { FrameView } from "../../src/cli/capture/frame-lines.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { ipv4, tagged, udp } from "../support/frames.ts"
-import { type Background, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
-import { notInstalled, testUnless } from "../support/needs.ts"
+import type { Background } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 
 describeAsRoot("frames of two hosts", () => {
   let cluster: TestCluster

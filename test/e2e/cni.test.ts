@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import type { CniResult as Result } from "../support/libcni.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { addresses } from "../support/kernel-view.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 interface Failure {
   cniVersion: string

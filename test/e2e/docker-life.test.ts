@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { describeUnless } from "../support/needs.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)

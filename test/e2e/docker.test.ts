@@ -10,7 +10,7 @@ import { composeOnTwoHosts } from "../support/compose.ts"
 import { type DockerHost, PAGE, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { remoteRows } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { describeUnless } from "../support/needs.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)

@@ -3,9 +3,8 @@ import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import type { DoctorCheck, DoctorView } from "../../src/model/diagnostics/doctor.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { inventory } from "../support/inventory.ts"
-import { until } from "../support/machine.ts"
-import { notInstalled, testUnless } from "../support/needs.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 
 const LISTENER = 'import socket,time;s=socket.create_server(("",80));time.sleep(600)'
 

@@ -5,8 +5,8 @@ import { join } from "node:path"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { inventory } from "../support/inventory.ts"
 import { addresses, neighbourRows } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("down and leave", () => {
   let cluster: TestCluster

@@ -4,8 +4,9 @@ import { resolve } from "node:path"
 import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { ethernet, routerAdvertisement } from "../support/frames.ts"
-import { type Machine, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { TestHost } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const NODE = "2001:db8:1::51"
 const OUTSIDE = "2001:db8:1::1"
@@ -64,7 +65,7 @@ describeAsRoot("egress by IPv6", () => {
   }
   const reaches = (workload: string, target: string) =>
     one.try(["exec", workload, "ping", "-c1", "-W1", target]).status === 0
-  const fromMachine = (machine: Machine, address: string, port: number, patience = PATIENCE_S) =>
+  const fromMachine = (machine: TestHost, address: string, port: number, patience = PATIENCE_S) =>
     machine.try(["bash", "-c", ask(address, port, patience)]).stdout
   const fromWorkload = (workload: string, address: string, port: number, patience = PATIENCE_S) =>
     one.try(["exec", workload, "bash", "-c", ask(address, port, patience)]).stdout

@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { addresses, links } from "../support/kernel-view.ts"
-import type { Machine } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { TestHost } from "../support/host.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("the egress bridge", () => {
   let cluster: TestCluster
@@ -186,7 +186,7 @@ describeAsRoot("an egress subnet in use", () => {
 })
 
 /** Sends a word to each connection and closes it. */
-function httpServer(machine: Machine, port: number, word: string) {
+function httpServer(machine: TestHost, port: number, word: string) {
   return machine.start([process.execPath, "-e", `require("net").createServer((s) => s.end("${word}")).listen(${port})`])
 }
 

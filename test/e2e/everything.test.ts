@@ -3,8 +3,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { ovlCommand } from "../support/cluster.ts"
-import { Machine, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { TestHost } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const SCRIPT = resolve(import.meta.dir, "../../labs/everything/run.sh")
 const MEMBERS = ["process", "docker", "guest", "podman", "ctr"]
@@ -14,14 +15,14 @@ const TIMEOUT_MS = 400_000
 const FULL_FRAME_BYTES = 1_464
 
 describeAsRoot("every runtime on one network", () => {
-  let machine: Machine
+  let machine: TestHost
   const lab = (verb: string) => machine.run(["sh", SCRIPT, verb], { timeoutMs: TIMEOUT_MS })
   const on = (host: string, line: string) =>
     machine.run([...ovlCommand(), "lab", "exec", host, "--", ...line.split(" ")])
   const endpoints = () => JSON.parse(on("host-1", "ovl endpoint ls --json")) as EndpointView[]
 
   beforeAll(async () => {
-    machine = await Machine.start("everything")
+    machine = await TestHost.start("everything")
     machine.run("mount -t tmpfs lib /var/lib")
     lab("up")
   }, TIMEOUT_MS)

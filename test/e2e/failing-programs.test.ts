@@ -2,9 +2,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
-import { notInstalled, testUnless } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 
 /** Refuses rules with `-m bpf` as often as /run/refusals says. */
 const IPTABLES_RESTORE = `#!/bin/sh

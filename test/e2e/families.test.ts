@@ -1,8 +1,8 @@
 /** IPv6, multicast and MTU of networks, from the command line to the traffic. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("dual-stack networks on three nodes", () => {
   let cluster: TestCluster

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { type PageCommand, parsePage, withOutputs } from "../support/console-page.ts"
 import { MASKS, masked } from "../support/masks.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { differences, runPage } from "../support/page-runner.ts"
 
 const SOURCE = readFileSync(join(resolve(import.meta.dir, "../.."), "docs/guide/first-day.md"), "utf8")

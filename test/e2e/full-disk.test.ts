@@ -1,7 +1,7 @@
 /** A node whose disk fills up while it runs. Its /run is mounted noexec, as Debian's initramfs does. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const RUN = "run -d --network red --restart unless-stopped --name"
 

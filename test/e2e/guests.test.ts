@@ -1,8 +1,8 @@
 /** `ovl attach --tap`, with ISC's DHCP client and the kernel's IPv6 as the guest. `everything.test.ts` boots a real one. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { sendSegment, TapGuest } from "../support/tap-guest.ts"
 

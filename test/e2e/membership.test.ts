@@ -3,8 +3,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync, readdirSync } from "node:fs"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { fdbRows, hiddenNamespaces, neighbourRows } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("cluster membership", () => {
   let cluster: TestCluster

@@ -1,8 +1,9 @@
 /** A public server, and two nodes with the same private address behind two NATs. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { type Machine, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { TestHost } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import {
   HOME_ADDRESS,
   PingStream,
@@ -22,7 +23,7 @@ describeAsRoot("nodes behind NAT", () => {
   let hub: TestNode
   let home: TestNode
   let laptop: TestNode
-  let laptopRouter: Machine
+  let laptopRouter: TestHost
 
   const RANDOM_PORTS = "POSTROUTING -o eth0 -j MASQUERADE --random-fully"
   const bothUse = (path: "direct" | "relay") =>

@@ -3,9 +3,8 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../support/docker-lab.ts"
-import { until } from "../support/machine.ts"
-import { describeUnless, notInstalled, testUnless } from "../support/needs.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot, describeUnless, notInstalled, testUnless } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)

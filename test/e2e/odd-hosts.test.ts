@@ -5,8 +5,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { OUTSIDE, OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces, links } from "../support/kernel-view.ts"
-import { type Background, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { Background } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("unusual hosts", () => {
   let cluster: TestCluster

@@ -8,14 +8,14 @@ import type { Page } from "playwright-core"
 import { screenshot, startBrowser, type TestBrowser, WIDE } from "../support/browser.ts"
 import { ovlCommand } from "../support/cluster.ts"
 import { MARKUP, mockLargeCluster } from "../support/large-cluster.ts"
-import { Machine } from "../support/machine.ts"
+import { TestHost } from "../support/host.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
 const TIMEOUT_MS = 180_000
 setDefaultTimeout(TIMEOUT_MS)
 
 describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
-  let machine: Machine
+  let machine: TestHost
   let browser: TestBrowser
   let page: Page
   /** The last line of `ovl lab up`. */
@@ -28,7 +28,7 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
   const commandsIn = (selector: string) => page.locator(`${selector} .command code`).allTextContents()
 
   beforeAll(async () => {
-    machine = await Machine.start("laptop")
+    machine = await TestHost.start("laptop")
     sh("mount -t tmpfs lib /var/lib")
     machine.env.PATH = `${dirname(ovlCommand()[0]!)}:${machine.env.PATH}`
     address = sh("ovl lab up 2>&1 | tail -1")

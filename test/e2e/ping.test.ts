@@ -5,8 +5,8 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import type { PingNetworkView, PingView } from "../../src/model/diagnostics/ping.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const VXLAN = "-p udp --dport 4789"
 

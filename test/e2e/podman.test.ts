@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { preparePodman } from "../support/podman-host.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 

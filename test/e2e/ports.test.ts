@@ -2,8 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
 import { OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
-import { type Machine, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { TestHost } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** Answers each connection and datagram with a word and the source address. */
 const SERVER = `
@@ -51,7 +52,7 @@ describeAsRoot("published ports", () => {
   const serve = (node: TestNode, name: string, ports: string) =>
     node.ovl(`run -d --network red --name ${name} ${ports}`)
 
-  const fromMachine = (machine: Machine, address: string, port: number) =>
+  const fromMachine = (machine: TestHost, address: string, port: number) =>
     machine.try(["bash", "-c", ask(address, port)]).stdout
   const fromWorkload = (node: TestNode, workload: string, address: string, port: number) =>
     node.try(["exec", workload, "bash", "-c", ask(address, port)]).stdout

@@ -2,8 +2,8 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const VXLAN = "-p udp --dport 4789"
 const FULL = "-m length --length 1400:65535"

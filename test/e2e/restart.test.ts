@@ -4,9 +4,10 @@ import { writeFileSync } from "node:fs"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces, kernelText, links, rulesOf } from "../support/kernel-view.ts"
-import { type Background, until } from "../support/machine.ts"
+import type { Background } from "../support/host.ts"
+import { until } from "../support/wait.ts"
 import { withTrace, tracedWrites } from "../support/netlink-writes.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const TRACE = "/run/netlink-trace"
 

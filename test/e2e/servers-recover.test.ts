@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { RecoveryPreview } from "../../src/model/raft.ts"
 import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { allVote, joinServer, raftOf, startServers, succeeds } from "../support/servers.ts"
 
 describeAsRoot("three servers with two lost", () => {

@@ -3,8 +3,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
-import { type Background, type CommandResult, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { Background, CommandResult } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, joinServer, raftOf, startServers } from "../support/servers.ts"
 
 /** Starts the daemon on its data directory; it is expected to stop by itself. */

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join, resolve } from "node:path"
 import type { TestCluster, TestNode } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, Load, raftOf, startServers } from "../support/servers.ts"
 
 const NEXT_VERSION = "0.99.0"

@@ -1,8 +1,8 @@
 /** Snapshots: sent to a server that missed too much of the log, and saved and restored during writes. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { TestCluster, TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, http, leaderOf, Load, startServers } from "../support/servers.ts"
 
 /** Together more than the log keeps. */

@@ -1,8 +1,8 @@
 /** Three servers: joining, serving requests on each, and the failure of one. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { TestCluster, TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import {
   allVote,
   dumpsEqual,

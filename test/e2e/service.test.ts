@@ -7,9 +7,9 @@ import { existsSync, readFileSync, statSync } from "node:fs"
 import { join } from "node:path"
 import { AF_UNIX, bind, close, MSG_DONTWAIT, recv, SOCK_CLOEXEC, SOCK_DGRAM, socket } from "../../src/linux/libc.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { replaceSystemctl } from "../support/systemctl.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** The socket that a service manager listens on. */
 class NotifySocket {

@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { RECONCILE_INTERVAL_MS } from "../../src/agent/dataplane/reconcile-timer.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { withTrace, tracedWrites } from "../support/netlink-writes.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const TRACE = "/run/netlink-trace"
 const WIDE = "--subnet 10.65.10.0/30 --subnet fd00:65:10::/126 --subnet 10.65.11.0/29 --subnet fd00:65:11::/64"

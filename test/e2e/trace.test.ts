@@ -8,8 +8,8 @@ import { join } from "node:path"
 import { createClient } from "../../src/client/client.ts"
 import type { TraceRequest, TraceView } from "../../src/model/diagnostics/trace.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { type Break, OWN_OBJECTS, SURROUNDINGS } from "../support/trace-breaks.ts"
 
 const PAGE = join(import.meta.dir, "../../docs/guide/trace.md")

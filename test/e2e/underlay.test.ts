@@ -3,8 +3,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { links } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const VTEPS = ["10.255.0.1", "10.255.0.2"]
 const MEGABYTE = 1_000_000

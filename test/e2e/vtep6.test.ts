@@ -1,7 +1,7 @@
 /** A cluster with an IPv6 underlay: servers, VTEPs, firewall and tunnel. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("two nodes with IPv6 VTEPs", () => {
   let cluster: TestCluster

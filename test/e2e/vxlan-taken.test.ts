@@ -5,8 +5,8 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces, links } from "../support/kernel-view.ts"
-import type { Background } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { Background } from "../support/host.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const VXLAN = "type vxlan id 256 dstport 4789 local 192.168.1.51"
 

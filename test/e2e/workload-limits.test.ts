@@ -8,9 +8,8 @@ import { join } from "node:path"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { findHierarchy } from "../../src/agent/workload/cgroup.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
-import { notInstalled, testUnless } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 
 type Controller = "memory" | "cpu" | "pids"
 

@@ -5,8 +5,8 @@ import type { StatusView } from "../../src/model/node.ts"
 import type { WorkloadView } from "../../src/model/workload.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { addresses, links } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("workloads", () => {
   let cluster: TestCluster

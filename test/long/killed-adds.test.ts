@@ -2,7 +2,7 @@
 import { test } from "bun:test"
 import { withCluster } from "../../bench/nodes.ts"
 import { expectNoLeaks } from "../support/killed-adds.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("a CNI runtime that never calls DEL", () => {
   test(

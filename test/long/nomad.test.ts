@@ -4,7 +4,8 @@ import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { type Background, until } from "../support/machine.ts"
+import type { Background } from "../support/host.ts"
+import { until } from "../support/wait.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
 const PAGE = readFileSync(join(import.meta.dir, "../../docs/integrations/nomad.md"), "utf8")

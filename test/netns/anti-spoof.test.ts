@@ -9,8 +9,8 @@ import {
 import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../src/model/dataplane.ts"
 import { ethernet, ipv4, tagged, udp } from "../support/frames.ts"
-import { describeAsRoot, sandbox } from "../support/netns.ts"
-import { notInstalled, testUnless } from "../support/needs.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
+import { sandbox } from "../support/netns.ts"
 
 const port = (number: number): AntiSpoofPort => ({
   device: `veth${number}`,

@@ -2,8 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { type Background, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { Background } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** Names and addresses of a namespace's IPv4 interfaces, sorted. */
 function inside(node: TestNode, netns: string): string[] {

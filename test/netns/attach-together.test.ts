@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { OvlError } from "../../src/base/errors.ts"
 import { createClient } from "../../src/client/client.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** For the requests to reach the socket of the stopped daemon. */
 const QUEUE_MS = 500

@@ -8,8 +8,8 @@ import { type Frame, PacketSocket } from "../../src/linux/packet-socket.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { echoRequest, ethernet, ipv4, tcpSyn, udp } from "../support/frames.ts"
 import { links } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** MAC of the egress bridge: 02:42 and its address. */
 const HOST = "02:42:ac:12:00:01"

@@ -19,8 +19,8 @@ import {
   tcpSyn,
   udp,
 } from "../support/frames.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const STRANGER = "02:42:0a:41:0a:63"
 const GATEWAY = "02:42:0a:41:0a:01"

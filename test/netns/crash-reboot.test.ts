@@ -5,8 +5,8 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { fdbRows, hiddenNamespaces, neighbourRows } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 
 describeAsRoot("a reboot", () => {

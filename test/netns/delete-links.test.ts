@@ -1,7 +1,8 @@
 /** Many links deleted at once, on the real kernel. */
 import { expect, test } from "bun:test"
 import { deleteLinks } from "../../src/kernel/apply/delete-links.ts"
-import { describeAsRoot, sandbox, type TestNamespace } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { sandbox, type TestNamespace } from "../support/netns.ts"
 
 describeAsRoot("deleteLinks", () => {
   const box = sandbox()

@@ -6,8 +6,9 @@ import { CONNECTIONS_PER_CLIENT_MAX, QUERIES_PER_WINDOW_MAX, RATE_WINDOW_MS } fr
 import { withLengthPrefix } from "../../src/dns/tcp-framing.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 import { exchange } from "../support/dns.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot, inNamespace, sandbox } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { inNamespace, sandbox } from "../support/netns.ts"
 
 const GATEWAY = "10.65.10.1"
 

@@ -2,7 +2,8 @@
 import { expect, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { describeAsRoot, sandbox } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { sandbox } from "../support/netns.ts"
 
 describeAsRoot("the host's resolvers", () => {
   const box = sandbox()

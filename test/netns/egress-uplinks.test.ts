@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { parsePortMapping } from "../../src/model/port-mapping.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { type TwoHosts, twoHosts } from "./overlay-lab.ts"
 

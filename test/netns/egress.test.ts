@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, describeFrames, type TwoHosts, twoHosts } from "./overlay-lab.ts"
 

@@ -5,10 +5,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
 import { NATIVE_RULES } from "../support/native-rules.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, type TwoHosts, twoHosts } from "./overlay-lab.ts"
-import { notInstalled, testUnless } from "../support/needs.ts"
 
 const OVL_VNI = 256
 const FOREIGN_VNI = 999

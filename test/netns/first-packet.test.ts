@@ -7,8 +7,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { AttachSpec, EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { fdbRows, neighbourRows } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { Pinger } from "../support/pinger.ts"
 
 /** Starts workloads, a few at a time; each is pinged from all other hosts and pings them. */

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { BRIDGE_ENDPOINTS_MAX as ENDPOINTS } from "../../src/agent/endpoints/bridge-capacity.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { links } from "../support/kernel-view.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const ATTACHES_AT_ONCE = 8
 

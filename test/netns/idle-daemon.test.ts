@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { RECONCILE_INTERVAL_MS } from "../../src/agent/dataplane/reconcile-timer.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/machine.ts"
+import { until } from "../support/wait.ts"
 import { withTrace, tracedWrites } from "../support/netlink-writes.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const TRACE = "/run/netlink-trace"
 

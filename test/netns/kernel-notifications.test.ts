@@ -7,7 +7,8 @@ import { NamespaceSockets } from "../../src/kernel/namespace-sockets.ts"
 import { interfacesOf } from "../../src/kernel/observe/interfaces.ts"
 import { LinuxKernelWatch } from "../../src/kernel/watch/linux-kernel-watch.ts"
 import { decodeNamespaceDump, dumpNamespace } from "../../src/netlink/index.ts"
-import { describeAsRoot, inNamespace, run, sandbox } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { inNamespace, run, sandbox } from "../support/netns.ts"
 
 /**
  * A namespace without notifications is hardly ever read, so the kernel must report every change that a reconcile would

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
 import { readLabFile } from "../../src/lab/file/read.ts"
 import { previewKernelCommands } from "../../src/lab/dry-run/kernel-preview.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { done, LabMachine } from "./lab-machine.ts"
 
 const LABS = resolve(import.meta.dir, "../../labs")

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { createServer, type AddressInfo } from "node:net"
 import { readGreeting, openTestListeners } from "../../src/lab/verify/test-listeners.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const HERE = "/proc/self/ns/net"
 

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { basename, join, resolve } from "node:path"
 import type { LabVerify } from "../../src/model/lab.ts"
 import type { NetworkView } from "../../src/model/network.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { type Done, done, LabMachine } from "./lab-machine.ts"
 
 const CHECKS = [

@@ -16,7 +16,8 @@ import {
 } from "../../src/linux/namespaces.ts"
 import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import { link } from "../../src/netlink/index.ts"
-import { describeAsRoot, inNamespace, sandbox } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { inNamespace, sandbox } from "../support/netns.ts"
 
 describeAsRoot("namespaces", () => {
   const box = sandbox()

@@ -15,7 +15,8 @@ import {
   route,
   rule,
 } from "../../src/netlink/index.ts"
-import { describeAsRoot, sandbox, type TestNamespace } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { sandbox, type TestNamespace } from "../support/netns.ts"
 
 interface IpLink {
   ifname: string

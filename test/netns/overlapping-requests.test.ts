@@ -4,8 +4,8 @@ import type { OvlError } from "../../src/base/errors.ts"
 import { createClient } from "../../src/client/client.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces } from "../support/kernel-view.ts"
-import { until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** For a step to take effect in the daemon. If it takes longer, the steps overlap less and the results are the same. */
 const STEP_MS = 300

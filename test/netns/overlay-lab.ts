@@ -10,7 +10,7 @@ const HOST_PROGRAM = join(dirname(import.meta.path), "overlay-host.ts")
 const ETH_P_ALL_BE = 0x0300
 const FRAME_MAX_BYTES = 65_536
 
-export interface TestHost {
+export interface OverlayHost {
   /** What the process is in: `/proc/<pid>/root/run/netns/<name>` leads to its namespaces. */
   readonly pid: number
   /** Path of its network namespace, from outside. */
@@ -30,8 +30,8 @@ export interface TestHost {
 }
 
 export interface TwoHosts {
-  h1: TestHost
-  h2: TestHost
+  h1: OverlayHost
+  h2: OverlayHost
   /** 203.0.113.1; reached by both hosts through eth1, knows no way to a container address. */
   outside: { path: string; run(command: string): string }
   /** Ends the hosts and removes their namespaces; for `afterAll`. */
@@ -70,7 +70,7 @@ export async function twoHosts(): Promise<TwoHosts> {
   }
 }
 
-export function startHost(path: string): TestHost {
+export function startHost(path: string): OverlayHost {
   const setup = 'mount -t tmpfs none /run && mkdir -p /run/netns /run/ovl && exec "$@"'
   const argv = ["unshare", "-m", "--propagation", "private", "sh", "-c", setup, "sh", process.execPath, HOST_PROGRAM]
   const child = withNamespace(path, () => Bun.spawn(argv, { stdin: "pipe", stdout: "pipe", stderr: "inherit" }))

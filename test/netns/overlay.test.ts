@@ -12,7 +12,7 @@ import {
   nodeRecord,
   RED,
 } from "../../src/overlay/fixture.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, describeFrames, type TwoHosts, twoHosts } from "./overlay-lab.ts"
 

@@ -8,8 +8,9 @@ import { changeAntiSpoofPorts } from "../../src/kernel/anti-spoof/table.ts"
 import type { EventView } from "../../src/model/event.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { kernelText } from "../support/kernel-view.ts"
-import { type Background, until } from "../support/machine.ts"
-import { describeAsRoot } from "../support/netns.ts"
+import type { Background } from "../support/host.ts"
+import { until } from "../support/wait.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 /** Shorter than the interval of the periodic check, so that the repair is owed to a notification or a poll. */
 const REPAIRED_WITHIN_MS = 8_000

@@ -3,7 +3,8 @@ import { beforeAll, expect, test } from "bun:test"
 import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
 import type { FirewallState } from "../../src/model/dataplane.ts"
 import { isDropped } from "../support/datagrams.ts"
-import { describeAsRoot, inNamespace, sandbox, type TestNamespace } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { inNamespace, sandbox, type TestNamespace } from "../support/netns.ts"
 
 const EGRESS: FirewallState["egress"] = {
   subnet: "172.18.0.0/16",

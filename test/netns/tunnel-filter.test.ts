@@ -5,7 +5,8 @@ import { ensureContainment } from "../../src/kernel/tunnel/containment.ts"
 import { LinuxError } from "../../src/linux/errno.ts"
 import { NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
 import { isDropped } from "../support/datagrams.ts"
-import { describeAsRoot, inNamespace, sandbox, type TestNamespace } from "../support/netns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { inNamespace, sandbox, type TestNamespace } from "../support/netns.ts"
 
 const HOST = { tunnel: "247.110.0.1", lan: "10.9.0.1" }
 /** A node behind NAT accepts a peer's underlay address from the tunnel too. */

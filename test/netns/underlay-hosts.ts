@@ -1,10 +1,10 @@
 /** Several hosts on one underlay with IPv4 and IPv6, connected by a switch, for tests on the real kernel. */
 import { looseSandbox } from "../support/netns.ts"
 import type { ClusterParts } from "./overlay-host.ts"
-import { startHost, type TestHost } from "./overlay-lab.ts"
+import { startHost, type OverlayHost } from "./overlay-lab.ts"
 
 export interface UnderlayHosts {
-  hosts: TestHost[]
+  hosts: OverlayHost[]
   /** Each host's node is `nodeIdOf(index)`. Returns the repairs as text. */
   reconcile(parts: ClusterParts): Promise<string>
   /** Sets the underlay's MTU on every host. */

@@ -5,7 +5,7 @@
  */
 import { rmSync } from "node:fs"
 import { join } from "node:path"
-import { scratchDirectory } from "../support/machine.ts"
+import { scratchDirectory } from "../support/host.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
 import { type CheckImage, CheckerPool, type Finding } from "./checker-pool.ts"
 import { writeDataDirectory } from "./data-directory.ts"

@@ -6,7 +6,7 @@ import { strict as assert } from "node:assert"
 import { RAFT_LOG_MAX_ENTRIES } from "../../src/store/limits.ts"
 import type { TestNode } from "../support/cluster.ts"
 import { allVote } from "../support/servers.ts"
-import { eventually } from "../chaos/eventually.ts"
+import { eventually } from "../support/wait.ts"
 import type { SoakCluster } from "./cluster.ts"
 
 interface Activity {

@@ -2,7 +2,7 @@
 import { chmodSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { chromium, type Page } from "playwright-core"
-import { type Machine, scratchDirectory } from "./machine.ts"
+import { type TestHost, scratchDirectory } from "./host.ts"
 
 /** Path of Chromium, or null where it is not installed (`scripts/install.sh test`). */
 export const CHROMIUM = Bun.which("chromium")
@@ -35,7 +35,7 @@ export interface TestBrowser {
 }
 
 /** Only the browser's network is the machine's; Playwright talks to it through a pipe. */
-export async function startBrowser(machine: Machine): Promise<TestBrowser> {
+export async function startBrowser(machine: TestHost): Promise<TestBrowser> {
   const { path, remove } = scratchDirectory()
   const program = join(path, "chromium")
   writeFileSync(program, `#!/bin/sh\nexec nsenter -t ${machine.pid} -n "${CHROMIUM}" "$@"\n`)

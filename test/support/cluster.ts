@@ -7,7 +7,7 @@ import { join, resolve } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { NetworkView } from "../../src/model/network.ts"
 import type { NodeView, StatusView } from "../../src/model/node.ts"
-import { type Background, type CommandOptions, type CommandResult, Machine, scratchDirectory } from "./machine.ts"
+import { type Background, type CommandOptions, type CommandResult, TestHost, scratchDirectory } from "./host.ts"
 import { requestSync } from "./socket-request.ts"
 
 const EXECUTABLE = resolve(import.meta.dir, "../../dist/ovl")
@@ -33,7 +33,7 @@ export interface StartOptions {
 /** A machine with an address on the underlay that can run a daemon. */
 export class TestNode {
   /** Another one after `TestCluster.powerOn`. */
-  machine: Machine
+  machine: TestHost
   readonly name: string
   readonly address: string
   readonly dataDir: string
@@ -41,7 +41,7 @@ export class TestNode {
   program: readonly string[] = ovlCommand()
   daemon: Background | null = null
 
-  constructor(machine: Machine, address: string, dataDir: string) {
+  constructor(machine: TestHost, address: string, dataDir: string) {
     this.machine = machine
     this.name = machine.name
     this.address = address
@@ -149,13 +149,13 @@ export interface ClusterOptions {
 
 export class TestCluster {
   readonly nodes: TestNode[] = []
-  readonly underlay: Machine
-  readonly outside: Machine
+  readonly underlay: TestHost
+  readonly outside: TestHost
   readonly scratch: string
   readonly #removeScratch: () => void
   #addresses = 0
 
-  private constructor(underlay: Machine, outside: Machine) {
+  private constructor(underlay: TestHost, outside: TestHost) {
     this.underlay = underlay
     this.outside = outside
     const { path, remove } = scratchDirectory()
@@ -164,7 +164,7 @@ export class TestCluster {
   }
 
   static async start(options: ClusterOptions): Promise<TestCluster> {
-    const [underlay, outside] = await Promise.all([Machine.start("underlay"), Machine.start("outside")])
+    const [underlay, outside] = await Promise.all([TestHost.start("underlay"), TestHost.start("outside")])
     const cluster = new TestCluster(underlay, outside)
     try {
       underlay.run("ip link add sw0 type bridge mcast_snooping 0")
@@ -190,7 +190,7 @@ export class TestCluster {
   /** Adds a machine without a daemon; it gets the next underlay address. */
   async addNode(name: string): Promise<TestNode> {
     const address = `192.168.1.${FIRST_NODE + this.#addresses++}`
-    const machine = await Machine.start(name)
+    const machine = await TestHost.start(name)
     const dataDir = join(this.scratch, name)
     mkdirSync(dataDir, { mode: 0o700 })
     const node = new TestNode(machine, address, join(dataDir, "data"))
@@ -215,13 +215,13 @@ export class TestCluster {
   /** Gives a node that is off a new machine with its former addresses, without a daemon. */
   async powerOn(node: TestNode): Promise<void> {
     const { env } = node.machine
-    node.machine = await Machine.start(node.name)
+    node.machine = await TestHost.start(node.name)
     Object.assign(node.machine.env, env)
     this.#plug(node.machine, node.address)
     node.machine.run(`ip route add default via ${OUTSIDE_UNDERLAY}`)
   }
 
-  #plug(machine: Machine, address: string): void {
+  #plug(machine: TestHost, address: string): void {
     const port = switchPortOf(address)
     const mac = `02:00:00:00:00:${Number(address.split(".")[3]).toString(16).padStart(2, "0")}`
     // Runs outside of the machines, where the pids of both are valid.

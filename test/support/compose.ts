@@ -2,7 +2,7 @@
 import { expect } from "bun:test"
 import { join } from "node:path"
 import type { DockerLab } from "./docker-lab.ts"
-import { until } from "./machine.ts"
+import { until } from "./wait.ts"
 
 /** Starts `web` on one host and `db` on the other, checks that they find each other, and takes both down. */
 export async function composeOnTwoHosts(

@@ -1,5 +1,5 @@
 /** Shows with real datagrams whether a filter drops a flow between two namespaces. */
-import { until } from "./machine.ts"
+import { until } from "./wait.ts"
 import { inNamespace, type TestNamespace } from "./netns.ts"
 
 const PORT = 5000

@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { withLengthPrefix, TcpMessageReader } from "../../src/dns/tcp-framing.ts"
 import { type QuestionOptions, question, readable, type TypeName } from "../../src/dns/test-messages.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
-import type { Machine } from "./machine.ts"
+import type { TestHost } from "./host.ts"
 
 export interface AskOptions extends QuestionOptions {
   way?: "udp" | "tcp"
@@ -88,7 +88,7 @@ const RESOLVER_PROGRAM = join(import.meta.dir, "dns-resolver.ts")
 
 /** Starts a resolver on a machine (dns-resolver.ts describes `rcode`). Its log is in `directory`. */
 export async function startResolver(
-  machine: Machine,
+  machine: TestHost,
   directory: string,
   address: string,
   rcode = 0,

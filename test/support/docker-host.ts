@@ -3,7 +3,8 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
-import { type Background, type CommandResult, scratchDirectory, until, words } from "./machine.ts"
+import { type Background, type CommandResult, scratchDirectory, words } from "./host.ts"
+import { until } from "./wait.ts"
 import { NOT_ROOT, notInstalled } from "./needs.ts"
 
 const START_TIMEOUT_MS = 120_000

@@ -2,7 +2,7 @@
 import { join } from "node:path"
 import { TestCluster } from "./cluster.ts"
 import { DockerHost } from "./docker-host.ts"
-import { until } from "./machine.ts"
+import { until } from "./wait.ts"
 
 /** Limit of a test or hook that starts engines or several containers. */
 export const DOCKER_TEST_MS = 240_000

@@ -2,10 +2,10 @@
  * Lists links, namespaces, mounts, rules, routes, sysctls, processes and files of a machine as text, to compare two states.
  * Counters, indexes and ages are omitted.
  */
-import type { Machine } from "./machine.ts"
+import type { TestHost } from "./host.ts"
 
 /** One line for each object; files are listed below `directories`. */
-export function inventory(machine: Machine, directories: readonly string[]): string {
+export function inventory(machine: TestHost, directories: readonly string[]): string {
   const section = (title: string, script: string) => `== ${title}\n${machine.sh(script).trim()}`
   return [
     section("links", LINKS),

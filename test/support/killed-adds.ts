@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs"
 import { SeededRandom } from "./seeded-random.ts"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
-import { until } from "./machine.ts"
+import { until } from "./wait.ts"
 import { reboot } from "./reboot.ts"
 
 const CLEAN_WITHIN_MS = 30_000

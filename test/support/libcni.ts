@@ -1,5 +1,5 @@
 /** Calls a network's plugin as containernetworking's libcni does, which nerdctl, Nomad, CRI-O and Multus are built on. */
-import type { Machine } from "./machine.ts"
+import type { TestHost } from "./host.ts"
 
 export interface CniResult {
   cniVersion: string
@@ -33,7 +33,7 @@ export class CniNetwork {
   readonly #cache = new Map<string, CniResult>()
 
   constructor(
-    private readonly machine: Machine,
+    private readonly machine: TestHost,
     conflist: string,
   ) {
     this.#list = JSON.parse(conflist) as ConfigurationList

@@ -28,3 +28,5 @@ export function describeUnless(...obstacles: Obstacle[]) {
   return (title: string, body: () => void): void =>
     reason === undefined ? describe(title, body) : describe.skip(`${title} (skipped: ${reason})`, body)
 }
+
+export const describeAsRoot = describeUnless(NOT_ROOT)

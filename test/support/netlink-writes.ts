@@ -1,5 +1,5 @@
 /** Records the writes of a program to the kernel with strace. Unlike a netlink monitor this includes requests without an effect. */
-import type { Machine } from "./machine.ts"
+import type { TestHost } from "./host.ts"
 
 const TRACE = "strace -f -qq -s 8 -e trace=sendto,sendmsg,pwrite64,mount,umount2 -o"
 const NAMED = /nlmsg_type=\S*(RTM_NEW|RTM_DEL|RTM_SET|NFT_MSG_NEW|NFT_MSG_DEL)\w+|\bu?mount2?\(/
@@ -17,7 +17,7 @@ export function withTrace(file: string): string[] {
 }
 
 /** Every call that creates, changes or deletes an object, a line each. */
-export function tracedWrites(machine: Machine, file: string): string[] {
+export function tracedWrites(machine: TestHost, file: string): string[] {
   return machine
     .read(file)
     .split("\n")

@@ -9,9 +9,6 @@ import { join } from "node:path"
 import { close } from "../../src/linux/libc.ts"
 import { createPinnedNamespace, deleteNamespace, openNamespace, withNamespace } from "../../src/linux/namespaces.ts"
 import { NetlinkSocket } from "../../src/netlink/socket.ts"
-import { describeUnless, NOT_ROOT } from "./needs.ts"
-
-export const describeAsRoot = describeUnless(NOT_ROOT)
 
 export interface RunOptions {
   /** Path of the network namespace. */

@@ -5,7 +5,7 @@
 import { constants, copyFileSync, existsSync, mkdirSync, writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
 import type { ConsolePage, PageCommand } from "./console-page.ts"
-import { type Background, Machine, scratchDirectory } from "./machine.ts"
+import { type Background, TestHost, scratchDirectory } from "./host.ts"
 import { masked } from "./masks.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
@@ -45,7 +45,7 @@ const AFTER_MAKE_LAB = [
 export async function runPage(page: ConsolePage): Promise<PageResult[]> {
   if (!existsSync(join(ROOT, "dist/ovl"))) throw new Error("dist/ovl is missing: run make build first")
   const scratch = scratchDirectory()
-  const machine = await Machine.start("laptop")
+  const machine = await TestHost.start("laptop")
   try {
     prepare(machine, scratch.path)
     const shell = machine.start(["bash", "--norc"])
@@ -63,7 +63,7 @@ export async function runPage(page: ConsolePage): Promise<PageResult[]> {
 }
 
 /** The clone consists of mounts that exist only on the machine. */
-function prepare(machine: Machine, home: string): void {
+function prepare(machine: TestHost, home: string): void {
   for (const part of ["dist", "labs", "schemas"]) mkdirSync(join(home, "ovl", part), { recursive: true })
   // A copy, which a build in the meantime does not change.
   copyFileSync(join(ROOT, "dist/ovl"), join(home, "ovl/dist/ovl"), constants.COPYFILE_FICLONE)
@@ -71,7 +71,7 @@ function prepare(machine: Machine, home: string): void {
   machine.run(["bash", "--norc", "-c", AFTER_MAKE_LAB, home])
 }
 
-async function runCommand(machine: Machine, shell: Background, command: PageCommand, at: number): Promise<string[]> {
+async function runCommand(machine: TestHost, shell: Background, command: PageCommand, at: number): Promise<string[]> {
   writeFileSync(machine.file(SCRIPT), `${command.text}\n`)
   // Sourced, so that variables and functions persist.
   shell.write(`. ${SCRIPT} > ${OUTPUT} 2>&1 < /dev/null; echo "ended ${at} $?"\n`)

@@ -1,5 +1,5 @@
 /** Podman on a test machine. */
-import type { Machine } from "./machine.ts"
+import type { TestHost } from "./host.ts"
 
 /** Private copies of what the programs write, an image and a root file system. The machine has its own mounts. */
 const PREPARE = `set -e
@@ -33,7 +33,7 @@ END
 tar -C /run/image -c . | podman import -q - box`
 
 /** The image is called `box`, and its files are in /run/image. */
-export function preparePodman(machine: Machine, backend: "cni" | "netavark"): void {
+export function preparePodman(machine: TestHost, backend: "cni" | "netavark"): void {
   // A Podman of conda-forge looks for these below its own prefix.
   const NETWORK_DIRECTORY = backend === "netavark" ? 'network_config_dir = "/etc/containers/networks"' : ""
   if (backend === "netavark") {

@@ -1,6 +1,6 @@
 /** Checks the form of an error of the command line. */
 import { expect } from "bun:test"
-import type { CommandResult } from "./machine.ts"
+import type { CommandResult } from "./host.ts"
 
 /** Expects an error line and a hint, and with --json the same as one document. Returns the code. */
 export function refusalCode(plain: CommandResult, json: CommandResult): string {

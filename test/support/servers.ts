@@ -1,9 +1,9 @@
 /** Clusters of several servers: starting them, and reading their state. */
 import { join } from "node:path"
-import { eventually } from "../chaos/eventually.ts"
+import { eventually, until } from "./wait.ts"
 import type { RaftView } from "../../src/model/raft.ts"
 import { TestCluster, type TestNode } from "./cluster.ts"
-import { type CommandResult, until } from "./machine.ts"
+import type { CommandResult } from "./host.ts"
 
 /** Timeout for an election, a start or a snapshot on a busy machine. */
 const SETTLE_TIMEOUT_MS = 30_000

@@ -1,7 +1,7 @@
 /** A script in place of systemctl, as no systemd runs on test machines. It runs the command of ovl's unit. */
 import { mkdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import type { Machine } from "./machine.ts"
+import type { TestHost } from "./host.ts"
 
 const SYSTEMCTL = `#!/bin/bash
 echo "$*" >> /run/systemctl.log
@@ -28,7 +28,7 @@ esac
 `
 
 /** Puts the script first in the machine's PATH. It logs its calls to /run/systemctl.log. */
-export function replaceSystemctl(machine: Machine, bin: string): void {
+export function replaceSystemctl(machine: TestHost, bin: string): void {
   mkdirSync(bin, { recursive: true })
   writeFileSync(join(bin, "systemctl"), SYSTEMCTL, { mode: 0o755 })
   machine.env.PATH = `${bin}:${machine.env.PATH}`

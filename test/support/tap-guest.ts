@@ -4,7 +4,7 @@
  */
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import type { EndpointView } from "../../src/model/endpoint.ts"
-import type { Background, Machine } from "./machine.ts"
+import type { Background, TestHost } from "./host.ts"
 
 /** Opens the tap devices of its two arguments. */
 const COPY_FRAMES = `
@@ -46,7 +46,7 @@ const TUN_F_CSUM_TSO4 = 3
  * Sends TCP data with an MSS of 1,000 and no checksum in one frame, as virtio-net does, between two endpoints that are
  * named like their devices. Describes the first frame that arrives.
  */
-export function sendSegment(machine: Machine, ends: EndpointView[], sent: { bytes: number; offloads: boolean }) {
+export function sendSegment(machine: TestHost, ends: EndpointView[], sent: { bytes: number; offloads: boolean }) {
   const guests = ends.flatMap(({ name, mac, ip }) => [name, mac, bareIp(ip)])
   const args = [`${sent.offloads ? TUN_F_CSUM_TSO4 : 0}`, `${sent.bytes}`, ...guests]
   const [bytes, needsChecksum] = machine
@@ -61,12 +61,12 @@ const PRINT_LEASE = "/usr/bin/env"
 
 export class TapGuest {
   private constructor(
-    private readonly machine: Machine,
+    private readonly machine: TestHost,
     private readonly name: string,
     private readonly hypervisor: Background,
   ) {}
 
-  static async start(machine: Machine, { tap, mac }: { tap: string; mac: string }): Promise<TapGuest> {
+  static async start(machine: TestHost, { tap, mac }: { tap: string; mac: string }): Promise<TapGuest> {
     const name = `in-${tap}`
     const hypervisor = machine.start(["python3", "-Sc", COPY_FRAMES, tap, name])
     await hypervisor.waitForOutput("open")

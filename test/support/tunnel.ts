@@ -3,7 +3,8 @@ import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { TunnelPath } from "../../src/model/tunnel/schemas.ts"
 import type { TestCluster, TestNode } from "./cluster.ts"
-import { type Background, type Machine, until } from "./machine.ts"
+import type { Background, TestHost } from "./host.ts"
+import { until } from "./wait.ts"
 
 /** Includes a second search for a direct path. */
 const WAIT_MS = 80_000
@@ -96,7 +97,7 @@ export function wgShow({ machine }: TestNode, what: string): string[] {
 export const HOME_ADDRESS = "10.0.0.2"
 
 /** Moves the node behind a home router of its own, which masquerades and admits only replies. Returns the router. */
-export async function putBehindNat(cluster: TestCluster, { name, machine }: TestNode): Promise<Machine> {
+export async function putBehindNat(cluster: TestCluster, { name, machine }: TestNode): Promise<TestHost> {
   const { machine: router } = await cluster.addNode(`${name}-router`)
   machine.run("ip link del eth0")
   await Bun.$`nsenter -t ${router.pid} -n ip link add lan type veth peer name eth0 netns ${machine.pid}`
@@ -107,6 +108,6 @@ export async function putBehindNat(cluster: TestCluster, { name, machine }: Test
 }
 
 /** Replaces the address of eth0. On a router this ends its mappings. */
-export function readdress(machine: Machine, address: string, gateway: string): void {
+export function readdress(machine: TestHost, address: string, gateway: string): void {
   machine.sh(`ip -4 addr flush dev eth0; ip addr add ${address}/24 dev eth0; ip route add default via ${gateway}`)
 }

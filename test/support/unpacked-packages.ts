@@ -1,7 +1,7 @@
-import type { Machine } from "./machine.ts"
+import type { TestHost } from "./host.ts"
 
 /** Gives a machine its own /usr and /etc, with the packages of scripts/unpack-packages.sh in them. */
-export function mountPackages(machine: Machine, packages: string): void {
+export function mountPackages(machine: TestHost, packages: string): void {
   machine.sh(`set -e
 for dir in usr etc; do
   mkdir -p /run/upper/$dir /run/scratch/$dir

@@ -1,7 +1,7 @@
 /** Two hosts and their router on one link, and the saved states that scenarios start from. */
 import { existsSync, mkdirSync, renameSync } from "node:fs"
 import { join } from "node:path"
-import { scratchDirectory } from "../support/machine.ts"
+import { scratchDirectory } from "../support/host.ts"
 import { dropOutdated, VM_CACHE } from "./cache.ts"
 import { Guest } from "./guest.ts"
 import { debianImage } from "./image.ts"

@@ -1,7 +1,7 @@
 /** Real packets: between workloads, to 127.0.0.1, to the outside and to published ports. No secret is on the underlay. */
 import type { WorkloadView } from "../../../src/model/workload.ts"
 import { OUTSIDE } from "../../support/cluster.ts"
-import type { Machine } from "../../support/machine.ts"
+import type { TestHost } from "../../support/host.ts"
 import { SECRET } from "../../support/tunnel.ts"
 import { hasEgress, hostOf, isCurrentOn, isRunning, liveWorkloads, type Model, named, type Workload } from "../model.ts"
 import { type Outcome, type Probe, PUBLIC, sendProbes, Tap } from "../probes.ts"
@@ -87,7 +87,7 @@ export const packets: Check = async (site, model) => {
     ...live.flatMap((from) => [...overlay(model, from), ...loopback(from), ...egress(model, from)]),
     ...publishedPorts(site, model),
   ]
-  const namespace = ({ pid }: Machine) => `/proc/${pid}/ns/net`
+  const namespace = ({ pid }: TestHost) => `/proc/${pid}/ns/net`
   const places = new Map(live.map((each) => [each.name, namespaceOf(site, each)]))
   places.set(OUTSIDE_PLACE, namespace(site.cluster.outside))
 

@@ -5,8 +5,8 @@ import { join } from "node:path"
 import { ROOT } from "../../support/environment.ts"
 import { composeOnTwoHosts } from "../../support/compose.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
-import { until } from "../../support/machine.ts"
-import { describeAsRoot } from "../../support/netns.ts"
+import { until } from "../../support/wait.ts"
+import { describeAsRoot } from "../../support/needs.ts"
 import { reboot } from "../../support/reboot.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)

@@ -3,8 +3,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import { ROOT } from "../../support/environment.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
-import { until } from "../../support/machine.ts"
-import { describeAsRoot } from "../../support/netns.ts"
+import { until } from "../../support/wait.ts"
+import { describeAsRoot } from "../../support/needs.ts"
 import { mountPackages } from "../../support/unpacked-packages.ts"
 
 const PREPARE = `set -e

@@ -4,10 +4,9 @@ import { join } from "node:path"
 import { ROOT } from "../../support/environment.ts"
 import type { EndpointView } from "../../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
-import { until } from "../../support/machine.ts"
-import { describeAsRoot } from "../../support/netns.ts"
+import { until } from "../../support/wait.ts"
+import { describeAsRoot, testUnless } from "../../support/needs.ts"
 import { preparePodman } from "../../support/podman-host.ts"
-import { testUnless } from "../../support/needs.ts"
 
 setDefaultTimeout(120_000)
 const SERVE = "box httpd -f -h /bin -p 80"

@@ -6,6 +6,7 @@ import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } fr
 import { constants, tmpdir } from "node:os"
 import { join } from "node:path"
 import { FORGET_RUN } from "./environment.ts"
+import { until, WAIT_TIMEOUT_MS } from "./wait.ts"
 
 /** Exit status and output of a program. */
 export interface CommandResult {
@@ -26,9 +27,6 @@ export type Words = string | readonly string[]
 
 /** Generous, as several test files share the processors. */
 const COMMAND_TIMEOUT_MS = 30_000
-const WAIT_TIMEOUT_MS = 20_000
-const POLL_MS = 10
-const POLL_MAX_MS = 300
 const FIRST_PROCESS = `set -e
 hostname "$0"
 ${FORGET_RUN}
@@ -150,25 +148,7 @@ function exitStatus(child: Pick<Bun.Subprocess, "exitCode" | "signalCode">): num
   return 128 + (typeof child.signalCode === "number" ? child.signalCode : constants.signals[child.signalCode])
 }
 
-/** Waits until `holds` returns true. Throws with `what` after the timeout. */
-export async function until(
-  holds: () => boolean,
-  what: string | (() => string),
-  timeoutMs = WAIT_TIMEOUT_MS,
-): Promise<void> {
-  const begun = performance.now()
-  const end = begun + timeoutMs
-  for (;;) {
-    const start = performance.now()
-    if (holds()) return
-    const now = performance.now()
-    if (now > end) throw new Error(`did not come true: ${typeof what === "string" ? what : what()}`)
-    // A check that starts a program must not take a processor from what it waits for, nor from other tests.
-    await Bun.sleep(Math.max(POLL_MS, now - start, Math.min((now - begun) / 4, POLL_MAX_MS)))
-  }
-}
-
-export class Machine {
+export class TestHost {
   readonly name: string
   /** Pid of its first process, for this process. */
   readonly pid: number
@@ -187,7 +167,7 @@ export class Machine {
     this.pid = Number(readFileSync(`/proc/${holder.pid}/task/${holder.pid}/children`, "utf8").trim())
   }
 
-  static async start(name: string): Promise<Machine> {
+  static async start(name: string): Promise<TestHost> {
     const unshare = "unshare --fork --kill-child --pid --mount-proc --net --uts --mount --propagation private"
     const holder = Bun.spawn([...words(unshare), "bash", "--norc", "-c", FIRST_PROCESS, name], {
       stdin: "pipe",
@@ -196,7 +176,7 @@ export class Machine {
     })
     const first = await holder.stdout.getReader().read()
     if (first.done) throw new Error(`machine ${name} did not start`)
-    const machine = new Machine(name, holder)
+    const machine = new TestHost(name, holder)
     process.on("exit", machine.#kill)
     return machine
   }
