@@ -1,8 +1,7 @@
 /** Implements `LocalNode` by delegating to the agent's components. */
 import type { Clock } from "../base/clock.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
-import { STOP_GRACE_MS } from "../base/limits.ts"
-import { SERVER_CALL_BUDGET_MS } from "../base/limits.ts"
+import { SERVER_CALL_BUDGET_MS, STOP_GRACE_MS } from "../base/limits.ts"
 import type { Measure } from "../base/measures.ts"
 import { systemRandom } from "../linux/system-clock.ts"
 import type { Catalog } from "../model/catalog.ts"
@@ -17,7 +16,6 @@ import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
 import type { ProbeView } from "../model/diagnostics/probe.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../model/workload.ts"
 import type { Cluster, ClusterInfo } from "../cluster/cluster.ts"
-import { nodeNotFound } from "../cluster/nodes/errors.ts"
 import { checkQuorumWithout } from "../cluster/servers/raft-view.ts"
 import type { Store } from "../store/store.ts"
 import type { NetworkConnections } from "./endpoints/network-connections.ts"
@@ -44,6 +42,7 @@ import type { BackupReport } from "./status/status-facts.ts"
 import type { MtuMonitor } from "./underlay/mtu-monitor.ts"
 import type { WorkloadManager } from "./workload/workload-manager.ts"
 import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
+import { notFound } from "../model/lookup.ts"
 
 /** Maximum number of distinct probe requests that a node serves at the same time. */
 const PROBE_CALLS_MAX = 8
@@ -277,8 +276,8 @@ export class AgentNode implements LocalNode {
       const others = [...nodes.values()].filter(({ id, state }) => id !== this.id && state === "member")
       return others.sort((a, b) => (a.name < b.name ? -1 : 1))
     }
-    const node = this.catalog.findNode(reference)
-    if (node?.state !== "member") throw nodeNotFound(reference, this.catalog.namesOf("nodes"))
+    const node = this.catalog.find("nodes", reference)
+    if (node?.state !== "member") throw notFound("node", reference, this.catalog.namesOf("nodes"))
     if (node.id !== this.id) return [node]
     throw new OvlError("node_is_self", `cannot probe node ${node.name}: it is this node itself`, {
       kind: "conflict",

@@ -1,21 +1,21 @@
 /** What a backup contains: a snapshot file of the store with ovl's own records too, and how much of each kind. */
-import { ALIVE_PREFIX, CLUSTER_KEY, ENDPOINTS_PREFIX, KV_PREFIX, NETWORKS_PREFIX, NODES_PREFIX } from "../model/keys.ts"
-import { OVL_PREFIX, TOKENS_PREFIX } from "../model/keys.ts"
+import { ALIVE_PREFIX, CLUSTER_KEY, KV_PREFIX, OVL_PREFIX } from "../model/keys.ts"
 import type { ClusterRecord } from "../cluster/context.ts"
 import { decode } from "../cluster/records.ts"
 import type { NodeRecord } from "../model/node.ts"
 import { inspectSnapshot } from "../store/snapshot/check.ts"
 import type { Entry, SnapshotScope } from "../store/store.ts"
 import { backupInvalid } from "./age-header.ts"
+import { recordsPrefix } from "../model/resources.ts"
 
 /** Everything but the leases of the nodes, which are granted again. */
 export const BACKUP_SCOPE: SnapshotScope = { areas: [KV_PREFIX, OVL_PREFIX], except: [ALIVE_PREFIX] }
 
 const COUNTED = {
-  networks: NETWORKS_PREFIX,
-  endpoints: ENDPOINTS_PREFIX,
-  nodes: NODES_PREFIX,
-  tokens: TOKENS_PREFIX,
+  networks: recordsPrefix("networks"),
+  endpoints: recordsPrefix("endpoints"),
+  nodes: recordsPrefix("nodes"),
+  tokens: recordsPrefix("tokens"),
   keys: KV_PREFIX,
 } as const
 
@@ -40,7 +40,7 @@ export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promis
     if (entry.key === CLUSTER_KEY) cluster = decode<ClusterRecord>(entry)
     for (const [kind, prefix] of Object.entries(COUNTED))
       if (entry.key.startsWith(prefix)) counts[kind as keyof typeof counts]++
-    if (!entry.key.startsWith(NODES_PREFIX)) return
+    if (!entry.key.startsWith(recordsPrefix("nodes"))) return
     const node = decode<NodeRecord>(entry)
     if (node.role === "server" && node.state === "member") servers.push(node)
   }

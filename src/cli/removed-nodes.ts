@@ -1,10 +1,11 @@
 /** `node rm` and `raft rm`: lists the nodes with their state and their endpoints, and removes them. */
 import type { OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
-import { nodeIsSelf, nodeNotFound, notAServer } from "../cluster/nodes/errors.ts"
+import { nodeIsSelf, notAServer } from "../cluster/nodes/errors.ts"
 import type { Context } from "./context.ts"
 import { announceEnd } from "./ended-objects.ts"
 import { forEachName } from "./for-each-name.ts"
+import { notFound } from "../model/lookup.ts"
 
 type Kind = "node" | "server"
 
@@ -47,7 +48,8 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
         objects.push(`server ${name}`)
       else
         refusals.push(
-          nodeNotFound(
+          notFound(
+            "node",
             name,
             nodes.map((each) => each.name),
           ),

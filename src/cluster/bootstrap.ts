@@ -5,9 +5,8 @@ import { checkName } from "../model/names.ts"
 import type { NodeRecord } from "../model/node.ts"
 import type { Store } from "../store/store.ts"
 import { type Authority, createAuthority } from "../transport/tls/certificates.ts"
-import { put } from "./records.ts"
+import { put, writeRecord } from "./records.ts"
 import { type ClusterRecord, clusterRecord, timestamp } from "./context.ts"
-import { nodeOperations } from "./nodes/join.ts"
 import { AUTHORITY_KEY, CLUSTER_KEY, checkKvPrefix } from "../model/keys.ts"
 import { checkNodeAddress } from "./nodes/nodes.ts"
 import { clusterAuthority } from "./nodes/tokens.ts"
@@ -44,7 +43,7 @@ export async function createClusterIfNew(store: Store, options: BootstrapOptions
   const node: NodeRecord = { ...self, role: "server", voter: true, state: "member", joined: created }
   const { succeeded } = await store.transact({
     compare: [{ key: CLUSTER_KEY, exists: false }],
-    operations: [put(CLUSTER_KEY, cluster), put(AUTHORITY_KEY, authority), ...nodeOperations(node)],
+    operations: [put(CLUSTER_KEY, cluster), put(AUTHORITY_KEY, authority), ...writeRecord("nodes", node)],
   })
   return succeeded ? { cluster, authority, created: true } : existingCluster(store)
 }

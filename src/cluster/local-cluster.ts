@@ -4,8 +4,6 @@ import type { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
 import type { ChangeBatch } from "../model/catalog.ts"
-import type { EndpointRecord } from "../model/endpoint.ts"
-import type { NodeRecord } from "../model/node.ts"
 import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
@@ -13,7 +11,6 @@ import type { CatalogSubscription, Cluster, ClusterInfo, Interest } from "./clus
 import { type ClusterContext, type ClusterRecord, clusterRecord } from "./context.ts"
 import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
 import { renameEndpoint } from "./endpoints/rename.ts"
-import { endpointKey, nodeKey } from "../model/keys.ts"
 import { createNetwork } from "./networks/creation.ts"
 import { removeNetwork } from "./networks/removal.ts"
 import { restoreNetwork } from "./networks/restoring.ts"
@@ -27,12 +24,13 @@ import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
 import { createToken, listTokens, removeToken, validToken } from "./nodes/tokens.ts"
 import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tunnels.ts"
-import { read } from "./records.ts"
+import { readRecord } from "./records.ts"
 import { completeRecovery, recoveryPreview } from "./servers/recovery.ts"
 import { localRaftView, removeServer, transferLeader } from "./servers/servers.ts"
 import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
 import { OptimisticTransactions } from "./transactions.ts"
+import { createRecord, removeRecord } from "./plain-records.ts"
 
 /** Ids of removed nodes that a server remembers, to refuse their connections without asking the leader. */
 const REMOVED_NODES_MAX = 1_024
@@ -150,10 +148,10 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       stream.subscribe(fromRevision, onBatch, onEnd, interest ? { interest, nodeId } : null),
     isMember: (nodeId) => isMember(store, nodeId),
     mayConnect: (nodeId) => {
-      const node = read<NodeRecord>(store, nodeKey(nodeId))
+      const node = readRecord(store, "nodes", nodeId)
       return node ? node.state === "member" : !cluster.isLeader() && !removed.has(nodeId)
     },
-    nodeOfEndpoint: (endpointId) => read<EndpointRecord>(store, endpointKey(endpointId))?.nodeId,
+    nodeOfEndpoint: (endpointId) => readRecord(store, "endpoints", endpointId)?.nodeId,
     programmedRevisions: () => convergence.programmedRevisions(),
     isLeader: () => replication.status().role === "leader",
     barrier: () => store.barrier(),
@@ -191,6 +189,8 @@ function storedCalls(context: ClusterContext) {
     localRaftView: () => localRaftView(context),
     recoveryPreview: () => recoveryPreview(context),
     completeRecovery: (epoch) => completeRecovery(context, epoch),
+    createRecord: (params) => createRecord(context, params),
+    removeRecord: (params) => removeRecord(context, params),
     createToken: (spec) => createToken(context, spec),
     listTokens: async () => listTokens(context),
     removeToken: ({ id }) => removeToken(context, id),

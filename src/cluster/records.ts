@@ -3,6 +3,7 @@
  * validated again: a node reads tens of thousands of them at its start.
  */
 import type { Entry, Operation, Store } from "../store/store.ts"
+import { type Plural, recordKey, type RecordOf, recordsPrefix, resourceOf } from "../model/resources.ts"
 
 /** Entries that are read from the store at once. */
 const STORE_PAGE_MAX_ENTRIES = 1_024
@@ -51,6 +52,45 @@ export function* entriesWithPrefix(store: Store, prefix: string): Generator<Entr
   }
 }
 
-export function* recordsWithPrefix<T>(store: Store, prefix: string): Generator<T> {
-  for (const entry of entriesWithPrefix(store, prefix)) yield decode<T>(entry)
+export function* allRecords<P extends Plural>(store: Store, plural: P): Generator<RecordOf<P>> {
+  for (const entry of entriesWithPrefix(store, recordsPrefix(plural))) yield decode<RecordOf<P>>(entry)
+}
+
+export function readRecord<P extends Plural>(store: Store, plural: P, id: string): RecordOf<P> | undefined {
+  return read(store, recordKey(plural, id))
+}
+
+/** As `readVersioned`. */
+export function versionedRecord<P extends Plural>(store: Store, plural: P, id: string) {
+  return readVersioned<RecordOf<P>>(store, recordKey(plural, id))
+}
+
+/** The record that one of its `indexKeys` names. */
+export function recordByIndex<P extends Plural>(store: Store, plural: P, key: string): RecordOf<P> | undefined {
+  return readRecord(store, plural, read<string>(store, key) ?? "")
+}
+
+/** Writes a record and its index keys. `before` is the record that it replaces: only keys that differ are changed. */
+export function writeRecord<P extends Plural>(plural: P, record: RecordOf<P>, before?: RecordOf<P>): Operation[] {
+  const { indexKeys } = resourceOf(plural)
+  const [wanted, present] = [indexKeys(record), before ? indexKeys(before) : []]
+  return [
+    put(recordKey(plural, record.id), record),
+    ...wanted.filter((key) => !present.includes(key)).map((key) => put(key, record.id)),
+    ...present.filter((key) => !wanted.includes(key)).map(remove),
+  ]
+}
+
+/** Deletes a record and its index keys. */
+export function deleteRecord<P extends Plural>(plural: P, record: RecordOf<P>): Operation[] {
+  return keysOf(plural, record).map(remove)
+}
+
+/** The comparisons for a new record: neither it nor one of its index keys exists. */
+export function absent<P extends Plural>(plural: P, record: RecordOf<P>): { key: string; exists: false }[] {
+  return keysOf(plural, record).map((key) => ({ key, exists: false }))
+}
+
+function keysOf<P extends Plural>(plural: P, record: RecordOf<P>): string[] {
+  return [recordKey(plural, record.id), ...resourceOf(plural).indexKeys(record)]
 }

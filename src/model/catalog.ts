@@ -1,22 +1,46 @@
 /**
- * The catalog: the networks, endpoints and nodes of the cluster at one revision. Each node keeps a copy and updates it
+ * The catalog: the replicated records of the cluster at one revision. Each node keeps a copy and updates it
  * with the store's changes in order. The desired state of the kernel is a function of it.
  */
-import { unreachable } from "../base/assert.ts"
+import { assert } from "../base/assert.ts"
 import type { EndpointRecord } from "./endpoint.ts"
-import { EndpointIndex, NodeIndex } from "./endpoint-index.ts"
-import { findByIdPrefix } from "./lookup.ts"
+import { RecordIndex, NodeIndex } from "./endpoint-index.ts"
+import { findByIdPrefix, notFound } from "./lookup.ts"
 import { DEFAULT_TENANT, foldName } from "./names.ts"
 import type { NetworkRecord } from "./network.ts"
-import type { NodeRecord } from "./node.ts"
+import {
+  type Identified,
+  type KindOf,
+  type Plural,
+  pluralOf,
+  plurals,
+  type RecordOf,
+  replicated,
+  resourceOf,
+} from "./resources.ts"
+import type { Feature } from "./features.ts"
 
 /** The change of one record. `value` null: the record was removed. */
 export type Change =
-  | { type: "network"; id: string; value: NetworkRecord | null }
-  | { type: "endpoint"; id: string; value: EndpointRecord | null }
-  | { type: "node"; id: string; value: NodeRecord | null }
+  | { [P in Plural]: { type: KindOf<P>; id: string; value: RecordOf<P> | null } }[Plural]
   /** A node's lease: alive while it holds one. */
   | { type: "alive"; id: string; value: true | null }
+
+export function changeOf(plural: Plural, id: string, value: Identified | null): Change {
+  return { type: resourceOf(plural).kind, id, value } as Change
+}
+
+/** The feature that a node needs to apply the change; undefined where every release can. */
+export function featureOf({ type }: Change): Feature | undefined {
+  const plural = pluralOf(type)
+  return plural && resourceOf(plural).since
+}
+
+/** A record that is replicated by network. */
+export interface Located extends Identified {
+  networkId: string
+  nodeId: string
+}
 
 /** The changes of one revision, or with `snapshot` the whole catalog, which replaces the present one. */
 export interface ChangeBatch {
@@ -39,9 +63,11 @@ export interface StreamStart {
 
 export class Catalog {
   revision = 0
-  readonly networks = new Map<string, NetworkRecord>()
-  readonly endpoints = new Map<string, EndpointRecord>()
-  readonly nodes = new Map<string, NodeRecord>()
+  readonly #records = new Map(plurals().map((plural) => [plural, new Map<string, Identified>()]))
+  readonly #ofNetwork = new Map(replicated("network").map((plural) => [plural, new RecordIndex<Located>()]))
+  readonly networks = this.records("networks")
+  readonly endpoints = this.records("endpoints")
+  readonly nodes = this.records("nodes")
   readonly alive = new Set<string>()
   /** Changes whenever a node record does. */
   nodesVersion = 0
@@ -49,13 +75,13 @@ export class Catalog {
   presenceVersion = 0
   /** Changes whenever a network record does. */
   networksVersion = 0
-  readonly #endpointsOfNetwork = new EndpointIndex()
+  readonly #endpointsOfNetwork = this.#ofNetwork.get("endpoints") as RecordIndex
   /** By network: the number of endpoints of each node. */
   readonly #nodesOfNetwork = new Map<string, Map<string, number>>()
-  readonly #endpointsOfNode = new EndpointIndex()
+  readonly #endpointsOfNode = new RecordIndex()
   readonly #nodeIndexes = new Map<string, NodeIndex>()
-  readonly #endpointsOfWorkload = new EndpointIndex()
-  readonly #endpointsOfAlias = new EndpointIndex()
+  readonly #endpointsOfWorkload = new RecordIndex()
+  readonly #endpointsOfAlias = new RecordIndex()
   readonly #networkByName = new Map<string, string>()
 
   /** Ignores a batch at or below the present revision, unless it is a snapshot. */
@@ -69,6 +95,34 @@ export class Catalog {
   /** Applies changes without a revision: endpoints that enter or leave the catalog as this node's interest changes. */
   applyUnversioned(changes: readonly Change[]): void {
     for (const change of changes) this.#applyOne(change)
+  }
+
+  /** By id. Empty for a resource that is not replicated. */
+  records<P extends Plural>(plural: P): Map<string, RecordOf<P>> {
+    return this.#records.get(plural) as Map<string, RecordOf<P>>
+  }
+
+  /** The records of these networks that are replicated by network, as changes that add them. */
+  changesOn(networkIds: readonly string[]): Change[] {
+    return [...this.#ofNetwork].flatMap(([plural, index]) =>
+      networkIds.flatMap((id) => Array.from(index.get(id), (record) => changeOf(plural, record.id, record))),
+    )
+  }
+
+  /** By id, by name without regard to case, or as `findNetwork` and `findEndpoint` say. */
+  find<P extends Plural>(plural: P, reference: string): RecordOf<P> | undefined {
+    if (plural === "networks") return this.findNetwork(reference) as RecordOf<P> | undefined
+    if (plural === "endpoints") return this.findEndpoint(reference) as RecordOf<P> | undefined
+    const records = this.records(plural)
+    const folded = foldName(reference)
+    return records.get(reference) ?? records.values().find((record) => foldName(nameOf(record)) === folded)
+  }
+
+  /** As `find`. Errors: those of `notFound`, with a similar name. */
+  get<P extends Plural>(plural: P, reference: string): RecordOf<P> {
+    const record = this.find(plural, reference)
+    if (record) return record
+    throw notFound(resourceOf(plural).kind, reference, this.namesOf(plural))
   }
 
   endpointsOf(networkId: string): Iterable<EndpointRecord> {
@@ -93,14 +147,6 @@ export class Catalog {
     return findByIdPrefix(this.networks.values(), reference)
   }
 
-  findNode(reference: string): NodeRecord | undefined {
-    const byId = this.nodes.get(reference)
-    if (byId) return byId
-    const folded = foldName(reference)
-    for (const node of this.nodes.values()) if (foldName(node.name) === folded) return node
-    return undefined
-  }
-
   /** By id, or by name; the exact name of a workload wins over `<workload>.<network>`. */
   findEndpoint(reference: string): EndpointRecord | undefined {
     const byId = this.endpoints.get(reference)
@@ -110,8 +156,8 @@ export class Catalog {
   }
 
   /** All names, to suggest from when one was not found. */
-  namesOf(kind: "networks" | "endpoints" | "nodes"): string[] {
-    return [...this[kind].values()].map(({ name }) => name)
+  namesOf(plural: Plural): string[] {
+    return Array.from(this.records(plural).values(), nameOf)
   }
 
   /** The endpoints of a workload, on any node. */
@@ -153,11 +199,8 @@ export class Catalog {
   #clear(): void {
     this.nodesVersion++
     this.networksVersion++
-    this.networks.clear()
-    this.endpoints.clear()
-    this.nodes.clear()
+    for (const records of [...this.#records.values(), ...this.#ofNetwork.values()]) records.clear()
     this.alive.clear()
-    this.#endpointsOfNetwork.clear()
     this.#nodesOfNetwork.clear()
     this.#endpointsOfNode.clear()
     this.#nodeIndexes.clear()
@@ -167,54 +210,37 @@ export class Catalog {
   }
 
   #applyOne(change: Change): void {
-    switch (change.type) {
-      case "network":
-        this.#applyNetwork(change.id, change.value)
-        break
-      case "endpoint":
-        this.#applyEndpoint(change.id, change.value)
-        break
-      case "node":
-        this.nodesVersion++
-        if (change.value) this.nodes.set(change.id, change.value)
-        else this.nodes.delete(change.id)
-        break
-      case "alive":
-        if (change.value) this.alive.add(change.id)
-        else this.alive.delete(change.id)
-        break
-      default:
-        unreachable(change)
-    }
+    const { type, id, value } = change
+    if (type === "alive") return void (value ? this.alive.add(id) : this.alive.delete(id))
+    if (type === "network") this.#indexNetwork(id, value)
+    if (type === "endpoint") this.#indexEndpoint(id, value)
+    if (type === "node") this.nodesVersion++
+    const plural = pluralOf(type)
+    assert(plural, `a server sent a change of the unknown kind ${type}`)
+    const [records, ofNetwork] = [this.#records.get(plural)!, this.#ofNetwork.get(plural)]
+    const before = records.get(id) as Located | undefined
+    if (before) ofNetwork?.remove(before.networkId, before)
+    if (!value) return void records.delete(id)
+    records.set(id, value)
+    ofNetwork?.add((value as Located).networkId, value as Located)
   }
 
-  #applyNetwork(id: string, value: NetworkRecord | null): void {
+  #indexNetwork(id: string, value: NetworkRecord | null): void {
     this.networksVersion++
     const before = this.networks.get(id)
     const name = before ? `${before.tenant}/${foldName(before.name)}` : ""
     // After a restore, a lost network may be kept for a while beside the cluster's one of its name.
     if (this.#networkByName.get(name) === id) this.#networkByName.delete(name)
-    if (!value) {
-      this.networks.delete(id)
-      return
-    }
-    this.networks.set(id, value)
-    this.#networkByName.set(`${value.tenant}/${foldName(value.name)}`, id)
+    if (value) this.#networkByName.set(`${value.tenant}/${foldName(value.name)}`, id)
   }
 
-  #applyEndpoint(id: string, value: EndpointRecord | null): void {
+  #indexEndpoint(id: string, value: EndpointRecord | null): void {
     const before = this.endpoints.get(id)
     if (before) this.#updateIndexes("remove", before)
-    if (!value) {
-      this.endpoints.delete(id)
-      return
-    }
-    this.endpoints.set(id, value)
-    this.#updateIndexes("add", value)
+    if (value) this.#updateIndexes("add", value)
   }
 
   #updateIndexes(change: "add" | "remove", endpoint: EndpointRecord): void {
-    this.#endpointsOfNetwork[change](endpoint.networkId, endpoint)
     this.#countNode(endpoint, change === "add" ? 1 : -1)
     this.#endpointsOfNode[change](endpoint.nodeId, endpoint)
     this.#nodeIndexes.get(endpoint.nodeId)?.update(change, endpoint)
@@ -231,4 +257,9 @@ export class Catalog {
     if (counts.size > 0) this.#nodesOfNetwork.set(networkId, counts)
     else this.#nodesOfNetwork.delete(networkId)
   }
+}
+
+/** A record without a name is known by its id. */
+export function nameOf(record: Identified & { name?: string }): string {
+  return record.name ?? record.id
 }

@@ -1,16 +1,16 @@
-/** Indexes of endpoint records, for look-ups whose cost does not grow with the catalog. */
+/** Indexes of records, for look-ups whose cost does not grow with the catalog. */
 import type { EndpointRecord } from "./endpoint.ts"
 
-export class EndpointIndex {
-  /** A single endpoint is stored without a map: most workloads have one, and 20,000 maps would cost time and memory. */
-  readonly #groups = new Map<string, EndpointRecord | Map<string, EndpointRecord>>()
+export class RecordIndex<Stored extends { id: string } = EndpointRecord> {
+  /** A single record is stored without a map: most workloads have one endpoint, and 20,000 maps would cost time and memory. */
+  readonly #groups = new Map<string, Stored | Map<string, Stored>>()
 
   /** The number of keys. */
   get size(): number {
     return this.#groups.size
   }
 
-  get(key: string): Iterable<EndpointRecord> {
+  get(key: string): Iterable<Stored> {
     const group = this.#groups.get(key)
     if (group instanceof Map) return group.values()
     return group ? [group] : []
@@ -21,20 +21,20 @@ export class EndpointIndex {
     return group instanceof Map ? group.size : group ? 1 : 0
   }
 
-  /** The keys that have an endpoint. */
+  /** The keys that have a record. */
   keys(): Iterable<string> {
     return this.#groups.keys()
   }
 
-  add(key: string, endpoint: EndpointRecord): void {
+  add(key: string, record: Stored): void {
     const group = this.#groups.get(key)
-    if (group instanceof Map) group.set(endpoint.id, endpoint)
-    else if (group === undefined || group.id === endpoint.id) this.#groups.set(key, endpoint)
-    else this.#groups.set(key, new Map([group, endpoint].map((one) => [one.id, one])))
+    if (group instanceof Map) group.set(record.id, record)
+    else if (group === undefined || group.id === record.id) this.#groups.set(key, record)
+    else this.#groups.set(key, new Map([group, record].map((one) => [one.id, one])))
   }
 
-  /** Removes the endpoint, and the key if it was its last. */
-  remove(key: string, { id }: EndpointRecord): void {
+  /** Removes the record, and the key if it was its last. */
+  remove(key: string, { id }: Stored): void {
     const group = this.#groups.get(key)
     if (group instanceof Map) {
       group.delete(id)
@@ -49,11 +49,11 @@ export class EndpointIndex {
 
 /** What a node looks up among its own endpoints with every attach and every change of the catalog. */
 export class NodeIndex {
-  readonly byNetwork = new EndpointIndex()
+  readonly byNetwork = new RecordIndex()
   /** By path. */
-  readonly byNamespace = new EndpointIndex()
+  readonly byNamespace = new RecordIndex()
   /** By IPv4 address on the egress bridge, with prefix length. */
-  readonly byEgressAddress = new EndpointIndex()
+  readonly byEgressAddress = new RecordIndex()
   /** Endpoints that publish ports, by id. */
   readonly publishers = new Map<string, EndpointRecord>()
   #namespaces: ReadonlySet<string> | null = null

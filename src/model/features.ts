@@ -28,7 +28,11 @@ export type Feature = keyof typeof FEATURES
 
 /** The members that do not support the feature. Nodes that have left do not count. */
 export function nodesWithout(nodes: Iterable<NodeRecord>, feature: Feature): NodeRecord[] {
-  return [...nodes].filter((node) => node.state === "member" && !isAtLeast(node.version, FEATURES[feature]))
+  return [...nodes].filter((node) => node.state === "member" && !knowsFeature(node.version, feature))
+}
+
+export function knowsFeature(version: string, feature: Feature): boolean {
+  return isAtLeast(version, FEATURES[feature])
 }
 
 /**

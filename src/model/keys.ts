@@ -1,7 +1,7 @@
 /**
  * Keys in the store. `ovl/` has ovl's own records and the indexes that keep names, addresses and VNIs unique. `kv/` has
  * what the Consul-compatible API shows, including Docker's record of each network. Nothing secret may be stored below
- * `kv/`.
+ * `kv/`. The keys of the records themselves follow from `resources.ts`.
  */
 import { assert } from "../base/assert.ts"
 import { OvlError } from "../base/errors.ts"
@@ -9,6 +9,10 @@ import { foldName } from "./names.ts"
 import type { PortMapping } from "./port-mapping.ts"
 import { dockerRecordKey, dockerRecordsPrefix } from "./docker-record.ts"
 import type { NodeRecord } from "./node.ts"
+import { bareIp } from "./addresses/ip.ts"
+import { parseIpv4 } from "./addresses/ipv4.ts"
+import { ipv4OfMac } from "./addresses/mac.ts"
+import type { EndpointRecord } from "./endpoint.ts"
 
 export const OVL_PREFIX = "ovl/"
 export const KV_PREFIX = "kv/"
@@ -21,24 +25,22 @@ export const NETWORKS_CURSOR_KEY = "ovl/cursors/networks"
 /** The number of the tunnel address that was assigned last. */
 export const TUNNEL_CURSOR_KEY = "ovl/cursors/tunnel"
 
-export const NETWORKS_PREFIX = "ovl/networks/"
-export const ENDPOINTS_PREFIX = "ovl/endpoints/"
-export const NODES_PREFIX = "ovl/nodes/"
 export const ALIVE_PREFIX = "ovl/alive/"
-export const TOKENS_PREFIX = "ovl/tokens/"
 
-export const networkKey = (id: string): string => `${NETWORKS_PREFIX}${id}`
 export const networkNameKey = (tenant: string, name: string): string => `ovl/network-names/${tenant}/${foldName(name)}`
 export const vniKey = (vni: number): string => `ovl/vnis/${vni}`
 export const addressCursorKey = (networkId: string): string => `ovl/cursors/addresses/${networkId}`
 export const addressesPrefix = (networkId: string): string => `ovl/addresses/${networkId}/`
 /** `address` is canonical text, without a prefix length. */
 export const addressKey = (networkId: string, address: string): string => `${addressesPrefix(networkId)}${address}`
-/** Only for MACs that are not derived from an IPv4 address: the others are as unique as the address. */
-const macsPrefix = (networkId: string): string => `ovl/macs/${networkId}/`
-export const macKey = (networkId: string, mac: string): string => `${macsPrefix(networkId)}${mac}`
+export const macKey = (networkId: string, mac: string): string => `ovl/macs/${networkId}/${mac}`
 
-export const endpointKey = (id: string): string => `${ENDPOINTS_PREFIX}${id}`
+/** Only a MAC that is not derived from the IPv4 address has a key: the others are as unique as the address. */
+export function hasMacKey({ ip, mac }: Pick<EndpointRecord, "ip" | "mac">): boolean {
+  const own = parseIpv4(bareIp(ip))
+  return own === null || ipv4OfMac(mac) !== own
+}
+
 /** A `WorkloadName`: the workload's node and endpoints. */
 export const workloadKey = (tenant: string, name: string): string => `ovl/endpoint-names/${tenant}/${foldName(name)}`
 export const nodeEndpointsPrefix = (nodeId: string): string => `ovl/node-endpoints/${nodeId}/`
@@ -50,14 +52,12 @@ export const portsPrefix = (nodeId: string): string => `ovl/ports/${nodeId}/`
 export const portKey = (nodeId: string, mapping: PortMapping, endpointId: string): string =>
   `${portsPrefix(nodeId)}${mapping.protocol}/${mapping.address ?? "*"}:${mapping.hostPort}/${endpointId}`
 
-export const nodeKey = (id: string): string => `${NODES_PREFIX}${id}`
 export const nodeNameKey = (name: string): string => `ovl/node-names/${foldName(name)}`
 export const nodeAddressKey = (address: string): string => `ovl/node-addresses/${address.toLowerCase()}`
 /** Hosts behind different NATs may have the same address. */
 export const addressKeyOfNode = ({ id, address, nat }: NodeRecord): string =>
   nodeAddressKey(nat ? `${address}%${id}` : address)
 export const aliveKey = (nodeId: string): string => `${ALIVE_PREFIX}${nodeId}`
-export const tokenKey = (id: string): string => `${TOKENS_PREFIX}${id}`
 
 const NODE_LEASE_PREFIX = "ovl-node-"
 
@@ -71,7 +71,7 @@ export function kvKey(key: string): string {
 }
 
 /** The store's key for Docker's record of a network. */
-export function recordKey(kvPrefix: string, networkId: string): string {
+export function dockerKey(kvPrefix: string, networkId: string): string {
   return kvKey(dockerRecordKey(kvPrefix, networkId))
 }
 

@@ -1,3 +1,16 @@
+/** Finding records by what a user types. */
+import { OvlError } from "../base/errors.ts"
+import { nameHint } from "../base/nearest.ts"
+
+const NOT_FOUND_CODES = ["network_not_found", "endpoint_not_found", "node_not_found"] as const
+
+/** `known` are the names to suggest from. A kind without a code of its own has `record_not_found`. */
+export function notFound(kind: string, reference: string, known: Iterable<string> = []): OvlError {
+  const code = NOT_FOUND_CODES.find((each) => each === `${kind}_not_found`) ?? "record_not_found"
+  const hint = nameHint(reference, known, `ovl ${kind} ls`)
+  return new OvlError(code, `${kind} ${reference}: not found`, { kind: "not_found", hint })
+}
+
 /** Four digits at least, so that a short name such as `db` does not select another record by its id. */
 const ID_PREFIX = /^[0-9a-f]{4,64}$/
 

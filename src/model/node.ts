@@ -118,7 +118,7 @@ export const tokenSpecSchema = z.strictObject({
 export type TokenSpec = z.infer<typeof tokenSpecSchema>
 
 /** The stored form, with a hash of the secret. */
-const tokenRecordSchema = z.object({
+export const tokenRecordSchema = z.object({
   id: z.string(),
   hash: z.string(),
   role: roleSchema,

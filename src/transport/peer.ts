@@ -22,6 +22,8 @@ export interface CallContext {
   peer: PeerIdentity | null
   /** `ADDR:PORT` that the connection comes from. */
   address?: string
+  /** The release that the peer runs, if later than 0.2.0. Its node record may be outdated. */
+  version?: string
 }
 
 /** Must match on both sides of a connection; exceptions are described in `session/greeting.ts`. */

@@ -1,10 +1,9 @@
 /** A simulated cluster: starts its hosts, and observes them from outside. */
 import { heapStats } from "bun:jsc"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
-import { ALIVE_PREFIX, ENDPOINTS_PREFIX, idOf } from "../../src/model/keys.ts"
-import { recordsWithPrefix } from "../../src/cluster/records.ts"
+import { ALIVE_PREFIX, idOf } from "../../src/model/keys.ts"
+import { allRecords } from "../../src/cluster/records.ts"
 import { catalogRevision } from "../../src/cluster/transactions.ts"
-import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import { AgentClient, type Client, Follower } from "./clients.ts"
 import { Host, sleep, timeUntil } from "./host.ts"
 import type { Load, Results, Size } from "./results.ts"
@@ -73,7 +72,7 @@ export class BigCluster {
 
   /** Agents whose FDB rows are not exactly the store's endpoints of other nodes. */
   wrongKernels(): number {
-    const stored = recordsWithPrefix<EndpointRecord>(this.leader.store, ENDPOINTS_PREFIX)
+    const stored = allRecords(this.leader.store, "endpoints")
     const byNetwork = Map.groupBy(stored, ({ networkId }) => networkId)
     const differs = (agent: AgentClient, networkId: string) => {
       const remote = byNetwork.get(networkId)!.filter(({ nodeId }) => nodeId !== agent.layout.record.id)

@@ -5,7 +5,6 @@ import { Audit } from "../../src/api/audit.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../src/base/limits.ts"
 import { silentLog as log } from "../../src/base/log.ts"
 import { createClusterIfNew } from "../../src/cluster/bootstrap.ts"
-import { nodeOperations } from "../../src/cluster/nodes/join.ts"
 import { openServer, type Server } from "../../src/daemon/server/server.ts"
 import { UndoStack } from "../../src/daemon/undo-stack.ts"
 import type { NodeRecord } from "../../src/model/node.ts"
@@ -17,6 +16,7 @@ import { COSTS } from "./costs.ts"
 import { Host, sleep, timeUntil } from "./host.ts"
 import { type ClientLayout, identityOf, layOutClients, nodeRecord, PEER_PORT, SERVERS } from "./layout.ts"
 import type { Size } from "./results.ts"
+import { writeRecord } from "../../src/cluster/records.ts"
 
 const START_TIMEOUT_MS = 30_000
 const NODES_PER_TRANSACTION = 100
@@ -57,7 +57,9 @@ export async function populate(leader: SimulatedServer, size: Size): Promise<Cli
 
 /** The transaction of a join, without token and certificate. */
 async function addNodes({ host, store }: SimulatedServer, records: NodeRecord[]): Promise<void> {
-  await host.run(() => store.transact({ compare: [], operations: records.flatMap(nodeOperations) }))
+  await host.run(() =>
+    store.transact({ compare: [], operations: records.flatMap((node) => writeRecord("nodes", node)) }),
+  )
 }
 
 /** `clusterId` null: the first server. */

@@ -32,12 +32,12 @@ import { nodeView } from "../../src/model/views.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../src/model/workload.ts"
 import { createClusterIfNew } from "../../src/cluster/bootstrap.ts"
 import { type LocalCluster, openCluster } from "../../src/cluster/local-cluster.ts"
-import { networkNotFound } from "../../src/cluster/networks/errors.ts"
 import { FakeReplication } from "../../src/cluster/servers/replication-fake.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import type { Store } from "../../src/store/store.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
+import { notFound } from "../../src/model/lookup.ts"
 
 export const SELF = "a".repeat(64)
 const OTHER = "b".repeat(64)
@@ -273,7 +273,7 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
     },
     pingNetwork: async (reference, { family }) => {
       const network = catalog.findNetwork(reference)
-      if (!network) throw networkNotFound(reference)
+      if (!network) throw notFound("network", reference)
       const pairs = pairsOf(catalog, network.id, family ?? null).map(({ sides }) => {
         const replies = [{ seq: 1, ms: null, why: "host unreachable" }]
         return { ...sides, ...pingStatistics(replies), replies, problem: null }
@@ -284,7 +284,7 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
     kernelView: (id) => (catalog.findNetwork(id)?.name === "elsewhere" ? null : kernelViewOf(id)),
     async attach(spec: AttachSpec) {
       const network = catalog.findNetwork(spec.network)
-      if (!network) throw networkNotFound(spec.network)
+      if (!network) throw notFound("network", spec.network)
       const name = spec.name ?? "unnamed"
       const endpoint = {
         networkId: network.id,
@@ -312,7 +312,7 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
     },
     async connect(reference, { workload }) {
       const network = catalog.findNetwork(reference)
-      if (!network) throw networkNotFound(reference)
+      if (!network) throw notFound("network", reference)
       const first = [...catalog.endpointsOfWorkload(workload)][0]
       if (!first) throw new OvlError("workload_not_found", `no workload ${workload}`, { kind: "not_found" })
       const { nodeId, netns, netnsId, origin } = first

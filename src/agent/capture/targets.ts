@@ -30,7 +30,7 @@ export function captureParts(catalog: Catalog, request: CaptureRequest): Map<str
   for (const target of request.targets) {
     const network = catalog.findNetwork(target)
     const endpoints = network ? null : endpointsNamed(catalog, target)
-    const node = network || endpoints ? undefined : catalog.findNode(target)
+    const node = network || endpoints ? undefined : catalog.find("nodes", target)
     if (network) for (const nodeId of catalog.nodesOf(network.id)) addNetwork(nodeId, network.id)
     else if (endpoints) for (const { id, nodeId } of endpoints) partOf(nodeId).endpointIds.push(id)
     else if (node) for (const { networkId } of catalog.endpointsOfNode(node.id)) addNetwork(node.id, networkId)

@@ -10,7 +10,7 @@ import * as z from "zod"
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { Change } from "../../model/catalog.ts"
+import { type Change, featureOf } from "../../model/catalog.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
 import type { CatalogSnapshot } from "./catalog-replica.ts"
 
@@ -21,7 +21,8 @@ const CATALOG_CACHE_PAUSE_MS = 1_000
 const CATALOG_CACHE_PAUSE_FACTOR = 20
 
 const headerSchema = z.object({
-  format: z.literal(1),
+  /** 2: with kinds of records that 0.1.0 and 0.2.0 do not know, so that they ignore the file. */
+  format: z.literal([1, 2]),
   clusterId: z.string(),
   nodeId: z.string(),
   revision: z.int().positive(),
@@ -149,7 +150,8 @@ export class CatalogCache {
     if (known === null) return null
     const { clusterId, nodeId } = this.#options
     const { revision, epoch, networks, changes } = known
-    const header = JSON.stringify({ format: 1, clusterId, nodeId, revision, epoch, networks })
+    const format = changes.some((change) => featureOf(change) !== undefined) ? 2 : 1
+    const header = JSON.stringify({ format, clusterId, nodeId, revision, epoch, networks })
     const body = JSON.stringify(changes)
     const text = `${header}\n${body}\n`
     if (text.length > CATALOG_CACHE_MAX_BYTES)

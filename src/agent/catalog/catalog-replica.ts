@@ -169,7 +169,7 @@ export class CatalogReplica {
   /** Removes withdrawn endpoints before the cluster does. */
   removeEndpoints(ids: readonly string[]): void {
     const known = ids.filter((id) => this.catalog.endpoints.has(id))
-    this.amend(known.map(removalOf))
+    this.amend(known.map((id) => ({ type: "endpoint", id, value: null })))
     this.#scheduleNarrowing()
   }
 
@@ -253,8 +253,8 @@ export class CatalogReplica {
   #withMissedRemovals(batch: ChangeBatch): ChangeBatch {
     if (batch.snapshot || !batch.opening?.networks) return batch
     const listed = new Set(batch.changes.map(({ id }) => id))
-    const known = batch.opening.networks.flatMap((id) => (this.covers(id) ? [] : [...this.catalog.endpointsOf(id)]))
-    const removals = known.filter(({ id }) => !listed.has(id)).map(({ id }) => removalOf(id))
+    const known = this.catalog.changesOn(batch.opening.networks.filter((id) => !this.covers(id)))
+    const removals = known.filter(({ id }) => !listed.has(id)).map(removalOf)
     return { ...batch, changes: [...removals, ...batch.changes] }
   }
 
@@ -324,8 +324,7 @@ export class CatalogReplica {
     const unwanted = this.#unneededNetworks()
     if (this.#closed || unwanted.length === 0) return
     this.#covered = new Set([...this.#neededNetworks()].filter((id) => this.covers(id)))
-    const endpoints = unwanted.flatMap((id) => [...this.catalog.endpointsOf(id)])
-    this.amend(endpoints.map(({ id }) => removalOf(id)))
+    this.amend(this.catalog.changesOn(unwanted).map(removalOf))
     if (this.#follower) this.#restartStream()
   }
 }
@@ -340,8 +339,8 @@ export function retryDelayMs(failures: number, nodes: number, nodeId = ""): numb
   return Math.min(REPLICA_RETRY_MIN_MS * 2 ** failures, REPLICA_RETRY_MAX_MS) + spreadMs
 }
 
-function removalOf(id: string): Change {
-  return { type: "endpoint", id, value: null }
+function removalOf(change: Change): Change {
+  return { ...change, value: null }
 }
 
 function replicaBehind(revision: number, present: number): OvlError {

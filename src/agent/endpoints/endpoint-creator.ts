@@ -25,7 +25,6 @@ import type { NetworkRecord } from "../../model/network.ts"
 import { isIpv6Only, parsePortMapping, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { requireFeature } from "../../cluster/features.ts"
-import { networkNotFound } from "../../cluster/networks/errors.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { BridgeCapacity } from "./bridge-capacity.ts"
 import type { AttachTarget } from "./attach-target.ts"
@@ -36,6 +35,7 @@ import type { PortReservations } from "./port-reservations.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
 import { endpointsOnNode } from "./endpoints-on-node.ts"
+import { notFound } from "../../model/lookup.ts"
 
 export interface EndpointCreatorOptions {
   replica: CatalogReplica
@@ -132,7 +132,7 @@ export class EndpointCreator {
     const networks = references.map((reference) => {
       const network = this.#catalog.findNetwork(reference)
       if (network) return network
-      throw networkNotFound(reference, this.#catalog.namesOf("networks"))
+      throw notFound("network", reference, this.#catalog.namesOf("networks"))
     })
     if (new Set(networks).size < networks.length)
       throw new OvlError("network_repeated", `cannot join ${references.join(", ")}: a network is named twice`, {

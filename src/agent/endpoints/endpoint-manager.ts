@@ -10,7 +10,6 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import { endpointNotFound } from "../../cluster/endpoints/errors.ts"
 import type { AttachTarget } from "./attach-target.ts"
 import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
 import { EgressAddresses } from "./egress-addresses.ts"
@@ -24,6 +23,7 @@ import {
   type WorkloadEndpoints,
 } from "./endpoint-creator.ts"
 import { EgressMover, type WantedEgress } from "./egress-mover.ts"
+import { notFound } from "../../model/lookup.ts"
 
 export type EndpointManagerOptions = EndpointCreatorOptions & EndpointRecordsOptions
 
@@ -113,7 +113,7 @@ export class EndpointManager {
     const endpoints = ofWorkload.length > 0 && named?.id !== reference ? ofWorkload : named ? [named] : []
     const own = endpoints.filter((each) => each.nodeId === this.#o.nodeId)
     const remote = endpoints[0] ?? (await this.#findElsewhere(reference))
-    if (!remote) throw endpointNotFound(reference, this.#catalog.namesOf("endpoints"))
+    if (!remote) throw notFound("endpoint", reference, this.#catalog.namesOf("endpoints"))
     if (own.length === 0) {
       const node = this.#catalog.nodes.get(remote.nodeId)?.name ?? remote.nodeId
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {

@@ -12,10 +12,8 @@ import { NODE_CERTIFICATE_DAYS, PEER_PORT } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import { checkName, foldName } from "../../model/names.ts"
-import type { NodeRecord } from "../../model/node.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
-import { read } from "../../cluster/records.ts"
-import { nodeKey } from "../../model/keys.ts"
+import { readRecord } from "../../cluster/records.ts"
 import type { JoinAnswer, JoinRequest } from "../../cluster/cluster.ts"
 import { type EmbeddedStore, openEmbeddedStore } from "../../store/open.ts"
 import { formatAddress } from "../../transport/address.ts"
@@ -103,7 +101,7 @@ async function createCluster(options: BootstrapOptions): Promise<BootstrapResult
         bootId: options.bootId,
       },
     })
-    const self = read<NodeRecord>(store, nodeKey(replication.status().self))
+    const self = readRecord(store, "nodes", replication.status().self)
     assert(self, "a cluster has its first server from its first commit on")
     const { createKeyAndRequest, signRequest } = await import("../../transport/tls/certificates.ts")
     const request = await createKeyAndRequest({ nodeId: self.id, name: self.name })

@@ -14,8 +14,7 @@ import type { Catalog } from "../../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { PingPairView, PingRequest } from "../../model/diagnostics/ping.ts"
-import { endpointNotFound } from "../../cluster/endpoints/errors.ts"
-import { networkNotFound } from "../../cluster/networks/errors.ts"
+import { notFound } from "../../model/lookup.ts"
 
 export interface PingPair {
   source: EndpointRecord
@@ -85,7 +84,7 @@ function ofNetwork(endpoints: EndpointRecord[], networkId: string | null): Endpo
 
 function networkIdOf(catalog: Catalog, reference: string): string {
   const network = catalog.findNetwork(reference)
-  if (!network) throw networkNotFound(reference, catalog.namesOf("networks"))
+  if (!network) throw notFound("network", reference, catalog.namesOf("networks"))
   return network.id
 }
 
@@ -165,7 +164,7 @@ function familyMissing(endpointName: string, family: Family): OvlError {
 }
 
 function unknown(catalog: Catalog, reference: string): OvlError {
-  return endpointNotFound(reference, catalog.namesOf("endpoints"))
+  return notFound("endpoint", reference, catalog.namesOf("endpoints"))
 }
 
 function notOn(catalog: Catalog, name: string, networkId: string): OvlError {

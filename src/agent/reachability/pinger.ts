@@ -25,10 +25,10 @@ import { isAnswered, pingDurationMs, pingStatistics } from "../../model/diagnost
 import type { Cluster } from "../../cluster/cluster.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
-import { networkNotFound } from "../../cluster/networks/errors.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
 import { RequestedRounds } from "./requested-rounds.ts"
 import { type PingPair, pairOf, pairsOf } from "./ping-pairs.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /** Pings that a node has in flight at a time. */
 export const PING_AT_ONCE_MAX = 64
@@ -81,7 +81,7 @@ export class Pinger {
   async pingNetwork(reference: string, request: PingNetworkRequest): Promise<PingNetworkView> {
     const known = this.#o.replica.catalog
     const network = known.findNetwork(reference)
-    if (!network) throw networkNotFound(reference, known.namesOf("networks"))
+    if (!network) throw notFound("network", reference, known.namesOf("networks"))
     const catalog = await this.#o.replica.completeCatalog([network.id])
     const pairs = await this.#pingPairs(pairsOf(catalog, network.id, request.family ?? null), request)
     return { network: network.name, pairs, failed: pairs.filter((pair) => !isAnswered(pair)).length }

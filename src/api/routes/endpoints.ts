@@ -2,9 +2,9 @@
 import * as z from "zod"
 import { attachSpecSchema, type EndpointView, endpointViewSchema } from "../../model/endpoint.ts"
 import { endpointView, endpointViews } from "../../model/views.ts"
-import { endpointNotFound } from "../../cluster/endpoints/errors.ts"
 import { findNetwork } from "./find.ts"
 import { type Route, route } from "../route.ts"
+import { notFound } from "../../model/lookup.ts"
 
 export const endpointRoutes: Route[] = [
   route({
@@ -47,7 +47,7 @@ export const endpointRoutes: Route[] = [
       const catalog = known ? node.catalog : await node.completeCatalog(null)
       const endpoint = known ?? catalog.findEndpoint(params.ref!)
       if (endpoint) return endpointView(catalog, endpoint)
-      throw endpointNotFound(params.ref!, catalog.namesOf("endpoints"))
+      throw notFound("endpoint", params.ref!, catalog.namesOf("endpoints"))
     },
   }),
   route({

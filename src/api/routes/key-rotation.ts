@@ -1,12 +1,12 @@
 /** `/api/v1/nodes/:ref/rotate-key`. */
 import { OvlError } from "../../base/errors.ts"
 import { requireFeature } from "../../cluster/features.ts"
-import { nodeNotFound } from "../../cluster/nodes/errors.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"
 import { type Route, route } from "../route.ts"
 import { findNode } from "./find.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /** Longer than a rotation in which both steps time out. */
 const ROTATION_WAIT_MS = 40_000
@@ -35,7 +35,7 @@ export const keyRotationRoute: Route = route({
 async function rotatedKey(catalog: Catalog, { id, name, tunnel: before }: NodeRecord): Promise<string> {
   for (const end = performance.now() + ROTATION_WAIT_MS; performance.now() < end; await Bun.sleep(POLL_MS)) {
     const record = catalog.nodes.get(id)
-    if (record?.state !== "member") throw nodeNotFound(name)
+    if (record?.state !== "member") throw notFound("node", name)
     const { tunnel } = record
     if (tunnel?.rotating === false && (before?.rotating || tunnel.publicKey !== before?.publicKey))
       return tunnel.publicKey

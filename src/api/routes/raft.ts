@@ -6,9 +6,10 @@ import * as z from "zod"
 import type { LocalNode } from "../../agent/local-node.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/raft.ts"
-import { nodeIsSelf, nodeNotFound } from "../../cluster/nodes/errors.ts"
+import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
 import { findNode } from "./find.ts"
 import { type Route, route } from "../route.ts"
+import { notFound } from "../../model/lookup.ts"
 
 export const raftRoutes: Route[] = [
   route({
@@ -46,11 +47,11 @@ export const raftRoutes: Route[] = [
     change: "raft rm",
     async handle({ node, params, waitFor }) {
       const reference = params.ref!
-      const known = node.catalog.findNode(reference)
+      const known = node.catalog.find("nodes", reference)
       if (known?.id === node.id) throw nodeIsSelf(known.name)
       // A server without a node record is still a Raft member until the leader has removed it.
       const id = known?.id ?? (await knownServers(node)).servers.find((server) => server.id === reference)?.id
-      if (id === undefined) throw nodeNotFound(reference)
+      if (id === undefined) throw notFound("node", reference)
       const { revision } = await node.cluster.removeServer({ id })
       await waitFor(revision)
     },

@@ -150,6 +150,24 @@ export const CLUSTER_CODES = {
     causes: "This machine has a copy of that machine's data, such as a cloned disk.",
     remedy: "`ovl down --all` here deletes the copy; then join with a new token. The other machine is not affected.",
   },
+  record_not_found: {
+    kinds: ["not_found"],
+    means: "The cluster has no object of this kind with this name or id.",
+    causes: "A misspelt name, or a removed object.",
+    remedy: "The hint names the command that lists them.",
+  },
+  record_exists: {
+    kinds: ["conflict"],
+    means: "An object of this kind has this name.",
+    causes: "Names are unique without regard to case.",
+    remedy: "Choose another name, or use the existing object.",
+  },
+  records_exhausted: {
+    kinds: ["conflict"],
+    means: "The maximum number of objects of this kind exists.",
+    causes: "Objects that are no longer used.",
+    remedy: "Remove unused ones.",
+  },
   nodes_too_old: {
     kinds: ["conflict"],
     means: "Some nodes run a version that does not support the request.",

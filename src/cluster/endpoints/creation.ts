@@ -23,15 +23,16 @@ import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { decode, entriesWithPrefix, put, read, readVersioned } from "../records.ts"
+import { decode, entriesWithPrefix, put, read, readRecord, readVersioned, writeRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import { addressOutsideSubnets, addressTaken, macTaken, nameTaken, tooManyNetworks } from "./errors.ts"
-import { endpointRecord, hasListedMac, type WorkloadName } from "./removal.ts"
+import { endpointRecord, type WorkloadName } from "./removal.ts"
 import * as keys from "../../model/keys.ts"
-import { networkNotFound } from "../networks/errors.ts"
 import { memberNode } from "../nodes/nodes.ts"
 import type { EndpointSpec } from "../cluster.ts"
 import { checkMayJoinNetwork } from "../nodes/tunnels.ts"
+import { recordKey } from "../../model/resources.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /**
  * Attempts to find a free MAC for an endpoint without an IPv4 address. The chance of a collision is one in millions.
@@ -87,7 +88,7 @@ export class EndpointCreation {
     for (const { spec } of requests) this.#checkTunnel(spec)
     for (const { network, cursor, cursorRevision } of this.#allocations.values()) {
       const key = keys.addressCursorKey(network.id)
-      this.#compare.push({ key, modRevision: cursorRevision }, { key: keys.networkKey(network.id), exists: true })
+      this.#compare.push({ key, modRevision: cursorRevision }, { key: recordKey("networks", network.id), exists: true })
       this.#operations.push(put(key, cursor))
     }
     for (const [name, { record, modRevision }] of this.#names) {
@@ -105,9 +106,9 @@ export class EndpointCreation {
   #allocationFor(networkId: string): NetworkAllocation {
     const known = this.#allocations.get(networkId)
     if (known) return known
-    const network = read<NetworkRecord>(this.#store, keys.networkKey(networkId))
+    const network = readRecord(this.#store, "networks", networkId)
     const { value: cursor, modRevision } = readVersioned<NetworkCursor>(this.#store, keys.addressCursorKey(networkId))
-    if (!network || !cursor) throw networkNotFound(networkId)
+    if (!network || !cursor) throw notFound("network", networkId)
     const pools = addressPools(network)
     const allocation = { network, pools, cursor, cursorRevision: modRevision, addresses: new Map(), macs: new Map() }
     this.#allocations.set(networkId, allocation)
@@ -156,7 +157,7 @@ export class EndpointCreation {
     const allocation = this.#allocationFor(spec.networkId)
     const { network } = allocation
     this.#compareNode(spec.nodeId)
-    if (this.#store.get(keys.endpointKey(id)))
+    if (this.#store.get(recordKey("endpoints", id)))
       throw new OvlError("id_taken", `endpoint ${spec.name}: its id is in use`, { kind: "conflict" })
     const endpoint: EndpointRecord = {
       id,
@@ -181,13 +182,9 @@ export class EndpointCreation {
     this.#reserveMac(endpoint)
     this.#reserveName(endpoint, network)
     this.#reservePorts(endpoint)
-    this.#compare.push({ key: keys.endpointKey(id), exists: false })
-    this.#operations.push(put(keys.endpointKey(id), endpoint), put(keys.nodeEndpointKey(spec.nodeId, id), id))
-    for (const { address } of chosen) {
-      const key = keys.addressKey(network.id, address)
-      this.#compare.push({ key, exists: false })
-      this.#operations.push(put(key, id))
-    }
+    this.#compare.push({ key: recordKey("endpoints", id), exists: false })
+    for (const { address } of chosen) this.#compare.push({ key: keys.addressKey(network.id, address), exists: false })
+    this.#operations.push(...writeRecord("endpoints", endpoint))
     return endpoint
   }
 
@@ -213,12 +210,12 @@ export class EndpointCreation {
     if (this.#nodes.has(nodeId)) return
     const { modRevision } = memberNode(this.#store, nodeId)
     this.#nodes.add(nodeId)
-    this.#compare.push({ key: keys.nodeKey(nodeId), modRevision })
+    this.#compare.push({ key: recordKey("nodes", nodeId), modRevision })
   }
 
   /** A MAC of the form 02:42:<IPv4 address> is reserved for the endpoint with that address. */
   #reserveMac(endpoint: EndpointRecord): void {
-    if (!hasListedMac(endpoint)) return
+    if (!keys.hasMacKey(endpoint)) return
     const { network, pools, macs } = this.#allocationFor(endpoint.networkId)
     const reservedFor = ipv4OfMac(endpoint.mac)
     if (
@@ -233,7 +230,6 @@ export class EndpointCreation {
     if (owner !== undefined) throw macTaken(endpoint.mac, network, this.#nameOf(owner))
     macs.set(endpoint.mac, endpoint.id)
     this.#compare.push({ key, exists: false })
-    this.#operations.push(put(key, endpoint.id))
   }
 
   /**
@@ -298,7 +294,7 @@ export class EndpointCreation {
   }
 
   #nameOf(endpointId: string): string {
-    return read<EndpointRecord>(this.#store, keys.endpointKey(endpointId))?.name ?? "another endpoint of the same call"
+    return readRecord(this.#store, "endpoints", endpointId)?.name ?? "another endpoint of the same call"
   }
 }
 

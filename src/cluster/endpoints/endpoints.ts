@@ -10,15 +10,16 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { put, read, readVersioned } from "../records.ts"
+import { put, readRecord, versionedRecord } from "../records.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { endpointLock, networkLock } from "../locks.ts"
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
 import { type Decision, catalogRevision } from "../transactions.ts"
 import { EndpointCreation, type EndpointRequest } from "./creation.ts"
-import { endpointNotFound } from "./errors.ts"
 import { removal } from "./removal.ts"
+import { recordKey } from "../../model/resources.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /**
  * Errors: network_not_found, node_not_found, name_invalid, name_taken, address_invalid, address_taken,
@@ -90,12 +91,12 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
   const compare: Compare[] = []
   const operations: Operation[] = []
   for (const [id, changes] of Map.groupBy(updates, (update) => update.id)) {
-    const { value: endpoint, modRevision } = readVersioned<EndpointRecord>(store, keys.endpointKey(id))
-    if (!endpoint) throw endpointNotFound(id)
+    const { value: endpoint, modRevision } = versionedRecord(store, "endpoints", id)
+    if (!endpoint) throw notFound("endpoint", id)
     const changed = changes.reduce(applyUpdate, endpoint)
     if (JSON.stringify(changed) === JSON.stringify(endpoint)) continue
-    compare.push({ key: keys.endpointKey(id), modRevision })
-    operations.push(put(keys.endpointKey(id), changed))
+    compare.push({ key: recordKey("endpoints", id), modRevision })
+    operations.push(put(recordKey("endpoints", id), changed))
     if (changed.ports !== endpoint.ports)
       for (const mapping of changed.ports ?? [])
         operations.push(put(keys.portKey(changed.nodeId, mapping, id), mapping))
@@ -119,7 +120,7 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
 export async function removeEndpoints(context: ClusterContext, ids: string[]): Promise<{ revision: number }> {
   const unique = [...new Set(ids)]
   // A missing endpoint may have been removed, or be too new for this server's store.
-  if (unique.some((id) => !context.store.get(keys.endpointKey(id)))) await context.store.barrier()
+  if (unique.some((id) => !context.store.get(recordKey("endpoints", id)))) await context.store.barrier()
   let revision = catalogRevision(context.store)
   for (let start = 0; start < unique.length; start += ENDPOINTS_PER_CALL_MAX) {
     revision = await removeSome(context, unique.slice(start, start + ENDPOINTS_PER_CALL_MAX))
@@ -129,7 +130,7 @@ export async function removeEndpoints(context: ClusterContext, ids: string[]): P
 
 async function removeSome({ store, transactions }: ClusterContext, ids: string[]): Promise<number> {
   const existing = () =>
-    ids.map((id) => read<EndpointRecord>(store, keys.endpointKey(id))).filter((endpoint) => endpoint !== undefined)
+    ids.map((id) => readRecord(store, "endpoints", id)).filter((endpoint) => endpoint !== undefined)
   const locks = [...new Set(existing().map((endpoint) => networkLock(endpoint.networkId)))]
   if (locks.length === 0) return catalogRevision(store)
   const { revision } = await transactions.run(locks, () => ({ ...removal(store, existing()), result: null }))

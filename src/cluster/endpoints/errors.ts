@@ -1,19 +1,10 @@
 /** Refusals of endpoints: not found, or in conflict with what the cluster holds. */
 import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { nameHint } from "../../base/nearest.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Store } from "../../store/store.ts"
 import { nodeName } from "../nodes/nodes.ts"
-
-/** `known` are the names to suggest from. */
-export function endpointNotFound(reference: string, known: Iterable<string> = []): OvlError {
-  return new OvlError("endpoint_not_found", `endpoint ${reference}: not found`, {
-    kind: "not_found",
-    hint: nameHint(reference, known, "ovl endpoint ls"),
-  })
-}
 
 export function addressOutsideSubnets(address: string, network: NetworkRecord): OvlError {
   const own = network.subnets.map(({ subnet }) => subnet).filter((subnet) => familyOf(subnet) === familyOf(address))

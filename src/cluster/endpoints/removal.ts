@@ -3,16 +3,14 @@
  * Used wherever endpoints are removed: by themselves, with their network, with their node.
  */
 import { assert } from "../../base/assert.ts"
-import { ipv4OfMac } from "../../model/addresses/mac.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import { parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { addressPools, cursorOf, type NetworkCursor, poolFor, release, withCursor } from "../../model/addresses/ipam.ts"
 import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
-import type { NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { put, read, readVersioned, remove } from "../records.ts"
+import { deleteRecord, put, readRecord, readVersioned, remove } from "../records.ts"
 import * as keys from "../../model/keys.ts"
+import { recordKey } from "../../model/resources.ts"
 
 /** The reservation of a workload's name: its node and its endpoints. Deleted with the last endpoint. */
 export interface WorkloadName {
@@ -27,29 +25,20 @@ export interface Changes {
 
 /** The record of an endpoint that an index names: every id in an index has one. */
 export function endpointRecord(store: Store, id: string): EndpointRecord {
-  const endpoint = read<EndpointRecord>(store, keys.endpointKey(id))
+  const endpoint = readRecord(store, "endpoints", id)
   assert(endpoint, `endpoint ${id} is in an index but has no record`)
   return endpoint
-}
-
-/** Whether the MAC has a key of its own in the store: only a MAC that is not derived from the IPv4 address. */
-export function hasListedMac({ ip, mac }: Pick<EndpointRecord, "ip" | "mac">): boolean {
-  const own = parseIpv4(bareIp(ip))
-  return own === null || ipv4OfMac(mac) !== own
 }
 
 /** The endpoints must exist. Address cursors of `removedNetworks` are not updated: the caller deletes them. */
 export function removal(store: Store, endpoints: EndpointRecord[], removedNetworks: string[] = []): Changes {
   const changes: Changes = { compare: [], operations: [] }
   for (const endpoint of endpoints) {
-    changes.compare.push({ key: keys.endpointKey(endpoint.id), exists: true })
+    changes.compare.push({ key: recordKey("endpoints", endpoint.id), exists: true })
     changes.operations.push(
-      remove(keys.endpointKey(endpoint.id)),
-      ...addressesOf(endpoint).map((address) => remove(keys.addressKey(endpoint.networkId, bareIp(address)))),
-      remove(keys.nodeEndpointKey(endpoint.nodeId, endpoint.id)),
+      ...deleteRecord("endpoints", endpoint),
       ...(endpoint.ports ?? []).map((mapping) => remove(keys.portKey(endpoint.nodeId, mapping, endpoint.id))),
     )
-    if (hasListedMac(endpoint)) changes.operations.push(remove(keys.macKey(endpoint.networkId, endpoint.mac)))
   }
   const byNetwork = Map.groupBy(endpoints, (endpoint) => endpoint.networkId)
   for (const id of removedNetworks) byNetwork.delete(id)
@@ -60,7 +49,7 @@ export function removal(store: Store, endpoints: EndpointRecord[], removedNetwor
 }
 
 function releaseAddresses(store: Store, networkId: string, endpoints: EndpointRecord[], changes: Changes): void {
-  const network = read<NetworkRecord>(store, keys.networkKey(networkId))
+  const network = readRecord(store, "networks", networkId)
   const key = keys.addressCursorKey(networkId)
   const { value, modRevision } = readVersioned<NetworkCursor>(store, key)
   assert(network && value, `network ${networkId} has endpoints but no record`)

@@ -5,15 +5,16 @@
 import { type EndpointOwner, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { checkName } from "../../model/name-rule.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
-import type { NetworkRecord } from "../../model/network.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { endpointLock, networkLock } from "../locks.ts"
-import { put, read, readVersioned, remove } from "../records.ts"
+import { put, readRecord, readVersioned, remove, versionedRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
-import { endpointNotFound, nameTaken } from "./errors.ts"
+import { nameTaken } from "./errors.ts"
 import { endpointRecord, type WorkloadName } from "./removal.ts"
+import { recordKey } from "../../model/resources.ts"
+import { notFound } from "../../model/lookup.ts"
 
 export interface EndpointNames {
   id: string
@@ -28,20 +29,20 @@ export interface EndpointNames {
 export async function renameEndpoint(context: ClusterContext, names: EndpointNames): Promise<{ revision: number }> {
   checkName(names.workload, "workload")
   for (const alias of names.aliases) checkName(alias, "alias")
-  const endpoint = read<EndpointRecord>(context.store, keys.endpointKey(names.id))
+  const endpoint = readRecord(context.store, "endpoints", names.id)
   const locks = [endpointLock(names.id), ...(endpoint ? [networkLock(endpoint.networkId)] : [])]
   const { revision } = await context.transactions.run(locks, () => decideRename(context.store, names))
   return { revision }
 }
 
 function decideRename(store: Store, { id, workload, aliases, owner }: EndpointNames): Decision<null> {
-  const { value: endpoint, modRevision } = readVersioned<EndpointRecord>(store, keys.endpointKey(id))
-  if (!endpoint) throw endpointNotFound(id)
+  const { value: endpoint, modRevision } = versionedRecord(store, "endpoints", id)
+  if (!endpoint) throw notFound("endpoint", id)
   const reservation = reservationOf(store, workload)
   const others = reservation.record.endpointIds.filter((each) => each !== id).map((each) => endpointRecord(store, each))
   const foreign = others.find(({ nodeId, origin }) => nodeId !== endpoint.nodeId || origin !== endpoint.origin)
   if (foreign) throw nameTaken(workload, store, foreign.nodeId)
-  const network = read<NetworkRecord>(store, keys.networkKey(endpoint.networkId))
+  const network = readRecord(store, "networks", endpoint.networkId)
   const isFirst = !others.some(({ name }) => foldName(name) === foldName(workload))
   const name = endpointName(workload, network?.name ?? "", isFirst)
   if (others.some((other) => foldName(other.name) === foldName(name))) throw nameTaken(name, store, endpoint.nodeId)
@@ -53,10 +54,10 @@ function decideRename(store: Store, { id, workload, aliases, owner }: EndpointNa
   if (owner) renamed.owner = owner
   const decision: Decision<null> = {
     compare: [
-      { key: keys.endpointKey(id), modRevision },
+      { key: recordKey("endpoints", id), modRevision },
       { key: reservation.key, modRevision: reservation.modRevision },
     ],
-    operations: [put(keys.endpointKey(id), renamed)],
+    operations: [put(recordKey("endpoints", id), renamed)],
     result: null,
   }
   if (isOfWorkload(endpoint, workload)) return decision

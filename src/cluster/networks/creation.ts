@@ -19,7 +19,7 @@ import type { Operation, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { NETWORKS_LOCK, NODES_LOCK } from "../locks.ts"
-import { put, readVersioned, recordsWithPrefix } from "../records.ts"
+import { absent, allRecords, put, readVersioned, writeRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./cursor.ts"
 import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./errors.ts"
@@ -47,8 +47,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
   const { kvPrefix, secureByDefault = false } = clusterRecord(store)
   const secure = spec.secure ?? secureByDefault
   if (secure) requireTunnelFeature(store, "--secure")
-  const nameKey = keys.networkNameKey(DEFAULT_TENANT, spec.name)
-  if (store.get(nameKey)) throw networkNameTaken(spec.name)
+  if (store.get(keys.networkNameKey(DEFAULT_TENANT, spec.name))) throw networkNameTaken(spec.name)
   const { value: cursor = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(
     store,
     keys.NETWORKS_CURSOR_KEY,
@@ -74,11 +73,7 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
     created,
   }
   return {
-    compare: [
-      { key: nameKey, exists: false },
-      { key: keys.vniKey(vni), exists: false },
-      { key: keys.NETWORKS_CURSOR_KEY, modRevision },
-    ],
+    compare: [...absent("networks", network), { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
     operations: [
       ...networkOperations(kvPrefix, network),
       put(keys.addressCursorKey(id), NEW_CURSOR),
@@ -90,12 +85,14 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
 
 /** Writes the network's record, its index entries and Docker's record of it. */
 export function networkOperations(kvPrefix: string, network: NetworkRecord): Operation[] {
-  const { id, tenant, name, vni } = network
   return [
-    put(keys.networkKey(id), network),
-    put(keys.networkNameKey(tenant, name), id),
-    put(keys.vniKey(vni), id),
-    { op: "put", key: keys.recordKey(kvPrefix, id), value: dockerRecordValue(network), flags: DOCKER_RECORD_FLAGS },
+    ...writeRecord("networks", network),
+    {
+      op: "put",
+      key: keys.dockerKey(kvPrefix, network.id),
+      value: dockerRecordValue(network),
+      flags: DOCKER_RECORD_FLAGS,
+    },
   ]
 }
 
@@ -109,7 +106,7 @@ function chooseSubnets(
   const requested = validateSubnets(spec)
   if (requested) return { addresses: requested, number: cursor.subnet }
   const used: Cidr[] = []
-  for (const network of recordsWithPrefix<NetworkRecord>(store, keys.NETWORKS_PREFIX)) {
+  for (const network of allRecords(store, "networks")) {
     for (const { subnet } of network.subnets) if (familyOf(subnet) === 4) used.push(parseCidr(subnet))
   }
   for (const node of nodes) if (node.egressSubnet) used.push(parseCidr(node.egressSubnet))

@@ -1,20 +1,11 @@
 import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_MAX } from "../limits.ts"
-import { nameHint } from "../../base/nearest.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Store } from "../../store/store.ts"
 import * as keys from "../../model/keys.ts"
 import { nodeName } from "../nodes/nodes.ts"
-import { read } from "../records.ts"
-
-/** `known` are the names to suggest from. */
-export function networkNotFound(reference: string, known: Iterable<string> = []): OvlError {
-  return new OvlError("network_not_found", `network ${reference}: not found`, {
-    kind: "not_found",
-    hint: nameHint(reference, known, "ovl network ls"),
-  })
-}
+import { recordByIndex } from "../records.ts"
 
 export function networkNameTaken(name: string): OvlError {
   return new OvlError("network_name_taken", `network ${name}: the name is taken`, {
@@ -31,7 +22,7 @@ export function networksExhausted(): OvlError {
 }
 
 export function vniTaken(store: Store, vni: number): OvlError {
-  const owner = read<NetworkRecord>(store, keys.networkKey(read<string>(store, keys.vniKey(vni)) ?? ""))
+  const owner = recordByIndex(store, "networks", keys.vniKey(vni))
   return new OvlError("vni_taken", `VNI ${vni}: in use by network ${owner?.name ?? "?"}`, {
     kind: "conflict",
     hint: "leave --vni out to get the next free one",

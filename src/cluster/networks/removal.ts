@@ -6,11 +6,13 @@ import { type ClusterContext, clusterRecord } from "../context.ts"
 import { endpointRecord, removal } from "../endpoints/removal.ts"
 import * as keys from "../../model/keys.ts"
 import { networkLock, NETWORKS_LOCK } from "../locks.ts"
-import { decode, put, readVersioned, remove } from "../records.ts"
+import { decode, deleteRecord, put, readVersioned, remove, versionedRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { Decision } from "../transactions.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./cursor.ts"
-import { networkInUse, networkNotFound } from "./errors.ts"
+import { networkInUse } from "./errors.ts"
+import { recordKey } from "../../model/resources.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /**
  * With `force`, up to ENDPOINTS_PER_CALL_MAX endpoints are removed in the same commit, and any others in earlier
@@ -27,15 +29,15 @@ export async function removeNetwork(
 }
 
 function decideRemoval(store: Store, id: string, force: boolean): Decision<"removed" | "more"> {
-  const { value: network, modRevision } = readVersioned<NetworkRecord>(store, keys.networkKey(id))
-  if (!network) throw networkNotFound(id)
+  const { value: network, modRevision } = versionedRecord(store, "networks", id)
+  if (!network) throw notFound("network", id)
   const page = store.range(keys.addressesPrefix(id), { limit: ENDPOINTS_PER_CALL_MAX })
   // An endpoint has an address of each family that the network has.
   const ids = new Set(page.entries.map((entry) => decode<string>(entry)))
   const endpoints = [...ids].map((endpointId) => endpointRecord(store, endpointId))
   if (endpoints.length > 0 && !force) throw networkInUse(store, network, endpoints, page.more)
   const emptied = removal(store, endpoints, page.more ? [] : [id])
-  const compare: Compare[] = [{ key: keys.networkKey(id), modRevision }, ...emptied.compare]
+  const compare: Compare[] = [{ key: recordKey("networks", id), modRevision }, ...emptied.compare]
   if (page.more) return { compare, operations: emptied.operations, result: "more" }
   const removed = networkRemoval(store, network)
   return {
@@ -57,12 +59,10 @@ function networkRemoval(store: Store, network: NetworkRecord): { compare: Compar
       { key: keys.NETWORKS_CURSOR_KEY, modRevision: networks.modRevision },
     ],
     operations: [
-      remove(keys.networkKey(network.id)),
-      remove(keys.networkNameKey(network.tenant, network.name)),
-      remove(keys.vniKey(network.vni)),
+      ...deleteRecord("networks", network),
       remove(keys.addressCursorKey(network.id)),
       put(keys.NETWORKS_CURSOR_KEY, { ...cursor, count: cursor.count - 1 }),
-      remove(keys.recordKey(kvPrefix, network.id)),
+      remove(keys.dockerKey(kvPrefix, network.id)),
     ],
   }
 }

@@ -9,7 +9,7 @@ import type { Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { NETWORKS_LOCK, NODES_LOCK } from "../locks.ts"
-import { put, readVersioned } from "../records.ts"
+import { absent, put, readRecord, readVersioned } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { Decision } from "../transactions.ts"
 import { networkOperations } from "./creation.ts"
@@ -32,21 +32,13 @@ export async function restoreNetwork(
 }
 
 function decideNetwork(store: Store, network: NetworkRecord): Decision<null> {
-  const networkKey = keys.networkKey(network.id)
-  if (store.get(networkKey)) return { compare: [], operations: [], result: null }
+  if (readRecord(store, "networks", network.id)) return { compare: [], operations: [], result: null }
   if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
-  const nameKey = keys.networkNameKey(network.tenant, network.name)
-  if (store.get(nameKey)) throw networkNameTaken(network.name)
-  const vniKey = keys.vniKey(network.vni)
-  if (store.get(vniKey)) throw vniTaken(store, network.vni)
+  if (store.get(keys.networkNameKey(network.tenant, network.name))) throw networkNameTaken(network.name)
+  if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni)
   const { value = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)
   return {
-    compare: [
-      { key: networkKey, exists: false },
-      { key: nameKey, exists: false },
-      { key: vniKey, exists: false },
-      { key: keys.NETWORKS_CURSOR_KEY, modRevision },
-    ],
+    compare: [...absent("networks", network), { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
     operations: [
       ...networkOperations(clusterRecord(store).kvPrefix, network),
       // Other nodes may have endpoints there that they have not reported yet.

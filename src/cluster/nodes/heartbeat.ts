@@ -9,6 +9,7 @@ import { put } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import { memberNode, memberRecord } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
+import { recordKey } from "../../model/resources.ts"
 
 /** In a cluster of more nodes, heartbeats wait for each other and share one confirmation of the leadership. */
 const UNGROUPED_NODES_MAX = 200
@@ -62,7 +63,7 @@ function decideAlive(store: Store, nodeId: string, lease: string): Decision<null
   if (present?.lease === lease) return { compare: [], operations: [], result: null }
   return {
     compare: [
-      { key: keys.nodeKey(nodeId), modRevision },
+      { key: recordKey("nodes", nodeId), modRevision },
       { lease, exists: true },
     ],
     operations: [{ ...put(keys.aliveKey(nodeId), true), lease } as Operation],

@@ -10,10 +10,10 @@ import { nodesWithout } from "../../model/features.ts"
 import { isTranslated } from "../../model/tunnel/nat.ts"
 import { checkName } from "../../model/names.ts"
 import { type NodeRecord, raftIdOf } from "../../model/node.ts"
-import type { Compare, Operation, Store } from "../../store/store.ts"
+import type { Compare, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
-import { put, read, remove } from "../records.ts"
+import { recordByIndex, remove, writeRecord } from "../records.ts"
 import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
 import type { Decision } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
@@ -24,6 +24,8 @@ import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, validToken } from "./tokens.ts"
 import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels.ts"
 import { nodeRecords, serverRecords } from "./node-records.ts"
+import { requireFeature } from "../features.ts"
+import { recordKey, recordsPrefix, resourceOf, plurals } from "../../model/resources.ts"
 
 /** Attempts to find a free id for a new node. A conflict has never been seen. */
 const MEMBER_ID_ATTEMPTS_MAX = 8
@@ -53,7 +55,7 @@ export async function join(context: ClusterContext, request: JoinRequest): Promi
  * answer again: the certificate is for the key in the request, which only that node has.
  */
 function joinedBefore(store: Store, request: JoinRequest): NodeRecord | null {
-  const owner = read<NodeRecord>(store, keys.nodeKey(read<string>(store, keys.nodeNameKey(request.name)) ?? ""))
+  const owner = recordByIndex(store, "nodes", keys.nodeNameKey(request.name))
   const same = owner?.state === "member" && owner.role === request.role && owner.address === request.address
   return same && owner.joinHash === joinHash(request) ? owner : null
 }
@@ -143,14 +145,24 @@ function checkFree(store: Store, node: NodeRecord): void {
     })
   }
   checkKnowsTunnel(store, node)
+  checkKnowsRecords(store, node)
   if (node.nat) requireTunnelFeature(store, "--nat")
   checkAddressUsable(store, node)
   checkAddressFamily(store, node.address, node.id)
 }
 
+/** An older node could not follow the catalog. Errors: `nodes_too_old` (conflict). */
+function checkKnowsRecords(store: Store, node: NodeRecord): void {
+  for (const plural of plurals()) {
+    const { since } = resourceOf(plural)
+    if (since && store.range(recordsPrefix(plural), { limit: 1 }).entries.length > 0)
+      requireFeature({ nodes: new Map([[node.id, node]]) }, since, `cannot join: ${plural}`)
+  }
+}
+
 /** The record of a node that has left, which is kept until another node takes its name. */
 function formerNodeNamed(store: Store, name: string): NodeRecord | null {
-  const owner = read<NodeRecord>(store, keys.nodeKey(read<string>(store, keys.nodeNameKey(name)) ?? ""))
+  const owner = recordByIndex(store, "nodes", keys.nodeNameKey(name))
   return owner?.state === "left" ? owner : null
 }
 
@@ -161,26 +173,15 @@ function decideJoin(context: ClusterContext, request: JoinRequest, node: NodeRec
   const former = formerNodeNamed(store, node.name)
   const nameKey = keys.nodeNameKey(node.name)
   const compare: Compare[] = [
-    { key: keys.tokenKey(token.id), modRevision },
+    { key: recordKey("tokens", token.id), modRevision },
     { key: nameKey, modRevision: store.get(nameKey)?.modRevision ?? 0 },
     { key: keys.addressKeyOfNode(node), exists: false },
   ]
-  const operations = nodeOperations(node)
-  if (former) operations.push(remove(keys.nodeKey(former.id)))
+  const operations = writeRecord("nodes", node)
+  if (former) operations.push(remove(recordKey("nodes", former.id)))
   // The record of a used-up token is kept, so that a further use is refused with the reason.
-  if (token.usesLeft !== null) {
-    operations.push(put(keys.tokenKey(token.id), { ...token, usesLeft: token.usesLeft - 1 }))
-  }
+  if (token.usesLeft !== null) operations.push(...writeRecord("tokens", { ...token, usesLeft: token.usesLeft - 1 }))
   return { compare, operations, result: null }
-}
-
-/** Writes a new member's record and its index entries. */
-export function nodeOperations(node: NodeRecord): Operation[] {
-  return [
-    put(keys.nodeKey(node.id), node),
-    put(keys.nodeNameKey(node.name), node.id),
-    put(keys.addressKeyOfNode(node), node.id),
-  ]
 }
 
 /** `ADDR:PORT` of every server that is a member, voters first: a new learner's store may still be empty. */

@@ -2,11 +2,12 @@ import { expect, spyOn, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Operation } from "../../store/store.ts"
-import { nodeKey, OVL_PREFIX } from "../../model/keys.ts"
+import { OVL_PREFIX } from "../../model/keys.ts"
 import { put, remove } from "../records.ts"
 import { nodeRecords, serverRecords } from "./node-records.ts"
+import { recordKey } from "../../model/resources.ts"
 
-const node = (id: string, role: string, state = "member") => put(nodeKey(id), { id, role, state })
+const node = (id: string, role: string, state = "member") => put(recordKey("nodes", id), { id, role, state })
 
 function open() {
   const store = openMemoryStore({ clock: new ManualClock() })
@@ -20,7 +21,7 @@ test("follows the changes of nodes without reading all of them again", async () 
   await write(node("b", "server"), node("c", "client"))
   expect(ids()).toBe("b,c / b")
   const range = spyOn(store, "range")
-  await write(node("a", "server"), remove(nodeKey("c")))
+  await write(node("a", "server"), remove(recordKey("nodes", "c")))
   expect(ids()).toBe("a,b / a,b")
   await write(node("b", "server", "left"))
   await write(put("kv/other", 1))
@@ -38,6 +39,6 @@ test("is current within a watch that is notified earlier", async () => {
     () => {},
   )
   await write(node("a", "client"))
-  await write(remove(nodeKey("a")))
+  await write(remove(recordKey("nodes", "a")))
   expect(seen).toEqual([" / ", "a / ", " / "])
 })

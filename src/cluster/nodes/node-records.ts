@@ -4,8 +4,9 @@
  */
 import type { NodeRecord } from "../../model/node.ts"
 import type { Store, Watch, WatchBatch } from "../../store/store.ts"
-import { idOf, NODES_PREFIX } from "../../model/keys.ts"
-import { decode, recordsWithPrefix } from "../records.ts"
+import { idOf } from "../../model/keys.ts"
+import { allRecords, decode } from "../records.ts"
+import { recordsPrefix } from "../../model/resources.ts"
 
 const caches = new WeakMap<Store, NodeCache>()
 
@@ -38,9 +39,9 @@ class NodeCache {
   constructor(store: Store) {
     this.#store = store
     this.#revision = store.revision
-    for (const node of recordsWithPrefix<NodeRecord>(store, NODES_PREFIX)) this.#set(node.id, node)
+    for (const node of allRecords(store, "nodes")) this.#set(node.id, node)
     this.#watch = store.watch(
-      NODES_PREFIX,
+      recordsPrefix("nodes"),
       this.#revision,
       (batch) => this.#apply(batch),
       () => caches.delete(store),
@@ -50,7 +51,7 @@ class NodeCache {
   /** False for a caller that is notified of a change before this watch is. */
   isCurrent(): boolean {
     const { revision } = this.#store
-    if (this.#revision !== revision && this.#revision < this.#store.lastChange(NODES_PREFIX)) return false
+    if (this.#revision !== revision && this.#revision < this.#store.lastChange(recordsPrefix("nodes"))) return false
     this.#revision = revision
     return true
   }
@@ -60,7 +61,8 @@ class NodeCache {
   }
 
   #apply({ revision, events }: WatchBatch): void {
-    for (const { key, entry } of events) this.#set(idOf(key, NODES_PREFIX), entry && decode<NodeRecord>(entry))
+    for (const { key, entry } of events)
+      this.#set(idOf(key, recordsPrefix("nodes")), entry && decode<NodeRecord>(entry))
     this.#revision = revision
   }
 

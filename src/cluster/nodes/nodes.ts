@@ -3,15 +3,17 @@ import { OvlError } from "../../base/errors.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { isAddress, parseCidr } from "../../model/addresses/ipv4.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import type { Compare, Operation, Store } from "../../store/store.ts"
+import type { Compare, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { NODES_LOCK } from "../locks.ts"
-import { put, read, readVersioned, remove } from "../records.ts"
+import { read, versionedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { Decision } from "../transactions.ts"
-import { nodeNotFound, notMember } from "./errors.ts"
+import { notMember } from "./errors.ts"
 import { nodeRecords } from "./node-records.ts"
+import { recordKey } from "../../model/resources.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /** Whether the node joined and has neither left nor been removed. Its certificate does not show that. */
 export function isMember(store: Store, nodeId: string): boolean {
@@ -20,7 +22,7 @@ export function isMember(store: Store, nodeId: string): boolean {
 
 /** A member's record. Errors: `node_not_found`; `not_member` (forbidden) for a node that has left. */
 export function memberNode(store: Store, id: string): { node: NodeRecord; modRevision: number } {
-  const { value, modRevision } = readVersioned<NodeRecord>(store, keys.nodeKey(id))
+  const { value, modRevision } = versionedRecord(store, "nodes", id)
   return { node: checkMember(value, id), modRevision }
 }
 
@@ -30,7 +32,7 @@ export function memberRecord(store: Store, id: string): NodeRecord {
 }
 
 function checkMember(node: NodeRecord | undefined, id: string): NodeRecord {
-  if (!node) throw nodeNotFound(id)
+  if (!node) throw notFound("node", id)
   if (node.state !== "member") throw notMember(node.name)
   return node
 }
@@ -56,16 +58,13 @@ function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["fac
   const defined = Object.fromEntries(Object.entries(facts).filter(([, value]) => value !== undefined))
   const changed: NodeRecord = { ...node, ...defined }
   if (JSON.stringify(changed) === JSON.stringify(node)) return { compare: [], operations: [], result: null }
-  const compare: Compare[] = [{ key: keys.nodeKey(id), modRevision }]
-  const operations: Operation[] = [put(keys.nodeKey(id), changed)]
+  const compare: Compare[] = [{ key: recordKey("nodes", id), modRevision }]
   if (keys.addressKeyOfNode(changed) !== keys.addressKeyOfNode(node)) {
     checkAddressUsable(store, changed)
     if (familyOf(changed.address) !== familyOf(node.address)) checkAddressFamily(store, changed.address, id)
-    const key = keys.addressKeyOfNode(changed)
-    compare.push({ key, exists: false })
-    operations.push(put(key, id), remove(keys.addressKeyOfNode(node)))
+    compare.push({ key: keys.addressKeyOfNode(changed), exists: false })
   }
-  return { compare, operations, result: null }
+  return { compare, operations: writeRecord("nodes", changed, node), result: null }
 }
 
 /** Errors: `address_invalid` (usage). */

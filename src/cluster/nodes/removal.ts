@@ -7,13 +7,14 @@ import type { ClusterContext } from "../context.ts"
 import { endpointRecord, removal } from "../endpoints/removal.ts"
 import * as keys from "../../model/keys.ts"
 import { networkLock, NODES_LOCK } from "../locks.ts"
-import { decode, put, read, readVersioned, remove } from "../records.ts"
+import { decode, read, readRecord, remove, versionedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft } from "../servers/raft-removal.ts"
 import { catalogRevision, type Decision } from "../transactions.ts"
-import { nodeNotFound } from "./errors.ts"
 import { ignoreUnknownLease } from "./heartbeat.ts"
 import { nodeRecords } from "./node-records.ts"
+import { recordKey } from "../../model/resources.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /**
  * In this order, each step its own commit, so that a call that was cut off can be repeated: a server leaves Raft; the
@@ -25,7 +26,7 @@ export async function removeNode(
   { id, leave }: Params<"removeNode">,
 ): Promise<{ revision: number }> {
   const { store, transactions } = context
-  const known = read<NodeRecord>(store, keys.nodeKey(id))
+  const known = readRecord(store, "nodes", id)
   if (known) checkNotLastServer(store, known)
   if (known?.role === "server" && hasOtherServer(store, known)) await removeFromRaft(context, id)
   const { result: node } = await transactions.run([NODES_LOCK], () => decideLeaving(store, id))
@@ -37,14 +38,14 @@ export async function removeNode(
 }
 
 function decideLeaving(store: Store, id: string): Decision<NodeRecord> {
-  const { value: node, modRevision } = readVersioned<NodeRecord>(store, keys.nodeKey(id))
-  if (!node) throw nodeNotFound(id)
+  const { value: node, modRevision } = versionedRecord(store, "nodes", id)
+  if (!node) throw notFound("node", id)
   if (node.state === "left") return { compare: [], operations: [], result: node }
   checkNotLastServer(store, node)
   const left: NodeRecord = { ...node, state: "left", voter: false, tunnel: undefined }
   return {
-    compare: [{ key: keys.nodeKey(id), modRevision }],
-    operations: [put(keys.nodeKey(id), left), remove(keys.addressKeyOfNode(node)), remove(keys.aliveKey(id))],
+    compare: [{ key: recordKey("nodes", id), modRevision }],
+    operations: [...writeRecord("nodes", left, node), remove(keys.aliveKey(id))],
     result: node,
   }
 }
@@ -85,9 +86,9 @@ export async function withdrawEndpoints({ store, transactions }: ClusterContext,
 }
 
 function decideDeletion(store: Store, id: string): Decision<null> {
-  const { value: node, modRevision } = readVersioned<NodeRecord>(store, keys.nodeKey(id))
+  const { value: node, modRevision } = versionedRecord(store, "nodes", id)
   if (!node) return { compare: [], operations: [], result: null }
-  const operations = [remove(keys.nodeKey(id))]
+  const operations = [remove(recordKey("nodes", id))]
   if (read<string>(store, keys.nodeNameKey(node.name)) === id) operations.push(remove(keys.nodeNameKey(node.name)))
-  return { compare: [{ key: keys.nodeKey(id), modRevision }], operations, result: null }
+  return { compare: [{ key: recordKey("nodes", id), modRevision }], operations, result: null }
 }

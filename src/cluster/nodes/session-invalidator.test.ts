@@ -5,9 +5,10 @@ import type { Change } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Entry, Store } from "../../store/store.ts"
 import { encode } from "../records.ts"
-import { aliveKey, nodeKey, nodeNameKey } from "../../model/keys.ts"
+import { aliveKey, nodeNameKey } from "../../model/keys.ts"
 import { SessionInvalidator } from "./session-invalidator.ts"
 import { FakeReplication } from "../servers/replication-fake.ts"
+import { recordKey } from "../../model/resources.ts"
 
 const SELF = "a".repeat(64)
 
@@ -31,7 +32,7 @@ function harness() {
   }
   const member = (id: string, name: string, alive: boolean) => {
     records.set(nodeNameKey(name), id)
-    records.set(nodeKey(id), { id, name, state: "member" })
+    records.set(recordKey("nodes", id), { id, name, state: "member" })
     if (alive) records.set(aliveKey(id), true)
     holders.push(name)
   }

@@ -7,11 +7,10 @@ import { asOvlError } from "../../base/errors.ts"
 import { LEASE_RETRY_MS } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
-import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
-import { read } from "../records.ts"
-import { aliveKey, nodeKey, nodeNameKey } from "../../model/keys.ts"
+import { read, readRecord } from "../records.ts"
+import { aliveKey, nodeNameKey } from "../../model/keys.ts"
 
 export interface SessionInvalidatorOptions {
   store: Store
@@ -95,7 +94,7 @@ export class SessionInvalidator {
     for (const { node } of store.sessions()) {
       if (absent.has(node) || present.has(node)) continue
       const id = read<string>(store, nodeNameKey(node))
-      const isMember = id !== undefined && read<NodeRecord>(store, nodeKey(id))?.state === "member"
+      const isMember = id !== undefined && readRecord(store, "nodes", id)?.state === "member"
       const known = isMember && store.get(aliveKey(id)) !== undefined
       if (known) present.add(node)
       else absent.add(node)

@@ -8,11 +8,23 @@ import type { TokenCreated, TokenRecord, TokenSpec, TokenView } from "../../mode
 import type { Store } from "../../store/store.ts"
 import type { Authority } from "../../transport/tls/certificates.ts"
 import { makeToken, parseToken, secretMatches } from "../../transport/tls/join-token.ts"
-import { entriesWithPrefix, decode, put, read, readVersioned, recordsWithPrefix, remove } from "../records.ts"
+import {
+  absent,
+  allRecords,
+  decode,
+  deleteRecord,
+  entriesWithPrefix,
+  read,
+  readRecord,
+  remove,
+  versionedRecord,
+  writeRecord,
+} from "../records.ts"
 import { type ClusterContext, noCluster, timestamp } from "../context.ts"
 import { TOKENS_LOCK } from "../locks.ts"
 import type { Decision } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
+import { recordsPrefix } from "../../model/resources.ts"
 
 /** Valid tokens of one cluster. */
 const TOKENS_MAX = 10_000
@@ -59,7 +71,7 @@ function decideToken({ store, clock }: ClusterContext, record: TokenRecord): Dec
   const expired: string[] = []
   let valid = 0
   let usedUp = 0
-  for (const entry of entriesWithPrefix(store, keys.TOKENS_PREFIX)) {
+  for (const entry of entriesWithPrefix(store, recordsPrefix("tokens"))) {
     const { expires, usesLeft } = decode<TokenRecord>(entry)
     if (Date.parse(expires) <= clock.now()) expired.push(entry.key)
     else if (usesLeft !== 0) valid++
@@ -72,26 +84,24 @@ function decideToken({ store, clock }: ClusterContext, record: TokenRecord): Dec
       hint,
     })
   }
-  const key = keys.tokenKey(record.id)
   return {
-    compare: [{ key, exists: false }],
-    operations: [put(key, record), ...expired.slice(0, TOKENS_EXPIRED_PER_CALL_MAX).map(remove)],
+    compare: absent("tokens", record),
+    operations: [...writeRecord("tokens", record), ...expired.slice(0, TOKENS_EXPIRED_PER_CALL_MAX).map(remove)],
     result: null,
   }
 }
 
 /** The valid tokens, newest last. */
 export function listTokens({ store, clock }: ClusterContext): TokenView[] {
-  const valid = [...recordsWithPrefix<TokenRecord>(store, keys.TOKENS_PREFIX)].filter(
-    (token) => whyExpired(token, clock.now()) === null,
-  )
+  const valid = [...allRecords(store, "tokens")].filter((token) => whyExpired(token, clock.now()) === null)
   return valid.sort((a, b) => (a.created < b.created ? -1 : 1)).map(({ hash: _, ...view }) => view)
 }
 
 /** Errors: `token_unknown` (not_found). */
 export async function removeToken({ store, transactions }: ClusterContext, id: string): Promise<void> {
   await transactions.run([TOKENS_LOCK], () => {
-    if (store.get(keys.tokenKey(id))) return { compare: [], operations: [remove(keys.tokenKey(id))], result: null }
+    const token = readRecord(store, "tokens", id)
+    if (token) return { compare: [], operations: deleteRecord("tokens", token), result: null }
     throw new OvlError("token_unknown", `token ${id}: not found`, { kind: "not_found", hint: "see ovl token ls" })
   })
 }
@@ -105,7 +115,7 @@ export function validToken(
   text: string,
 ): { token: TokenRecord; modRevision: number } {
   const { id, secret } = parseToken(text)
-  const { value: token, modRevision } = readVersioned<TokenRecord>(store, keys.tokenKey(id))
+  const { value: token, modRevision } = versionedRecord(store, "tokens", id)
   if (!token || !secretMatches(secret, token.hash)) {
     const hint = "it was removed or belongs to another cluster; create one with ovl token create"
     throw new OvlError("token_unknown", "token: unknown to this cluster", { kind: "forbidden", hint })

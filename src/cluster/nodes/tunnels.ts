@@ -11,11 +11,12 @@ import { type ClusterContext, clusterRecord } from "../context.ts"
 import { requireFeature } from "../features.ts"
 import * as keys from "../../model/keys.ts"
 import { NODES_LOCK } from "../locks.ts"
-import { put, readVersioned, recordsWithPrefix } from "../records.ts"
+import { allRecords, put, readVersioned } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import type { Decision } from "../transactions.ts"
 import { memberNode } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
+import { recordKey } from "../../model/resources.ts"
 
 const NO_CHANGE: Decision<null> = { compare: [], operations: [], result: null }
 
@@ -36,7 +37,7 @@ export function checkKnowsTunnel(store: Store, node: NodeRecord): void {
 }
 
 export function secureNetworkIn(store: Store): NetworkRecord | undefined {
-  return recordsWithPrefix<NetworkRecord>(store, keys.NETWORKS_PREFIX).find(({ secure }) => secure)
+  return allRecords(store, "networks").find(({ secure }) => secure)
 }
 
 function tunnelUse(store: Store): string | null {
@@ -89,7 +90,7 @@ function decideTunnel(store: Store, id: string, facts: TunnelFacts | null): Deci
 }
 
 function replacing(node: NodeRecord, modRevision: number): Decision<null> {
-  const key = keys.nodeKey(node.id)
+  const key = recordKey("nodes", node.id)
   return { compare: [{ key, modRevision }], operations: [put(key, node)], result: null }
 }
 

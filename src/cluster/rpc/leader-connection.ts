@@ -6,14 +6,12 @@ import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { LEADER_GRACE_MS } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
-import type { NodeRecord } from "../../model/node.ts"
 import type { LeaderLink } from "../../store/forwarding/leader-link.ts"
 import { noLeader } from "../../store/errors.ts"
 import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
-import { read } from "../records.ts"
-import { nodeKey } from "../../model/keys.ts"
+import { readRecord } from "../records.ts"
 
 /** Time to connect to the leader. */
 const LEADER_CONNECT_TIMEOUT_MS = 1_000
@@ -34,7 +32,7 @@ export function leaderLink(options: LeaderLinkOptions): LeaderLink {
 
 /** `ADDR:PORT` on which a server listens for other nodes, from its record; null where it is not known. */
 export function serverAddress(store: Store, nodeId: string): string | null {
-  return read<NodeRecord>(store, nodeKey(nodeId))?.peerAddress ?? null
+  return readRecord(store, "nodes", nodeId)?.peerAddress ?? null
 }
 
 class LeaderConnection implements LeaderLink {

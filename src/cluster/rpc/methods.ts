@@ -354,6 +354,14 @@ export const METHODS = {
     decidedBy: "leader",
     durationMs: memberChangeMs,
   }),
+  /** For a `plainResource`, by its plural. Errors: nodes_too_old, record_exists, records_exhausted. */
+  createRecord: method({
+    params: z.strictObject({ resource: text, spec: z.unknown() }),
+    answer: z.object({ record: z.looseObject({ id }), revision }),
+    decidedBy: "leader",
+  }),
+  /** Errors: record_not_found. */
+  removeRecord: method({ params: z.strictObject({ resource: text, id }), answer: revisionAnswer, decidedBy: "leader" }),
   createToken: method({ params: schemas.tokenRequestSchema, answer: tokenCreatedSchema, decidedBy: "leader" }),
   listTokens: method({ params: nothing, answer: z.array(tokenViewSchema), decidedBy: "leader", repeatable: true }),
   /** Errors: token_unknown (not_found). */

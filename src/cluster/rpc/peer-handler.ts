@@ -3,13 +3,14 @@
  * nothing that the peer says about itself counts.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import type { Change } from "../../model/catalog.ts"
+import { type Change, featureOf } from "../../model/catalog.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import type { LocalCluster } from "../local-cluster.ts"
 import { notMember } from "../nodes/errors.ts"
 import { BatchSender } from "./batch-messages.ts"
 import { FOLLOW_METHOD, METHODS, type MethodName, methodNamed, type Params, wireName } from "./methods.ts"
 import { type FollowParams, followParamsSchema } from "./schemas.ts"
+import { FEATURES, knowsFeature } from "../../model/features.ts"
 
 /**
  * Errors besides those of the method: forbidden, not_member (forbidden), params_invalid (usage), method_unknown
@@ -39,12 +40,11 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       if (method !== FOLLOW_METHOD) throw unknownMethod(method)
       const parsed = followParamsSchema.safeParse(params)
       if (!parsed.success) throw paramsInvalid(method, parsed.error.issues[0]?.message)
+      const publish = (peer: PeerIdentity) =>
+        publishChanges(cluster, parsed.data, { ...peer, version: context.version ?? "0.2.0" }, publisher)
       // At once where possible, so that the first batch is sent before this returns.
-      if (isCurrent(cluster, context)) return publishChanges(cluster, parsed.data, member(cluster, context), publisher)
-      currentMember(cluster, context).then(
-        (peer) => publishChanges(cluster, parsed.data, peer, publisher),
-        (error) => publisher.end(asOvlError(error)),
-      )
+      if (isCurrent(cluster, context)) return publish(member(cluster, context))
+      currentMember(cluster, context).then(publish, (error) => publisher.end(asOvlError(error)))
     },
   }
 }
@@ -94,16 +94,23 @@ async function authorise(cluster: LocalCluster, name: MethodName, params: AnyPar
   })
 }
 
-/** The stream of changes to one peer. It ends when the peer's membership does. */
-function publishChanges(cluster: LocalCluster, params: FollowParams, peer: PeerIdentity, publisher: Publisher): void {
+type Follower = PeerIdentity & { version: string }
+
+/**
+ * The stream of changes to one peer. It ends when the peer's membership does, and before a kind of record that the peer
+ * does not know: that happens to a node that was taken back to an older release.
+ */
+function publishChanges(cluster: LocalCluster, params: FollowParams, peer: Follower, publisher: Publisher): void {
   const endsMembership = (change: Change) =>
     change.type === "node" && change.id === peer.nodeId && change.value?.state !== "member"
   const sender = new BatchSender(cluster.clock, (message) => publisher.send(message))
-  const paced = cluster.pacer.open(peer.nodeId, (batch) =>
+  const paced = cluster.pacer.open(peer.nodeId, (batch) => {
+    const unknown = batch.changes.find((change) => !knowsChange(peer, change))
+    if (unknown) return publisher.end(kindUnknown(peer, unknown))
     sender.push(batch, () => {
       if (batch.changes.some(endsMembership)) publisher.end(notMember(peer.name))
-    }),
-  )
+    })
+  })
   publisher.onClose(paced.close)
   publisher.onClose(() => sender.close())
   const subscription = cluster.follow(
@@ -114,6 +121,16 @@ function publishChanges(cluster: LocalCluster, params: FollowParams, peer: PeerI
     peer.nodeId,
   )
   publisher.onClose(() => subscription.close())
+}
+
+function knowsChange({ version }: Follower, change: Change): boolean {
+  const feature = featureOf(change)
+  return feature === undefined || knowsFeature(version, feature)
+}
+
+function kindUnknown({ name }: Follower, change: Change): OvlError {
+  const why = `the cluster has a ${change.type}, which needs version ${FEATURES[featureOf(change)!]}`
+  return new OvlError("nodes_too_old", `node ${name}: ${why}`, { kind: "conflict", hint: `upgrade ${name}` })
 }
 
 /** Errors: forbidden, not_member. */

@@ -4,10 +4,10 @@ import type { Log, LogFields } from "../../base/log.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Store } from "../../store/store.ts"
-import { put, read, remove } from "../records.ts"
-import { nodeKey } from "../../model/keys.ts"
+import { put, readRecord, remove } from "../records.ts"
 import { startMembershipController } from "./membership.ts"
 import { FakeReplication } from "./replication-fake.ts"
+import { recordKey } from "../../model/resources.ts"
 
 /** A manual clock. */
 class Time {
@@ -55,7 +55,7 @@ function record(letter: string, changes: Partial<NodeRecord> = {}): NodeRecord {
 }
 
 async function write(node: NodeRecord): Promise<void> {
-  await store.transact({ operations: [put(nodeKey(node.id), node)] })
+  await store.transact({ operations: [put(recordKey("nodes", node.id), node)] })
 }
 
 const voters = () => [...replication.members].map(([key, { voter }]) => `${key[0]}${voter ? "" : "?"}`).join(" ")
@@ -64,7 +64,7 @@ function start() {
   const log: Log = { debug() {}, info() {}, error() {}, warn: (_message, fields = {}) => void warned.push(fields) }
   const removeNode = async ({ id }: { id: string }) => {
     finished.push(id)
-    await store.transact({ operations: [remove(nodeKey(id))] })
+    await store.transact({ operations: [remove(recordKey("nodes", id))] })
   }
   return startMembershipController({ store, replication, clock, log, removeNode })
 }
@@ -89,7 +89,7 @@ describe("a new server", () => {
     replication.setProgress(id("b"), { state: "replicate", lag: 4, lastContactMs: 30 })
     await clock.pass(2_000)
     expect(voters()).toBe("a b")
-    expect(read<NodeRecord>(store, nodeKey(id("b")))?.voter).toBe(true)
+    expect(readRecord(store, "nodes", id("b"))?.voter).toBe(true)
     expect(replication.asked).toEqual([`add ${id("b")}`, `promote ${id("b")}`])
     keeper.close()
   })
@@ -151,7 +151,7 @@ describe("a removed server", () => {
     const keeper = start()
     await clock.pass(1_000)
     expect(voters()).toBe("a c")
-    await store.transact({ operations: [remove(nodeKey(id("c")))] })
+    await store.transact({ operations: [remove(recordKey("nodes", id("c")))] })
     await clock.pass(1_000)
     expect(voters()).toBe("a")
     keeper.close()

@@ -12,10 +12,10 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { Replication, ReplicationStatus } from "../../store/replication.ts"
 import { put, readVersioned } from "../records.ts"
-import { NODES_PREFIX, nodeKey } from "../../model/keys.ts"
 import { keepsUp, type MemberStep, nextStep } from "./membership-plan.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { serverRecords } from "../nodes/node-records.ts"
+import { recordKey, recordsPrefix } from "../../model/resources.ts"
 
 /**
  * How often the leader compares the Raft configuration with the node records. Doubles after each failure, up to
@@ -112,7 +112,7 @@ class Controller implements MembershipController {
       watch.close()
       this.#schedule(0)
     }
-    const watch = store.watch(NODES_PREFIX, store.revision, wake, wake)
+    const watch = store.watch(recordsPrefix("nodes"), store.revision, wake, wake)
     this.#cancel = () => watch.close()
   }
 
@@ -162,7 +162,7 @@ class Controller implements MembershipController {
   /** Fails silently if the record changes meanwhile: the next step is computed from the new one. */
   async #record(nodeId: string, voter: boolean): Promise<void> {
     const { store } = this.#options
-    const key = nodeKey(nodeId)
+    const key = recordKey("nodes", nodeId)
     const { value, modRevision } = readVersioned<NodeRecord>(store, key)
     if (value?.state !== "member") return
     await store.transact({ compare: [{ key, modRevision }], operations: [put(key, { ...value, voter })] })

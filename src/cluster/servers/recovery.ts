@@ -5,7 +5,7 @@
  */
 import type { NodeRecord } from "../../model/node.ts"
 import type { RecoveryPreview } from "../../model/raft.ts"
-import { put, read, readVersioned } from "../records.ts"
+import { put, readRecord, readVersioned } from "../records.ts"
 import { type ClusterRecord, clusterRecord, type ClusterContext } from "../context.ts"
 import type { Decision } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
@@ -17,7 +17,7 @@ export function recoveryPreview({ store, replication }: ClusterContext): Recover
   const { self, lastTerm, lastIndex, commit, lastContactMs } = replication.status()
   const servers = [...nodeRecords(store).values()].filter(isServer)
   return {
-    node: read<NodeRecord>(store, keys.nodeKey(self))?.name ?? self,
+    node: readRecord(store, "nodes", self)?.name ?? self,
     lastTerm,
     lastIndex,
     commit,

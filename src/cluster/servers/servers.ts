@@ -1,18 +1,19 @@
 /** Shows the servers, transfers leadership and removes a server. New servers become voters by `membership.ts`. */
 import { OvlError } from "../../base/errors.ts"
-import type { NodeRecord } from "../../model/node.ts"
 import type { RaftView } from "../../model/raft.ts"
-import { read } from "../records.ts"
+import { readRecord } from "../records.ts"
 import type { ClusterContext } from "../context.ts"
 import { catalogRevision } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
-import { nodeNotFound, notAServer } from "../nodes/errors.ts"
+import { notAServer } from "../nodes/errors.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { removeNode } from "../nodes/removal.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft, requireLeader } from "./raft-removal.ts"
 import { raftView } from "./raft-view.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
+import { recordKey } from "../../model/resources.ts"
+import { notFound } from "../../model/lookup.ts"
 
 /** As `raft` of `Cluster`; on a follower, fields that only the leader knows are null. */
 export function localRaftView({ store, replication }: ClusterContext): RaftView {
@@ -30,7 +31,7 @@ export async function transferLeader(
   if (nodeId === self) return { leader: self }
   if (nodeId !== null) {
     const name = nodeName(store, nodeId)
-    if (!store.get(keys.nodeKey(nodeId))) throw nodeNotFound(nodeId)
+    if (!store.get(recordKey("nodes", nodeId))) throw notFound("node", nodeId)
     if (!members.some((member) => member.nodeId === nodeId && member.voter))
       throw new OvlError("not_a_voter", `cannot transfer leadership to ${name}: it is not a voter`, {
         kind: "conflict",
@@ -54,9 +55,9 @@ export async function removeServer(
   { id }: Params<"removeServer">,
 ): Promise<{ revision: number }> {
   const { store, replication } = context
-  const node = read<NodeRecord>(store, keys.nodeKey(id))
+  const node = readRecord(store, "nodes", id)
   const isMember = replication.status().members.some(({ nodeId }) => nodeId === id)
-  if (!node && !isMember) throw nodeNotFound(id)
+  if (!node && !isMember) throw notFound("node", id)
   if (node && node.role !== "server" && !isMember) throw notAServer(node.name)
   if (node) return removeNode(context, { id, leave: false })
   await removeFromRaft(context, id)

@@ -1,22 +1,27 @@
 /**
- * The stream of catalog changes that every node subscribes to, made from the store's changes. It carries the records of
- * networks, endpoints and nodes and the liveness of nodes. Everything else below `ovl/` (the authority's key, tokens,
+ * The stream of catalog changes that every node subscribes to, made from the store's changes. It carries the
+ * replicated resources and the liveness of nodes. Everything else below `ovl/` (the authority's key, tokens,
  * indexes) never leaves the servers.
  */
 import { asOvlError, type OvlError } from "../../base/errors.ts"
-import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
+import { Catalog, type Change, changeOf, type ChangeBatch } from "../../model/catalog.ts"
 import type { Entry, Store, Watch, WatchBatch } from "../../store/store.ts"
 import type { CatalogSubscription, Interest } from "../cluster.ts"
-import { ALIVE_PREFIX, ENDPOINTS_PREFIX, idOf, NETWORKS_PREFIX, NODES_PREFIX, OVL_PREFIX } from "../../model/keys.ts"
+import { ALIVE_PREFIX, idOf, OVL_PREFIX } from "../../model/keys.ts"
 import { decode, entriesWithPrefix } from "../records.ts"
-import { endpointsOf, InterestFilter, LocatedBatch, snapshotNetworks, snapshotOf } from "./interest-filter.ts"
+import { InterestFilter, LocatedBatch, snapshotNetworks, snapshotOf } from "./interest-filter.ts"
+import { recordsPrefix, replicated } from "../../model/resources.ts"
 
 /** Snapshots that are kept for further subscribers until the next change. Each may be large. */
 const FOLLOW_SNAPSHOTS_MAX = 16
 /** Latest changes that stay decoded for subscribers that reconnect. */
 const DECODED_CHANGES_MAX = 4_096
 
-const CATALOG_PREFIXES = [NETWORKS_PREFIX, NODES_PREFIX, ALIVE_PREFIX, ENDPOINTS_PREFIX]
+/** In the order of a snapshot. Null: the liveness of nodes. */
+const CATALOG_PREFIXES = [...replicated("all"), null, ...replicated("network")].map((plural) => ({
+  plural,
+  prefix: plural ? recordsPrefix(plural) : ALIVE_PREFIX,
+}))
 
 /** Limits what a subscriber receives. `nodeId` is the subscriber, whose own endpoints are always included. */
 export interface SubscriptionScope {
@@ -74,7 +79,7 @@ export class CatalogStream {
   resumption(revision: number, scope: SubscriptionScope | null): ChangeBatch {
     const head = Math.max(revision, this.store.lastChange(OVL_PREFIX))
     const networks = scope && [...scope.interest.networks]
-    const changes = scope ? endpointsOf(this.#currentCatalog(), scope.interest.fresh) : []
+    const changes = scope ? this.#currentCatalog().changesOn(scope.interest.fresh) : []
     return { revision, snapshot: false, changes, opening: { head, networks } }
   }
 
@@ -96,7 +101,7 @@ export class CatalogStream {
   decode(raw: WatchBatch): LocatedBatch {
     const known = this.#decoded.get(raw.revision)
     if (known) return known
-    const changes = raw.events.map(({ key, entry }) => changeOf(key, entry)).filter((change) => change !== null)
+    const changes = raw.events.map(({ key, entry }) => changeAt(key, entry)).filter((change) => change !== null)
     const located = new LocatedBatch({ revision: raw.revision, snapshot: false, changes }, this.#catalog)
     this.#catalog.apply(located.batch)
     this.#keepDecoded(located)
@@ -211,9 +216,9 @@ class Subscriber implements CatalogSubscription {
 function readCatalog(store: Store): ChangeBatch {
   const { revision } = store
   const changes: Change[] = []
-  for (const prefix of CATALOG_PREFIXES) {
+  for (const { prefix } of CATALOG_PREFIXES) {
     for (const entry of entriesWithPrefix(store, prefix)) {
-      const change = changeOf(entry.key, entry)
+      const change = changeAt(entry.key, entry)
       if (change) changes.push(change)
     }
   }
@@ -221,12 +226,11 @@ function readCatalog(store: Store): ChangeBatch {
 }
 
 /** The catalog change that corresponds to a change of a store key; null if there is none. */
-function changeOf(key: string, entry: Entry | null): Change | null {
-  const prefix = CATALOG_PREFIXES.find((candidate) => key.startsWith(candidate))
-  if (prefix === undefined) return null
-  const id = idOf(key, prefix)
-  if (prefix === NETWORKS_PREFIX) return { type: "network", id, value: entry && decode(entry) }
-  if (prefix === ENDPOINTS_PREFIX) return { type: "endpoint", id, value: entry && decode(entry) }
-  if (prefix === NODES_PREFIX) return { type: "node", id, value: entry && decode(entry) }
-  return { type: "alive", id, value: entry && true }
+function changeAt(key: string, entry: Entry | null): Change | null {
+  const source = CATALOG_PREFIXES.find(({ prefix }) => key.startsWith(prefix))
+  if (source === undefined) return null
+  const id = idOf(key, source.prefix)
+  return source.plural
+    ? changeOf(source.plural, id, entry && decode(entry))
+    : { type: "alive", id, value: entry && true }
 }

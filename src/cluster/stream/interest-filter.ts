@@ -3,9 +3,9 @@
  * on any network. Subscribers with the same selection share one batch object, which is then encoded once for all of
  * them.
  */
-import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
+import { type Catalog, type Change, type ChangeBatch, changeOf, type Located } from "../../model/catalog.ts"
 import type { Interest } from "../cluster.ts"
+import { type Plural, pluralOf, replicated, resourceOf } from "../../model/resources.ts"
 
 /** Different selections of one revision that are kept for further subscribers. */
 const SHARED_SELECTIONS_MAX = 64
@@ -30,7 +30,9 @@ export class LocatedBatch {
   constructor(batch: ChangeBatch, before: Catalog) {
     this.batch = batch
     this.#locations = batch.changes.map((change) => {
-      if (change.type === "endpoint") return change.value ?? before.endpoints.get(change.id)
+      const plural = pluralOf(change.type)
+      if (plural && resourceOf(plural).replicate === "network")
+        return (change.value ?? before.records(plural).get(change.id)) as Located | undefined
       const isPrivate = before.revision < batch.revision && changesOnlyBootId(change, before)
       return isPrivate ? { nodeId: change.id, networkId: null } : undefined
     })
@@ -84,30 +86,15 @@ export function snapshotNetworks(catalog: Catalog, interest: Interest, nodeId: s
 
 /** The catalog with the endpoints of these networks; null: of all. Nodes come before their endpoints. */
 export function snapshotOf(catalog: Catalog, networks: string[] | null): ChangeBatch {
-  const endpoints = networks ? endpointsOf(catalog, networks) : [...catalog.endpoints.values()].map(asChange)
+  const changesOf = (plural: Plural) =>
+    Array.from(catalog.records(plural).values(), (record) => changeOf(plural, record.id, record))
+  const alive = Array.from(catalog.alive, (id): Change => ({ type: "alive", id, value: true }))
+  const located = networks ? catalog.changesOn(networks) : replicated("network").flatMap(changesOf)
   const { revision } = catalog
   return {
     revision,
     snapshot: true,
-    changes: [...sharedChanges(catalog), ...endpoints],
+    changes: [...replicated("all").flatMap(changesOf), ...alive, ...located],
     opening: { head: revision, networks },
   }
-}
-
-/** The endpoints of these networks, as changes. */
-export function endpointsOf(catalog: Catalog, networks: readonly string[]): Change[] {
-  return networks.flatMap((id) => [...catalog.endpointsOf(id)].map(asChange))
-}
-
-function asChange(endpoint: EndpointRecord): Change {
-  return { type: "endpoint", id: endpoint.id, value: endpoint }
-}
-
-/** What every subscriber receives. */
-function sharedChanges(catalog: Catalog): Change[] {
-  return [
-    ...[...catalog.networks.values()].map((value): Change => ({ type: "network", id: value.id, value })),
-    ...[...catalog.nodes.values()].map((value): Change => ({ type: "node", id: value.id, value })),
-    ...[...catalog.alive].map((id): Change => ({ type: "alive", id, value: true })),
-  ]
 }

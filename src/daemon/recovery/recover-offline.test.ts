@@ -9,9 +9,9 @@ import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { put } from "../../cluster/records.ts"
-import { nodeKey } from "../../model/keys.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { recoverOffline } from "./recover-offline.ts"
+import { recordKey } from "../../model/resources.ts"
 
 const SELF = "a".repeat(64)
 const LOST = "b".repeat(64)
@@ -45,7 +45,7 @@ async function loseQuorum(): Promise<void> {
     joined: "2026-01-01T00:00:00Z",
   }
   await store.transact({
-    operations: [put(nodeKey(LOST), other), { op: "put", key: "kv/a", value: new Uint8Array([7]) }],
+    operations: [put(recordKey("nodes", LOST), other), { op: "put", key: "kv/a", value: new Uint8Array([7]) }],
   })
   await replication.addLearner(LOST)
   await replication.promote(LOST)
@@ -82,7 +82,7 @@ test("recovery of a store without a majority: preview, then recover with all dat
   expect([role, members.map(({ nodeId, voter }) => `${nodeId[0]} ${voter}`)]).toEqual(["leader", ["a true"]])
   expect(term).toBeGreaterThan(preview.lastTerm)
   expect(store.get("kv/a")?.value).toEqual(new Uint8Array([7]))
-  expect(store.get(nodeKey(LOST))).toBe(undefined)
+  expect(store.get(recordKey("nodes", LOST))).toBe(undefined)
   await store.transact({ operations: [{ op: "put", key: "kv/b", value: new Uint8Array([8]) }] })
   await store.close()
 })

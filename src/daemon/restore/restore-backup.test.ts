@@ -8,15 +8,16 @@ import { sealBackup } from "../../backup/seal.ts"
 import { silentLog } from "../../base/log.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { type ClusterRecord, clusterRecord } from "../../cluster/context.ts"
-import { nodeAddressKey, nodeKey } from "../../model/keys.ts"
+import { nodeAddressKey } from "../../model/keys.ts"
 import { openCluster } from "../../cluster/local-cluster.ts"
-import { put, read } from "../../cluster/records.ts"
+import { put, read, readRecord } from "../../cluster/records.ts"
 import { FakeReplication } from "../../cluster/servers/replication-fake.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import { finishRestore, restoreBackup } from "./restore-backup.ts"
+import { recordKey } from "../../model/resources.ts"
 
 const [S1, S2] = ["a".repeat(64), "b".repeat(64)]
 const where = { clock: systemClock, random: systemRandom, log: silentLog, kernel: { observeMarked: () => null } }
@@ -43,7 +44,7 @@ beforeAll(async () => {
   const other: NodeRecord = { ...second, role: "server", voter: true, state: "member", joined: cluster.created }
   await store.transact({
     operations: [
-      put(nodeKey(S2), other),
+      put(recordKey("nodes", S2), other),
       put(nodeAddressKey(other.address), S2),
       { op: "put", key: "kv/a", value: new Uint8Array([7]) },
     ],
@@ -89,9 +90,9 @@ test("the store is that cluster again: one server, a higher epoch and revision, 
   const record = clusterRecord(store)
   expect(record).toEqual({ ...cluster, recoveryEpoch: record.recoveryEpoch })
   expect(record.recoveryEpoch).toBeGreaterThanOrEqual(before)
-  expect(read<NodeRecord>(store, nodeKey(S2))).toMatchObject({ state: "member", voter: false, peerAddress: null })
+  expect(readRecord(store, "nodes", S2)).toMatchObject({ state: "member", voter: false, peerAddress: null })
   expect(store.get("kv/a")).toMatchObject({ value: new Uint8Array([7]) })
-  expect(read<NodeRecord>(store, nodeKey(S1))).toMatchObject({ address: "127.0.0.9", peerAddress: "127.0.0.9:9" })
+  expect(readRecord(store, "nodes", S1)).toMatchObject({ address: "127.0.0.9", peerAddress: "127.0.0.9:9" })
   expect(store.leases().map(({ id }) => id.slice(-1))).toEqual(["a", "b"])
   // A client that waits with an index of the lost cluster gets an answer.
   expect(store.get("kv/a")!.modRevision).toBeGreaterThan(1_000_000)
@@ -123,7 +124,7 @@ test("this node continues as the server with its name or address", async () => {
 test("the restored server does not take the address of another node", async () => {
   await restore({ name: "s1", address: "127.0.0.52" })
   const { store } = await openEmbeddedStore({ ...where, dir: dataDir, self: S1, joined: false })
-  const found = [read<string>(store, nodeAddressKey("127.0.0.52")), read<NodeRecord>(store, nodeKey(S1))?.address]
+  const found = [read<string>(store, nodeAddressKey("127.0.0.52")), readRecord(store, "nodes", S1)?.address]
   await store.close()
   expect(found).toEqual([S2, "127.0.0.51"])
 })

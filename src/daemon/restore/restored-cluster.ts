@@ -4,29 +4,27 @@
  */
 import { removal } from "../../cluster/endpoints/removal.ts"
 import {
+  addressCursorKey,
+  aliveKey,
   CLUSTER_KEY,
-  ENDPOINTS_PREFIX,
   KV_PREFIX,
   NETWORKS_CURSOR_KEY,
-  NETWORKS_PREFIX,
-  NODES_PREFIX,
-  nodeKey,
+  nodeAddressKey,
+  nodeLease,
 } from "../../model/keys.ts"
-import { addressCursorKey, aliveKey, nodeAddressKey, nodeLease } from "../../model/keys.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import { type ClusterRecord, clusterRecord } from "../../cluster/context.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "../../cluster/networks/cursor.ts"
-import { put, read, recordsWithPrefix, remove } from "../../cluster/records.ts"
+import { allRecords, put, read, remove } from "../../cluster/records.ts"
 import { skipAhead } from "../../model/addresses/skip-ahead.ts"
 import type { NetworkCursor } from "../../model/addresses/ipam.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { hiddenNamespace, mark } from "../../model/dataplane.ts"
 import { hostVethMac } from "../../model/addresses/mac.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
-import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import { formatAddress, parseAddress } from "../../transport/address.ts"
+import { recordKey } from "../../model/resources.ts"
 
 /** Networks that the lost cluster may have created since the backup. */
 const NETWORKS_AHEAD = 4_096
@@ -53,7 +51,7 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
     put(CLUSTER_KEY, withNewEpoch(clusterRecord(store), now)),
     put(NETWORKS_CURSOR_KEY, skipNetworks(read<NetworksCursor>(store, NETWORKS_CURSOR_KEY) ?? NEW_NETWORKS_CURSOR)),
   ]
-  for (const node of recordsWithPrefix<NodeRecord>(store, NODES_PREFIX)) {
+  for (const node of allRecords(store, "nodes")) {
     if (node.state !== "member") continue
     // Consul sessions end with their node, so each node gets one lease period to reconnect.
     const lease = nodeLease(node.id)
@@ -62,9 +60,9 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
     // Other servers keep their records, and their endpoints their addresses, until they are removed.
     if (node.id === self.id) operations.push(...moveNode(store, node, address))
     else if (node.role === "server")
-      operations.push(put(nodeKey(node.id), { ...node, voter: false, peerAddress: null }))
+      operations.push(put(recordKey("nodes", node.id), { ...node, voter: false, peerAddress: null }))
   }
-  for (const network of recordsWithPrefix<NetworkRecord>(store, NETWORKS_PREFIX)) {
+  for (const network of allRecords(store, "networks")) {
     const key = addressCursorKey(network.id)
     const cursor = read<NetworkCursor>(store, key)
     if (cursor) operations.push(put(key, skipAhead(network, cursor)))
@@ -78,9 +76,9 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
  * have moved to a secure network since the backup, and the daemon would connect it to the plain one again.
  */
 async function removeUnpluggedEndpoints(store: Store, { self, kernel }: AdjustOptions): Promise<void> {
-  const networks = [...recordsWithPrefix<NetworkRecord>(store, NETWORKS_PREFIX)]
+  const networks = [...allRecords(store, "networks")]
   const plain = new Set(networks.flatMap(({ id, secure }) => (secure ? [] : id)))
-  for (const endpoint of [...recordsWithPrefix<EndpointRecord>(store, ENDPOINTS_PREFIX)]) {
+  for (const endpoint of [...allRecords(store, "endpoints")]) {
     const { id, nodeId, networkId } = endpoint
     if (nodeId !== self.id || !plain.has(networkId)) continue
     if (!kernel.observeMarked(hiddenNamespace(networkId), mark(id), hostVethMac(id)))
@@ -91,13 +89,13 @@ async function removeUnpluggedEndpoints(store: Store, { self, kernel }: AdjustOp
 /** Where another node has the address, the record keeps the former one, and the node's first report is refused. */
 function moveNode(store: Store, node: NodeRecord, address: string): Operation[] {
   const owner = read<string>(store, nodeAddressKey(address))
-  if (owner !== undefined && owner !== node.id) return [put(nodeKey(node.id), { ...node, voter: true })]
+  if (owner !== undefined && owner !== node.id) return [put(recordKey("nodes", node.id), { ...node, voter: true })]
   const { port } = parseAddress(node.peerAddress!)
   const peerAddress = formatAddress({ host: address, port })
   return [
     remove(nodeAddressKey(node.address)),
     put(nodeAddressKey(address), node.id),
-    put(nodeKey(node.id), { ...node, voter: true, address, peerAddress }),
+    put(recordKey("nodes", node.id), { ...node, voter: true, address, peerAddress }),
   ]
 }
 

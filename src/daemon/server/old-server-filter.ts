@@ -5,11 +5,11 @@
  * that ran last.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { NETWORKS_PREFIX } from "../../model/keys.ts"
 import { secureNetworkIn } from "../../cluster/nodes/tunnels.ts"
 import type { Store } from "../../store/store.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { RAFT_PIECE_METHOD } from "../../transport/raft/raft-transport.ts"
+import { recordsPrefix } from "../../model/resources.ts"
 
 /**
  * The greetings of 0.1 and 0.2 are equal, and a starting server answers no call but that for a snapshot piece. This is
@@ -44,7 +44,7 @@ export class OldServerFilter {
   }
 
   #watchNetworks(): void {
-    this.#wait ??= this.#store.waitFor({ prefix: NETWORKS_PREFIX }, () => {
+    this.#wait ??= this.#store.waitFor({ prefix: recordsPrefix("networks") }, () => {
       this.#wait = null
       if (this.#admitted.size === 0) return
       if (!secureNetworkIn(this.#store)) return this.#watchNetworks()

@@ -10,7 +10,7 @@ import type { Log } from "../../base/log.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import { raftIdOf } from "../../model/node.ts"
 import type { NodeId } from "../../raft/types.ts"
-import { CLUSTER_KEY, NODES_PREFIX } from "../../model/keys.ts"
+import { CLUSTER_KEY } from "../../model/keys.ts"
 import { serverAddress } from "../../cluster/rpc/leader-connection.ts"
 import { remoteCluster } from "../../cluster/rpc/remote-cluster.ts"
 import type { EmbeddedStore } from "../../store/open.ts"
@@ -20,6 +20,7 @@ import { openRaftTransport } from "../../transport/raft/open-raft-transport.ts"
 import { clusterIdentity, credentialsOf } from "../credentials.ts"
 import { serverRecords } from "../../cluster/nodes/node-records.ts"
 import { OldServerFilter } from "./old-server-filter.ts"
+import { recordsPrefix } from "../../model/resources.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -104,7 +105,7 @@ export class RaftPeers {
   /** Updates the servers at each change of a node record. */
   #watchNodes(): void {
     if (this.#closed) return
-    const wait = this.#options.embedded.store.waitFor({ prefix: NODES_PREFIX }, () => {
+    const wait = this.#options.embedded.store.waitFor({ prefix: recordsPrefix("nodes") }, () => {
       this.#updatePeers()
       this.#watchNodes()
     })

@@ -9,10 +9,8 @@ import type { Audit } from "../../api/audit.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
-import type { NodeRecord } from "../../model/node.ts"
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
-import { recordsWithPrefix } from "../../cluster/records.ts"
-import { NODES_PREFIX } from "../../model/keys.ts"
+import { allRecords } from "../../cluster/records.ts"
 import { leaderCluster } from "../../cluster/rpc/leader-cluster.ts"
 import { leaderLink, serverAddress } from "../../cluster/rpc/leader-connection.ts"
 import { startMembershipController } from "../../cluster/servers/membership.ts"
@@ -171,5 +169,5 @@ function endOnFailure({ embedded, log, onFailure }: ServerOptions): void {
 
 /** After a change of the recovery epoch every node must reconnect, and is checked again. */
 function cutOffOthers(listener: PeerListener, store: Store, self: string): void {
-  for (const { id } of recordsWithPrefix<NodeRecord>(store, NODES_PREFIX)) if (id !== self) listener.disconnect(id)
+  for (const { id } of allRecords(store, "nodes")) if (id !== self) listener.disconnect(id)
 }

@@ -6,6 +6,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from "./frames.ts"
 import type { ClusterIdentity } from "../peer.ts"
+import { VERSION } from "../../base/version.ts"
 
 /** `clusterId` and `recoveryEpoch` are null for a joining node. */
 export interface Greeting {
@@ -17,6 +18,8 @@ export interface Greeting {
   recoveryEpoch: number | null
   /** Requests keep-alives from the peer at this interval; the peer never uses a longer one than its default. */
   keepAliveMs?: number
+  /** The node's release. 0.1.0 and 0.2.0 do not send it. */
+  version?: string
 }
 
 /** The greeting of this node. */
@@ -26,6 +29,7 @@ export function createGreeting(cluster: ClusterIdentity | null, keepAliveMs?: nu
     protocolMin: PROTOCOL_VERSION_MIN,
     clusterId: cluster?.clusterId ?? null,
     recoveryEpoch: cluster?.recoveryEpoch ?? null,
+    version: VERSION,
     ...(keepAliveMs === undefined ? {} : { keepAliveMs }),
   }
 }
@@ -40,7 +44,8 @@ export function parseGreeting(body: unknown): Greeting | null {
   if (clusterId !== null && typeof clusterId !== "string") return null
   if (recoveryEpoch !== null && !Number.isSafeInteger(recoveryEpoch)) return null
   if (keepAliveMs !== undefined && typeof keepAliveMs !== "number") return null
-  return { protocol, protocolMin, clusterId, recoveryEpoch: recoveryEpoch as number | null, keepAliveMs }
+  const version = typeof more.version === "string" ? more.version : undefined
+  return { protocol, protocolMin, clusterId, recoveryEpoch: recoveryEpoch as number | null, keepAliveMs, version }
 }
 
 /**

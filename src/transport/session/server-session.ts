@@ -75,6 +75,7 @@ export class ServerSession {
       return
     }
     this.#open = true
+    this.#context.version = greeting?.version
     const keepAliveMs = greeting?.keepAliveMs ?? Number.POSITIVE_INFINITY
     this.#channel.keepAliveEvery(Math.max(keepAliveMs, KEEPALIVE_ASKED_MIN_MS))
     this.#channel.send(FrameType.welcome, 0, createGreeting(this.#options.listen.cluster))

@@ -1,5 +1,5 @@
 /** Consul's `/v1/catalog/` and `/v1/health/`, read-only: the cluster's members, and the service `consul` of the servers. */
-import { ALIVE_PREFIX, NODES_PREFIX } from "../../../model/keys.ts"
+import { ALIVE_PREFIX } from "../../../model/keys.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
 import { afterWaiting, beforeReading, freshness } from "../consistency.ts"
@@ -16,6 +16,7 @@ import {
   serviceOfNodeJson,
 } from "./members.ts"
 import { consulJson, readHeaders } from "../respond.ts"
+import { recordsPrefix } from "../../../model/resources.ts"
 
 const STATES = ["any", "passing", "warning", "critical", "unknown", "maintenance"]
 
@@ -130,12 +131,12 @@ async function answer(call: ConsulCall, content: () => unknown): Promise<Respons
   const { store, node, read, blocking, pretty } = call
   await beforeReading(call)
   // Membership is in the node record, health in the key bound to the node's lease.
-  const index = () => Math.max(store.lastChange(NODES_PREFIX), store.lastChange(ALIVE_PREFIX))
+  const index = () => Math.max(store.lastChange(recordsPrefix("nodes")), store.lastChange(ALIVE_PREFIX))
   if (read.index > 0n) {
     call.disableIdleTimeout()
     const finished = new AbortController()
     const signal = AbortSignal.any([call.request.signal, finished.signal])
-    const waiting = [NODES_PREFIX, ALIVE_PREFIX].map((prefix) =>
+    const waiting = [recordsPrefix("nodes"), ALIVE_PREFIX].map((prefix) =>
       blocking.wait(store, { target: { prefix }, options: read, index, signal }),
     )
     await Promise.race(waiting)

@@ -6,10 +6,10 @@ import { PEER_PORT } from "../../../base/limits.ts"
 import { formatAddress } from "../../../transport/address.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NodeRecord } from "../../../model/node.ts"
-import { nodeKey } from "../../../model/keys.ts"
 import type { LocalNode } from "../../../agent/local-node.ts"
 import type { Store } from "../../../store/store.ts"
 import { SERF_HEALTH } from "../session/create-request.ts"
+import { recordKey } from "../../../model/resources.ts"
 
 /** The name of the only datacenter. */
 export const DATACENTER = "dc1"
@@ -142,6 +142,6 @@ export function checkJson(store: Store, catalog: Catalog, record: NodeRecord) {
 }
 
 function indexes(store: Store, nodeId: string) {
-  const entry = store.get(nodeKey(nodeId))
+  const entry = store.get(recordKey("nodes", nodeId))
   return { CreateIndex: entry?.createRevision ?? 0, ModifyIndex: entry?.modRevision ?? 0 }
 }

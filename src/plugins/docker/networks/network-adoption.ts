@@ -5,7 +5,7 @@
 import { networkNotSecure } from "../../../agent/endpoints/secure-successor.ts"
 import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { requireFeature } from "../../../cluster/features.ts"
-import { networkNameTaken, networkNotFound } from "../../../cluster/networks/errors.ts"
+import { networkNameTaken } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "../../../cluster/networks/validate.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { formatCidr, parseCidr, parseIpv4 } from "../../../model/addresses/ipv4.ts"
@@ -17,6 +17,7 @@ import type { DockerNetwork } from "../docker-api.ts"
 import { type PluginContext, PROGRAM } from "../host.ts"
 import { DefaultSubnets } from "./default-subnets.ts"
 import { NETWORK_OPTION, specOf } from "./network-spec.ts"
+import { notFound } from "../../../model/lookup.ts"
 
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
@@ -80,10 +81,10 @@ export class NetworkAdoption {
   /** The cluster's network for one of Docker, created if it is new. Errors: network_not_found if either was removed. */
   async networkOf(network: DockerNetwork): Promise<NetworkRecord> {
     const { node, state } = this.#c
-    if (state.removed.has(network.Id)) throw networkNotFound(network.Name)
+    if (state.removed.has(network.Id)) throw notFound("network", network.Name)
     const id = state.networks.get(network.Id) ?? network.IPAM.Options?.[NETWORK_OPTION] ?? ""
     const record = NETWORK_ID.test(id) ? node.catalog.networks.get(id) : await this.#adoptOnce(network)
-    if (!record) throw networkNotFound(network.Name)
+    if (!record) throw notFound("network", network.Name)
     checkEncryption(network.Options ?? {}, record)
     state.setNetwork(network.Id, record.id)
     this.#requested.delete(network.Id)

@@ -1,0 +1,161 @@
+/**
+ * The kinds of records that the cluster stores, each described once. Store keys, replication to nodes, events, routes,
+ * access rules, OpenAPI and the client's types are derived from this table.
+ */
+import * as z from "zod"
+import type { EventType } from "../base/event-types.ts"
+import { bareIp } from "./addresses/ip.ts"
+import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
+import type { Feature } from "./features.ts"
+import * as keys from "./keys.ts"
+import { foldName, type nameSchema } from "./names.ts"
+import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
+import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
+
+export interface Identified {
+  id: string
+}
+
+export interface Resource<Stored extends Identified = Identified, View = unknown, Spec = unknown> {
+  /** Singular: the `type` of a change on the wire, and the noun of commands, messages and the audit. */
+  kind: string
+  /** Older nodes do not know the kind. Left out: every release does. */
+  since?: Feature
+  record: z.ZodType<Stored>
+  /** The JSON of the API. */
+  view: z.ZodType<View>
+  /** The body of a request to create one. */
+  spec?: z.ZodType<Spec>
+  /** Further keys of the store whose value is the record's id. No two records may have the same one. */
+  indexKeys(record: Stored): string[]
+  /**
+   * The nodes that have the records in their catalog. `network`: servers, the node `nodeId` of the record, and the nodes
+   * that take part in its network `networkId`.
+   */
+  replicate: "none" | "all" | "network"
+  /** The token that reading and changing need over TCP: any (`read`) or one of role server (`full`). */
+  rights: Record<"read" | "write", "read" | "full">
+  /** The event that every node reports for a change; `record` is null after a removal. */
+  event?(id: string, record: Stored | null): ResourceEvent
+  /** Set by `plainResource`: the most records of a cluster. */
+  plainMax?: number
+}
+
+interface ResourceEvent {
+  type: EventType
+  message: string
+  fields: Record<string, string>
+}
+
+/** Ties the functions of a row to the type of its record. */
+function resource<Stored extends Identified, View, Spec, const Kind extends string>(
+  row: Resource<Stored, View, Spec> & { kind: Kind },
+): Resource<Stored, View, Spec> & { kind: Kind } {
+  return row
+}
+
+const USUAL_RIGHTS = { read: "read", write: "full" } as const
+
+/**
+ * A resource that needs no allocation and has no dependents: a record is its spec with an id and a time, its name is
+ * unique, and every node has it. It needs no code to be created, listed, shown and removed.
+ */
+export function plainResource<const Kind extends string, Spec extends { name: z.infer<typeof nameSchema> }>(row: {
+  kind: Kind
+  since: Feature
+  spec: z.ZodType<Spec> & z.ZodObject
+  max: number
+}) {
+  const { kind, since, spec, max } = row
+  type Stored = Spec & { id: string; created: string }
+  const record = z.object({ id: z.string(), ...spec.shape, created: z.string() }) as unknown as z.ZodType<Stored>
+  const indexKeys = ({ name }: Stored) => [`ovl/${kind}-names/${foldName(name)}`]
+  const derived = { record, view: record, indexKeys, replicate: "all", rights: USUAL_RIGHTS, plainMax: max } as const
+  return resource<Stored, Stored, Spec, Kind>({ kind, since, spec, ...derived })
+}
+
+/** By plural, as in `ovl/networks/ID` and `/api/v1/networks`. A snapshot has the records in this order. */
+export const RESOURCES = {
+  networks: resource({
+    kind: "network",
+    record: networkRecordSchema,
+    view: networkViewSchema,
+    spec: networkSpecSchema,
+    indexKeys: ({ tenant, name, vni }) => [keys.networkNameKey(tenant, name), keys.vniKey(vni)],
+    replicate: "all",
+    rights: USUAL_RIGHTS,
+    event(id, network): ResourceEvent {
+      if (!network) return { type: "network_removed", message: `network ${id.slice(0, 10)} removed`, fields: { id } }
+      const { name, vni } = network
+      return { type: "network_created", message: `network ${name} created, VNI ${vni}`, fields: { network: name, id } }
+    },
+  }),
+  nodes: resource({
+    kind: "node",
+    record: nodeRecordSchema,
+    view: nodeViewSchema,
+    // A node that has left keeps its name until another one takes it.
+    indexKeys: (node) => [
+      keys.nodeNameKey(node.name),
+      ...(node.state === "member" ? [keys.addressKeyOfNode(node)] : []),
+    ],
+    replicate: "all",
+    rights: USUAL_RIGHTS,
+    event(id, node): ResourceEvent {
+      if (!node) return { type: "node_removed", message: `node ${id.slice(0, 10)} removed`, fields: { id } }
+      const { name, address, state } = node
+      return { type: "node_changed", message: `node ${name} at ${address}: ${state}`, fields: { node: name, address } }
+    },
+  }),
+  // The endpoint's own node reports its events.
+  endpoints: resource({
+    kind: "endpoint",
+    record: endpointRecordSchema,
+    view: endpointViewSchema,
+    indexKeys: (endpoint) => [
+      keys.nodeEndpointKey(endpoint.nodeId, endpoint.id),
+      ...addressesOf(endpoint).map((address) => keys.addressKey(endpoint.networkId, bareIp(address))),
+      ...(keys.hasMacKey(endpoint) ? [keys.macKey(endpoint.networkId, endpoint.mac)] : []),
+    ],
+    replicate: "network",
+    rights: USUAL_RIGHTS,
+  }),
+  tokens: resource({
+    kind: "token",
+    record: tokenRecordSchema,
+    view: tokenViewSchema,
+    spec: tokenSpecSchema,
+    indexKeys: () => [],
+    replicate: "none",
+    rights: USUAL_RIGHTS,
+  }),
+}
+
+export type Plural = keyof typeof RESOURCES
+export type KindOf<P extends Plural> = (typeof RESOURCES)[P]["kind"]
+export type RecordOf<P extends Plural> = z.output<(typeof RESOURCES)[P]["record"]>
+export type ViewOf<P extends Plural> = z.output<(typeof RESOURCES)[P]["view"]>
+export type SpecOf<P extends Plural> = z.output<NonNullable<(typeof RESOURCES)[P]["spec"]>>
+
+/** The row of a resource, for code that works with any of them. */
+export function resourceOf<P extends Plural>(plural: P): Resource<RecordOf<P>, ViewOf<P>, SpecOf<P>> {
+  return RESOURCES[plural] as unknown as Resource<RecordOf<P>, ViewOf<P>, SpecOf<P>>
+}
+
+export function plurals(): Plural[] {
+  return Object.keys(RESOURCES) as Plural[]
+}
+
+/** The resources whose records reach the catalogs in this way. */
+export function replicated(how: Resource["replicate"]): Plural[] {
+  return plurals().filter((plural) => RESOURCES[plural].replicate === how)
+}
+
+/** Undefined for a kind that this version does not know. */
+export function pluralOf(kind: string): Plural | undefined {
+  for (const plural in RESOURCES) if (RESOURCES[plural as Plural].kind === kind) return plural as Plural
+  return undefined
+}
+
+export const recordsPrefix = (plural: Plural): string => `${keys.OVL_PREFIX}${plural}/`
+export const recordKey = (plural: Plural, id: string): string => `${recordsPrefix(plural)}${id}`
