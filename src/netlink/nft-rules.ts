@@ -1,69 +1,52 @@
-/** Describes nf_tables chains and rules as data, and encodes the transaction steps that create them. */
+/** Encodes the steps of an nf_tables transaction that create tables, sets, chains and rules, and the expressions of rules. */
 import {
   type Attribute,
   bytes,
-  DELETE_TABLE,
   FAMILY_IPV4,
   FAMILY_IPV6,
+  nested,
   NEW_CHAIN,
   NEW_RULE,
+  NEW_SET,
   NEW_TABLE,
   type NftChange,
-  nested,
   number,
   text,
 } from "./nfnetlink.ts"
 
-type NftMeta = "protocol" | "iifname" | "oifname" | "nfproto" | "l4proto"
-
 /** What a rule reads of a packet. */
-export type NftField =
-  | { meta: NftMeta }
+export type Field =
+  | { meta: "iifname" | "oifname" | "nfproto" | "l4proto" }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
   | { base: "link" | "network" | "transport"; offset: number; bytes: number }
 
-export type NftMatch =
-  | { field: NftField; is: boolean; value: Uint8Array }
-  /** The field is in this range, both ends included. */
-  | { field: NftField; first: Uint8Array; last: Uint8Array }
-  /** The concatenated fields form a key that must be in the set, or must not. */
-  | { fields: readonly NftField[]; in: boolean; set: string }
-
-export interface NftRule {
-  /** The rule as `nft` would show it. The kernel keeps it as the rule's comment, and it identifies the rule. */
-  line: string
-  matches: readonly NftMatch[]
-  /** `dnat` is an address. Translations need a chain of type `nat`. `trace` is `meta nftrace set 1`. */
-  verdict: "accept" | "drop" | "trace" | "masquerade" | { dnat: Uint8Array; port?: number }
-}
-
 /** A base chain with the policy `accept`. */
-export interface NftChain {
+export interface BaseChain {
   name: string
   /** Default: `filter`. */
   type?: "filter" | "nat"
   hook: "prerouting" | "input" | "forward" | "output" | "postrouting"
-  /** Default: that of filter chains in the family `bridge`. */
-  priority?: number
-  rules: readonly NftRule[]
+  priority: number
 }
 
 /** The hooks have the same numbers in all families (include/uapi/linux/netfilter.h, netfilter_bridge.h). */
 export const HOOKS = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4 } as const
 /** enum nf_br_hook_priorities. */
-const PRIORITY_FILTER_BRIDGED = -200
+export const PRIORITY_FILTER_BRIDGED = -200
 /** enum nf_ip_hook_priorities. */
 export const IP_PRIORITY = { raw: -300, dnat: -100, filter: 0, snat: 100 } as const
 export const NF_ACCEPT = 1
-const NF_DROP = 0
+export const NF_DROP = 0
 const NFT_NAT_DNAT = 1
 const NFT_TABLE_F_OWNER = 2
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
-export const META_KEYS = { protocol: 1, iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
+export const META_KEYS = { iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
 const META_NFTRACE = 12
 /** enum nft_ct_keys. */
 const CT_DIRECTION = 1
+/** enum nft_range_ops. */
+const RANGE_NOT_EQUAL = 1
 /** enum nft_cmp_ops. */
 export const COMPARE = { equal: 0, notEqual: 1, atMost: 3, atLeast: 5 } as const
 const PAYLOAD_BASES = { link: 0, network: 1, transport: 2 } as const
@@ -75,59 +58,20 @@ const IFNAME_BYTES = 16
 const COMMENT_KIND = 0
 const COMMENT_HEADER_BYTES = 2
 
-export function newTable(table: string): NftChange {
-  return { type: NEW_TABLE, attributes: [text(1, table)] }
+/** Only the socket that creates an owned table can change it, and the table ends with it (Linux 5.12). */
+export function newTable(table: string, isOwned: boolean): NftChange {
+  return { type: NEW_TABLE, attributes: [text(1, table), ...(isOwned ? [number(2, NFT_TABLE_F_OWNER)] : [])] }
 }
 
-/** A table that only its socket can change, and that ends with it (Linux 5.12). See `commitOwned`. */
-export function newOwnedTable(table: string): NftChange {
-  return { type: NEW_TABLE, attributes: [text(1, table), number(2, NFT_TABLE_F_OWNER)] }
-}
-
-/** The changes that replace a table. It is created first, since deleting a missing one would fail the transaction. */
-export function replaceTable(table: string, chains: readonly NftChain[]): NftChange[] {
-  const deletion = { type: DELETE_TABLE, attributes: [text(1, table)] }
-  return [newTable(table), deletion, newTable(table), ...chains.flatMap((chain) => newChain(table, chain))]
-}
-
-/** The changes that make a chain with its rules. */
-export function newChain(table: string, { name, type = "filter", hook, rules, priority }: NftChain): NftChange[] {
-  const hookAttribute = nested(4, [number(1, HOOKS[hook]), number(2, priority ?? PRIORITY_FILTER_BRIDGED)])
+export function newChain(table: string, { name, type = "filter", hook, priority }: BaseChain): NftChange {
+  const hookAttribute = nested(4, [number(1, HOOKS[hook]), number(2, priority)])
   const attributes = [text(1, table), text(3, name), hookAttribute, number(5, NF_ACCEPT), text(7, type)]
-  return [{ type: NEW_CHAIN, attributes }, ...rules.map((rule) => newRule(table, name, rule))]
+  return { type: NEW_CHAIN, attributes }
 }
 
-function newRule(table: string, chain: string, { line, matches, verdict }: NftRule): NftChange {
-  const expressions = [...matches.flatMap(matchExpressions), ...verdictExpressions(verdict)]
-  const comment = Buffer.concat([Buffer.from([COMMENT_KIND, line.length + 1]), Buffer.from(`${line}\0`)])
-  return { type: NEW_RULE, attributes: [text(1, table), text(2, chain), nested(4, expressions), bytes(7, comment)] }
-}
-
-function verdictExpressions(verdict: NftRule["verdict"]): Attribute[] {
-  const immediate = (register: number, data: Attribute) =>
-    expression("immediate", [number(1, register), nested(2, [data])])
-  if (verdict === "masquerade") return [expression("masq", [])]
-  if (verdict === "trace")
-    return [
-      immediate(REGISTER_0, bytes(1, Uint8Array.of(1))),
-      expression("meta", [number(2, META_NFTRACE), number(3, REGISTER_0)]),
-    ]
-  if (typeof verdict === "string")
-    return [immediate(0, nested(2, [number(1, verdict === "drop" ? NF_DROP : NF_ACCEPT)]))]
-  const { dnat, port } = verdict
-  const address = immediate(REGISTER_0, bytes(1, dnat))
-  const nat = [number(1, NFT_NAT_DNAT), number(2, dnat.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6), number(3, REGISTER_0)]
-  if (port === undefined) return [address, expression("nat", nat)]
-  const portRegister = REGISTER_0 + dnat.length / 4
-  return [
-    address,
-    immediate(portRegister, bytes(1, Uint8Array.of(port >> 8, port & 0xff))),
-    expression("nat", [...nat, number(5, portRegister)]),
-  ]
-}
-
-export function metaIs(meta: NftMeta, value: Iterable<number>): NftMatch {
-  return { field: { meta }, is: true, value: Uint8Array.from(value) }
+export function newRule(table: string, chain: string, expressions: readonly Attribute[], comment: string): NftChange {
+  const userData = Buffer.concat([Buffer.from([COMMENT_KIND, comment.length + 1]), Buffer.from(`${comment}\0`)])
+  return { type: NEW_RULE, attributes: [text(1, table), text(2, chain), nested(4, expressions), bytes(7, userData)] }
 }
 
 /** The text of a rule's comment attribute. */
@@ -135,39 +79,76 @@ export function commentText(comment: Buffer | undefined): string {
   return comment?.subarray(COMMENT_HEADER_BYTES).toString("utf8").replace(/\0+$/, "") ?? ""
 }
 
+export function equals(field: Field, value: Iterable<number>, not = false): Attribute[] {
+  return [load(field, REGISTER_0), compare(not ? COMPARE.notEqual : COMPARE.equal, value)]
+}
+
+/** Both ends are included. */
+export function inRange(field: Field, first: Iterable<number>, last: Iterable<number>, not: boolean): Attribute[] {
+  const tests = not
+    ? [expression("range", [number(1, REGISTER_0), number(2, RANGE_NOT_EQUAL), data(3, first), data(4, last)])]
+    : [compare(COMPARE.atLeast, first), compare(COMPARE.atMost, last)]
+  return [load(field, REGISTER_0), ...tests]
+}
+
+/** The concatenated fields form the key. */
+export function inSet(fields: readonly Field[], set: string, not: boolean): Attribute[] {
+  const loads: Attribute[] = []
+  let register = REGISTER_0
+  for (const field of fields) {
+    loads.push(load(field, register))
+    register += Math.ceil(widthOf(field) / 4)
+  }
+  return [...loads, expression("lookup", [text(1, set), number(2, REGISTER_0), number(5, not ? 1 : 0)])]
+}
+
+export function verdict(code: number): Attribute[] {
+  return [expression("immediate", [number(1, 0), nested(2, [nested(2, [number(1, code)])])])]
+}
+
+export function masquerade(): Attribute[] {
+  return [expression("masq", [])]
+}
+
+export function setTrace(): Attribute[] {
+  return [immediate(REGISTER_0, [1]), expression("meta", [number(2, META_NFTRACE), number(3, REGISTER_0)])]
+}
+
+export function dnat(address: Uint8Array, port?: number): Attribute[] {
+  const family = address.length === 4 ? FAMILY_IPV4 : FAMILY_IPV6
+  const nat = [number(1, NFT_NAT_DNAT), number(2, family), number(3, REGISTER_0)]
+  if (port === undefined) return [immediate(REGISTER_0, address), expression("nat", nat)]
+  const portRegister = REGISTER_0 + address.length / 4
+  return [
+    immediate(REGISTER_0, address),
+    immediate(portRegister, [port >> 8, port & 0xff]),
+    expression("nat", [...nat, number(5, portRegister)]),
+  ]
+}
+
 function expression(name: string, attributes: readonly Attribute[]): Attribute {
   return nested(LIST_ELEMENT, [text(1, name), nested(2, attributes)])
 }
 
-function matchExpressions(match: NftMatch): Attribute[] {
-  if ("value" in match) {
-    return [load(match.field, REGISTER_0), compare(match.is ? COMPARE.equal : COMPARE.notEqual, match.value)]
-  }
-  if ("first" in match) {
-    const { field, first, last } = match
-    return [load(field, REGISTER_0), compare(COMPARE.atLeast, first), compare(COMPARE.atMost, last)]
-  }
-  const loads: Attribute[] = []
-  let register = REGISTER_0
-  for (const field of match.fields) {
-    loads.push(load(field, register))
-    register += Math.ceil(widthOf(field) / 4)
-  }
-  const lookup = [text(1, match.set), number(2, REGISTER_0), number(5, match.in ? 0 : 1)]
-  return [...loads, expression("lookup", lookup)]
+function data(type: number, value: Iterable<number>): Attribute {
+  return nested(type, [bytes(1, Uint8Array.from(value))])
 }
 
-function compare(operator: number, value: Uint8Array): Attribute {
-  return expression("cmp", [number(1, REGISTER_0), number(2, operator), nested(3, [bytes(1, value)])])
+function immediate(register: number, value: Iterable<number>): Attribute {
+  return expression("immediate", [number(1, register), data(2, value)])
 }
 
-function widthOf(field: NftField): number {
+function compare(operator: number, value: Iterable<number>): Attribute {
+  return expression("cmp", [number(1, REGISTER_0), number(2, operator), data(3, value)])
+}
+
+function widthOf(field: Field): number {
   if ("base" in field) return field.bytes
   if ("ct" in field) return 1
   return field.meta === "iifname" || field.meta === "oifname" ? IFNAME_BYTES : 4
 }
 
-function load(field: NftField, register: number): Attribute {
+function load(field: Field, register: number): Attribute {
   if ("meta" in field) return expression("meta", [number(1, register), number(2, META_KEYS[field.meta])])
   if ("ct" in field) return expression("ct", [number(1, register), number(2, CT_DIRECTION)])
   const { base, offset, bytes: length } = field
@@ -184,4 +165,29 @@ export function deviceNameBytes(device: string): Buffer {
   const padded = Buffer.alloc(IFNAME_BYTES)
   padded.write(device, "latin1")
   return padded
+}
+
+/** `id`: enum datatypes of nft (include/datatype.h). Each part of a key is padded to a multiple of four bytes. */
+const KEY_TYPES = {
+  ipv4_addr: { id: 7, paddedBytes: 4 },
+  ipv6_addr: { id: 8, paddedBytes: 16 },
+  ether_addr: { id: 9, paddedBytes: 8 },
+  ifname: { id: 41, paddedBytes: 16 },
+} as const
+/** The type of a concatenation has this many bits for each part. */
+const TYPE_BITS = 6
+/** libnftnl's user data: NFTNL_UDATA_SET_KEYBYTEORDER, length, BYTEORDER_HOST_ENDIAN. */
+const HOST_BYTE_ORDER = Uint8Array.of(0, 4, 1, 0, 0, 0)
+
+/** A device's name, and the addresses that are concatenated with it. */
+export type SetKey = readonly ["ifname", ...(keyof typeof KEY_TYPES)[]]
+
+/** `id` must be unique in the transaction. The kernel uses only a key's length; `nft` needs its type to print it. */
+export function newSet(table: string, name: string, key: SetKey, id: number): NftChange {
+  const type = key.reduce((sum, part) => (sum << TYPE_BITS) | KEY_TYPES[part].id, 0)
+  const length = key.reduce((sum, part) => sum + KEY_TYPES[part].paddedBytes, 0)
+  const attributes = [text(1, table), text(2, name), number(3, 0), number(4, type), number(5, length), number(10, id)]
+  // Without its byte order, nft prints a lone name as an empty string.
+  if (key.length === 1) attributes.push(bytes(13, HOST_BYTE_ORDER))
+  return { type: NEW_SET, attributes }
 }

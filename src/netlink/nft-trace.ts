@@ -3,12 +3,9 @@
  * the socket (Linux 5.12), so the kernel removes it when the socket is closed, also after a crash.
  */
 import type { NamespaceRef } from "../linux/namespaces.ts"
-import { attributesOf, FAMILY_INET, NetfilterSocket, textOf } from "./nfnetlink.ts"
-import { type NftMatch, type NftRule, newChain, newOwnedTable } from "./nft-rules.ts"
+import { attributesOf, FAMILY_INET, NetfilterSocket, type NftChange, textOf } from "./nfnetlink.ts"
 
 const NFNLGRP_NFTRACE = 9
-/** Before defragmentation and the table `raw`. */
-const PRIORITY = -500
 /** enum nft_trace_attributes (include/uapi/linux/netfilter/nf_tables.h). */
 const TRACE = { table: 1, chain: 2, handle: 3, verdict: 5, id: 6, network: 8, transport: 9, policy: 16 } as const
 const VERDICT_CODE = 1
@@ -34,14 +31,11 @@ export interface RuleVerdict {
 export class NftTrace {
   readonly #socket: NetfilterSocket
 
-  /** Traces packets that pass one of the lists of matches. Throws `LinuxError` where the kernel cannot. */
-  constructor(namespace: NamespaceRef, table: string, packets: readonly NftMatch[][]) {
+  /** `changes` create the owned table, of the family `inet`. Throws `LinuxError` where the kernel cannot. */
+  constructor(namespace: NamespaceRef, changes: readonly NftChange[]) {
     this.#socket = NetfilterSocket.open(namespace)
-    const rules = packets.map((matches): NftRule => ({ line: "ovl trace", matches, verdict: "trace" }))
-    const hooks = ["prerouting", "output"] as const
-    const chains = hooks.flatMap((hook) => newChain(table, { name: hook, hook, priority: PRIORITY, rules }))
     try {
-      this.#socket.commit([newOwnedTable(table), ...chains], FAMILY_INET)
+      this.#socket.commit(changes, FAMILY_INET)
       this.#socket.subscribe(NFNLGRP_NFTRACE)
     } catch (error) {
       this.close()

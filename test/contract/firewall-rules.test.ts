@@ -7,12 +7,12 @@ import { expect, spyOn, test } from "bun:test"
 import type { LocalEnd } from "../../src/agent/trace/local-end.ts"
 import { RuleWatch } from "../../src/agent/trace/rule-watch.ts"
 import { writeAntiSpoofTable } from "../../src/kernel/anti-spoof/table.ts"
-import { applyInetTable } from "../../src/kernel/firewall/inet-table.ts"
+import { applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
 import { restoreText } from "../../src/kernel/firewall/restore-text.ts"
 import { wantedTables } from "../../src/kernel/firewall/rules.ts"
 import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
 import { routingObjects } from "../../src/kernel/guests/relay-routing.ts"
-import { FILTER_TABLE, filterChains } from "../../src/kernel/tunnel/filter.ts"
+import { filterTable } from "../../src/kernel/tunnel/filter.ts"
 import type { AntiSpoofState, FirewallState } from "../../src/model/dataplane.ts"
 import type { GuestState } from "../../src/model/guest.ts"
 import { parsePortMapping } from "../../src/model/port-mapping.ts"
@@ -90,7 +90,7 @@ const NF_TABLES: Record<string, () => unknown> = {
   ),
   "source filter, IPv4": () => applySourceFilter(EGRESS),
   "source filter, both families": () => applySourceFilter({ ...EGRESS, ipv6: IPV6 }),
-  tunnel: () => applyInetTable(FILTER_TABLE, filterChains()),
+  tunnel: () => applyHostTable(filterTable()),
   "relay of a guest": () => relay(false),
   "relay of a guest with egress": () => relay(true),
   // The sysctl that follows the rules finds no namespace.

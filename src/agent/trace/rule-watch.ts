@@ -1,5 +1,6 @@
 /** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
 import { shellWord } from "../../base/shell-word.ts"
+import { traceRules, type TransportMark } from "../../kernel/diagnostics.ts"
 import { CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../kernel/firewall/rules.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
@@ -7,8 +8,7 @@ import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { FILTER_TABLE } from "../../kernel/tunnel/filter.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
-import type { NftMatch } from "../../netlink/nft-rules.ts"
-import { NftTrace, type RuleVerdict } from "../../netlink/nft-trace.ts"
+import type { NftTrace, RuleVerdict } from "../../netlink/nft-trace.ts"
 import { identifierOf } from "../../packets/trace-mark.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
 
@@ -34,7 +34,7 @@ export class RuleWatch {
     this.#end = end
     for (const netns of end.netns === null ? [HOST_NAMESPACE] : [HOST_NAMESPACE, end.netns]) {
       try {
-        this.#traces.set(netns, new NftTrace(netns, `ovl-trace-${end.task.token}-${end.role}`, matchesOf(end)))
+        this.#traces.set(netns, traceRules(netns, `ovl-trace-${end.task.token}-${end.role}`, marksOf(end)))
       } catch (error) {
         // On an older kernel the hop is named without its rule.
         if (!(error instanceof LinuxError)) throw error
@@ -60,12 +60,12 @@ export class RuleWatch {
 }
 
 /** Matches a trace's packets, also inside VXLAN: echoes by token, TCP by sequence or acknowledgement number. */
-function matchesOf({ task, tunnelPath }: LocalEnd): NftMatch[][] {
+function marksOf({ task, tunnelPath }: LocalEnd): TransportMark[] {
   const word = Buffer.from(task.token, "hex").readUInt32BE(0)
-  const at = (offset: number, number: number, bytes = 4): NftMatch[] => {
+  const at = (offset: number, number: number, bytes = 4): TransportMark => {
     const value = Buffer.alloc(bytes)
     value.writeUIntBE(number >>> 0, 0, bytes)
-    return [{ field: { base: "transport", offset, bytes }, is: true, value }]
+    return { offset, value }
   }
   const marked = [0, INNER_TRANSPORT_AT[familyOf(task.to)]].flatMap((base) =>
     task.ports ? [at(base + 4, word), at(base + 8, word + 1)] : [at(base + 8, word)],

@@ -130,7 +130,11 @@ const NETFILTER: readonly KernelOption[] = [
     consequence: `VXLAN of other programs on UDP port ${VXLAN_PORT} is dropped unless a member sends it`,
     required: false,
     config: ["NETFILTER_XT_MATCH_BPF"],
-    attempt: rule(4, "filter", `INPUT -p udp -m udp --dport ${VXLAN_PORT} ${vniMatches([1], 4).join("")} -j DROP`),
+    attempt: rule(
+      4,
+      "filter",
+      `INPUT -p udp -m udp --dport ${VXLAN_PORT} ${vniMatches([1], 4)[0]!.iptables!.join(" ")} -j DROP`,
+    ),
   },
   {
     name: "iptables addrtype and DNAT",

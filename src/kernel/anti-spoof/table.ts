@@ -10,19 +10,16 @@ import {
   DELETE_ELEMENT,
   DELETE_TABLE,
   FAMILY_BRIDGE,
-  GET_CHAIN,
   GET_ELEMENT,
-  GET_RULE,
   isUnsupported,
   NEW_ELEMENT,
   NetfilterSocket,
   type NftChange,
   nested,
   text,
-  textOf,
 } from "../../netlink/nfnetlink.ts"
-import { commentText, LIST_ELEMENT, newChain, newTable } from "../../netlink/nft-rules.ts"
-import { newSet } from "../../netlink/nft-sets.ts"
+import { LIST_ELEMENT } from "../../netlink/nft-rules.ts"
+import { hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
 import { antiSpoofChains, elementsOf, SETS, type SetName } from "./rules.ts"
 
 const TABLE = "ovl"
@@ -34,7 +31,7 @@ const SET_NAMES = Object.keys(SETS) as SetName[]
 /** Replaces the table in one transaction. Errors: `guard_refused` if the kernel has no nf_tables for bridges. */
 export function writeAntiSpoofTable(ns: NamespacePath, state: AntiSpoofState): void {
   try {
-    replaceTable(ns, state)
+    replaceTable(ns, tableOf(state), elementChanges(NEW_ELEMENT, state.ports))
   } catch (error) {
     if (!(error instanceof LinuxError)) throw error
     throw new OvlError("guard_refused", `table bridge ovl: ${error.message}`, {
@@ -44,18 +41,8 @@ export function writeAntiSpoofTable(ns: NamespacePath, state: AntiSpoofState): v
   }
 }
 
-function replaceTable(ns: NamespacePath, state: AntiSpoofState): void {
-  NetfilterSocket.use(ns, (socket) => {
-    const changes: NftChange[] = []
-    // A deletion waits for the kernel's readers, so it is only sent if the table exists.
-    if (socket.dump(GET_CHAIN, []).some((chain) => textOf(attributesOf(chain).get(1)) === TABLE)) {
-      changes.push({ type: DELETE_TABLE, attributes: [text(1, TABLE)] })
-    }
-    changes.push(newTable(TABLE))
-    for (const name of SET_NAMES) changes.push(newSet(TABLE, name, SETS[name], changes.length))
-    for (const chain of antiSpoofChains(state)) changes.push(...newChain(TABLE, chain))
-    socket.commit([...changes, ...elementChanges(NEW_ELEMENT, state.ports)])
-  })
+function tableOf(state: AntiSpoofState): Table {
+  return { family: "bridge", name: TABLE, sets: SETS, chains: antiSpoofChains(state) }
 }
 
 /** Removes and adds ports of an existing table. Throws `LinuxError` ENOENT if the table or an element is missing. */
@@ -73,9 +60,7 @@ export function changeAntiSpoofPorts(
 export function antiSpoofTableMatches(ns: NamespacePath, state: AntiSpoofState): boolean {
   if (ns !== HOST_NAMESPACE && !isNamespace(ns)) return false
   return NetfilterSocket.use(ns, (socket) => {
-    const wanted = antiSpoofChains(state).flatMap(({ name, rules }) => rules.map((one) => `${name} ${one.line}`))
-    const found = socket.dump(GET_RULE, [text(1, TABLE)]).flatMap(ruleText)
-    if (wanted.join("\n") !== found.join("\n")) return false
+    if (!hasRules(socket, tableOf(state))) return false
     const elements = new Map<SetName, Set<string>>()
     for (const port of state.ports) {
       for (const [set, key] of elementsOf(port)) {
@@ -108,12 +93,6 @@ function sameElements(socket: NetfilterSocket, set: SetName, wanted: ReadonlySet
 function keyOf(element: Buffer): string {
   const key = attributesOf(element).get(1)
   return (key && attributesOf(key).get(1))?.toString("hex") ?? ""
-}
-
-/** `chain line`; nothing for a rule of another table, since older kernels list a whole family. */
-function ruleText(object: Buffer): string[] {
-  const found = attributesOf(object)
-  return textOf(found.get(1)) === TABLE ? [`${textOf(found.get(2))} ${commentText(found.get(7))}`] : []
 }
 
 function elementChanges(type: number, ports: readonly AntiSpoofPort[]): NftChange[] {

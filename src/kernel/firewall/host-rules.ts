@@ -7,6 +7,7 @@ import { restoreRules, usesNfTables } from "./iptables.ts"
 import { legacyBackend } from "./legacy-backend.ts"
 import { deleteUnusedChain, deleteUnusedTable, nftBackend } from "./nft-backend.ts"
 import { chainText, compareTable, hookPlace, isJumpOf, type TableChange, tableText } from "./restore-text.ts"
+import { toIptables } from "./rule.ts"
 import {
   CHAIN_PREFIX,
   DOCKER_USER_CHAIN,
@@ -205,7 +206,7 @@ function writtenPlaces(key: string, wanted: WantedTable, { chains, jumps }: Inst
     }),
     ...wanted.hooks.map((hook): [string, string] => {
       const jump = jumps.find((each) => isJumpOf(each, hook))
-      return [`${key} ${hookPlace(hook)}`, writtenHash(hook.rule, [jump?.fingerprint ?? ""])]
+      return [`${key} ${hookPlace(hook)}`, writtenHash(toIptables(hook.rule), [jump?.fingerprint ?? ""])]
     }),
   ]
 }

@@ -4,6 +4,8 @@
  */
 import { formatIpv4, networkOf, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import type { Family } from "../../model/addresses/ip.ts"
+import { saddr } from "./matches.ts"
+import { DROP, goto, RETURN, type Rule, rule } from "./rule.ts"
 
 /** Members in one chain of the VXLAN filter; more are divided by prefix. */
 const VXLAN_FILTER_LEAF_MAX = 16
@@ -13,8 +15,8 @@ const ROOT = "OVL-VXLAN"
 const LEVEL_BITS = 3
 
 /** The chains, by name; OVL-VXLAN is where they begin. A member returns, everything else is dropped. */
-export function memberChains(members: readonly string[], family: Family): Map<string, string[]> {
-  const chains = new Map<string, string[]>()
+export function memberChains(members: readonly string[], family: Family): Map<string, Rule[]> {
+  const chains = new Map<string, Rule[]>()
   if (family === 6) {
     chains.set(ROOT, leaf([...members].sort().map((member) => `${member}/128`)))
     return chains
@@ -28,12 +30,12 @@ export function memberChains(members: readonly string[], family: Family): Map<st
   return chains
 }
 
-function leaf(sources: string[]): string[] {
-  return [...sources.map((source) => `-s ${source} -j RETURN`), "-j DROP"]
+function leaf(sources: string[]): Rule[] {
+  return [...sources.map((source) => rule([saddr(source)], RETURN)), rule([], DROP)]
 }
 
 /** `addresses` are sorted and different. A `goto`, unlike a jump, makes RETURN leave the tree. */
-function divide(name: string, addresses: number[], chains: Map<string, string[]>): void {
+function divide(name: string, addresses: number[], chains: Map<string, Rule[]>): void {
   if (addresses.length <= VXLAN_FILTER_LEAF_MAX) {
     chains.set(name, leaf(addresses.map((address) => `${formatIpv4(address)}/32`)))
     return
@@ -46,14 +48,14 @@ function divide(name: string, addresses: number[], chains: Map<string, string[]>
     if (group) group.push(address)
     else groups.set(network, [address])
   }
-  const rules: string[] = []
+  const rules: Rule[] = []
   chains.set(name, rules)
   for (const [network, group] of groups) {
     const child = `${ROOT}-${chains.size}`
-    rules.push(`-s ${formatIpv4(network)}/${prefix} -g ${child}`)
+    rules.push(rule([saddr(`${formatIpv4(network)}/${prefix}`)], goto(child)))
     divide(child, group, chains)
   }
-  rules.push("-j DROP")
+  rules.push(rule([], DROP))
 }
 
 function commonPrefix(a: number, b: number): number {

@@ -3,6 +3,7 @@
  * them. The part of each table takes effect at once, so no packet passes half of it. Pure.
  */
 import { emptyTable, type InstalledJump, type InstalledTable } from "./installed-rules.ts"
+import { toIptables } from "./rule.ts"
 import { type Hook, TABLES, type TableName, USER_CHAIN, type WantedTable } from "./rules.ts"
 
 /** Whether a chain or jump still has the fingerprints that it had after `text` was written. */
@@ -42,7 +43,7 @@ export function compareTable(
     const found = installed.jumps.filter((jump) => isJumpOf(jump, hook))
     const [jump] = found
     const inPlace = jump !== undefined && (hook.at === "first" || jump.isLast)
-    if (found.length === 1 && inPlace && isAsWritten(hookPlace(hook), hook.rule, [jump.fingerprint])) {
+    if (found.length === 1 && inPlace && isAsWritten(hookPlace(hook), toIptables(hook.rule), [jump.fingerprint])) {
       kept.add(jump)
       return false
     }
@@ -81,7 +82,7 @@ export function hookPlace({ chain, target }: Pick<Hook, "chain" | "target">): st
 }
 
 export function chainText(wanted: WantedTable, chain: string): string {
-  return wanted.chains.get(chain)!.join("\n")
+  return wanted.chains.get(chain)!.map(toIptables).join("\n")
 }
 
 /** The part of one table; empty if nothing is to be written. */
@@ -95,8 +96,8 @@ export function tableText(
     `*${name}`,
     // Naming a chain creates it, or removes its rules.
     ...[...chains, ...(createUserChain ? [USER_CHAIN] : [])].map((chain) => `:${chain} - [0:0]`),
-    ...chains.flatMap((chain) => wanted.chains.get(chain)!.map((rule) => `-A ${chain} ${rule}`)),
-    ...hooks.map(({ at, chain, rule }) => `${at === "first" ? "-I" : "-A"} ${chain} ${rule}`),
+    ...chains.flatMap((chain) => wanted.chains.get(chain)!.map((rule) => `-A ${chain} ${toIptables(rule)}`)),
+    ...hooks.map(({ at, chain, rule }) => `${at === "first" ? "-I" : "-A"} ${chain} ${toIptables(rule)}`),
     "COMMIT",
     "",
   ].join("\n")

@@ -5,6 +5,7 @@ import { emptyTable } from "./installed-rules.ts"
 import { tablesOf } from "./legacy-backend.ts"
 import { memberChains } from "./member-chains.ts"
 import { compareTable, tableText } from "./restore-text.ts"
+import { DROP, type Rule, toIptables } from "./rule.ts"
 import { TABLES, wantedTables } from "./rules.ts"
 
 const STATE: FirewallState = {
@@ -150,11 +151,11 @@ describe("iptables rules", () => {
   test("IPv6 rules exist only with an IPv6 VTEP", () => {
     expect(wantedTables(STATE, 6, false).filter.chains.size).toBe(0)
     const mixed = { ...STATE, vxlan: { port: 4789, vnis: [256], members: ["192.168.1.51", "fd00::2"] } }
-    expect(wantedTables(mixed, 6, false).filter.chains.get("OVL-VXLAN")).toEqual([
+    expect(wantedTables(mixed, 6, false).filter.chains.get("OVL-VXLAN")?.map(toIptables)).toEqual([
       "-s fd00::2/128 -j RETURN",
       "-j DROP",
     ])
-    expect(wantedTables(mixed, 4, false).filter.chains.get("OVL-VXLAN")).toEqual([
+    expect(wantedTables(mixed, 4, false).filter.chains.get("OVL-VXLAN")?.map(toIptables)).toEqual([
       "-s 192.168.1.51/32 -j RETURN",
       "-j DROP",
     ])
@@ -162,12 +163,12 @@ describe("iptables rules", () => {
 })
 
 /** Evaluates the chains as the kernel does. Returns the number of evaluated rules, or null if the packet is dropped. */
-function pass(chains: ReadonlyMap<string, readonly string[]>, source: string): number | null {
+function pass(chains: ReadonlyMap<string, readonly Rule[]>, source: string): number | null {
   const number = (address: string) => address.split(".").reduce((sum, octet) => sum * 256 + Number(octet), 0)
   let chain = "OVL-VXLAN"
   for (let looked = 0; ; ) {
     let next = ""
-    for (const rule of chains.get(chain) ?? []) {
+    for (const rule of chains.get(chain)?.map(toIptables) ?? []) {
       looked++
       const [, network = "0.0.0.0", prefix = "0"] = /-s (\S+)\/(\d+)/.exec(rule) ?? []
       const size = 2 ** (32 - Number(prefix))
@@ -203,6 +204,6 @@ describe("the list of members", () => {
   })
 
   test("no members: nothing passes", () => {
-    expect(memberChains([], 4)).toEqual(new Map([["OVL-VXLAN", ["-j DROP"]]]))
+    expect(memberChains([], 4)).toEqual(new Map([["OVL-VXLAN", [{ matches: [], action: DROP }]]]))
   })
 })

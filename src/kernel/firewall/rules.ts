@@ -1,8 +1,7 @@
 /**
- * The host's iptables rules as text: ovl's chains with their rules, and the jumps to them from other chains. All chains
+ * The host's iptables rules: ovl's chains with their rules, and the jumps to them from other chains. All chains
  * are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
-import { assert } from "../../base/assert.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import {
   EGRESS_BRIDGE_NAME,
@@ -12,8 +11,37 @@ import {
   type PublishedPort,
   type ReplyTable,
 } from "../../model/dataplane.ts"
+import {
+  ctMark,
+  ctState,
+  daddr,
+  dport,
+  ICMP,
+  icmpType,
+  iif,
+  IS_BRIDGED,
+  not,
+  oif,
+  saddr,
+  TO_THIS_HOST,
+} from "./matches.ts"
 import { REPLY_MARK_MASK, replyMarks } from "./reply-marks.ts"
 import { memberChains } from "./member-chains.ts"
+import {
+  ACCEPT,
+  dnat,
+  dnatRange,
+  DROP,
+  jump,
+  MASQUERADE,
+  type Match,
+  restoreMark,
+  RETURN,
+  type Rule,
+  rule,
+  setConnectionMark,
+  snat,
+} from "./rule.ts"
 import { vniMatches } from "./vni-match.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 
@@ -30,21 +58,21 @@ export const DOCKER_USER_CHAIN = "DOCKER-USER"
 export interface Hook {
   chain: string
   target: string
-  /** Without `-A <chain>`. */
-  rule: string
+  rule: Rule
   /** Where to add it. Others may insert rules before a `first` one later; a `last` one must stay the last rule. */
   at: "first" | "last"
 }
 
 export interface WantedTable {
-  /** Rules by chain, without `-A <chain>`. */
-  chains: ReadonlyMap<string, readonly string[]>
+  chains: ReadonlyMap<string, readonly Rule[]>
   hooks: readonly Hook[]
   /** OVL-USER must exist, with any rules. */
   userChain: boolean
 }
 
 const EMPTY_TABLE: WantedTable = { chains: new Map(), hooks: [], userChain: false }
+const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
+const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
 
 /** The rules of one family. IPv6 rules exist only if a VTEP or the egress bridge has an IPv6 address. */
 export function wantedTables(
@@ -75,7 +103,7 @@ interface EgressRules {
   subnet: string
   sources: readonly EgressSource[]
   /** Conditions of forwarded packets that are dropped unless an earlier rule accepts them. */
-  guards: readonly string[]
+  guards: readonly Match[][]
   /** Devices whose packets are exempt from `guards`, in both directions. */
   unguarded: readonly string[]
   vxlanPort: number
@@ -88,14 +116,14 @@ function egressOf(state: FirewallState["egress"], family: Family): EgressRules |
   const { vxlanPort, ipv6 } = state
   const published = portsOfFamily(state.published, family)
   if (family === 4) {
-    const guards = state.guarded.map((device) => `-i ${device}`)
+    const guards = state.guarded.map((device) => [iif(device)])
     const { subnet, sources = [], replies = [] } = state
     return { family, subnet, sources, guards, unguarded: [], vxlanPort, published, replies }
   }
   if (!ipv6) return null
   // IPv6 forwarding has one switch for all devices. Bridged packets did not need it before, and still must pass.
-  const routed = ipv6.bridgesFiltered ? " -m physdev ! --physdev-is-bridged" : ""
-  const guards = ipv6.guarded ? [`! -i ${EGRESS_BRIDGE_NAME}${routed}`] : []
+  const routed = ipv6.bridgesFiltered ? [not(IS_BRIDGED)] : []
+  const guards = ipv6.guarded ? [[not(FROM_BRIDGE), ...routed]] : []
   const { subnet, unguarded = [] } = ipv6
   return { family, subnet, sources: [], guards, unguarded, vxlanPort, published, replies: [] }
 }
@@ -106,10 +134,10 @@ function egressOf(state: FirewallState["egress"], family: Family): EgressRules |
  */
 function rawTable(egress: EgressRules | null): WantedTable {
   if (egress === null || egress.family === 6) return EMPTY_TABLE
-  const rule = `-d 127.0.0.0/8 ! -i lo ${comment("127.0.0.1 only from this host")} -j DROP`
+  const guard = rule([daddr("127.0.0.0/8"), not(iif("lo"))], DROP, "127.0.0.1 only from this host")
   return {
-    chains: new Map([["OVL-PREROUTING", [rule]]]),
-    hooks: [jump("PREROUTING", "OVL-PREROUTING", "first")],
+    chains: new Map([["OVL-PREROUTING", [guard]]]),
+    hooks: [hook("PREROUTING", "OVL-PREROUTING", "first")],
     userChain: false,
   }
 }
@@ -117,22 +145,17 @@ function rawTable(egress: EgressRules | null): WantedTable {
 /** Marks connections by the uplink that they came in by, and their replies (`reply-routes.ts`). */
 function mangleTable(egress: EgressRules | null): WantedTable {
   if (egress === null || egress.replies.length === 0) return EMPTY_TABLE
-  const mask = `0x${REPLY_MARK_MASK.toString(16)}`
-  const marks = replyMarks(egress.replies).map(
-    ({ address, mark }) =>
-      `-d ${address}/32 ! -i ${EGRESS_BRIDGE_NAME} -m conntrack --ctstate NEW ${comment("connections by this uplink")} -j CONNMARK --set-xmark 0x${mark.toString(16)}/${mask}`,
-  )
-  const restore = `-i ${EGRESS_BRIDGE_NAME} -m connmark ! --mark 0x0/${mask} ${comment("replies by the same uplink")} -j CONNMARK --restore-mark --nfmask ${mask} --ctmask ${mask}`
+  const marks = replyMarks(egress.replies).map(({ address, mark }) => {
+    const matches = [daddr(`${address}/32`), not(FROM_BRIDGE), ctState("NEW")]
+    return rule(matches, setConnectionMark(mark, REPLY_MARK_MASK), "connections by this uplink")
+  })
+  const isMarked = not(ctMark(0, REPLY_MARK_MASK))
+  const restore = rule([FROM_BRIDGE, isMarked], restoreMark(REPLY_MARK_MASK), "replies by the same uplink")
   return {
     chains: new Map([["OVL-REPLIES", [...marks, restore]]]),
-    hooks: [jump("PREROUTING", "OVL-REPLIES", "first")],
+    hooks: [hook("PREROUTING", "OVL-REPLIES", "first")],
     userChain: false,
   }
-}
-
-const REDIRECT: Record<Family, string> = {
-  4: "-p icmp -m icmp --icmp-type 5",
-  6: "-p ipv6-icmp -m icmp6 --icmpv6-type 137",
 }
 
 function filterTable(
@@ -141,45 +164,44 @@ function filterTable(
   family: Family,
   hasDockerUser: boolean,
 ): WantedTable {
-  const chains = new Map<string, readonly string[]>()
+  const chains = new Map<string, readonly Rule[]>()
   chains.set("OVL-INPUT", inputRules(vxlan, egress, family))
   if (vxlan) for (const [name, rules] of memberChains(vxlan.members, family)) chains.set(name, rules)
-  const hooks: Hook[] = [jump("INPUT", "OVL-INPUT", "first")]
+  const hooks: Hook[] = [hook("INPUT", "OVL-INPUT", "first")]
   if (egress) {
     chains.set("OVL-FORWARD", forwardRules(egress))
-    hooks.push(jump("FORWARD", "OVL-FORWARD", "first"))
+    hooks.push(hook("FORWARD", "OVL-FORWARD", "first"))
     if (egress.published.length > 0) {
-      chains.set("OVL-OUTPUT", [
-        `-o ${EGRESS_BRIDGE_NAME} ${REDIRECT[family]} ${comment("no ICMP redirects to workloads")} -j DROP`,
-      ])
-      hooks.push(jump("OUTPUT", "OVL-OUTPUT", "first"))
+      const redirect = icmpType(family, ICMP[family].redirect)
+      chains.set("OVL-OUTPUT", [rule([TO_BRIDGE, redirect], DROP, "no ICMP redirects to workloads")])
+      hooks.push(hook("OUTPUT", "OVL-OUTPUT", "first"))
     }
-    if (hasDockerUser) hooks.push(jump(DOCKER_USER_CHAIN, "OVL-FORWARD", "first"))
+    if (hasDockerUser) hooks.push(hook(DOCKER_USER_CHAIN, "OVL-FORWARD", "first"))
     if (egress.guards.length > 0) {
       chains.set("OVL-GUARD", guardRules(egress))
-      hooks.push(jump("FORWARD", "OVL-GUARD", "last"))
+      hooks.push(hook("FORWARD", "OVL-GUARD", "last"))
     }
   }
   return { chains, hooks, userChain: egress !== null }
 }
 
 /** Other programs may accept their packets in a table of their own, or rely on the policy; a DROP here would override both. */
-function guardRules({ guards, unguarded }: EgressRules): string[] {
-  const exempt = unguarded.flatMap((device) => [`-i ${device}`, `-o ${device}`])
+function guardRules({ guards, unguarded }: EgressRules): Rule[] {
+  const exempt = unguarded.flatMap((device) => [iif(device), oif(device)])
   return [
-    ...exempt.map((condition) => `${condition} ${comment("device of another program")} -j RETURN`),
-    ...guards.map((condition) => `${condition} ${comment("forwarding for workloads only")} -j DROP`),
+    ...exempt.map((match) => rule([match], RETURN, "device of another program")),
+    ...guards.map((matches) => rule(matches, DROP, "forwarding for workloads only")),
   ]
 }
 
 /** WireGuard has authenticated what leaves its devices, so it passes the member list and a policy of DROP. */
 function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
-  const devices = `${TUNNEL_DEVICE}+`
-  const input = [`-i ${devices} ${comment("from the tunnel")} -j ACCEPT`, ...(chains.get("OVL-INPUT") ?? [])]
-  const relay = [`-i ${devices} -o ${devices} ${comment("relay between nodes behind NAT")} -j ACCEPT`]
+  const devices = { prefix: TUNNEL_DEVICE }
+  const input = [rule([iif(devices)], ACCEPT, "from the tunnel"), ...(chains.get("OVL-INPUT") ?? [])]
+  const relay = [rule([iif(devices), oif(devices)], ACCEPT, "relay between nodes behind NAT")]
   return {
     chains: new Map([...chains, ["OVL-INPUT", input], ["OVL-RELAY", relay]]),
-    hooks: [...hooks, jump("FORWARD", "OVL-RELAY", "first")],
+    hooks: [...hooks, hook("FORWARD", "OVL-RELAY", "first")],
     userChain,
   }
 }
@@ -187,20 +209,21 @@ function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
 function natTable(egress: EgressRules | null, hasTunnel: boolean): WantedTable {
   if (egress === null) return EMPTY_TABLE
   // Matches workload addresses only, so never the overlay's outer packets.
-  const out = `-s ${egress.subnet} ! -o ${EGRESS_BRIDGE_NAME} ${comment("source NAT")} -j MASQUERADE`
+  const fromWorkload = saddr(egress.subnet)
+  const out = rule([fromWorkload, not(TO_BRIDGE)], MASQUERADE, "source NAT")
   const sources = egress.sources.map(({ device, dst, address }) => {
-    const to = dst === null ? "" : `-d ${dst} `
-    return `-s ${egress.subnet} ${to}-o ${device} ${comment("source NAT to the address of this host")} -j SNAT --to-source ${address}`
+    const matches = [fromWorkload, ...(dst === null ? [] : [daddr(dst)]), oif(device)]
+    return rule(matches, snat(address), "source NAT to the address of this host")
   })
-  const hooks = [jump("POSTROUTING", SOURCE_NAT_CHAIN, "first")]
+  const hooks = [hook("POSTROUTING", SOURCE_NAT_CHAIN, "first")]
   const chains = new Map([[SOURCE_NAT_CHAIN, [...sources, out, ...returnRules(egress)]]])
   if (egress.published.length > 0) {
-    const reserved = `-p udp -m udp --dport ${TUNNEL_PORT}:${HELLO_PORT} ${comment("ports of the tunnel")} -j RETURN`
+    const reserved = rule([dport("udp", TUNNEL_PORT, HELLO_PORT)], RETURN, "ports of the tunnel")
     chains.set("OVL-PORTS", [...(hasTunnel ? [reserved] : []), ...egress.published.map(publishRule)])
     // The kernel would drop replies to ::1.
-    const local = egress.family === 6 ? "! -d ::1/128 " : ""
+    const local = egress.family === 6 ? [not(daddr("::1/128"))] : []
     for (const chain of ["PREROUTING", "OUTPUT"])
-      hooks.push(jump(chain, "OVL-PORTS", "first", `${local}-m addrtype --dst-type LOCAL `))
+      hooks.push(hook(chain, "OVL-PORTS", "first", [...local, TO_THIS_HOST]))
   }
   return { chains, hooks, userChain: false }
 }
@@ -209,51 +232,44 @@ function natTable(egress: EgressRules | null, hasTunnel: boolean): WantedTable {
  * Workloads see the client's address of connections to published ports, except for clients that their reply would not
  * reach through the bridge: these get the bridge's address.
  */
-function returnRules(egress: EgressRules): string[] {
-  if (egress.published.length === 0) return []
-  const to = `-o ${EGRESS_BRIDGE_NAME}`
+function returnRules({ family, subnet, published }: EgressRules): Rule[] {
+  if (published.length === 0) return []
+  const fromHost = rule([saddr("127.0.0.0/8"), TO_BRIDGE], MASQUERADE, "from this host to a published port")
   return [
-    ...(egress.family === 4
-      ? [`-s 127.0.0.0/8 ${to} ${comment("from this host to a published port")} -j MASQUERADE`]
-      : []),
-    `-s ${egress.subnet} ${to} -m conntrack --ctstate DNAT ${comment("from a workload to a published port")} -j MASQUERADE`,
+    ...(family === 4 ? [fromHost] : []),
+    rule([saddr(subnet), TO_BRIDGE, ctState("DNAT")], MASQUERADE, "from a workload to a published port"),
   ]
 }
 
-function publishRule({ protocol, address, hostPort, port, count, to }: PublishedPort): string {
-  const where = address === null ? "" : `-d ${address}/${address.includes(":") ? 128 : 32} `
-  const host = to.includes(":") ? `[${to}]` : to
-  const [hostLast, last] = [hostPort + count - 1, port + count - 1]
-  const hostPorts = count === 1 ? String(hostPort) : `${hostPort}:${hostLast}`
-  const destination = count === 1 ? `${host}:${port}` : port === hostPort ? to : `${host}:${port}-${last}/${hostPort}`
-  return `${where}-p ${protocol} -m ${protocol} --dport ${hostPorts} ${comment("published")} -j DNAT --to-destination ${destination}`
+function publishRule({ protocol, address, hostPort, port, count, to }: PublishedPort): Rule {
+  const where = address === null ? [] : [daddr(`${address}/${address.includes(":") ? 128 : 32}`)]
+  const ofRange = () => (port === hostPort ? dnat(to) : dnatRange(to, [port, port + count - 1], hostPort))
+  const action = count === 1 ? dnat(to, port) : ofRange()
+  return rule([...where, dport(protocol, hostPort, hostPort + count - 1)], action, "published")
 }
 
-/** Neighbour solicitation and advertisement (RFC 4861). The anti-spoof rules check their addresses. */
-const NEIGHBOUR_DISCOVERY = [135, 136]
+/** The anti-spoof rules check the addresses in these messages. */
+const NEIGHBOUR_DISCOVERY = [ICMP[6].neighbourSolicit, ICMP[6].neighbourAdvert].map((type) =>
+  rule([FROM_BRIDGE, icmpType(6, type)], ACCEPT, "neighbour discovery of the gateway"),
+)
 
-function neighbourRule(from: string, type: number): string {
-  return `${from} -p ipv6-icmp -m icmp6 --icmpv6-type ${type} ${comment("neighbour discovery of the gateway")} -j ACCEPT`
-}
-
-function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Family): string[] {
-  const from = `-i ${EGRESS_BRIDGE_NAME}`
-  const rules: string[] = []
+function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Family): Rule[] {
+  const rules: Rule[] = []
   // Before the member list, since a workload can use a member's address as source.
-  if (egress) rules.push(`${from} ${udpTo(egress.vxlanPort)} ${comment("no VXLAN from workloads")} -j DROP`)
+  if (egress) rules.push(rule([FROM_BRIDGE, dport("udp", egress.vxlanPort)], DROP, "no VXLAN from workloads"))
   if (vxlan) {
-    const toMembers = `${comment("VXLAN only from members")} -j OVL-VXLAN`
-    if (vxlan.vnis === null) rules.push(`${udpTo(vxlan.port)} ${toMembers}`)
-    else for (const match of vniMatches(vxlan.vnis, family)) rules.push(`${udpTo(vxlan.port)} ${match} ${toMembers}`)
+    const conditions = vxlan.vnis === null ? [[]] : vniMatches(vxlan.vnis, family).map((match) => [match])
+    for (const vnis of conditions)
+      rules.push(rule([dport("udp", vxlan.port), ...vnis], jump("OVL-VXLAN"), "VXLAN only from members"))
   }
   if (!egress) return rules
   return [
     ...rules,
-    ...(egress.family === 6 ? NEIGHBOUR_DISCOVERY.map((type) => neighbourRule(from, type)) : []),
-    `! -s ${egress.subnet} ${from} ${comment("no spoofed source address")} -j DROP`,
-    `${from} -m conntrack --ctstate RELATED,ESTABLISHED ${comment("replies to this host")} -j RETURN`,
-    `${from} ${comment("rules of the administrator")} -j ${USER_CHAIN}`,
-    `${from} ${comment("this host is closed to workloads")} -j DROP`,
+    ...(egress.family === 6 ? NEIGHBOUR_DISCOVERY : []),
+    rule([not(saddr(egress.subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
+    rule([FROM_BRIDGE, ctState("RELATED", "ESTABLISHED")], RETURN, "replies to this host"),
+    rule([FROM_BRIDGE], jump(USER_CHAIN), "rules of the administrator"),
+    rule([FROM_BRIDGE], DROP, "this host is closed to workloads"),
   ]
 }
 
@@ -262,33 +278,21 @@ function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Fam
  * with this node's address, and other nodes would accept it. An INVALID packet, such as the FIN of a connection that the
  * kernel has forgotten, would leave without source NAT.
  */
-function forwardRules(egress: EgressRules): string[] {
-  const from = `-i ${EGRESS_BRIDGE_NAME}`
-  const to = `-o ${EGRESS_BRIDGE_NAME}`
+function forwardRules({ subnet, vxlanPort, published }: EgressRules): Rule[] {
   return [
-    `${from} ${udpTo(egress.vxlanPort)} ${comment("no VXLAN from workloads")} -j DROP`,
-    `! -s ${egress.subnet} ${from} ${comment("no spoofed source address")} -j DROP`,
-    `${from} -m conntrack --ctstate INVALID ${comment("untracked, without source NAT")} -j DROP`,
-    `${from} -j ${USER_CHAIN}`,
-    `${to} -j ${USER_CHAIN}`,
-    ...(egress.published.length === 0 ? [] : [`${to} -m conntrack --ctstate DNAT ${comment("published")} -j ACCEPT`]),
-    `${from} ${to} ${comment("workloads are isolated")} -j DROP`,
-    `${to} -m conntrack --ctstate RELATED,ESTABLISHED ${comment("replies")} -j ACCEPT`,
-    `${to} ${comment("no new connections from outside")} -j DROP`,
-    `${from} ${comment("to the outside")} -j ACCEPT`,
+    rule([FROM_BRIDGE, dport("udp", vxlanPort)], DROP, "no VXLAN from workloads"),
+    rule([not(saddr(subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
+    rule([FROM_BRIDGE, ctState("INVALID")], DROP, "untracked, without source NAT"),
+    rule([FROM_BRIDGE], jump(USER_CHAIN)),
+    rule([TO_BRIDGE], jump(USER_CHAIN)),
+    ...(published.length === 0 ? [] : [rule([TO_BRIDGE, ctState("DNAT")], ACCEPT, "published")]),
+    rule([FROM_BRIDGE, TO_BRIDGE], DROP, "workloads are isolated"),
+    rule([TO_BRIDGE, ctState("RELATED", "ESTABLISHED")], ACCEPT, "replies"),
+    rule([TO_BRIDGE], DROP, "no new connections from outside"),
+    rule([FROM_BRIDGE], ACCEPT, "to the outside"),
   ]
 }
 
-function udpTo(port: number): string {
-  return `-p udp -m udp --dport ${port}`
-}
-
-function jump(chain: string, target: string, at: "first" | "last", condition = ""): Hook {
-  return { chain, target, rule: `${condition}-m comment --comment "ovl: overlay networks" -j ${target}`, at }
-}
-
-/** A comment with ovl's prefix, in `iptables-restore` form. */
-function comment(text: string): string {
-  assert(!/['"\\]/.test(text), `a quote in the comment ${text}`)
-  return `-m comment --comment "ovl: ${text}"`
+function hook(chain: string, target: string, at: Hook["at"], matches: readonly Match[] = []): Hook {
+  return { chain, target, rule: rule(matches, jump(target), "overlay networks"), at }
 }

@@ -1,5 +1,7 @@
 import { expect, test } from "bun:test"
-import { vniMatches } from "./vni-match.ts"
+import { vniMatches as matchesOf } from "./vni-match.ts"
+
+const vniMatches = (vnis: number[], family: 4 | 6) => matchesOf(vnis, family).map(({ iptables }) => iptables!.join(" "))
 
 /** Runs the classic BPF program of a match on an IPv4 packet with this VNI. */
 function accepts(match: string, vni: number): boolean {

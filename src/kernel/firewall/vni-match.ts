@@ -3,6 +3,7 @@
  * classic BPF program (socket(7)) gets the packet from its IP header on.
  */
 import type { Family } from "../../model/addresses/ip.ts"
+import type { Match } from "./rule.ts"
 
 /** struct xt_bpf_info holds 64 instructions: the prologue, two for each range, and two results. */
 const RANGES_PER_PROGRAM_MAX = 29
@@ -17,12 +18,15 @@ type Range = [first: number, last: number]
 
 export const VNI_MATCH = "-m bpf"
 
-/** The conditions of rules that together match these VNIs, in `iptables-restore` form. */
-export function vniMatches(vnis: readonly number[], family: Family): string[] {
+/** The conditions of rules that together match these VNIs. */
+export function vniMatches(vnis: readonly number[], family: Family): Match[] {
   const ranges = rangesOf(vnis)
-  const matches: string[] = []
-  for (let from = 0; from < ranges.length; from += RANGES_PER_PROGRAM_MAX)
-    matches.push(`${VNI_MATCH} --bytecode "${program(ranges.slice(from, from + RANGES_PER_PROGRAM_MAX), family)}"`)
+  const matches: Match[] = []
+  for (let from = 0; from < ranges.length; from += RANGES_PER_PROGRAM_MAX) {
+    const part = ranges.slice(from, from + RANGES_PER_PROGRAM_MAX)
+    const list = `{ ${part.map((range) => range.join("-")).join(", ")} }`
+    matches.push({ text: ["vxlan vni", list], iptables: [VNI_MATCH, `--bytecode "${program(part, family)}"`] })
+  }
   return matches
 }
 

@@ -3,28 +3,15 @@
  * and that of the egress interface, in both directions. The host's rules for egress and published ports apply unchanged.
  */
 import { withNamespace } from "../../linux/namespaces.ts"
-import { bareIp, type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { guestAddresses, type GuestState, relayNamespace } from "../../model/guest.ts"
-import { addr, type NetlinkSocket, neigh, route, rule } from "../../netlink/index.ts"
-import {
-  FAMILY_INET,
-  FAMILY_IPV4,
-  FAMILY_IPV6,
-  GET_RULE,
-  NetfilterSocket,
-  attributesOf,
-  text,
-} from "../../netlink/nfnetlink.ts"
-import {
-  commentText,
-  deviceNameBytes,
-  type NftChain,
-  IP_PRIORITY,
-  metaIs,
-  type NftRule,
-  replaceTable,
-} from "../../netlink/nft-rules.ts"
-import { PROTOCOL, routerAddress } from "../../packets/dhcp/frames.ts"
+import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
+import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { routerAddress } from "../../packets/dhcp/frames.ts"
+import { iif, l4proto, oif } from "../firewall/matches.ts"
+import { type Chain, hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
+import { dnat, DROP, MASQUERADE, rule } from "../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
 
 /** The relay's interface towards the guest. It has the gateway's MAC. */
@@ -84,13 +71,13 @@ function routingRules(socket: NetlinkSocket, family: Family, device: string): Gu
     { family, priority: 1, table: GUEST_TABLE, device },
     { family, priority: 2, table: LOCAL_TABLE },
   ]
-  const has = (priority: number) => rule.list(socket, family).some((each) => each.priority === priority)
+  const has = (priority: number) => ipRule.list(socket, family).some((each) => each.priority === priority)
   return {
     name: `IPv${family} routing rules`,
     isCorrect: () => !has(0) && wanted.every(({ priority }) => has(priority)),
     write: () => {
-      for (const each of wanted) if (!has(each.priority)) rule.add(socket, each)
-      if (has(0)) rule.del(socket, { family, priority: 0, table: LOCAL_TABLE })
+      for (const each of wanted) if (!has(each.priority)) ipRule.add(socket, each)
+      if (has(0)) ipRule.del(socket, { family, priority: 0, table: LOCAL_TABLE })
     },
   }
 }
@@ -117,51 +104,29 @@ function firewall(state: GuestState, routed: readonly string[]): GuestObject {
     ...filterChains(state.overlayDevice),
     ...(routed.length > 0 ? natChains(state.egressDevice!, routed) : []),
   ]
+  const table: Table = { family: "inet", name: NFT_TABLE, chains }
   return {
     name: `table inet ${NFT_TABLE}`,
-    isCorrect: () => {
-      const found = NetfilterSocket.use(ns, (socket) => socket.dump(GET_RULE, [text(1, NFT_TABLE)], FAMILY_INET))
-      const wanted = chains.flatMap(({ rules }) => rules.map(({ line }) => line))
-      return found.map((each) => commentText(attributesOf(each).get(7))).join() === wanted.join()
-    },
-    write: () => NetfilterSocket.use(ns, (socket) => socket.commit(replaceTable(NFT_TABLE, chains), FAMILY_INET)),
+    isCorrect: () => NetfilterSocket.use(ns, (socket) => hasRules(socket, table)),
+    write: () => replaceTable(ns, table),
   }
 }
 
 /** The relay must not reset the guest's connections while a filter is missing, nor route for the overlay. */
-function filterChains(overlay: string): NftChain[] {
-  const input = (["tcp", "udp"] as const).map(
-    (name): NftRule => ({ line: `${name} drop`, matches: [metaIs("l4proto", [PROTOCOL[name]])], verdict: "drop" }),
-  )
-  const forward = (["iifname", "oifname"] as const).map(
-    (key): NftRule => ({
-      line: `${key} ${overlay} drop`,
-      matches: [metaIs(key, deviceNameBytes(overlay))],
-      verdict: "drop",
-    }),
-  )
+function filterChains(overlay: string): Chain[] {
+  const input = (["tcp", "udp"] as const).map((name) => rule([l4proto(name)], DROP, `${name} drop`))
+  const forward = [rule([iif(overlay)], DROP), rule([oif(overlay)], DROP)]
   return [
     { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
     { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
   ]
 }
 
-function natChains(egress: string, addresses: readonly string[]): NftChain[] {
-  const device = deviceNameBytes(egress)
-  const inward = addresses.map(
-    (address): NftRule => ({
-      line: `iifname ${egress} dnat to ${address}`,
-      matches: [metaIs("iifname", device), metaIs("nfproto", [familyOf(address) === 4 ? FAMILY_IPV4 : FAMILY_IPV6])],
-      verdict: { dnat: ipBytes(address) },
-    }),
-  )
-  const outward: NftRule = {
-    line: `oifname ${egress} masquerade`,
-    matches: [metaIs("oifname", device)],
-    verdict: "masquerade",
-  }
+function natChains(egress: string, addresses: readonly string[]): Chain[] {
+  const inward = addresses.map((address) => rule([iif(egress)], dnat(address)))
+  const outward = [rule([oif(egress)], MASQUERADE)]
   return [
     { name: "inward", type: "nat", hook: "prerouting", priority: IP_PRIORITY.dnat, rules: inward },
-    { name: "outward", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: [outward] },
+    { name: "outward", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: outward },
   ]
 }

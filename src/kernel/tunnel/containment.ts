@@ -6,8 +6,8 @@ import { OvlError } from "../../base/errors.ts"
 import { STANDBY_DEVICE, TUNNEL_DEVICE, TUNNEL_RANGE } from "../../model/tunnel/addresses.ts"
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 import { link, type NetlinkSocket, route, rule } from "../../netlink/index.ts"
-import { applyInetTable } from "../firewall/inet-table.ts"
-import { FILTER_TABLE, filterChains } from "./filter.ts"
+import { applyHostTable } from "../firewall/nft-table.ts"
+import { FILTER_TABLE, filterTable } from "./filter.ts"
 import { removeDevice } from "./wireguard.ts"
 import { removeSocket } from "./wireguard-go.ts"
 
@@ -34,7 +34,7 @@ export function ensureContainment(host: NetlinkSocket): string[] {
     rule.add(host, RULE)
     written.push(NAMES.rule)
   }
-  const changed = applyInetTable(FILTER_TABLE, filterChains())
+  const changed = applyHostTable(filterTable())
   if (changed === null)
     throw new OvlError("tunnel_failed", `cannot create ${NAMES.filter}: not supported by this kernel`, {
       hint: "use a kernel with CONFIG_NF_TABLES_INET",
@@ -48,7 +48,7 @@ export function removeTunnel(host: NetlinkSocket): string[] {
   // A killed wireguard-go leaves its socket. Without device and route, a socket is that of another namespace's daemon.
   if (removed.length > 0 || hasRoute(host))
     for (const name of DEVICES) if (link.get(host, name) === null) removeSocket(name)
-  if (applyInetTable(FILTER_TABLE, [])) removed.push(NAMES.filter)
+  if (applyHostTable({ ...filterTable(), chains: [] })) removed.push(NAMES.filter)
   if (rule.list(host, 4).some(isOwnRule)) {
     rule.del(host, RULE)
     removed.push(NAMES.rule)

@@ -1,0 +1,137 @@
+/** The matches of firewall rules, named as in nft(8). A new match is one more function here. Pure. */
+import { assert } from "../../base/assert.ts"
+import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
+import { deviceNameBytes, equals, type Field, inRange, inSet } from "../../netlink/nft-rules.ts"
+import { PROTOCOL } from "../../packets/dhcp/frames.ts"
+import { type Bytes, uint16 } from "../../packets/fields.ts"
+import { ETHER_TYPE, hex, type Match, type Network } from "./rule.ts"
+
+export const ADDRESS_FIELDS = {
+  saddr: { 4: { base: "network", offset: 12, bytes: 4 }, 6: { base: "network", offset: 8, bytes: 16 } },
+  daddr: { 4: { base: "network", offset: 16, bytes: 4 }, 6: { base: "network", offset: 24, bytes: 16 } },
+} as const
+const DESTINATION_PORT: Field = { base: "transport", offset: 2, bytes: 2 }
+const ICMP_TYPE: Field = { base: "transport", offset: 0, bytes: 1 }
+
+/** RFC 792, RFC 4443, RFC 4861 and RFC 3810. */
+export const ICMP = {
+  4: { redirect: 5, echo: 8 },
+  6: { echo: 128, routerAdvert: 134, neighbourSolicit: 135, neighbourAdvert: 136, redirect: 137, listenerReport: 143 },
+} as const
+
+/** The packet must still be of the protocol that the match reads: `not(dport("udp", 53))` matches only UDP. */
+export function not(match: Match): Match {
+  return { ...match, not: !match.not }
+}
+
+/** A device's name, or all names with a prefix. */
+type Devices = string | { prefix: string }
+
+export const iif = (devices: Devices) => device("iifname", "-i", devices)
+export const oif = (devices: Devices) => device("oifname", "-o", devices)
+
+function device(meta: "iifname" | "oifname", option: string, devices: Devices): Match {
+  const isName = typeof devices === "string"
+  return {
+    text: [meta, isName ? devices : `${devices.prefix}*`],
+    iptables: ["", `${option} ${isName ? devices : `${devices.prefix}+`}`],
+    // A name without its terminating zero matches as a prefix.
+    netlink: (not) => equals({ meta }, isName ? deviceNameBytes(devices) : Buffer.from(devices.prefix), not),
+  }
+}
+
+/** Each takes an address or a subnet. */
+export const saddr = (addresses: string) => address("saddr", "-s", addresses)
+export const daddr = (addresses: string) => address("daddr", "-d", addresses)
+
+function address(which: keyof typeof ADDRESS_FIELDS, option: string, addresses: string): Match {
+  const family = familyOf(addresses)
+  const field = ADDRESS_FIELDS[which][family]
+  const netlink = (not: boolean) => {
+    if (!addresses.includes("/")) return equals(field, ipBytes(addresses), not)
+    const subnet = parseSubnet(addresses)
+    const bytesOf = (value: bigint) => ipBytes(formatIp({ family, value }))
+    return inRange(field, bytesOf(subnet.address), bytesOf(lastAddress(subnet)), not)
+  }
+  const selector = `${family === 4 ? "ip" : "ip6"} ${which}`
+  return { text: [selector, addresses], iptables: ["", `${option} ${addresses}`], netlink, network: family }
+}
+
+/** Only tests the protocol, in the way of the table's family. To negate that, use `etherType`. */
+export function network(protocol: Network): Match {
+  const netlink = (not: boolean) => {
+    assert(!not, "network() cannot be negated")
+    return []
+  }
+  return { text: ["meta protocol", { 4: "ip", 6: "ip6", arp: "arp" }[protocol]], netlink, network: protocol }
+}
+
+export function etherType(type: number): Match {
+  return { text: ["ether type", hex(type)], netlink: (not) => equals(ETHER_TYPE, uint16(type), not) }
+}
+
+export function l4proto(name: keyof typeof PROTOCOL): Match {
+  return { text: ["meta l4proto", name.replace("icmp6", "ipv6-icmp")], netlink: (not) => isProtocol(name, not) }
+}
+
+function isProtocol(name: keyof typeof PROTOCOL, not = false) {
+  return equals({ meta: "l4proto" }, [PROTOCOL[name]], not)
+}
+
+export function dport(protocol: "tcp" | "udp", first: number, last = first): Match {
+  const ports = (separator: string) => (first === last ? `${first}` : `${first}${separator}${last}`)
+  return {
+    text: [`${protocol} dport`, ports("-")],
+    iptables: [`-p ${protocol} -m ${protocol}`, `--dport ${ports(":")}`],
+    netlink: (not) => [
+      ...isProtocol(protocol),
+      // nft(8) prints a range of one port, but refuses to load it again.
+      ...(first === last
+        ? equals(DESTINATION_PORT, uint16(first), not)
+        : inRange(DESTINATION_PORT, uint16(first), uint16(last), not)),
+    ],
+  }
+}
+
+export function icmpType(family: Family, type: number): Match {
+  return {
+    text: [family === 4 ? "icmp type" : "icmpv6 type", `${type}`],
+    iptables:
+      family === 4 ? ["-p icmp -m icmp", `--icmp-type ${type}`] : ["-p ipv6-icmp -m icmp6", `--icmpv6-type ${type}`],
+    netlink: (not) => [...isProtocol(family === 4 ? "icmp" : "icmp6"), ...equals(ICMP_TYPE, [type], not)],
+    network: family,
+  }
+}
+
+/** Bytes at an offset of a header, for fields without a match of their own. */
+export function payload(base: "network" | "transport", offset: number, value: Bytes): Match {
+  return {
+    text: [
+      `@${base === "network" ? "nh" : "th"},${offset * 8},${value.length * 8}`,
+      `0x${Buffer.from(value).toString("hex")}`,
+    ],
+    netlink: (not) => equals({ base, offset, bytes: value.length }, value, not),
+  }
+}
+
+/** The concatenated fields are a key of the table's set. */
+export function memberOf(set: string, ...fields: Field[]): Match {
+  const names = fields.map((field) => ("base" in field ? `@${field.base},${field.offset}` : Object.values(field)[0]))
+  return { text: [names.join(" . "), `@${set}`], netlink: (not) => inSet(fields, set, not) }
+}
+
+export function ctState(...states: ("NEW" | "RELATED" | "ESTABLISHED" | "INVALID" | "DNAT")[]): Match {
+  return { text: ["ct state", states.join().toLowerCase()], iptables: ["-m conntrack", `--ctstate ${states.join()}`] }
+}
+
+export function ctMark(mark: number, mask: number): Match {
+  return { text: [`ct mark & ${hex(mask)}`, hex(mark)], iptables: ["-m connmark", `--mark ${hex(mark)}/${hex(mask)}`] }
+}
+
+/** Matches no packet without a tracked connection, even if it is negated. */
+export const IS_REPLY: Match = {
+  text: ["ct direction", "reply"],
+  netlink: (not) => equals({ ct: "direction" }, [1], not),
+}
+export const TO_THIS_HOST: Match = { text: ["fib daddr type", "local"], iptables: ["-m addrtype", "--dst-type LOCAL"] }
+export const IS_BRIDGED: Match = { text: ["physdev", "bridged"], iptables: ["-m physdev", "--physdev-is-bridged"] }

@@ -1,0 +1,95 @@
+/** A table of nf_tables as a value. It is written whole in one transaction, and compared by its rules' comments. */
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import {
+  attributesOf,
+  DELETE_TABLE,
+  FAMILY_BRIDGE,
+  FAMILY_INET,
+  FAMILY_IPV4,
+  FAMILY_IPV6,
+  GET_CHAIN,
+  GET_RULE,
+  isUnsupported,
+  NetfilterSocket,
+  type NftChange,
+  text,
+  textOf,
+} from "../../netlink/nfnetlink.ts"
+import * as nft from "../../netlink/nft-rules.ts"
+import { type Rule, type TableFamily, toNetlink, toText } from "./rule.ts"
+
+const FAMILIES = { inet: FAMILY_INET, ip: FAMILY_IPV4, ip6: FAMILY_IPV6, bridge: FAMILY_BRIDGE }
+
+export interface Chain extends nft.BaseChain {
+  rules: readonly Rule[]
+}
+
+export interface Table {
+  family: TableFamily
+  name: string
+  chains: readonly Chain[]
+  sets?: Readonly<Record<string, nft.SetKey>>
+}
+
+/** The changes that create the table. An owned one ends with the socket that commits them (Linux 5.12). */
+export function creationOf({ family, name, chains, sets = {} }: Table, isOwned = false): NftChange[] {
+  return [
+    nft.newTable(name, isOwned),
+    ...Object.entries(sets).map(([set, key], index) => nft.newSet(name, set, key, index + 1)),
+    ...chains.flatMap((chain) => [
+      nft.newChain(name, chain),
+      ...chain.rules.map((rule) => nft.newRule(name, chain.name, toNetlink(rule, family), commentOf(rule))),
+    ]),
+  ]
+}
+
+/** A table without chains is removed. `more` are further changes of the same transaction. Throws `LinuxError`. */
+export function replaceTable(ns: NamespacePath, table: Table, more: readonly NftChange[] = []): void {
+  NetfilterSocket.use(ns, (socket) => {
+    // A deletion waits for the kernel's readers, so it is only sent if the table exists.
+    const deletion = exists(socket, table) ? [{ type: DELETE_TABLE, attributes: [text(1, table.name)] }] : []
+    socket.commit([...deletion, ...(table.chains.length > 0 ? creationOf(table) : []), ...more], FAMILIES[table.family])
+  })
+}
+
+/** Compares the rules, not the elements of sets. */
+export function hasRules(socket: NetfilterSocket, { family, name, chains }: Table): boolean {
+  const found = socket.dump(GET_RULE, [text(1, name)], FAMILIES[family]).flatMap((object) => {
+    const rule = attributesOf(object)
+    // Older kernels list the whole family.
+    return textOf(rule.get(1)) === name ? `${textOf(rule.get(2))} ${nft.commentText(rule.get(7))}` : []
+  })
+  const wanted = chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
+  return found.join("\n") === wanted.join("\n")
+}
+
+/** Replaces a table of the host if it differs. Returns whether it did; null if the kernel lacks the family. */
+export function applyHostTable(table: Table): boolean | null {
+  return onHost((socket) => {
+    if (hasRules(socket, table) && exists(socket, table) === table.chains.length > 0) return false
+    replaceTable(HOST_NAMESPACE, table)
+    return true
+  })
+}
+
+/** Null if the kernel lacks the family. */
+export function hostTableMatches(table: Table): boolean | null {
+  return onHost((socket) => hasRules(socket, table))
+}
+
+function commentOf(rule: Rule): string {
+  return rule.comment ?? toText(rule)
+}
+
+function exists(socket: NetfilterSocket, { family, name }: Table): boolean {
+  return socket.dump(GET_CHAIN, [], FAMILIES[family]).some((chain) => textOf(attributesOf(chain).get(1)) === name)
+}
+
+function onHost(run: (socket: NetfilterSocket) => boolean): boolean | null {
+  try {
+    return NetfilterSocket.use(HOST_NAMESPACE, run)
+  } catch (error) {
+    if (isUnsupported(error)) return null
+    throw error
+  }
+}

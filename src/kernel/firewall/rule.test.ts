@@ -1,0 +1,30 @@
+import { expect, test } from "bun:test"
+import { ctState, daddr, dport, iif, IS_REPLY, network, not, saddr } from "./matches.ts"
+import { ACCEPT, dnat, DROP, jump, rule, toIptables, toNetlink, toText } from "./rule.ts"
+
+test("one rule has the forms of nft and iptables", () => {
+  const one = rule(
+    [not(iif({ prefix: "veth" })), daddr("fd00::/64"), not(dport("tcp", 80, 89))],
+    dnat("fd00::2", 8080),
+    "web",
+  )
+  expect(toText(one)).toBe("iifname != veth* ip6 daddr fd00::/64 tcp dport != 80-89 dnat to [fd00::2]:8080")
+  expect(toIptables(one)).toBe(
+    '! -i veth+ -d fd00::/64 -p tcp -m tcp ! --dport 80:89 -m comment --comment "ovl: web" -j DNAT --to-destination [fd00::2]:8080',
+  )
+})
+
+test("the protocol is tested once, and only where the table sees several", () => {
+  const both = rule([saddr("10.0.0.1"), daddr("10.0.0.2")], ACCEPT)
+  const own = toNetlink(both, "ip")
+  for (const family of ["inet", "bridge"] as const)
+    expect(toNetlink(both, family)).toEqual([...toNetlink(rule([network(4)], ACCEPT), family).slice(0, 2), ...own])
+  expect(() => toNetlink(both, "ip6")).toThrow("sees no packets")
+})
+
+test("a part without a form for the back end is refused, never left out", () => {
+  expect(() => toIptables(rule([IS_REPLY], DROP))).toThrow("no iptables form")
+  expect(() => toNetlink(rule([ctState("NEW")], DROP), "inet")).toThrow("no nf_tables form")
+  expect(() => toNetlink(rule([], jump("OVL-USER")), "inet")).toThrow("no nf_tables form")
+  expect(() => toNetlink(rule([not(network(4))], DROP), "inet")).toThrow("cannot be negated")
+})

@@ -1,0 +1,139 @@
+/**
+ * The one model of a firewall rule, and its forms: nf_tables expressions, an iptables line, the text of nft(8).
+ * `matches.ts` has the matches. Pure.
+ */
+import { assert } from "../../base/assert.ts"
+import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { type Attribute, FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
+import * as nft from "../../netlink/nft-rules.ts"
+import { ETHERTYPE } from "../../packets/dhcp/frames.ts"
+import { uint16 } from "../../packets/fields.ts"
+
+/** The families of nf_tables. */
+export type TableFamily = "inet" | "ip" | "ip6" | "bridge"
+/** The protocol behind the Ethernet header. */
+export type Network = keyof typeof ETHERTYPE
+
+/** A condition. It needs a form only for the back ends that it is used with. */
+export interface Match {
+  /** A negation stands between the two parts: `ip saddr != 10.0.0.1`, `-m connmark ! --mark 0x0`. */
+  text: [selector: string, value: string]
+  iptables?: [module: string, option: string]
+  netlink?: (not: boolean) => Attribute[]
+  /** The match reads a header of this protocol. `toNetlink` tests for it first, as nft(8) does. */
+  network?: Network
+  not?: boolean
+}
+
+export interface Action {
+  text: string
+  iptables?: string
+  netlink?: () => Attribute[]
+  /** As in `Match`. */
+  network?: Network
+}
+
+export interface Rule {
+  /** All must hold. They are tested in this order. */
+  matches: readonly Match[]
+  action: Action
+  /** Installed with the rule. In nf_tables it identifies the rule, and defaults to `toText`. */
+  comment?: string
+}
+
+/** For a frame with a VLAN tag, this is the type of the tag; `meta protocol` would be that of the packet behind it. */
+export const ETHER_TYPE: nft.Field = { base: "link", offset: 12, bytes: 2 }
+
+export function rule(matches: readonly Match[], action: Action, comment?: string): Rule {
+  return { matches, action, comment }
+}
+
+export function toText({ matches, action }: Rule): string {
+  return words(...matches.map(({ text: [selector, value], not }) => words(selector, not && "!=", value)), action.text)
+}
+
+/** In the form of iptables-restore, without `-A <chain>`. */
+export function toIptables({ matches, action, comment }: Rule): string {
+  assert(!/['"\\]/.test(comment ?? ""), `a quote in the comment ${comment}`)
+  assert(action.iptables !== undefined, `no iptables form: ${action.text}`)
+  const options = matches.map(({ text, iptables, not }) => {
+    assert(iptables !== undefined, `no iptables form: ${text[0]}`)
+    return words(iptables[0], not && "!", iptables[1])
+  })
+  return words(...options, comment && `-m comment --comment "ovl: ${comment}"`, action.iptables)
+}
+
+/** The expressions of the rule in a table of this family. */
+export function toNetlink({ matches, action }: Rule, family: TableFamily): Attribute[] {
+  const parts: readonly (Match | (Action & { not?: never }))[] = [...matches, action]
+  return parts.flatMap(({ text, netlink, network, not }, at) => {
+    assert(netlink !== undefined, `no nf_tables form: ${text}`)
+    const isFirst = network !== undefined && parts.findIndex((part) => part.network === network) === at
+    return [...(isFirst ? networkTest(network, family) : []), ...netlink(not ?? false)]
+  })
+}
+
+function networkTest(network: Network, family: TableFamily): Attribute[] {
+  if (family === "bridge") return nft.equals(ETHER_TYPE, uint16(ETHERTYPE[network]))
+  if (family === (network === 4 ? "ip" : "ip6") && network !== "arp") return []
+  assert(family === "inet" && network !== "arp", `a table of family ${family} sees no packets of protocol ${network}`)
+  return nft.equals({ meta: "nfproto" }, [network === 4 ? FAMILY_IPV4 : FAMILY_IPV6])
+}
+
+function words(...parts: (string | false | undefined)[]): string {
+  return parts.filter(Boolean).join(" ")
+}
+
+export const ACCEPT: Action = { text: "accept", iptables: "-j ACCEPT", netlink: () => nft.verdict(nft.NF_ACCEPT) }
+export const DROP: Action = { text: "drop", iptables: "-j DROP", netlink: () => nft.verdict(nft.NF_DROP) }
+export const RETURN: Action = { text: "return", iptables: "-j RETURN" }
+export const TRACE: Action = { text: "meta nftrace set 1", netlink: nft.setTrace }
+/** Like all translations, it needs a chain of type `nat`. */
+export const MASQUERADE: Action = { text: "masquerade", iptables: "-j MASQUERADE", netlink: nft.masquerade }
+
+export function jump(chain: string): Action {
+  return { text: `jump ${chain}`, iptables: `-j ${chain}` }
+}
+
+/** Unlike after a jump, a RETURN in `chain` also leaves this chain. */
+export function goto(chain: string): Action {
+  return { text: `goto ${chain}`, iptables: `-g ${chain}` }
+}
+
+export function snat(address: string): Action {
+  return { text: `snat to ${address}`, iptables: `-j SNAT --to-source ${address}` }
+}
+
+/** Without `port`, the port stays. */
+export function dnat(address: string, port?: number): Action {
+  const to = port === undefined ? address : `${bracketed(address)}:${port}`
+  const netlink = () => nft.dnat(ipBytes(address), port)
+  return { text: `dnat to ${to}`, iptables: `-j DNAT --to-destination ${to}`, netlink, network: familyOf(address) }
+}
+
+/** Shifts a range of ports: `base` becomes `first`. */
+export function dnatRange(address: string, [first, last]: [number, number], base: number): Action {
+  const to = `${bracketed(address)}:${first}-${last}/${base}`
+  return { text: `dnat to ${to}`, iptables: `-j DNAT --to-destination ${to}` }
+}
+
+function bracketed(address: string): string {
+  return address.includes(":") ? `[${address}]` : address
+}
+
+export function setConnectionMark(mark: number, mask: number): Action {
+  return {
+    text: `ct mark set ${hex(mark)}/${hex(mask)}`,
+    iptables: `-j CONNMARK --set-xmark ${hex(mark)}/${hex(mask)}`,
+  }
+}
+
+/** Copies these bits of the connection's mark to the packet's. */
+export function restoreMark(mask: number): Action {
+  const iptables = `-j CONNMARK --restore-mark --nfmask ${hex(mask)} --ctmask ${hex(mask)}`
+  return { text: `meta mark set ct mark & ${hex(mask)}`, iptables }
+}
+
+export function hex(value: number): string {
+  return `0x${value.toString(16)}`
+}
