@@ -1,8 +1,8 @@
 /** Ten thousand remote endpoints written to a new VXLAN device by netlink, beside `bridge -batch` and `ip -batch`. */
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { fdb, link, neigh } from "../src/netlink/index.ts"
-import { looseSandbox, type Sandbox, type TestNamespace } from "../test/support/netns.ts"
+import { fdb, link, type NetlinkSocket, neigh } from "../src/netlink/index.ts"
+import { run, scratchDirectory, TestHost } from "../test/support/host.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { grouped } from "./figures.ts"
 import { type Pair, pairedRow } from "./rows.ts"
@@ -18,22 +18,18 @@ interface Peer {
   vtep: string
 }
 
-async function run(): Promise<Row[]> {
-  const box = looseSandbox()
-  try {
-    const peers = Array.from({ length: PEERS }, (_, i) => peer(i))
-    const files = batchFiles(box, peers)
-    const pairs: Pair[] = []
-    for (let round = 0; round < ROUNDS; round++) {
-      const tools = await timed(onFreshVxlan(box, (namespace) => byTools(namespace, files)))
-      const ours = await timed(onFreshVxlan(box, (namespace) => byNetlink(namespace, peers)))
-      pairs.push([ours, tools])
-    }
-    const what = `FDB and neighbour rows of ${grouped(PEERS)} peers, written by ovl's netlink code without a daemon`
-    return [pairedRow(what, "ms", `batch files for ${versioned("iproute2", ["ip", "-V"])}`, pairs)]
-  } finally {
-    box.cleanup()
+async function measure(): Promise<Row[]> {
+  using scratch = scratchDirectory()
+  const peers = Array.from({ length: PEERS }, (_, i) => peer(i))
+  const files = batchFiles(scratch.path, peers)
+  const pairs: Pair[] = []
+  for (let round = 0; round < ROUNDS; round++) {
+    const tools = await timedOnFreshVxlan((host) => host.enter(() => byTools(files)))
+    const ours = await timedOnFreshVxlan(({ socket }) => byNetlink(socket, peers))
+    pairs.push([ours, tools])
   }
+  const what = `FDB and neighbour rows of ${grouped(PEERS)} peers, written by ovl's netlink code without a daemon`
+  return [pairedRow(what, "ms", `batch files for ${versioned("iproute2", ["ip", "-V"])}`, pairs)]
 }
 
 function peer(index: number): Peer {
@@ -46,16 +42,16 @@ function peer(index: number): Peer {
   }
 }
 
-/** The function to measure; its VXLAN device is created before. */
-function onFreshVxlan(box: Sandbox, work: (namespace: TestNamespace) => void): () => void {
-  const namespace = box.namespace("peers")
-  namespace.run("ip link add vxlan1 type vxlan id 42 dstport 4789 nolearning proxy")
-  namespace.run("ip link set vxlan1 up")
-  return () => work(namespace)
+/** Measures `work` alone: the VXLAN device and the host's socket exist before. */
+async function timedOnFreshVxlan(work: (host: TestHost) => void): Promise<number> {
+  await using host = await TestHost.start("peers")
+  host.run("ip link add vxlan1 type vxlan id 42 dstport 4789 nolearning proxy")
+  link.set(host.socket, "vxlan1", { up: true })
+  return await timed(() => work(host))
 }
 
 /** All rows in one batch, as the daemon does. */
-function byNetlink({ socket }: TestNamespace, peers: readonly Peer[]): void {
+function byNetlink(socket: NetlinkSocket, peers: readonly Peer[]): void {
   const index = link.indexOf(socket, "vxlan1")
   if (index === null) throw new Error("no vxlan1")
   const batch = socket.batch()
@@ -71,8 +67,8 @@ interface BatchFiles {
   ip: string
 }
 
-function batchFiles(box: Sandbox, peers: readonly Peer[]): BatchFiles {
-  const files = { bridge: join(box.directory, "bridge.batch"), ip: join(box.directory, "ip.batch") }
+function batchFiles(directory: string, peers: readonly Peer[]): BatchFiles {
+  const files = { bridge: join(directory, "bridge.batch"), ip: join(directory, "ip.batch") }
   const fdbLines = peers.map(({ mac, vtep }) => `fdb replace ${mac} dev vxlan1 dst ${vtep} self permanent\n`)
   const neighLines = peers.map(({ ip, mac }) => `neigh replace ${ip} lladdr ${mac} dev vxlan1 nud permanent\n`)
   writeFileSync(files.bridge, fdbLines.join(""))
@@ -80,13 +76,13 @@ function batchFiles(box: Sandbox, peers: readonly Peer[]): BatchFiles {
   return files
 }
 
-function byTools(namespace: TestNamespace, files: BatchFiles): void {
-  namespace.run(["bridge", "-batch", files.bridge])
-  namespace.run(["ip", "-batch", files.ip])
+function byTools(files: BatchFiles): void {
+  run(["bridge", "-batch", files.bridge])
+  run(["ip", "-batch", files.ip])
 }
 
 export const peers: Benchmark = {
   name: "peers",
   summary: "10,000 FDB and neighbour rows by netlink, beside bridge -batch and ip -batch",
-  run,
+  run: measure,
 }

@@ -1,15 +1,20 @@
 /** The contract of `Kernel` for this machine's kernel, in namespaces of the test. */
-import { describe, expect, test } from "bun:test"
+import { beforeAll, describe, expect, test } from "bun:test"
 import { randomBytes } from "node:crypto"
 import { mkdirSync } from "node:fs"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
-import { createPinnedNamespace, deleteNamespace, withNamespace } from "../../src/linux/namespaces.ts"
+import {
+  createPinnedNamespace,
+  deleteNamespace,
+  ensureNamespaceDirectory,
+  withNamespace,
+} from "../../src/linux/namespaces.ts"
 import { hiddenNamespace } from "../../src/model/dataplane.ts"
 import { RED } from "../../src/overlay/fixture.ts"
 import { addNetwork } from "../../src/overlay/operations.ts"
-import { run } from "../support/netns.ts"
+import { run } from "../support/host.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { kernelContract } from "./kernel.ts"
-import { onTheRealKernel } from "./kernel-sandbox.ts"
 
 /** All observable state: names, rules, mounts and forwarding settings. */
 function snapshot(): string {
@@ -19,7 +24,13 @@ function snapshot(): string {
   return run(["sh", "-c", shell])
 }
 
-onTheRealKernel(() => {
+describeAsRoot("on the real kernel", () => {
+  // The kernel under test works in this process, so the runner's sandbox is its host.
+  beforeAll(() => {
+    run(["sh", "-ec", "ip link add up0 up type veth peer up1; ip link set up1 up; ip addr add 192.168.1.51/24 dev up0"])
+    ensureNamespaceDirectory("/run/netns")
+  })
+
   describe("a VNI in use", () => {
     const NS = hiddenNamespace(RED)
     const base = {

@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { ROOT } from "../support/environment.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { run } from "../support/netns.ts"
+import { run } from "../support/host.ts"
 import { OWN_SYSTEM } from "../support/own-system.ts"
 import { pageCommand } from "../support/page-commands.ts"
 

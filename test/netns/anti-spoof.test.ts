@@ -10,7 +10,7 @@ import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../src/model/dataplane.ts"
 import { ethernet, ipv4, tagged, udp } from "../support/frames.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
-import { sandbox } from "../support/netns.ts"
+import { hostsOfGroup } from "../support/host.ts"
 
 const port = (number: number): AntiSpoofPort => ({
   device: `veth${number}`,
@@ -22,10 +22,10 @@ const overlay = (ports: AntiSpoofPort[], allowSpoof = false): AntiSpoofState => 
 }
 
 describeAsRoot("the anti-spoof table", () => {
-  const box = sandbox()
+  const startHost = hostsOfGroup()
 
-  test("matches after it was written, and detects added and removed ports", () => {
-    const { path } = box.namespace("guard")
+  test("matches after it was written, and detects added and removed ports", async () => {
+    const { netns: path } = await startHost("guard")
     const states: AntiSpoofState[] = [
       overlay([port(2), port(3)]),
       overlay([port(2)], true),
@@ -46,9 +46,9 @@ describeAsRoot("the anti-spoof table", () => {
     expect(() => changeAntiSpoofPorts(path, [], [port(2)])).toThrow("nf_tables")
   })
 
-  testUnless(notInstalled("nft"))("nft shows its sets as names, MACs and addresses", () => {
-    const namespace = box.namespace("shown")
-    writeAntiSpoofTable(namespace.path, overlay([port(2)]))
+  testUnless(notInstalled("nft"))("nft shows its sets as names, MACs and addresses", async () => {
+    const namespace = await startHost("shown")
+    writeAntiSpoofTable(namespace.netns, overlay([port(2)]))
     const shown = namespace.run("nft list table bridge ovl")
     expect(shown.match(/(?<=elements = ).*/g)).toEqual([
       '{ "veth2" }',
@@ -58,8 +58,8 @@ describeAsRoot("the anti-spoof table", () => {
     ])
   })
 
-  test("holds a thousand ports with all their addresses", () => {
-    const { path } = box.namespace("many")
+  test("holds a thousand ports with all their addresses", async () => {
+    const { netns: path } = await startHost("many")
     const ports = Array.from({ length: 1000 }, (_, i) => ({
       device: `veth${i}`,
       mac: `02:42:0a:41:${(i >> 8).toString(16).padStart(2, "0")}:${(i & 255).toString(16).padStart(2, "0")}`,
@@ -71,21 +71,20 @@ describeAsRoot("the anti-spoof table", () => {
   })
 
   test("drops frames with a VLAN tag, even from the port's own addresses", async () => {
-    const [bridge, one, two] = ["bridge", "one", "two"].map((label) => box.namespace(label))
-    bridge!.run("ip link add br0 type bridge")
+    const [bridge, one, two] = await Promise.all([startHost("bridge"), startHost("one"), startHost("two")])
+    bridge.run("ip link add br0 type bridge")
     for (const [number, workload] of [
-      [2, one!],
-      [3, two!],
+      [2, one],
+      [3, two],
     ] as const) {
       const { device, mac } = port(number)
-      bridge!.run(["sh", "-c", `ip link add ${device} type veth peer eth0 netns /proc/self/fd/9 9<${workload.path}`])
-      workload.run(`ip link set eth0 address ${mac} up`)
-      bridge!.run(`ip link set ${device} master br0 up`)
+      bridge.connect(device, workload, `eth0 address ${mac}`)
+      bridge.run(`ip link set ${device} master br0`)
     }
-    bridge!.run("ip link set br0 up")
-    writeAntiSpoofTable(bridge!.path, overlay([port(2), port(3)]))
-    using sender = PacketSocket.open({ namespace: one!.path, device: "eth0" })
-    using receiver = PacketSocket.open({ namespace: two!.path, device: "eth0", promiscuous: true })
+    bridge.run("ip link set br0 up")
+    writeAntiSpoofTable(bridge.netns, overlay([port(2), port(3)]))
+    using sender = PacketSocket.open({ namespace: one.netns, device: "eth0" })
+    using receiver = PacketSocket.open({ namespace: two.netns, device: "eth0", promiscuous: true })
     const ends = { from: port(2).mac, to: port(3).mac }
     const packet = (text: string) => ipv4("10.65.10.2", "10.65.10.3", 17, udp(9, text))
     const arrives = async (text: string, frame: Buffer) => {
@@ -98,11 +97,11 @@ describeAsRoot("the anti-spoof table", () => {
     const provider = tagged(ends, 0x0800, packet("provider"))
     provider.writeUInt16BE(0x88a8, 12)
     expect(await arrives("provider", provider)).toBe(false)
-    removeAntiSpoofTable(bridge!.path)
+    removeAntiSpoofTable(bridge.netns)
     expect(await arrives("tagged", tagged(ends, 0x0800, packet("tagged")))).toBe(true)
   })
 
   test("does not match in a missing namespace", () => {
-    expect(antiSpoofTableMatches(`${box.directory}/none`, overlay([]))).toBe(false)
+    expect(antiSpoofTableMatches("/run/netns/none", overlay([]))).toBe(false)
   })
 })

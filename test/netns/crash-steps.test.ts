@@ -4,15 +4,16 @@
  */
 import { beforeAll, describe, expect, test } from "bun:test"
 import { join } from "node:path"
-import { createPinnedNamespace } from "../../src/linux/namespaces.ts"
-import { onTheRealKernel } from "../contract/kernel-sandbox.ts"
-import { run } from "../support/netns.ts"
+import { hostsOfGroup, type TestHost } from "../support/host.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import type { HostRun } from "./crash-host.ts"
 
 const HOST = join(import.meta.dir, "crash-host.ts")
 /** Tests only every Nth operation, or all of them with OVL_TEST_ALL_STEPS. */
 const STRIDE = process.env.OVL_TEST_ALL_STEPS ? 1 : 9
 const STEPS_MAX = 400
+/** The exit status after SIGKILL. */
+const KILLED = 137
 
 /** The kernel's state without values that differ between runs: numbers, timers, peer indexes. */
 const LOOK = `
@@ -39,20 +40,17 @@ interface Outcome {
   problems: string[]
 }
 
+let host: TestHost
+
 /** Null where it was killed. */
 function runHost(hostRun: HostRun): Outcome | null {
-  const child = Bun.spawnSync([process.execPath, HOST, JSON.stringify(hostRun)], { stdout: "pipe", stderr: "pipe" })
-  if (child.signalCode === "SIGKILL") return null
-  if (child.exitCode !== 0) throw new Error(child.stderr.toString())
-  return JSON.parse(child.stdout.toString()) as Outcome
+  const { status, stdout, stderr } = host.try([process.execPath, HOST, JSON.stringify(hostRun)])
+  if (status === KILLED) return null
+  if (status !== 0) throw new Error(stderr)
+  return JSON.parse(stdout) as Outcome
 }
 
-function addWorkload(name: string): void {
-  createPinnedNamespace(`/run/netns/${name}`)
-  run(`ip -n ${name} link set lo up`)
-}
-
-const observe = () => run(["bash", "-c", LOOK])
+const observe = () => host.sh(LOOK)
 
 const steps: [string, Omit<HostRun, "dieAfter">, number[]][] = [
   ["an attach that makes the network and the egress bridge", { endpoints: [], attach: [0] }, [0]],
@@ -64,9 +62,14 @@ const steps: [string, Omit<HostRun, "dieAfter">, number[]][] = [
   ["a start with everything still to be made", { endpoints: [0, 1, 2] }, [0, 1, 2]],
 ]
 
-onTheRealKernel(() => {
-  beforeAll(() => {
-    for (const name of ["w1", "w2"]) addWorkload(name)
+describeAsRoot("on the real kernel", () => {
+  const startHost = hostsOfGroup()
+
+  beforeAll(async () => {
+    host = await startHost("crashing")
+    host.connect("up0", host, "up1")
+    host.run("ip addr add 192.168.1.51/24 dev up0")
+    for (const name of ["w1", "w2"]) host.sh(`ip netns add ${name} && ip -n ${name} link set lo up`)
     runHost({ endpoints: [0, 1, 2], dieAfter: null })
     runHost({ endpoints: [], dieAfter: null })
   })

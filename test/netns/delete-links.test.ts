@@ -2,20 +2,20 @@
 import { expect, test } from "bun:test"
 import { deleteLinks } from "../../src/kernel/apply/delete-links.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { sandbox, type TestNamespace } from "../support/netns.ts"
+import { hostsOfGroup, type TestHost } from "../support/host.ts"
 
 describeAsRoot("deleteLinks", () => {
-  const box = sandbox()
-  const linksOf = (place: TestNamespace) => place.json<{ ifname: string }[]>("ip -j link").map((link) => link.ifname)
+  const startHost = hostsOfGroup()
+  const linksOf = (place: TestHost) => place.json<{ ifname: string }[]>("ip -j link").map((link) => link.ifname)
 
-  function make(label: string): TestNamespace {
-    const place = box.namespace(label)
+  async function make(label: string): Promise<TestHost> {
+    const place = await startHost(label)
     for (const n of [0, 1, 2]) place.run(`ip link add a${n} type veth peer name b${n}`)
     return place
   }
 
-  test("deletes exactly the given links; missing ones are ignored", () => {
-    const [one, other] = [make("one"), make("other")]
+  test("deletes exactly the given links; missing ones are ignored", async () => {
+    const [one, other] = [await make("one"), await make("other")]
     const refusals = deleteLinks([
       { socket: one.socket, names: ["a0", "a1", "nothing"] },
       { socket: other.socket, names: ["nothing"] },
@@ -25,8 +25,8 @@ describeAsRoot("deleteLinks", () => {
     expect(linksOf(other)).toHaveLength(7)
   })
 
-  test("reports a refusal by namespace, deletes the others, and works again afterwards", () => {
-    const [one, other] = [make("third"), make("fourth")]
+  test("reports a refusal by namespace, deletes the others, and works again afterwards", async () => {
+    const [one, other] = [await make("third"), await make("fourth")]
     // The loopback device cannot be deleted, nor a group that it is in.
     const refusals = deleteLinks([
       { socket: one.socket, names: ["a0", "lo"] },

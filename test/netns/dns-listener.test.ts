@@ -8,23 +8,22 @@ import { systemClock } from "../../src/linux/system-clock.ts"
 import { exchange } from "../support/dns.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { inNamespace, sandbox } from "../support/netns.ts"
+import { hostsOfGroup } from "../support/host.ts"
 
 const GATEWAY = "10.65.10.1"
 
 describeAsRoot("DNS listener in a namespace", () => {
-  const box = sandbox()
+  const startHost = hostsOfGroup()
   let close = () => {}
   afterEach(() => close())
 
   /** Echoes each query; `silent` holds the answers back. */
   async function echo(label: string, options: { silent?: boolean; clock?: Clock } = {}) {
-    const space = box.namespace(label)
-    for (const command of ["link set lo up", `addr add ${GATEWAY}/24 dev lo`, "addr add 10.65.10.2/24 dev lo"])
-      space.run(`ip ${command}`)
+    const space = await startHost(label)
+    for (const command of [`addr add ${GATEWAY}/24 dev lo`, "addr add 10.65.10.2/24 dev lo"]) space.run(`ip ${command}`)
     const received: string[] = []
     const listener = await openDnsListener({
-      netns: space.path,
+      netns: space.netns,
       address: GATEWAY,
       clock: options.clock ?? systemClock,
       answer: (address, message, transport, reply) => {
@@ -41,9 +40,9 @@ describeAsRoot("DNS listener in a namespace", () => {
   test("answers by UDP and TCP, only on the gateway's address, until closed", async () => {
     const { space, heard } = await echo("both")
     for (const transport of ["udp", "tcp"] as const) {
-      expect(text(await exchange(space.path, GATEWAY, Buffer.from("hello"), { way: transport }))).toBe("hello")
+      expect(text(await exchange(space.netns, GATEWAY, Buffer.from("hello"), { way: transport }))).toBe("hello")
       expect(
-        await exchange(space.path, "127.0.0.1", Buffer.from("hello"), { way: transport, timeoutMs: 300 }),
+        await exchange(space.netns, "127.0.0.1", Buffer.from("hello"), { way: transport, timeoutMs: 300 }),
       ).toBeNull()
     }
     expect(heard).toEqual([`${GATEWAY} udp hello`, `${GATEWAY} tcp hello`])
@@ -53,14 +52,14 @@ describeAsRoot("DNS listener in a namespace", () => {
 
   test("a missing address is refused, and nothing stays open", async () => {
     const { space } = await echo("refused")
-    const other = openDnsListener({ netns: space.path, address: "10.9.9.9", clock: systemClock, answer: () => {} })
+    const other = openDnsListener({ netns: space.netns, address: "10.9.9.9", clock: systemClock, answer: () => {} })
     expect(
       await other.then(
         () => "listens",
         (error: Error) => error.message,
       ),
     ).toMatch(/listen|address|EADDRNOTAVAIL/i)
-    const taken = openDnsListener({ netns: space.path, address: GATEWAY, clock: systemClock, answer: () => {} })
+    const taken = openDnsListener({ netns: space.netns, address: GATEWAY, clock: systemClock, answer: () => {} })
     expect(
       await taken.then(
         () => "listens",
@@ -74,22 +73,20 @@ describeAsRoot("DNS listener in a namespace", () => {
     const { space } = await echo("connections")
     let closed = 0
     const connect = () =>
-      inNamespace(space.path, () =>
-        Bun.connect({ hostname: GATEWAY, port: 53, socket: { data() {}, close: () => void closed++ } }),
-      )
+      space.enter(() => Bun.connect({ hostname: GATEWAY, port: 53, socket: { data() {}, close: () => void closed++ } }))
     const sockets = await Promise.all(Array.from({ length: CONNECTIONS_PER_CLIENT_MAX + 8 }, connect))
     await Bun.sleep(200)
     expect(closed).toBe(8)
     for (const socket of sockets) socket.terminate()
     await Bun.sleep(100)
-    expect(text(await exchange(space.path, GATEWAY, Buffer.from("again"), { way: "tcp" }))).toBe("again")
+    expect(text(await exchange(space.netns, GATEWAY, Buffer.from("again"), { way: "tcp" }))).toBe("again")
   })
 
   test("a client that sends on without reading is disconnected", async () => {
     const { space, heard } = await echo("greedy", { silent: true })
     const many = Buffer.concat(Array.from({ length: 200 }, () => withLengthPrefix(Buffer.from("x"))))
     const { promise, resolve } = Promise.withResolvers<string>()
-    await inNamespace(space.path, () =>
+    await space.enter(() =>
       Bun.connect({
         hostname: GATEWAY,
         port: 53,
@@ -103,7 +100,7 @@ describeAsRoot("DNS listener in a namespace", () => {
   test("limits the queries of one address in each window", async () => {
     let now = 0
     const { space, heard } = await echo("flood", { clock: { ...systemClock, monotonic: () => now } })
-    const socket = await inNamespace(space.path, () =>
+    const socket = await space.enter(() =>
       Bun.udpSocket({ connect: { hostname: GATEWAY, port: 53 }, socket: { data() {} } }),
     )
     for (let sent = 0; sent < QUERIES_PER_WINDOW_MAX + 200; sent += 100) {
@@ -115,6 +112,6 @@ describeAsRoot("DNS listener in a namespace", () => {
     socket.close()
     expect(heard).toHaveLength(QUERIES_PER_WINDOW_MAX)
     now += RATE_WINDOW_MS
-    expect(text(await exchange(space.path, GATEWAY, Buffer.from("after")))).toBe("after")
+    expect(text(await exchange(space.netns, GATEWAY, Buffer.from("after")))).toBe("after")
   })
 })

@@ -5,7 +5,7 @@ import { parsePortMapping } from "../../src/model/port-mapping.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
-import { type TwoHosts, twoHosts } from "./overlay-lab.ts"
+import { type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 
 const CLIENT = "198.51.100.9"
 const UPLINK = "203.0.113.51"
@@ -15,7 +15,7 @@ const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", {
 })
 
 describeAsRoot("a second uplink", () => {
-  let lab: TwoHosts
+  let lab: OverlayLab
   const parts = (endpoints = [W1]): ClusterParts => ({
     nodes: [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")],
     networks: [networkRecord(RED, 256)],
@@ -24,16 +24,16 @@ describeAsRoot("a second uplink", () => {
   const state = () => lab.h1.shell("ip rule; iptables-save | grep -v '^#'; nft list ruleset")
 
   beforeAll(async () => {
-    lab = await twoHosts()
+    lab = await startOverlayLab()
     await lab.h1.addWorkload("w1")
-    lab.outside.run(`ip addr add ${CLIENT}/32 dev lo`)
+    lab.outside.sh(`ip addr add ${CLIENT}/32 dev lo`)
     await lab.h1.shell(
       `ip route flush dev eth1; ip route add 203.0.113.0/24 dev eth1 table 100;
        ip route add default via 203.0.113.1 table 100; ip rule add from ${UPLINK} lookup 100;
        ip route add default via 192.168.1.52`,
     )
   })
-  afterAll(() => lab.stop())
+  afterAll(() => lab.close())
 
   test("replies of published ports leave by the uplink that was asked", async () => {
     const before = await state()
@@ -47,7 +47,7 @@ describeAsRoot("a second uplink", () => {
         socket: { data: (socket, _, port, address) => void socket.send(`hello ${address}`, port, address) },
       }),
     )
-    const client = await withNamespace(lab.outside.path, () =>
+    const client = await withNamespace(lab.outside.netns, () =>
       Bun.udpSocket({
         hostname: CLIENT,
         socket: { data: (_, text, port, address) => void received.push(`${address}:${port} ${text.toString()}`) },

@@ -4,7 +4,7 @@ import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
-import { capture, describeFrames, type TwoHosts, twoHosts } from "./overlay-lab.ts"
+import { capture, describeFrames, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 
 const egress = (last: number) => ({ ifname: "eth1", ip: `172.18.0.${last}/16`, gateway: "172.18.0.1" })
 const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: egress(2) })
@@ -13,7 +13,7 @@ const PASSED = " 0% packet loss"
 const LOST = "100% packet loss"
 
 describeAsRoot("egress", () => {
-  let lab: TwoHosts
+  let lab: OverlayLab
   let before: string
 
   const parts = (endpoints: EndpointRecord[]): ClusterParts => ({
@@ -31,15 +31,15 @@ describeAsRoot("egress", () => {
     )
 
   beforeAll(async () => {
-    lab = await twoHosts()
+    lab = await startOverlayLab()
     for (const name of ["w1", "w2"]) await lab.h1.addWorkload(name)
     before = await state()
     await reconcile([W1, W2])
   })
-  afterAll(() => lab.stop())
+  afterAll(() => lab.close())
 
   test("packets leave with the node's address as source", async () => {
-    const outside = capture(lab.outside.path)
+    const outside = capture(lab.outside.netns)
     expect(await ping("w1", "203.0.113.1")).toContain(PASSED)
     expect(describeFrames(outside.frames()).filter((line) => line.includes("proto 1"))).toEqual([
       "ip 203.0.113.1 > 203.0.113.51 proto 1",
@@ -76,12 +76,12 @@ describeAsRoot("egress", () => {
   )
 
   test("outside hosts reach neither workloads nor other hosts through the node", async () => {
-    lab.outside.run("ip route add 172.18.0.0/16 via 203.0.113.51")
-    lab.outside.run("ip route add 192.168.1.0/24 via 203.0.113.51")
-    const other = capture(lab.h2.path)
+    lab.outside.sh("ip route add 172.18.0.0/16 via 203.0.113.51")
+    lab.outside.sh("ip route add 192.168.1.0/24 via 203.0.113.51")
+    const other = capture(lab.h2.host.netns)
     const inside = capture(lab.h1.namespacePath("w1"))
-    expect(lab.outside.run("ping -n -c1 -W1 172.18.0.2 || true")).toContain(LOST)
-    expect(lab.outside.run("ping -n -c1 -W1 192.168.1.52 || true")).toContain(LOST)
+    expect(lab.outside.sh("ping -n -c1 -W1 172.18.0.2 || true")).toContain(LOST)
+    expect(lab.outside.sh("ping -n -c1 -W1 192.168.1.52 || true")).toContain(LOST)
     expect(describeFrames(inside.frames()).filter((line) => line.startsWith("ip"))).toEqual([])
     expect(describeFrames(other.frames()).filter((line) => line.includes("192.168.1.52"))).toEqual([])
     inside.close()
@@ -89,7 +89,7 @@ describeAsRoot("egress", () => {
   })
 
   test("a workload cannot forge VXLAN, though it would leave with a member's address", async () => {
-    const other = capture(lab.h2.path)
+    const other = capture(lab.h2.host.netns)
     await lab.h1.shell("ip netns exec w1 bash -c 'echo forged > /dev/udp/192.168.1.52/4789'")
     await lab.h1.shell("ip netns exec w1 bash -c 'echo honest > /dev/udp/192.168.1.52/4790'")
     const text = Buffer.concat(other.frames()).toString("latin1")
@@ -98,7 +98,7 @@ describeAsRoot("egress", () => {
   })
 
   test("packets with a foreign source address are dropped", async () => {
-    const outside = capture(lab.outside.path)
+    const outside = capture(lab.outside.netns)
     await lab.h1.shell("ip -n w1 addr add 198.51.100.7/32 dev lo; ip -n w1 link set lo up")
     await lab.h1.shell("ip netns exec w1 ping -n -c1 -W1 -I 198.51.100.7 203.0.113.1")
     expect(describeFrames(outside.frames()).filter((line) => line.includes("proto 1"))).toEqual([])
@@ -161,10 +161,10 @@ describeAsRoot("egress", () => {
       "ip addr flush dev eth1; ip addr add 169.254.7.2/30 dev eth1; ip addr add 198.51.100.51/32 dev lo",
     )
     await lab.h1.shell("ip route add default via 169.254.7.1")
-    lab.outside.run("ip addr add 169.254.7.1/30 dev lan0; ip route add 198.51.100.51 via 169.254.7.2")
+    lab.outside.sh("ip addr add 169.254.7.1/30 dev lan0; ip route add 198.51.100.51 via 169.254.7.2")
     const nodes = [nodeRecord(NODE_1, "198.51.100.51"), nodeRecord(NODE_2, "192.168.1.52")]
     await lab.h1.reconcile(NODE_1, { ...parts([W1]), nodes })
-    const outside = capture(lab.outside.path)
+    const outside = capture(lab.outside.netns)
     expect(await ping("w1", "203.0.113.1")).toContain(PASSED)
     expect(describeFrames(outside.frames()).filter((line) => line.includes("proto 1"))).toEqual([
       "ip 198.51.100.51 > 203.0.113.1 proto 1",
@@ -175,21 +175,21 @@ describeAsRoot("egress", () => {
     await lab.h1.shell(
       "ip addr flush dev eth1; ip addr del 198.51.100.51/32 dev lo; ip addr add 203.0.113.51/24 dev eth1",
     )
-    lab.outside.run("ip addr del 169.254.7.1/30 dev lan0; ip route del 198.51.100.51 || true")
+    lab.outside.sh("ip addr del 169.254.7.1/30 dev lan0; ip route del 198.51.100.51 || true")
   })
 
   test("outside clients that OVL-USER lets in get replies from the workload's own address", async () => {
     await reconcile([W1])
-    lab.outside.run("ip route replace 172.18.0.0/16 via 203.0.113.51")
+    lab.outside.sh("ip route replace 172.18.0.0/16 via 203.0.113.51")
     await lab.h1.shell("iptables -A OVL-USER -o ovl_gwbridge -j ACCEPT")
-    expect(lab.outside.run("ping -n -c1 -W1 172.18.0.2 || true")).toContain(PASSED)
+    expect(lab.outside.sh("ping -n -c1 -W1 172.18.0.2 || true")).toContain(PASSED)
     await lab.h1.shell("iptables -F OVL-USER")
     await reconcile([])
   })
 
   test("nothing leaves with a workload's own address when its connection is forgotten", async () => {
     await reconcile([W1])
-    const outside = capture(lab.outside.path)
+    const outside = capture(lab.outside.netns)
     // Without the entry that a SYN makes, a FIN is invalid and not translated.
     const program = `
 import socket, struct

@@ -7,7 +7,7 @@ import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "
 import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
-import { capture, type TwoHosts, twoHosts } from "./overlay-lab.ts"
+import { capture, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 
 const OVL_VNI = 256
 const FOREIGN_VNI = 999
@@ -15,7 +15,7 @@ const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
 const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: EGRESS })
 
 describeAsRoot("the firewall", () => {
-  let lab: TwoHosts
+  let lab: OverlayLab
 
   const parts = (members: number, endpoints = [W1]): ClusterParts => ({
     nodes: [
@@ -39,7 +39,7 @@ describeAsRoot("the firewall", () => {
     header.writeUInt8(8, 0)
     header.writeUInt32BE(vni * 256, 4)
     const packet = Buffer.concat([header, ethernet, Buffer.from(text.padEnd(60))])
-    const socket = await withNamespace(lab.h2.path, () => Bun.udpSocket({ hostname: from }))
+    const socket = await withNamespace(lab.h2.host.netns, () => Bun.udpSocket({ hostname: from }))
     socket.send(packet, 4789, "192.168.1.51")
     await Bun.sleep(100)
     socket.close()
@@ -49,14 +49,14 @@ describeAsRoot("the firewall", () => {
   }
 
   beforeAll(async () => {
-    lab = await twoHosts()
+    lab = await startOverlayLab()
     await lab.h1.addWorkload("w1")
     await lab.h2.shell(
       "ip addr add 192.168.1.99/24 dev eth0; ip addr add 10.1.7.9/32 dev lo; ip addr add 10.1.7.10/32 dev lo",
     )
     await lab.h1.shell("ip route add 10.0.0.0/8 via 192.168.1.52")
   })
-  afterAll(() => lab.stop())
+  afterAll(() => lab.close())
 
   test("VXLAN is accepted from members only", async () => {
     await lab.h1.reconcile(NODE_1, parts(2))
@@ -67,7 +67,7 @@ describeAsRoot("the firewall", () => {
   test("VXLAN of other programs on the same port is none of ovl's business", async () => {
     const options = `id ${FOREIGN_VNI} dstport 4789 local 192.168.1.51`
     await lab.h1.shell(`ip link add foreign0 type vxlan ${options}; ip link set foreign0 up`)
-    expect(await inject("192.168.1.99", "for another program", FOREIGN_VNI, lab.h1.path)).toBe(true)
+    expect(await inject("192.168.1.99", "for another program", FOREIGN_VNI, lab.h1.host.netns)).toBe(true)
     await lab.h1.shell("ip link del foreign0")
   })
 
@@ -111,7 +111,7 @@ describeAsRoot("the firewall", () => {
 })
 
 describeAsRoot("the firewall beside native nf_tables rules", () => {
-  let lab: TwoHosts
+  let lab: OverlayLab
   const parts = {
     nodes: [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")],
     networks: [networkRecord(RED, OVL_VNI)],
@@ -120,10 +120,10 @@ describeAsRoot("the firewall beside native nf_tables rules", () => {
   const ruleset = () => lab.h1.shell("nft list ruleset 2>&1 | sed 's/packets [0-9]* bytes [0-9]*//'")
 
   beforeAll(async () => {
-    lab = await twoHosts()
+    lab = await startOverlayLab()
     await lab.h1.addWorkload("w1")
   })
-  afterAll(() => lab.stop())
+  afterAll(() => lab.close())
 
   testUnless(notInstalled("nft"))("is written once and removed completely", async () => {
     await lab.h1.shell(`nft -f - <<'END'\n${NATIVE_RULES}\nEND`)

@@ -2,13 +2,14 @@
 // Runs alone: the kernel gives a freed inode number to the next namespace of any process
 import { statSync, writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { expect, test } from "bun:test"
+import { afterEach, expect, test } from "bun:test"
 import { NamespaceSockets } from "../../src/kernel/namespace-sockets.ts"
 import { interfacesOf } from "../../src/kernel/observe/interfaces.ts"
 import { LinuxKernelWatch } from "../../src/kernel/watch/linux-kernel-watch.ts"
+import { withNamespace } from "../../src/linux/namespaces.ts"
 import { decodeNamespaceDump, dumpNamespace } from "../../src/netlink/index.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { inNamespace, run, sandbox } from "../support/netns.ts"
+import { hostsOfGroup, run, scratchDirectory, type TestHost } from "../support/host.ts"
 
 /**
  * A namespace without notifications is hardly ever read, so the kernel must report every change that a reconcile would
@@ -59,24 +60,29 @@ const TAKEN_AWAY = `
   process.exit(0)`
 
 describeAsRoot("kernel notifications", () => {
-  const box = sandbox()
+  const startHost = hostsOfGroup()
+  let cleanup = new DisposableStack()
+  afterEach(() => {
+    cleanup.dispose()
+    cleanup = new DisposableStack()
+  })
 
-  function watchOf(host: string): LinuxKernelWatch {
-    return inNamespace(host, () => {
+  function watchOf(host: TestHost): LinuxKernelWatch {
+    return host.enter(() => {
       const sockets = new NamespaceSockets()
       const watch = new LinuxKernelWatch(sockets, () => [])
-      box.onCleanup(() => sockets.close())
-      box.onCleanup(() => watch.close())
+      cleanup.defer(() => sockets.close())
+      cleanup.defer(() => watch.close())
       return watch
     })
   }
 
-  test("come from a new namespace that has the path and inode number of an old one", () => {
-    const watch = watchOf(box.namespace("first-host").path)
-    const path = join(box.directory, "replaced")
+  test("come from a new namespace that has the path and inode number of an old one", async () => {
+    const watch = watchOf(await startHost("first-host"))
+    const path = join(cleanup.use(scratchDirectory()).path, "replaced")
     writeFileSync(path, "")
     run(`unshare --net=${path} true`)
-    box.onCleanup(() => run(`umount -l ${path}`))
+    cleanup.defer(() => void run(`umount -l ${path}`))
     watch.follow(new Set([path]))
     let isReused = false
     for (let tries = 1; !isReused && tries <= INODE_TRIES; tries++) {
@@ -91,47 +97,47 @@ describeAsRoot("kernel notifications", () => {
     expect(isReused).toBe(true)
     watch.read()
     const before = watch.versionOf(path)
-    run("ip link set lo up", { namespace: path })
+    withNamespace(path, () => run("ip link set lo up"))
     watch.read()
     expect(watch.versionOf(path)).not.toBe(before)
   })
 
   test("report changed anti-spoofing rules, whatever the back end of iptables", () => {
+    using scratch = scratchDirectory()
     for (const backend of ["nf_tables", "legacy"]) {
       for (const program of ["iptables-save", "iptables-restore", "ip6tables-save", "ip6tables-restore"])
-        writeFileSync(join(box.directory, program), `#!/bin/sh\necho "${program} v1.8.9 (${backend})"\n`, {
+        writeFileSync(join(scratch.path, program), `#!/bin/sh\necho "${program} v1.8.9 (${backend})"\n`, {
           mode: 0o755,
         })
-      const env = { ...process.env, PATH: `${box.directory}:${process.env.PATH}` }
+      const env = { ...process.env, PATH: `${scratch.path}:${process.env.PATH}` }
       const done = Bun.spawnSync(["unshare", "-n", process.execPath, "-e", TAKEN_AWAY], { env })
       expect([backend, done.stdout.toString().trim(), done.stderr.toString()]).toEqual([backend, "others", ""])
     }
   })
 
-  test("that are lost on the socket of nf_tables may be of any namespace", () => {
-    const host = box.namespace("flooded-host")
-    const watch = watchOf(host.path)
-    const file = join(box.directory, "flood.nft")
+  test("that are lost on the socket of nf_tables may be of any namespace", async () => {
+    const host = await startHost("flooded-host")
+    const watch = watchOf(host)
+    using scratch = scratchDirectory()
+    const file = join(scratch.path, "flood.nft")
     const elements = Array.from({ length: FLOOD_ELEMENTS }, (_, n) => `${n} comment "${"x".repeat(120)}"`)
     writeFileSync(file, `table ip flood { set blocked { type mark; elements = { ${elements} }; }; }\n`)
     host.run(`nft -f ${file}`)
     expect(watch.read()).toMatchObject({ rules: "others", eventsLost: true })
   })
 
-  test("report any change in a workload", () => {
-    const [host, workload] = [box.namespace("host"), box.namespace("workload")]
-    host.run("ip link add port type veth peer name eth0")
-    host.run(["ip", "link", "set", "eth0", "netns", workload.path])
-    for (const line of ["link set eth0 up", "addr add 10.9.0.5/24 dev eth0", "-6 addr add fd00::5/64 dev eth0 nodad"])
+  test("report any change in a workload", async () => {
+    const [host, workload] = [await startHost("host"), await startHost("workload")]
+    host.connect("port", workload, "eth0")
+    for (const line of ["addr add 10.9.0.5/24 dev eth0", "-6 addr add fd00::5/64 dev eth0 nodad"])
       workload.run(`ip ${line}`)
-    host.run("ip link set port up")
     workload.run("ip nexthop add id 1 via 10.9.0.1 dev eth0")
     workload.run("ip nexthop add id 2 via fd00::1 dev eth0")
-    const watch = watchOf(host.path)
-    watch.follow(new Set([workload.path]))
+    const watch = watchOf(host)
+    watch.follow(new Set([workload.netns]))
     const version = () => {
       watch.readPending()
-      return watch.versionOf(workload.path)
+      return watch.versionOf(workload.netns)
     }
     const state = () => JSON.stringify([...interfacesOf(decodeNamespaceDump(dumpNamespace(workload.fd)!))])
     const unheard: string[] = []
@@ -145,6 +151,6 @@ describeAsRoot("kernel notifications", () => {
       if (version() === versionBefore) unheard.push(change)
     }
     expect(unheard).toEqual([])
-    expect(watch.versionOf(workload.path)).not.toBeNull()
+    expect(watch.versionOf(workload.netns)).not.toBeNull()
   })
 })

@@ -4,7 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { describeAsRoot } from "../support/needs.ts"
-import { done, LabMachine } from "./lab-machine.ts"
+import { TestHost } from "../support/host.ts"
+import { done, LabCommands } from "./lab-commands.ts"
 
 const FIRST = `name: changing
 nodes:
@@ -48,7 +49,7 @@ expect:
   - d reaches e with 1950 bytes
 `
 
-let machine: LabMachine
+let machine: LabCommands
 let directory: string
 let before: string[]
 
@@ -69,13 +70,13 @@ async function processes(): Promise<string> {
 describeAsRoot("a lab whose file changes", () => {
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "ovl-test-lab-"))
-    machine = await LabMachine.start()
+    machine = new LabCommands(await TestHost.start("machine"))
     before = await machine.inventory()
     expect(done(await up(FIRST))).toBe("done")
     expect(await failures()).toEqual([])
   })
   afterAll(async () => {
-    await machine.stop()
+    await machine.host.close()
     rmSync(directory, { recursive: true })
   })
 

@@ -6,7 +6,8 @@ import { join, resolve } from "node:path"
 import { readLabFile } from "../../src/lab/file/read.ts"
 import { previewKernelCommands } from "../../src/lab/dry-run/kernel-preview.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { done, LabMachine } from "./lab-machine.ts"
+import { TestHost } from "../support/host.ts"
+import { done, LabCommands } from "./lab-commands.ts"
 
 const LABS = resolve(import.meta.dir, "../../labs")
 /** Without red-green, which `lab.test.ts` covers. */
@@ -90,7 +91,7 @@ function tidy(line: string): string {
     .trim()
 }
 
-let machine: LabMachine
+let machine: LabCommands
 let before: string[]
 
 function fileOf(lab: string): string {
@@ -101,7 +102,7 @@ const failures = (lab: string) => machine.failures("--name", lab)
 
 describeAsRoot("the samples", () => {
   beforeAll(async () => {
-    machine = await LabMachine.start()
+    machine = new LabCommands(await TestHost.start("machine"))
     before = await machine.inventory()
     for (let at = 0; at < SAMPLES.length; at += AT_ONCE) {
       const some = SAMPLES.slice(at, at + AT_ONCE)
@@ -109,7 +110,7 @@ describeAsRoot("the samples", () => {
       expect(ups.map(done)).toEqual(some.map(() => "done"))
     }
   }, TIMEOUT_MS)
-  afterAll(async () => await machine.stop())
+  afterAll(() => machine.host.close())
 
   test("ls lists all labs; a command without --name is refused", async () => {
     const labs = JSON.parse((await machine.ovl("lab", "ls", "--json")).stdout) as { name: string; hosts: unknown[] }[]

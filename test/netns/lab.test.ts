@@ -4,7 +4,8 @@ import { basename, join, resolve } from "node:path"
 import type { LabVerify } from "../../src/model/lab.ts"
 import type { NetworkView } from "../../src/model/network.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { type Done, done, LabMachine } from "./lab-machine.ts"
+import { type CommandResult, TestHost } from "../support/host.ts"
+import { done, LabCommands } from "./lab-commands.ts"
 
 const CHECKS = [
   "red: all pairs reach each other",
@@ -33,7 +34,7 @@ const CHECKS = [
 ]
 const ALL_WELL = CHECKS.map((name) => `ok ${name}`)
 
-let machine: LabMachine
+let machine: LabCommands
 
 async function verify(): Promise<string[]> {
   return checksOf(await machine.ovl("lab", "verify", "--json"))
@@ -44,7 +45,7 @@ async function verifyBroken(on: string, harm: string, undo: string): Promise<str
   return checksOf(await machine.run([process.execPath, join(import.meta.dir, "lab-broken.ts"), on, harm, undo]))
 }
 
-function checksOf({ stdout, stderr }: Done): string[] {
+function checksOf({ stdout, stderr }: CommandResult): string[] {
   if (stdout === "") return [stderr]
   const { checks } = JSON.parse(stdout) as LabVerify
   return checks.map(({ name, ok, detail }) => (ok ? `ok ${name}` : `FAILED ${name}: ${detail}`))
@@ -67,11 +68,11 @@ const REAL_NODE = `
 
 describeAsRoot("the red/green lab", () => {
   beforeAll(async () => {
-    machine = await LabMachine.start()
-    await machine.spawn([process.execPath, "-e", REAL_NODE]).stdout.getReader().read()
+    machine = new LabCommands(await TestHost.start("machine"))
+    await machine.host.start([process.execPath, "-e", REAL_NODE]).waitForOutput("listening")
     expect(done(await machine.ovl("lab", "up"))).toBe("done")
   })
-  afterAll(async () => await machine.stop())
+  afterAll(() => machine.host.close())
 
   test("all checks pass", async () => {
     expect(await verify()).toEqual(ALL_WELL)
@@ -217,13 +218,13 @@ describeAsRoot("verify detects", () => {
   let names: string
 
   beforeAll(async () => {
-    machine = await LabMachine.start()
+    machine = new LabCommands(await TestHost.start("machine"))
     expect(done(await machine.ovl("lab", "up"))).toBe("done")
     const { stdout } = await machine.on("swarm-01", "ovl network inspect red green --json")
     const [red, green] = (JSON.parse(stdout) as NetworkView[]).map(({ local }) => basename(local!.netns))
     names = `ns() { if [ "$1" = red ]; then echo ${red}; else echo ${green}; fi; }`
   })
-  afterAll(async () => await machine.stop())
+  afterAll(() => machine.host.close())
 
   for (const { name, on, harm, undo, fails } of BREAKAGES) {
     test(name, async () => {
@@ -248,10 +249,10 @@ describeAsRoot("verify detects", () => {
 
 describeAsRoot("lab up repairs", () => {
   beforeAll(async () => {
-    machine = await LabMachine.start()
+    machine = new LabCommands(await TestHost.start("machine"))
     expect(done(await machine.ovl("lab", "up"))).toBe("done")
   })
-  afterAll(async () => await machine.stop())
+  afterAll(() => machine.host.close())
 
   test("daemons that were killed", async () => {
     for (const host of ["swarm-01", "swarm-02"]) await machine.on(host, "kill -9 $(cat /run/ovl/ovl.pid)")
@@ -287,9 +288,9 @@ describeAsRoot("lab up repairs", () => {
 
 describeAsRoot("no trace", () => {
   beforeAll(async () => {
-    machine = await LabMachine.start()
+    machine = new LabCommands(await TestHost.start("machine"))
   })
-  afterAll(async () => await machine.stop())
+  afterAll(() => machine.host.close())
 
   test("down leaves nothing of a lab, nor of processes and namespaces made by hand in it", async () => {
     const before = await machine.inventory()

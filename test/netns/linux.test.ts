@@ -1,5 +1,5 @@
 /** Namespaces, mounts, entering workloads and raw frames, on the real kernel. */
-import { expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, test } from "bun:test"
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { bindMount, isNoexec, listMounts, mountTmpfs, setPropagation, unmount } from "../../src/linux/mounts.ts"
@@ -17,13 +17,21 @@ import {
 import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import { link } from "../../src/netlink/index.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { inNamespace, sandbox } from "../support/netns.ts"
+import { hostsOfGroup, run, scratchDirectory } from "../support/host.ts"
+
+const startHost = hostsOfGroup()
+let cleanup: DisposableStack
+let scratch: string
+
+beforeEach(() => {
+  cleanup = new DisposableStack()
+  scratch = cleanup.use(scratchDirectory()).path
+})
+afterEach(() => cleanup.dispose())
 
 describeAsRoot("namespaces", () => {
-  const box = sandbox()
-
   test("are created, pinned, listed and removed", () => {
-    const directory = join(box.directory, "netns")
+    const directory = join(scratch, "netns")
     mkdirSync(directory)
     const path = join(directory, "one")
     const home = namespaceId()
@@ -46,28 +54,26 @@ describeAsRoot("namespaces", () => {
     expect(() => createPinnedNamespace(join(directory, "no", "such", "directory"))).toThrow("ENOENT")
   })
 
-  test("withNamespace returns, also after an exception and when nested", () => {
-    const [one, two] = [box.namespace("one"), box.namespace("two")]
+  test("withNamespace returns, also after an exception and when nested", async () => {
+    const [one, two] = [await startHost("one"), await startHost("two")]
     const home = namespaceId()
     expect(() =>
-      withNamespace(one.path, () => {
-        expect(namespaceId()).toEqual(namespaceId(one.path))
-        withNamespace(two.fd, () => expect(namespaceId()).toEqual(namespaceId(two.path)))
-        expect(namespaceId()).toEqual(namespaceId(one.path))
+      withNamespace(one.netns, () => {
+        expect(namespaceId()).toEqual(namespaceId(one.netns))
+        withNamespace(two.fd, () => expect(namespaceId()).toEqual(namespaceId(two.netns)))
+        expect(namespaceId()).toEqual(namespaceId(one.netns))
         throw new Error("from inside")
       }),
     ).toThrow("from inside")
     expect(namespaceId()).toEqual(home)
-    expect(() => withNamespace(join(box.directory, "nowhere"), () => 1)).toThrow("ENOENT")
+    expect(() => withNamespace(join(scratch, "nowhere"), () => 1)).toThrow("ENOENT")
     expect(namespaceId()).toEqual(home)
-    expect(inNamespace(one.path, () => one.run("readlink /proc/self/ns/net").trim())).toBe(
-      `net:[${namespaceId(one.path).ino}]`,
-    )
+    expect(one.enter(() => run("readlink /proc/self/ns/net").trim())).toBe(`net:[${namespaceId(one.netns).ino}]`)
   })
 
   test("the directory of namespaces works with ip netns and is released again", () => {
-    const directory = join(box.directory, "run-netns")
-    box.onCleanup(() => unmount(directory, { detach: true }))
+    const directory = join(scratch, "run-netns")
+    cleanup.defer(() => void unmount(directory, { detach: true }))
     expect(ensureNamespaceDirectory(directory)).toBe(true)
     expect(ensureNamespaceDirectory(directory)).toBe(false)
     const [mounted] = listMounts().filter((one) => one.target === directory)
@@ -82,20 +88,18 @@ describeAsRoot("namespaces", () => {
 })
 
 describeAsRoot("mounts", () => {
-  const box = sandbox()
-
   test("bind mounts, tmpfs and propagation", () => {
-    const [source, target] = [join(box.directory, "source"), join(box.directory, "target")]
+    const [source, target] = [join(scratch, "source"), join(scratch, "target")]
     mkdirSync(source)
     mkdirSync(target)
-    box.onCleanup(() => void unmount(target, { detach: true }))
+    cleanup.defer(() => void unmount(target, { detach: true }))
     writeFileSync(join(source, "file"), "seen")
     bindMount(source, target, { readOnly: true })
     expect(readFileSync(join(target, "file"), "utf8")).toBe("seen")
     expect(() => writeFileSync(join(target, "file"), "changed")).toThrow("EROFS")
     expect(unmount(target)).toBe(true)
     expect(unmount(target)).toBe(false)
-    expect(unmount(join(box.directory, "nowhere"))).toBe(false)
+    expect(unmount(join(scratch, "nowhere"))).toBe(false)
     mountTmpfs(target, { mode: 0o700, sizeBytes: 65_536, noexec: true })
     setPropagation(target, "private")
     expect(listMounts().find((one) => one.target === target)).toMatchObject({ type: "tmpfs", tags: [] })
@@ -112,7 +116,6 @@ describeAsRoot("mounts", () => {
 })
 
 describeAsRoot("entering a workload", () => {
-  const box = sandbox()
   const source = (name: string) => JSON.stringify(join(import.meta.dir, "..", "..", "src", "linux", name))
 
   /** Runs a script in a separate Bun process, because entering a namespace is permanent. */
@@ -127,17 +130,16 @@ describeAsRoot("entering a workload", () => {
       stdout: "pipe",
       stderr: "pipe",
     })
-    box.onCleanup(() => child.kill(9))
+    cleanup.defer(() => child.kill(9))
     return child
   }
 
   test("a program in new namespaces, and a second one that enters them by pid", async () => {
-    const here = box.namespace("workload")
-    link.set(here.socket, "lo", { up: true })
-    const [hosts, ready] = [join(box.directory, "hosts"), join(box.directory, "ready")]
+    const here = await startHost("workload")
+    const [hosts, ready] = [join(scratch, "hosts"), join(scratch, "ready")]
     writeFileSync(hosts, "10.65.10.2 namespace_01\n")
     const first = script(`
-      enterNetwork(${JSON.stringify(here.path)})
+      enterNetwork(${JSON.stringify(here.netns)})
       newNamespaces(["mount", "uts"])
       bindMount(${JSON.stringify(hosts)}, "/etc/hosts")
       sethostname("namespace-01")
@@ -152,7 +154,7 @@ describeAsRoot("entering a workload", () => {
       enterProcess(${pid}, ["net", "mount", "uts"])
       execProgram(["sh", "-c", "hostname; cat /etc/hosts; readlink /proc/self/ns/net; exit 3"], env)`)
     expect(await second.exited).toBe(3)
-    const ino = namespaceId(here.path).ino
+    const ino = namespaceId(here.netns).ino
     expect(await new Response(second.stdout).text()).toBe(`namespace-01\n10.65.10.2 namespace_01\nnet:[${ino}]\n`)
     first.kill(9)
     await first.exited
@@ -165,18 +167,16 @@ describeAsRoot("entering a workload", () => {
 })
 
 describeAsRoot("raw frames", () => {
-  const box = sandbox()
-
   test("are sent and received over a veth pair", async () => {
-    const [left, right] = [box.namespace("left"), box.namespace("right")]
+    const [left, right] = [await startHost("left"), await startHost("right")]
     const peer = { name: "eth0", mac: "02:00:00:00:00:02", namespace: right.fd }
     link.add(left.socket, { kind: "veth", name: "eth0", mac: "02:00:00:00:00:01", up: true, peer })
     using observer = PacketSocket.open({ namespace: left.fd, device: "eth0" })
-    using sender = PacketSocket.open({ namespace: left.path, device: "eth0" })
+    using sender = PacketSocket.open({ namespace: left.netns, device: "eth0" })
     link.set(right.socket, "eth0", { up: true })
     using receiver = PacketSocket.open({ namespace: right.fd, device: "eth0", protocol: 0x88b5 })
     using other = PacketSocket.open({
-      namespace: right.path,
+      namespace: right.netns,
       device: link.indexOf(right.socket, "eth0")!,
       promiscuous: true,
     })
@@ -195,7 +195,7 @@ describeAsRoot("raw frames", () => {
       { bytes: frame, outgoing: true, interfaceIndex: expect.any(Number) },
     ])
     expect(sender.drain(100).filter(ours)).toEqual([])
-    expect(() => PacketSocket.open({ namespace: left.path, device: "nobody" })).toThrow("interface nobody: ENODEV")
-    expect(() => PacketSocket.open({ namespace: left.path, device: "a-name-of-more-than-15" })).toThrow("ENODEV")
+    expect(() => PacketSocket.open({ namespace: left.netns, device: "nobody" })).toThrow("interface nobody: ENODEV")
+    expect(() => PacketSocket.open({ namespace: left.netns, device: "a-name-of-more-than-15" })).toThrow("ENODEV")
   })
 })

@@ -16,7 +16,7 @@ import {
   rule,
 } from "../../src/netlink/index.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { sandbox, type TestNamespace } from "../support/netns.ts"
+import { hostsOfGroup, type TestHost } from "../support/host.ts"
 
 interface IpLink {
   ifname: string
@@ -30,7 +30,7 @@ interface IpLink {
   linkinfo?: { info_kind: string; info_data: Record<string, unknown>; info_slave_data?: Record<string, unknown> }
 }
 
-function ipLink(namespace: TestNamespace, name: string): IpLink {
+function ipLink(namespace: TestHost, name: string): IpLink {
   return namespace.json<IpLink[]>(`ip -j -d link show dev ${name}`)[0]!
 }
 
@@ -46,19 +46,19 @@ function refusal(body: () => void): NetlinkError {
 
 /** Builds the overlay's topology with this library: a host, the hidden namespace, a workload. */
 describeAsRoot("objects made by the library, as ip and bridge show them", () => {
-  const box = sandbox()
-  let host: TestNamespace
-  let hidden: TestNamespace
-  let workload: TestNamespace
+  const startHost = hostsOfGroup()
+  let host: TestHost
+  let hidden: TestHost
+  let workload: TestHost
   let br0: number
   let vxlan1: number
   let veth0: number
   let eth0: Link
 
-  beforeAll(() => {
-    host = box.namespace("host")
-    hidden = box.namespace("hidden")
-    workload = box.namespace("workload")
+  beforeAll(async () => {
+    host = await startHost("host")
+    hidden = await startHost("hidden")
+    workload = await startHost("workload")
     link.add(hidden.socket, {
       kind: "bridge",
       name: "br0",
@@ -151,8 +151,8 @@ describeAsRoot("objects made by the library, as ip and bridge show them", () => 
     expect(link.get(hidden.socket, veth0)?.port).toMatchObject({ isolated: false, learning: true, locked: false })
   })
 
-  test("routing rules", () => {
-    const host = box.namespace("rules")
+  test("routing rules", async () => {
+    const host = await startHost("rules")
     host.run("ip rule add from 192.0.2.0/24 lookup 1000 pref 10")
     host.run("ip rule add from 192.0.2.1 to 198.51.100.0/24 lookup 7 pref 11")
     const own = { device: "eth9", mark: 0x20000000, mask: 0xf0000000, table: 300, priority: 12 }
@@ -258,11 +258,11 @@ describeAsRoot("objects made by the library, as ip and bridge show them", () => 
 })
 
 describeAsRoot("objects made by ip and bridge, as the library lists them", () => {
-  const box = sandbox()
-  let here: TestNamespace
+  const startHost = hostsOfGroup()
+  let here: TestHost
 
-  beforeAll(() => {
-    here = box.namespace("here")
+  beforeAll(async () => {
+    here = await startHost("here")
     for (const command of [
       "ip link set lo up",
       "ip link add br1 address 02:00:00:00:00:b1 mtu 1400 up type bridge ageing_time 6000 mcast_snooping 0",
@@ -376,12 +376,12 @@ describeAsRoot("objects made by ip and bridge, as the library lists them", () =>
 })
 
 describeAsRoot("batches and refusals", () => {
-  const box = sandbox()
-  let here: TestNamespace
+  const startHost = hostsOfGroup()
+  let here: TestHost
   let vx: number
 
-  beforeAll(() => {
-    here = box.namespace("here")
+  beforeAll(async () => {
+    here = await startHost("here")
     link.add(here.socket, { kind: "vxlan", name: "vx", vni: 5, local: "127.0.0.1", port: 4789, learning: false })
     vx = link.indexOf(here.socket, "vx")!
   })
@@ -458,8 +458,8 @@ describeAsRoot("batches and refusals", () => {
     expect(found.map((one) => one.ip).sort()).toEqual(["10.1.2.3", "10.1.2.5"])
   })
 
-  test("a socket stays in its namespace", () => {
-    const other = box.namespace("other")
+  test("a socket stays in its namespace", async () => {
+    const other = await startHost("other")
     using socket = NetlinkSocket.open({ namespace: here.fd })
     expect(link.indexOf(socket, "vx")).toBe(vx)
     expect(link.indexOf(other.socket, "vx")).toBeNull()

@@ -7,9 +7,8 @@ import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import type { NodeRecord } from "../../src/model/node.ts"
 import { endpointRecord, GREEN, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { type UnderlayHosts, startHosts, nodeIdOf } from "./underlay-hosts.ts"
+import { capture, nodeIdOf, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 import type { ClusterParts } from "./overlay-host.ts"
-import { capture } from "./overlay-lab.ts"
 
 const [ONE, TWO] = [nodeIdOf(0), nodeIdOf(1)]
 const RED_NS = `1-${RED.slice(0, 10)}`
@@ -55,7 +54,7 @@ function inner(frames: readonly Buffer[]): Buffer[] {
 }
 
 describeAsRoot("IPv6 in a network", () => {
-  let row: UnderlayHosts
+  let row: OverlayLab
   const parts = (endpoints: EndpointRecord[], address = (host: number) => `192.168.1.${host}`): ClusterParts => {
     return { nodes: nodes(address), networks: NETWORKS, endpoints }
   }
@@ -63,15 +62,15 @@ describeAsRoot("IPv6 in a network", () => {
     row.hosts[host]!.shell(`ip netns exec ${from} ping -n -c1 -W2 ${more} ${to}`)
 
   beforeAll(async () => {
-    row = startHosts(2)
+    row = await startOverlayLab(2)
     for (const name of ["w1", "w2", "w4"]) await row.hosts[0]!.addWorkload(name)
     for (const name of ["w3", "w5"]) await row.hosts[1]!.addWorkload(name)
     await row.reconcile(parts(ENDPOINTS))
   })
-  afterAll(() => row.stop())
+  afterAll(() => row.close())
 
   test("the first ping arrives in both families, and a solicitation is answered without a frame on the wire (pain 36)", async () => {
-    const wires = row.hosts.map(({ path }) => capture(path))
+    const wires = row.hosts.map(({ host }) => capture(host.netns))
     expect(await ping(0, "w1", "fd00:65:10::4")).toContain(" 0% packet loss")
     expect(await ping(0, "w1", "10.65.10.4")).toContain(" 0% packet loss")
     expect(await ping(0, "w4", "fd00:65:10:0:dead:beef:0:4")).toContain(" 0% packet loss")
@@ -82,7 +81,7 @@ describeAsRoot("IPv6 in a network", () => {
   })
 
   test("an address without an endpoint gets no answer, and nothing leaves the host", async () => {
-    const wire = capture(row.hosts[0]!.path)
+    const wire = capture(row.hosts[0]!.host.netns)
     expect(await ping(0, "w1", "fd00:65:10::99", "-W1")).toContain("100% packet loss")
     await row.hosts[0]!.shell("ip netns exec w1 ping -n -c1 -W1 ff02::1%eth0")
     expect(inner(wire.frames())).toEqual([])

@@ -7,9 +7,8 @@ import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import { endpointRecord, GREEN, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { type UnderlayHosts, startHosts, nodeIdOf } from "./underlay-hosts.ts"
+import { capture, nodeIdOf, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 import type { ClusterParts } from "./overlay-host.ts"
-import { capture } from "./overlay-lab.ts"
 
 const SUBNETS = [
   { subnet: "10.65.10.0/24", gateway: "10.65.10.1" },
@@ -44,7 +43,7 @@ function frame(to: string, from: string, text: string): Buffer {
 }
 
 describeAsRoot("a network that carries multicast", () => {
-  let row: UnderlayHosts
+  let row: OverlayLab
   const parts = (endpoints: EndpointRecord[]): ClusterParts => ({ nodes: NODES, networks: NETWORKS, endpoints })
   const all = [...RED_ENDPOINTS, LATE, ...GREEN_ENDPOINTS]
   const hostOf = (number: number): number => Number(all.find(({ name }) => name === `w${number}`)!.nodeId[0]) - 1
@@ -82,14 +81,14 @@ describeAsRoot("a network that carries multicast", () => {
   }
 
   beforeAll(async () => {
-    row = startHosts(3)
+    row = await startOverlayLab(3)
     for (const { name, nodeId } of all) await row.hosts[Number(nodeId[0]) - 1]!.addWorkload(name)
     await row.reconcile(parts([...RED_ENDPOINTS, ...GREEN_ENDPOINTS]))
   })
-  afterAll(() => row.stop())
+  afterAll(() => row.close())
 
   test("a node receives copies only while it has an endpoint", async () => {
-    const wire = capture(row.hosts[2]!.path)
+    const wire = capture(row.hosts[2]!.host.netns)
     expect(await receivers([3, 4], "early", () => send(2, frame(MDNS, "02:42:0a:41:0a:02", "early")))).toEqual([
       "w3 1",
       "w4 1",
@@ -115,7 +114,7 @@ describeAsRoot("a network that carries multicast", () => {
     ["broadcast", BROADCAST, ["w13 1"]],
     ["what is for nobody known", VIRTUAL, []],
   ])("without --multicast %s stays on its host", async (_, to, expected) => {
-    const wire = capture(row.hosts[0]!.path)
+    const wire = capture(row.hosts[0]!.host.netns)
     const reached = await receivers([13, 14, 15, 2], to, () => send(12, frame(to, "02:42:0a:41:0a:0c", to)))
     expect(reached).toEqual(expected)
     expect(wire.frames().filter((seen) => seen.includes(to))).toEqual([])
@@ -158,7 +157,7 @@ describeAsRoot("a network that carries multicast", () => {
 
   test("with its last endpoint a node is left out again", async () => {
     await row.reconcile(parts([...RED_ENDPOINTS, ...GREEN_ENDPOINTS]))
-    const wire = capture(row.hosts[2]!.path)
+    const wire = capture(row.hosts[2]!.host.netns)
     expect(await receivers([4], "late", () => send(2, frame(BROADCAST, "02:42:0a:41:0a:02", "late")))).toEqual(["w4 1"])
     expect(wire.frames().filter((seen) => seen.includes("late"))).toEqual([])
     wire.close()

@@ -1,120 +1,90 @@
-/** Two hosts on an underlay and a host outside, for tests on the real kernel; and what was seen on a wire. */
-import { dirname, join } from "node:path"
+/** Test hosts that reconcile a catalog without a daemon, and what was seen on a wire. */
+import { join } from "node:path"
 import { AF_PACKET, close, MSG_DONTWAIT, recv, SOCK_CLOEXEC, SOCK_RAW, socket } from "../../src/linux/libc.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
-import { looseSandbox } from "../support/netns.ts"
+import { type Background, TestHost } from "../support/host.ts"
+import { until } from "../support/wait.ts"
 import type { ClusterParts, HostAnswer, HostCommand } from "./overlay-host.ts"
 
-const HOST_PROGRAM = join(dirname(import.meta.path), "overlay-host.ts")
+const ANSWER_TIMEOUT_MS = 120_000
 /** htons(ETH_P_ALL), include/uapi/linux/if_ether.h. */
 const ETH_P_ALL_BE = 0x0300
 const FRAME_MAX_BYTES = 65_536
 
-export interface OverlayHost {
-  /** What the process is in: `/proc/<pid>/root/run/netns/<name>` leads to its namespaces. */
-  readonly pid: number
-  /** Path of its network namespace, from outside. */
-  readonly path: string
+/** Drives overlay-host.ts on a test host, one command at a time. */
+export class Reconciler {
+  readonly #program: Background
+  #asked = 0
+
+  constructor(readonly host: TestHost) {
+    host.run("mkdir /run/ovl")
+    this.#program = host.start([process.execPath, join(import.meta.dir, "overlay-host.ts")])
+  }
+
   /** The operations that were necessary, as text; empty when all was well. */
-  reconcile(nodeId: string, parts: ClusterParts): Promise<string>
-  /** A line for bash, in the host; what it printed. */
-  shell(command: string): Promise<string>
-  addWorkload(name: string): Promise<void>
-  removeWorkload(name: string): Promise<void>
-  restart(): Promise<void>
-  purge(): Promise<string>
-  stop(): Promise<void>
-  inventory(): Promise<Record<string, string[]>>
-  /** Path of a namespace pinned in the host, from outside. */
-  namespacePath(name: string): string
-}
+  reconcile = (nodeId: string, parts: ClusterParts) => this.#ask({ do: "reconcile", nodeId, parts })
+  /** A line for bash, in the host; what it printed, also after a failure. */
+  shell = (command: string) => this.#ask({ do: "shell", command })
+  addWorkload = (name: string) => this.#ask({ do: "workload", path: `/run/netns/${name}` })
+  removeWorkload = (name: string) => this.#ask({ do: "removeWorkload", path: `/run/netns/${name}` })
+  restart = () => this.#ask({ do: "restart" })
+  purge = () => this.#ask({ do: "purge" })
+  inventory = async () => JSON.parse(await this.#ask({ do: "inventory" })) as Record<string, string[]>
+  /** Path of a namespace pinned in the host, for this process. */
+  namespacePath = (name: string) => this.host.file(`/run/netns/${name}`)
 
-export interface TwoHosts {
-  h1: OverlayHost
-  h2: OverlayHost
-  /** 203.0.113.1; reached by both hosts through eth1, knows no way to a container address. */
-  outside: { path: string; run(command: string): string }
-  /** Ends the hosts and removes their namespaces; for `afterAll`. */
-  stop(): Promise<void>
-}
-
-/** `h1` has 192.168.1.51 and 203.0.113.51, `h2` .52; eth0 is the underlay. */
-export async function twoHosts(): Promise<TwoHosts> {
-  const box = looseSandbox()
-  const [one, two, outside] = ["h1", "h2", "outside"].map((label) => box.namespace(label))
-  if (!one || !two || !outside) throw new Error("no namespaces")
-  one.run(["sh", "-c", `ip link add eth0 type veth peer eth0 netns /proc/self/fd/9 9<${two.path}`])
-  one.run(["sh", "-c", `ip link add eth1 type veth peer o1 netns /proc/self/fd/9 9<${outside.path}`])
-  two.run(["sh", "-c", `ip link add eth1 type veth peer o2 netns /proc/self/fd/9 9<${outside.path}`])
-  for (const [host, last] of [
-    [one, 51],
-    [two, 52],
-  ] as const) {
-    for (const device of ["lo", "eth0", "eth1"]) host.run(`ip link set ${device} up`)
-    host.run(`ip addr add 192.168.1.${last}/24 dev eth0`)
-    host.run(`ip addr add 203.0.113.${last}/24 dev eth1`)
+  async #ask(command: HostCommand): Promise<string> {
+    const [program, at] = [this.#program, this.#asked++]
+    program.write(`${JSON.stringify(command)}\n`)
+    const answer = () => program.stdout.split("\n").slice(0, -1)[at]
+    await until(() => answer() !== undefined || !program.running, `an answer to ${command.do}`, ANSWER_TIMEOUT_MS)
+    const line = answer()
+    if (line === undefined) throw new Error(`${this.host.name}: the process ended: ${program.stderr}`)
+    const said = JSON.parse(line) as HostAnswer
+    if (!said.ok) throw new Error(`${said.code}: ${said.message}`)
+    return said.value
   }
-  outside.run("ip link add lan0 type bridge")
-  for (const device of ["o1", "o2"]) outside.run(`ip link set ${device} master lan0`)
-  for (const device of ["lo", "lan0", "o1", "o2"]) outside.run(`ip link set ${device} up`)
+}
+
+export interface OverlayLab {
+  hosts: Reconciler[]
+  /** The first two of `hosts`. */
+  h1: Reconciler
+  h2: Reconciler
+  /** 203.0.113.1; reached by all hosts through eth1, has no route to a workload's address. */
+  outside: TestHost
+  /** Reconciles every host as the node `nodeIdOf(index)`. Returns the repairs as text. */
+  reconcile(parts: ClusterParts): Promise<string>
+  close(): Promise<unknown>
+}
+
+export function nodeIdOf(index: number): string {
+  return String(index + 1).repeat(64)
+}
+
+/** Host `n` (from 0) has 192.168.1.51+n and fd00:1::51+n on eth0, the underlay, and 203.0.113.51+n on eth1. */
+export async function startOverlayLab(count = 2): Promise<OverlayLab> {
+  const [underlay, outside] = await Promise.all([TestHost.start("underlay"), TestHost.start("outside")])
+  const members = await Promise.all(Array.from({ length: count }, (_, n) => TestHost.start(`h${n + 1}`)))
+  for (const each of [underlay, outside]) each.run("ip link add lan0 up type bridge mcast_snooping 0")
   outside.run("ip addr add 203.0.113.1/24 dev lan0")
-  const hosts = { h1: startHost(one.path), h2: startHost(two.path) }
+  const hosts = members.map((host, n) => {
+    underlay.connect(`p${n}`, host, "eth0")
+    outside.connect(`p${n}`, host, "eth1")
+    for (const each of [underlay, outside]) each.run(`ip link set p${n} master lan0`)
+    host.run(`ip addr add 192.168.1.${51 + n}/24 dev eth0`)
+    host.run(`ip addr add fd00:1::${51 + n}/64 dev eth0`)
+    host.run(`ip addr add 203.0.113.${51 + n}/24 dev eth1`)
+    return new Reconciler(host)
+  })
   return {
-    ...hosts,
-    outside: { path: outside.path, run: (command) => outside.run(["sh", "-c", command]) },
-    stop: async () => {
-      await hosts.h1.stop()
-      await hosts.h2.stop()
-      box.cleanup()
-    },
-  }
-}
-
-export function startHost(path: string): OverlayHost {
-  const setup = 'mount -t tmpfs none /run && mkdir -p /run/netns /run/ovl && exec "$@"'
-  const argv = ["unshare", "-m", "--propagation", "private", "sh", "-c", setup, "sh", process.execPath, HOST_PROGRAM]
-  const child = withNamespace(path, () => Bun.spawn(argv, { stdin: "pipe", stdout: "pipe", stderr: "inherit" }))
-  const answers = lines(child.stdout)
-  let turn: Promise<unknown> = Promise.resolve()
-  const ask = (command: HostCommand): Promise<string> => {
-    const answer = turn.then(async () => {
-      child.stdin.write(`${JSON.stringify(command)}\n`)
-      child.stdin.flush()
-      const { value, done } = await answers.next()
-      if (done) throw new Error(`host ${path}: the process ended`)
-      const said = JSON.parse(value) as HostAnswer
-      if (!said.ok) throw new Error(`${said.code}: ${said.message}`)
-      return said.value
-    })
-    turn = answer.catch(() => {})
-    return answer
-  }
-  return {
-    pid: child.pid,
-    path,
-    reconcile: (nodeId, parts) => ask({ do: "reconcile", nodeId, parts }),
-    shell: (command) => ask({ do: "shell", command }),
-    addWorkload: async (name) => void (await ask({ do: "workload", path: `/run/netns/${name}` })),
-    removeWorkload: async (name) => void (await ask({ do: "removeWorkload", path: `/run/netns/${name}` })),
-    restart: async () => void (await ask({ do: "restart" })),
-    purge: () => ask({ do: "purge" }),
-    stop: async () => {
-      child.stdin.end()
-      child.kill()
-      await child.exited
-    },
-    inventory: async () => JSON.parse(await ask({ do: "inventory" })),
-    namespacePath: (name) => `/proc/${child.pid}/root/run/netns/${name}`,
-  }
-}
-
-async function* lines(stream: ReadableStream<Uint8Array>): AsyncGenerator<string, undefined> {
-  const decoder = new TextDecoder()
-  let rest = ""
-  for await (const chunk of stream) {
-    const parts = (rest + decoder.decode(chunk, { stream: true })).split("\n")
-    rest = parts.pop() ?? ""
-    yield* parts
+    hosts,
+    h1: hosts[0]!,
+    h2: hosts[1]!,
+    outside,
+    reconcile: async (parts) =>
+      (await Array.fromAsync(hosts, (host, n) => host.reconcile(nodeIdOf(n), parts))).join(""),
+    close: () => Promise.all([underlay, outside, ...members].map((host) => host.close())),
   }
 }
 

@@ -14,7 +14,7 @@ import {
 } from "../../src/overlay/fixture.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
-import { capture, describeFrames, type TwoHosts, twoHosts } from "./overlay-lab.ts"
+import { capture, describeFrames, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 
 const RED_NS = `1-${RED.slice(0, 10)}`
 const GREEN_NS = `1-${GREEN.slice(0, 10)}`
@@ -27,7 +27,7 @@ const W4 = endpointRecord(4, GREEN, NODE_2, "10.65.10.3/24")
 const W5 = endpointRecord(5, RED, NODE_1, "10.65.10.5/24")
 
 describeAsRoot("the overlay between two hosts", () => {
-  let lab: TwoHosts
+  let lab: OverlayLab
   let before: string
 
   const parts = (endpoints: EndpointRecord[]): ClusterParts => ({ nodes: NODES, networks: NETWORKS, endpoints })
@@ -37,13 +37,13 @@ describeAsRoot("the overlay between two hosts", () => {
     lab[host].shell(`ip netns exec ${from} ping -n -c1 -W${seconds} ${to}`)
 
   beforeAll(async () => {
-    lab = await twoHosts()
+    lab = await startOverlayLab()
     before = await state()
     for (const name of ["w1", "w2", "w5"]) await lab.h1.addWorkload(name)
     for (const name of ["w3", "w4", "w6"]) await lab.h2.addWorkload(name)
   })
 
-  afterAll(() => lab.stop())
+  afterAll(() => lab.close())
 
   /** The observable state of the first host. */
   const state = (): Promise<string> =>
@@ -55,7 +55,7 @@ describeAsRoot("the overlay between two hosts", () => {
   test("an idle network sends nothing, also while an endpoint joins", async () => {
     await both([W1, W2, W3, W4])
     const hidden = capture(lab.h1.namespacePath(RED_NS))
-    const wire = capture(lab.h1.path)
+    const wire = capture(lab.h1.host.netns)
     await both([W1, W2, W3, W4, W5])
     await Bun.sleep(2_000)
     expect(describeFrames(hidden.frames())).toEqual([])
@@ -65,7 +65,7 @@ describeAsRoot("the overlay between two hosts", () => {
   })
 
   test("frames are sent in VXLAN with the network's VNI, ARP is not sent", async () => {
-    const wire = capture(lab.h1.path)
+    const wire = capture(lab.h1.host.netns)
     expect(await ping("h1", "w1", "10.65.10.3")).toContain(" 0% packet loss")
     expect(await ping("h2", "w4", "10.65.10.2")).toContain(" 0% packet loss")
     expect(describeFrames(wire.frames()).filter((line) => line.startsWith("vxlan"))).toEqual([
@@ -122,7 +122,7 @@ describeAsRoot("the overlay between two hosts", () => {
   })
 
   test("neighbours on one host reach each other, and the gateway answers", async () => {
-    const wire = capture(lab.h1.path)
+    const wire = capture(lab.h1.host.netns)
     expect(await ping("h1", "w1", "10.65.10.5")).toContain(" 0% packet loss")
     expect(await ping("h1", "w1", "10.65.10.1")).toContain(" 0% packet loss")
     expect(describeFrames(wire.frames()).filter((line) => line.startsWith("vxlan"))).toEqual([])
@@ -132,7 +132,7 @@ describeAsRoot("the overlay between two hosts", () => {
 
   test("a frame to an unknown MAC is dropped", async () => {
     await lab.h1.shell("ip -n w1 neigh replace 10.65.10.88 lladdr 02:42:0a:41:0a:58 dev eth0 nud permanent")
-    const captures = [lab.h1.path, lab.h1.namespacePath("w5")].map(capture)
+    const captures = [lab.h1.host.netns, lab.h1.namespacePath("w5")].map(capture)
     expect(await ping("h1", "w1", "10.65.10.88", 1)).toContain("100% packet loss")
     const captured = captures.map((one) => describeFrames(one.frames()).filter((line) => line.includes("10.65.10.88")))
     expect(captured).toEqual([[], []])

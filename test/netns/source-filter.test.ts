@@ -4,7 +4,7 @@ import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
 import type { FirewallState } from "../../src/model/dataplane.ts"
 import { isDropped } from "../support/datagrams.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { inNamespace, sandbox, type TestNamespace } from "../support/netns.ts"
+import { hostsOfGroup, type TestHost } from "../support/host.ts"
 
 const EGRESS: FirewallState["egress"] = {
   subnet: "172.18.0.0/16",
@@ -15,23 +15,21 @@ const EGRESS: FirewallState["egress"] = {
 }
 
 describeAsRoot("the source filter", () => {
-  const box = sandbox()
-  let host: TestNamespace
-  let workload: TestNamespace
-  let outside: TestNamespace
+  const startHost = hostsOfGroup()
+  let host: TestHost
+  let workload: TestHost
+  let outside: TestHost
 
-  beforeAll(() => {
-    host = box.namespace("host")
-    workload = box.namespace("workload")
-    outside = box.namespace("outside")
-    for (const each of [host, workload, outside]) each.run("sysctl -qw net.ipv6.conf.default.accept_dad=0")
+  beforeAll(async () => {
+    host = await startHost("host")
+    workload = await startHost("workload")
+    outside = await startHost("outside")
     host.run("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
     for (const [device, far, ipv4, ipv6] of [
       ["ovl_gwbridge", workload, "172.18.0.", "fd00:18::"],
       ["uplink", outside, "203.0.113.", "2001:db8::"],
     ] as const) {
-      host.run(`ip link add ${device} up type veth peer eth0 netns ${far.path}`)
-      far.run("ip link set eth0 up")
+      host.connect(device, far, "eth0")
       for (const [prefix, length] of [
         [ipv4, 24],
         [ipv6, 64],
@@ -47,7 +45,7 @@ describeAsRoot("the source filter", () => {
     ["172.18.0.2", "172.18.0.1", "203.0.113.2"],
     ["fd00:18::2", "fd00:18::1", "2001:db8::2"],
   ])("no packet leaves with the workload's address %s", async (source, gateway, destination) => {
-    const apply = (egress: FirewallState["egress"]) => inNamespace(host.path, () => applySourceFilter(egress))
+    const apply = (egress: FirewallState["egress"]) => host.enter(() => applySourceFilter(egress))
     apply(EGRESS)
     expect(await isDropped({ from: workload, source, gateway, to: outside, destination }, () => apply(null))).toBe(true)
   })

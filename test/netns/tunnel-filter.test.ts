@@ -6,7 +6,7 @@ import { LinuxError } from "../../src/linux/errno.ts"
 import { NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
 import { isDropped } from "../support/datagrams.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { inNamespace, sandbox, type TestNamespace } from "../support/netns.ts"
+import { hostsOfGroup, type TestHost } from "../support/host.ts"
 
 const HOST = { tunnel: "247.110.0.1", lan: "10.9.0.1" }
 /** A node behind NAT accepts a peer's underlay address from the tunnel too. */
@@ -14,34 +14,31 @@ const PEER = { tunnel: "247.110.0.2", underlay: "192.168.1.52" }
 const NEIGHBOUR = "10.9.0.2"
 
 describeAsRoot("the tunnel's filter", () => {
-  const box = sandbox()
-  let host: TestNamespace
-  let peer: TestNamespace
-  let lan: TestNamespace
+  const startHost = hostsOfGroup()
+  let host: TestHost
+  let peer: TestHost
+  let lan: TestHost
 
-  const sh = (where: TestNamespace, script: string) => where.run(["sh", "-ec", script])
-  const contain = () => inNamespace(host.path, () => ensureContainment(host.socket))
+  const contain = () => host.enter(() => ensureContainment(host.socket))
 
-  beforeAll(() => {
-    host = box.namespace("host")
-    peer = box.namespace("peer")
-    lan = box.namespace("lan")
-    sh(
-      host,
-      `ip link add ovl-wg up type veth peer eth0 netns ${peer.path}
-      ip link add lan0 up type veth peer eth0 netns ${lan.path}
-      ip addr add ${HOST.tunnel}/16 dev ovl-wg; ip addr add ${HOST.lan}/24 dev lan0
+  beforeAll(async () => {
+    host = await startHost("host")
+    peer = await startHost("peer")
+    lan = await startHost("lan")
+    host.connect("ovl-wg", peer, "eth0")
+    host.connect("lan0", lan, "eth0")
+    host.sh(
+      `set -e; ip addr add ${HOST.tunnel}/16 dev ovl-wg; ip addr add ${HOST.lan}/24 dev lan0
       ip route add ${PEER.underlay} dev ovl-wg; sysctl -qw net.ipv4.ip_forward=1`,
     )
-    sh(
-      peer,
-      `ip link set eth0 up; ip addr add ${PEER.tunnel}/16 dev eth0; ip addr add ${PEER.underlay}/32 dev eth0
+    peer.sh(
+      `set -e; ip addr add ${PEER.tunnel}/16 dev eth0; ip addr add ${PEER.underlay}/32 dev eth0
       ip route add default via ${HOST.tunnel}`,
     )
-    sh(lan, `ip link set eth0 up; ip addr add ${NEIGHBOUR}/24 dev eth0; ip route add default via ${HOST.lan}`)
+    lan.sh(`set -e; ip addr add ${NEIGHBOUR}/24 dev eth0; ip route add default via ${HOST.lan}`)
   })
 
-  function isFiltered(from: TestNamespace, source: string, to: TestNamespace, destination: string): Promise<boolean> {
+  function isFiltered(from: TestHost, source: string, to: TestHost, destination: string): Promise<boolean> {
     contain()
     const gateway = from === peer ? HOST.tunnel : HOST.lan
     return isDropped({ from, source, gateway, to, destination }, () => host.run("nft delete table inet ovl-wg"))

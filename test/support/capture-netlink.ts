@@ -5,7 +5,7 @@
  */
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { looseSandbox, run } from "./netns.ts"
+import { run, scratchDirectory, TestHost } from "./host.ts"
 
 /** RTM_GET* message types end in binary 10. `ip` sends them to resolve names and tables before the actual request. */
 const isGetRequest = (message: Uint8Array) => (new DataView(message.buffer).getUint16(4, true) & 3) === 2
@@ -191,23 +191,19 @@ function requestsIn(trace: string): Uint8Array[] {
   return found.map((bytes) => Uint8Array.from(bytes)).filter((bytes) => bytes.length > 0 && !isGetRequest(bytes))
 }
 
-function capture(one: Case): Capture {
-  const box = looseSandbox()
-  try {
-    const local = box.namespace("here")
-    const peer = box.namespace("peer")
-    for (const command of one.before ?? []) local.run(command)
-    const trace = join(box.directory, "trace")
-    const strace = ["strace", "-o", trace, "-e", "trace=sendmsg,sendto", "-e", "write=all", "-s", "16"]
-    local.run([...strace, ...one.command.replaceAll("PEER", peer.path).split(" ")])
-    const requests = requestsIn(readFileSync(trace, "latin1")).map((bytes) => Buffer.from(bytes).toString("hex"))
-    return { ...one, requests }
-  } finally {
-    box.cleanup()
-  }
+async function capture(one: Case): Promise<Capture> {
+  using scratch = scratchDirectory()
+  await using local = await TestHost.start("here")
+  await using peer = await TestHost.start("peer")
+  for (const command of one.before ?? []) local.run(command)
+  const trace = join(scratch.path, "trace")
+  const strace = `strace -o ${trace} -e trace=sendmsg,sendto -e write=all -s 16`
+  local.enter(() => run(`${strace} ${one.command.replaceAll("PEER", peer.netns)}`))
+  const requests = requestsIn(readFileSync(trace, "latin1")).map((bytes) => Buffer.from(bytes).toString("hex"))
+  return { ...one, requests }
 }
 
-const fixtures = { madeBy: run("ip -V").trim(), captures: CASES.map(capture) }
+const fixtures = { madeBy: run("ip -V").trim(), captures: await Array.fromAsync(CASES, capture) }
 const target = join(import.meta.dir, "../../src/netlink/testdata/iproute2.json")
 writeFileSync(target, `${JSON.stringify(fixtures, null, 2)}\n`)
 process.stdout.write(`${target}: ${fixtures.captures.length} commands\n`)

@@ -7,7 +7,15 @@ import { join, resolve } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { NetworkView } from "../../src/model/network.ts"
 import type { NodeView, StatusView } from "../../src/model/node.ts"
-import { type Background, type CommandOptions, type CommandResult, TestHost, scratchDirectory } from "./host.ts"
+import {
+  type Background,
+  type CommandOptions,
+  type CommandResult,
+  TestHost,
+  scratchDirectory,
+  type Words,
+  words,
+} from "./host.ts"
 import { requestSync } from "./socket-request.ts"
 
 const EXECUTABLE = resolve(import.meta.dir, "../../dist/ovl")
@@ -50,19 +58,15 @@ export class TestNode {
   }
 
   /** Runs `ovl` and returns its result, also after a failure. A string is split at spaces. */
-  try(line: string | readonly string[], options?: CommandOptions): CommandResult {
-    const args = typeof line === "string" ? line.split(" ").filter((word) => word !== "") : line
-    return this.machine.try([...this.program, ...args], options)
+  try(line: Words, options?: CommandOptions): CommandResult {
+    return this.machine.try([...this.program, ...words(line)], options)
   }
 
   /** Stdout without the final newline. Throws if the exit status is not 0. */
-  ovl(line: string | readonly string[], options?: CommandOptions): string {
+  ovl(line: Words, options?: CommandOptions): string {
     const done = this.try(line, options)
-    if (done.status !== 0) {
-      const shown = typeof line === "string" ? line : line.join(" ")
-      throw new Error(`${this.name}: ovl ${shown}: status ${done.status}: ${done.stderr.trim()}`)
-    }
-    return done.stdout.trimEnd()
+    if (done.status === 0) return done.stdout.trimEnd()
+    throw new Error(`${this.name}: ovl ${words(line).join(" ")}: status ${done.status}: ${done.stderr.trim()}`)
   }
 
   json<T>(line: string): T {
@@ -78,7 +82,7 @@ export class TestNode {
 
   /** Runs a program in a workload of this node. */
   exec(workload: string, command: string): string {
-    return this.ovl(["exec", workload, ...command.split(" ").filter((word) => word !== "")])
+    return this.ovl(["exec", workload, ...words(command)])
   }
 
   network(name: string): NetworkView {
@@ -224,13 +228,9 @@ export class TestCluster {
   #plug(machine: TestHost, address: string): void {
     const port = switchPortOf(address)
     const mac = `02:00:00:00:00:${Number(address.split(".")[3]).toString(16).padStart(2, "0")}`
-    // Runs outside of the machines, where the pids of both are valid.
-    const veth = `nsenter -t ${this.underlay.pid} -n ip link add ${port} type veth peer name eth0 address ${mac} netns ${machine.pid}`
-    const result = Bun.spawnSync(veth.split(" "))
-    if (result.exitCode !== 0) throw new Error(`${veth}: ${result.stderr.toString()}`)
-    this.underlay.run(`ip link set ${port} master sw0 up`)
+    this.underlay.connect(port, machine, `eth0 address ${mac}`)
+    this.underlay.run(`ip link set ${port} master sw0`)
     machine.run(`ip addr add ${address}/24 dev eth0`)
-    machine.run("ip link set eth0 up")
   }
 
   async close(): Promise<void> {

@@ -1,15 +1,15 @@
 /** Shows with real datagrams whether a filter drops a flow between two namespaces. */
 import { until } from "./wait.ts"
-import { inNamespace, type TestNamespace } from "./netns.ts"
+import type { TestHost } from "./host.ts"
 
 const PORT = 5000
 
 export interface Flow {
-  from: TestNamespace
+  from: TestHost
   source: string
   /** The sender's next hop: an address of the filtering host that answers pings. */
   gateway: string
-  to: TestNamespace
+  to: TestHost
   destination: string
 }
 
@@ -18,10 +18,8 @@ export async function isDropped(flow: Flow, removeFilter: () => void): Promise<b
   const { from, source, gateway, to, destination } = flow
   const arrived: string[] = []
   const data = (_socket: unknown, bytes: Buffer) => void arrived.push(bytes.toString())
-  const receiver = await inNamespace(to.path, () =>
-    Bun.udpSocket({ hostname: destination, port: PORT, socket: { data } }),
-  )
-  const sender = await inNamespace(from.path, () => Bun.udpSocket({ hostname: source }))
+  const receiver = await to.enter(() => Bun.udpSocket({ hostname: destination, port: PORT, socket: { data } }))
+  const sender = await from.enter(() => Bun.udpSocket({ hostname: source }))
   try {
     sender.send("filtered", PORT, destination)
     // The answer shows that the host has handled the datagram.

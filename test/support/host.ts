@@ -1,10 +1,14 @@
 /**
- * A temporary machine for tests: network, mount, pid and UTS namespaces with an empty /run. Everything on it ends with its first
- * process, which ends when its standard input is closed, so that even a killed test leaves nothing.
+ * The host of every test on the real kernel: network, mount, pid, IPC and UTS namespaces with an empty /run. Everything on it
+ * ends with its first process, which ends when its standard input is closed, so that even a killed test leaves nothing.
  */
-import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
+import { afterAll } from "bun:test"
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { constants, tmpdir } from "node:os"
 import { join } from "node:path"
+import { close } from "../../src/linux/libc.ts"
+import { openNamespace, withNamespace } from "../../src/linux/namespaces.ts"
+import { NetlinkSocket } from "../../src/netlink/socket.ts"
 import { FORGET_RUN } from "./environment.ts"
 import { until, WAIT_TIMEOUT_MS } from "./wait.ts"
 
@@ -43,6 +47,13 @@ read -r _`
 
 export function words(command: Words): string[] {
   return typeof command === "string" ? command.split(" ").filter((word) => word !== "") : [...command]
+}
+
+/** Runs a program in this process's own namespaces and returns its stdout. Throws if the exit status is not 0. */
+export function run(command: Words, { env }: Pick<CommandOptions, "env"> = {}): string {
+  const done = Bun.spawnSync(words(command), { stdin: "ignore", env: { ...process.env, ...env } })
+  if (done.exitCode === 0) return done.stdout.toString()
+  throw new Error(`${words(command).join(" ")}: exit ${done.exitCode}: ${`${done.stderr} ${done.stdout}`.trim()}`)
 }
 
 /** A program that runs in the background. */
@@ -87,7 +98,7 @@ export class Background {
     return first === "" ? null : Number(first)
   }
 
-  /** Pid of the program on its machine. */
+  /** Pid of the program on its host. */
   get innerPid(): number {
     const seen = /^NSpid:\s+(.*)$/m.exec(readIfExists(`/proc/${this.pid}/status`))?.[1] ?? ""
     return Number(seen.split(/\s+/).at(-1))
@@ -152,6 +163,10 @@ export class TestHost {
   readonly name: string
   /** Pid of its first process, for this process. */
   readonly pid: number
+  /** Path of its network namespace, for this process. */
+  readonly netns: string
+  #fd: number | null = null
+  #socket: NetlinkSocket | null = null
   readonly #holder: Bun.Subprocess<"pipe", "pipe", "inherit">
   /** Environment of every command. */
   readonly env: Record<string, string> = {
@@ -165,35 +180,67 @@ export class TestHost {
     this.name = name
     this.#holder = holder
     this.pid = Number(readFileSync(`/proc/${holder.pid}/task/${holder.pid}/children`, "utf8").trim())
+    this.netns = `/proc/${this.pid}/ns/net`
   }
 
   static async start(name: string): Promise<TestHost> {
-    const unshare = "unshare --fork --kill-child --pid --mount-proc --net --uts --mount --propagation private"
+    const unshare = "unshare --fork --kill-child --pid --mount-proc --net --ipc --uts --mount --propagation private"
     const holder = Bun.spawn([...words(unshare), "bash", "--norc", "-c", FIRST_PROCESS, name], {
       stdin: "pipe",
       stdout: "pipe",
       stderr: "inherit",
     })
     const first = await holder.stdout.getReader().read()
-    if (first.done) throw new Error(`machine ${name} did not start`)
-    const machine = new TestHost(name, holder)
-    process.on("exit", machine.#kill)
-    return machine
+    if (first.done) throw new Error(`host ${name} did not start`)
+    const host = new TestHost(name, holder)
+    process.on("exit", host.#kill)
+    return host
   }
 
   readonly #kill = () => {
     this.#holder.kill("SIGKILL")
   }
 
-  /** Ends all processes of the machine. */
+  /** Ends all processes of the host. */
   async close(): Promise<void> {
     process.off("exit", this.#kill)
+    this.#socket?.close()
+    if (this.#fd !== null) close(this.#fd)
+    this.#fd = null
     this.#kill()
     await this.#holder.exited
-    await until(() => !isAlive(this.pid), `machine ${this.name} ends`)
+    await until(() => !isAlive(this.pid), `host ${this.name} ends`)
   }
 
-  /** Path of a file of the machine, for this process. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  /** A descriptor of its network namespace, open until `close`. */
+  get fd(): number {
+    this.#fd ??= openNamespace(this.netns)
+    return this.#fd
+  }
+
+  /** A netlink socket in its network namespace, open until `close`. */
+  get socket(): NetlinkSocket {
+    this.#socket ??= NetlinkSocket.open({ namespace: this.netns })
+    return this.#socket
+  }
+
+  /** Runs synchronous code of this process in the host's network namespace; sockets that it opens stay there. */
+  enter<T>(body: () => T): T {
+    return withNamespace(this.netns, body)
+  }
+
+  /** Connects two hosts by a veth pair and sets both ends up. `peer` is the other end's name, and options of `ip link`. */
+  connect(device: string, other: TestHost, peer: string): void {
+    // Runs outside of both pid namespaces, where the other host's pid is valid.
+    this.enter(() => run(`ip link add ${device} up type veth peer name ${peer} netns ${other.pid}`))
+    other.run(`ip link set ${words(peer)[0]} up`)
+  }
+
+  /** Path of a file of the host, for this process. */
   file(path: string): string {
     return `/proc/${this.pid}/root${path}`
   }
@@ -204,10 +251,10 @@ export class TestHost {
 
   /** Runs a program and returns its result, also after a failure. */
   try(command: Words, options: CommandOptions = {}): CommandResult {
-    // The timeout runs on the machine itself: killing `nsenter` would leave the program running.
+    // The timeout runs on the host itself: killing `nsenter` would leave the program running.
     const watchdog = `timeout --foreground -s KILL ${(options.timeoutMs ?? COMMAND_TIMEOUT_MS) / 1000}`
     const started = performance.now()
-    const child = Bun.spawnSync(this.#enter([...words(watchdog), ...words(command)]), {
+    const child = Bun.spawnSync(this.#nsenter([...words(watchdog), ...words(command)]), {
       env: { ...this.env, ...options.env },
       stdin: options.input === undefined ? "ignore" : Buffer.from(options.input),
     })
@@ -241,11 +288,22 @@ export class TestHost {
   }
 
   start(command: Words, options: Pick<CommandOptions, "env"> = {}): Background {
-    return new Background(this.#enter(command), { ...this.env, ...options.env })
+    return new Background(this.#nsenter(command), { ...this.env, ...options.env })
   }
 
-  #enter(command: Words): string[] {
-    return ["nsenter", "-t", String(this.pid), "-m", "-n", "-u", "-p", "--", ...words(command)]
+  #nsenter(command: Words): string[] {
+    return ["nsenter", "-t", String(this.pid), "-m", "-n", "-i", "-u", "-p", "--", ...words(command)]
+  }
+}
+
+/** Returns a function that starts hosts, which are closed after the current `describe` block or file. */
+export function hostsOfGroup(): (name: string) => Promise<TestHost> {
+  const hosts: TestHost[] = []
+  afterAll(() => Promise.all(hosts.map((host) => host.close())))
+  return async (name) => {
+    const host = await TestHost.start(name)
+    hosts.push(host)
+    return host
   }
 }
 
@@ -271,20 +329,29 @@ function isAlive(pid: number): boolean {
   return /^State:\s+[^ZX]/m.test(readIfExists(`/proc/${pid}/status`))
 }
 
-const REMOVE_TRIES = 5
+/** Waits until its standard input closes. It tries again, as a daemon that is still ending may write a file meanwhile. */
+const REMOVE_AT_END = `
+trap "" INT TERM HUP
+read -r _
+for try in 1 2 3 4 5; do rm -rf --one-file-system "$0" && break; sleep 1; done`
 
-/** A temporary directory that is removed at the end of the process at the latest. */
-export function scratchDirectory(): { path: string; remove: () => void } {
-  const path = mkdtempSync(join(tmpdir(), "ovl-e2e-"))
-  const remove = () => {
-    process.off("exit", remove)
-    // After a signal the daemons still run, and a file that one of them renames meanwhile ends a removal early.
-    for (let tries = 0; tries < REMOVE_TRIES && existsSync(path); tries++)
-      rmSync(path, { recursive: true, force: true })
-  }
-  process.on("exit", remove)
-  return { path, remove }
+export interface ScratchDirectory extends Disposable {
+  path: string
+  remove: () => void
 }
 
-// A signal skips `exit` handlers, which remove the scratch directories.
+/** A temporary directory that is removed at the end of this process at the latest, also if that is killed. */
+export function scratchDirectory(): ScratchDirectory {
+  const path = mkdtempSync(join(tmpdir(), "ovl-e2e-"))
+  // In a session of its own, so that signals to the process group do not reach it.
+  const cleaner = Bun.spawn(["sh", "-c", REMOVE_AT_END, path], { stdio: ["pipe", "ignore", "ignore"], detached: true })
+  cleaner.unref()
+  const remove = () => {
+    rmSync(path, { recursive: true, force: true })
+    void cleaner.stdin.end()
+  }
+  return { path, remove, [Symbol.dispose]: remove }
+}
+
+// A signal skips `exit` handlers, which end the hosts and remove control groups.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => process.exit(1))

@@ -1,0 +1,68 @@
+/** `ovl lab` on a test host with an empty /var/lib, where the left-overs of a lab can be listed. */
+import { writeFileSync } from "node:fs"
+import type { LabVerify } from "../../src/model/lab.ts"
+import { ovlCommand } from "../support/cluster.ts"
+import type { CommandResult, TestHost } from "../support/host.ts"
+
+/** Not below /run, which each host of a lab covers with one of its own. */
+const BIN = "/var/lib/bin"
+
+/** Prints everything that a lab could leave behind, one line each. */
+const INVENTORY = `
+  ip -o link | cut -d: -f2; ip -o addr | tr -s ' ' | cut -d' ' -f2-4; ip route show table all; ip rule; ip neigh
+  iptables-save | grep -v '^#' | sed 's/\\[.*//'; cat /proc/sys/net/ipv4/conf/*/forwarding
+  cut -d' ' -f4- /proc/self/mountinfo | grep -v /ovl-test-
+  find /run /var/lib -xdev
+  ps -eo stat,args --no-headers | grep -v '^Z' | grep -vE '(nsenter|ps -eo|grep|sh -c)'
+`
+
+/** "done" for exit status 0, else status and output. */
+export function done({ status, stdout, stderr }: CommandResult): string {
+  return status === 0 ? "done" : `status ${status}: ${stdout}${stderr}`
+}
+
+export class LabCommands {
+  constructor(readonly host: TestHost) {
+    host.sh(`mount -t tmpfs lib /var/lib && mkdir /run/lock ${BIN}`)
+    writeFileSync(host.file(`${BIN}/ovl`), `#!/bin/sh\nexec ${ovlCommand().join(" ")} "$@"\n`, { mode: 0o755 })
+    Object.assign(host.env, { PATH: `${BIN}:${host.env.PATH}`, OVL_TEST_COMMAND: ovlCommand().join(" ") })
+  }
+
+  ovl(...args: string[]): Promise<CommandResult> {
+    return this.run([...ovlCommand(), ...args])
+  }
+
+  /** Runs a shell script inside a host of the lab. */
+  on(host: string, script: string): Promise<CommandResult> {
+    return this.ovl("lab", "exec", host, "--", "sh", "-ec", script)
+  }
+
+  /** The failed checks of `ovl lab verify`. */
+  async failures(...options: string[]): Promise<string[]> {
+    const { stdout, stderr } = await this.ovl("lab", "verify", ...options, "--json")
+    if (stdout === "") return [stderr]
+    const { checks } = JSON.parse(stdout) as LabVerify
+    return checks.filter((check) => !check.ok).map(({ name, detail }) => `${name}: ${detail}`)
+  }
+
+  /** Does not block, so that several commands run at a time. */
+  run(argv: string[]): Promise<CommandResult> {
+    const program = this.host.start(argv)
+    program.closeInput()
+    return program.ended
+  }
+
+  /**
+   * Starts `ovl lab up`, sends it the signal after `ms` milliseconds, and waits for its end. The signal is sent from inside
+   * the host, because `nsenter` does not forward it.
+   */
+  async cutOffUp(ms: number, signal: string, file = ""): Promise<void> {
+    const up = `${ovlCommand().join(" ")} lab up --quiet ${file}`
+    await this.run(["sh", "-c", `${up} & sleep ${ms / 1000}; kill -s ${signal} $!; wait $!; true`])
+  }
+
+  async inventory(): Promise<string[]> {
+    const { stdout } = await this.run(["sh", "-c", INVENTORY])
+    return stdout.split("\n").sort()
+  }
+}
