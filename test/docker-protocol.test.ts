@@ -52,6 +52,7 @@ beforeEach(async () => {
     },
   })
   agent = assembleAgent({ identity, runDir: dir, dataDir: dir, kernel, cluster, listenForNames: null, log: silentLog })
+  await agent.components.start()
   agent.replica.start()
   await agent.synced
   await cluster.heartbeat({ nodeId: SELF })
@@ -62,7 +63,7 @@ beforeEach(async () => {
 })
 afterEach(() => {
   closeDriver()
-  agent.close()
+  agent.components.close()
   cluster.close()
   rmSync(dir, { recursive: true })
 })
@@ -77,8 +78,6 @@ function openDriver(): PluginCalls {
     cluster,
     completeCatalog: async () => replica.catalog,
     waitForRevision: (revision) => replica.waitForRevision(revision),
-    detach: (reference) => agent.endpoints.detach(reference),
-    events: () => () => {},
   }
   state = new SavedState(join(dir, "docker.json"), () => {})
   // No engine listens here: names come later.
@@ -86,6 +85,7 @@ function openDriver(): PluginCalls {
     ...agent,
     kernel,
     node,
+    events: { subscribe: () => () => {} },
     state,
     api: new DockerApi(join(dir, "none.sock")),
     log: silentLog,

@@ -3,7 +3,7 @@
  * bindings of a request name its listener, which determines the access rules.
  */
 import { Hono } from "hono"
-import type { LocalNode } from "../agent/local-node.ts"
+import type { LocalMember, Services } from "../agent/services.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { type Audit, callerOf, outcomeOf } from "./audit.ts"
@@ -35,12 +35,13 @@ export interface AppOptions {
 
 /** Consul's paths, with a fast path for single keys, and the Hono application for all others. */
 export function createApp(
-  node: LocalNode,
+  services: Services,
   { log, consul = {}, blocking = new BlockingQueries(), audit = null, pluginRoutes = [] }: AppOptions,
 ): Application {
+  const { node } = services
   const tokenWatch = new TokenWatch(node.cluster, systemClock)
   const context: ConsulContext = { node, settings: { ...DEFAULT_SETTINGS, ...consul }, blocking, tokenWatch }
-  const hono = createHono(context, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
+  const hono = createHono(services, tokenWatch, log, audit, [...ROUTES, openApiRoute, ...pluginRoutes])
   const tokens = new TokenIdentifier(node.cluster)
   return {
     fetch(request, bindings) {
@@ -61,7 +62,8 @@ export function createApp(
   }
 }
 
-function createHono({ node, tokenWatch }: ConsulContext, log: Log, audit: Audit | null, served: Route[]): Hono<AppEnv> {
+function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit: Audit | null, served: Route[]) {
+  const { node } = services
   // The undecoded path: Hono would decode parts of it, and names must be decoded exactly once.
   const app = new Hono<AppEnv>({ getPath: (_request, options) => pathOf(options!.env!.target) })
   for (const [path, routes] of byPath(served)) {
@@ -77,7 +79,7 @@ function createHono({ node, tokenWatch }: ConsulContext, log: Log, audit: Audit 
         if (!route) return methodNotAllowed(method, pathOf(env.target), methodsOf(routes))
         const isChange = method !== "GET" && route.change !== undefined
         return tokenWatch.serve(grant, req.raw, isChange, (request) =>
-          route.handle({ node, log, request, params, bindings: env, audit: record }),
+          route.handle({ services, log, request, params, bindings: env, audit: record }),
         )
       }
       return audit && route?.change ? auditedRoute(audit, route.change, { node, env, record, answer }) : answer()
@@ -103,7 +105,7 @@ async function auditedRoute(
     record,
     answer,
   }: {
-    node: LocalNode
+    node: LocalMember
     env: Bindings
     record: AuditRecord
     answer: (accepted: (tokenId: string) => void) => Promise<Response>
@@ -127,7 +129,7 @@ async function auditedRoute(
 
 /** Checks the access rules. Other nodes forward requests for Consul's paths and `servedToClients` only. */
 async function checkAccess(
-  node: LocalNode,
+  node: LocalMember,
   { listener, target }: Bindings,
   request: Request,
   requirement: Requirement,

@@ -2,7 +2,9 @@
  * Forwards Consul requests from clients, which have no store, to a server. The server answers them with the same
  * application, through the listener kind `peer`.
  */
-import type { HttpResponseMessage, HttpRequestMessage, LocalNode, StaleRead } from "../agent/local-node.ts"
+import type { HttpRequestMessage, HttpResponseMessage } from "../agent/servers/http-forwarding.ts"
+import type { StaleRead } from "../agent/servers/monotonic-reads.ts"
+import type { LocalMember } from "../agent/services.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { isUnanswered } from "../store/errors.ts"
 import { unansweredChange } from "./errors.ts"
@@ -36,7 +38,7 @@ interface Forwarded {
 
 /** Errors, all unavailable: no_server; for a change also outcome_unknown. */
 export async function forward(
-  node: LocalNode,
+  node: LocalMember,
   { method, target, headers, body, signal, stale }: Forwarded,
 ): Promise<Response> {
   const passed = [...headers].filter(([name]) => !HOP_BY_HOP_HEADERS.has(name) && !UNFORWARDED_HEADERS.has(name))

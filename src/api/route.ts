@@ -3,7 +3,7 @@
  * are both generated from these definitions.
  */
 import * as z from "zod"
-import type { LocalNode } from "../agent/local-node.ts"
+import type { Services } from "../agent/services.ts"
 import type { Log } from "../base/log.ts"
 import type { Requirement } from "./access.ts"
 import { readJson, API_BODY_MAX_BYTES } from "./body.ts"
@@ -16,9 +16,8 @@ export const flagSchema = z
   .optional()
   .transform((text) => text === "" || text === "true" || text === "1")
 
-/** A request whose body and query match the route's schemas. */
-export interface RouteCall<Body, Query> {
-  node: LocalNode
+/** A request whose body and query match the route's schemas, with the services that a handler picks from. */
+export interface RouteCall<Body, Query> extends Services {
   log: Log
   params: Record<string, string>
   body: Body
@@ -53,7 +52,7 @@ export interface Route {
 
 /** The input of a route's handler. */
 export interface RouteRequest {
-  node: LocalNode
+  services: Services
   log: Log
   request: Request
   params: Record<string, string>
@@ -88,7 +87,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
   const { body: bodySchema, query: querySchema, answer, method } = definition
   return {
     ...definition,
-    async handle({ node, log, request, params, bindings, audit: record }) {
+    async handle({ services, log, request, params, bindings, audit: record }) {
       const nameIt = (result: unknown) => {
         if (definition.object) record.object = definition.object({ params, body, result })
       }
@@ -100,12 +99,12 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       const disableIdleTimeout = () => bindings.disableIdleTimeout()
       const waitFor = (revision: number) => {
         record.revision = revision
-        return node.waitForRevision(revision)
+        return services.node.waitForRevision(revision)
       }
       nameIt(null)
       const result = await definition
         .handle({
-          node,
+          ...services,
           log,
           params,
           body,

@@ -45,6 +45,7 @@ async function start(id: string, name: string, kernel: FakeKernel): Promise<Test
     log: silentLog,
   })
   agents.push(agent)
+  await agent.components.start()
   agent.replica.start()
   await agent.synced
   await cluster.heartbeat({ nodeId: id })
@@ -80,7 +81,7 @@ beforeEach(() => {
   agents = []
 })
 afterEach(() => {
-  for (const agent of agents) agent.close()
+  for (const agent of agents) agent.components.close()
   cluster.close()
   rmSync(dir, { recursive: true })
 })
@@ -159,7 +160,7 @@ describe("a new daemon with an existing kernel state", () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red" })
     await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
-    h1.agent.close()
+    h1.agent.components.close()
     h1.kernel.performed.length = 0
     const again = await start(h1.id, "h1", h1.kernel)
     await again.agent.endpoints.withdrawVanished(true)
@@ -176,7 +177,7 @@ describe("a new daemon with an existing kernel state", () => {
     kernel.identify = (path) => (path === ns && identify(path) !== null ? "4:4026532000" : identify(path))
     await cluster.createNetwork({ name: "red" })
     await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
-    h1.agent.close()
+    h1.agent.components.close()
     kernel.apply([{ op: "netns-del", ns }], "all-or-nothing")
     const again = await start(h1.id, "h1", kernel)
     again.agent.workloads.restoreNamespaces()
@@ -189,7 +190,7 @@ describe("a new daemon with an existing kernel state", () => {
     const { network } = await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
     await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
-    h1.agent.close()
+    h1.agent.components.close()
     const ns = `/run/netns/1-${network.id.slice(0, 10)}`
     h1.kernel.apply(
       [{ op: "neigh-del", ns, name: "vxlan1", ip: "10.65.10.3", mac: "02:42:0a:41:0a:03" }],

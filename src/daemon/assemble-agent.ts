@@ -6,7 +6,7 @@ import type { OpenDnsListener } from "../agent/dns/dns-listener.ts"
 import { HostResolvConf, HostResolvers } from "../agent/dns/host-resolvers.ts"
 import { NameServers } from "../agent/dns/name-servers.ts"
 import { hostProblems } from "../agent/status/host-problems.ts"
-import type { Problem } from "../model/node.ts"
+import { Components } from "../agent/components.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
 import { LostRecords, type LostRecordsOptions } from "../agent/catalog/lost-records.ts"
@@ -16,11 +16,12 @@ import { NetworkConnections } from "../agent/endpoints/network-connections.ts"
 import { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
 import { RestoredEndpoints } from "../agent/endpoints/restored-endpoints.ts"
 import { SecureContainers } from "../agent/endpoints/secure-containers.ts"
+import { emitCatalogEvents } from "../agent/events/catalog-events.ts"
 import { EventBus } from "../agent/events/event-bus.ts"
 import { emitRepairEvents } from "../agent/events/repair-events.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
-import type { Identity } from "../agent/host/identity.ts"
+import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
 import { PathMonitor } from "../agent/reachability/path-monitor.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
@@ -30,16 +31,22 @@ import { queryHandlers } from "../agent/queries/query-handlers.ts"
 import { kernelProblems } from "../agent/status/status.ts"
 import { Pinger } from "../agent/reachability/pinger.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
+import { ProbeCalls } from "../agent/reachability/probe-calls.ts"
 import { Prober } from "../agent/reachability/prober.ts"
+import { newServerAddresses } from "../agent/servers/server-addresses.ts"
+import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
+import type { Clock } from "../base/clock.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
+import type { Random } from "../base/random.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
-import { CatalogUpdates } from "./catalog-updates.ts"
+import type { Catalog, ChangeBatch } from "../model/catalog.ts"
+import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { containSubnets } from "../kernel/tunnel/workload-routes.ts"
 import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 
@@ -61,125 +68,129 @@ export interface AgentOptions {
   log: Log
 }
 
-export interface Agent {
+/** What all parts of the agent are made from. */
+interface Common extends AgentOptions {
+  nodeId: string
+  clusterId: string
   replica: CatalogReplica
-  dataplane: DataPlane
-  underlay: MtuMonitor
-  /** Undefined with a fake kernel. Close it before the agent. */
-  tunnel: TunnelManager | undefined
-  prober: Prober
-  pinger: Pinger
-  capturer: Capturer
-  queries: NodeQueries
-  paths: PathMonitor
-  watch: DriftWatch
-  endpoints: EndpointManager
-  workloads: WorkloadManager
-  guests: GuestManager
-  connections: NetworkConnections
-  secureContainers: SecureContainers
-  names: NameServers
+  catalog: Catalog
   events: EventBus
-  hostProblems: () => Problem[]
-  /**
-   * Restores a client's catalog and data plane from the cache on disk; false without a cache. Must be called before the
-   * replica is started.
-   */
-  restore(): boolean
-  /** Resolves when the first catalog has been received and applied to the kernel. */
-  synced: Promise<void>
-  /** Closes everything at once. Resolves when nothing writes to the data directory any more. */
-  close(): Promise<void>
+  clock: Clock
+  random: Random
 }
 
-export function assembleAgent(options: AgentOptions): Agent {
-  const { identity, runDir, kernel, cluster, listenForNames, log } = options
-  const { nodeId, clusterId, name: nodeName } = identity
-  const clock = systemClock
-  const random = systemRandom
-  const events = new EventBus(clock, log, nodeName)
-  const common = { nodeId, kernel, cluster, events, clock, random, log }
+/** Calls from a part to parts that are created after it. */
+interface Callbacks {
+  onReconciled(): void
+  onRenamed(id: string, before: string, after: string): void
+  onAttached(): void
+  askDaemons(nodeIds: readonly string[]): Promise<string[]>
+}
 
-  const { replica, cache, withdrawals, lostRecords, restore } = openCatalog(options, {
-    onBatch: (batch, source) => updates.apply(batch, source),
-    isCreating: (id) => endpoints.isCreating(id),
+type CatalogParts = ReturnType<typeof openCatalog>
+type KernelParts = ReturnType<typeof createKernelParts>
+type EndpointParts = ReturnType<typeof createEndpointParts>
+type DiagnosticParts = ReturnType<typeof createDiagnostics>
+
+export interface Agent extends CatalogParts, KernelParts, EndpointParts, DiagnosticParts {
+  components: Components
+  events: EventBus
+  /** Resolves when the first catalog has been received and applied to the kernel. */
+  synced: Promise<void>
+}
+
+/** Adds the agent's components to the list. The caller starts them, and then the replica. */
+export function assembleAgent(options: AgentOptions, components = new Components(options.log)): Agent {
+  const { identity, log } = options
+  const { nodeId, clusterId } = identity
+  const events = new EventBus(systemClock, log, identity.name)
+  const catalogParts = openCatalog(options, {
+    onBatch: (batch, source) => {
+      components.applyBatch(batch, source)
+      if (source === "cluster") acknowledgeBatch(batch, common, agent)
+    },
+    isCreating: (id): boolean => agent.endpoints.isCreating(id),
   })
-  const { catalog } = replica
+  const { replica } = catalogParts
+  const { catalog, synced } = replica
+  const sources = { clock: systemClock, random: systemRandom }
+  const common: Common = { ...options, ...sources, nodeId, clusterId, replica, catalog, events }
+  const kernelParts = createKernelParts(common, {
+    onReconciled: () => {
+      const warn = (error: unknown) =>
+        log.warn("endpoint removals not reported yet, will retry", { why: messageOf(error) })
+      if (catalog.revision > 0) agent.endpoints.withdrawVanished(false).catch(warn)
+      agent.guests.check()
+      agent.names.check()
+    },
+    onRenamed: (id, before, after) => void agent.endpoints.recordRename(id, before, after),
+    onAttached: () => agent.names.networksChanged(),
+    askDaemons: (nodeIds) => agent.queries.answering(nodeIds),
+  })
+  const endpointParts = createEndpointParts(common, catalogParts, kernelParts)
+  const diagnostics = createDiagnostics(common, kernelParts, endpointParts)
+  const agent: Agent = { ...catalogParts, ...kernelParts, ...endpointParts, ...diagnostics, components, events, synced }
+  addComponents(common, agent)
+  void synced.then(() => components.catalogSynced())
+  return agent
+}
 
-  const loopbackPorts = listenForNames && new LoopbackPortProxy({ clock, log })
-  // When off, changes by other programs stay in the kernel, so that they can be studied or traced.
-  const repairsOff = process.env.OVL_REPAIRS === "off"
+/** A batch of the catalog reaches them in this order: the kernel first, then DNS, then what builds on both. */
+function addComponents(common: Common, agent: Agent): void {
+  const { components, cache, dataplane, guests, workloads, paths, replica } = agent
+  const { catalog, nodeId, log } = common
+  components.add({
+    cache: cache && {
+      applyBatch: ({ snapshot, changes }) => (snapshot || changes.length > 0 ? cache.changed() : undefined),
+      close: () => cache.close(),
+    },
+    tunnel: agent.tunnel,
+    dataplane: {
+      catalogSynced: () => dataplane.catalogSynced(),
+      applyBatch: (batch, source) => (source === "disk" ? dataplane.restoreFromCache() : dataplane.applyBatch(batch)),
+      close: () => dataplane.close(),
+    },
+    watch: repairsAreOff() ? null : agent.watch,
+    loopbackPorts: agent.loopbackPorts,
+    names: agent.names,
+    guests,
+    secureContainers: agent.secureContainers,
+    endpoints: agent.endpoints,
+    workloads,
+    etcFiles: { applyBatch: (batch) => refreshEtcFiles(batch, workloads, log) },
+    underlay: agent.underlay,
+    prober: agent.prober,
+    pinger: agent.pinger,
+    capturer: agent.capturer,
+    paths: { catalogSynced: () => paths.start(), problems: () => paths.problems(), close: () => paths.close() },
+    unusedTaps: common.listenForNames && { catalogSynced: () => guests.removeUnused() },
+    traffic: { measures: () => trafficMeasures(readTraffic(catalog, nodeId)) },
+    host: { problems: hostProblems(common.dataDir, common.identity.caPem, common.clock) },
+    withdrawals: agent.withdrawals,
+    lostRecords: agent.lostRecords,
+    replica: { close: () => replica.close() },
+  })
+}
+
+/** When off, changes by other programs stay in the kernel, so that they can be studied or traced. */
+function repairsAreOff(): boolean {
+  return process.env.OVL_REPAIRS === "off"
+}
+
+/** The parts that program the kernel and watch it. Without `listenForNames` there is no tunnel. */
+function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbacks) {
+  const { listenForNames, catalog, events } = common
+  const loopbackPorts = listenForNames && new LoopbackPortProxy(common)
   const dataplane = new DataPlane({
     ...common,
-    repairsOff,
-    catalog,
-    egressSubnet: options.egressSubnet,
-    storedSubnets: options.storedSubnets,
+    ...callbacks,
+    repairsOff: repairsAreOff(),
     containSubnets: listenForNames ? containSubnets : undefined,
     onRepair: (repair) => emitRepairEvents(repair, events),
-    onReconciled: () => {
-      if (catalog.revision > 0) withdrawVanished()
-      guests.check()
-      names.check()
-    },
-    onRenamed: (id, before, after) => void endpoints.recordRename(id, before, after),
-    onAttached: () => names.networksChanged(),
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })
-  const askDaemons = (nodeIds: readonly string[]): Promise<string[]> => queries.answering(nodeIds)
-  const tunnel = listenForNames ? new TunnelManager({ ...options, ...common, catalog, askDaemons }) : undefined
-  const endpoints = new EndpointManager({ ...common, tunnel, replica, dataplane, pendingRemovals: withdrawals })
-
-  const resolvConf = new HostResolvConf(clock)
-  const names = new NameServers({
-    ...common,
-    catalog,
-    localNetworks: () => dataplane.localNetworks(),
-    listen: listenForNames,
-    upstreams: new HostResolvers(resolvConf),
-  })
-  const searchDomains = () => resolvConf.current().search
-  const restoredEndpoints = new RestoredEndpoints({ ...common, catalog, dataplane })
-  const workloads = new WorkloadManager({
-    ...common,
-    runDir,
-    dataDir: options.dataDir,
-    nodeName,
-    endpoints,
-    restoredEndpoints,
-    catalog,
-    searchDomains,
-    containSubnets: listenForNames ? containSubnets : undefined,
-    synced: replica.synced,
-    saveCatalog: async () => cache?.flush(),
-  })
-  const guests = new GuestManager({ ...common, catalog, endpoints, restoredEndpoints, searchDomains })
-  const secureContainers = new SecureContainers({ ...common, catalog, dataDir: options.dataDir })
-  const connections = new NetworkConnections({
-    catalog,
-    nodeId,
-    nodeName: (id) => catalog.nodes.get(id)?.name ?? id,
-    endpoints,
-    workloads,
-    secureContainers,
-  })
-
-  const underlay = new MtuMonitor({ ...common, catalog })
-  const prober = new Prober({
-    ...common,
-    catalog,
-    clusterId,
-    openWire: (onPacket) => openProbeSocket(onPacket, log),
-  })
-  const pinger = new Pinger({ ...common, replica, echo: sendEchoRequests })
-  const capturer = new Capturer({ ...common, replica, runDir, start: startCaptureProcess })
-  const problems = () => [
-    ...kernelProblems({ kernel: dataplane.health() }),
-    ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
-  ]
-  const handlers = queryHandlers({ ...common, catalog, dataplane, tunnel, problems })
-  const queries = new NodeQueries({ ...common, catalog, handlers })
-  const paths = new PathMonitor({ ...common, catalog, prober })
+  const tunnel = listenForNames ? new TunnelManager({ ...common, askDaemons }) : undefined
+  const underlay = new MtuMonitor(common)
   const watch = new DriftWatch({
     ...common,
     namespaces: () => dataplane.watchedNamespaces(),
@@ -189,67 +200,90 @@ export function assembleAgent(options: AgentOptions): Agent {
     },
     checkAll: () => dataplane.checkAll(),
   })
-
   watch.onHostChange(() => underlay.hostChanged())
   watch.onHostChange(() => tunnel?.hostChanged())
+  return { dataplane, tunnel, loopbackPorts, underlay, watch }
+}
 
-  const updates = new CatalogUpdates({
-    endpoints,
-    guests,
-    secureContainers,
-    ...options,
-    tunnel,
-    catalog,
-    dataplane,
-    names,
-    workloads,
-    withdrawals,
-    cache,
-    events,
+/** Endpoints, what is attached through them, and their names. */
+function createEndpointParts(common: Common, { cache, withdrawals }: CatalogParts, { dataplane, tunnel }: KernelParts) {
+  const { catalog, listenForNames } = common
+  const endpoints = new EndpointManager({ ...common, tunnel, dataplane, pendingRemovals: withdrawals })
+  const resolvConf = new HostResolvConf(common.clock)
+  const names = new NameServers({
+    ...common,
+    localNetworks: () => dataplane.localNetworks(),
+    listen: listenForNames,
+    upstreams: new HostResolvers(resolvConf),
   })
+  const searchDomains = () => resolvConf.current().search
+  const restoredEndpoints = new RestoredEndpoints({ ...common, dataplane })
+  const workloads = new WorkloadManager({
+    ...common,
+    nodeName: common.identity.name,
+    endpoints,
+    restoredEndpoints,
+    searchDomains,
+    containSubnets: listenForNames ? containSubnets : undefined,
+    synced: common.replica.synced,
+    saveCatalog: async () => cache?.flush(),
+  })
+  const guests = new GuestManager({ ...common, endpoints, restoredEndpoints, searchDomains })
+  const secureContainers = new SecureContainers(common)
+  const nodeName = (id: string) => catalog.nodes.get(id)?.name ?? id
+  const connections = new NetworkConnections({ ...common, nodeName, endpoints, workloads, secureContainers })
+  return { endpoints, names, workloads, guests, secureContainers, connections }
+}
 
-  function withdrawVanished(): void {
-    endpoints
-      .withdrawVanished(false)
-      .catch((error) => log.warn("endpoint removals not reported yet, will retry", { why: messageOf(error) }))
+/** Probes, pings, captures, traces, and the answers to other nodes' queries. */
+function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: KernelParts, { names }: EndpointParts) {
+  const { replica, log } = common
+  const prober = new Prober({ ...common, openWire: (onPacket) => openProbeSocket(onPacket, log) })
+  const probes = new ProbeCalls({ ...common, prober })
+  const paths = new PathMonitor({ ...common, prober })
+  const pinger = new Pinger({ ...common, echo: sendEchoRequests })
+  const capturer = new Capturer({ ...common, start: startCaptureProcess })
+  const problems = () => [
+    ...kernelProblems({ kernel: dataplane.health() }),
+    ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
+  ]
+  const handlers = queryHandlers({ ...common, dataplane, tunnel, problems })
+  const queries = new NodeQueries({ ...common, handlers })
+  const trace = async (request: TraceRequest) => {
+    const tracer = await import("../agent/trace/tracer.ts")
+    return tracer.trace({ ...common, completeCatalog: () => replica.completeCatalog(null), queries }, request)
   }
+  return { prober, probes, paths, pinger, capturer, queries, trace }
+}
 
-  let closed = false
-  if (!repairsOff) watch.start()
-  void replica.synced.then(() => {
-    dataplane.catalogSynced()
-    if (closed) return
-    tunnel?.catalogSynced()
-    underlay.start()
-    paths.start()
-    if (listenForNames) guests.removeUnused()
-  })
-  const components = [underlay, paths, prober, pinger, capturer, names, withdrawals, cache, workloads, watch, dataplane]
-  return {
-    replica,
-    dataplane,
-    tunnel,
-    underlay,
-    prober,
-    pinger,
-    capturer,
-    queries,
-    paths,
-    watch,
-    endpoints,
-    workloads,
-    guests,
-    connections,
-    secureContainers,
-    names,
-    events,
-    hostProblems: hostProblems(options.dataDir, identity.caPem, clock),
-    restore,
-    synced: replica.synced,
-    close: async () => {
-      closed = true
-      await Promise.all([...components, guests, loopbackPorts, lostRecords, replica].map((each) => each?.close()))
-    },
+/** Reports a batch that all components have applied: to the leader, and as events. */
+function acknowledgeBatch(batch: ChangeBatch, common: Common, { dataplane, withdrawals }: Agent): void {
+  const { nodeId, cluster, catalog, events } = common
+  // Without this report the leader names the node to callers that wait for the change.
+  if (dataplane.health().inSync) cluster.reportProgrammed({ nodeId, revision: batch.revision })
+  emitCatalogEvents(batch, catalog, events)
+  withdrawals.catalogReached(catalog.revision)
+  if (batch.opening && withdrawals.size > 0) void withdrawals.send()
+  if (batch.snapshot || batch.changes.some((change) => change.type === "node")) saveServerAddresses(common)
+}
+
+/** The next start connects to these addresses. */
+function saveServerAddresses({ identity, dataDir, catalog, log }: Common): void {
+  const servers = newServerAddresses(catalog, identity.servers, catalog.nodes.get(identity.nodeId)?.nat === true)
+  if (servers === null) return
+  identity.servers = servers
+  try {
+    saveIdentity(dataDir, identity)
+  } catch (error) {
+    log.warn("cannot save the addresses of the servers", { why: messageOf(error) })
+  }
+}
+
+function refreshEtcFiles({ snapshot, changes }: ChangeBatch, workloads: WorkloadManager, log: Log): void {
+  try {
+    if (snapshot || changes.some(({ type, value }) => type === "network" && !value)) workloads.refreshEtcFiles()
+  } catch (error) {
+    log.warn("cannot update /etc files of workloads", { why: messageOf(error) })
   }
 }
 
@@ -286,6 +320,7 @@ function openCatalog(
   const cache = isClient
     ? new CatalogCache({ ...common, path: join(dataDir, CATALOG_CACHE_FILE), nodeId }, () => replica.snapshot())
     : null
+  /** Restores a client's catalog and data plane from the cache; false without one. Call it before `replica.start`. */
   const restore = (): boolean => {
     const cached = cache?.load() ?? null
     // When the file of pending removals is damaged, the impossible epoch forces a full catalog from the server.

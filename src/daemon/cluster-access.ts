@@ -1,25 +1,78 @@
 /** A node's access to the cluster: a server uses its own copy of the store, a client a connection to a server. */
-import type { AgentNodeParts } from "../agent/agent-node.ts"
-import { withPeerPort } from "../agent/host/bootstrap.ts"
-import { type Identity, saveIdentity } from "../agent/host/identity.ts"
-import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
+import type { Components } from "../agent/components.ts"
+import { bootstrap, withPeerPort } from "../agent/host/bootstrap.ts"
+import { bootId, defaultNodeName } from "../agent/host/host-facts.ts"
+import { type Identity, loadIdentity, saveIdentity } from "../agent/host/identity.ts"
+import { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
+import { requireOnlyInstance } from "../agent/servers/require-only-instance.ts"
 import { ServerConnector } from "../agent/servers/server-connector.ts"
 import { listenForMovedServers } from "../agent/servers/server-moved-listener.ts"
+import { waitForVtep } from "../agent/underlay/wait-for-vtep.ts"
 import type { Log } from "../base/log.ts"
+import { VERSION } from "../base/version.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import { remoteCluster } from "../cluster/rpc/remote-cluster.ts"
-import { systemClock } from "../linux/system-clock.ts"
+import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
+import { familyOf } from "../model/addresses/ip.ts"
 import type { HostPort } from "../transport/address.ts"
 import { fingerprint } from "../transport/tls/certificates.ts"
 import { clusterIdentity, credentialsOf } from "./credentials.ts"
-import type { Server } from "./server/server.ts"
-import type { UndoStack } from "./undo-stack.ts"
+import { type Host, warnAboutHost } from "./prepare-host.ts"
+import { finishRestore, restoreBackup } from "./restore/restore-backup.ts"
+import { openServer, type Server } from "./server/server.ts"
+import type { Startup } from "./startup.ts"
 
-/** On a server `link` is null, on a client `store` and `server` are. */
-export type ClusterAccess = { cluster: Cluster } & Pick<AgentNodeParts, "store" | "server" | "link">
+/** EX_IOERR of sysexits(3): a service manager restarts the daemon, which recovers the store or reports its damage. */
+const STORE_FAILED_STATUS = 74
 
-export function serverAccess({ cluster, store, localServer }: Server): ClusterAccess {
-  return { cluster, store, server: localServer, link: null }
+export interface Membership {
+  identity: Identity
+  /** The VTEP. */
+  address: string
+  announcement: NodeAnnouncement
+  cluster: Cluster
+  /** Null on a client. */
+  server: Server | null
+  /** Null on a server. */
+  link: ServerConnector | null
+}
+
+/** Starts the server part of the node, or connects a client to a server. */
+export async function openMembership(startup: Startup, host: Host): Promise<Membership> {
+  const { options, components, stopped } = startup
+  const { identity, embedded, address } = await becomeMember(startup, host)
+  components.add({ store: embedded?.store })
+  // Logged after `bootstrap`, so that a refused start prints its own error only.
+  warnAboutHost(options, host)
+  const announcement = new NodeAnnouncement({ nodeId: identity.nodeId, address, bootId: bootId(), random })
+  const member = { identity, address, announcement }
+  const bind = bindForFamily(host.bind, address)
+  if (!embedded) return { ...member, ...openClientAccess({ ...options, ...member, bind }, components), server: null }
+
+  await requireOnlyInstance({ ...member, kernel: host.kernel, clock })
+  const named = options.servers.map(withPeerPort)
+  const onFailure = () => startup.stop(STORE_FAILED_STATUS)
+  const server = await openServer({ ...options, identity, embedded, bind, named, onFailure, stopped }, components)
+  await Promise.race([server.checkMembership(), stopped])
+  return { ...member, cluster: server.cluster, server, link: null }
+}
+
+/** Resumes the node's membership, joins a cluster or creates one. */
+async function becomeMember({ options, stopped }: Startup, { kernel, bind }: Host) {
+  const { advertise, dataDir, restore, log } = options
+  const known = loadIdentity(dataDir)?.address ?? null
+  const { address, mtu } = await waitForVtep({ kernel, advertise, known, clock, log, stopped })
+  const common = { ...options, address, clock, random }
+  if (restore) await restoreBackup({ ...common, ...restore, kernel, defaultName: defaultNodeName() })
+  const facts = { peerPort: bind.port, version: VERSION, underlayMtu: mtu, bootId: bootId() }
+  const membership = await bootstrap({ ...common, ...facts, defaultName: defaultNodeName })
+  if (restore) finishRestore(dataDir)
+  return { ...membership, address }
+}
+
+/** The default `0.0.0.0` means all addresses; on a node with an IPv6 address that is `::`. */
+function bindForFamily(bind: HostPort, address: string): HostPort {
+  return bind.host === "0.0.0.0" && familyOf(address) === 6 ? { ...bind, host: "::" } : bind
 }
 
 export interface ClientAccessOptions {
@@ -33,19 +86,19 @@ export interface ClientAccessOptions {
   log: Log
 }
 
-export function openClientAccess(options: ClientAccessOptions, undo: UndoStack): ClusterAccess {
+export function openClientAccess(options: ClientAccessOptions, components: Components) {
   const { identity, bind, announcement, log } = options
   const link = openServerConnector(options)
-  undo.add(() => link.close())
-  const listener = listenForMovedServers({
+  components.add({ link })
+  const movedServers = listenForMovedServers({
     bind,
     authority: fingerprint(identity.caPem),
     servers: () => identity.servers,
     onCandidates: (addresses) => link.tryAddresses(addresses),
-    clock: systemClock,
+    clock,
     log,
   })
-  undo.add(() => listener.close())
+  components.add({ movedServers })
   const cluster = remoteCluster({
     connection: async () => {
       const connection = await link.connection()
@@ -53,9 +106,9 @@ export function openClientAccess(options: ClientAccessOptions, undo: UndoStack):
       return connection
     },
     switchServer: (connection) => link.switchServer(connection),
-    clock: systemClock,
+    clock,
   })
-  return { cluster, store: null, server: null, link }
+  return { cluster, link }
 }
 
 function openServerConnector({ identity, dataDir, servers, log }: ClientAccessOptions): ServerConnector {
@@ -69,7 +122,7 @@ function openServerConnector({ identity, dataDir, servers, log }: ClientAccessOp
     },
     // Distributes the clients over the servers.
     start: Number.parseInt(identity.nodeId.slice(0, 6), 16),
-    clock: systemClock,
+    clock,
     log,
   })
 }

@@ -1,7 +1,8 @@
 /** The first synchronisation of a started node with the cluster, and its heartbeats from then on. */
-import type { AgentNode } from "../agent/agent-node.ts"
+import type { Component } from "../agent/components.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
-import { messageOf } from "../base/errors.ts"
+import type { LocalMember } from "../agent/services.ts"
+import { messageOf, type OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import type { Agent } from "./assemble-agent.ts"
@@ -15,17 +16,37 @@ const FIRST_SYNC_WAIT_MS = 3_000
 /** Further time for the cluster to refuse a copied machine before the daemon reports that it is ready. */
 const COPY_CHECK_MS = 1_500
 
+export interface ClusterSyncOptions {
+  agent: Agent
+  node: LocalMember
+  facts: NodeFactsReporter
+  announcement: NodeAnnouncement
+  /** Called when the cluster refuses the running daemon as a copy of the node. */
+  stop: (status: number) => void
+  log: Log
+}
+
+export function clusterSync(options: ClusterSyncOptions): Component {
+  const { announcement, stop, log } = options
+  let stopHeartbeats = () => {}
+  return {
+    async start() {
+      await Promise.race([firstSync(options), announcement.refused])
+      stopHeartbeats = startHeartbeats(options)
+      announcement.refused.catch((error: OvlError) => {
+        log.error("another machine runs as this node", { why: error.message, hint: error.hint })
+        stop(error.exitStatus)
+      })
+    },
+    close: () => stopHeartbeats(),
+  }
+}
+
 /**
  * Starts following the catalog and withdraws local endpoints that have vanished. Resolves after FIRST_SYNC_WAIT_MS at the
  * latest: a client without a reachable server starts with its data plane as it is, and synchronises later.
  */
-export async function firstSync(
-  agent: Agent,
-  node: AgentNode,
-  facts: NodeFactsReporter,
-  announcement: NodeAnnouncement,
-  log: Log,
-): Promise<void> {
+async function firstSync({ agent, node, facts, announcement, log }: ClusterSyncOptions): Promise<void> {
   // Ended workloads and vanished namespaces are handled even if no server can be reached.
   const resumed = agent.restore() ? resume(agent) : null
   agent.replica.start()
@@ -72,7 +93,7 @@ function withdrawVanished(agent: Agent): Promise<void> {
  * Sends a heartbeat every NODE_HEARTBEAT_MS. The response carries the probe and ping rounds that this node takes part in.
  * Returns the function that stops it.
  */
-export function startHeartbeats(node: AgentNode, agent: Agent, announcement: NodeAnnouncement, log: Log): () => void {
+function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions): () => void {
   const orders = followOrders(node, agent, log)
   let stopped = false
   let cancel = () => {}

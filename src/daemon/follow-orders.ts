@@ -1,5 +1,5 @@
 /** Long-polls the leader for other nodes' requests to this node, and dispatches them. */
-import type { LocalNode } from "../agent/local-node.ts"
+import type { LocalMember } from "../agent/services.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { NodeOrders } from "../cluster/cluster.ts"
@@ -12,7 +12,7 @@ export interface FollowedOrders {
   stop(): void
 }
 
-export function followOrders(node: Pick<LocalNode, "id" | "cluster">, agent: Agent, log: Log): FollowedOrders {
+export function followOrders(node: Pick<LocalMember, "id" | "cluster">, agent: Agent, log: Log): FollowedOrders {
   let isStopped = false
   let isWaiting = false
   const carryOut = ({ probes, pings, captures, queries }: NodeOrders) => {

@@ -4,7 +4,7 @@
  */
 import { bootId } from "../agent/host/host-facts.ts"
 import { type Identity, saveIdentity } from "../agent/host/identity.ts"
-import type { LocalNode } from "../agent/local-node.ts"
+import type { LocalMember } from "../agent/services.ts"
 import type { Clock } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
@@ -26,7 +26,7 @@ const REPORT_INTERVAL_MS = 60_000
 const REPORT_DUTY_FACTOR = 1_000
 
 export interface NodeFactsReporterOptions {
-  node: Pick<LocalNode, "id" | "role" | "catalog" | "cluster" | "waitForRevision">
+  node: Pick<LocalMember, "id" | "role" | "catalog" | "cluster" | "waitForRevision">
   identity: Identity
   dataDir: string
   /** The port on which a server listens for other nodes. */
@@ -38,6 +38,7 @@ export interface NodeFactsReporterOptions {
   publicAddress?: string
   /** VNIs that devices of other programs have on this host. */
   foreignVnis: () => number[]
+  clock: Clock
   log: Log
 }
 
@@ -48,23 +49,23 @@ export class NodeFactsReporter {
   /** How long the last search for used VNIs took. */
   #searchMs = 0
   #hasCheckedOptions = false
+  #cancelTimer = () => {}
 
   constructor(options: NodeFactsReporterOptions) {
     this.#o = options
     this.#address = options.address
   }
 
-  /** Reports periodically. Returns the function that stops it. */
-  start(clock: Clock): () => void {
-    let cancel = () => {}
-    const next = () => {
-      cancel = clock.after(Math.max(REPORT_INTERVAL_MS, REPORT_DUTY_FACTOR * this.#searchMs), () => {
-        this.report().catch(() => {})
-        next()
-      })
-    }
-    next()
-    return () => cancel()
+  /** Reports periodically. */
+  start(): void {
+    this.#cancelTimer = this.#o.clock.after(Math.max(REPORT_INTERVAL_MS, REPORT_DUTY_FACTOR * this.#searchMs), () => {
+      this.report().catch(() => {})
+      this.start()
+    })
+  }
+
+  close(): void {
+    this.#cancelTimer()
   }
 
   #usedVnis(): number[] {

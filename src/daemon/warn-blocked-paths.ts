@@ -1,5 +1,5 @@
 /** Probes the data plane after a join: VXLAN may be blocked where the connection to the server works. */
-import type { LocalNode } from "../agent/local-node.ts"
+import type { LocalMember, Services } from "../agent/services.ts"
 import { jumboAdvice } from "../agent/underlay/jumbo-frames.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
@@ -10,16 +10,17 @@ import { probeFaults } from "../model/diagnostics/probe.ts"
 const BLOCKED_LOGGED_MAX = 16
 
 interface JoinedNode {
-  node: Pick<LocalNode, "name" | "probe">
+  node: Pick<LocalMember, "name">
+  probes: Services["probes"]
   kernel: Pick<Kernel, "hostFacts">
   /** The VTEP. */
   address: string
 }
 
 /** Logs a warning for each direction that is blocked or drops large frames, or advice on jumbo frames. Never rejects. */
-export async function warnBlockedPaths({ node, kernel, address }: JoinedNode, log: Log): Promise<void> {
+export async function warnBlockedPaths({ node, probes, kernel, address }: JoinedNode, log: Log): Promise<void> {
   try {
-    const paths = await node.probe(null)
+    const paths = await probes.probe(null)
     const faults = paths.flatMap((view) => probeFaults(node.name, view))
     // A node without any answer may be down, which `ovl status` reports.
     const blocked = faults.filter(({ code }) => code !== "probe_unanswered")

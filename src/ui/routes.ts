@@ -1,6 +1,6 @@
 /** The routes of the page: its files, the login, and a stream that reports changes of the catalog. */
 import * as z from "zod"
-import type { LocalNode } from "../agent/local-node.ts"
+import type { LocalMember } from "../agent/services.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
 import { formatAddress } from "../transport/address.ts"
@@ -120,7 +120,7 @@ function fileRoute({ name, type, text }: PageFile): Route {
 }
 
 /** Reports the present revision first, then each one at which a comparison finds a change. */
-function changes(node: Pick<LocalNode, "catalog">, signal: AbortSignal): ReadableStream<Uint8Array> {
+function changes(node: Pick<LocalMember, "catalog">, signal: AbortSignal): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder()
   let timer: ReturnType<typeof setInterval> | undefined
   return new ReadableStream<Uint8Array>(

@@ -12,7 +12,7 @@ import type { Cluster } from "../../src/cluster/cluster.ts"
 import { type Agent, assembleAgent } from "../../src/daemon/assemble-agent.ts"
 import { openClientAccess } from "../../src/daemon/cluster-access.ts"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
-import { UndoStack } from "../../src/daemon/undo-stack.ts"
+import { Components } from "../../src/agent/components.ts"
 import { FakeKernel } from "../../src/kernel/fake/fake-kernel.ts"
 import type { ChangeBatch } from "../../src/model/catalog.ts"
 import { hiddenNamespace } from "../../src/model/dataplane.ts"
@@ -46,7 +46,10 @@ export abstract class Client {
     const { identity, directory: dataDir } = this
     const announcement = new NodeAnnouncement({ nodeId: identity.nodeId, address: identity.address, bootId, random })
     const bind = { host: identity.address, port: PEER_PORT }
-    const { cluster } = openClientAccess({ identity, dataDir, servers: [], bind, announcement, log }, new UndoStack())
+    const { cluster } = openClientAccess(
+      { identity, dataDir, servers: [], bind, announcement, log },
+      new Components(log),
+    )
     void sendHeartbeats(announcement, cluster)
     return cluster
   }
@@ -86,6 +89,7 @@ export class AgentClient extends Client {
       const cluster = this.connect(layout.record.bootId)
       const directories = { runDir: directory, dataDir: directory }
       this.#agent = assembleAgent({ identity, ...directories, kernel, cluster, listenForNames: null, log })
+      void this.#agent.components.start()
       this.#agent.replica.start()
       return this.#agent.synced
     })

@@ -6,7 +6,7 @@ import { ENDPOINTS_PER_CALL_MAX } from "../../src/base/limits.ts"
 import { silentLog as log } from "../../src/base/log.ts"
 import { createClusterIfNew } from "../../src/cluster/bootstrap.ts"
 import { openServer, type Server } from "../../src/daemon/server/server.ts"
-import { UndoStack } from "../../src/daemon/undo-stack.ts"
+import { Components } from "../../src/agent/components.ts"
 import type { NodeRecord } from "../../src/model/node.ts"
 import { type EmbeddedStore, openEmbeddedStore } from "../../src/store/open.ts"
 import type { Backend } from "../../src/store/tables/backend.ts"
@@ -76,7 +76,7 @@ async function startServer(record: NodeRecord, directory: string, clusterId: str
   const bind = { host: record.address, port: PEER_PORT }
   const stopped = new Promise(() => {})
   const server = await host.run(() =>
-    openServer({ identity, embedded, bind, dataDir: dir, named: [], log, onFailure, stopped }, new UndoStack()),
+    openServer({ identity, embedded, bind, dataDir: dir, named: [], log, onFailure, stopped }, new Components(log)),
   )
   const audit = new Audit({ scope: "all", node: record.name, clock, sinks: [] })
   server.serve(() => Promise.reject(new Error("HTTP is not simulated")), audit)

@@ -116,7 +116,10 @@ describe("through a client node", () => {
   })
 
   function senderTo({ store }: ScriptedServer): ServerSender {
-    const app = createApp(Object.assign(Object.create(api.node), { store }), { log: silentLog })
+    const app = createApp(
+      { ...api.services, node: Object.assign(Object.create(api.node), { store }) },
+      { log: silentLog },
+    )
     return { connection: {}, send: (question, signal) => answerForwarded(app, question, { client: "c", signal }) }
   }
 

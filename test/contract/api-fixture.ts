@@ -8,7 +8,7 @@ import { join } from "node:path"
 import { forwardRequest } from "../../src/agent/servers/http-forwarding.ts"
 import { MonotonicReads, type ServerSender } from "../../src/agent/servers/monotonic-reads.ts"
 import { pairOf, pairsOf } from "../../src/agent/reachability/ping-pairs.ts"
-import type { LocalNode } from "../../src/agent/local-node.ts"
+import type { LocalMember, Services } from "../../src/agent/services.ts"
 import { Audit, type AuditLine, type AuditScope } from "../../src/api/audit.ts"
 import { parseHttpAddress } from "../../src/api/http-address.ts"
 import type { EventView } from "../../src/model/event.ts"
@@ -32,18 +32,19 @@ import { nodeView } from "../../src/model/views.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../src/model/workload.ts"
 import { createClusterIfNew } from "../../src/cluster/bootstrap.ts"
 import { type LocalCluster, openCluster } from "../../src/cluster/local-cluster.ts"
+import { notFound } from "../../src/model/lookup.ts"
 import { FakeReplication } from "../../src/cluster/servers/replication-fake.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import type { Store } from "../../src/store/store.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
-import { notFound } from "../../src/model/lookup.ts"
 
 export const SELF = "a".repeat(64)
 const OTHER = "b".repeat(64)
 
 export interface Fixture {
-  node: LocalNode & { replication: FakeReplication; left: boolean; emit(event: EventView): void; listeners: number }
+  node: LocalMember & { replication: FakeReplication; left: boolean; emit(event: EventView): void; listeners: number }
+  services: Services
   store: Store
   socket: string
   /** `http://127.0.0.1:PORT`. */
@@ -74,7 +75,7 @@ export interface FixtureOptions {
 export async function openFixture(options: FixtureOptions = {}): Promise<Fixture> {
   const dir = mkdtempSync(join(tmpdir(), `ovl-api-${process.pid}-`))
   const store = options.store ?? openMemoryStore({ clock: systemClock })
-  const node = await makeNode(store, dir)
+  const { node, services } = await makeNode(store, dir)
   const waiting = countWaits(store)
   const internalErrors: LogFields[] = []
   const log = {
@@ -91,7 +92,7 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
     return new Audit({ scope: options.audit ?? "changes", node: node.name, clock: systemClock, sinks: [sink] })
   }
   const isClient = options.role === "client"
-  const server = createApp(node, {
+  const server = createApp(services, {
     log,
     consul,
     blocking,
@@ -99,12 +100,13 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
   })
   const peers = isClient ? await connectPeers(node, server) : null
   const client = peers && asClient(node, peers.connection)
-  const app = client ? createApp(client, { log, consul, audit: auditTo(audit.lines) }) : server
+  const app = client ? createApp({ ...services, node: client }, { log, consul, audit: auditTo(audit.lines) }) : server
   const socket = join(dir, "ovl.sock")
   const listeners: ApiListener[] = [await listenUnix(app, socket), listenTcp(app, parseHttpAddress("127.0.0.1:0")!)]
   const created = await Promise.all((["server", "client"] as const).map((role) => node.cluster.createToken({ role })))
   return {
     node,
+    services,
     store,
     socket,
     url: `http://${listeners[1]!.address}`,
@@ -151,7 +153,7 @@ function countWaits(store: Store): { open: number } {
 }
 
 /** A connection from a client to the server, as between nodes but inside this process. */
-async function connectPeers(node: LocalNode, server: Application) {
+async function connectPeers(node: LocalMember, server: Application) {
   const network = new MemoryNetwork()
   const cluster = { clusterId: "c".repeat(64), recoveryEpoch: 0 }
   const credentials = (role: "server" | "client") => ({
@@ -172,20 +174,20 @@ async function connectPeers(node: LocalNode, server: Application) {
 }
 
 /** The same node in the client role: it has no store and calls a server. */
-function asClient(node: LocalNode, connection: PeerConnection): LocalNode {
+function asClient(node: LocalMember, connection: PeerConnection): LocalMember {
   const reads = new MonotonicReads()
   const send: ServerSender["send"] = (question, signal) =>
     forwardRequest(connection, question, { signal, clock: systemClock })
-  const client: Partial<LocalNode> = {
+  const client: Partial<LocalMember> = {
     store: null,
     server: null,
     role: "client",
     forwardRequest: (question, signal, stale) => reads.forward({ connection, send }, question, stale, signal),
   }
-  return Object.assign(Object.create(node) as LocalNode, client)
+  return Object.assign(Object.create(node) as LocalMember, client)
 }
 
-async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> {
+async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "node" | "services">> {
   const self = { id: SELF, name: "swarm-01", address: "192.168.1.51", peerAddress: "192.168.1.51:8300" }
   const facts = { version: "0.1.0", underlayMtu: 1500, bootId: "boot" }
   const clock = systemClock
@@ -230,7 +232,6 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
     role: "server",
     kvPrefix: "swarm",
     version: facts.version,
-    runDir,
     cluster,
     catalog,
     completeCatalog: async () => catalog,
@@ -239,7 +240,6 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
       status: () => replication.status(),
       view: () => cluster.localRaftView(),
       refusal: () => null,
-      problems: () => [],
       measures: () => [gauge("ovl_raft_proposals_waiting", "Made up", 3)],
       recoveryPreview: () => cluster.recoveryPreview(),
       recover: async () => {
@@ -252,138 +252,7 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
     replication,
     left: false,
     waitForRevision: waitFor,
-    probe: async () => [],
-    ping: async (request, onLine = () => {}) => {
-      const { sides } = pairOf(catalog, request)
-      onLine({ pair: sides })
-      const reply = { seq: 1, ms: 0.5, why: null }
-      onLine({ reply })
-      const view = { ...sides, ...pingStatistics([reply]), replies: [reply], problem: null }
-      onLine({ view })
-      return view
-    },
-    trace: async ({ from, to }) => {
-      const hop = { node: "n1", at: "eth0", ok: true, detail: "10.0.0.2 > 10.0.0.3", code: null, hint: null }
-      return { from, to, ok: true, hops: [{ ...hop, direction: "there", why: "", headers: [] }], warnings: [] }
-    },
-    capture: async ({ targets }) => {
-      if (targets[0] !== "red")
-        throw new OvlError("capture_target_unknown", `capture: ${targets[0]}`, { kind: "not_found" })
-      return new Blob(["pcapng"]).stream()
-    },
-    pingNetwork: async (reference, { family }) => {
-      const network = catalog.findNetwork(reference)
-      if (!network) throw notFound("network", reference)
-      const pairs = pairsOf(catalog, network.id, family ?? null).map(({ sides }) => {
-        const replies = [{ seq: 1, ms: null, why: "host unreachable" }]
-        return { ...sides, ...pingStatistics(replies), replies, problem: null }
-      })
-      return { network: network.name, pairs, failed: pairs.length }
-    },
-    localNetwork: (id) => ({ netns: `/run/netns/1-${id.slice(0, 10)}`, bridge: "br0", vxlan: "vxlan1" }),
-    kernelView: (id) => (catalog.findNetwork(id)?.name === "elsewhere" ? null : kernelViewOf(id)),
-    async attach(spec: AttachSpec) {
-      const network = catalog.findNetwork(spec.network)
-      if (!network) throw notFound("network", spec.network)
-      const name = spec.name ?? "unnamed"
-      const endpoint = {
-        networkId: network.id,
-        nodeId: SELF,
-        workload: name,
-        name,
-        ip: spec.ip ?? null,
-        mac: spec.mac ?? null,
-      }
-      const rest = {
-        ifname: spec.ifname ?? "eth0",
-        netns: spec.netns ?? null,
-        netnsId: null,
-        origin: "attach" as const,
-        egress: null,
-      }
-      const { endpoints, revision } = await cluster.createEndpoints([{ ...endpoint, ...rest }])
-      await waitFor(revision)
-      return endpoints[0]!
-    },
-    async detach(reference) {
-      const found = catalog.findEndpoint(reference)
-      if (!found) throw new OvlError("endpoint_not_found", `endpoint ${reference}: not found`, { kind: "not_found" })
-      await waitFor((await cluster.removeEndpoints([found.id])).revision)
-    },
-    async connect(reference, { workload }) {
-      const network = catalog.findNetwork(reference)
-      if (!network) throw notFound("network", reference)
-      const first = [...catalog.endpointsOfWorkload(workload)][0]
-      if (!first) throw new OvlError("workload_not_found", `no workload ${workload}`, { kind: "not_found" })
-      const { nodeId, netns, netnsId, origin } = first
-      const name = `${workload}.${network.name}`
-      const location = { nodeId, workload, name, netns, netnsId, origin, ifname: "eth1", egress: null }
-      const endpointSpec = { ...location, networkId: network.id, ip: null, mac: null }
-      const { endpoints, revision } = await cluster.createEndpoints([endpointSpec])
-      await waitFor(revision)
-      return endpoints[0]!
-    },
-    async disconnect(reference, workload) {
-      const found = catalog.findEndpoint(`${workload}.${reference}`)
-      if (!found) throw new OvlError("not_connected", `${workload}: not on ${reference}`, { kind: "not_found" })
-      await waitFor((await cluster.removeEndpoints([found.id])).revision)
-    },
-    async run(spec: RunSpec) {
-      const name = spec.name ?? "unnamed"
-      const view: WorkloadView = {
-        id: OTHER,
-        name,
-        node: self.name,
-        pid: null,
-        command: spec.command ?? [],
-        status: "running",
-        exitCode: null,
-        networks: spec.networks,
-        ports: [],
-        created: "2026-01-01T00:00:00.000Z",
-      }
-      workloads.set(name, view)
-      writeFileSync(join(runDir, `${name}.log`), "first line\n")
-      return { workload: view, enter: enterSpec(name) }
-    },
-    async workloadStarted(name, pid) {
-      workload(name).pid = pid
-    },
-    async workloadEnded(name, exitCode) {
-      Object.assign(workload(name), { status: "exited", exitCode, pid: null })
-    },
-    workloads: () => [...workloads.values()],
-    enterSpec: (name) => enterSpec(workload(name).name),
-    async stop(name, { graceMs }) {
-      Object.assign(workload(name), { status: "exited", exitCode: graceMs === 0 ? 137 : 143, pid: null })
-    },
-    async remove(name, { force }) {
-      if (workload(name).status === "running" && !force) {
-        throw new OvlError("workload_running", `workload ${name}: it is running`, { kind: "conflict" })
-      }
-      workloads.delete(name)
-    },
-    logPath: (name) => join(runDir, `${workload(name).name}.log`),
-    async status() {
-      const { id, term, index } = await cluster.info()
-      return {
-        node: nodeView(catalog, catalog.nodes.get(SELF)!, SELF),
-        cluster: { id, leader: self.name, term, index, servers: 1, nodes: catalog.nodes.size },
-        networks: catalog.networks.size,
-        endpoints: catalog.endpoints.size,
-        kernel: { inSync: true, lastReconcile: null, repairs: 0, reconcileCpuMs: null },
-        health: "ok",
-        problems: [],
-      }
-    },
-    async leave() {
-      node.left = true
-    },
-    events(onEvent, { since = Infinity } = {}) {
-      for (const event of history) if (Date.parse(event.time) >= since) onEvent(event)
-      listeners.add(onEvent)
-      return () => listeners.delete(onEvent)
-    },
+    forwardRequest: () => Promise.reject(new Error("a server forwards nothing")),
     emit: (event) => {
       history.push(event)
       listeners.forEach((listener) => void listener(event))
@@ -391,10 +260,160 @@ async function makeNode(store: Store, runDir: string): Promise<Fixture["node"]> 
     get listeners() {
       return listeners.size
     },
-    measures: () => [],
-    forwardRequest: () => Promise.reject(new Error("a server forwards nothing")),
   }
-  return node
+  const services: Services = {
+    node,
+    probes: { probe: async () => [] },
+    pinger: {
+      ping: async (request, onLine = () => {}) => {
+        const { sides } = pairOf(catalog, request)
+        onLine({ pair: sides })
+        const reply = { seq: 1, ms: 0.5, why: null }
+        onLine({ reply })
+        const view = { ...sides, ...pingStatistics([reply]), replies: [reply], problem: null }
+        onLine({ view })
+        return view
+      },
+      pingNetwork: async (reference, { family }) => {
+        const network = catalog.findNetwork(reference)
+        if (!network) throw notFound("network", reference)
+        const pairs = pairsOf(catalog, network.id, family ?? null).map(({ sides }) => {
+          const replies = [{ seq: 1, ms: null, why: "host unreachable" }]
+          return { ...sides, ...pingStatistics(replies), replies, problem: null }
+        })
+        return { network: network.name, pairs, failed: pairs.length }
+      },
+    },
+    trace: async ({ from, to }) => {
+      const hop = { node: "n1", at: "eth0", ok: true, detail: "10.0.0.2 > 10.0.0.3", code: null, hint: null }
+      return { from, to, ok: true, hops: [{ ...hop, direction: "there", why: "", headers: [] }], warnings: [] }
+    },
+    capturer: {
+      capture: async ({ targets }) => {
+        if (targets[0] !== "red")
+          throw new OvlError("capture_target_unknown", `capture: ${targets[0]}`, { kind: "not_found" })
+        return new Blob(["pcapng"]).stream()
+      },
+    },
+    dataplane: {
+      localNetwork: (id) => ({ netns: `/run/netns/1-${id.slice(0, 10)}`, bridge: "br0", vxlan: "vxlan1" }),
+      kernelView: (id) => (catalog.findNetwork(id)?.name === "elsewhere" ? null : kernelViewOf(id)),
+    },
+    endpoints: {
+      async attach(spec: AttachSpec) {
+        const network = catalog.findNetwork(spec.network)
+        if (!network) throw notFound("network", spec.network)
+        const name = spec.name ?? "unnamed"
+        const endpoint = {
+          networkId: network.id,
+          nodeId: SELF,
+          workload: name,
+          name,
+          ip: spec.ip ?? null,
+          mac: spec.mac ?? null,
+        }
+        const rest = {
+          ifname: spec.ifname ?? "eth0",
+          netns: spec.netns ?? null,
+          netnsId: null,
+          origin: "attach" as const,
+          egress: null,
+        }
+        const { endpoints, revision } = await cluster.createEndpoints([{ ...endpoint, ...rest }])
+        await waitFor(revision)
+        return endpoints[0]!
+      },
+      async detach(reference) {
+        const found = catalog.findEndpoint(reference)
+        if (!found) throw new OvlError("endpoint_not_found", `endpoint ${reference}: not found`, { kind: "not_found" })
+        await waitFor((await cluster.removeEndpoints([found.id])).revision)
+      },
+    },
+    connections: {
+      async connect(reference, { workload }) {
+        const network = catalog.findNetwork(reference)
+        if (!network) throw notFound("network", reference)
+        const first = [...catalog.endpointsOfWorkload(workload)][0]
+        if (!first) throw new OvlError("workload_not_found", `no workload ${workload}`, { kind: "not_found" })
+        const { nodeId, netns, netnsId, origin } = first
+        const name = `${workload}.${network.name}`
+        const location = { nodeId, workload, name, netns, netnsId, origin, ifname: "eth1", egress: null }
+        const endpointSpec = { ...location, networkId: network.id, ip: null, mac: null }
+        const { endpoints, revision } = await cluster.createEndpoints([endpointSpec])
+        await waitFor(revision)
+        return endpoints[0]!
+      },
+      async disconnect(reference, workload) {
+        const found = catalog.findEndpoint(`${workload}.${reference}`)
+        if (!found) throw new OvlError("not_connected", `${workload}: not on ${reference}`, { kind: "not_found" })
+        await waitFor((await cluster.removeEndpoints([found.id])).revision)
+      },
+    },
+    workloads: {
+      async run(spec: RunSpec) {
+        const name = spec.name ?? "unnamed"
+        const view: WorkloadView = {
+          id: OTHER,
+          name,
+          node: self.name,
+          pid: null,
+          command: spec.command ?? [],
+          status: "running",
+          exitCode: null,
+          networks: spec.networks,
+          ports: [],
+          created: "2026-01-01T00:00:00.000Z",
+        }
+        workloads.set(name, view)
+        writeFileSync(join(runDir, `${name}.log`), "first line\n")
+        return { workload: view, enter: enterSpec(name) }
+      },
+      started(name, pid) {
+        workload(name).pid = pid
+      },
+      async ended(name, exitCode) {
+        Object.assign(workload(name), { status: "exited", exitCode, pid: null })
+      },
+      list: () => [...workloads.values()],
+      enter: (name) => enterSpec(workload(name).name),
+      async stop(name, { graceMs }) {
+        Object.assign(workload(name), { status: "exited", exitCode: graceMs === 0 ? 137 : 143, pid: null })
+      },
+      async remove(name, { force }) {
+        if (workload(name).status === "running" && !force) {
+          throw new OvlError("workload_running", `workload ${name}: it is running`, { kind: "conflict" })
+        }
+        workloads.delete(name)
+      },
+      logPath: (name) => join(runDir, `${workload(name).name}.log`),
+    },
+    health: {
+      async status() {
+        const { id, term, index } = await cluster.info()
+        return {
+          node: nodeView(catalog, catalog.nodes.get(SELF)!, SELF),
+          cluster: { id, leader: self.name, term, index, servers: 1, nodes: catalog.nodes.size },
+          networks: catalog.networks.size,
+          endpoints: catalog.endpoints.size,
+          kernel: { inSync: true, lastReconcile: null, repairs: 0, reconcileCpuMs: null },
+          health: "ok",
+          problems: [],
+        }
+      },
+      measures: () => [],
+    },
+    async leave() {
+      node.left = true
+    },
+    events: {
+      subscribe(onEvent, { since = Infinity } = {}) {
+        for (const event of history) if (Date.parse(event.time) >= since) onEvent(event)
+        listeners.add(onEvent)
+        return () => listeners.delete(onEvent)
+      },
+    },
+  }
+  return { node, services }
 }
 
 /** A missing row, as the fake kernel reports it. */

@@ -343,9 +343,9 @@ test("status, healthz, metrics, leave", async () => {
 })
 
 test("healthz of a degraded node is 503 with the problem", async () => {
-  const { status } = fixture.node
+  const { status } = fixture.services.health
   const problems = [{ code: "no_leader" as const, message: "m", hint: "h", level: "error" as const }]
-  fixture.node.status = async () => ({ ...(await status()), health: "degraded", problems })
+  fixture.services.health.status = async () => ({ ...(await status()), health: "degraded", problems })
   expect(await answer(fixture.socket, "GET", "/healthz")).toBe("503 degraded: no_leader\n")
-  fixture.node.status = status
+  fixture.services.health.status = status
 })

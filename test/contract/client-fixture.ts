@@ -77,6 +77,7 @@ export class TestClient {
       clock: systemClock,
     })
     this.agent = assembleAgent({ identity, runDir, dataDir, kernel, cluster, listenForNames: null, log })
+    void this.agent.components.start()
     const restored = this.agent.restore()
     this.agent.replica.start()
     return restored
@@ -84,7 +85,7 @@ export class TestClient {
 
   /** Ends the client: like `kill -9`, or in an orderly way that saves its state. */
   stop(): void {
-    void this.agent.close()
+    void this.agent.components.close()
     this.link.close()
   }
 

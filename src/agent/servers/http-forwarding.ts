@@ -7,7 +7,6 @@ import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { PEER_CALL_TIMEOUT_MS } from "../../base/limits.ts"
 import type { CallContext, PeerConnection, Publisher } from "../../transport/peer.ts"
-import type { HttpResponseMessage, HttpRequestMessage } from "../local-node.ts"
 
 /** Size of one piece of a long response. */
 const FORWARD_CHUNK_BYTES = 1_048_576
@@ -17,6 +16,21 @@ const BLOCKING_QUERY_MAX_MS = 637_500
 /** The subscription for a request, and the call for the next piece of its response. */
 export const FORWARD_METHOD = "api/forward"
 export const FORWARD_MORE_METHOD = "api/forward/more"
+
+export interface HttpResponseMessage {
+  status: number
+  headers: [string, string][]
+  /** A long body is a stream; read it to the end or cancel it. */
+  body: Uint8Array | ReadableStream<Uint8Array>
+}
+
+export interface HttpRequestMessage {
+  method: string
+  /** Path and query exactly as received. */
+  target: string
+  headers: [string, string][]
+  body: Uint8Array
+}
 
 interface ForwardParams {
   id: string

@@ -3,8 +3,49 @@
  * it has passed on, and sends a stale read only to a server that has reached it. An empty transaction, which every
  * release answers, reports a server's revision; without `stale` it first makes the server catch up with the leader.
  */
-import { OvlError } from "../../base/errors.ts"
-import type { HttpRequestMessage, HttpResponseMessage, StaleRead } from "../local-node.ts"
+import type { Clock } from "../../base/clock.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import { SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
+import { forwardRequest, type HttpRequestMessage, type HttpResponseMessage } from "./http-forwarding.ts"
+import type { ServerConnector } from "./server-connector.ts"
+
+/** A request that a server may answer without a leader. */
+export interface StaleRead {
+  /** The index that the reader has seen, or 0. */
+  index: number
+}
+
+/**
+ * Sends an HTTP request of a client to a server. Errors: `no_server` (unavailable). Aborting `signal` cancels the
+ * request at the server and rejects. A `stale` read never shows an older state than an earlier read did.
+ */
+export type ForwardRequest = (
+  question: HttpRequestMessage,
+  signal: AbortSignal,
+  stale: StaleRead | null,
+) => Promise<HttpResponseMessage>
+
+/** `link` is null on a server. */
+export function requestForwarder(link: ServerConnector | null, clock: Clock): ForwardRequest {
+  const reads = new MonotonicReads()
+  return async (question, signal, stale) => {
+    if (!link)
+      throw new OvlError("no_server", "cannot forward a request: this node is a server", { kind: "unavailable" })
+    const end = clock.monotonic() + SERVER_CALL_BUDGET_MS
+    for (;;) {
+      const connection = await link.connection()
+      const send: ServerSender["send"] = (message, signal) =>
+        forwardRequest(connection, message, { signal, clock, budgetMs: end - clock.monotonic() })
+      try {
+        return await reads.forward({ connection, send }, question, stale, signal)
+      } catch (error) {
+        // A GET is safe to repeat, however long the first server took.
+        const isLost = asOvlError(error).code === "peer_closed"
+        if (question.method !== "GET" || !isLost || signal.aborted) throw error
+      }
+    }
+  }
+}
 
 /** One connection to a server. The server's revision does not decrease while it lasts. */
 export interface ServerSender {

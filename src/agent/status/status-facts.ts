@@ -19,13 +19,6 @@ export interface KernelHealth {
   conflicts: Problem[]
 }
 
-/** Scheduled backups of this server. */
-export interface BackupReport {
-  /** When the newest one was made, ISO 8601; null: there is none. */
-  newest: string | null
-  problems: Problem[]
-}
-
 export interface StatusFacts {
   nodeId: string
   /** Used until the catalog has this node's record. */
@@ -39,16 +32,12 @@ export interface StatusFacts {
   here: ReplicationStatus | null
   clusterId: string
   kernel: KernelHealth
-  /** Problems of the paths to other nodes. */
-  underlay: Problem[]
-  /** `view` is null while this node has no tunnel. */
-  tunnel?: { view: TunnelView | null; problems: Problem[] }
-  /** Networks whose DNS listener is down. */
-  names: Problem[]
-  /** Disk space and certificates. */
-  host?: Problem[]
-  /** Null or left out: no backups are scheduled here. */
-  backup?: BackupReport | null
+  /** The problems of the node's components, by name. */
+  components: Record<string, Problem[]>
+  /** Null or left out: this node has no tunnel. */
+  tunnel?: TunnelView | null
+  /** Left out: no backups are scheduled here. */
+  backup?: { newest: string | null }
   /** Why the cluster did not answer. */
   refusal: OvlError | null
 }

@@ -44,8 +44,7 @@ function facts(change: Partial<StatusFacts> = {}, alive: string[] = ["s1", "c1"]
     info: { id: "c", kvPrefix: "ovl", leader: nodes[0]!.id, term: 1, index: 9, servers: [], endpoints: 4 },
     clusterId: "c",
     kernel: { inSync: true, lastReconcile: null, repairs: 0, reconcileCpuMs: null, problems: [], conflicts: [] },
-    underlay: [],
-    names: [],
+    components: {},
     refusal: null,
     ...change,
   }
@@ -53,8 +52,23 @@ function facts(change: Partial<StatusFacts> = {}, alive: string[] = ["s1", "c1"]
 
 test("a network without DNS degrades the node", () => {
   const problem = { code: "names_not_served", message: "network red: no", hint: "wait", level: "error" } as const
-  const { health, problems } = statusView(facts({ names: [problem] }))
+  const { health, problems } = statusView(facts({ components: { names: [problem] } }))
   expect([health, problems]).toEqual(["degraded", [problem]])
+})
+
+test("problems have a fixed order, whatever the order of the components; errors come first", () => {
+  const of = (message: string, level: "warning" | "error" = "warning") => [
+    { code: "disk_full" as const, message, hint: "", level },
+  ]
+  const components = {
+    added: of("added"),
+    host: of("host"),
+    tunnel: of("tunnel"),
+    vtep: of("vtep"),
+    last: of("error", "error"),
+  }
+  const { problems } = statusView(facts({ components }))
+  expect(problems.map(({ message }) => message)).toEqual(["error", "vtep", "tunnel", "host", "added"])
 })
 
 test("healthy: ok, no problems, the leader's name", () => {
@@ -69,7 +83,7 @@ test("healthy: ok, no problems, the leader's name", () => {
 
 test("a network too wide for the underlay, and a path that drops full-size frames, are warnings", () => {
   const given = facts({
-    underlay: [{ code: "path_too_narrow", message: "m", hint: "h", level: "warning" }],
+    components: { underlay: [{ code: "path_too_narrow", message: "m", hint: "h", level: "warning" }] },
   })
   const id = "9".repeat(64)
   const wide = { ...networkRecord(id, 300), name: "wide", mtu: 8950 }

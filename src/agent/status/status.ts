@@ -1,4 +1,5 @@
 /** `ovl status`: this node's and the cluster's health first, then facts. */
+import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Problem, StatusView } from "../../model/node.ts"
 import { narrowestMember, nodeView, overlayMtu } from "../../model/views.ts"
@@ -7,6 +8,57 @@ import type { StatusFacts } from "./status-facts.ts"
 import { serverProblems, isReportedAsServer } from "./server-problems.ts"
 import { encryptionProblems, versionProblems } from "./version-problems.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { Components } from "../components.ts"
+import type { Identity } from "../host/identity.ts"
+import type { Health, LocalMember } from "../services.ts"
+
+/** Users see problems and metrics in the order of these sources. Those of other components follow. */
+const PROBLEM_ORDER = [
+  ...["quorum", "kernel", "underlay", "paths", "vtep", "networkMtus", "tunnel", "names"],
+  ...["docker", "guests", "workloads", "secureContainers", "host", "auditFile", "server", "catalog"],
+]
+const MEASURE_ORDER = ["names", "tunnel", "traffic"]
+
+export interface HealthOptions {
+  node: LocalMember
+  identity: Identity
+  components: Pick<Components, "problems" | "measures">
+  /** The parts of the document that components fill in. */
+  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "backup">
+}
+
+export function nodeHealth(options: HealthOptions): Health {
+  return {
+    status: async () => statusView(await gatherFacts(options)),
+    measures: () => inOrder(MEASURE_ORDER, options.components.measures()),
+  }
+}
+
+async function gatherFacts({ node, identity, components, sections }: HealthOptions): Promise<StatusFacts> {
+  const { name, role, version, catalog, cluster, server } = node
+  const { info, refusal } = await cluster.info().then(
+    (info) => ({ info, refusal: null }),
+    (error) => ({ info: null, refusal: asOvlError(error) }),
+  )
+  // Prefer the leader's view of the servers; without a leader, use this server's own.
+  const atLeader = info?.leader ? await cluster.raft().catch(() => null) : null
+  return {
+    nodeId: node.id,
+    self: { name, address: identity.address, role, version },
+    catalog,
+    info,
+    servers: atLeader ?? server?.view() ?? null,
+    here: server?.status() ?? null,
+    clusterId: identity.clusterId,
+    ...sections(),
+    components: components.problems(),
+    refusal: refusal ?? server?.refusal() ?? null,
+  }
+}
+
+function inOrder<T>(first: readonly string[], bySource: Record<string, T[]>): T[] {
+  return [...new Set([...first, ...Object.keys(bySource)])].flatMap((name) => bySource[name] ?? [])
+}
 
 /**
  * The `status` document. `degraded` means no leader, a kernel that is not in sync, a lost voter, or no path to a live node
@@ -15,19 +67,18 @@ import type { NetworkRecord } from "../../model/network.ts"
  */
 export function statusView(facts: StatusFacts): StatusView {
   const { catalog, info } = facts
-  const problems = [
-    ...serverProblems(facts),
-    ...kernelProblems(facts),
-    ...mtuProblems(facts),
-    ...(facts.tunnel?.problems ?? []),
-    ...facts.names,
-    ...(facts.host ?? []),
-    ...overlapProblems(catalog, facts.nodeId),
-    ...nodeProblems(facts),
-    ...versionProblems(catalog),
-    ...encryptionProblems(catalog),
-    ...(facts.backup?.problems ?? []),
-  ]
+  const problems = inOrder(PROBLEM_ORDER, {
+    ...facts.components,
+    quorum: serverProblems(facts),
+    kernel: kernelProblems(facts),
+    networkMtus: mtuProblems(facts),
+    catalog: [
+      ...overlapProblems(catalog, facts.nodeId),
+      ...nodeProblems(facts),
+      ...versionProblems(catalog),
+      ...encryptionProblems(catalog),
+    ],
+  })
   problems.sort((a, b) => Number(a.level === "warning") - Number(b.level === "warning"))
   const leader = info?.leader ? (catalog.nodes.get(info.leader)?.name ?? null) : null
   const self = catalog.nodes.get(facts.nodeId)
@@ -51,8 +102,8 @@ export function statusView(facts: StatusFacts): StatusView {
       reconcileCpuMs: facts.kernel.reconcileCpuMs,
       repairs: facts.kernel.repairs,
     },
-    ...(facts.backup ? { backup: { newest: facts.backup.newest } } : {}),
-    ...(facts.tunnel?.view && { tunnel: facts.tunnel.view }),
+    ...(facts.backup && { backup: facts.backup }),
+    ...(facts.tunnel && { tunnel: facts.tunnel }),
     health:
       leader === null || !facts.kernel.inSync || problems.some(({ level }) => level === "error") ? "degraded" : "ok",
     problems,
@@ -71,24 +122,21 @@ export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
   return [...notInSync, ...facts.kernel.conflicts]
 }
 
-/** Paths that drop full-size frames, and networks whose MTU has become too large for the underlay. */
-function mtuProblems({ catalog, underlay }: StatusFacts): Problem[] {
+/** Networks whose MTU has become too large for the underlay. */
+function mtuProblems({ catalog }: StatusFacts): Problem[] {
   const narrowest = narrowestMember(catalog.nodes.values())
   const isTunnelled = ({ id, secure }: NetworkRecord) =>
     secure || [...catalog.nodesOf(id)].some((nodeId) => catalog.nodes.get(nodeId)?.nat)
   const fits = (network: NetworkRecord) => (narrowest ? overlayMtu(narrowest, isTunnelled(network)) : MTU_MAX_BYTES)
   const tooWide = [...catalog.networks.values()].filter((network) => network.mtu > 0 && network.mtu > fits(network))
-  return [
-    ...underlay,
-    ...tooWide.map(
-      (network): Problem => ({
-        code: "network_too_wide",
-        message: `network ${network.name} has an MTU of ${network.mtu}, but node ${narrowest?.name} only supports ${fits(network)}`,
-        hint: "full-size frames are lost: raise that node's underlay MTU, or create the network again without --mtu",
-        level: "warning",
-      }),
-    ),
-  ]
+  return tooWide.map(
+    (network): Problem => ({
+      code: "network_too_wide",
+      message: `network ${network.name} has an MTU of ${network.mtu}, but node ${narrowest?.name} only supports ${fits(network)}`,
+      hint: "full-size frames are lost: raise that node's underlay MTU, or create the network again without --mtu",
+      level: "warning",
+    }),
+  )
 }
 
 /** Failed nodes that `serverProblems` does not report. */

@@ -65,7 +65,7 @@ beforeEach(() => {
     clock,
     log: silentLog,
   })
-  underlay.start()
+  underlay.catalogSynced()
 })
 
 test("a single node uses its own device, jumbo frames included", async () => {

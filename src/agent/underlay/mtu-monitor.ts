@@ -42,7 +42,7 @@ export class MtuMonitor {
   }
 
   /** Checks now and at intervals. */
-  start(): void {
+  catalogSynced(): void {
     this.#turn()
   }
 

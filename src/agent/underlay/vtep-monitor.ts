@@ -42,6 +42,10 @@ export class VtepMonitor {
     this.#address = options.address
   }
 
+  start(): void {
+    this.check()
+  }
+
   problems(): Problem[] {
     if (!this.#missing) return []
     return [

@@ -1,5 +1,5 @@
 /** Types of Consul endpoints and their requests. `dispatch.ts` has checked method, query and access before a handler runs. */
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { LocalMember } from "../../agent/services.ts"
 import type { Store } from "../../store/store.ts"
 import type { TokenWatch } from "../token-watch.ts"
 import type { ReadOptions } from "./read-options.ts"
@@ -8,7 +8,7 @@ import type { BlockingQueries } from "./blocking-queries.ts"
 
 /** Shared by all requests to a node. */
 export interface ConsulContext {
-  node: LocalNode
+  node: LocalMember
   settings: ConsulSettings
   blocking: BlockingQueries
   tokenWatch: TokenWatch

@@ -2,7 +2,7 @@
  * `/api/v1/backup`: everything that a new server needs, as one stream of a single revision. It contains the private key
  * of the cluster's authority. The caller encrypts it, so that no passphrase is transmitted.
  */
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { LocalMember } from "../../agent/services.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
 import type { Store } from "../../store/store.ts"
 import { forward } from "../forward.ts"
@@ -18,14 +18,14 @@ export const backupRoutes: Route[] = [
     answer: { status: 200, type: "application/octet-stream" },
     change: "backup save",
     servedToClients: true,
-    async handle({ node, request, bindings }) {
+    async handle({ services: { node }, request, bindings }) {
       bindings.disableIdleTimeout()
       return node.store ? save(node.store) : askServer(node, { request, bindings })
     },
   },
 ]
 
-function askServer(node: LocalNode, { request, bindings }: Pick<RouteRequest, "request" | "bindings">) {
+function askServer(node: LocalMember, { request, bindings }: Pick<RouteRequest, "request" | "bindings">) {
   const { headers, signal } = request
   return forward(node, { method: "GET", target: bindings.target, headers, body: new Uint8Array(), signal })
 }

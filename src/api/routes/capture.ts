@@ -16,7 +16,7 @@ export const captureRoutes: Route[] = [
     // Changes nothing, but shows what workloads say to each other.
     change: "capture",
     object: ({ body }) => body.targets.join(" "),
-    handle: async ({ node, body, signal }) =>
-      new Response(await node.capture(body, signal), { headers: { "Content-Type": PCAPNG } }),
+    handle: async ({ capturer, body, signal }) =>
+      new Response(await capturer.capture(body, signal), { headers: { "Content-Type": PCAPNG } }),
   }),
 ]

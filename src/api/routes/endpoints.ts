@@ -31,8 +31,8 @@ export const endpointRoutes: Route[] = [
     answer: { status: 201, schema: endpointViewSchema },
     change: "attach",
     object: ({ body, result }) => (result as EndpointView | null)?.name ?? body.name ?? "",
-    async handle({ node, body }) {
-      return endpointView(node.catalog, await node.attach(body))
+    async handle({ node, endpoints, body }) {
+      return endpointView(node.catalog, await endpoints.attach(body))
     },
   }),
   route({
@@ -58,8 +58,8 @@ export const endpointRoutes: Route[] = [
     requirement: "full",
     answer: { status: 204 },
     change: "detach",
-    async handle({ node, params }) {
-      await node.detach(params.ref!)
+    async handle({ endpoints, params }) {
+      await endpoints.detach(params.ref!)
     },
   }),
 ]

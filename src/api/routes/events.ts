@@ -3,7 +3,7 @@
  * disconnected; an EventSource reconnects by itself.
  */
 import * as z from "zod"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { Events } from "../../agent/services.ts"
 import type { EventView } from "../../model/event.ts"
 import { type Route, route } from "../route.ts"
 
@@ -30,10 +30,10 @@ export const eventRoutes: Route[] = [
     requirement: "read",
     query: eventQuerySchema,
     answer: { status: 200, type: "text/event-stream" },
-    async handle({ node, query, signal, disableIdleTimeout }) {
+    async handle({ events, query, signal, disableIdleTimeout }) {
       const since = query.since === undefined ? undefined : Date.parse(query.since)
       if (query.follow) disableIdleTimeout()
-      return new Response(query.follow ? eventStream(node, signal, since) : pastEventsText(node, since), {
+      return new Response(query.follow ? eventStream(events, signal, since) : pastEventsText(events, since), {
         headers: { "Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store" },
       })
     },
@@ -45,13 +45,13 @@ function textOf(event: EventView): string {
 }
 
 /** The remembered events since `since`; without it, all of them. */
-function pastEventsText(node: LocalNode, since = 0): string {
+function pastEventsText(events: Events, since = 0): string {
   const texts: string[] = []
-  node.events((event) => void texts.push(textOf(event)), { since })()
+  events.subscribe((event) => void texts.push(textOf(event)), { since })()
   return texts.join("")
 }
 
-function eventStream(node: LocalNode, signal: AbortSignal, since?: number): ReadableStream<Uint8Array> {
+function eventStream(events: Events, signal: AbortSignal, since?: number): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder()
   let stop = () => {}
   return new ReadableStream<Uint8Array>(
@@ -65,7 +65,7 @@ function eventStream(node: LocalNode, signal: AbortSignal, since?: number): Read
           stop()
           controller.close()
         }
-        const unsubscribe = node.events((event) => send(textOf(event)), { since })
+        const unsubscribe = events.subscribe((event) => send(textOf(event)), { since })
         const keepAlive = setInterval(() => send(":\n\n"), EVENT_KEEPALIVE_MS)
         stop = () => {
           unsubscribe()

@@ -1,5 +1,5 @@
 /** `/metrics`: metrics in Prometheus' text format (exposition format 0.0.4). */
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { Health, LocalMember, LocalServer } from "../../agent/services.ts"
 import { counter, gauge, type Labels, type Measure } from "../../base/measures.ts"
 import type { RaftServerView, RaftView } from "../../model/raft.ts"
 import { nodeView } from "../../model/views.ts"
@@ -13,15 +13,15 @@ export const metricsRoutes: Route[] = [
     summary: "Metrics of this node and its view of the cluster, for Prometheus",
     requirement: "open",
     answer: { status: 200, type: "text/plain; version=0.0.4" },
-    async handle({ node }) {
-      const text = (await measuresOf(node)).map(render).join("")
+    async handle({ node, health }) {
+      const text = (await measuresOf(node, health)).map(render).join("")
       return new Response(text, { headers: { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" } })
     },
   }),
 ]
 
-async function measuresOf(node: LocalNode): Promise<Measure[]> {
-  const { kernel, health, problems } = await node.status()
+async function measuresOf(node: LocalMember, source: Health): Promise<Measure[]> {
+  const { kernel, health, problems } = await source.status()
   const { catalog, server, store } = node
   const info = { version: node.version, node: node.name, role: node.role }
   return [
@@ -43,13 +43,13 @@ async function measuresOf(node: LocalNode): Promise<Measure[]> {
     ...(kernel.reconcileCpuMs === null
       ? []
       : [seconds("ovl_kernel_reconcile_cpu_seconds", RECONCILE_HELP, kernel.reconcileCpuMs)]),
-    ...node.measures(),
+    ...source.measures(),
     ...(server ? [...raftMeasures(server.status()), ...memberMeasures(server.view()), ...server.measures()] : []),
   ].filter(({ values }) => values.length > 0)
 }
 
 /** Raft metrics of this server; unknown values are omitted. */
-function raftMeasures(status: ReturnType<NonNullable<LocalNode["server"]>["status"]>): Measure[] {
+function raftMeasures(status: ReturnType<LocalServer["status"]>): Measure[] {
   const { role, leader, term, commit, applied, lastIndex, logEntries, lastContactMs, failure } = status
   const contact = lastContactMs === null ? [] : [seconds("ovl_raft_last_contact_seconds", CONTACT_HELP, lastContactMs)]
   return [
@@ -117,7 +117,7 @@ function tally(words: string[]): Record<string, number> {
   return counts
 }
 
-function nodesByState({ catalog }: LocalNode): Record<string, number> {
+function nodesByState({ catalog }: LocalMember): Record<string, number> {
   const counts = { alive: 0, failed: 0, left: 0 }
   for (const record of catalog.nodes.values()) counts[nodeView(catalog, record, null).state]++
   return counts

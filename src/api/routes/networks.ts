@@ -1,6 +1,6 @@
 /** `/api/v1/networks`: networks with the endpoints of all nodes, and connecting workloads to them. */
 import * as z from "zod"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { Services } from "../../agent/services.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
@@ -19,11 +19,11 @@ export const networkRoutes: Route[] = [
     summary: "All networks, by name",
     requirement: "read",
     answer: { status: 200, schema: z.array(networkViewSchema) },
-    async handle({ node }) {
+    async handle({ node, dataplane }) {
       const catalog = await node.completeCatalog(null)
       const networks = [...catalog.networks.values()]
       networks.sort((a, b) => (a.name < b.name ? -1 : 1))
-      return networks.map((network) => show(node, catalog, network))
+      return networks.map((network) => show(dataplane, catalog, network))
     },
   }),
   route({
@@ -36,16 +36,16 @@ export const networkRoutes: Route[] = [
     answer: { status: 201, schema: networkViewSchema },
     change: "network create",
     object: ({ body }) => body.name,
-    async handle({ node, body, waitFor }) {
+    async handle({ node, dataplane, tunnel, body, waitFor }) {
       if (body.secure) {
         // The leader checks too, but an older one would not name the nodes.
         requireFeature(node.catalog, "tunnel", "--secure")
-        node.tunnel?.requireWireguard("--secure")
+        tunnel?.requireWireguard("--secure")
       }
       const { network, revision } = await node.cluster.createNetwork(body)
       await waitFor(revision)
       const problems = networkProblems(node.catalog, network)
-      return { ...show(node, node.catalog, network), ...(problems.length > 0 && { problems }) }
+      return { ...show(dataplane, node.catalog, network), ...(problems.length > 0 && { problems }) }
     },
   }),
   route({
@@ -57,10 +57,10 @@ export const networkRoutes: Route[] = [
     requirement: "read",
     query: z.strictObject({ kernel: flagSchema }),
     answer: { status: 200, schema: networkViewSchema },
-    async handle({ node, params, query }) {
+    async handle({ node, dataplane, params, query }) {
       const network = findNetwork(node, params.ref!)
-      const view = show(node, await node.completeCatalog([network.id]), network)
-      return query.kernel ? { ...view, kernel: node.kernelView(network.id) } : view
+      const view = show(dataplane, await node.completeCatalog([network.id]), network)
+      return query.kernel ? { ...view, kernel: dataplane.kernelView(network.id) } : view
     },
   }),
   route({
@@ -90,8 +90,8 @@ export const networkRoutes: Route[] = [
     answer: { status: 201, schema: endpointViewSchema },
     change: "network connect",
     object: ({ params, body }) => `${body.workload}.${params.ref}`,
-    async handle({ node, params, body }) {
-      return endpointView(node.catalog, await node.connect(params.ref!, body))
+    async handle({ node, connections, params, body }) {
+      return endpointView(node.catalog, await connections.connect(params.ref!, body))
     },
   }),
   route({
@@ -104,12 +104,12 @@ export const networkRoutes: Route[] = [
     answer: { status: 204 },
     change: "network disconnect",
     object: ({ params, body }) => `${body.workload}.${params.ref}`,
-    async handle({ node, params, body }) {
-      await node.disconnect(params.ref!, body.workload)
+    async handle({ connections, params, body }) {
+      await connections.disconnect(params.ref!, body.workload)
     },
   }),
 ]
 
-function show(node: LocalNode, catalog: Catalog, network: NetworkRecord): NetworkView {
-  return networkView(catalog, network, node.localNetwork(network.id))
+function show(dataplane: Services["dataplane"], catalog: Catalog, network: NetworkRecord): NetworkView {
+  return networkView(catalog, network, dataplane.localNetwork(network.id))
 }

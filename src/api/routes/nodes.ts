@@ -1,6 +1,6 @@
 /** `/api/v1/nodes`, and `/api/v1/leave`, which ends this node's membership. */
 import * as z from "zod"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { LocalMember, Services } from "../../agent/services.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
 import { type NodeRecord, type NodeView, nodeViewSchema } from "../../model/node.ts"
 import { nodeView } from "../../model/views.ts"
@@ -17,8 +17,8 @@ export const nodeRoutes: Route[] = [
     summary: "List all nodes by name",
     requirement: "read",
     answer: { status: 200, schema: z.array(nodeViewSchema) },
-    async handle({ node }) {
-      const views = await nodeViews(node, node.catalog.nodes.values())
+    async handle({ node, tunnel }) {
+      const views = await nodeViews({ node, tunnel }, node.catalog.nodes.values())
       return views.sort((a, b) => (a.name < b.name ? -1 : 1))
     },
   }),
@@ -29,8 +29,8 @@ export const nodeRoutes: Route[] = [
     summary: "Show a node by id or name",
     requirement: "read",
     answer: { status: 200, schema: nodeViewSchema },
-    async handle({ node, params }) {
-      return (await nodeViews(node, [findNode(node, params.ref!)]))[0]
+    async handle({ node, tunnel, params }) {
+      return (await nodeViews({ node, tunnel }, [findNode(node, params.ref!)]))[0]
     },
   }),
   route({
@@ -57,16 +57,19 @@ export const nodeRoutes: Route[] = [
     requirement: "full",
     answer: { status: 204 },
     change: "leave",
-    async handle({ node }) {
-      await node.leave()
+    async handle({ leave }) {
+      await leave()
     },
   }),
 ]
 
 /** With the path of the tunnel from this node. */
-async function nodeViews(node: LocalNode, records: Iterable<NodeRecord>): Promise<NodeView[]> {
+async function nodeViews(
+  { node, tunnel }: Pick<Services, "node" | "tunnel">,
+  records: Iterable<NodeRecord>,
+): Promise<NodeView[]> {
   const leader = await knownLeader(node)
-  const peers = new Map(node.tunnel?.view()?.peers.map((peer) => [peer.node, peer]))
+  const peers = new Map(tunnel?.view()?.peers.map((peer) => [peer.node, peer]))
   return [...records].map((record) => {
     const view = nodeView(node.catalog, record, leader)
     const peer = peers.get(record.name)
@@ -75,6 +78,6 @@ async function nodeViews(node: LocalNode, records: Iterable<NodeRecord>): Promis
 }
 
 /** Null without a leader or a reachable server, so that the nodes can still be listed. */
-async function knownLeader(node: LocalNode): Promise<string | null> {
+async function knownLeader(node: LocalMember): Promise<string | null> {
   return (await reachableClusterInfo(node))?.leader ?? null
 }

@@ -1,6 +1,6 @@
 /** Pings between workloads of any nodes; the node of the source workload sends the packets. */
 import * as z from "zod"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { Services } from "../../agent/services.ts"
 import {
   type PingLine,
   type PingRequest,
@@ -22,7 +22,7 @@ export const pingRoutes: Route[] = [
     query: z.strictObject({ follow: flagSchema }),
     body: pingRequestSchema,
     answer: { status: 200, schema: pingViewSchema },
-    handle: ({ node, body, query }) => (query.follow ? streamPing(node, body) : node.ping(body)),
+    handle: ({ pinger, body, query }) => (query.follow ? streamPing(pinger, body) : pinger.ping(body)),
   }),
   route({
     method: "POST",
@@ -32,12 +32,12 @@ export const pingRoutes: Route[] = [
     requirement: "full",
     body: pingNetworkRequestSchema,
     answer: { status: 200, schema: pingNetworkViewSchema },
-    handle: ({ node, params, body }) => node.pingNetwork(params.ref!, body),
+    handle: ({ pinger, params, body }) => pinger.pingNetwork(params.ref!, body),
   }),
 ]
 
 /** Rejects with an error before the first line; later errors abort the stream. */
-async function streamPing(node: LocalNode, request: PingRequest): Promise<Response> {
+async function streamPing(pinger: Services["pinger"], request: PingRequest): Promise<Response> {
   const encoder = new TextEncoder()
   const lines = new TransformStream<PingLine, Uint8Array>({
     transform: (line, controller) => controller.enqueue(encoder.encode(`${JSON.stringify(line)}\n`)),
@@ -46,7 +46,7 @@ async function streamPing(node: LocalNode, request: PingRequest): Promise<Respon
   // Writing fails after the client has disconnected; the ping ends by itself.
   const ignore = () => {}
   const started = Promise.withResolvers<void>()
-  const work = node.ping(request, (line) => {
+  const work = pinger.ping(request, (line) => {
     writer.write(line).catch(ignore)
     started.resolve()
   })

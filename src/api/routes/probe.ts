@@ -13,6 +13,6 @@ export const probeRoutes: Route[] = [
     requirement: "full",
     body: probeRequestSchema,
     answer: { status: 200, schema: z.array(probeViewSchema) },
-    handle: ({ node, body }) => node.probe(body.node ?? null),
+    handle: ({ probes, body }) => probes.probe(body.node ?? null),
   }),
 ]

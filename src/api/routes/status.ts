@@ -10,7 +10,7 @@ export const statusRoutes: Route[] = [
     summary: "Health of this node, and facts about it and its cluster",
     requirement: "read",
     answer: { status: 200, schema: statusViewSchema },
-    handle: ({ node }) => node.status(),
+    handle: ({ health }) => health.status(),
   }),
   route({
     method: "GET",
@@ -19,8 +19,8 @@ export const statusRoutes: Route[] = [
     summary: "`ok`, or 503 with the codes of the problems",
     requirement: "open",
     answer: { status: 200, type: "text/plain" },
-    async handle({ node }) {
-      const { health, problems } = await node.status()
+    async handle(call) {
+      const { health, problems } = await call.health.status()
       if (health === "ok") return new Response("ok\n")
       return new Response(`degraded: ${problems.map(({ code }) => code).join(" ")}\n`, { status: 503 })
     },

@@ -11,6 +11,6 @@ export const traceRoutes: Route[] = [
     requirement: "full",
     body: traceRequestSchema,
     answer: { status: 200, schema: traceViewSchema },
-    handle: ({ node, body }) => node.trace(body),
+    handle: ({ trace, body }) => trace(body),
   }),
 ]

@@ -1,7 +1,7 @@
 /** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
 import { basename } from "node:path"
 import * as z from "zod"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { LocalMember } from "../../agent/services.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
 import { enterSpecSchema, runSpecSchema, type WorkloadView, workloadViewSchema } from "../../model/workload.ts"
@@ -30,7 +30,7 @@ export const workloadRoutes: Route[] = [
     summary: "List this node's workloads",
     requirement: "read",
     answer: { status: 200, schema: z.array(workloadViewSchema) },
-    handle: async ({ node }) => node.workloads(),
+    handle: async ({ workloads }) => workloads.list(),
   }),
   route({
     method: "POST",
@@ -42,7 +42,7 @@ export const workloadRoutes: Route[] = [
     answer: { status: 201, schema: runAnswerSchema },
     change: "run",
     object: ({ body, result }) => (result as { workload: WorkloadView } | null)?.workload.name ?? body.name ?? "",
-    handle: ({ node, body }) => node.run(body),
+    handle: ({ workloads, body }) => workloads.run(body),
   }),
   route({
     method: "DELETE",
@@ -53,8 +53,8 @@ export const workloadRoutes: Route[] = [
     query: z.strictObject({ force: flagSchema }),
     answer: { status: 204 },
     change: "rm",
-    handle: ({ node, params, query }) =>
-      withNodeHint(node, params.name!, () => node.remove(params.name!, { force: query.force })),
+    handle: ({ node, workloads, params, query }) =>
+      withNodeHint(node, params.name!, () => workloads.remove(params.name!, { force: query.force })),
   }),
   route({
     method: "POST",
@@ -65,7 +65,8 @@ export const workloadRoutes: Route[] = [
     body: stopSchema,
     answer: { status: 204 },
     change: "stop",
-    handle: ({ node, params, body }) => withNodeHint(node, params.name!, () => node.stop(params.name!, body)),
+    handle: ({ node, workloads, params, body }) =>
+      withNodeHint(node, params.name!, () => workloads.stop(params.name!, body)),
   }),
   route({
     method: "POST",
@@ -76,7 +77,7 @@ export const workloadRoutes: Route[] = [
     body: startedSchema,
     answer: { status: 204 },
     change: "workload started",
-    handle: ({ node, params, body }) => node.workloadStarted(params.name!, body.pid),
+    handle: async ({ workloads, params, body }) => workloads.started(params.name!, body.pid),
   }),
   route({
     method: "POST",
@@ -87,7 +88,7 @@ export const workloadRoutes: Route[] = [
     body: endedSchema,
     answer: { status: 204 },
     change: "workload ended",
-    handle: ({ node, params, body }) => node.workloadEnded(params.name!, body.exitCode),
+    handle: ({ workloads, params, body }) => workloads.ended(params.name!, body.exitCode),
   }),
   route({
     method: "GET",
@@ -97,7 +98,8 @@ export const workloadRoutes: Route[] = [
     // The environment may contain secrets, so a reading token is not enough.
     requirement: "full",
     answer: { status: 200, schema: enterSpecSchema },
-    handle: ({ node, params }) => withNodeHint(node, params.name!, async () => node.enterSpec(params.name!)),
+    handle: ({ node, workloads, params }) =>
+      withNodeHint(node, params.name!, async () => workloads.enter(params.name!)),
   }),
   route({
     method: "GET",
@@ -107,12 +109,12 @@ export const workloadRoutes: Route[] = [
     requirement: "full",
     query: z.strictObject({ follow: flagSchema, tail: tailSchema }),
     answer: { status: 200, type: "text/plain" },
-    async handle({ node, params, query, disableIdleTimeout, signal }) {
-      const path = await withNodeHint(node, params.name!, async () => node.logPath(params.name!))
+    async handle({ node, workloads, params, query, disableIdleTimeout, signal }) {
+      const path = await withNodeHint(node, params.name!, async () => workloads.logPath(params.name!))
       disableIdleTimeout()
       // The parameter may be an id.
       const name = basename(path, ".log")
-      const running = () => node.workloads().some((w) => w.name === name && w.status === "running")
+      const running = () => workloads.list().some((w) => w.name === name && w.status === "running")
       const body = logStream(path, { tail: query.tail, more: () => query.follow && running(), signal })
       return new Response(body, { headers: { "Content-Type": "text/plain; charset=utf-8" } })
     },
@@ -120,7 +122,7 @@ export const workloadRoutes: Route[] = [
 ]
 
 /** When the workload runs on another node, the error names that node, if it can be found out. */
-async function withNodeHint<T>(node: LocalNode, name: string, work: () => Promise<T>): Promise<T> {
+async function withNodeHint<T>(node: LocalMember, name: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {

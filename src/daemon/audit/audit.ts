@@ -2,15 +2,13 @@
  * Outputs of the audit: the daemon's log (lines `audit` of level info) and an optional file. A server also audits changes
  * that other nodes request by calls, independently of the audit on those nodes.
  */
-import { Audit, type AuditScope, type AuditSink, outcomeOf } from "../../api/audit.ts"
+import { type Audit, type AuditScope, type AuditSink, outcomeOf } from "../../api/audit.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
-import type { Problem } from "../../model/node.ts"
 import type { PeerHandler } from "../../transport/peer.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { type MethodName, methodNamed } from "../../cluster/rpc/methods.ts"
 import { AuditFile } from "./audit-file.ts"
-import type { UndoStack } from "../undo-stack.ts"
 
 export interface AuditSettings {
   scope: AuditScope
@@ -18,34 +16,18 @@ export interface AuditSettings {
   file: string | null
 }
 
-/** Errors: audit_log_unwritable (usage). */
-export function openAuditOutputs(
-  { scope, file }: AuditSettings,
-  dependencies: { clock: Clock; log: Log },
-  undo: UndoStack,
-): AuditOutputs {
-  const { clock, log } = dependencies
-  const sinks: AuditSink[] = [logSink(log)]
-  const audit = file === null ? null : new AuditFile({ path: file, now: () => clock.now(), log })
-  if (audit) {
-    undo.add(() => audit.close())
-    sinks.push(audit)
-  }
-  return { scope, sinks, clock, problems: () => audit?.problems() ?? [] }
-}
-
 export interface AuditOutputs {
   scope: AuditScope
   sinks: readonly AuditSink[]
   clock: Clock
-  problems: () => Problem[]
+  /** The caller closes it. */
+  file: AuditFile | null
 }
 
-/** Starts the audit as soon as the node's name is known. */
-export function startAudit(targets: AuditOutputs, node: string, undo: UndoStack): Audit {
-  const audit = new Audit({ ...targets, node })
-  undo.add(() => audit.close())
-  return audit
+/** Errors: audit_log_unwritable (usage). */
+export function openAuditOutputs({ scope, file: path }: AuditSettings, clock: Clock, log: Log): AuditOutputs {
+  const file = path === null ? null : new AuditFile({ path, now: () => clock.now(), log })
+  return { scope, sinks: file ? [logSink(log), file] : [logSink(log)], clock, file }
 }
 
 function logSink(log: Log): AuditSink {

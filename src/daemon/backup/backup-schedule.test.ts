@@ -36,6 +36,7 @@ async function start(isLeader: boolean, by: string): Promise<BackupScheduler> {
   const timers = clock.timers
   const scheduler = new BackupScheduler({ ...common, isLeader: () => isLeader, save })
   schedulers.push(scheduler)
+  scheduler.start()
   await settle(timers + 1)
   return scheduler
 }
@@ -86,14 +87,17 @@ test("a failure is a warning until the next backup succeeds", async () => {
   const scheduler = await start(true, "leader")
   await pass(0)
   await pass(LEADER_DELAY_MS)
-  expect(scheduler.report()).toMatchObject({
+  expect({ newest: scheduler.newest(), problems: scheduler.problems() }).toMatchObject({
     newest: null,
     problems: [{ code: "backup_failed", message: "the last backup failed: the disk is full", level: "warning" }],
   })
   failure = null
   await pass(RETRY_MS)
   await pass(LEADER_DELAY_MS)
-  expect(scheduler.report()).toEqual({ newest: expect.any(String), problems: [] })
+  expect({ newest: scheduler.newest(), problems: scheduler.problems() }).toEqual({
+    newest: expect.any(String),
+    problems: [],
+  })
 })
 
 test("files from a clock that was ahead do not displace the current backup", async () => {
@@ -107,7 +111,7 @@ test("files from a clock that was ahead do not displace the current backup", asy
 test("a backup that does not finish is a warning", async () => {
   const scheduler = await start(true, "leader")
   clock.advance(HOUR)
-  expect(scheduler.report().problems).toMatchObject([{ message: expect.stringContaining("has not finished") }])
+  expect(scheduler.problems()).toMatchObject([{ message: expect.stringContaining("has not finished") }])
   await settle(1)
-  expect(scheduler.report().problems).toEqual([])
+  expect(scheduler.problems()).toEqual([])
 })

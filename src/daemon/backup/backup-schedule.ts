@@ -3,9 +3,9 @@
  * the others skip a time for which the file exists: with a shared directory there is one for each time.
  */
 import { mkdir } from "node:fs/promises"
-import type { BackupReport } from "../../agent/status/status-facts.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
+import type { Problem } from "../../model/node.ts"
 import { BackupFiles } from "./backup-files.ts"
 
 export interface BackupSchedule {
@@ -48,16 +48,21 @@ export class BackupScheduler {
   constructor(options: BackupSchedulerOptions) {
     this.#o = options
     this.#files = new BackupFiles(options.dir, options.clusterId)
+  }
+
+  /** Does not wait for the directory, which may be on a network file system. */
+  start(): void {
     void this.#start()
   }
 
-  /** For `ovl status`. */
-  report(): BackupReport {
+  /** When the newest backup was made, ISO 8601; null without any. */
+  newest(): string | null {
+    return this.#newest === null ? null : new Date(this.#newest).toISOString()
+  }
+
+  problems(): Problem[] {
     const problem = this.#problem()
-    return {
-      newest: this.#newest === null ? null : new Date(this.#newest).toISOString(),
-      problems: problem === null ? [] : [{ code: "backup_failed", ...problem, level: "warning" }],
-    }
+    return problem === null ? [] : [{ code: "backup_failed", ...problem, level: "warning" }]
   }
 
   #problem(): { message: string; hint: string } | null {

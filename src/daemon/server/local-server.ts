@@ -1,5 +1,5 @@
 /** The state of this server's store and Raft membership for the API and `ovl status`, available without a leader. */
-import type { LocalServer } from "../../agent/local-node.ts"
+import type { LocalServer } from "../../agent/services.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Measure } from "../../base/measures.ts"
@@ -22,7 +22,7 @@ export interface LocalServerOptions extends RecoveryContext {
 }
 
 /** Also completes an interrupted recovery in the background, until `close`. */
-export function openLocalServer(options: LocalServerOptions): LocalServer & { close(): void } {
+export function openLocalServer(options: LocalServerOptions): LocalServer & { problems(): Problem[]; close(): void } {
   const { cluster, replication, log } = options
   const finish = () =>
     void finishRecovery(options).catch((error) => log.warn("cannot finish the recovery yet", { why: messageOf(error) }))

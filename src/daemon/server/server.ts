@@ -4,7 +4,8 @@
  */
 import type { AnswerForwardedRequest } from "../../agent/servers/http-forwarding.ts"
 import type { Identity } from "../../agent/host/identity.ts"
-import type { LocalServer } from "../../agent/local-node.ts"
+import type { LocalServer } from "../../agent/services.ts"
+import type { Components } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
@@ -28,7 +29,6 @@ import { RaftPeers } from "./raft-peers.ts"
 import { isUnfinished } from "../recovery/recover.ts"
 import { openLocalServer } from "./local-server.ts"
 import { peerMetrics, storeMetrics } from "./server-metrics.ts"
-import type { UndoStack } from "../undo-stack.ts"
 
 /** Timeout of the leadership transfer of a stopping server: about an election timeout, which it saves. */
 const SERVER_HANDOVER_MS = 1_000
@@ -67,14 +67,14 @@ export interface Server {
  * Resolves when the store holds the cluster: at once on a restart, else when the leader has sent it. Errors: port_in_use,
  * address_not_local; `no_cluster` when it was stopped before.
  */
-export async function openServer(options: ServerOptions, undo: UndoStack): Promise<Server> {
+export async function openServer(options: ServerOptions, components: Components): Promise<Server> {
   const { identity, embedded, bind, log, dataDir } = options
   const { replication } = embedded
   const connect = (to: Omit<ConnectOptions, "expect">): Promise<PeerConnection> =>
     connectTls({ ...to, expect: clusterIdentity(identity), credentials: credentialsOf(identity), clock: systemClock })
-  undo.add(replication.onChange(() => endOnFailure(options)))
+  components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
   const peers = new RaftPeers({ ...options, connect })
-  undo.add(() => peers.close())
+  components.add({ raftPeers: { close: () => peers.close() } })
   const handlers: PeerHandlers = {
     raft: peers.transport.inbound,
     store: null,
@@ -83,7 +83,7 @@ export async function openServer(options: ServerOptions, undo: UndoStack): Promi
     audit: null,
   }
   const listener = await listenForPeers({ bind, identity, handlers, log })
-  undo.add(() => listener.close())
+  components.add({ peerListener: listener })
   await peers.start(options.stopped)
 
   const link = leaderLink({
@@ -93,7 +93,7 @@ export async function openServer(options: ServerOptions, undo: UndoStack): Promi
     clock: systemClock,
     log,
   })
-  undo.add(() => link.close())
+  components.add({ leaderLink: link })
   const store = forwardingStore({ local: embedded.store, replication, leader: link, clock: systemClock })
   const local = openCluster({
     store,
@@ -104,7 +104,7 @@ export async function openServer(options: ServerOptions, undo: UndoStack): Promi
     self: identity.nodeId,
   })
   const cluster = leaderCluster({ local, store, replication, leader: link, clock: systemClock })
-  undo.add(() => cluster.close())
+  components.add({ cluster })
   const membershipController = startMembershipController({
     store: embedded.store,
     replication,
@@ -112,7 +112,7 @@ export async function openServer(options: ServerOptions, undo: UndoStack): Promi
     log,
     removeNode: (params) => local.removeNode(params),
   })
-  undo.add(() => membershipController.close())
+  components.add({ membershipController })
   handlers.cluster = cluster
   handlers.store = storeHandler({ local: embedded.store, isMember: (id) => cluster.isMember(id), clock: systemClock })
   const localServer = openLocalServer({
@@ -126,8 +126,10 @@ export async function openServer(options: ServerOptions, undo: UndoStack): Promi
     onEpoch: () => cutOffOthers(listener, store, identity.nodeId),
     log,
   })
-  undo.add(() => localServer.close())
-  undo.add(() => handOver(replication, log))
+  components.add({
+    server: { problems: localServer.problems, close: localServer.close },
+    leadership: { close: () => handOver(replication, log) },
+  })
   return {
     store,
     cluster,

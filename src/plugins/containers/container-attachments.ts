@@ -5,7 +5,7 @@
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { LocalMember } from "../../agent/services.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
@@ -17,8 +17,8 @@ import { redirectDnsQueries, setLoopbackUp } from "./container-namespace.ts"
 
 /** The node's services that runtime calls depend on. */
 export interface ContainerHost {
-  node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision" | "detach" | "events">
-  endpoints: Pick<EndpointManager, "attach" | "disconnect" | "resolveNetworks">
+  node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
+  endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence">
   secureContainers: Pick<SecureContainers, "admit">
   log: Log
@@ -161,8 +161,8 @@ export async function disconnectEndpoint(host: ContainerHost, endpoint: Endpoint
 }
 
 /** Removing twice is allowed. */
-export async function detachEndpoint({ node }: ContainerHost, { id }: EndpointRecord): Promise<void> {
-  await node.detach(id).catch((error) => {
+export async function detachEndpoint({ endpoints }: ContainerHost, { id }: EndpointRecord): Promise<void> {
+  await endpoints.detach(id).catch((error) => {
     if (asOvlError(error).kind !== "not_found") throw error
   })
 }

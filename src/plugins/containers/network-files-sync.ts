@@ -2,7 +2,7 @@
 import { mkdirSync } from "node:fs"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { Events, LocalMember } from "../../agent/services.ts"
 import { isInstalled, type NetworkFiles, syncNetworkFiles } from "./network-files.ts"
 
 /** Also notices an integration that was installed meanwhile, and files that others have changed. */
@@ -10,7 +10,8 @@ const COMPARE_INTERVAL_MS = 10_000
 const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed"]
 
 export interface NetworkFilesSyncOptions {
-  node: Pick<LocalNode, "catalog" | "events">
+  node: Pick<LocalMember, "catalog">
+  events: Events
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
   integrations: readonly NetworkFiles[]
@@ -46,7 +47,7 @@ export function startNetworkFilesSync(options: NetworkFilesSyncOptions): { close
     }
   }
   void synced.then(compare)
-  const unsubscribe = node.events((event) => {
+  const unsubscribe = options.events.subscribe((event) => {
     if (COMPARED_EVENTS.includes(event.type)) compare()
   })
   const interval = setInterval(() => void synced.then(compare), COMPARE_INTERVAL_MS)

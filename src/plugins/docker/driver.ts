@@ -46,7 +46,7 @@ export class DockerDriver {
       ...endpointCalls(context, this.#mirror, this.#endpoints),
     }
     this.#endpoints.resolvers.update({ running: true })
-    this.#unsubscribe = context.node.events(({ type }) => {
+    this.#unsubscribe = context.events.subscribe(({ type }) => {
       if (type === "endpoint_gone") this.#endpoints.unbindRemoved()
       if (COMPARED_EVENTS.includes(type)) void this.#compare()
     })

@@ -3,18 +3,17 @@ import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { Events, LocalMember, Services } from "../../agent/services.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { DockerApi } from "./docker-api.ts"
 import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
-  node: Pick<
-    LocalNode,
-    "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision" | "detach" | "events" | "tunnel"
-  >
-  endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement">
+  node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision">
+  endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement" | "detach">
+  events: Events
+  tunnel?: Services["tunnel"]
   dataplane: Pick<DataPlane, "presence" | "deferVniRules">
   secureContainers: Pick<SecureContainers, "of" | "forget">
   kernel: Pick<Kernel, "hostFacts">

@@ -6,7 +6,7 @@
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import { nextFreeIfname, resolveNamespace } from "../../agent/endpoints/target-namespace.ts"
-import type { LocalNode } from "../../agent/local-node.ts"
+import type { LocalMember } from "../../agent/services.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointUpdate } from "../../cluster/cluster.ts"
@@ -22,8 +22,8 @@ const POLL_BACKOFF_FACTOR = 0.1
 const ASK_PAUSE_MAX_MS = 5_000
 
 export interface FollowedContainersOptions {
-  node: Pick<LocalNode, "id" | "catalog" | "cluster" | "waitForRevision" | "detach">
-  endpoints: Pick<EndpointManager, "attach">
+  node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
+  endpoints: Pick<EndpointManager, "attach" | "detach">
   dataplane: Pick<DataPlane, "presence" | "reconcile">
   kernel: Pick<Kernel, "identify" | "observeWorkload">
   managers: readonly ContainerManager[]
@@ -113,7 +113,7 @@ export class FollowedContainers {
     // Docker and Podman also find another container whose id begins with the name.
     if (found?.name !== container) {
       seen.unknownSince ??= performance.now()
-      if (performance.now() - seen.unknownSince >= manager.goneAfterMs) await this.#o.node.detach(id)
+      if (performance.now() - seen.unknownSince >= manager.goneAfterMs) await this.#o.endpoints.detach(id)
       return false
     }
     seen.unknownSince = null

@@ -6,7 +6,7 @@ import { PEER_PORT } from "../../../base/limits.ts"
 import { formatAddress } from "../../../transport/address.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NodeRecord } from "../../../model/node.ts"
-import type { LocalNode } from "../../../agent/local-node.ts"
+import type { LocalMember } from "../../../agent/services.ts"
 import type { Store } from "../../../store/store.ts"
 import { SERF_HEALTH } from "../session/create-request.ts"
 import { recordKey } from "../../../model/resources.ts"
@@ -22,7 +22,7 @@ const ALIVE = 1
 const LEFT = 3
 const FAILED = 4
 
-type Catalog = LocalNode["catalog"]
+type Catalog = LocalMember["catalog"]
 
 /** Members by name; `left` includes former members. */
 export function members({ nodes }: Catalog, options: { left?: boolean } = {}): NodeRecord[] {

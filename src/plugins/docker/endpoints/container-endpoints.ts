@@ -245,7 +245,7 @@ export class ContainerEndpoints {
   }
 
   async #detach(endpoints: readonly EndpointRecord[]): Promise<void> {
-    await Promise.all(endpoints.map(({ id }) => this.#c.node.detach(id).catch(nullIfNotFound)))
+    await Promise.all(endpoints.map(({ id }) => this.#c.endpoints.detach(id).catch(nullIfNotFound)))
   }
 }
 

@@ -60,12 +60,12 @@ export class NetworkAdoption {
   }
 
   async #checkCluster({ mtu, vni, secure = false }: NetworkSpec): Promise<void> {
-    const { cluster, catalog, tunnel } = this.#c.node
+    const { cluster, catalog } = this.#c.node
     await this.#c.synced
     if ((await cluster.info()).leader === null)
       throw new OvlError("no_leader", "the cluster has no leader", { kind: "unavailable", hint: "check `ovl status`" })
     requireFeature(catalog, "placed_endpoints", "network of Docker")
-    if (secure) tunnel?.requireWireguard("-o encrypted")
+    if (secure) this.#c.tunnel?.requireWireguard("-o encrypted")
     checkMtuFits(mtu, catalog.nodes.values(), secure)
     const owner = catalog.networks.values().find((each) => each.vni === vni)
     if (owner) throw new OvlError("vni_taken", `VNI ${vni}: in use by network ${owner.name}`, { kind: "conflict" })

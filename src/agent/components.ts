@@ -1,0 +1,79 @@
+/** The parts of a running daemon, in one list: started in order, closed in reverse, and asked for status and metrics. */
+import { assert } from "../base/assert.ts"
+import { messageOf } from "../base/errors.ts"
+import type { Log } from "../base/log.ts"
+import type { Measure } from "../base/measures.ts"
+import type { ChangeBatch } from "../model/catalog.ts"
+import type { Problem } from "../model/node.ts"
+import type { BatchSource } from "./catalog/catalog-replica.ts"
+
+export interface Component {
+  /** The daemon is ready when all components have started. An error ends the start. */
+  start?(): void | Promise<void>
+  /** Called once, when the first catalog of the cluster has been applied. That may be long after the start. */
+  catalogSynced?(): void
+  /** Called after the catalog has changed, and before the node acknowledges the change. */
+  applyBatch?(batch: ChangeBatch, source: BatchSource): void
+  /** For `ovl status`. */
+  problems?(): Problem[]
+  /** For `/metrics`. */
+  measures?(): Measure[]
+  /** Leaves the data plane in place. Also called without `start`, when an earlier component has failed to start. */
+  close?(): void | Promise<void>
+}
+
+export class Components {
+  readonly #list: { name: string; component: Component; isStarted: boolean }[] = []
+  readonly #log: Log
+
+  constructor(log: Log) {
+    this.#log = log
+  }
+
+  /** Appends components under their names, in the order given. Skips those that this node does not have. */
+  add(components: Record<string, Component | null | undefined>): void {
+    for (const [name, component] of Object.entries(components)) {
+      assert(!this.#list.some((each) => each.name === name), "duplicate component", name)
+      if (component) this.#list.push({ name, component, isStarted: false })
+    }
+  }
+
+  /** Starts those that are new, one after the other. Synchronous steps follow each other without yielding. */
+  async start(): Promise<void> {
+    for (const entry of this.#list.filter(({ isStarted }) => !isStarted)) {
+      entry.isStarted = true
+      const started = entry.component.start?.()
+      if (started) await started
+    }
+  }
+
+  catalogSynced(): void {
+    for (const { component } of this.#list) component.catalogSynced?.()
+  }
+
+  applyBatch(batch: ChangeBatch, source: BatchSource): void {
+    for (const { component } of this.#list) component.applyBatch?.(batch, source)
+  }
+
+  /** By component. */
+  problems(): Record<string, Problem[]> {
+    return Object.fromEntries(this.#list.map(({ name, component }) => [name, component.problems?.() ?? []]))
+  }
+
+  /** By component. */
+  measures(): Record<string, Measure[]> {
+    return Object.fromEntries(this.#list.map(({ name, component }) => [name, component.measures?.() ?? []]))
+  }
+
+  /** Closes and removes all, the last one first. A failure is logged and does not prevent the others. */
+  async close(): Promise<void> {
+    for (let entry = this.#list.pop(); entry; entry = this.#list.pop()) {
+      try {
+        const closed = entry.component.close?.()
+        if (closed) await closed
+      } catch (error) {
+        this.#log.warn("cleanup step failed", { why: messageOf(error), component: entry.name })
+      }
+    }
+  }
+}

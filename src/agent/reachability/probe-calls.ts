@@ -1,0 +1,64 @@
+/** Probes that a user requests, with `ovl doctor` or through the API. */
+import { OvlError } from "../../base/errors.ts"
+import { notFound } from "../../model/lookup.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import type { ProbeView } from "../../model/diagnostics/probe.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import type { Prober } from "./prober.ts"
+
+/** Maximum number of distinct probe requests that a node serves at the same time. */
+const PROBE_CALLS_MAX = 8
+
+export interface ProbeCallsOptions {
+  nodeId: string
+  catalog: Catalog
+  prober: Pick<Prober, "probe">
+}
+
+export class ProbeCalls {
+  readonly #o: ProbeCallsOptions
+  /** Probes in progress, by the requested node. */
+  readonly #probes = new Map<string, Promise<ProbeView[]>>()
+
+  constructor(options: ProbeCallsOptions) {
+    this.#o = options
+  }
+
+  /**
+   * Probes the path to another node and back on the overlay's UDP port; null: to all members, sorted by name. Errors:
+   * node_not_found, node_is_self and probe_busy (conflict).
+   */
+  async probe(reference: string | null): Promise<ProbeView[]> {
+    const key = reference ?? ""
+    // Concurrent requests for the same nodes share one probe.
+    const inProgress = this.#probes.get(key)
+    if (inProgress) return inProgress
+    const peers = this.#peersFor(reference)
+    if (this.#probes.size >= PROBE_CALLS_MAX) throw tooManyProbes()
+    const views = this.#o.prober.probe(peers, { largest: true }).finally(() => this.#probes.delete(key))
+    this.#probes.set(key, views)
+    return views
+  }
+
+  #peersFor(reference: string | null): NodeRecord[] {
+    const { nodes } = this.#o.catalog
+    if (reference === null) {
+      const others = [...nodes.values()].filter(({ id, state }) => id !== this.#o.nodeId && state === "member")
+      return others.sort((a, b) => (a.name < b.name ? -1 : 1))
+    }
+    const node = this.#o.catalog.find("nodes", reference)
+    if (node?.state !== "member") throw notFound("node", reference, this.#o.catalog.namesOf("nodes"))
+    if (node.id !== this.#o.nodeId) return [node]
+    throw new OvlError("node_is_self", `cannot probe node ${node.name}: it is this node itself`, {
+      kind: "conflict",
+      hint: "`ovl node ls` lists the other nodes",
+    })
+  }
+}
+
+function tooManyProbes(): OvlError {
+  return new OvlError("probe_busy", "cannot probe: too many probes are in progress", {
+    kind: "conflict",
+    hint: "try again in a few seconds",
+  })
+}

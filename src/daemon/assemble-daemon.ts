@@ -1,0 +1,209 @@
+/** Connects the agent to the API, the plugins and the cluster. A new component gets its line in `addComponents`. */
+import { existsSync } from "node:fs"
+import type { Component } from "../agent/components.ts"
+import { openDnsListener } from "../agent/dns/dns-listener.ts"
+import { leaveCluster } from "../agent/host/leave.ts"
+import { socketPath } from "../agent/host/run-dir.ts"
+import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
+import type { Endpoints, LocalMember, Services } from "../agent/services.ts"
+import { nodeHealth } from "../agent/status/status.ts"
+import { VtepMonitor } from "../agent/underlay/vtep-monitor.ts"
+import { createApp } from "../api/app.ts"
+import { Audit } from "../api/audit.ts"
+import { answerForwarded } from "../api/forward.ts"
+import { type ApiListener, listenTcp, listenUnix } from "../api/http-listeners.ts"
+import { VERSION } from "../base/version.ts"
+import { HOST_MARKER_FILE } from "../lab/paths.ts"
+import { systemClock as clock } from "../linux/system-clock.ts"
+import { canonicalIp } from "../model/addresses/ip.ts"
+import { hasSubnet } from "../overlay/egress-ipv4.ts"
+import { cniRoute } from "../plugins/cni/route.ts"
+import { INTEGRATIONS } from "../plugins/containers/integrations.ts"
+import { startNetworkFilesSync } from "../plugins/containers/network-files-sync.ts"
+import { storedSubnets } from "../plugins/containers/stored-subnets.ts"
+import { lastDockerRoot, startDockerPlugin } from "../plugins/docker/plugin.ts"
+import { containerManagers } from "../plugins/followed/container-managers.ts"
+import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
+import { ociRoute } from "../plugins/oci/route.ts"
+import { podmanRoute } from "../plugins/podman/commands.ts"
+import { LabListener } from "../ui/lab-listener.ts"
+import { pageRoutes } from "../ui/routes.ts"
+import { type Agent, assembleAgent } from "./assemble-agent.ts"
+import { BackupScheduler } from "./backup/backup-schedule.ts"
+import { saveInChild } from "./backup/save-in-child.ts"
+import type { Membership } from "./cluster-access.ts"
+import { clusterSync } from "./cluster-sync.ts"
+import { NodeFactsReporter } from "./node-facts-reporter.ts"
+import type { Host } from "./prepare-host.ts"
+import { secureDefault } from "./secure-default.ts"
+import { ServerMovedNotifier } from "./server/server-moved-notifier.ts"
+import type { Startup } from "./startup.ts"
+
+/** The results of the earlier steps of the start. */
+type Opened = Startup & Host & Membership & { afterLeaving: () => void }
+/** What components are made from. */
+type Parts = Opened & { agent: Agent; node: LocalMember }
+
+/** Adds all remaining components to the list, and starts none. */
+export function assembleDaemon(opened: Opened): Services {
+  const { options, components, identity, kernel, cluster } = opened
+  const { runDir, dataDir, egressSubnet, log } = options
+  const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: openDnsListener }
+  const agent = assembleAgent({ identity, runDir, dataDir, kernel, cluster, egressSubnet, log, ...onHost }, components)
+  return addComponents({ ...opened, agent, node: localMember(opened, agent) })
+}
+
+function addComponents(parts: Parts): Services {
+  const { options, components, agent, node, identity, kernel, server, http } = parts
+  const { dataDir, log, docker = null, secureByDefault } = options
+  const socket = socketPath(options.runDir)
+  const plugins = { ...agent, node, kernel, log }
+  const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker) })
+  const backups = backupScheduler(parts)
+  const services = servicesOf(parts, followed, backups)
+  const { app, audit, labPage } = createApi(parts, services)
+  const foreignVnis = () => kernel.foreignVnis()
+  const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, foreignVnis, clock })
+  const tls = http?.loopback ? undefined : { cert: identity.certPem, key: identity.keyPem }
+  // A lab host shares the machine's files.
+  const isLabHost = existsSync(HOST_MARKER_FILE)
+  components.add({
+    audit,
+    labPage,
+    removedNodes: server && disconnectRemovedNodes(server, agent),
+    networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
+    docker: startDockerPlugin({ ...plugins, socket: docker, dataDir }),
+    followed,
+    ...addressMonitors(parts, facts),
+    clusterSync: clusterSync({ ...parts, facts, log }),
+    facts,
+    secureDefault: secureByDefault === undefined ? null : secureDefault(secureByDefault, node, clock, log),
+    egressSubnet: { start: () => warnAboutEgressSubnet(parts) },
+    // The TCP listener first: once the socket accepts requests, the daemon is ready.
+    tcpListener: http && listening(() => listenTcp(app, http, tls)),
+    socketListener: listening(() => listenUnix(app, socket)),
+    backups,
+  })
+  return services
+}
+
+function localMember({ identity, cluster, server, link }: Opened, { replica }: Agent): LocalMember {
+  return {
+    id: identity.nodeId,
+    name: identity.name,
+    role: identity.role,
+    kvPrefix: identity.kvPrefix,
+    version: VERSION,
+    cluster,
+    catalog: replica.catalog,
+    completeCatalog: (networkIds) => replica.completeCatalog(networkIds),
+    waitForRevision: (revision) => replica.waitForRevision(revision),
+    store: server?.store ?? null,
+    server: server?.localServer ?? null,
+    forwardRequest: requestForwarder(link, clock),
+  }
+}
+
+function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupScheduler | null): Services {
+  const { agent, node, afterLeaving } = parts
+  const { connections, workloads, dataplane, tunnel, events, probes, pinger, capturer, trace } = agent
+  const endpoints: Endpoints = {
+    attach: (spec) => {
+      if (spec.tap !== undefined) return agent.guests.attach(spec.tap, spec)
+      return spec.container === undefined ? agent.endpoints.attach(spec) : followed.attach(spec.container, spec)
+    },
+    detach: (reference) => agent.endpoints.detach(reference),
+  }
+  const sections = () => ({
+    kernel: dataplane.health(),
+    tunnel: tunnel?.view(),
+    ...(backups && { backup: { newest: backups.newest() } }),
+  })
+  const health = nodeHealth({ ...parts, sections })
+  const leave = () => leaveCluster(node, agent).then(afterLeaving)
+  const diagnostics = { health, events, probes, pinger, capturer, trace }
+  return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
+}
+
+/** A server answers forwarded requests from here on. */
+function createApi({ options: { log, consul }, agent, node, server, http, auditOutputs }: Parts, services: Services) {
+  const audit = new Audit({ ...auditOutputs, node: node.name })
+  const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
+  const page = pageRoutes({ http, lab: labPage, queries: agent.queries, now: () => clock.now() })
+  const containers = { ...agent, node, log }
+  const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
+  const app = createApp(services, { log, consul, audit, pluginRoutes })
+  server?.serve(answerForwarded.bind(null, app), audit)
+  return { app, audit, labPage }
+}
+
+function listening(listen: () => ApiListener | Promise<ApiListener>): Component {
+  let listener: ApiListener | undefined
+  return {
+    async start() {
+      listener = await listen()
+    },
+    close: () => listener?.close(),
+  }
+}
+
+function disconnectRemovedNodes(server: NonNullable<Parts["server"]>, { events }: Agent): Component {
+  const close = events.subscribe((event) => {
+    if (event.type === "node_removed" && event.fields.id) server.disconnect(event.fields.id)
+  })
+  return { close }
+}
+
+/** On a client nothing is scheduled: the servers do it. */
+function backupScheduler({ options: { backups, runDir, log }, identity, server }: Parts): BackupScheduler | null {
+  if (!backups || !server) return null
+  return new BackupScheduler({
+    ...backups,
+    clusterId: identity.clusterId,
+    isLeader: () => server.localServer.status().role === "leader",
+    save: (path, seal) => saveInChild(path, seal, socketPath(runDir)),
+    clock,
+    log,
+  })
+}
+
+/**
+ * Reports a changed VTEP address to the cluster. Connections from the old address are dead: a client reconnects at once,
+ * and a server notifies its clients, which would notice only after a timeout.
+ */
+function addressMonitors(parts: Parts, facts: NodeFactsReporter): Record<string, Component | null> {
+  const { options, kernel, agent, node, link, announcement, address, bind } = parts
+  const { server, catalog } = node
+  const isLeader = () => server?.status().role === "leader"
+  const movedNotifier = server && new ServerMovedNotifier({ catalog, isLeader, port: bind.port, clock })
+  // The clients of a restored cluster may only know the lost server.
+  if (movedNotifier && options.restore) void agent.synced.then(() => movedNotifier.moved())
+  const vtep = new VtepMonitor({
+    kernel,
+    advertise: options.advertise && (canonicalIp(options.advertise) ?? options.advertise),
+    address,
+    clock,
+    log: options.log,
+    onRenumbered: () => {
+      link?.reconnect()
+      movedNotifier?.moved()
+    },
+    report: (now) => {
+      announcement.address = now
+      return facts.changeAddress(now)
+    },
+  })
+  agent.watch.onHostChange(() => vtep.check())
+  return { movedNotifier, vtep }
+}
+
+/** An egress bridge keeps its subnet for as long as it exists. */
+function warnAboutEgressSubnet({ options: { egressSubnet, log }, kernel }: Parts): void {
+  if (egressSubnet === null) return
+  const current = kernel.observeEgress()?.bridge.addresses.find((each) => !each.includes(":"))
+  if (current === undefined || hasSubnet(current, egressSubnet)) return
+  log.warn("--egress-subnet has no effect while the egress bridge has another subnet", {
+    current,
+    hint: "it applies after `ovl down` or a reboot",
+  })
+}

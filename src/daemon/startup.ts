@@ -1,0 +1,56 @@
+/** The daemon's options, and what all steps of its start share. */
+import type { Components } from "../agent/components.ts"
+import type { ConsulSettings } from "../api/consul/settings.ts"
+import type { Log } from "../base/log.ts"
+import type { AuditSettings } from "./audit/audit.ts"
+import type { BackupSchedule } from "./backup/backup-schedule.ts"
+import type { RestoreRequest } from "./restore/restore-backup.ts"
+
+export interface DaemonOptions {
+  mode: "serve" | "join"
+  /** Null: the host name. */
+  name: string | null
+  /** The VTEP address; null: the source address of the default route. */
+  advertise: string | null
+  /** Subnet of the egress bridge; null: the first free one. */
+  egressSubnet: string | null
+  dataDir: string
+  runDir: string
+  /** `ADDR:PORT`, or null for none. */
+  http: string | null
+  bind: string
+  kvPrefix: string
+  servers: string[]
+  /** Whether a new node joins as server. */
+  server: boolean
+  token: string | null
+  /** Whether this node is behind NAT; left out: detected. */
+  nat?: boolean
+  /** Where nodes behind NAT reach this one; left out: at its VTEP address. */
+  publicAddress?: string
+  /** Left out: the cluster keeps its setting. */
+  secureByDefault?: boolean
+  /** A backup to restore into the empty data directory first. */
+  restore?: RestoreRequest | null
+  /** Scheduled backups; null: none. */
+  backups?: BackupSchedule | null
+  /** Docker's API socket, which need not exist; null or left out: no networks for Docker. */
+  docker?: string | null
+  /** Settings of the Consul-compatible API. */
+  consul?: Partial<ConsulSettings>
+  audit: AuditSettings
+  /** Called after `ovl leave`, before the host is cleaned up. Must not reject. */
+  onLeft: () => Promise<void>
+  out: (line: string) => void
+  log: Log
+}
+
+export interface Startup {
+  options: DaemonOptions
+  /** Every step adds what it has opened, so that it is closed when a later step fails. */
+  components: Components
+  /** Stops the daemon with this exit status: after a signal, a failure or `ovl leave`. */
+  stop: (status: number) => void
+  /** Resolves at the first call of `stop`. */
+  stopped: Promise<number>
+}
