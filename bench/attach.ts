@@ -19,7 +19,7 @@ async function run(context: Context): Promise<Row[]> {
   return withCluster({ nodes: ["ovl"] }, async (cluster) => {
     const node = cluster.node("ovl")
     const client = clientOf(node)
-    await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+    await client.create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     // Keeps the network and the egress bridge, on both sides.
     await client.run({ networks: ["red"], name: "keeper", detach: true })
     const byHand = await scripted(cluster)
@@ -65,7 +65,7 @@ async function measure(client: Client, byHand: Scripted): Promise<Pair[]> {
   for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) {
     const name = `w${round}`
     const ovl = await timed(() => client.run({ networks: ["red"], name, detach: true }))
-    const { state } = await client.endpoint(name)
+    const { state } = await client.get("endpoints", name)
     if (state !== "up") throw new Error(`endpoint ${name} is ${state}`)
     await client.removeWorkload(name, { force: true })
     const script = await timed(() => byHand.attach(round))

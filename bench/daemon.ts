@@ -117,7 +117,7 @@ function containerdOf(dockerd: number): number {
 
 async function busyRow(node: TestNode): Promise<Row> {
   const client = clientOf(node)
-  await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+  await client.create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
   for (let n = 0; n < WORKLOADS; n++) await client.run({ networks: ["red"], name: `w${n}`, detach: true })
   await Bun.sleep(SETTLE_MS)
   const what = `resident memory of the daemon, ${SETTLE_MS / 1_000} s after ${WORKLOADS} attaches`

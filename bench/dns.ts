@@ -24,7 +24,7 @@ async function run(context: Context): Promise<Row[]> {
   return withCluster({ nodes: ["names"] }, async (cluster) => {
     const node = cluster.node("names")
     const client = clientOf(node)
-    await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.0.0/16" }] })
+    await client.create("networks", { name: "red", subnets: [{ subnet: "10.65.0.0/16" }] })
     for (let n = 0; n < WORKLOADS; n++) await client.run({ networks: ["red"], name: `w${n}`, detach: true })
     await runLoad(node, WARM_MS)
     const before = processorMs(node)

@@ -29,7 +29,7 @@ interface Turn {
 async function run(): Promise<Row[]> {
   return withCluster({ nodes: ["one", "other"] }, async (cluster) => {
     const nodes = [cluster.node("one"), cluster.node("other")] as const
-    await clientOf(nodes[0]).createNetwork({ name: "red", subnets: [{ subnet: "10.65.0.0/16" }] })
+    await clientOf(nodes[0]).create("networks", { name: "red", subnets: [{ subnet: "10.65.0.0/16" }] })
     const pingers: Pinger[] = []
     for (const node of nodes) pingers.push(await pingerOn(node))
     const turns: Turn[] = [

@@ -11,7 +11,7 @@ const WORKLOAD_IP = "172.18.0.2"
 async function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl-1"] }, async (cluster) => {
     const published = cluster.node("ovl-1")
-    await clientOf(published).createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+    await clientOf(published).create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     const publish = [`${HOST_PORT}:${IPERF_PORT}`]
     await clientOf(published).run({ networks: ["red"], name: "server", publish, detach: true })
     const byHand = await cluster.addNode("hand-1")

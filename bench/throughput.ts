@@ -44,7 +44,7 @@ async function jumboRow(cluster: TestCluster, overlay: Path): Promise<Row> {
 
 async function overlayPath(cluster: TestCluster, receivers: Background[]): Promise<Path> {
   const [sender, receiver] = [cluster.node("ovl-1"), cluster.node("ovl-2")]
-  await clientOf(sender).createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+  await clientOf(sender).create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
   await clientOf(sender).run({ networks: ["red"], name: "sender", ip: SENDER_IP, detach: true })
   await clientOf(receiver).run({ networks: ["red"], name: "receiver", ip: RECEIVER_IP, detach: true })
   receivers.push(startReceiver(receiver.machine, "ovl-receiver"))

@@ -208,7 +208,7 @@ describeAsRoot("on a processor without x86-64-v2", () => {
 describe("manual pages", () => {
   test("exist for each command", () => {
     const pages = manPages(VERSION, "2026-01-31")
-    expect(pages.size).toBe(COMMANDS.filter(({ unavailable }) => !unavailable).length + 1)
+    expect(pages.size).toBe(COMMANDS.length + 1)
   })
 
   testUnless(notInstalled("groff"))("are accepted by groff without a warning", () => {

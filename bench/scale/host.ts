@@ -57,7 +57,7 @@ async function attachedTogether(client: Client, all: string[], width: number) {
     await client.run({ networks: [networkOf(place)], name, detach: true })
   })
   const ms = await timed(() => inParallel(attaches, width))
-  const states = new Map((await client.endpoints()).map((each) => [each.name, each.state]))
+  const states = new Map((await client.list("endpoints")).map((each) => [each.name, each.state]))
   const notUp = all.filter((name) => states.get(name) !== "up").length
   await removeAll(client, all)
   await Bun.sleep(REMOVALS_SETTLE_MS)
@@ -131,7 +131,7 @@ async function removed(client: Client): Promise<Row[]> {
       unit: "s",
       ovl: ms / 1_000,
     },
-    faultRow("endpoints left after it", (await client.endpoints()).length, all.length),
+    faultRow("endpoints left after it", (await client.list("endpoints")).length, all.length),
   ]
 }
 

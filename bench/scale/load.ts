@@ -10,7 +10,7 @@ export function networkOf(place: number): string {
 
 export async function makeNetworks(client: Client): Promise<void> {
   for (let n = 0; n < NETWORKS; n++)
-    await client.createNetwork({ name: networkOf(n), subnets: [{ subnet: `10.${100 + n}.0.0/16` }] })
+    await client.create("networks", { name: networkOf(n), subnets: [{ subnet: `10.${100 + n}.0.0/16` }] })
 }
 
 export function names(prefix: string, count: number): string[] {

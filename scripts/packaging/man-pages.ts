@@ -10,13 +10,12 @@ const CONFIG_FILE = "/etc/ovl/config.yaml"
 /** `ovl.1`, and a page for each command: `ovl-network-create.1`. `date` is YYYY-MM-DD. */
 export function manPages(version: string, date: string): Map<string, string> {
   const head = (title: string) => `.TH "${title.toUpperCase()}" 1 "${date}" "ovl ${version}" "ovl manual"`
-  const built = COMMANDS.filter((command) => !command.unavailable)
-  const pages = built.map((command): [string, string] => [
+  const pages = COMMANDS.map((command): [string, string] => [
     `${pageName(command)}.1`,
     [head(pageName(command)), ...commandPage(command)].join("\n"),
   ])
   return new Map(
-    [["ovl.1", [head("ovl"), ...overview(built)].join("\n")], ...pages].map(([name, text]) => [name!, `${text}\n`]),
+    [["ovl.1", [head("ovl"), ...overview(COMMANDS)].join("\n")], ...pages].map(([name, text]) => [name!, `${text}\n`]),
   )
 }
 

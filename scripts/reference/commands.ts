@@ -33,11 +33,11 @@ function commandPage(commands: readonly Command[]): string {
 }
 
 function section(command: Command): string {
-  const { summary, details = "", aliases = [], unavailable } = command
+  const { summary, details = "", aliases = [] } = command
   return [
     `## ${invocationOf(command)}`,
-    `${prose(summary)}.${unavailable ? " Not available in this version." : ""}`,
-    unavailable ? "" : block("text", [usageLine(command), ...aliases.map((alias) => `ovl ${alias.join(" ")}`)]),
+    `${prose(summary)}.`,
+    block("text", [usageLine(command), ...aliases.map((alias) => `ovl ${alias.join(" ")}`)]),
     prose(details),
     argumentTable(command),
     optionTable(command),
@@ -86,7 +86,7 @@ function examples({ examples: all }: Command): string {
 export function indexPage(files: readonly string[]): string {
   const pages = commandPages()
   const parts = TASKS.map((task) => {
-    const commands = COMMANDS.filter((command) => command.task === task && !command.unavailable)
+    const commands = COMMANDS.filter((command) => command.task === task)
     const rows = commands.map((command) => [
       `[${invocationOf(command)}](${fileOf(command)}#${anchor(invocationOf(command))})`,
       prose(command.summary),
@@ -94,12 +94,10 @@ export function indexPage(files: readonly string[]): string {
     return `## ${task}\n\n${table(["Command", "Description"], rows)}`
   })
   const others = files.filter((file) => !pages.has(file)).map((file) => `[${file.replace(".md", "")}](${file})`)
-  const missing = COMMANDS.filter((command) => command.unavailable).map((command) => code(invocationOf(command)))
   return page(
     "# Reference",
     `All commands, options, errors and events. \`ovl COMMAND --help\` shows the same for one command. Further pages: ${others.join(", ")}.`,
     ...parts,
-    missing.length > 0 ? `Not available in this version: ${missing.join(", ")}.` : "",
   )
 }
 

@@ -36,7 +36,6 @@ const EXAMPLE = [
 function rowsOf(ofCommands: boolean): string[][] {
   const rows = new Map<string, string[]>()
   for (const command of COMMANDS) {
-    if (command.unavailable) continue
     for (const [name, option] of Object.entries<Option>(command.options)) {
       const key = configKeyOf(command, name, option)
       if (key === null || key.includes(".") !== ofCommands || rows.has(key)) continue

@@ -10,7 +10,7 @@ const GONE = new OvlError("network_not_found", "network grey: there is none of t
 
 describe("errors", () => {
   test("message and hint on stderr", async () => {
-    const outcome = await ovl(["network", "rm", "grey"], { client: { removeNetwork: () => Promise.reject(GONE) } })
+    const outcome = await ovl(["network", "rm", "grey"], { client: { "remove networks": () => Promise.reject(GONE) } })
     expect(outcome).toEqual({
       status: 3,
       stdout: "",
@@ -19,7 +19,7 @@ describe("errors", () => {
   })
 
   test("errors as JSON", async () => {
-    const client = { network: () => Promise.reject(GONE) }
+    const client = { "get networks": () => Promise.reject(GONE) }
     const outcome = await ovl(["--json", "network", "inspect", "grey"], { client })
     expect(JSON.parse(outcome.stderr)).toEqual({
       error: {

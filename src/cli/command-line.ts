@@ -3,7 +3,7 @@
  * arguments are checked before anything is opened or changed.
  */
 import type { Warn } from "../base/byte-text.ts"
-import { asOvlError, notAvailable } from "../base/errors.ts"
+import { asOvlError } from "../base/errors.ts"
 import { invocationOf, type Command, nameOf } from "./command.ts"
 import type { OptionTable } from "./option.ts"
 import { type Configuration, loadConfiguration } from "./parse/config-file.ts"
@@ -53,7 +53,6 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
     return 0
   }
   if (isOn(found.before, "help") || hasFlag(found.rest, HELP, positionalsBeforeCommand(command))) return showHelp()
-  if (command.unavailable) throw notAvailable(nameOf(command))
   const line = splitLine(found.rest, optionTablesOf(command), positionalsBeforeCommand(command), invocationOf(command))
   const options = mergeOptions(found.before, line.options)
   if (isOn(options, "help")) return showHelp()

@@ -26,12 +26,7 @@ test("each command is listed in the table under its path", () => {
 })
 
 test("the table has exactly the documented commands", () => {
-  expect(
-    COMMANDS.filter((c) => !c.unavailable)
-      .map(nameOf)
-      .sort(),
-  ).toEqual(names(BUILT).sort())
-  expect(COMMANDS.filter((c) => c.unavailable).map(nameOf)).toEqual([])
+  expect(COMMANDS.map(nameOf).sort()).toEqual(names(BUILT).sort())
 })
 
 test("docker's aliases", () => {
@@ -102,7 +97,7 @@ test("environment variable of an option", () => {
   expect(variableOf("socket")).toBe("OVL_SOCKET")
 })
 
-const built: [string, Command][] = COMMANDS.filter((c) => !c.unavailable).map((c) => [nameOf(c), c])
+const built: [string, Command][] = COMMANDS.map((c) => [nameOf(c), c])
 
 test.each(built)("ovl %s has a summary and two examples that parse", async (name, command) => {
   expect(command.summary).toMatch(/^[A-Z].*[^.]$/)

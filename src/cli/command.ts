@@ -33,8 +33,6 @@ export interface Command<O extends OptionTable = OptionTable, A extends Argument
   examples: readonly Example[]
   options: O
   arguments: A
-  /** Documented, but not implemented yet: an error if called. */
-  unavailable?: boolean
   /** Resolves to the exit status. */
   run(context: Context<O, A>): Promise<number>
 }

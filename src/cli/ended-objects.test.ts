@@ -13,8 +13,8 @@ const NODES = [
   { ...NODE, name: "client", id: "c".repeat(64), role: "client" },
 ]
 const READS = {
-  nodes: async () => NODES,
-  endpoints: async () => [ENDPOINT],
+  "list nodes": async () => NODES,
+  "list endpoints": async () => [ENDPOINT],
   status: async () => ({ node: NODES[2] }),
   raft: async () => ({ servers: [{ id: "d".repeat(64) }] }),
 }
@@ -34,11 +34,11 @@ test.each([
 
 test("a dry run without a daemon fails", async () => {
   const nodes = () => Promise.reject(new OvlError("no_daemon", "no daemon", { kind: "unavailable" }))
-  expect((await ovl(line("node rm swarm-02 --dry-run"), { client: { ...READS, nodes } })).status).toBe(6)
+  expect((await ovl(line("node rm swarm-02 --dry-run"), { client: { ...READS, "list nodes": nodes } })).status).toBe(6)
 })
 
 for (const [command, method] of [
-  ["node rm", "removeNode"],
+  ["node rm", "remove nodes"],
   ["raft rm", "removeServer"],
 ] as const)
   test(`${command} names the node and its endpoints before it removes them`, async () => {

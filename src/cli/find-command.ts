@@ -1,7 +1,6 @@
 /**
  * Finds the command that a line calls, by the longest path. For an unknown word the error suggests a similar command.
  */
-import { notAvailable } from "../base/errors.ts"
 import type { Command } from "./command.ts"
 import { COMMANDS } from "./all-commands.ts"
 import { GLOBAL_OPTIONS } from "./global-options.ts"
@@ -14,7 +13,7 @@ export type Found =
   | { type: "help"; path: readonly string[] }
   | { type: "command"; command: Command; before: ReadonlyMap<string, GivenOption>; rest: readonly string[] }
 
-/** Errors: unknown_command, verb_missing, unknown_option, not_available. */
+/** Errors: unknown_command, verb_missing, unknown_option. */
 export function findCommand(argv: readonly string[]): Found {
   const before = new Map<string, GivenOption>()
   const path: string[] = []
@@ -87,9 +86,6 @@ function nearestWord(known: readonly string[], typed: string): string | undefine
 }
 
 function commandMissing(path: readonly string[]): Error {
-  const below = commandsBelow(path)
-  if (below.every((command) => command.unavailable)) throw notAvailable(path.join(" "))
-  const built = below.filter((command) => !command.unavailable)
-  const verbs = [...new Set(built.map((command) => command.path[path.length]))].join(", ")
+  const verbs = [...new Set(commandsBelow(path).map((command) => command.path[path.length]))].join(", ")
   return usageError("verb_missing", `${path.join(" ")}: a command is missing`, `choose one of ${verbs}`)
 }

@@ -27,7 +27,7 @@ function problemOf(call: string): string | null {
     .filter((word) => word !== "" && word !== "...")
   try {
     const found = findCommand(words)
-    if (found.type === "command" && !found.command.unavailable)
+    if (found.type === "command")
       splitLine(found.rest, optionTablesOf(found.command), positionalsBeforeCommand(found.command), "ovl")
     return null
   } catch (error) {

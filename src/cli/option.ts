@@ -2,6 +2,7 @@
  * Types with which a command declares its options and arguments, and the value types that `run` receives for them.
  * Parsing, help, completion, configuration keys and the reference pages all use these declarations.
  */
+import type { KindOf, Plural } from "../model/resources.ts"
 
 /** As an option's `config`: the option cannot be set in the configuration file. */
 export const NO_CONFIG_KEY = ""
@@ -11,8 +12,8 @@ export const NO_CONFIG_KEY = ""
  * of a network to create; `network` refers to an existing one by name, id or the beginning of an id.
  */
 export type ValueFormat =
-  | `new ${"network" | "workload" | "node"}`
-  | ("network" | "workload" | "endpoint" | "node" | "token" | "lab" | "host")
+  | `new ${KindOf<Plural> | "workload"}`
+  | (KindOf<Plural> | "workload" | "lab" | "host")
   | ("address" | "ipv6" | "mac" | "ifname" | "ports" | "key" | "uint64" | "code")
   | ("restart policy" | "memory" | "cpus")
 

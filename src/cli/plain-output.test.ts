@@ -60,9 +60,9 @@ function answer(name: string): unknown {
   throw new OvlError("no_daemon", `cannot reach the daemon: ${HOSTILE}`, { kind: "unavailable", hint: "start it" })
 }
 
-const lines: [string, string[]][] = COMMANDS.filter(({ unavailable }) => !unavailable)
-  .filter((command) => !APART.includes(nameOf(command)))
-  .flatMap((command) => callsOfCommand(command).map((call): [string, string[]] => [call.join(" "), call]))
+const lines: [string, string[]][] = COMMANDS.filter((command) => !APART.includes(nameOf(command))).flatMap((command) =>
+  callsOfCommand(command).map((call): [string, string[]] => [call.join(" "), call]),
+)
 
 function callsOfCommand(command: Command): string[][] {
   const calls = command.examples.flatMap(({ line }) => callsOf(line))
@@ -92,7 +92,7 @@ test.each(lines)("with -q stderr has only errors, on a terminal too: ovl %s", as
 })
 
 test("no progress output in a pipe", async () => {
-  const slow: FakeWorld = { client: { createNetwork: () => Bun.sleep(5).then(() => RED) } }
+  const slow: FakeWorld = { client: { "create networks": () => Bun.sleep(5).then(() => RED) } }
   const call = ["network", "create", "red"]
   expect((await ovl(call, slow)).stderr).toBe("")
   expect((await ovl(call, { ...slow, terminal: true })).stderr).toContain("creating network red")

@@ -30,14 +30,18 @@ export async function removeNodes(
   })
   if (announceEnd(context, dryRun, objects))
     return forEachName(context, names, (name) =>
-      kind === "node" ? client.removeNode(name) : client.removeServer(name),
+      kind === "node" ? client.remove("nodes", name) : client.removeServer(name),
     )
   for (const refusal of refusals) context.reportError(refusal)
   return refusals[0]?.exitStatus ?? 0
 }
 
 async function preview(client: Client, kind: Kind, names: readonly string[]): Promise<Preview> {
-  const [nodes, endpoints, status] = await Promise.all([client.nodes(), client.endpoints(), client.status()])
+  const [nodes, endpoints, status] = await Promise.all([
+    client.list("nodes"),
+    client.list("endpoints"),
+    client.status(),
+  ])
   const { objects, refusals }: Preview = { objects: [], refusals: [] }
   for (const name of names) {
     const node =

@@ -3,6 +3,7 @@ import { basename, dirname } from "node:path"
 import type { Client } from "../client/client.ts"
 import type { KvClient } from "../client/kv.ts"
 import type { LabView } from "../lab/list.ts"
+import type { Plural } from "../model/resources.ts"
 import type { Runtime } from "./context.ts"
 import type { Io } from "./io/io.ts"
 import { runCommandLine } from "./command-line.ts"
@@ -23,9 +24,11 @@ export async function ovlBytes(words: readonly string[], fake: FakeWorld = {}): 
   return written
 }
 
+const GENERIC = ["list", "get", "create", "remove"] as const
+
 export interface FakeWorld {
-  /** Methods of the client. A call of any other one fails. */
-  client?: Partial<Record<keyof Client, (...args: never[]) => unknown>>
+  /** Methods of the client, the generic ones with their resource: `list networks`. A call of any other one fails. */
+  client?: Partial<Record<keyof Client | `${(typeof GENERIC)[number]} ${Plural}`, (...args: never[]) => unknown>>
   /** Methods of `client.kv`. */
   kv?: Partial<Record<keyof KvClient, (...args: never[]) => unknown>>
   /** A real client, in place of `client` and `kv`. */
@@ -99,11 +102,17 @@ function scripted(methods: object): object {
   return new Proxy(methods, {
     get: (target, name) => {
       if (name === "then") return undefined
-      const method = target[name as keyof typeof target]
-      if (!method) throw new Error(`the daemon was asked for ${String(name)}, which the test did not expect`)
-      return method
+      const isGeneric = "kv" in target && GENERIC.some((each) => each === name)
+      if (!isGeneric) return methodOf(target, String(name))
+      return (plural: string, ...args: unknown[]) => methodOf(target, `${String(name)} ${plural}`)(...args)
     },
   })
+}
+
+function methodOf(methods: object, name: string): (...args: unknown[]) => unknown {
+  const method = methods[name as keyof typeof methods]
+  if (!method) throw new Error(`the daemon was asked for ${name}, which the test did not expect`)
+  return method
 }
 
 /** The arguments of each `ovl` call in a shell line. A simple parser, sufficient for the examples. */

@@ -1,7 +1,6 @@
-/** The client of ovl's API, a method for each route. Every command loads it, so it imports nothing large. */
+/** The client of ovl's API, with generic methods for the resources. Every command loads it, so it imports nothing large. */
 import type { AttachSpec, ConnectSpec, EndpointView } from "../model/endpoint.ts"
-import type { NetworkSpec, NetworkView } from "../model/network.ts"
-import type { NodeView, StatusView, TokenCreated, TokenSpec, TokenView } from "../model/node.ts"
+import type { StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
 import type { PingLine, PingNetworkView, PingNetworkOptions, PingView, PingOptions } from "../model/diagnostics/ping.ts"
 import type { CaptureOptions } from "../model/diagnostics/capture.ts"
 import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
@@ -13,8 +12,12 @@ import type { EventView } from "../model/event.ts"
 import { parseEvents } from "./event-stream.ts"
 import { KvClient } from "./kv.ts"
 import type { KeyRotationView } from "../model/tunnel/schemas.ts"
+import type { Plural, SpecOf, ViewOf } from "../model/resources.ts"
 
 export type { DaemonAddress } from "./http.ts"
+
+/** Parameters that are undefined or false are not sent. */
+export type Query = Readonly<Record<string, string | number | boolean | undefined>>
 
 export interface PageLogin {
   code: string
@@ -34,32 +37,23 @@ export class Client {
     this.kv = new KvClient(address)
   }
 
-  networks(): Promise<NetworkView[]> {
-    return this.#get("/api/v1/networks")
+  /** `endpoints` takes the query `network`. */
+  list<P extends Plural>(plural: P, query: Query = {}): Promise<ViewOf<P>[]> {
+    return this.#get(`/api/v1/${plural}${queryText(query)}`)
   }
 
-  /** `reference` is a name, an id or the unique beginning of an id. `kernel` adds the state in the node's kernel. */
-  network(reference: string, options: { kernel?: boolean } = {}): Promise<NetworkView> {
-    return this.#get(`/api/v1/networks/${encode(reference)}${options.kernel ? "?kernel=true" : ""}`)
+  /** `reference` is a name or an id. `networks` takes the query `kernel`, which adds the state in the node's kernel. */
+  get<P extends Plural>(plural: P, reference: string, query: Query = {}): Promise<ViewOf<P>> {
+    return this.#get(`/api/v1/${plural}/${encode(reference)}${queryText(query)}`)
   }
 
-  createNetwork(spec: NetworkSpec): Promise<NetworkView> {
-    return this.#post("/api/v1/networks", spec)
+  create<P extends Exclude<Plural, "endpoints" | "nodes" | "tokens">>(plural: P, spec: SpecOf<P>): Promise<ViewOf<P>> {
+    return this.#post(`/api/v1/${plural}`, spec)
   }
 
-  /** `force` removes its endpoints too. */
-  removeNetwork(reference: string, options: { force?: boolean } = {}): Promise<void> {
-    return this.#delete(`/api/v1/networks/${encode(reference)}${options.force ? "?force=true" : ""}`)
-  }
-
-  /** Endpoints of all nodes. */
-  endpoints(options: { network?: string } = {}): Promise<EndpointView[]> {
-    const query = options.network === undefined ? "" : `?network=${encode(options.network)}`
-    return this.#get(`/api/v1/endpoints${query}`)
-  }
-
-  endpoint(reference: string): Promise<EndpointView> {
-    return this.#get(`/api/v1/endpoints/${encode(reference)}`)
+  /** `networks` takes the query `force`, which removes its endpoints too. */
+  remove(plural: Plural, reference: string, query: Query = {}): Promise<void> {
+    return this.#delete(`/api/v1/${plural}/${encode(reference)}${queryText(query)}`)
   }
 
   /** Creates an interface in an existing namespace of the daemon's node. */
@@ -81,21 +75,9 @@ export class Client {
     return this.#done({ method: "POST", target, body: { workload } })
   }
 
-  nodes(): Promise<NodeView[]> {
-    return this.#get("/api/v1/nodes")
-  }
-
-  node(reference: string): Promise<NodeView> {
-    return this.#get(`/api/v1/nodes/${encode(reference)}`)
-  }
-
   /** Resolves when the node's old key is out of use. */
   rotateKey(reference: string): Promise<KeyRotationView> {
     return this.#post(`/api/v1/nodes/${encode(reference)}/rotate-key`, {})
-  }
-
-  removeNode(reference: string): Promise<void> {
-    return this.#delete(`/api/v1/nodes/${encode(reference)}`)
   }
 
   /** Removes the daemon's own node from the cluster. The daemon then stops. */
@@ -123,17 +105,9 @@ export class Client {
     return this.#post("/api/v1/raft/recover", options)
   }
 
-  tokens(): Promise<TokenView[]> {
-    return this.#get("/api/v1/tokens")
-  }
-
   /** The token is only in this response. */
   createToken(spec: TokenSpec = {}): Promise<TokenCreated> {
     return this.#post("/api/v1/tokens", spec)
-  }
-
-  removeToken(id: string): Promise<void> {
-    return this.#delete(`/api/v1/tokens/${encode(id)}`)
   }
 
   status(): Promise<StatusView> {
@@ -206,7 +180,7 @@ export class Client {
   }
 
   removeWorkload(name: string, options: { force?: boolean } = {}): Promise<void> {
-    return this.#delete(`/api/v1/workloads/${encode(name)}${options.force ? "?force=true" : ""}`)
+    return this.#delete(`/api/v1/workloads/${encode(name)}${queryText(options)}`)
   }
 
   /** The namespaces and settings with which a process enters the workload. */
@@ -219,11 +193,9 @@ export class Client {
     name: string,
     options: { follow?: boolean; tail?: number; signal?: AbortSignal } = {},
   ): AsyncGenerator<Uint8Array> {
-    const query = new URLSearchParams()
-    if (options.follow) query.set("follow", "true")
-    if (options.tail !== undefined) query.set("tail", String(options.tail))
-    const target = `/api/v1/workloads/${encode(name)}/logs${query.size === 0 ? "" : `?${query}`}`
-    return streamBody(this.#address, { method: "GET", target, signal: options.signal })
+    const { signal, ...query } = options
+    const target = `/api/v1/workloads/${encode(name)}/logs${queryText(query)}`
+    return streamBody(this.#address, { method: "GET", target, signal })
   }
 
   /**
@@ -231,11 +203,9 @@ export class Client {
    * false, only past events.
    */
   events(options: { since?: string; follow?: boolean; signal?: AbortSignal } = {}): AsyncGenerator<EventView> {
-    const query = new URLSearchParams()
-    if (options.since !== undefined) query.set("since", options.since)
-    if (options.follow !== undefined) query.set("follow", String(options.follow))
-    const target = query.size === 0 ? "/api/v1/events" : `/api/v1/events?${query}`
-    return parseEvents(streamBody(this.#address, { method: "GET", target, signal: options.signal }))
+    const { since, follow, signal } = options
+    const target = `/api/v1/events${queryText({ since, follow: follow?.toString() })}`
+    return parseEvents(streamBody(this.#address, { method: "GET", target, signal }))
   }
 
   /** A one-time login code for the page, and the URL of the HTTP listener, null without one. */
@@ -290,3 +260,9 @@ export function createClient(address: DaemonAddress): Client {
 }
 
 const encode = encodeURIComponent
+
+/** With its question mark; empty without parameters. */
+function queryText(query: Query): string {
+  const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== false)
+  return given.map(([name, value], at) => `${at === 0 ? "?" : "&"}${name}=${encode(String(value))}`).join("")
+}

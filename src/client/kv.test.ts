@@ -137,6 +137,6 @@ test("names that consist of dots are not sent", async () => {
   const client = createClient({ socket })
   asked.length = 0
   for (const name of [".", ".."])
-    expect(((await client.removeNetwork(name).catch((each) => each)) as OvlError).code).toBe("name_invalid")
+    expect(((await client.remove("networks", name).catch((each) => each)) as OvlError).code).toBe("name_invalid")
   expect(asked).toEqual([])
 })

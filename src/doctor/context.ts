@@ -114,9 +114,9 @@ export class DoctorContext {
       const [status, networks, nodes, endpoints] = await withTimeout(
         Promise.all([
           client.status(),
-          client.networks().catch(() => []),
-          client.nodes().catch(() => []),
-          client.endpoints().catch(() => []),
+          client.list("networks").catch(() => []),
+          client.list("nodes").catch(() => []),
+          client.list("endpoints").catch(() => []),
         ]),
         DAEMON_ANSWER_TIMEOUT_MS,
       )

@@ -168,7 +168,10 @@ describe("tokens", () => {
   test("on a client", async () => {
     const client = createClient({ url: fixture.url, token: fixture.tokens.client })
     expect((await client.status()).health).toBe("ok")
-    await expect(client.createNetwork({ name: "x" })).rejects.toMatchObject({ code: "token_role", kind: "forbidden" })
+    await expect(client.create("networks", { name: "x" })).rejects.toMatchObject({
+      code: "token_role",
+      kind: "forbidden",
+    })
     await expect(createClient({ url: fixture.url }).status()).rejects.toMatchObject({
       code: "token_missing",
       exitStatus: 5,

@@ -64,15 +64,15 @@ describe("audit of ovl's own API", () => {
 
   test("a line has change, object, and revision or error", async () => {
     const { client } = fixture
-    await client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+    await client.create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     const { revision, from, node } = fixture.audit.lines[0]!
     expect([revision, from, node]).toEqual([fixture.store.revision, "local", "swarm-01"])
-    await client.createNetwork({ name: "RED" }).catch(() => {})
+    await client.create("networks", { name: "RED" }).catch(() => {})
     await client.attach({ network: "red", name: "ns", netns: "/run/netns/ns" })
-    await client.networks()
+    await client.list("networks")
     await client.detach("ns")
-    await client.removeNetwork("red")
-    await client.removeNetwork("red").catch(() => {})
+    await client.remove("networks", "red")
+    await client.remove("networks", "red").catch(() => {})
     expect(newLines()).toEqual([
       "socket network create red @",
       "socket network create RED !network_name_taken",

@@ -182,7 +182,7 @@ test("a query is removed when its client disconnects", async () => {
 
 test("the article's transcript: curl -v of a network's record", async () => {
   const fixture = await openFixture()
-  const { id } = await fixture.client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+  const { id } = await fixture.client.create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
   const key = `swarm/docker/network/v1.0/overlay/network/${id}/`
   const curl = Bun.spawn(["curl", "-v", `${fixture.url}/v1/kv/${key}`], { stdout: "pipe", stderr: "pipe" })
   const [body, transcript] = await Promise.all([new Response(curl.stdout).text(), new Response(curl.stderr).text()])

@@ -90,7 +90,7 @@ onBothRoles("Consul KV, writing", (kv) => {
   })
 
   test("protected keys: readable, not writable, skipped by a wider delete", async () => {
-    const record = `swarm/docker/network/v1.0/overlay/network/${(await kv.fixture.client.network("red")).id}/`
+    const record = `swarm/docker/network/v1.0/overlay/network/${(await kv.fixture.client.get("networks", "red")).id}/`
     for (const key of [record, "swarm/docker/network/", "swarm/docker/network/x", "/swarm%2Fdocker/network/x"]) {
       for (const over of [kv.fixture.url, null]) {
         const options = over ? {} : { unix: kv.fixture.socket }

@@ -19,7 +19,7 @@ export function onBothRoles(title: string, tests: (kv: Kv) => void): void {
       let fixture: Fixture
       beforeAll(async () => {
         fixture = await openFixture({ role })
-        await fixture.client.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
+        await fixture.client.create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
       })
       afterAll(() => fixture.close())
 

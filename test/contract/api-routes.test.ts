@@ -17,7 +17,11 @@ afterAll(async () => {
 describe("networks", () => {
   test("are created, listed, shown by name, id and id prefix, and removed", async () => {
     const { client } = fixture
-    const made = await client.createNetwork({ name: "Red", subnets: [{ subnet: "10.65.10.0/24" }], labels: { a: "b" } })
+    const made = await client.create("networks", {
+      name: "Red",
+      subnets: [{ subnet: "10.65.10.0/24" }],
+      labels: { a: "b" },
+    })
     expect(made).toMatchObject({
       name: "Red",
       tenant: "default",
@@ -30,60 +34,60 @@ describe("networks", () => {
       endpoints: [],
       local: { netns: `/run/netns/1-${made.id.slice(0, 10)}`, bridge: "br0", vxlan: "vxlan1" },
     })
-    expect(await client.networks()).toEqual([made])
+    expect(await client.list("networks")).toEqual([made])
     for (const reference of ["Red", "rED", made.id, made.id.slice(0, 12)]) {
-      expect(await client.network(reference)).toEqual(made)
+      expect(await client.get("networks", reference)).toEqual(made)
     }
-    await client.removeNetwork("red")
-    expect(await client.networks()).toEqual([])
+    await client.remove("networks", "red")
+    expect(await client.list("networks")).toEqual([])
   })
 
   test("in use are removed only with force", async () => {
     const { client } = fixture
-    await client.createNetwork({ name: "used" })
+    await client.create("networks", { name: "used" })
     const endpoint = await client.attach({ network: "used", name: "ns", netns: "/run/netns/ns" })
-    expect((await client.network("used")).endpoints).toEqual([endpoint])
-    expect(await refusal(client.removeNetwork("used"))).toBe("409 network_in_use")
-    await client.removeNetwork("used", { force: true })
-    expect(await client.endpoints()).toEqual([])
+    expect((await client.get("networks", "used")).endpoints).toEqual([endpoint])
+    expect(await refusal(client.remove("networks", "used"))).toBe("409 network_in_use")
+    await client.remove("networks", "used", { force: true })
+    expect(await client.list("endpoints")).toEqual([])
   })
 
   test("with kernel, include the node's kernel state, or null without one", async () => {
     const { client } = fixture
-    const { id } = await client.createNetwork({ name: "looked-at" })
-    await client.createNetwork({ name: "elsewhere" })
-    expect((await client.network("looked-at", { kernel: true })).kernel).toEqual({
+    const { id } = await client.create("networks", { name: "looked-at" })
+    await client.create("networks", { name: "elsewhere" })
+    expect((await client.get("networks", "looked-at", { kernel: true })).kernel).toEqual({
       netns: `/run/netns/1-${id.slice(0, 10)}`,
       inSync: false,
       rows: [expect.objectContaining({ state: "missing", object: "neigh", endpoint: "w2", found: null })],
     })
-    expect(await client.network("looked-at", { kernel: false })).not.toHaveProperty("kernel")
-    expect((await client.network("elsewhere", { kernel: true })).kernel).toBeNull()
+    expect(await client.get("networks", "looked-at", { kernel: false })).not.toHaveProperty("kernel")
+    expect((await client.get("networks", "elsewhere", { kernel: true })).kernel).toBeNull()
     const path = "http://ovl/api/v1/networks/looked-at?kernel=perhaps"
     expect((await fetch(path, { unix: fixture.socket })).status).toBe(400)
-    for (const name of ["looked-at", "elsewhere"]) await client.removeNetwork(name)
+    for (const name of ["looked-at", "elsewhere"]) await client.remove("networks", name)
   })
 
   test("are refused when invalid", async () => {
     const { client } = fixture
-    await client.createNetwork({ name: "taken" })
-    expect(await refusal(client.createNetwork({ name: "TAKEN" }))).toBe("409 network_name_taken")
-    expect(await refusal(client.createNetwork({ name: "x", tenant: "blue" }))).toBe("500 not_available")
-    expect(await refusal(client.network("none"))).toBe("404 network_not_found")
-    await expect(client.network("taekn")).rejects.toMatchObject({
+    await client.create("networks", { name: "taken" })
+    expect(await refusal(client.create("networks", { name: "TAKEN" }))).toBe("409 network_name_taken")
+    expect(await refusal(client.create("networks", { name: "x", tenant: "blue" }))).toBe("500 not_available")
+    expect(await refusal(client.get("networks", "none"))).toBe("404 network_not_found")
+    await expect(client.get("networks", "taekn")).rejects.toMatchObject({
       hint: "did you mean taken? ovl network ls shows all",
     })
-    await expect(client.network("none")).rejects.toMatchObject({ hint: "see ovl network ls" })
-    expect(await refusal(client.removeNetwork("none"))).toBe("404 network_not_found")
-    expect(await refusal(client.endpoints({ network: "none" }))).toBe("404 network_not_found")
-    await client.removeNetwork("taken")
+    await expect(client.get("networks", "none")).rejects.toMatchObject({ hint: "see ovl network ls" })
+    expect(await refusal(client.remove("networks", "none"))).toBe("404 network_not_found")
+    expect(await refusal(client.list("endpoints", { network: "none" }))).toBe("404 network_not_found")
+    await client.remove("networks", "taken")
   })
 })
 
 test("endpoints: attach, list, show and detach", async () => {
   const { client } = fixture
-  await client.createNetwork({ name: "net", subnets: [{ subnet: "10.1.0.0/24" }] })
-  await client.createNetwork({ name: "other" })
+  await client.create("networks", { name: "net", subnets: [{ subnet: "10.1.0.0/24" }] })
+  await client.create("networks", { name: "other" })
   const made = await client.attach({
     network: "net",
     name: "ns1",
@@ -103,11 +107,11 @@ test("endpoints: attach, list, show and detach", async () => {
     netns: "/run/netns/a",
     egress: null,
   })
-  expect(await client.endpoints()).toEqual([made])
-  expect(await client.endpoints({ network: "net" })).toEqual([made])
-  expect(await client.endpoints({ network: "other" })).toEqual([])
-  expect(await client.endpoint("ns1")).toEqual(made)
-  expect(await client.endpoint(made.id)).toEqual(made)
+  expect(await client.list("endpoints")).toEqual([made])
+  expect(await client.list("endpoints", { network: "net" })).toEqual([made])
+  expect(await client.list("endpoints", { network: "other" })).toEqual([])
+  expect(await client.get("endpoints", "ns1")).toEqual(made)
+  expect(await client.get("endpoints", made.id)).toEqual(made)
   const further = await client.connect("other", { workload: "ns1" })
   expect(further).toMatchObject({ name: "ns1.other", network: "other", netns: "/run/netns/a" })
   expect(await refusal(client.connect("none", { workload: "ns1" }))).toBe("404 network_not_found")
@@ -115,29 +119,29 @@ test("endpoints: attach, list, show and detach", async () => {
   await client.disconnect("other", "ns1")
   expect(await refusal(client.disconnect("other", "ns1"))).toBe("404 not_connected")
   await client.detach("ns1")
-  expect(await refusal(client.endpoint("ns1"))).toBe("404 endpoint_not_found")
+  expect(await refusal(client.get("endpoints", "ns1"))).toBe("404 endpoint_not_found")
   expect(await refusal(client.detach("ns1"))).toBe("404 endpoint_not_found")
   expect(await refusal(client.attach({ network: "none", netns: "/x" }))).toBe("404 network_not_found")
 })
 
 test("nodes: list, show; a node cannot remove itself", async () => {
   const { client } = fixture
-  const [node] = await client.nodes()
+  const [node] = await client.list("nodes")
   expect(node).toMatchObject({ name: "swarm-01", address: "192.168.1.51", role: "server", voter: true, leader: true })
-  expect(await client.node("SWARM-01")).toEqual(node!)
-  expect(await refusal(client.node("none"))).toBe("404 node_not_found")
-  expect(await refusal(client.removeNode("none"))).toBe("404 node_not_found")
-  expect(await refusal(client.removeNode("swarm-01"))).toBe("409 node_is_self")
+  expect(await client.get("nodes", "SWARM-01")).toEqual(node!)
+  expect(await refusal(client.get("nodes", "none"))).toBe("404 node_not_found")
+  expect(await refusal(client.remove("nodes", "none"))).toBe("404 node_not_found")
+  expect(await refusal(client.remove("nodes", "swarm-01"))).toBe("409 node_is_self")
 })
 
 test("tokens: shown once, listed without secret, revoked", async () => {
   const { client } = fixture
   const made = await client.createToken({ role: "server", uses: 3 })
   expect(made.role).toBe("server")
-  const listed = (await client.tokens()).find(({ id }) => id === made.id)
+  const listed = (await client.list("tokens")).find(({ id }) => id === made.id)
   expect(Object.keys(listed!).sort()).toEqual(["created", "expires", "id", "role", "usesLeft"])
-  await client.removeToken(made.id)
-  expect(await refusal(client.removeToken(made.id))).toBe("404 token_unknown")
+  await client.remove("tokens", made.id)
+  expect(await refusal(client.remove("tokens", made.id))).toBe("404 token_unknown")
   expect((await client.createToken()).role).toBe("client")
 })
 
@@ -275,8 +279,8 @@ test("events are streamed until the client disconnects", async () => {
 
 test("ping: by name, a whole network, and wrong names", async () => {
   const { client } = fixture
-  await client.createNetwork({ name: "ring", subnets: [{ subnet: "10.7.0.0/24" }, { subnet: "fd07::/64" }] })
-  await client.createNetwork({ name: "apart", subnets: [{ subnet: "10.8.0.0/24" }] })
+  await client.create("networks", { name: "ring", subnets: [{ subnet: "10.7.0.0/24" }, { subnet: "fd07::/64" }] })
+  await client.create("networks", { name: "apart", subnets: [{ subnet: "10.8.0.0/24" }] })
   for (const [network, name] of [
     ["ring", "p1"],
     ["ring", "p2"],
@@ -326,7 +330,7 @@ test("ping: by name, a whole network, and wrong names", async () => {
   )
   expect(await refusal(client.pingNetwork("none"))).toBe("404 network_not_found")
   expect(await refusal(client.pingNetwork("ring", { count: 11 }))).toBe("422 request_invalid")
-  for (const network of ["ring", "apart"]) await client.removeNetwork(network, { force: true })
+  for (const network of ["ring", "apart"]) await client.remove("networks", network, { force: true })
 })
 
 test("status, healthz, metrics, leave", async () => {

@@ -66,11 +66,11 @@ onBothRoles("Consul's snapshot", (kv) => {
 
   test("does not change network records", async () => {
     const file = await save()
-    await kv.fixture.client.createNetwork({ name: "blue", subnets: [{ subnet: "10.9.0.0/24" }] })
+    await kv.fixture.client.create("networks", { name: "blue", subnets: [{ subnet: "10.9.0.0/24" }] })
     await restore(file)
-    const { id } = await kv.fixture.client.network("blue")
+    const { id } = await kv.fixture.client.get("networks", "blue")
     expect((await kv.ask("GET", `/v1/kv/swarm/docker/network/v1.0/overlay/network/${id}/`)).status).toBe(200)
-    await kv.fixture.client.removeNetwork("blue")
+    await kv.fixture.client.remove("networks", "blue")
   })
 
   test("refuses damaged, truncated and foreign files, and keeps the present state", async () => {

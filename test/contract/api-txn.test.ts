@@ -196,7 +196,7 @@ onBothRoles("Consul transactions", (kv) => {
   })
 
   test("protected keys: every writing verb is refused, a wider tree skips them", async () => {
-    const record = `swarm/docker/network/v1.0/overlay/network/${(await kv.fixture.client.network("red")).id}/`
+    const record = `swarm/docker/network/v1.0/overlay/network/${(await kv.fixture.client.get("networks", "red")).id}/`
     for (const verb of ["set", "cas", "lock", "unlock", "delete", "delete-cas", "delete-tree"]) {
       for (const key of [record, "swarm/docker/network/", "/swarm/docker/network/x"]) {
         const { status } = await txn([op("set", "innocent", { Value: "" }), op(verb, key, { Index: 1, Session: "s" })])

@@ -38,7 +38,7 @@ test.each(["peer_timeout", "peer_closed"] as const)("%s between a client node an
   const session = await send({ socket }, { method: "PUT", target: "/v1/session/create" })
   expect([session.status, await session.text()]).toEqual([500, expect.stringContaining("may have been done")])
   expect(await failure(client.createToken({}))).toBe(`${code} 6 unknown`)
-  expect([await failure(kv.get("a")), await failure(client.tokens())]).toEqual(["no_leader 6", `${code} 6`])
+  expect([await failure(kv.get("a")), await failure(client.list("tokens"))]).toEqual(["no_leader 6", `${code} 6`])
   await listener.close()
 })
 

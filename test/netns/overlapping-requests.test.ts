@@ -18,7 +18,7 @@ describeAsRoot("overlapping requests", () => {
     cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
     node = cluster.node("n2")
     client = createClient({ socket: node.machine.file("/run/ovl/ovl.sock") })
-    for (const name of ["red", "green", "blue"]) await client.createNetwork({ name })
+    for (const name of ["red", "green", "blue"]) await client.create("networks", { name })
   })
   afterAll(() => cluster.close())
 

@@ -56,7 +56,7 @@ export class FrameLines {
     const add = (network: string, address: string | null | undefined, owner: Owner) => {
       if (address) this.#owners.set(`${network} ${address.split("/")[0]}`, owner)
     }
-    for (const { name: network, vni, subnets, endpoints } of await this.client.networks()) {
+    for (const { name: network, vni, subnets, endpoints } of await this.client.list("networks")) {
       this.#networks.set(vni, network)
       for (const { gateway } of subnets) add(network, gateway, { name: "gateway", vtep: null })
       for (const { name, node, ip, ip6, mac, vtep, egress } of endpoints) {

@@ -49,7 +49,7 @@ test("status of a degraded node: exit 7, problems and hints", async () => {
 
 test("node ls", async () => {
   const second = { ...NODE, name: "swarm-02", role: "client", leader: false, state: "failed" }
-  expect((await ovl(line("node ls"), { client: { nodes: () => [NODE, second] } })).stdout).toBe(
+  expect((await ovl(line("node ls"), { client: { "list nodes": () => [NODE, second] } })).stdout).toBe(
     [
       "NAME       ADDRESS        ROLE              STATE    VERSION",
       "swarm-01   192.168.1.51   server (leader)   alive    0.1.0",
@@ -60,14 +60,14 @@ test("node ls", async () => {
 })
 
 test("node inspect prints one object", async () => {
-  const { stdout } = await ovl(line("node inspect swarm-01"), { client: { node: () => NODE } })
+  const { stdout } = await ovl(line("node inspect swarm-01"), { client: { "get nodes": () => NODE } })
   expect(JSON.parse(stdout)).toEqual(NODE)
 })
 
 test("endpoint ls --network", async () => {
   let asked: unknown
   const client = {
-    endpoints: (options: unknown) => {
+    "list endpoints": (options: unknown) => {
       asked = options
       return [ENDPOINT]
     },
@@ -83,7 +83,7 @@ test("endpoint ls --network", async () => {
 })
 
 test("endpoint inspect prints one object", async () => {
-  const { stdout } = await ovl(line("endpoint inspect namespace_01"), { client: { endpoint: () => ENDPOINT } })
+  const { stdout } = await ovl(line("endpoint inspect namespace_01"), { client: { "get endpoints": () => ENDPOINT } })
   expect(JSON.parse(stdout)).toEqual(ENDPOINT)
 })
 
@@ -111,7 +111,7 @@ test("token create checks its numbers", async () => {
 })
 
 test("token ls", async () => {
-  const client = { tokens: () => [TOKEN, { ...TOKEN, usesLeft: 2, role: "server" }] }
+  const client = { "list tokens": () => [TOKEN, { ...TOKEN, usesLeft: 2, role: "server" }] }
   expect((await ovl(line("token ls"), { client })).stdout).toBe(
     [
       "ID     ROLE     USES LEFT   EXPIRES       CREATED",

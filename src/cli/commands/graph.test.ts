@@ -38,9 +38,9 @@ const NODES = [
   { ...NODE, name: "h3", address: "192.168.1.53", leader: false, role: "client" },
 ]
 const client = {
-  networks: async () => NETWORKS,
-  nodes: async () => NODES,
-  network: async (name: string) => {
+  "list networks": async () => NETWORKS,
+  "list nodes": async () => NODES,
+  "get networks": async (name: string) => {
     const found = NETWORKS.find((each) => each.name === name)
     if (found) return found
     throw new OvlError("network_not_found", `network ${name}: not found`, { kind: "not_found" })
@@ -79,7 +79,7 @@ test("lines are truncated to the terminal's width", async () => {
 })
 
 test("an empty cluster", async () => {
-  const empty = { networks: async () => [], nodes: async () => [NODE] }
+  const empty = { "list networks": async () => [], "list nodes": async () => [NODE] }
   expect((await ovl(["graph"], { client: empty })).stdout).toBe(
     "no networks\n\nnodes without endpoints\n`-- swarm-01  192.168.1.51  server (leader)\n",
   )

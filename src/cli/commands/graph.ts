@@ -32,8 +32,8 @@ export const graph = defineCommand({
     const { format, network } = context.options
     if (context.settings.json) context.warnIgnored(["format"], "--json prints the graph as JSON")
     const client = await context.client()
-    const one = network === undefined ? null : await client.network(network)
-    const [all, nodes] = await Promise.all([client.networks(), client.nodes()])
+    const one = network === undefined ? null : await client.get("networks", network)
+    const [all, nodes] = await Promise.all([client.list("networks"), client.list("nodes")])
     const { graphOf } = await import("../graph/graph.ts")
     const drawn = graphOf(withNetwork(all, one), nodes, one?.name)
     const columns = context.io.stdoutIsTerminal ? context.io.stdoutColumns : Infinity

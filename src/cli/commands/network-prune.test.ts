@@ -7,8 +7,8 @@ function setUp() {
   const removed: unknown[] = []
   const unused = (name: string, labels = {}) => ({ ...RED, id: `id-${name}`, name, labels, endpoints: [] })
   const client = {
-    networks: async () => [RED, unused("blue"), unused("green", { project: "shop" }), unused("busy")],
-    removeNetwork: async (id: string, options?: unknown) => {
+    "list networks": async () => [RED, unused("blue"), unused("green", { project: "shop" }), unused("busy")],
+    "remove networks": async (id: string, options?: unknown) => {
       if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now", { kind: "conflict" })
       removed.push([id, options])
     },
@@ -80,7 +80,7 @@ test("--label", async () => {
 })
 
 test("nothing to remove: exit 0; an error does not stop the others", async () => {
-  const none = { networks: async () => [RED] }
+  const none = { "list networks": async () => [RED] }
   expect(await ovl(line("network prune"), { client: none })).toEqual({
     status: 0,
     stdout: "",
@@ -90,6 +90,6 @@ test("nothing to remove: exit 0; an error does not stop the others", async () =>
   const removeNetwork = async (id: string) => {
     if (id === "id-blue") throw new OvlError("no_leader", "nobody leads", { kind: "unavailable" })
   }
-  const outcome = await ovl(line("network prune -y"), { client: { ...client, removeNetwork } })
+  const outcome = await ovl(line("network prune -y"), { client: { ...client, "remove networks": removeNetwork } })
   expect([outcome.status, outcome.stdout]).toEqual([6, "green\nbusy\n"])
 })

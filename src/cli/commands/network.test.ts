@@ -7,7 +7,7 @@ import { ID, line, RED } from "./fixtures.ts"
 test("create prints only the id", async () => {
   let asked: unknown
   const client = {
-    createNetwork: (spec: unknown) => {
+    "create networks": (spec: unknown) => {
       asked = spec
       return RED
     },
@@ -32,7 +32,7 @@ test("create warns on stderr about a network that can only be used in part", asy
   const problems = [
     { code: "subnet_of_hosts", message: "network red: ...", hint: "another --subnet", level: "warning" },
   ]
-  const client = { createNetwork: () => ({ ...RED, problems }) }
+  const client = { "create networks": () => ({ ...RED, problems }) }
   const stderr = "warning: network red: ...\nhint: another --subnet\n"
   expect(await ovl(line("network create red"), { client })).toEqual({ status: 0, stdout: `${ID}\n`, stderr })
   expect((await ovl(line("--json network create red"), { client })).stderr).toBe("")
@@ -41,7 +41,7 @@ test("create warns on stderr about a network that can only be used in part", asy
 test("create passes a name that looks like a number, and default as tenant", async () => {
   const names: unknown[] = []
   const client = {
-    createNetwork: (spec: { name: string }) => {
+    "create networks": (spec: { name: string }) => {
       names.push(spec.name)
       return RED
     },
@@ -57,7 +57,7 @@ test("a gateway requires a subnet that contains it", async () => {
   const two = "--subnet 10.0.0.0/24 --subnet fd00::/64"
   let asked: unknown
   const client = {
-    createNetwork: ({ subnets }: { subnets: unknown }) => {
+    "create networks": ({ subnets }: { subnets: unknown }) => {
       asked = subnets
       return RED
     },
@@ -79,7 +79,7 @@ test("numbers out of range cause no request", async () => {
 })
 
 test("ls, as a table, as ids, as JSON", async () => {
-  const client = { networks: () => [RED, { ...RED, name: "green", vni: 257, endpoints: [], secure: true }] }
+  const client = { "list networks": () => [RED, { ...RED, name: "green", vni: 257, endpoints: [], secure: true }] }
   expect((await ovl(line("network ls"), { client })).stdout).toBe(
     [
       "NETWORK ID     NAME    DRIVER    SCOPE    VNI   SUBNET          ENDPOINTS   SECURE",
@@ -93,7 +93,7 @@ test("ls, as a table, as ids, as JSON", async () => {
 })
 
 test("ls without networks", async () => {
-  const client = { networks: () => [] }
+  const client = { "list networks": () => [] }
   expect((await ovl(line("network ls"), { client })).stdout).toBe(
     "NETWORK ID   NAME   DRIVER   SCOPE   VNI   SUBNET   ENDPOINTS   SECURE\n",
   )
@@ -103,7 +103,7 @@ test("ls without networks", async () => {
 
 test("inspect prints an array of the networks that exist", async () => {
   const client = {
-    network: (name: string) => {
+    "get networks": (name: string) => {
       if (name === "red") return RED
       throw new OvlError("network_not_found", `network ${name}: not found`, { kind: "not_found" })
     },
@@ -125,7 +125,7 @@ describe("inspect --kernel", () => {
     return { state, object: "neigh", device: "vxlan1", endpoint: expected && `w${n}`, expected, found }
   }
   const clientOf = (rows: KernelRow[] | null) => ({
-    network: (_name: string, { kernel }: { kernel: boolean }) => {
+    "get networks": (_name: string, { kernel }: { kernel: boolean }) => {
       const view = rows && { netns: "/run/netns/1-249690033b", inSync: false, rows }
       return kernel ? { ...RED, kernel: view } : RED
     },
@@ -166,7 +166,7 @@ describe("inspect --kernel", () => {
 test("rm continues after a failure and exits with the first one's status", async () => {
   const tried: string[] = []
   const client = {
-    removeNetwork: (name: string, options: { force: boolean }) => {
+    "remove networks": (name: string, options: { force: boolean }) => {
       tried.push(`${name} ${options.force}`)
       if (name === "busy") throw new OvlError("network_in_use", "network busy: it has endpoints", { kind: "conflict" })
       if (name === "grey") throw new OvlError("network_not_found", "network grey: not found", { kind: "not_found" })

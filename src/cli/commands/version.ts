@@ -42,7 +42,7 @@ export const version = defineCommand({
     }
     const texts = [`ovl ${VERSION}${commit}\n`]
     if (context.options.cluster) {
-      const nodes = (await (await context.client()).nodes()).filter(({ state }) => state !== "left")
+      const nodes = (await (await context.client()).list("nodes")).filter(({ state }) => state !== "left")
       document.nodes = nodes.map(({ name, version, role, state }) => ({ name, version, role, state }))
       texts.push(table(COLUMNS, nodes))
     }

@@ -25,10 +25,10 @@ test("all conditions, with the present state", async () => {
   const exited = { ...WORKLOAD, name: "job", status: "exited", exitCode: 3 }
   const world = silent({
     status: async () => STATUS,
-    nodes: async () => [NODE, { ...NODE, state: "failed" }],
-    node: async (name: string) => (name === "swarm-01" ? NODE : notFound("node")()),
-    network: async (name: string) => (name === "red" ? RED : notFound("network")()),
-    endpoint: async (name: string) => (name === "ns1" ? ENDPOINT : notFound("endpoint")()),
+    "list nodes": async () => [NODE, { ...NODE, state: "failed" }],
+    "get nodes": async (name: string) => (name === "swarm-01" ? NODE : notFound("node")()),
+    "get networks": async (name: string) => (name === "red" ? RED : notFound("network")()),
+    "get endpoints": async (name: string) => (name === "ns1" ? ENDPOINT : notFound("endpoint")()),
     workloads: async () => [WORKLOAD, exited],
   })
   for (const [condition, now] of [
@@ -59,7 +59,7 @@ test("all conditions, with the present state", async () => {
 test("timeout: exit 1 with the present state", async () => {
   const world = silent({
     status: async () => ({ ...STATUS, cluster: { ...STATUS.cluster, leader: null } }),
-    node: async () => ({ ...NODE, state: "failed" }),
+    "get nodes": async () => ({ ...NODE, state: "failed" }),
     workloads: async () => [WORKLOAD],
   })
   const outcome = await ovl(line("wait --for leader --for in-sync --for node=swarm-02 --timeout 5s"), world)

@@ -178,7 +178,7 @@ function argumentAt({ arguments: table }: Command, at: number): Argument | undef
 
 /** The next words of command names, without aliases. */
 function verbsAfter(path: readonly string[]): Candidate[] {
-  const below = commandsBelow(path).filter((command) => !command.unavailable)
+  const below = commandsBelow(path)
   const words = new Set(below.flatMap((command) => command.path[path.length] ?? []))
   return [...words].map((word) => ({ word, description: summaryOf([...path, word]) }))
 }

@@ -18,7 +18,7 @@ type Lister = (sources: LiveSources, typed: string) => Promise<Candidate[]>
 
 const LISTERS: Partial<Record<ValueFormat, Lister>> = {
   network: async ({ client }) =>
-    (await (await client()).networks()).map(({ name, subnets }) => ({
+    (await (await client()).list("networks")).map(({ name, subnets }) => ({
       word: name,
       description: subnets.map(({ subnet }) => subnet).join(", "),
     })),
@@ -28,17 +28,17 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
       description: `${status}, on ${networks.join(", ")}`,
     })),
   endpoint: async ({ client }) =>
-    (await (await client()).endpoints()).map(({ name, network, node, ip }) => ({
+    (await (await client()).list("endpoints")).map(({ name, network, node, ip }) => ({
       word: name,
       description: `${ip.split("/")[0]} on ${network}, ${node}`,
     })),
   node: async ({ client }) =>
-    (await (await client()).nodes()).map(({ name, address, role, state }) => ({
+    (await (await client()).list("nodes")).map(({ name, address, role, state }) => ({
       word: name,
       description: `${role} at ${address}, ${state}`,
     })),
   token: async ({ client }) =>
-    (await (await client()).tokens()).map(({ id, role, expires }) => ({
+    (await (await client()).list("tokens")).map(({ id, role, expires }) => ({
       word: id,
       description: `${role}, until ${expires}`,
     })),
@@ -63,9 +63,20 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
   },
 }
 
+/** The names of a resource that has no lister of its own. */
+async function resourceLister(format: ValueFormat): Promise<Lister | undefined> {
+  const plural = (await import("../../model/resources.ts")).pluralOf(format)
+  if (!plural) return undefined
+  return async ({ client }) =>
+    (await (await client()).list(plural)).map((view) => ({
+      word: "name" in view ? view.name : view.id,
+      description: "",
+    }))
+}
+
 /** At most COMPLETION_NAMES_MAX names that begin with `typed`; none if it takes longer than COMPLETION_WAIT_MS. Never rejects. */
 export async function liveNames(format: ValueFormat, typed: string, sources: LiveSources): Promise<Candidate[]> {
-  const lister = LISTERS[format]
+  const lister = LISTERS[format] ?? (await resourceLister(format))
   if (!lister) return []
   const late = sources.sleep(COMPLETION_WAIT_MS).then((): Candidate[] => [])
   const names = lister(sources, typed).catch((): Candidate[] => [])

@@ -91,8 +91,8 @@ test.each([
   ["network connect red a --no-egress", ""],
 ])("ovl %s ignores: %s", async (words, expected) => {
   const client = {
-    networks: () => [],
-    nodes: () => [],
+    "list networks": () => [],
+    "list nodes": () => [],
     recover: async () => ({ node: "n1", removed: [] }),
     attach: async () => endpoint(),
     connect: async () => endpoint(),

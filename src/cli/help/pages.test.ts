@@ -30,15 +30,10 @@ Workloads on this node
   expect(lines.at(-1)).toBe("New here? As root: ovl lab up, then ovl lab verify.")
 })
 
-test("the first page has every command, planned ones separately", async () => {
+test("the first page has every command", async () => {
   const { stdout } = await ovl([])
   const rows = stdout.split("\n").flatMap((line) => /^ {2}(\S.*?) {2,}/.exec(line)?.[1]?.split(", ") ?? [])
-  const words = (built: boolean) => [
-    ...new Set(COMMANDS.filter((each) => !each.unavailable === built).map(({ path }) => path[0]!)),
-  ]
-  expect([...rows].sort()).toEqual(words(true).sort())
-  const missing = /^Not in this version: (.*)$/m.exec(stdout)?.[1]?.split(", ") ?? []
-  expect(missing).toEqual(words(false).filter((word) => !rows.includes(word)))
+  expect([...rows].sort()).toEqual([...new Set(COMMANDS.map(({ path }) => path[0]!))].sort())
 })
 
 test("every group has a description", () => {

@@ -8,21 +8,7 @@ import { commandAt, commandsBelow } from "../find-command.ts"
 import { PAGE_COLUMNS, wrap } from "../render/lines.ts"
 import type { Style } from "../render/style.ts"
 import { durationText } from "../parse/convert.ts"
-
-/** Descriptions of the command groups. */
-const GROUPS: Record<string, string> = {
-  lab: "several nodes on this machine",
-  "lab link": "links between the nodes of a lab",
-  config: "effective options and their origin",
-  token: "join tokens for new nodes",
-  network: "isolated layer-2 networks",
-  endpoint: "workload interfaces on all nodes",
-  node: "the hosts of the cluster",
-  raft: "servers and their Raft state",
-  kv: "key-value store, as in Consul",
-  snapshot: "all keys and sessions in a file",
-  backup: "the whole cluster in a file",
-}
+import { GROUPS } from "../command-table.ts"
 
 /** Commands that share a line of the first page, so that it fits on one screen. */
 const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
@@ -63,28 +49,24 @@ export function summaryOf(path: readonly string[]): string {
 }
 
 function firstPage(style: Style): string {
-  const built = COMMANDS.filter((command) => !command.unavailable)
   const parts = [
     `${style.bold("ovl")} ${VERSION} - overlay networks between Linux hosts\n`,
     `${style.bold("Usage:")} ovl COMMAND [options]; \`ovl COMMAND --help\` has options and examples\n\n`,
   ]
-  for (const task of TASKS) parts.push(`${style.bold(task)}\n`, ...taskRows(task, built))
-  const words = COMMANDS.filter((command) => command.unavailable).map((command) => command.path[0]!)
-  const missing = [...new Set(words)].filter((word) => !built.some((command) => command.path[0] === word))
-  if (missing.length > 0) parts.push(`${style.bold("Not in this version:")} ${missing.join(", ")}\n`)
+  for (const task of TASKS) parts.push(`${style.bold(task)}\n`, ...taskRows(task))
   parts.push(`New here? As root: ${style.bold("ovl lab up")}, then ${style.bold("ovl lab verify")}.\n`)
   return parts.join("")
 }
 
-function taskRows(task: Task, built: readonly Command[]): string[] {
-  const words = [...new Set(built.filter((command) => command.task === task).map((command) => command.path[0]!))]
+function taskRows(task: Task): string[] {
+  const words = [...new Set(COMMANDS.filter((command) => command.task === task).map((command) => command.path[0]!))]
   const shared = (word: string) =>
     SHARED_LINES.find((row) => row.words.includes(word) && row.words.every((each) => words.includes(each)))
   const lines = new Map<string, string>()
   for (const word of words) {
     const row = shared(word)
     if (row) lines.set(row.words.join(", "), row.about)
-    else lines.set(word, wordSummary(word, built))
+    else lines.set(word, wordSummary(word))
   }
   return [...lines].map(
     ([left, right]) =>
@@ -93,8 +75,8 @@ function taskRows(task: Task, built: readonly Command[]): string[] {
 }
 
 /** The summary of a command; for a group its commands, followed by its description if it fits. */
-function wordSummary(word: string, built: readonly Command[]): string {
-  const own = built.filter((command) => command.path[0] === word)
+function wordSummary(word: string): string {
+  const own = COMMANDS.filter((command) => command.path[0] === word)
   if (own[0]!.path.length === 1) return SHORT_SUMMARIES[word] ?? own[0]!.summary
   const verbs = [...new Set(own.map((command) => command.path[1]))].join(", ")
   const both = `${verbs}: ${GROUPS[word] ?? ""}`
@@ -104,12 +86,10 @@ function wordSummary(word: string, built: readonly Command[]): string {
 function groupPage(path: readonly string[], style: Style): string {
   const verbs = commandsBelow(path)
   const description = GROUPS[path.join(" ")]
-  const summary = (command: Command) =>
-    `${command.summary}${command.unavailable ? " (not available in this version)" : ""}`
   return [
     `${style.bold(`ovl ${path.join(" ")}`)}${description ? ` - ${description}` : ""}\n`,
     `${style.bold("Usage:")} ovl ${path.join(" ")} COMMAND [options]\n`,
-    rows(verbs.map((command) => [command.path.slice(path.length).join(" "), summary(command)])),
+    rows(verbs.map((command) => [command.path.slice(path.length).join(" "), command.summary])),
     `"ovl ${path.join(" ")} COMMAND --help" explains a command.\n`,
   ].join("\n")
 }
@@ -119,11 +99,7 @@ const LEFT_MAX = 28
 
 /** The page of a command: usage, arguments, options with defaults and variables, examples. */
 export function commandPage(command: Command, style: Style): string {
-  const note = command.unavailable ? "\nNot available in this version.\n" : ""
-  const parts = [
-    `${wrap(`${command.summary}.`, PAGE_COLUMNS)}\n${note}`,
-    `${style.bold("Usage:")} ${usageLine(command)}\n`,
-  ]
+  const parts = [`${wrap(`${command.summary}.`, PAGE_COLUMNS)}\n`, `${style.bold("Usage:")} ${usageLine(command)}\n`]
   for (const alias of command.aliases ?? []) parts.push(`${style.bold("Also:")}  ovl ${alias.join(" ")}\n`)
   if (command.details) parts.push(`${wrap(command.details, PAGE_COLUMNS)}\n`)
   const args = Object.values(command.arguments)

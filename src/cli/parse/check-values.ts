@@ -42,17 +42,10 @@ function checkIpv6(text: string): void {
   throw new OvlError("address_invalid", `address ${text}: not an IPv6 address`, { kind: "usage", hint })
 }
 
-const CHECKS: Record<ValueFormat, (text: string) => void> = {
-  "new network": (text) => checkName(text, "network"),
-  "new workload": (text) => checkName(text, "workload"),
-  "new node": (text) => checkName(text, "node"),
+/** Formats that are not listed are names: of something new, or a reference to something that exists. */
+const CHECKS: Partial<Record<ValueFormat, (text: string) => void>> = {
   lab: (text) => checkName(text, "lab"),
   host: (text) => checkName(text, "host"),
-  network: (text) => checkReference(text, "network"),
-  workload: (text) => checkReference(text, "workload"),
-  endpoint: (text) => checkReference(text, "endpoint"),
-  node: (text) => checkReference(text, "node"),
-  token: (text) => checkReference(text, "token"),
   address: checkAddress,
   ipv6: checkIpv6,
   mac: (text) => void parseMac(text),
@@ -64,6 +57,13 @@ const CHECKS: Record<ValueFormat, (text: string) => void> = {
   "restart policy": (text) => void parseRestartPolicy(text),
   memory: (text) => void parseMemory(text),
   cpus: (text) => void parseCpus(text),
+}
+
+function checkValue(format: ValueFormat, text: string): void {
+  const check = CHECKS[format]
+  if (check) check(text)
+  else if (format.startsWith("new ")) checkName(text, format.slice("new ".length))
+  else checkReference(text, format)
 }
 
 type Values = Readonly<Record<string, unknown>>
@@ -81,7 +81,7 @@ export function checkValues(
     if (format === undefined) continue
     const value = values[name] ?? []
     for (const text of Array.isArray(value) ? value : [value])
-      withSource(sources[name], () => CHECKS[format](text as string))
+      withSource(sources[name], () => checkValue(format, text as string))
   }
 }
 

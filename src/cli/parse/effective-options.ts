@@ -45,7 +45,7 @@ export function effectiveOptions(
     }
   }
   add(globals, null)
-  for (const command of commands) if (!command.unavailable) add(command.options, command)
+  for (const command of commands) add(command.options, command)
   return [...settings.values()]
 }
 

@@ -63,7 +63,7 @@ function report(context: RuntimeContext, files: ChangedFile[], dryRun: boolean):
 
 async function networksOrNull(context: RuntimeContext) {
   const client = await context.client()
-  return client.networks().catch((error) => {
+  return client.list("networks").catch((error) => {
     if (error instanceof OvlError && error.code === "no_daemon") return null
     throw error
   })

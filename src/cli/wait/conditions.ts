@@ -96,24 +96,24 @@ async function inSync(client: Client): Promise<Seen> {
 }
 
 async function nodes(client: Client, wanted: string): Promise<Seen> {
-  const all = await client.nodes()
+  const all = await client.list("nodes")
   const alive = all.filter(({ state }) => state === "alive").length
   return { met: alive >= Number(wanted), now: `${alive} of ${all.length} nodes are alive` }
 }
 
 async function node(client: Client, name: string, wanted: string): Promise<Seen> {
-  const found = await foundOrNull(client.node(name))
+  const found = await foundOrNull(client.get("nodes", name))
   const state = found?.state ?? "gone"
   return { met: state === wanted, now: found ? `node ${name} is ${state}` : `there is no node ${name}` }
 }
 
 async function network(client: Client, name: string, wanted: string): Promise<Seen> {
-  const exists = (await foundOrNull(client.network(name))) !== null
+  const exists = (await foundOrNull(client.get("networks", name))) !== null
   return { met: exists === (wanted === "present"), now: `there is ${exists ? "a" : "no"} network ${name}` }
 }
 
 async function endpoint(client: Client, name: string, wanted: string): Promise<Seen> {
-  const found = await foundOrNull(client.endpoint(name))
+  const found = await foundOrNull(client.get("endpoints", name))
   if (!found) return { met: wanted === "gone", now: `there is no endpoint ${name}` }
   return { met: wanted === "present" || found.state === wanted, now: `endpoint ${name} is ${found.state}` }
 }

@@ -25,7 +25,7 @@ export async function applyCluster(
   const stepsOfKind = <Kind extends ClusterStep["do"]>(kind: Kind) =>
     steps.filter((step): step is StepOf<Kind> => step.do === kind)
   const first = clients.get(server)!
-  const networksOf = async (client: Client) => (await client.networks()).map(nameOf)
+  const networksOf = async (client: Client) => (await client.list("networks")).map(nameOf)
   // A node whose link was blocked until now needs a moment to reconnect.
   await everyNodeSees(topology, clients, [], networksOf)
   for (const { name, host } of stepsOfKind("workload-remove")) {
@@ -38,7 +38,7 @@ export async function applyCluster(
   }
   for (const { spec } of stepsOfKind("network-create")) {
     progress(`network ${spec.name}`)
-    await first.createNetwork(spec)
+    await first.create("networks", spec)
   }
   const networks = topology.networks.map((network) => network.name)
   await everyNodeSees(topology, clients, networks, networksOf)
@@ -56,7 +56,7 @@ export async function applyCluster(
     on.map((network, at) => endpointName(name, network, at === 0)),
   )
   await everyNodeSees(topology, clients, endpoints, async (client) =>
-    (await client.endpoints()).filter((each) => each.state === "up").map(nameOf),
+    (await client.list("endpoints")).filter((each) => each.state === "up").map(nameOf),
   )
 }
 
@@ -67,7 +67,7 @@ async function removeNetwork(client: Client, name: string): Promise<void> {
   const until = performance.now() + READY_TIMEOUT_MS
   for (;;) {
     try {
-      return await client.removeNetwork(name)
+      return await client.remove("networks", name)
     } catch (error) {
       if (!(error instanceof OvlError) || error.kind !== "conflict" || performance.now() > until) throw error
       await Bun.sleep(POLL_MS)

@@ -10,8 +10,8 @@ export type Clients = ReadonlyMap<string, Client>
 export async function observeCluster(clients: Clients, server: string): Promise<ObservedCluster> {
   const client = clients.get(server)!
   const [networks, endpoints, workloads] = await Promise.all([
-    client.networks(),
-    client.endpoints(),
+    client.list("networks"),
+    client.list("endpoints"),
     Promise.all([...clients].map(async ([host, each]) => [host, await each.workloads()] as const)),
   ])
   return {

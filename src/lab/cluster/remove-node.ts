@@ -12,8 +12,8 @@ import { removeHost } from "../underlay/apply.ts"
 export async function removeNode(paths: LabPaths, host: string, server: Client): Promise<void> {
   if (findDaemon(paths, host) !== null) await leave(paths, host)
   await stopDaemon(paths, host)
-  const known = (await server.nodes()).find((node) => node.name === host && node.state !== "left")
-  if (known) await server.removeNode(known.id)
+  const known = (await server.list("nodes")).find((node) => node.name === host && node.state !== "left")
+  if (known) await server.remove("nodes", known.id)
   await killProcesses(paths, [host])
   removeHost(paths, host)
   rmSync(paths.nodeDataDir(host), { recursive: true, force: true })

@@ -85,7 +85,7 @@ class NodeStarter {
     const started = await Promise.allSettled(servers.map((host) => this.#resume(host)))
     for (const host of [this.#server, ...servers]) {
       const client = this.#clients.get(host.name)
-      const members = (await client?.nodes().catch(() => [])) ?? []
+      const members = (await client?.list("nodes").catch(() => [])) ?? []
       if (client && isMember(members, host)) return { host, client, members }
     }
     const failure = started.find((each) => each.status === "rejected")
@@ -131,8 +131,8 @@ class NodeStarter {
   /** If the cluster still has a node of that name, which lost its data, that node is removed first. */
   async #tokenFor({ name, role }: LabHost): Promise<string> {
     const { client } = await this.#contact!
-    const known = (await client.nodes()).find((node) => node.name === name && node.state !== "left")
-    if (known) await client.removeNode(known.id)
+    const known = (await client.list("nodes")).find((node) => node.name === name && node.state !== "left")
+    if (known) await client.remove("nodes", known.id)
     const token = this.#tokens.get(role) ?? client.createToken({ role, ttlMs: TOKEN_TTL_MS }).then((each) => each.token)
     this.#tokens.set(role, token)
     return token

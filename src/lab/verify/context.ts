@@ -126,7 +126,7 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
 }
 
 async function listClusterObjects(client: Client): Promise<ClusterObjects> {
-  const [networks, endpoints] = await Promise.all([client.networks(), client.endpoints()])
+  const [networks, endpoints] = await Promise.all([client.list("networks"), client.list("endpoints")])
   return { networks, endpoints }
 }
 

@@ -100,7 +100,7 @@ export const networkCreate = defineCommand({
     const { checkNetwork } = await import("../../parse/check-values.ts")
     checkNetwork(spec)
     const client = await context.client()
-    const network = await withProgress(context, client.createNetwork(spec), `creating network ${spec.name}`)
+    const network = await withProgress(context, client.create("networks", spec), `creating network ${spec.name}`)
     context.writeResult(network, () => `${network.id}\n`)
     if (!context.settings.json)
       for (const { message, hint } of network.problems ?? []) context.notice(`warning: ${message}\nhint: ${hint}`)

@@ -31,7 +31,7 @@ export const networkPrune = defineCommand({
   async run(context) {
     const { yes, force, label } = context.options
     const client = await context.client()
-    const unused = (await client.networks()).filter((network) => isUnused(network) && hasLabels(network, label))
+    const unused = (await client.list("networks")).filter((network) => isUnused(network) && hasLabels(network, label))
     if (unused.length > 0 && !yes && !force && !askConfirmation(context, unused)) {
       context.notice("nothing was removed")
       return 1
@@ -40,7 +40,7 @@ export const networkPrune = defineCommand({
     let failed: { exitStatus: number } | null = null
     for (const { id, name } of unused) {
       try {
-        await client.removeNetwork(id)
+        await client.remove("networks", id)
         removed.push({ id, name })
         if (!context.settings.json) context.writeLine(name)
       } catch (thrown) {

@@ -30,7 +30,7 @@ export const nodeRotateKey = defineCommand({
     if (all && name !== undefined)
       throw usageError("options_conflict", "node rotate-key: both NAME and --all are given", "give one of them")
     const client = await context.client()
-    const nodes = all ? (await client.nodes()).filter(({ tunnel }) => tunnel) : []
+    const nodes = all ? (await client.list("nodes")).filter(({ tunnel }) => tunnel) : []
     // Rotation is refused for a failed node, which must not block the other nodes.
     const names = nodes
       .sort((a, b) => Number(a.state !== "alive") - Number(b.state !== "alive"))

@@ -57,7 +57,7 @@ async function nodes(lab: VerifyContext, context: VerifyContext, findings: Findi
     const why = problems.map((problem) => `: ${problem.message}`).join("")
     const isAsPlanned = health === "ok" || (isCut && hasOnlyCutPaths(status))
     findings.expect(isAsPlanned && kernel.inSync, fact, `${fact}${why}`)
-    const all = await client.nodes()
+    const all = await client.list("nodes")
     const connected = all.filter((node) => context.hosts.some((host) => host.name === node.name))
     const known = connected.map((node) => `${node.name} ${node.address} ${node.role} ${node.state}`)
     const expected = context.topology.hosts.map(

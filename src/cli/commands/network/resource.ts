@@ -1,6 +1,33 @@
+/** `network ls`, `inspect` and `rm`. */
 import { asOvlError } from "../../../base/errors.ts"
 import type { NetworkView } from "../../../model/network.ts"
 import { defineCommand } from "../../command.ts"
+import { type Column, shortId } from "../../render/text.ts"
+import { listCommand, referenceTo, removeCommand } from "../../resource-commands.ts"
+
+const NETWORKS = { plural: "networks", kind: "network", task: "Networks" } as const
+
+const COLUMNS: readonly Column<NetworkView>[] = [
+  { title: "NETWORK ID", text: (network) => shortId(network.id) },
+  { title: "NAME", text: (network) => network.name },
+  { title: "DRIVER", text: (network) => network.driver },
+  { title: "SCOPE", text: (network) => network.scope },
+  { title: "VNI", text: (network) => String(network.vni) },
+  { title: "SUBNET", text: (network) => network.subnets.map((subnet) => subnet.subnet).join(", ") },
+  { title: "ENDPOINTS", text: (network) => String(network.endpoints.length) },
+  { title: "SECURE", text: (network) => (network.secure ? "yes" : "no") },
+]
+
+export const networkLs = listCommand(NETWORKS, {
+  summary: "List the cluster's networks",
+  details: "-q prints only the full ids.",
+  examples: [
+    { what: "All networks", line: "ovl network ls" },
+    { what: "Only the names, for a script", line: "ovl network ls --json | jq -r '.[].name'" },
+  ],
+  columns: () => COLUMNS,
+  word: ({ id }) => id,
+})
 
 export const networkInspect = defineCommand({
   path: ["network", "inspect"],
@@ -16,9 +43,7 @@ export const networkInspect = defineCommand({
     },
     { what: "Compare the kernel with the desired state", line: "ovl network inspect --kernel red" },
   ],
-  arguments: {
-    names: { name: "NAME", description: "A network's name or id", required: true, takes: "many", format: "network" },
-  },
+  arguments: { names: referenceTo(NETWORKS, "many") },
   options: {
     kernel: { kind: "flag", description: "Compare this node's kernel with the desired state" },
   },
@@ -29,7 +54,7 @@ export const networkInspect = defineCommand({
     let exitStatus = 0
     for (const name of context.arguments.names) {
       try {
-        found.push(await client.network(name, { kernel }))
+        found.push(await client.get("networks", name, { kernel }))
       } catch (thrown) {
         context.reportError(thrown)
         exitStatus ||= asOvlError(thrown).exitStatus
@@ -44,4 +69,15 @@ export const networkInspect = defineCommand({
     }
     return exitStatus
   },
+})
+
+export const networkRm = removeCommand(NETWORKS, {
+  aliases: [["network", "delete"]],
+  summary: "Remove networks from the whole cluster",
+  details: "A network with endpoints is refused, unless --force removes its endpoints too.",
+  examples: [
+    { what: "Two at once", line: "ovl network rm red green" },
+    { what: "With all its endpoints", line: "ovl network rm --force red" },
+  ],
+  options: { force: { kind: "flag", short: "f", description: "Remove its endpoints too" } },
 })

@@ -1,6 +1,9 @@
-import type { EndpointView } from "../../../model/endpoint.ts"
-import { defineCommand } from "../../command.ts"
-import { type Column, table } from "../../render/text.ts"
+/** `endpoint ls` and `inspect`. */
+import type { EndpointView } from "../../model/endpoint.ts"
+import type { Column } from "../render/text.ts"
+import { inspectCommand, listCommand } from "../resource-commands.ts"
+
+const ENDPOINTS = { plural: "endpoints", kind: "endpoint", task: "Networks" } as const
 
 /** Length of a short container id in `podman ps` and `crictl ps`. */
 const OWNER_ID_CHARS = 12
@@ -22,26 +25,23 @@ const COLUMNS: readonly Column<EndpointView>[] = [
   { title: "STATE", text: (endpoint) => endpoint.state },
 ]
 
-export const endpointLs = defineCommand({
-  path: ["endpoint", "ls"],
-  aliases: [["endpoint", "list"]],
-  task: "Networks",
+export const endpointLs = listCommand(ENDPOINTS, {
   summary: "List the endpoints of all nodes",
   examples: [
     { what: "All endpoints of the cluster", line: "ovl endpoint ls" },
     { what: "Endpoints of one network", line: "ovl endpoint ls --network red" },
   ],
-  arguments: {},
   options: {
     network: { kind: "text", value: "NET", description: "Only endpoints of this network", format: "network" },
   },
-  async run(context) {
-    const endpoints = await (await context.client()).endpoints({ network: context.options.network })
-    context.writeResult(endpoints, () => {
-      if (context.settings.quiet) return endpoints.map((endpoint) => `${endpoint.name}\n`).join("")
-      const isOwned = endpoints.some(({ owner }) => owner !== undefined)
-      return table(isOwned ? [...COLUMNS, OWNER] : COLUMNS, endpoints)
-    })
-    return 0
-  },
+  columns: (endpoints) => (endpoints.some(({ owner }) => owner !== undefined) ? [...COLUMNS, OWNER] : COLUMNS),
+  word: ({ name }) => name,
+})
+
+export const endpointInspect = inspectCommand(ENDPOINTS, {
+  summary: "Show an endpoint as JSON",
+  examples: [
+    { what: "By the workload's name", line: "ovl endpoint inspect namespace_01" },
+    { what: "Its endpoint on an additional network", line: "ovl endpoint inspect namespace_01.green" },
+  ],
 })

@@ -1,0 +1,67 @@
+/** `node ls`, `inspect` and `rm`. */
+import type { NodeView } from "../../../model/node.ts"
+import { pathText } from "../../../model/tunnel/path-text.ts"
+import { defineCommand } from "../../command.ts"
+import { DRY_RUN_OPTION } from "../../ended-objects.ts"
+import { removeNodes } from "../../removed-nodes.ts"
+import type { Column } from "../../render/text.ts"
+import { inspectCommand, listCommand, referenceTo } from "../../resource-commands.ts"
+
+const NODES = { plural: "nodes", kind: "node", task: "Nodes" } as const
+
+const COLUMNS: readonly Column<NodeView>[] = [
+  { title: "NAME", text: (node) => node.name },
+  { title: "ADDRESS", text: (node) => (node.nat ? `${node.address} (NAT)` : node.address) },
+  { title: "ROLE", text: roleOf },
+  { title: "STATE", text: (node) => node.state },
+  { title: "VERSION", text: (node) => node.version },
+]
+
+/** The path from this node. */
+const TUNNEL_COLUMN: Column<NodeView> = {
+  title: "TUNNEL",
+  text: ({ tunnel }) => (tunnel ? pathText(tunnel) || "-" : "none"),
+}
+
+/** A server that has no vote yet is a learner. */
+function roleOf({ role, leader, voter, state }: NodeView): string {
+  if (role === "client" || state === "left") return role
+  return leader ? "server (leader)" : voter ? "server" : "server (learner)"
+}
+
+export const nodeLs = listCommand(NODES, {
+  summary: "List the cluster's nodes",
+  examples: [
+    { what: "All nodes", line: "ovl node ls" },
+    {
+      what: "Names of the failed nodes",
+      line: "ovl node ls --json | jq -r '.[] | select(.state == \"failed\") | .name'",
+    },
+  ],
+  columns: (nodes) => (nodes.some(({ tunnel }) => tunnel) ? [...COLUMNS, TUNNEL_COLUMN] : COLUMNS),
+  word: ({ name }) => name,
+})
+
+export const nodeInspect = inspectCommand(NODES, {
+  summary: "Show a node as JSON",
+  examples: [
+    { what: "By name", line: "ovl node inspect swarm-02" },
+    { what: "Only its address", line: "ovl node inspect swarm-02 | jq -r .address" },
+  ],
+})
+
+export const nodeRm = defineCommand({
+  path: ["node", "rm"],
+  task: "Nodes",
+  summary: "Remove failed nodes from the cluster",
+  details:
+    "Withdraws the node's endpoints, rejects its certificate from then on, and frees its name. A server also loses its vote; refused if the remaining servers would lose quorum, which --dry-run does not check. To remove a running node, use `ovl leave` on it.",
+  examples: [
+    { what: "A host that has failed permanently", line: "ovl node rm swarm-02" },
+    { what: "Two of them", line: "ovl node rm swarm-02 swarm-03" },
+    { what: "Show the endpoints that would be lost", line: "ovl node rm swarm-02 --dry-run" },
+  ],
+  arguments: { names: referenceTo(NODES, "many") },
+  options: { "dry-run": DRY_RUN_OPTION },
+  run: (context) => removeNodes(context, "node", context.arguments.names, context.options["dry-run"]),
+})

@@ -1,0 +1,72 @@
+/** `ls`, `inspect` and `rm` of a resource. Imports only types of the resource table, which would load every schema. */
+import type { Query } from "../client/client.ts"
+import type { KindOf, Plural, ViewOf } from "../model/resources.ts"
+import { type Command, defineCommand, type Task } from "./command.ts"
+import { forEachName } from "./for-each-name.ts"
+import type { Argument, OptionTable } from "./option.ts"
+import { type Column, table } from "./render/text.ts"
+
+export interface Noun<P extends Plural> {
+  plural: P
+  kind: KindOf<P>
+  task: Task
+}
+
+/** `options` are sent as the query of the request, each under its name. */
+type Declaration = Pick<Command, "summary" | "details" | "examples" | "aliases"> & { options?: OptionTable }
+
+interface Listing<View> extends Declaration {
+  columns(views: readonly View[], nowMs: number): readonly Column<View>[]
+  /** What `-q` prints. */
+  word(view: View): string
+}
+
+export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, listing: Listing<ViewOf<P>>): Command {
+  const { columns, word, options = {}, ...help } = listing
+  return defineCommand({
+    ...{ path: [kind, "ls"], aliases: [[kind, "list"]], task, ...help, options, arguments: {} },
+    async run(context) {
+      const views = await (await context.client()).list(plural, context.options as Query)
+      context.writeResult(views, () => {
+        if (context.settings.quiet) return views.map((view) => `${word(view)}\n`).join("")
+        return table(columns(views, context.now()), views)
+      })
+      return 0
+    },
+  })
+}
+
+/** Prints one record as JSON. */
+export function inspectCommand<P extends Plural>(noun: Noun<P>, { options = {}, ...help }: Declaration): Command {
+  const { plural, kind, task } = noun
+  return defineCommand({
+    ...{ path: [kind, "inspect"], task, ...help, options, arguments: { name: referenceTo(noun, "one") } },
+    async run(context) {
+      context.writeJson(await (await context.client()).get(plural, context.arguments.name, context.options as Query))
+      return 0
+    },
+  })
+}
+
+/** `argument` replaces the help of `NAME`. */
+export function removeCommand<P extends Plural>(
+  noun: Noun<P>,
+  { options = {}, argument, ...help }: Declaration & { argument?: Pick<Argument, "name" | "description"> },
+): Command {
+  const { plural, kind, task } = noun
+  return defineCommand({
+    ...{ path: [kind, "rm"], task, ...help, options },
+    arguments: { names: { ...referenceTo(noun, "many"), ...argument } },
+    async run(context) {
+      const client = await context.client()
+      const remove = (name: string) => client.remove(plural, name, context.options as Query)
+      return forEachName(context, context.arguments.names, remove)
+    },
+  })
+}
+
+/** The argument `NAME`, which refers to existing records. */
+export function referenceTo<const Takes extends "one" | "many">({ kind }: Pick<Noun<Plural>, "kind">, takes: Takes) {
+  const description = `${/^[aeiou]/.test(kind) ? "An" : "A"} ${kind}'s name or id`
+  return { name: "NAME", description, required: true, takes, format: kind } as const
+}
