@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { dirname, join } from "node:path"
 import { localPaths } from "../scripts/check.ts"
 import { docProblems } from "../scripts/doc-links.ts"
 import { type Lockfile, lockfileProblems, repairLockfile } from "../scripts/lockfile.ts"
@@ -40,6 +40,31 @@ test("broken links, missing files and long lines of the documentation are report
     "docs/b.md:5: a line of 201 characters",
     "docs/b.md:6: no page docs/c.md",
     "src/a.ts: no page docs/c.md",
+  ])
+})
+
+test("pages in folders are checked, and so is every path below docs that another file names", () => {
+  const tree = join(root, "folders")
+  const files = {
+    "docs/guide/a.md": "# A\n[ok](../operate/deep/b.md#b) [moved](b.md) [renamed](../operate/deep/b.md#c)",
+    "docs/operate/deep/b.md": "# B\n[ok](../../guide/a.md#a) [moved](../guide/a.md)",
+    Makefile: "# docs/a.md",
+    "bench/a.ts": "// docs/guide/a.md#a, docs/guide/a.md#b and docs/operate/deep. Not ours: package/docs/a.md",
+    "labs/a.yaml": "# docs/reference/lab.md",
+    "test/a.test.ts": 'read("../docs/alerts.yaml")',
+  }
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(tree, path)), { recursive: true })
+    writeFileSync(join(tree, path), text)
+  }
+  expect(docProblems(tree)).toEqual([
+    "docs/guide/a.md:2: no page docs/guide/b.md",
+    "docs/guide/a.md:2: no heading #c in docs/operate/deep/b.md",
+    "docs/operate/deep/b.md:2: no page docs/operate/guide/a.md",
+    "Makefile: no page docs/a.md",
+    "bench/a.ts: no heading #b in docs/guide/a.md",
+    "labs/a.yaml: no page docs/reference/lab.md",
+    "test/a.test.ts: no page docs/alerts.yaml",
   ])
 })
 
