@@ -1,26 +1,26 @@
 /**
- * Runs every command of docs/guide/first-day.md and reports where its output differs from the page; `--write` updates those
- * outputs on the page, except where only masked parts differ. It needs root and `dist/ovl`.
+ * Runs every command of docs/guide/first-day.md and of the other pages with `console` blocks, and reports where the output
+ * differs from the page; `--write` updates those outputs, except where only masked parts differ. It needs root and `dist/ovl`.
  *
  *   bun scripts/first-day.ts [--write]
  */
-import { readFileSync, writeFileSync } from "node:fs"
+import { writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { parsePage, withOutputs } from "../test/support/console-page.ts"
-import { differences, runPage } from "../test/support/page-runner.ts"
+import { readPages, withOutputs } from "../test/support/console-page.ts"
+import { differences, runPages } from "../test/support/page-runner.ts"
 
-const FILE = join(resolve(import.meta.dir, ".."), "docs/guide/first-day.md")
+const ROOT = resolve(import.meta.dir, "..")
 
-const page = parsePage(readFileSync(FILE, "utf8"))
-const results = await runPage(page)
-const changed = results.filter(({ same }) => !same)
+const pages = readPages(ROOT)
+const results = await runPages(pages)
 console.log(differences(results))
-if (process.argv.includes("--write")) {
-  writeFileSync(FILE, withOutputs(page, new Map(changed.map(({ command, actual: said }) => [command, said]))))
-  console.log(`docs/guide/first-day.md: ${changed.length} of ${results.length} outputs renewed`)
-} else {
-  console.log(
-    `docs/guide/first-day.md: ${results.length - changed.length} outputs as shown, ${changed.length} different`,
-  )
-  process.exitCode = changed.length === 0 ? 0 : 1
+for (const [path, ofPage] of results) {
+  const changed = new Map(ofPage.filter(({ same }) => !same).map(({ command, actual }) => [command, actual]))
+  if (process.argv.includes("--write")) {
+    writeFileSync(join(ROOT, path), withOutputs(pages.get(path)!, changed))
+    console.log(`${path}: ${changed.size} of ${ofPage.length} outputs renewed`)
+  } else {
+    console.log(`${path}: ${ofPage.length - changed.size} outputs as shown, ${changed.size} different`)
+    if (changed.size > 0) process.exitCode = 1
+  }
 }

@@ -1,13 +1,17 @@
-/** Runs the commands of docs/guide/first-day.md and compares their output. `bun scripts/first-day.ts --write` updates the page. */
+/**
+ * Runs the commands of docs/guide/first-day.md and the `console` blocks of the other pages, and compares their output.
+ * `bun scripts/first-day.ts --write` updates the pages.
+ */
 import { describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { type PageCommand, parsePage, withOutputs } from "../support/console-page.ts"
+import { type PageCommand, parsePage, readPages, withOutputs } from "../support/console-page.ts"
 import { MASKS, masked } from "../support/masks.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { differences, runPage } from "../support/page-runner.ts"
+import { differences, runPages } from "../support/page-runner.ts"
 
-const SOURCE = readFileSync(join(resolve(import.meta.dir, "../.."), "docs/guide/first-day.md"), "utf8")
+const ROOT = resolve(import.meta.dir, "../..")
+const PAGES = readPages(ROOT)
 const TIMEOUT_MS = 120_000
 
 const pageOf = (...lines: string[]) => parsePage(lines.join("\n"))
@@ -48,6 +52,11 @@ describe("a page of commands", () => {
     const marked = pageOf("<!-- not run: it asks -->", "```sh", "ovl network prune", "```")
     expect([marked.steps.length, marked.notRun]).toEqual([0, ["it asks"]])
   })
+
+  test("with examples may have other blocks, which are not run", () => {
+    const source = ["```sh", "one", "```", "```console", "$ two", "```"].join("\n")
+    expect(parsePage(source, "examples").steps.map(({ text }) => text)).toEqual(["two"])
+  })
 })
 
 describe("masks", () => {
@@ -83,22 +92,25 @@ describe("masks", () => {
   })
 
   test("are all used", () => {
-    const shown = masked(SOURCE)
+    const shown = masked([...PAGES.values()].flatMap(({ lines }) => lines).join("\n"))
     expect(MASKS.filter(({ name }) => !shown.includes(`<${name}>`))).toEqual([])
   })
 })
 
-test("the page of the first day has commands, and all are run", () => {
-  const { steps, notRun } = parsePage(SOURCE)
-  expect(steps.length).toBeGreaterThan(60)
-  expect(notRun).toEqual([])
+test("the pages have commands, and all are run", () => {
+  const pages = [...PAGES.values()]
+  expect(pages.flatMap(({ steps }) => steps).length).toBeGreaterThan(60)
+  expect(pages.flatMap(({ notRun }) => notRun)).toEqual([])
+  const all = [...new Bun.Glob("docs/**/*.md").scanSync({ cwd: ROOT })]
+  const withCommands = all.filter((path) => readFileSync(join(ROOT, path), "utf8").includes("```console"))
+  expect(withCommands.sort()).toEqual([...PAGES.keys()].sort())
 })
 
 describeAsRoot("the first day", () => {
   test(
     "each command prints what the page shows",
     async () => {
-      expect(differences(await runPage(parsePage(SOURCE)))).toBe("")
+      expect(differences(await runPages(PAGES))).toBe("")
     },
     TIMEOUT_MS,
   )

@@ -1,8 +1,10 @@
 /**
  * Parses a documentation page with commands that can be run. A `console` block has `$ command`, its output, and `(exit 2)` if the
- * exit status is not 0. A block such as ` ```yaml mine.yaml ` is a file that the reader creates. Every other block needs
- * `<!-- not run: why -->` before it, so that no command on the page is untested.
+ * exit status is not 0. A block such as ` ```yaml mine.yaml ` is a file that the reader creates. In a tutorial,
+ * every other block needs `<!-- not run: why -->` before it, so that no command on the page is untested.
  */
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
 
 export interface PageCommand {
   kind: "command"
@@ -41,8 +43,28 @@ const PROMPT = "$ "
 const NOT_RUN = /^<!-- not run: (\S.*) -->$/
 const FILE_BLOCK = /^yaml ([\w.-]+)$/
 
-/** Throws for a block that can neither be run nor is marked as not run. */
-export function parsePage(source: string): ConsolePage {
+type PageKind = "tutorial" | "examples"
+
+/** The pages with `console` blocks. They run in one shell in this order, so a page may use the lab of an earlier one. */
+const PAGES: Record<string, PageKind> = {
+  "docs/guide/first-day.md": "tutorial",
+  "docs/guide/labs.md": "tutorial",
+  "docs/guide/trace.md": "examples",
+  "docs/guide/failures.md": "tutorial",
+  "docs/operate/troubleshooting.md": "examples",
+  "docs/operate/install.md": "examples",
+  "docs/operate/configuration.md": "examples",
+}
+
+/** The pages by their paths in the repository, in the order in which they run. */
+export function readPages(root: string): Map<string, ConsolePage> {
+  return new Map(
+    Object.entries(PAGES).map(([path, kind]) => [path, parsePage(readFileSync(join(root, path), "utf8"), kind)]),
+  )
+}
+
+/** Throws for a block of a tutorial that can neither be run nor is marked as not run. */
+export function parsePage(source: string, kind: PageKind = "tutorial"): ConsolePage {
   const lines = source.split("\n")
   const page: ConsolePage = { lines, steps: [], notRun: [] }
   for (const block of blocksOf(lines)) {
@@ -52,7 +74,8 @@ export function parsePage(source: string): ConsolePage {
     if (marked !== undefined) page.notRun.push(marked)
     else if (block.info === "console") page.steps.push(...commandsOf(block))
     else if (file) page.steps.push({ kind: "file", line, name: file, text: `${block.lines.join("\n")}\n` })
-    else throw new Error(`line ${line}: a block of "${block.info}" is neither run nor marked as not run`)
+    else if (kind === "tutorial")
+      throw new Error(`line ${line}: a block of "${block.info}" is neither run nor marked as not run`)
   }
   return page
 }

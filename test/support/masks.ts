@@ -1,5 +1,5 @@
 /**
- * Parts of the output in docs/guide/first-day.md that vary between runs or machines. They are replaced by the name of the mask in both
+ * Parts of the output in the pages' `console` blocks that vary between runs or machines. They are replaced by the name of the mask in both
  * the page and the actual output, in this order. Everything else must be equal.
  */
 

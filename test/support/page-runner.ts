@@ -1,5 +1,5 @@
 /**
- * Runs the commands of a page in order, in one shell on a machine of its own, in a directory like a clone of the project after
+ * Runs the commands of pages in order, in one shell on a machine of its own, in a directory like a clone of the project after
  * `make lab`.
  */
 import { constants, copyFileSync, existsSync, mkdirSync, writeFileSync } from "node:fs"
@@ -42,7 +42,8 @@ const AFTER_MAKE_LAB = [
   "dist/ovl lab up -q",
 ].join(" && ")
 
-export async function runPage(page: ConsolePage): Promise<PageResult[]> {
+/** The results by the path of their page. */
+export async function runPages(pages: ReadonlyMap<string, ConsolePage>): Promise<Map<string, PageResult[]>> {
   if (!existsSync(join(ROOT, "dist/ovl"))) throw new Error("dist/ovl is missing: run make build first")
   const scratch = scratchDirectory()
   const machine = await TestHost.start("laptop")
@@ -50,10 +51,15 @@ export async function runPage(page: ConsolePage): Promise<PageResult[]> {
     prepare(machine, scratch.path)
     const shell = machine.start(["bash", "--norc"])
     shell.write(`cd ${CLONE}\n`)
-    const results: PageResult[] = []
-    for (const step of page.steps) {
-      if (step.kind === "file") writeFileSync(join(scratch.path, "ovl", step.name), step.text)
-      else results.push(resultOf(step, await runCommand(machine, shell, step, results.length)))
+    const results = new Map<string, PageResult[]>()
+    let commands = 0
+    for (const [path, { steps }] of pages) {
+      const ofPage: PageResult[] = []
+      for (const step of steps) {
+        if (step.kind === "file") writeFileSync(join(scratch.path, "ovl", step.name), step.text)
+        else ofPage.push(resultOf(step, await runCommand(machine, shell, step, commands++)))
+      }
+      results.set(path, ofPage)
     }
     return results
   } finally {
@@ -93,14 +99,11 @@ function resultOf(command: PageCommand, printed: string[]): PageResult {
   return { command, actual: printed, same: masked(shown) === masked(printed.join("\n")) }
 }
 
-/** Describes the differences with the line of the page; empty without any. */
-export function differences(results: readonly PageResult[]): string {
-  return results
-    .filter(({ same }) => !same)
-    .map(({ command: { line, text, output }, actual: said }) =>
-      [`line ${line}: $ ${text}`, "the page:", masked(output.join("\n")), "really:", masked(said.join("\n")), ""].join(
-        "\n",
-      ),
-    )
+/** Describes the differences with their page and line; empty without any. */
+export function differences(results: ReadonlyMap<string, readonly PageResult[]>): string {
+  const describe = (path: string, { command: { line, text, output }, actual }: PageResult) =>
+    `${path}:${line}: $ ${text}\nthe page:\n${masked(output.join("\n"))}\nreally:\n${masked(actual.join("\n"))}\n`
+  return [...results]
+    .flatMap(([path, ofPage]) => ofPage.filter(({ same }) => !same).map((result) => describe(path, result)))
     .join("\n")
 }
