@@ -44,10 +44,10 @@ import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
+import { containSubnets } from "../kernel/tunnel/containment.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
-import { containSubnets } from "../kernel/tunnel/workload-routes.ts"
 import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 
 /** Matches no cluster's recovery epoch. */

@@ -5,11 +5,9 @@ import { kernelStateFile } from "../agent/host/run-dir.ts"
 import { chooseVtep, deviceWithAddress } from "../agent/underlay/choose-vtep.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
-import { saveRules } from "../kernel/firewall/iptables.ts"
-import { parseSaveText, type SavedTables } from "../kernel/firewall/save-text.ts"
+import { parseSaveText, type SavedTables, saveRules } from "../kernel/firewall/iptables.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import type { EndpointView } from "../model/endpoint.ts"
-import type { HostFacts } from "../model/dataplane.ts"
 import type { NodeView, StatusView } from "../model/node.ts"
 import type { NetworkView } from "../model/network.ts"
 import type { ProbeView } from "../model/diagnostics/probe.ts"
@@ -18,6 +16,7 @@ import type { ProbeView } from "../model/diagnostics/probe.ts"
 const DAEMON_ANSWER_TIMEOUT_MS = 10_000
 const DAEMON_PROBE_TIMEOUT_MS = 60_000
 
+import type { HostFacts } from "../model/observed.ts"
 import { type BlockedByFirewalld, blockedByFirewalld, readFirewalld } from "./firewalld.ts"
 
 export interface DoctorContextOptions {

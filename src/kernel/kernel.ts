@@ -3,21 +3,18 @@
  * `test/contract/kernel.ts` runs over both. All calls are synchronous: rtnetlink does its work inside send(2), so
  * nothing else in this process runs in between.
  */
+import type { NamespacePath } from "../model/dataplane.ts"
+import type { FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
 import type {
-  FirewallState,
-  AntiSpoofPort,
-  AntiSpoofState,
   HostFacts,
   Ipv6Facts,
-  NamespacePath,
   ObservedEgress,
   ObservedInterface,
   ObservedNetwork,
   ObservedPort,
   ObservedWorkload,
   PathMtu,
-  PublishedPort,
-} from "../model/dataplane.ts"
+} from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
 
 /** A network's hidden namespace that carries ovl's mark. */

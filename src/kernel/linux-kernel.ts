@@ -1,29 +1,23 @@
 /** The `Kernel` of this machine: netlink, namespaces, /proc/sys and iptables. */
 import { OvlError } from "../base/errors.ts"
 import { VXLAN_PORT } from "../base/limits.ts"
-import { IDENTIFIED_NAMESPACES_MAX } from "./observe/workload-interfaces.ts"
+import type { FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
+import type {
+  HostFacts,
+  Ipv6Facts,
+  ObservedEgress,
+  ObservedInterface,
+  ObservedNetwork,
+  ObservedPort,
+  ObservedWorkload,
+  PathMtu,
+} from "../model/observed.ts"
+import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
+import { IDENTIFIED_NAMESPACES_MAX, readInterface, readWorkload } from "./observe/workload-interfaces.ts"
 import { isErrno } from "../linux/errno.ts"
-import { isNamespace, type NamespaceId, namespaceId } from "../linux/namespaces.ts"
+import { isNamespace, type NamespaceId, namespaceId, SpareNamespace } from "../linux/namespaces.ts"
 import { bareIp } from "../model/addresses/ip.ts"
-import { SpareNamespace } from "../linux/spare-namespace.ts"
-import {
-  EGRESS_BRIDGE_NAME,
-  EGRESS_MARK,
-  type FirewallState,
-  type AntiSpoofPort,
-  type AntiSpoofState,
-  type HostFacts,
-  HOST_NAMESPACE,
-  type Ipv6Facts,
-  type NamespacePath,
-  type ObservedEgress,
-  type ObservedInterface,
-  type ObservedNetwork,
-  type ObservedPort,
-  type ObservedWorkload,
-  type PathMtu,
-  type PublishedPort,
-} from "../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME, EGRESS_MARK, HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
 import type { Operation } from "../model/operation.ts"
 import { link } from "../netlink/index.ts"
 import { OperationRunner } from "./apply/operation-runner.ts"
@@ -32,8 +26,13 @@ import { unguardedDevices } from "./forwarding-users.ts"
 import { OwnedObjects } from "./owned-objects.ts"
 import { applyReplyRoutes, replyRoutesMatch } from "./firewall/reply-routes.ts"
 import { applySourceFilter, sourceFilterMatches } from "./firewall/source-filter.ts"
-import { staleConnections, untranslatedConnections } from "./firewall/stale-connections.ts"
-import { allConnections, connectionFilters, deleteConnections } from "./firewall/conntrack.ts"
+import {
+  allConnections,
+  connectionFilters,
+  deleteConnections,
+  staleConnections,
+  untranslatedConnections,
+} from "./firewall/conntrack.ts"
 import { HostRules } from "./firewall/host-rules.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
 import {
@@ -44,11 +43,7 @@ import {
 } from "./anti-spoof/table.ts"
 import { usesOnlyNfTables } from "./firewall/iptables.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
-import { readEgress } from "./observe/egress-bridge.ts"
-import { readHostFacts, readPathMtu } from "./observe/host-facts.ts"
-import { readInterface, readWorkload } from "./observe/interfaces.ts"
-import { readNetwork, readPort } from "./observe/network.ts"
-import { readIpv6Facts } from "./observe/ipv6-facts.ts"
+import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type { ApplyMode, BridgeScope, HiddenNamespace, Inventory, Kernel, KernelWatch } from "./kernel.ts"
 import { SavedHostState } from "./saved-host-state.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"

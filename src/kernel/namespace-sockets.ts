@@ -6,7 +6,7 @@
 import { isErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
 import { namespaceId, openNamespace } from "../linux/namespaces.ts"
-import { HOST_NAMESPACE, markedId, type NamespacePath, NETNS_DIRECTORY } from "../model/dataplane.ts"
+import { HOST_NAMESPACE, isHiddenPath, markedId, type NamespacePath } from "../model/dataplane.ts"
 import { link, NetlinkSocket } from "../netlink/index.ts"
 import { deleteLinks } from "./apply/delete-links.ts"
 
@@ -16,12 +16,6 @@ const HIDDEN_SOCKETS_MAX = 256
 const HELD_NAMESPACES_MAX = 64
 
 const OWN_NAMESPACE = "/proc/thread-self/ns/net"
-
-const HIDDEN_NAME = /^1-[0-9a-f]{10}$/
-
-export function isHiddenName(name: string): boolean {
-  return HIDDEN_NAME.test(name)
-}
 
 /** An open namespace: a descriptor to place links in it, and a netlink socket that is opened at first use. */
 export class OpenNamespace {
@@ -146,10 +140,6 @@ export class NamespaceSockets {
     deleteLinks([{ socket: kept.open.socket, names: ours.map((one) => one.name) }])
     this.forget(ns)
   }
-}
-
-export function isHiddenPath(ns: NamespacePath): boolean {
-  return ns.startsWith(`${NETNS_DIRECTORY}/`) && isHiddenName(ns.slice(NETNS_DIRECTORY.length + 1))
 }
 
 /** Null if no namespace is pinned at the path. */

@@ -5,6 +5,7 @@ import {
   EGRESS_MARK,
   HOST_NAMESPACE,
   isEgressPort,
+  isHiddenName,
   markedId,
   type NamespacePath,
   NETNS_DIRECTORY,
@@ -17,7 +18,7 @@ import { applySourceFilter } from "./firewall/source-filter.ts"
 import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
 import { deleteLinks } from "./apply/delete-links.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
-import { isHiddenName, type NamespaceSockets } from "./namespace-sockets.ts"
+import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
 import type { SavedHostState } from "./saved-host-state.ts"
 import { restoreSysctls } from "./sysctl.ts"

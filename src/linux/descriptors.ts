@@ -1,5 +1,6 @@
 /** The processes of this host and their open descriptors, from /proc (proc_pid_fd(5)). */
 import { readdirSync, readFileSync, readlinkSync } from "node:fs"
+import { libc } from "./ffi.ts"
 
 export function listPids(): number[] {
   return readdirSync("/proc")
@@ -32,4 +33,38 @@ export function programOf(pid: number): string | null {
   } catch {
     return null
   }
+}
+
+// The descriptors that this process's event loops wait for, from /proc (proc_pid_fdinfo(5)).
+
+export function epollInstances(): number[] {
+  return readdirSync("/proc/self/fd").map(Number).filter(isEpoll)
+}
+
+/** None if the instance was closed. */
+export function descriptorsOfEpoll(epoll: number): number[] {
+  try {
+    const info = readFileSync(`/proc/self/fdinfo/${epoll}`, "latin1")
+    return Array.from(info.matchAll(/\ntfd: +(\d+)/g), ([, fd]) => Number(fd))
+  } catch {
+    return []
+  }
+}
+
+function isEpoll(fd: number): boolean {
+  try {
+    return readlinkSync(`/proc/self/fd/${fd}`) === "anon_inode:[eventpoll]"
+  } catch {
+    // The descriptor of the directory listing is closed by now.
+    return false
+  }
+}
+
+// The capacity of a pipe (F_SETPIPE_SZ in fcntl(2)).
+
+const F_SETPIPE_SZ = 1_031
+
+/** Lets a pipe hold this many bytes, so that its ends wake each other less often. Failures, as for a file, are ignored. */
+export function enlargePipe(fd: number, bytes: number): void {
+  libc().calls.fcntl(fd, F_SETPIPE_SZ, bytes)
 }

@@ -3,6 +3,7 @@
  * running a program there. It receives echo replies and ICMP errors.
  */
 import { errnoName, errnoText, LinuxError } from "./errno.ts"
+import { AF_INET, AF_INET6, socketAddress } from "./ip-sockets.ts"
 import {
   bind,
   close,
@@ -16,7 +17,6 @@ import {
   socket,
 } from "./libc.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
-import { AF_INET, AF_INET6, socketAddress } from "./socket-address.ts"
 
 const IPPROTO_ICMP = 1
 const IPPROTO_ICMPV6 = 58

@@ -1,5 +1,6 @@
 /** Bind mounts, tmpfs, mount propagation, and the list of mounts (mount(2)). */
-import { readFileSync } from "node:fs"
+import { closeSync, existsSync, openSync, readFileSync } from "node:fs"
+import { dirname } from "node:path"
 import { isErrno } from "./errno.ts"
 import {
   close,
@@ -18,6 +19,9 @@ import {
   O_CLOEXEC,
   O_PATH,
   open,
+  poll,
+  POLLERR,
+  POLLPRI,
   statfs,
   umount2,
   UMOUNT_NOFOLLOW,
@@ -142,4 +146,57 @@ export function isMountPoint(path: string): boolean {
 /** True if the directory is on a `noexec` mount. */
 export function isNoexec(directory: string): boolean {
   return (statfs(directory).flags & ST_NOEXEC) !== 0
+}
+
+// Detects mounts and unmounts in this mount namespace with one system call: an open mountinfo reports them to poll(2)
+// (proc_pid_mounts(5)). Any poll of that descriptor consumes the event.
+
+export class MountChanges {
+  #fd: number | null
+
+  constructor() {
+    try {
+      this.#fd = openSync("/proc/thread-self/mountinfo", "r")
+    } catch {
+      this.#fd = null
+    }
+  }
+
+  /** True if something was mounted or unmounted since the last call, or if that is unknown. */
+  hasChanged(): boolean {
+    if (this.#fd === null) return true
+    return (poll(this.#fd, POLLPRI, 0) & (POLLERR | POLLPRI)) !== 0
+  }
+
+  /** Closing twice is allowed. */
+  close(): void {
+    if (this.#fd !== null) closeSync(this.#fd)
+    this.#fd = null
+  }
+}
+
+// Recognises file systems on which memory maps and file locks are not reliable.
+
+/** Names by `f_type` of statfs(2), include/uapi/linux/magic.h and the file systems' own headers. */
+const NETWORK_FILE_SYSTEMS: Readonly<Record<number, string>> = {
+  26985: "NFS",
+  20859: "SMB",
+  4283649346: "CIFS",
+  4266872130: "SMB",
+  16914839: "9p",
+  1702057286: "FUSE",
+  12805120: "Ceph",
+  1397113167: "AFS",
+}
+
+/** Exported for tests. */
+export function networkFileSystemOf(type: number): string | null {
+  return NETWORK_FILE_SYSTEMS[type] ?? null
+}
+
+/** Name of the network file system that holds the directory, or would hold it once it is created; null for local ones. */
+export function networkFileSystem(directory: string): string | null {
+  let existing = directory
+  while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
+  return networkFileSystemOf(statfs(existing).type)
 }

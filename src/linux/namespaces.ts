@@ -3,7 +3,7 @@
  * other's. A namespace belongs to a thread, and JavaScript has one: enter, open what is needed (it stays bound to that
  * namespace) and return in one synchronous function.
  */
-import { existsSync, fstatSync, mkdirSync, readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs"
+import { existsSync, fstatSync, mkdirSync, readdirSync, readlinkSync, rmdirSync, statSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
 import { isErrno, LinuxError } from "./errno.ts"
 import {
@@ -11,18 +11,18 @@ import {
   close,
   ioctl,
   MNT_DETACH,
+  mount,
   MS_BIND,
   MS_REC,
   MS_SHARED,
-  mount,
   O_CREAT,
   O_EXCL,
   O_RDONLY,
   open,
   setns,
   statfs,
-  UMOUNT_NOFOLLOW,
   umount2,
+  UMOUNT_NOFOLLOW,
   unshare,
 } from "./libc.ts"
 
@@ -253,4 +253,74 @@ export function listNamespaces(directory: string, matches: (name: string) => boo
       const path = join(directory, name)
       return { name, path, id: isNamespace(path) ? namespaceId(path) : null }
     })
+}
+
+// Finds the processes in a network namespace.
+
+/** The processes in the network namespace that is mounted at `netns`. */
+export function processesIn(netns: string): number[] {
+  const wanted = namespaceLink(netns)
+  if (wanted === null) return []
+  return readdirSync("/proc")
+    .filter((name) => /^\d+$/.test(name))
+    .map(Number)
+    .filter((pid) => isIn(pid, wanted))
+}
+
+/** True if the process is in the network namespace that is mounted at `netns`. */
+export function isProcessIn(pid: number, netns: string): boolean {
+  const wanted = namespaceLink(netns)
+  return wanted !== null && isIn(pid, wanted)
+}
+
+/** The text of the /proc/<pid>/ns/net link (namespaces(7)); null if there is no file. */
+function namespaceLink(path: string): string | null {
+  try {
+    return `net:[${statSync(path).ino}]`
+  } catch {
+    return null
+  }
+}
+
+function isIn(pid: number, wanted: string): boolean {
+  try {
+    return readlinkSync(`/proc/${pid}/ns/net`) === wanted
+  } catch {
+    // The process has ended.
+    return false
+  }
+}
+
+// Keeps an empty network namespace ready. Creating one is the slowest part of starting a workload, so the next one is
+// created while nothing waits for it. It is only an open descriptor and ends with this process.
+
+export class SpareNamespace {
+  #fd: number | null = null
+  #closed = false
+
+  /** Creates a namespace unless one is ready. Errors: `not_permitted` without root. */
+  prepare(): void {
+    if (!this.#closed) this.#fd ??= openNewNamespace()
+  }
+
+  /**
+   * Pins the namespace to `path`, a new file; false if none is ready. Throws `conflict` (EEXIST) if the file exists.
+   */
+  pin(path: string): boolean {
+    if (this.#fd === null) return false
+    pinNamespace(path, this.#fd)
+    this.#drop()
+    return true
+  }
+
+  /** Closing twice is allowed. `prepare` does nothing afterwards. */
+  close(): void {
+    this.#closed = true
+    this.#drop()
+  }
+
+  #drop(): void {
+    if (this.#fd !== null) close(this.#fd)
+    this.#fd = null
+  }
 }

@@ -2,8 +2,8 @@
  * Captures frames with a ring buffer that the kernel fills and this process reads in place, without a system call for
  * each frame (Documentation/networking/packet_mmap.rst, TPACKET_V3).
  */
-import { interfaceIndex, interfaceName } from "./interface-index.ts"
 import { LinuxError } from "./errno.ts"
+import { interfaceIndex, interfaceName } from "./interfaces.ts"
 import {
   AF_PACKET,
   bind,

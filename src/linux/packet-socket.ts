@@ -2,7 +2,7 @@
 import { close as closeInThread } from "node:fs"
 import { MTU_MAX_BYTES } from "../base/limits.ts"
 import { LinuxError } from "./errno.ts"
-import { interfaceIndex, interfaceName } from "./interface-index.ts"
+import { interfaceIndex, interfaceName } from "./interfaces.ts"
 import {
   AF_PACKET,
   bind,

@@ -3,8 +3,7 @@
  * a process is identified by pid, start time and boot id.
  */
 import { accessSync, constants, existsSync, readFileSync, statSync } from "node:fs"
-import type { OvlErrorOptions } from "../base/errors.ts"
-import { OvlError } from "../base/errors.ts"
+import { OvlError, type OvlErrorOptions } from "../base/errors.ts"
 import { errnoName, errnoText, isErrno } from "./errno.ts"
 import {
   CLONE_NEWNET,
@@ -14,9 +13,11 @@ import {
   closeOnExecFrom,
   dup2,
   execve,
+  openFilesLimit,
   pidfdOpen,
   setns,
   signalDefault,
+  trySetOpenFilesLimit,
   unblockSignals,
   unshare,
 } from "./libc.ts"
@@ -205,4 +206,64 @@ function candidates(program: string, path: string | undefined): string[] {
   return (path === undefined || path === "" ? DEFAULT_PATH : path)
     .split(":")
     .map((directory) => (directory === "" ? `./${program}` : `${directory}/${program}`))
+}
+
+// Raises this process's limit of open files: each waiting request has a connection, which needs a descriptor.
+
+/** Descriptors that a daemon asks the kernel for: one for each waiting HTTP request, and some more. */
+const OPEN_FILES_WANTED = 131_072
+
+export interface OpenFilesLimit {
+  /** The limit now. */
+  limit: number
+  /** The limit is below the wanted one and cannot be raised further. */
+  short: boolean
+}
+
+/** Raises the limit to `wanted`, or as far as the kernel allows; a higher limit is kept. */
+export function raiseOpenFilesLimit(wanted = OPEN_FILES_WANTED): OpenFilesLimit {
+  const { soft, hard } = openFilesLimit()
+  if (soft < wanted) {
+    // Raising the hard limit needs CAP_SYS_RESOURCE.
+    const raised = hard < wanted && trySetOpenFilesLimit({ soft: wanted, hard: wanted })
+    if (!raised) trySetOpenFilesLimit({ soft: Math.min(wanted, hard), hard })
+  }
+  const { soft: limit } = openFilesLimit()
+  return { limit, short: limit < wanted }
+}
+
+// Checks the effective capabilities (capabilities(7)). Root in a container often lacks some, and the kernel's EPERM
+// does not say which.
+
+/**
+ * CAP_NET_ADMIN for links, routes and rules; CAP_SYS_ADMIN for namespaces and mounts. Bits from
+ * include/uapi/linux/capability.h.
+ */
+const REQUIRED_CAPABILITIES = { CAP_NET_ADMIN: 12n, CAP_SYS_ADMIN: 21n } as const
+/** For receiving the probes of other nodes; a node works without it. */
+export const OPTIONAL_CAPABILITIES = { CAP_NET_RAW: 13n } as const
+
+/** The names in `needed` that are not effective; `status` is the text of /proc/self/status. */
+export function missingCapabilities(
+  status: string,
+  needed: Readonly<Record<string, bigint>> = REQUIRED_CAPABILITIES,
+): string[] {
+  const effective = /^CapEff:\s*([0-9a-f]+)$/m.exec(status)?.[1]
+  if (effective === undefined) return []
+  const bits = BigInt(`0x${effective}`)
+  return Object.entries(needed).flatMap(([name, bit]) => ((bits >> bit) & 1n ? [] : [name]))
+}
+
+/** Throws `not_permitted` (forbidden) with the missing capabilities. */
+export function requireCapabilities(): void {
+  const missing = missingCapabilities(readFileSync("/proc/self/status", "utf8"))
+  if (missing.length === 0) return
+  throw new OvlError(
+    "not_permitted",
+    `starting: ${missing.join(" and ")} ${missing.length === 1 ? "is" : "are"} missing`,
+    {
+      kind: "forbidden",
+      hint: "run the daemon as root with all capabilities; in a container, a privileged one",
+    },
+  )
 }

@@ -1,6 +1,6 @@
 /** The user that is connected to a Unix socket of this process. Bun does not expose the connection of a request. */
 import { readFileSync } from "node:fs"
-import { descriptorsOfEpoll, epollInstances } from "./epoll-descriptors.ts"
+import { descriptorsOfEpoll, epollInstances } from "./descriptors.ts"
 import { getsockname, peerCredentials } from "./libc.ts"
 
 /** Beyond this number of descriptors the search would delay requests. */

@@ -3,9 +3,8 @@ import { assert } from "../base/assert.ts"
 import { NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
 import { writeInParallel } from "../linux/parallel-write.ts"
 import { NLM_F_REQUEST } from "./constants.ts"
-import type { NetlinkError } from "./errors.ts"
 import { MessageWriter } from "./message.ts"
-import type { RequestTarget } from "./request.ts"
+import type { NetlinkError, RequestTarget } from "./request.ts"
 
 /** Requests in one send, so that their refusals (1.3 KiB of kernel memory each) fit any receive buffer. */
 export const NETLINK_SEND_MAX_REQUESTS = 256

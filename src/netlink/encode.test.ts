@@ -1,15 +1,14 @@
 /**
  * Compares requests with those of `ip` and `bridge`, which scripts/capture-netlink.ts captured with strace.
- * `testdata/tree.ts` describes what the comparison ignores. Indexes and descriptors are those of the captured commands.
+ * `testdata/recorder.ts` describes what the comparison ignores. Indexes and descriptors are those of the captured commands.
  */
 import { describe, expect, test } from "bun:test"
 import { formatLinkMessage, parseMessage } from "netlink/dist/rt/structs"
 import { AttrStream, parseMessages } from "netlink/dist/structs"
 import { addr, fdb, link, neigh, type RequestTarget, route } from "./index.ts"
 import { MessageWriter } from "./message.ts"
-import { Recorder } from "./testdata/recorder.ts"
+import { Recorder, requestTree } from "./testdata/recorder.ts"
 import fixtures from "./testdata/iproute2.json"
-import { requestTree } from "./testdata/tree.ts"
 
 const MAC3 = "02:42:0a:41:0a:03"
 const ALTNAME = "a-name-longer-than-fifteen"

@@ -26,10 +26,9 @@ import {
   RTM_GETNEIGH,
   RTM_NEWNEIGH,
 } from "./constants.ts"
-import { NetlinkError } from "./errors.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import { NDMSG_BYTES, putNdmsg } from "./neigh.ts"
-import type { QuerySocket, RequestTarget } from "./request.ts"
+import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 
 /** The table that a row is in. */
 export type FdbTable = "self" | "master"

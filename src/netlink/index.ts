@@ -2,7 +2,7 @@
 export * as addr from "./addr.ts"
 export type { Address, AddressSpec, Family } from "./addr.ts"
 export { type Batch, type BatchResult, sendBatchesInParallel } from "./batch.ts"
-export { NetlinkError } from "./errors.ts"
+export { NetlinkError } from "./request.ts"
 export * as fdb from "./fdb.ts"
 export type { FdbEntry, FdbSpec, FdbState, FdbTable } from "./fdb.ts"
 export * as ingress from "./ingress.ts"

@@ -26,8 +26,7 @@ import {
   IFLA_PROP_LIST,
   IFLA_PROTINFO,
 } from "./constants.ts"
-import { malformed } from "./errors.ts"
-import { type AttributeReader, attributesAfter, type ReceivedMessage } from "./message.ts"
+import { type AttributeReader, attributesAfter, malformed, type ReceivedMessage } from "./message.ts"
 import { type BridgePort, decodePort } from "./bridge-port.ts"
 import { readAddress } from "./address-bytes.ts"
 

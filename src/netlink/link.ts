@@ -3,7 +3,7 @@
  * given by index or name. `namespace` is always an open descriptor, which must stay open until the request is sent.
  */
 import { assert } from "../base/assert.ts"
-import { interfaceIndex } from "../linux/interface-index.ts"
+import { interfaceIndex } from "../linux/interfaces.ts"
 import {
   AF_INET6,
   AF_UNSPEC,
@@ -53,10 +53,9 @@ import {
   RTM_NEWLINKPROP,
   VETH_INFO_PEER,
 } from "./constants.ts"
-import { NetlinkError } from "./errors.ts"
 import { decodeLink, type Link } from "./link-decode.ts"
 import type { MessageWriter } from "./message.ts"
-import type { QuerySocket, RequestTarget } from "./request.ts"
+import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 import { addressBytes } from "./address-bytes.ts"
 
 /** An interface by index, name or alternative name. */

@@ -4,8 +4,8 @@
  * attributes, alignment).
  */
 import { assert } from "../base/assert.ts"
+import { OvlError } from "../base/errors.ts"
 import { NLA_F_NESTED, NLA_TYPE_MASK, NLMSG_HEADER_BYTES } from "./constants.ts"
-import { malformed } from "./errors.ts"
 import { addressBytes, readAddress, readMac, writeAddress, writeMac } from "./address-bytes.ts"
 
 /** Size limit of one request. The largest, a veth pair with all attributes, is under 2,000 bytes. */
@@ -309,4 +309,9 @@ export function forEachMessage(bytes: Uint8Array, length: number, visit: (messag
 export function attributesAfter(message: ReceivedMessage, headerBytes: number): AttributeReader {
   if (message.end - message.start < headerBytes) throw malformed(`a message of type ${message.type} without its header`)
   return new AttributeReader(message.bytes, message.view).setRange(message.start + headerBytes, message.end)
+}
+
+/** The kernel sent bytes that are not a valid netlink message. */
+export function malformed(what: string): OvlError {
+  return new OvlError("netlink_malformed", `reading a netlink message: ${what}`)
 }

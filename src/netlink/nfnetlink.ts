@@ -31,7 +31,7 @@ import {
   NLMSG_HEADER_BYTES,
   SOL_NETLINK,
 } from "./constants.ts"
-import { openNetlink } from "./open-socket.ts"
+import { openNetlink } from "./socket.ts"
 
 const NFNL_MSG_BATCH_BEGIN = 0x10
 const NFNL_MSG_BATCH_END = 0x11

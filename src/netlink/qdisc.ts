@@ -1,8 +1,7 @@
 /** The token bucket filter at the root of an interface (`tc qdisc ... tbf`), which limits what the interface sends. */
 import { AF_UNSPEC, NLM_F_CREATE, NLM_F_REPLACE } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
-import type { QuerySocket, RequestTarget } from "./request.ts"
-import { NetlinkError } from "./errors.ts"
+import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 
 // include/uapi/linux/rtnetlink.h and pkt_sched.h
 const RTM_NEWQDISC = 36

@@ -2,6 +2,7 @@
  * The socket interface that `link.ts`, `route.ts` and the other object modules use; `socket.ts` and `batch.ts`
  * implement it.
  */
+import { errnoText, LinuxError } from "../linux/errno.ts"
 import type { MessageWriter, ReceivedMessage } from "./message.ts"
 
 /** Where a request goes: a `NetlinkSocket` sends it at once, a `Batch` keeps it for its next `send`. */
@@ -25,4 +26,24 @@ export interface QuerySocket {
     build: (writer: MessageWriter) => void,
     decode: (message: ReceivedMessage) => T | null,
   ): T[]
+}
+
+// The kernel's refusals: error number, its explanation if there is one, and the request.
+
+/** A request that the kernel refused: `link add vxlan1 ...: EEXIST, A VXLAN device with the specified VNI exists`. */
+export class NetlinkError extends LinuxError {
+  /** The kernel's explanation (extended acknowledgement); empty if it gave none. */
+  readonly extended: string
+  /** The request as an `ip` or `bridge` line. */
+  readonly request: string
+  /** The request's index in its batch, from 0. */
+  readonly index: number
+
+  constructor(request: string, errno: number, extended: string, index: number) {
+    super(request, errno, extended === "" ? errnoText(errno) : extended)
+    this.name = "NetlinkError"
+    this.extended = extended
+    this.request = request
+    this.index = index
+  }
 }

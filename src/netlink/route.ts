@@ -30,8 +30,7 @@ import {
   RTPROT_BOOT,
 } from "./constants.ts"
 import { AttributeReader, attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
-import type { QuerySocket, RequestTarget } from "./request.ts"
-import { NetlinkError } from "./errors.ts"
+import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 import { addressBytes, splitPrefix } from "./address-bytes.ts"
 
 /** `struct rtmsg`. */

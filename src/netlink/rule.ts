@@ -3,9 +3,8 @@
  */
 import { type Family, familyNumber } from "./addr.ts"
 import { NLM_F_CREATE, NLM_F_EXCL } from "./constants.ts"
-import { NetlinkError } from "./errors.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
-import type { QuerySocket, RequestTarget } from "./request.ts"
+import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 import { splitPrefix } from "./address-bytes.ts"
 
 const RTM_NEWRULE = 32

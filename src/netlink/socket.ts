@@ -4,12 +4,29 @@
  * collects them.
  */
 import { assert } from "../base/assert.ts"
-import { NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
+import { malformed, NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
 import { NETLINK_SEND_MAX_REQUESTS } from "./batch.ts"
 import { LinuxError } from "../linux/errno.ts"
-import { close, getsockname, MSG_DONTWAIT, MSG_TRUNC, recv, send, setsockopt } from "../linux/libc.ts"
+import {
+  AF_NETLINK,
+  bind,
+  close,
+  getsockname,
+  MSG_DONTWAIT,
+  MSG_TRUNC,
+  recv,
+  send,
+  setsockopt,
+  SO_RCVBUF,
+  SO_RCVBUFFORCE,
+  SOCK_CLOEXEC,
+  SOCK_RAW,
+  socket,
+  SOL_SOCKET,
+  trySetsockopt,
+} from "../linux/libc.ts"
 import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
-import type { NamespaceRef } from "../linux/namespaces.ts"
+import { type NamespaceRef, withNamespace } from "../linux/namespaces.ts"
 import { Batch, type BatchSocket, type SendChunk, WRITER_START } from "./batch.ts"
 import {
   NETLINK_CAP_ACK,
@@ -29,10 +46,8 @@ import {
   SOL_NETLINK,
 } from "./constants.ts"
 import { describeRequest } from "./describe.ts"
-import { malformed, NetlinkError } from "./errors.ts"
 import { AttributeReader, forEachMessage, MessageWriter, type ReceivedMessage } from "./message.ts"
-import { openNetlink, SOCKADDR_NL_BYTES } from "./open-socket.ts"
-import type { QuerySocket, RequestTarget } from "./request.ts"
+import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 
 /** Requests in one send(2): the kernel's default send buffer takes 200 KiB. */
 const NETLINK_SEND_MAX_BYTES = 65_536
@@ -295,4 +310,28 @@ function nthMessage(bytes: Uint8Array, index: number): Uint8Array {
   let position = 0
   for (let i = 0; i < index; i++) position += (view.getUint32(position, true) + 3) & ~3
   return bytes.subarray(position, position + view.getUint32(position, true))
+}
+
+/** `struct sockaddr_nl`: family, padding, port, groups. A port of 0 lets the kernel choose. */
+const SOCKADDR_NL_BYTES = 12
+
+/**
+ * A bound socket of a NETLINK_* family in `namespace` (undefined: this thread's own), with a receive buffer of
+ * `receiveBytes`; the caller closes it. Throws `LinuxError`: EPROTONOSUPPORT if the kernel lacks the family.
+ */
+export function openNetlink(family: number, namespace?: NamespaceRef, receiveBytes?: number): number {
+  const create = () => socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, family)
+  const fd = namespace === undefined ? create() : withNamespace(namespace, create)
+  try {
+    const address = new Uint8Array(SOCKADDR_NL_BYTES)
+    address[0] = AF_NETLINK
+    bind(fd, address)
+    if (receiveBytes !== undefined && !trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, receiveBytes)) {
+      setsockopt(fd, SOL_SOCKET, SO_RCVBUF, receiveBytes)
+    }
+    return fd
+  } catch (error) {
+    close(fd)
+    throw error
+  }
 }

@@ -1,5 +1,5 @@
 /** The kernel's WireGuard over generic netlink, as `wg show` and `wg set` use it (include/uapi/linux/wireguard.h). */
-import { socketAddress } from "../linux/socket-address.ts"
+import { socketAddress } from "../linux/ip-sockets.ts"
 import { ipBytes } from "../model/addresses/ip.ts"
 import {
   type DeviceChange,
@@ -12,9 +12,14 @@ import {
 } from "../model/tunnel/wireguard.ts"
 import { addressBytes, readAddress, splitPrefix } from "./address-bytes.ts"
 import { AF_INET, AF_INET6 } from "./constants.ts"
-import { malformed, NetlinkError } from "./errors.ts"
-import { type AttributeReader, attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
-import type { QuerySocket, RequestTarget } from "./request.ts"
+import {
+  type AttributeReader,
+  attributesAfter,
+  malformed,
+  type MessageWriter,
+  type ReceivedMessage,
+} from "./message.ts"
+import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 import { NetlinkSocket } from "./socket.ts"
 
 /** include/uapi/linux/genetlink.h. */

@@ -2,16 +2,11 @@
 import type { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import {
-  type EgressIpv6,
-  type EgressState,
-  egressDevice,
-  type HostFacts,
-  type PortState,
-  type PublishedPort,
-} from "../model/dataplane.ts"
+import { type EgressIpv6, type EgressState, egressDevice, type PortState } from "../model/dataplane.ts"
 import type { Egress, EndpointRecord } from "../model/endpoint.ts"
 import { linkLocalOf, macOfIpv4, hostVethMac } from "../model/addresses/mac.ts"
+import type { PublishedPort } from "../model/firewall.ts"
+import type { HostFacts } from "../model/observed.ts"
 import { ANY_IPV6, isOnLoopback } from "../model/port-mapping.ts"
 import { forwardingDevices } from "./egress-ipv4.ts"
 import { EGRESS_PORT_FLAGS, PUBLISHED_PORT_FLAGS } from "./operations.ts"

@@ -3,17 +3,9 @@ import { VXLAN_PORT } from "../base/limits.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import type {
-  EgressSource,
-  EgressState,
-  FirewallState,
-  AntiSpoofPort,
-  AntiSpoofState,
-  HostFacts,
-  NetworkState,
-  PortState,
-  PublishedPort,
-} from "../model/dataplane.ts"
+import type { EgressState, NetworkState, PortState } from "../model/dataplane.ts"
+import type { EgressSource, FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
+import type { HostFacts } from "../model/observed.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
 import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 

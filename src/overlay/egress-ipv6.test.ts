@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test"
-import type { EgressIpv6, HostFacts, Ipv6Facts, ObservedEgress } from "../model/dataplane.ts"
+import type { EgressIpv6 } from "../model/dataplane.ts"
+import type { HostFacts, Ipv6Facts, ObservedEgress } from "../model/observed.ts"
 import { type Operation, renderOperation } from "../model/operation.ts"
 import { desiredEgress, egressBase, publishedPorts } from "./desired-egress.ts"
 import { egressAntiSpoof } from "./desired-rules.ts"

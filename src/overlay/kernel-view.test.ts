@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test"
-import { type FdbRow, mark, type NeighbourRow, type ObservedNetwork } from "../model/dataplane.ts"
+import { mark } from "../model/dataplane.ts"
 import type { KernelView } from "../model/kernel-view.ts"
+import type { FdbRow, NeighbourRow, ObservedNetwork } from "../model/observed.ts"
 import { desiredNetwork } from "./desired-network.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "./fixture.ts"
 import { kernelView } from "./kernel-view.ts"

@@ -1,16 +1,9 @@
 /** The operations that turn the egress bridge's observed state into the wanted one. */
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import {
-  EGRESS_BRIDGE_NAME,
-  EGRESS_MARK,
-  type EgressState,
-  HOST_NAMESPACE,
-  type HostFacts,
-  type ObservedEgress,
-} from "../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME, EGRESS_MARK, type EgressState, HOST_NAMESPACE } from "../model/dataplane.ts"
+import type { HostFacts, ObservedEgress } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
 import { addEgressIpv6, egressIpv6Addresses, repairEgressIpv6, enableIpv6Forwarding } from "./egress-ipv6.ts"
-import { planPorts } from "./plan-ports.ts"
 import {
   addEgress,
   addEgressPort,
@@ -20,7 +13,7 @@ import {
   enableForwarding,
   setRouteLocalnet,
 } from "./operations.ts"
-import { NOT_OBSERVED, type ObservedInterfaces, changeOf, planAddresses } from "./plan-links.ts"
+import { changeOf, NOT_OBSERVED, type ObservedInterfaces, planAddresses, planPorts } from "./plan-links.ts"
 
 type RouteFacts = Pick<HostFacts, "addresses" | "routes">
 

@@ -2,17 +2,9 @@
  * Plans the changes of a network: compares the wanted and the observed state and returns operations. It repairs instead
  * of recreating where the kernel allows it, and returns nothing if both states are equal.
  */
-import {
-  BRIDGE_NAME,
-  FLOOD_MAC,
-  mark,
-  type NetworkState,
-  type ObservedNetwork,
-  type ObservedVxlan,
-  VXLAN_NAME,
-} from "../model/dataplane.ts"
+import { BRIDGE_NAME, FLOOD_MAC, mark, type NetworkState, VXLAN_NAME } from "../model/dataplane.ts"
+import type { ObservedNetwork, ObservedVxlan } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
-import { planPorts } from "./plan-ports.ts"
 import {
   addBridge,
   addFlood,
@@ -28,7 +20,7 @@ import {
   disableIpv6ByDefault,
   VXLAN_PORT_FLAGS,
 } from "./operations.ts"
-import { NOT_OBSERVED, type ObservedInterfaces, changeOf, planAddresses } from "./plan-links.ts"
+import { changeOf, NOT_OBSERVED, type ObservedInterfaces, planAddresses, planPorts } from "./plan-links.ts"
 
 /** A null `desired` removes the network. */
 export function planNetwork(

@@ -3,9 +3,9 @@
  * of some hundred probes starts no program. None outlives its round, as it would keep its namespace alive.
  */
 import { LinuxError } from "../../src/linux/errno.ts"
+import { AF_INET6, socketAddress } from "../../src/linux/ip-sockets.ts"
 import * as libc from "../../src/linux/libc.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
-import { AF_INET6, socketAddress } from "../../src/linux/socket-address.ts"
 import { address4, address6 } from "../support/frames.ts"
 import { SECRET } from "../support/tunnel.ts"
 import { SERVICE_PORT } from "./service.ts"

@@ -19,8 +19,8 @@ import {
   nodeRecord,
   RED,
 } from "../../src/overlay/fixture.ts"
-import type { ObservedInterfaces } from "../../src/overlay/plan-links.ts"
 import { planEgress } from "../../src/overlay/plan-egress.ts"
+import type { ObservedInterfaces } from "../../src/overlay/plan-links.ts"
 import { planNetwork } from "../../src/overlay/plan-network.ts"
 import { addPort, changePeer } from "../../src/overlay/operations.ts"
 import { familiesContract } from "./kernel-families.ts"

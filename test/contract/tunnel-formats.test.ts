@@ -1,9 +1,9 @@
 /** What the tunnel reads: messages of other nodes, and the answers of both implementations of WireGuard. Fuzzed. */
 import { expect, test } from "bun:test"
+import { errnoOf, parseDevice, setRequest } from "../../src/kernel/tunnel/wireguard-go.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
 import { decodeHello, decodeProbe, encodeHello, encodeProbe, type Hello } from "../../src/agent/tunnel/messages.ts"
 import { OvlError } from "../../src/base/errors.ts"
-import { errnoOf, parseDevice, setRequest } from "../../src/kernel/tunnel/uapi.ts"
 import { ipBytes } from "../../src/model/addresses/ip.ts"
 import { newObservedPeer, splitEndpoint } from "../../src/model/tunnel/wireguard.ts"
 import { forEachMessage, MessageWriter } from "../../src/netlink/message.ts"

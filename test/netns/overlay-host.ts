@@ -4,10 +4,11 @@
  */
 import { asOvlError } from "../../src/base/errors.ts"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
-import { type ObservedInterface, hiddenNamespace } from "../../src/model/dataplane.ts"
+import { hiddenNamespace } from "../../src/model/dataplane.ts"
 import type { EndpointRecord } from "../../src/model/endpoint.ts"
 import type { NetworkRecord } from "../../src/model/network.ts"
 import type { NodeRecord } from "../../src/model/node.ts"
+import type { ObservedInterface } from "../../src/model/observed.ts"
 import { renderPlan } from "../../src/model/operation.ts"
 import { desiredEgress, publishedPorts } from "../../src/overlay/desired-egress.ts"
 import { desiredFirewall } from "../../src/overlay/desired-rules.ts"

@@ -1,7 +1,7 @@
 /** The source filter alone on the real kernel: it drops what source NAT has left out, here every packet. */
 import { beforeAll, expect, test } from "bun:test"
 import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
-import type { FirewallState } from "../../src/model/dataplane.ts"
+import type { FirewallState } from "../../src/model/firewall.ts"
 import { isDropped } from "../support/datagrams.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup, type TestHost } from "../support/host.ts"

@@ -12,7 +12,7 @@ import {
 } from "../../src/netlink/nfnetlink.ts"
 import { MSG_DONTWAIT, recv, send } from "../../src/linux/libc.ts"
 import { NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_REQUEST } from "../../src/netlink/constants.ts"
-import { openNetlink } from "../../src/netlink/open-socket.ts"
+import { openNetlink } from "../../src/netlink/socket.ts"
 
 const [NEW, DELETE] = [SUBSYSTEM_CONNTRACK << 8, (SUBSYSTEM_CONNTRACK << 8) | 2]
 /** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */

@@ -4,7 +4,7 @@
  * it, and the time of the last one in ms since 1970.
  */
 import { loadIdentity } from "../../../src/agent/host/identity.ts"
-import { raiseOpenFilesLimit } from "../../../src/linux/open-files-limit.ts"
+import { raiseOpenFilesLimit } from "../../../src/linux/process.ts"
 import { systemClock } from "../../../src/linux/system-clock.ts"
 import type { ChangeBatch } from "../../../src/model/catalog.ts"
 import { remoteCluster } from "../../../src/cluster/rpc/remote-cluster.ts"

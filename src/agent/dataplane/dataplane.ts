@@ -14,17 +14,18 @@ import {
   HOST_NAMESPACE,
   hiddenNamespace,
   type NamespacePath,
-  type PublishedPort,
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
+import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { desiredNetwork, localNetworkIds, type NodeView, subnetsOf } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
-import { AntiSpoofSync } from "./anti-spoof-sync.ts"
+import { AntiSpoofSync } from "./anti-spoof.ts"
+import { WatchedNamespaces } from "./drift-watch.ts"
 import { Reconciler } from "./reconciler.ts"
 import { type Repair, RepairTracker } from "./repair-tracker.ts"
 import { HostFirewall, firewallRepair } from "./host-firewall.ts"
@@ -35,9 +36,7 @@ import { ProgrammedState } from "./programmed-state.ts"
 import { isEndpointInSync } from "./endpoint-check.ts"
 import type { KernelHealth } from "../status/status-facts.ts"
 import { ReconcileTimer } from "./reconcile-timer.ts"
-import { scrubComparisons } from "./scrub-comparisons.ts"
-import { Scrubber } from "./scrubber.ts"
-import { WatchedNamespaces } from "./watched-namespaces.ts"
+import { Scrubber, scrubComparisons } from "./scrubber.ts"
 
 export interface DataPlaneOptions {
   kernel: Kernel

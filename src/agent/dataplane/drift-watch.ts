@@ -6,9 +6,8 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { isHiddenPath } from "../../kernel/namespace-sockets.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/dataplane.ts"
 
 /** Time from a notification until it is read, together with those that follow it. */
 const GATHER_MS = 100
@@ -182,5 +181,22 @@ export class DriftWatch {
       if (isBridge) bridges++
     }
     return { namespaces, more: false }
+  }
+}
+
+// The namespaces in which this node has objects: those of its networks and those of its workloads.
+
+export class WatchedNamespaces {
+  #hidden = ""
+  #workloads: ReadonlySet<NamespacePath> | null = null
+  #all: ReadonlySet<NamespacePath> = new Set()
+
+  /** Returns the same set for the same `hidden` paths and the identical `workloads`. */
+  of(hidden: readonly NamespacePath[], workloads: ReadonlySet<NamespacePath>): ReadonlySet<NamespacePath> {
+    const text = hidden.join()
+    if (text !== this.#hidden || workloads !== this.#workloads) this.#all = workloads.union(new Set(hidden))
+    this.#hidden = text
+    this.#workloads = workloads
+    return this.#all
   }
 }

@@ -1,8 +1,9 @@
 /** Problems of the egress network that other programs have caused on this host and that ovl must not repair. Pure. */
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import { formatCidr, overlaps, parseInterfaceAddress, parseIpv4, subnetOf } from "../../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME, type HostFacts, type Ipv6Facts } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
+import type { HostFacts, Ipv6Facts } from "../../model/observed.ts"
 import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
 

@@ -8,8 +8,8 @@ import { BRIDGE_NAME, EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type PortState } from 
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { egressPort } from "../../overlay/desired-egress.ts"
 import { overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
-import { type PortBridge, planPorts } from "../../overlay/plan-ports.ts"
 import { addEgressPort, addPort } from "../../overlay/operations.ts"
+import { type PortBridge, planPorts } from "../../overlay/plan-links.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 
 export interface EndpointCheckOptions {

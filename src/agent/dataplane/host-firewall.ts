@@ -5,7 +5,7 @@
  */
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/dataplane.ts"
+import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { desiredFirewall } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"

@@ -8,14 +8,13 @@ import type { Catalog } from "../../model/catalog.ts"
 import {
   type EgressIpv6,
   type EgressState,
-  type AntiSpoofPort,
-  type AntiSpoofState,
   HOST_NAMESPACE,
-  type HostFacts,
   type NamespacePath,
   type NetworkState,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
 import { desiredEgress, egressBase, egressPort, publishedPorts } from "../../overlay/desired-egress.ts"

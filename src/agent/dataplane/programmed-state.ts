@@ -16,10 +16,10 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Operation } from "../../model/operation.ts"
 import { networkMtu } from "../../model/views.ts"
 import { peerOf } from "../../overlay/desired-network.ts"
-import { orderRemovals } from "../../overlay/removal-order.ts"
 import {
   changeFlood,
   changePeer,
+  orderRemovals,
   removeEgress,
   removeEgressPort,
   removeNetwork,

@@ -11,9 +11,9 @@ import {
   hiddenNamespace,
   mark,
   type NamespacePath,
-  type ObservedInterface,
   type PortState,
 } from "../../model/dataplane.ts"
+import type { ObservedInterface } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
 import { desiredNetwork, type NodeView } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"

@@ -7,13 +7,15 @@ import {
   HOST_NAMESPACE,
   type NamespacePath,
   NETNS_DIRECTORY,
-  type ObservedEgress,
-  type ObservedInterface,
-  type ObservedLink,
-  type ObservedNetwork,
-  type ObservedPort,
   type RouteState,
 } from "../../model/dataplane.ts"
+import type {
+  ObservedEgress,
+  ObservedInterface,
+  ObservedLink,
+  ObservedNetwork,
+  ObservedPort,
+} from "../../model/observed.ts"
 import { type Operation, renderOperation } from "../../model/operation.ts"
 
 export interface Finding {

@@ -6,8 +6,8 @@ import { createSocket, type RemoteInfo, type Socket as UdpSocket } from "node:dg
 import { connect, createServer, type Server, type Socket } from "node:net"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
+import type { PublishedPort } from "../../model/firewall.ts"
 import { ANY_IPV6, IPV6_LOOPBACK } from "../../model/port-mapping.ts"
-import type { PublishedPort } from "../../model/dataplane.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 
 /** Maximum number of ports proxied on ::1. Each needs a socket, so long ranges such as TURN's are not proxied. */

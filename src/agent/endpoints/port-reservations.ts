@@ -5,8 +5,8 @@
 import { OvlError } from "../../base/errors.ts"
 import type { ListeningPort } from "../../linux/listening-sockets.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import type { HostFacts } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { ANY_IPV6, type HostPorts, mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 

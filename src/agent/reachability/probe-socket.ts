@@ -1,10 +1,9 @@
 /** Sends and receives probes by raw sockets; an interface, so that tests can replace it. */
 import { asOvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
+import { openUdpCapture, sendUnfragmented, type UdpCapture } from "../../linux/ip-sockets.ts"
 import { PROBE_BUFFER_BYTES } from "./limits.ts"
 import type { Log } from "../../base/log.ts"
-import { openUdpCapture, type UdpCapture } from "../../linux/udp-capture.ts"
-import { sendUnfragmented } from "../../linux/udp-send.ts"
 import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { formatIpv4 } from "../../model/addresses/ipv4.ts"
 import { PROBE_WORDS } from "../../model/diagnostics/probe-packet.ts"

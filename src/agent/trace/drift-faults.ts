@@ -1,6 +1,7 @@
 /** Reports ovl's kernel objects on the path of a trace that differ from the desired state, with repair commands. */
-import { HOST_NAMESPACE, type ObservedInterface, type PortState, VXLAN_NAME } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, type PortState, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
+import type { ObservedInterface } from "../../model/observed.ts"
 import { type Operation, renderOperation } from "../../model/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"

@@ -1,12 +1,11 @@
 /** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
 import { shellWord } from "../../base/shell-word.ts"
 import { traceRules, type TransportMark } from "../../kernel/diagnostics.ts"
-import { CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../kernel/firewall/rules.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
-import { FILTER_TABLE } from "../../kernel/tunnel/filter.ts"
+import { CHAIN_PREFIX, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { NftTrace, RuleVerdict } from "../../netlink/nft-trace.ts"
 import { identifierOf } from "../../packets/trace-mark.ts"
@@ -115,7 +114,7 @@ function dropFault(netns: NamespacePath, verdict: RuleVerdict, packet: Packet): 
 function acceptCommand({ family, table, chain }: RuleVerdict, packet: Packet): string {
   const { protocol, from, to, port } = packet
   // ovl's own guards of VXLAN and of the tunnel must not be opened.
-  if (table === FILTER_TABLE || (protocol === "udp" && chain.startsWith(CHAIN_PREFIX))) return "ovl doctor"
+  if (table === TUNNEL_TABLE || (protocol === "udp" && chain.startsWith(CHAIN_PREFIX))) return "ovl doctor"
   const ip = packet.family === 4 ? "ip" : "ip6"
   if (family !== ip || !TABLES.some((name) => name === table)) {
     const what = port ? `${protocol} ${port}` : `meta l4proto ${protocol}`

@@ -1,8 +1,8 @@
 /** Sends a trace's packets from inside the workload, by its own routes. */
 import { LinuxError } from "../../linux/errno.ts"
+import { AF_INET, AF_INET6, socketAddress } from "../../linux/ip-sockets.ts"
 import { close, sendto, setsockopt, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_RAW, socket } from "../../linux/libc.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
-import { AF_INET, AF_INET6, socketAddress } from "../../linux/socket-address.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import type { TraceTask } from "../../model/diagnostics/trace.ts"
 import { encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"

@@ -1,6 +1,6 @@
 /** Bytes, packets and drops of this node's networks and endpoints. The kernel counts; ovl reads only when it is asked. */
 import type { Labels, Measure } from "../../base/measures.ts"
-import { type InterfaceCounters, readInterfaceCounters } from "../../linux/interface-counters.ts"
+import { type InterfaceCounters, readInterfaceCounters } from "../../linux/interfaces.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { egressDevice, HOST_NAMESPACE, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Traffic } from "../../model/diagnostics/node-queries.ts"

@@ -1,13 +1,11 @@
 /** Keeps one WireGuard device as desired, by difference. */
 import type { Clock } from "../../base/clock.ts"
-import { ensureLinkSettings } from "../../kernel/tunnel/link-settings.ts"
-import { ensureDevice, removeDevice, type WireguardDevice } from "../../kernel/tunnel/wireguard.ts"
+import { ensureDevice, ensureLinkSettings, removeDevice, type WireguardDevice } from "../../kernel/tunnel/wireguard.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import type { NetlinkSocket } from "../../netlink/index.ts"
-import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
-import { planPeers } from "../../overlay/tunnel/plan-peers.ts"
+import { type DesiredPeer, planPeers } from "../../overlay/tunnel/desired.ts"
 import { HandshakeTurns } from "./handshake-turns.ts"
-import { explainPortInUse } from "./port-in-use.ts"
+import { explainPortInUse } from "./sockets.ts"
 
 export interface DeviceSyncOptions {
   name: string

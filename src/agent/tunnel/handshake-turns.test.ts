@@ -1,8 +1,7 @@
 import { expect, test } from "bun:test"
 import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
-import { HandshakeTurns, RESTARTS_AFTER_MS, SECOND_TURN_MS } from "./handshake-turns.ts"
-import { SILENCE_MARGIN_MS } from "./silent-peers.ts"
+import { HandshakeTurns, RESTARTS_AFTER_MS, SECOND_TURN_MS, SILENCE_MARGIN_MS } from "./handshake-turns.ts"
 
 const PEER: DesiredPeer = {
   publicKey: "k",

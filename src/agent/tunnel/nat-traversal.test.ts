@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { systemRandom } from "../../linux/system-clock.ts"
-import { HOME, LAPTOP, topologyAt } from "../../overlay/tunnel/fixture.ts"
+import { HOME, LAPTOP, topologyAt } from "../../overlay/fixture.ts"
 import { NatTraversal, PROBES_LOST_MAX, SEARCH_MS, SEARCH_PAUSE_MS } from "./nat-traversal.ts"
 
 /** Two NATs some hops apart that keep ports. Each admits packets from where its host has sent. */

@@ -1,14 +1,13 @@
 /** The sockets of hellos and of probes for direct paths. */
-import { messageOf } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { openUdpCapture, type UdpCapture } from "../../linux/udp-capture.ts"
-import { sendFromPort, sendUnfragmented } from "../../linux/udp-send.ts"
+import { isErrno } from "../../linux/errno.ts"
+import { openUdpCapture, sendFromPort, sendUnfragmented, type UdpCapture } from "../../linux/ip-sockets.ts"
 import { ipBytes } from "../../model/addresses/ip.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { formatEndpoint, splitEndpoint } from "../../model/tunnel/wireguard.ts"
 import { PROBE_MAGIC } from "./messages.ts"
-import { explainPortInUse } from "./port-in-use.ts"
 
 const PROBE_BUFFER_BYTES = 131_072
 
@@ -71,5 +70,21 @@ export class TunnelSockets {
     this.#hellos?.socket.close()
     this.#probes?.close()
     this.#hellos = this.#probes = null
+  }
+}
+
+/** Runs a step that binds the port for the device `name`. Errors: tunnel_failed in place of EADDRINUSE. */
+export async function explainPortInUse<T>(
+  { name, port }: { name: string; port: number },
+  step: () => T | Promise<T>,
+): Promise<T> {
+  try {
+    return await step()
+  } catch (cause) {
+    if (!isErrno(cause, "EADDRINUSE")) throw cause
+    throw new OvlError("tunnel_failed", `${name}: UDP port ${port} is in use`, {
+      hint: `stop the program that has it: ss -ulpn 'sport = ${port}'`,
+      cause,
+    })
   }
 }

@@ -19,9 +19,7 @@ import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import { emitRepairEvents } from "../events/repair-events.ts"
 import { type Identity, setIdentityFormat } from "../host/identity.ts"
-import { type AskDaemons, Outages } from "./outages.ts"
-import { PassLoop } from "./pass-loop.ts"
-import { pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
+import { type AskDaemons, Outages, pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
 import { Tunnel } from "./tunnel.ts"
 
 /** Time to the next pass after one that failed; it doubles up to the maximum. */
@@ -255,5 +253,41 @@ export class TunnelManager {
   #repaired(objects: readonly string[]): void {
     const findings = objects.map((object) => ({ object, expected: "as ovl made it", found: "missing or changed" }))
     emitRepairEvents({ findings, plan: "" }, this.#o.events)
+  }
+}
+
+/** Runs a task one at a time: on request, and again after the milliseconds that it returns (null: only on request). */
+class PassLoop {
+  readonly #clock: Clock
+  readonly #pass: () => Promise<number | null>
+  #last: Promise<void> = Promise.resolve()
+  #isQueued = false
+  #isClosed = false
+  #cancelTimer: () => void = () => {}
+
+  /** `pass` must not reject. */
+  constructor(clock: Clock, pass: () => Promise<number | null>) {
+    this.#clock = clock
+    this.#pass = pass
+  }
+
+  /** Resolves after a pass that began after the call. Requests made meanwhile share it. */
+  run(): Promise<void> {
+    if (this.#isQueued) return this.#last
+    this.#isQueued = true
+    this.#last = this.#last.then(async () => {
+      this.#isQueued = false
+      this.#cancelTimer()
+      const nextMs = this.#isClosed ? null : await this.#pass()
+      if (nextMs !== null && !this.#isClosed) this.#cancelTimer = this.#clock.after(nextMs, () => void this.run())
+    })
+    return this.#last
+  }
+
+  /** Resolves when no pass runs any more. */
+  close(): Promise<void> {
+    this.#isClosed = true
+    this.#cancelTimer()
+    return this.#last
   }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import type { HostFacts } from "../../model/dataplane.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { chooseVtep } from "./choose-vtep.ts"
 
 const facts: HostFacts = {

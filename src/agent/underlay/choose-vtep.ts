@@ -6,7 +6,8 @@ import { OvlError } from "../../base/errors.ts"
 import { ETHERNET_MTU_BYTES, MTU_MAX_BYTES } from "../../base/limits.ts"
 import { canonicalIp, bareIp } from "../../model/addresses/ip.ts"
 import { isAddress } from "../../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME, type HostFacts } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
 
 export interface Vtep {

@@ -2,8 +2,8 @@
  * Advice on jumbo frames. The overlay's cost is per packet, so the underlay's MTU decides its throughput. A device sends
  * nothing above its present MTU: before that is raised, probes can only rule a path out.
  */
-import type { HostFacts } from "../../model/dataplane.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { vxlanOverhead } from "../../model/views.ts"
 import { deviceWithAddress } from "./choose-vtep.ts"
 

@@ -1,5 +1,5 @@
 /** Converts a workload's record to its API forms. Both first refresh the record's command state from the run directory. */
-import { isProcessIn } from "../../linux/namespace-processes.ts"
+import { isProcessIn } from "../../linux/namespaces.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EnterSpec, WorkloadView } from "../../model/workload.ts"

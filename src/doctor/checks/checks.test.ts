@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { parseSaveText } from "../../kernel/firewall/save-text.ts"
+import { parseSaveText } from "../../kernel/firewall/iptables.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import { OvlError } from "../../base/errors.ts"

@@ -3,7 +3,7 @@ import { existsSync, statfsSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { STORE_RESERVE_BYTES, UNPACK_MIN_BYTES } from "../../base/limits.ts"
 import { statfs } from "../../linux/libc.ts"
-import { networkFileSystem } from "../../linux/network-file-system.ts"
+import { networkFileSystem } from "../../linux/mounts.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 
 /** ST_* of statvfs(3). */

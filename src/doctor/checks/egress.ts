@@ -4,13 +4,14 @@
  * too small for a further router.
  */
 import { OvlError } from "../../base/errors.ts"
-import { USER_CHAIN } from "../../kernel/firewall/rules.ts"
+import { sendUnfragmented } from "../../linux/ip-sockets.ts"
 import { type Frame, PacketSocket } from "../../linux/packet-socket.ts"
-import { sendUnfragmented } from "../../linux/udp-send.ts"
 import { bareIp, familyOf, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
 import { parseIpv4 } from "../../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME, type HostFacts } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
+import { USER_CHAIN } from "../../model/firewall.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 import type { DaemonAnswers, DoctorContext } from "../context.ts"
 

@@ -4,8 +4,8 @@
  */
 
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { CHAIN_PREFIX } from "../../kernel/firewall/rules.ts"
-import { type SavedTables, targetOf } from "../../kernel/firewall/save-text.ts"
+import { type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
+import { CHAIN_PREFIX } from "../../model/firewall.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
 

@@ -4,7 +4,7 @@ import { socketPath } from "../../agent/host/run-dir.ts"
 import { loadRecords } from "../../agent/workload/record.ts"
 import { OvlError } from "../../base/errors.ts"
 import { removeHostState } from "../../daemon/cleanup.ts"
-import { processesIn } from "../../linux/namespace-processes.ts"
+import { processesIn } from "../../linux/namespaces.ts"
 import { type Check, type Finding, ok, warning } from "../check.ts"
 import type { DoctorContext } from "../context.ts"
 

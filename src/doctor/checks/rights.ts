@@ -1,6 +1,6 @@
 /** Checks for root and for the capabilities that root may lack in a container. */
 import { readFileSync } from "node:fs"
-import { missingCapabilities, OPTIONAL_CAPABILITIES } from "../../linux/capabilities.ts"
+import { missingCapabilities, OPTIONAL_CAPABILITIES } from "../../linux/process.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 
 const IN_A_CONTAINER = "in a container, add them with --cap-add, or use --privileged"

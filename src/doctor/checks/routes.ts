@@ -2,8 +2,9 @@
 import { MOVE_EGRESS_HINT } from "../../agent/dataplane/egress-problems.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type Subnet, parseIp, formatSubnet, subnetsOverlap, ADDRESS_BITS } from "../../model/addresses/ip.ts"
-import { EGRESS_BRIDGE_NAME, type HostFacts } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { NetworkView } from "../../model/network.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { CATCH_ALL_PREFIX_MAX, chooseEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 

@@ -3,7 +3,8 @@
  * node's end of the bridge answers ARP, echo requests and DNS only. Pure: rules as values.
  */
 import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
-import { type AntiSpoofPort, type AntiSpoofState, BRIDGE_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
+import { BRIDGE_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
+import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import { deviceNameBytes, type Field, PRIORITY_FILTER_BRIDGED, type SetKey } from "../../netlink/nft-rules.ts"
 import { ETHERTYPE } from "../../packets/dhcp/frames.ts"
 import {

@@ -10,22 +10,27 @@ import {
   deleteNamespace,
   ensureNamespaceDirectory,
   isNamespace,
+  type SpareNamespace,
 } from "../../linux/namespaces.ts"
-import type { SpareNamespace } from "../../linux/spare-namespace.ts"
-import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { isHiddenPath, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { type Operation, undoOperation } from "../../model/operation.ts"
 import { link, type NetlinkSocket } from "../../netlink/index.ts"
 import { isDeletion, type NetlinkOperation } from "./operation-requests.ts"
 import { type Failure, operationError, summarizeFailures } from "./errors.ts"
 import { deleteLinks } from "./delete-links.ts"
-import { disableBridgeFilters } from "../bridge-filters.ts"
-import { isHiddenPath, type NamespaceSockets, type OpenNamespace } from "../namespace-sockets.ts"
+import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
 import type { ApplyMode } from "../kernel.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
-import { restoreSysctls, writeSysctl } from "../sysctl.ts"
+import { disableBridgeFilters, restoreSysctls, writeSysctl } from "../sysctl.ts"
 import { addVxlan } from "./add-vxlan.ts"
-import { type LinkDeletion, NONE, deletionsOfSeveral, endOfRun, runOfDeletions } from "./operation-runs.ts"
-import { OperationBatch } from "./operation-batch.ts"
+import {
+  deletionsOfSeveral,
+  endOfRun,
+  type LinkDeletion,
+  NONE,
+  OperationBatch,
+  runOfDeletions,
+} from "./operation-batch.ts"
 
 /** Parallel sends to different namespaces; glibc has 20 threads for them (aio_init(3)), the others wait for one. */
 const NETLINK_SENDS_TOGETHER_MAX = 64

@@ -6,9 +6,8 @@ import { readdirSync, readlinkSync } from "node:fs"
 import { isErrno } from "../../linux/errno.ts"
 import { listNamespaces, namespaceId, openNamespace } from "../../linux/namespaces.ts"
 import { close } from "../../linux/libc.ts"
-import { markedId, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { isHiddenName, markedId, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { type Link, link, NetlinkSocket, nsid } from "../../netlink/index.ts"
-import { isHiddenName } from "../namespace-sockets.ts"
 
 /** Namespaces searched for the device that has a VNI. */
 const NAMESPACE_SEARCH_MAX = 4_096

@@ -7,31 +7,31 @@ import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
-  type FirewallState,
-  type AntiSpoofPort,
-  type AntiSpoofState,
   HOST_NAMESPACE,
   isEgressPort,
-  type HostFacts,
-  type Ipv6Facts,
+  isHiddenPath,
   markedId,
   type NamespacePath,
-  NETNS_DIRECTORY,
-  type ObservedBridge,
-  type ObservedEgress,
-  type ObservedInterface,
-  type ObservedLink,
-  type ObservedNetwork,
-  type ObservedPort,
-  type ObservedWorkload,
-  type PathMtu,
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
+import type { FirewallState, AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
+import type {
+  HostFacts,
+  Ipv6Facts,
+  ObservedBridge,
+  ObservedEgress,
+  ObservedInterface,
+  ObservedLink,
+  ObservedNetwork,
+  ObservedPort,
+  ObservedWorkload,
+  PathMtu,
+} from "../../model/observed.ts"
 import { type Operation, undoOperation } from "../../model/operation.ts"
 import { type Failure, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
+import { MISSING_BRIDGE, ROUTE_LOCALNET_KEY } from "../observe/bridges.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import { type FakeLink, type FakeNamespace, FakeHost } from "./fake-host.ts"
-import { MISSING_BRIDGE, ROUTE_LOCALNET_KEY } from "../observe/egress-bridge.ts"
 import type { ApplyMode, BridgeScope, HiddenNamespace, Inventory, Kernel } from "../kernel.ts"
 
 export interface FakeKernelOptions {
@@ -45,7 +45,6 @@ export interface FakeKernelOptions {
 
 const IPV6_FORWARDING_KEY = "net.ipv6.conf.all.forwarding"
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
-const HIDDEN_PATH = new RegExp(`^${NETNS_DIRECTORY}/1-[0-9a-f]{10}$`)
 
 export class FakeKernel implements Kernel {
   readonly host = new FakeHost()
@@ -158,7 +157,7 @@ export class FakeKernel implements Kernel {
 
   listHiddenNamespaces(): HiddenNamespace[] {
     return [...this.host.namespaces]
-      .filter(([ns]) => HIDDEN_PATH.test(ns))
+      .filter(([ns]) => isHiddenPath(ns))
       .map(([netns, { links }]) => ({ netns, networkId: markedId(links.get("lo")?.alias ?? null), count: links.size }))
       .filter(({ networkId, count }) => networkId !== null || count === 1)
       .map(({ netns, networkId }) => ({ netns, networkId }))
@@ -267,7 +266,7 @@ export class FakeKernel implements Kernel {
   private removeStaleVxlan(operation: Extract<Operation, { op: "vxlan-add" }>): void {
     const owner = this.host.vniOwner(operation.vni, operation.port)
     if (!owner) return
-    if (!HIDDEN_PATH.test(owner.ns)) {
+    if (!isHiddenPath(owner.ns)) {
       throw vniTakenError(operation, { where: owner.ns === HOST_NAMESPACE ? "host" : owner.ns, device: owner.name })
     }
     if (owner.ns !== operation.ns) this.host.deleteLink(owner.ns, owner.name)

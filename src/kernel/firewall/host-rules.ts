@@ -1,23 +1,24 @@
 /** Writes, compares and removes ovl's iptables rules on this host. `rules.ts` defines them. */
 import type { Family } from "../../model/addresses/ip.ts"
-import type { FirewallState } from "../../model/dataplane.ts"
+import { CHAIN_PREFIX, type FirewallState, type TableName, TABLES } from "../../model/firewall.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
-import { emptyTable, type InstalledTable, type InstalledTables, type RulesBackend } from "./installed-rules.ts"
-import { restoreRules, usesNfTables } from "./iptables.ts"
-import { legacyBackend } from "./legacy-backend.ts"
-import { deleteUnusedChain, deleteUnusedTable, nftBackend } from "./nft-backend.ts"
-import { chainText, compareTable, hookPlace, isJumpOf, type TableChange, tableText } from "./restore-text.ts"
-import { toIptables } from "./rule.ts"
 import {
-  CHAIN_PREFIX,
-  DOCKER_USER_CHAIN,
-  SOURCE_NAT_CHAIN,
-  TABLES,
-  type TableName,
-  type WantedTable,
-  wantedTables,
-} from "./rules.ts"
-import { VNI_MATCH } from "./vni-match.ts"
+  chainText,
+  compareTable,
+  emptyTable,
+  hookPlace,
+  type InstalledTable,
+  type InstalledTables,
+  isJumpOf,
+  type RulesBackend,
+  type TableChange,
+  tableText,
+} from "./installed-rules.ts"
+import { parseSaveText, restoreLegacyRules, restoreRules, saveLegacyRules, targetOf, usesNfTables } from "./iptables.ts"
+import { deleteUnusedChain, deleteUnusedTable, nftBackend } from "./nft-backend.ts"
+import { toIptables } from "./rule.ts"
+import { DOCKER_USER_CHAIN, SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
+import { VNI_MATCH } from "./vxlan-filter.ts"
 
 const FAMILIES: readonly Family[] = [4, 6]
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
@@ -237,4 +238,46 @@ function removeAll(backend: RulesBackend, family: Family): boolean {
     return surplusJumps.length + surplusChains.length > 0
   })
   return found.includes(true)
+}
+
+// Rules of iptables-legacy, which only iptables itself can read. Its tables cannot contain native nf_tables rules.
+
+const legacyBackend: RulesBackend = {
+  read: (family) => tablesOf(saveLegacyRules(family)),
+
+  remove(family, table, jumps, chains) {
+    const lines = [
+      // Deletes the first rule with this text. Among identical rules it does not matter which.
+      ...jumps.map(({ chain, id }) => `-D ${chain} ${id}`),
+      // All chains are emptied before one is deleted, since they refer to each other.
+      ...chains.map((chain) => `-F ${chain}`),
+      ...chains.map((chain) => `-X ${chain}`),
+    ]
+    if (lines.length > 0) restoreLegacyRules(family, [`*${table}`, ...lines, "COMMIT", ""].join("\n"))
+  },
+}
+
+/** The fingerprint of a rule is its text. Exported for tests. */
+export function tablesOf(saveText: string): InstalledTables {
+  const tables: InstalledTables = new Map()
+  const saved = parseSaveText(saveText)
+  for (const name of TABLES) {
+    const table = saved.get(name)
+    if (table === undefined) continue
+    const found = emptyTable()
+    tables.set(name, found)
+    for (const [chain, rules] of table.chains) {
+      if (chain.startsWith(CHAIN_PREFIX)) {
+        found.chains.set(chain, rules)
+        continue
+      }
+      found.otherChains.add(chain)
+      for (const [index, rule] of rules.entries()) {
+        const target = targetOf(rule)
+        if (!target.startsWith(CHAIN_PREFIX)) continue
+        found.jumps.push({ chain, target, fingerprint: rule, isLast: index === rules.length - 1, id: rule })
+      }
+    }
+  }
+  return tables
 }

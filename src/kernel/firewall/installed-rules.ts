@@ -1,10 +1,123 @@
 /**
- * ovl's iptables rules as installed in the kernel. Rules are never parsed: each has a fingerprint, which is compared
- * with the one that it had after ovl wrote it. So it does not matter how a version of iptables prints a rule, nor
- * whether it can print the table at all: iptables-save leaves out tables that contain native nf_tables rules.
+ * Compares the installed rules with the wanted ones, and writes the input for `iptables-restore --noflush` that changes
+ * them. The part of each table takes effect at once, so no packet passes half of it. Pure.
  */
 import type { Family } from "../../model/addresses/ip.ts"
-import type { TableName } from "./rules.ts"
+import { type TableName, TABLES, USER_CHAIN } from "../../model/firewall.ts"
+import { toIptables } from "./rule.ts"
+import type { Hook, WantedTable } from "./rules.ts"
+
+/** Whether a chain or jump still has the fingerprints that it had after `text` was written. */
+export type IsAsWritten = (ruleKey: string, text: string, fingerprints: readonly string[]) => boolean
+
+export interface TableChange {
+  /** Chains to write again. */
+  chains: string[]
+  /** Jumps to add. */
+  hooks: Hook[]
+  createUserChain: boolean
+  /** Jumps to delete after the others were added. */
+  surplusJumps: InstalledJump[]
+  surplusChains: string[]
+  /** What is wrong, a line each, for people. */
+  differences: string[]
+}
+
+export function compareTable(
+  name: TableName,
+  wanted: WantedTable,
+  installed: InstalledTable,
+  isAsWritten: IsAsWritten,
+): TableChange {
+  const differences: string[] = []
+  const chains = [...wanted.chains.keys()].filter((chain) => {
+    const found = installed.chains.get(chain)
+    if (found && isAsWritten(chain, chainText(wanted, chain), found)) return false
+    const count = wanted.chains.get(chain)!.length
+    differences.push(
+      `${name}: chain ${chain} ${found ? `has other rules (${found.length} of ${count})` : "is missing"}`,
+    )
+    return true
+  })
+  const kept = new Set<InstalledJump>()
+  const hooks = wanted.hooks.filter((hook) => {
+    const found = installed.jumps.filter((jump) => isJumpOf(jump, hook))
+    const [jump] = found
+    const inPlace = jump !== undefined && (hook.at === "first" || jump.isLast)
+    if (found.length === 1 && inPlace && isAsWritten(hookPlace(hook), toIptables(hook.rule), [jump.fingerprint])) {
+      kept.add(jump)
+      return false
+    }
+    const what = found.length === 0 ? "is missing" : inPlace ? "is another rule" : "is not the last rule"
+    differences.push(
+      `${name}: the jump from ${hook.chain} to ${hook.target} ${found.length > 1 ? "is there more than once" : what}`,
+    )
+    return true
+  })
+  const surplusJumps = installed.jumps.filter((jump) => jump.target !== USER_CHAIN && !kept.has(jump))
+  const surplusChains = [...installed.chains.keys()].filter((chain) => isSurplus(chain, wanted, installed))
+  const createUserChain = wanted.userChain && !installed.chains.has(USER_CHAIN)
+  if (createUserChain) differences.push(`${name}: chain ${USER_CHAIN} is missing`)
+  const replaced = new Set(hooks.map(hookPlace))
+  for (const jump of surplusJumps)
+    if (!replaced.has(`${jump.chain} ${jump.target}`))
+      differences.push(`${name}: surplus jump from ${jump.chain} to ${jump.target}`)
+  for (const chain of surplusChains) differences.push(`${name}: surplus chain ${chain}`)
+  return { chains, hooks, createUserChain, surplusJumps, surplusChains, differences }
+}
+
+/** The administrator's chain is only removed when ovl has no other rules, and if it is empty and nothing refers to it. */
+function isSurplus(chain: string, wanted: WantedTable, { chains, jumps }: InstalledTable): boolean {
+  if (chain !== USER_CHAIN) return !wanted.chains.has(chain)
+  const isUsed = wanted.userChain || wanted.chains.size > 0 || jumps.some(({ target }) => target === USER_CHAIN)
+  return !isUsed && chains.get(chain)!.length === 0
+}
+
+export function isJumpOf({ chain, target }: InstalledJump, hook: Hook): boolean {
+  return chain === hook.chain && target === hook.target
+}
+
+/** Identifies a jump among those of its table. */
+export function hookPlace({ chain, target }: Pick<Hook, "chain" | "target">): string {
+  return `${chain} ${target}`
+}
+
+export function chainText(wanted: WantedTable, chain: string): string {
+  return wanted.chains.get(chain)!.map(toIptables).join("\n")
+}
+
+/** The part of one table; empty if nothing is to be written. */
+export function tableText(
+  name: TableName,
+  wanted: WantedTable,
+  { chains, hooks, createUserChain }: Pick<TableChange, "chains" | "hooks" | "createUserChain">,
+): string {
+  if (chains.length === 0 && hooks.length === 0 && !createUserChain) return ""
+  return [
+    `*${name}`,
+    // Naming a chain creates it, or removes its rules.
+    ...[...chains, ...(createUserChain ? [USER_CHAIN] : [])].map((chain) => `:${chain} - [0:0]`),
+    ...chains.flatMap((chain) => wanted.chains.get(chain)!.map((rule) => `-A ${chain} ${toIptables(rule)}`)),
+    ...hooks.map(({ at, chain, rule }) => `${at === "first" ? "-I" : "-A"} ${chain} ${toIptables(rule)}`),
+    "COMMIT",
+    "",
+  ].join("\n")
+}
+
+/** The input that writes these rules on a host without any. */
+export function restoreText(wanted: Record<TableName, WantedTable>): string {
+  return TABLES.map((name) =>
+    tableText(
+      name,
+      wanted[name],
+      compareTable(name, wanted[name], emptyTable(), () => false),
+    ),
+  ).join("")
+}
+
+// ovl's iptables rules as installed in the kernel. Rules are never parsed: each has a fingerprint, which is compared
+// with the one that it had after ovl wrote it. So it does not matter how a version of iptables prints a rule, nor
+// whether it can print the table at all: iptables-save leaves out tables that contain native nf_tables rules.
 
 /** A rule of another chain that jumps to a chain of ovl. */
 export interface InstalledJump {

@@ -4,6 +4,7 @@
  */
 import { isErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
+import { CHAIN_PREFIX, TABLES, type TableName } from "../../model/firewall.ts"
 import {
   attributeList,
   attributesOf,
@@ -29,7 +30,6 @@ import {
   type InstalledTables,
   type RulesBackend,
 } from "./installed-rules.ts"
-import { CHAIN_PREFIX, TABLES, type TableName } from "./rules.ts"
 
 /** enum nft_chain_attributes and nft_rule_attributes (include/uapi/linux/netfilter/nf_tables.h). */
 export const CHAIN = { table: 1, name: 3, hook: 4, policy: 5 } as const

@@ -3,9 +3,9 @@
  * uplink by source address, but a workload's reply gets that address only after routing. So iptables marks connections
  * to such an address, and ovl's own routing rules match the mark.
  */
-import { EGRESS_BRIDGE_NAME, type FirewallState } from "../../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import type { FirewallState, ReplyTable } from "../../model/firewall.ts"
 import { type NetlinkSocket, rule } from "../../netlink/index.ts"
-import { REPLY_MARK_MASK, replyMarks } from "./reply-marks.ts"
 
 /** Precedes the main table's rule (32766) and the rules that other programs add just before it. */
 const PRIORITY = 30_000
@@ -37,4 +37,19 @@ function compare(socket: NetlinkSocket, egress: FirewallState["egress"]) {
     missing: wanted.filter((each) => !isIn(installed, each)),
     surplus: installed.filter((each) => !isIn(wanted, each)),
   }
+}
+
+/** Bits that no common program uses: kube-proxy has 14 and 15, Tailscale 16 to 23. */
+export const REPLY_MARK_MASK = 0xf0000000
+const REPLY_MARK_UNIT = 0x10000000
+/** Limited by the number of available marks. */
+const REPLY_TABLES_MAX = 15
+
+/** The mark of each address. Addresses with the same table have the same. */
+export function replyMarks(replies: readonly ReplyTable[]): { address: string; table: number; mark: number }[] {
+  const tables = [...new Set(replies.map(({ table }) => table))].sort((a, b) => a - b).slice(0, REPLY_TABLES_MAX)
+  return replies.flatMap(({ address, table }) => {
+    const index = tables.indexOf(table)
+    return index < 0 ? [] : [{ address, table, mark: (index + 1) * REPLY_MARK_UNIT }]
+  })
 }

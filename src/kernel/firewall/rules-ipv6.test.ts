@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test"
-import type { FirewallState } from "../../model/dataplane.ts"
+import type { FirewallState } from "../../model/firewall.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
-import { restoreText } from "./restore-text.ts"
+import { restoreText } from "./installed-rules.ts"
 import { wantedTables } from "./rules.ts"
 
 const IPV6 = { subnet: "fd6f:766c:6777:12::/64", guarded: true, bridgesFiltered: false }

@@ -1,12 +1,11 @@
 import { describe, expect, test } from "bun:test"
-import type { FirewallState } from "../../model/dataplane.ts"
+import { type FirewallState, TABLES } from "../../model/firewall.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
-import { emptyTable } from "./installed-rules.ts"
-import { tablesOf } from "./legacy-backend.ts"
-import { memberChains } from "./member-chains.ts"
-import { compareTable, tableText } from "./restore-text.ts"
+import { tablesOf } from "./host-rules.ts"
+import { compareTable, emptyTable, tableText } from "./installed-rules.ts"
 import { DROP, type Rule, toIptables } from "./rule.ts"
-import { TABLES, wantedTables } from "./rules.ts"
+import { wantedTables } from "./rules.ts"
+import { memberChains } from "./vxlan-filter.ts"
 
 const STATE: FirewallState = {
   vxlan: { port: 4789, vnis: [256], members: ["192.168.1.51", "192.168.1.52"] },

@@ -3,14 +3,16 @@
  * are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
 import type { Family } from "../../model/addresses/ip.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import {
-  EGRESS_BRIDGE_NAME,
   type EgressSource,
   type FirewallState,
   portsOfFamily,
   type PublishedPort,
   type ReplyTable,
-} from "../../model/dataplane.ts"
+  type TableName,
+  USER_CHAIN,
+} from "../../model/firewall.ts"
 import {
   ctMark,
   ctState,
@@ -25,8 +27,7 @@ import {
   saddr,
   TO_THIS_HOST,
 } from "./matches.ts"
-import { REPLY_MARK_MASK, replyMarks } from "./reply-marks.ts"
-import { memberChains } from "./member-chains.ts"
+import { REPLY_MARK_MASK, replyMarks } from "./reply-routes.ts"
 import {
   ACCEPT,
   dnat,
@@ -42,14 +43,9 @@ import {
   setConnectionMark,
   snat,
 } from "./rule.ts"
-import { vniMatches } from "./vni-match.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { memberChains, vniMatches } from "./vxlan-filter.ts"
 
-export const TABLES = ["raw", "mangle", "filter", "nat"] as const
-export type TableName = (typeof TABLES)[number]
-
-export const CHAIN_PREFIX = "OVL-"
-export const USER_CHAIN = "OVL-USER"
 export const SOURCE_NAT_CHAIN = "OVL-POSTROUTING"
 /** Docker's chain for the rules of others. Its own rules, which drop packets of other bridges, come later. */
 export const DOCKER_USER_CHAIN = "DOCKER-USER"

@@ -6,9 +6,9 @@
  * Filters and not a bridge join the two in the host, so that its firewall and its own stack see none of the frames.
  */
 import { OvlError } from "../../base/errors.ts"
+import { createTap } from "../../linux/interfaces.ts"
 import { close } from "../../linux/libc.ts"
 import { deleteNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
-import { createTap } from "../../linux/tap.ts"
 import { hostVethMac } from "../../model/addresses/mac.ts"
 import { HOST_NAMESPACE, mark, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { type GuestState, guestVethName, RELAY_PREFIX, relayNamespace, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"

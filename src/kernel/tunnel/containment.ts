@@ -3,11 +3,24 @@
  * the tunnel's, a routing rule ahead of other programs' tables, and the filter. Created first and removed last.
  */
 import { OvlError } from "../../base/errors.ts"
-import { STANDBY_DEVICE, TUNNEL_DEVICE, TUNNEL_RANGE } from "../../model/tunnel/addresses.ts"
+import { VXLAN_PORT } from "../../base/limits.ts"
+import { isErrno } from "../../linux/errno.ts"
+import type { NamespacePath } from "../../model/dataplane.ts"
+import { TUNNEL_TABLE } from "../../model/firewall.ts"
+import {
+  HELLO_PORT,
+  RELAYED_RANGE,
+  SECURE_VXLAN_PORT,
+  STANDBY_DEVICE,
+  TUNNEL_DEVICE,
+  TUNNEL_PORT,
+  TUNNEL_RANGE,
+} from "../../model/tunnel/addresses.ts"
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
-import { link, type NetlinkSocket, route, rule } from "../../netlink/index.ts"
-import { applyHostTable } from "../firewall/nft-table.ts"
-import { FILTER_TABLE, filterTable } from "./filter.ts"
+import { link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.ts"
+import { daddr, dport, iif, l4proto, oif, saddr } from "../firewall/matches.ts"
+import { applyHostTable, type Chain, type Table } from "../firewall/nft-table.ts"
+import { ACCEPT, DROP, type Rule, rule } from "../firewall/rule.ts"
 import { removeDevice } from "./wireguard.ts"
 import { removeSocket } from "./wireguard-go.ts"
 
@@ -16,7 +29,7 @@ const UNREACHABLE = { dst: TUNNEL_RANGE, type: "unreachable" } as const
 /** VPN clients and hosts with several uplinks have rules that send everything to a table with a default route. */
 const RULE = { dst: TUNNEL_RANGE, table: RT_TABLE_MAIN, priority: 100 }
 const NAMES = {
-  filter: `nf_tables inet ${FILTER_TABLE}`,
+  filter: `nf_tables inet ${TUNNEL_TABLE}`,
   route: `route unreachable ${TUNNEL_RANGE}`,
   rule: `ip rule to ${TUNNEL_RANGE}`,
 }
@@ -28,10 +41,10 @@ export function ensureContainment(host: NetlinkSocket): string[] {
     route.replace(host, UNREACHABLE)
     written.push(NAMES.route)
   }
-  const rules = rule.list(host, 4)
+  const rules = ipRule.list(host, 4)
   // A kernel without policy routing lists no rules, and needs none.
   if (rules.length > 0 && !rules.some(isOwnRule)) {
-    rule.add(host, RULE)
+    ipRule.add(host, RULE)
     written.push(NAMES.rule)
   }
   const changed = applyHostTable(filterTable())
@@ -49,8 +62,8 @@ export function removeTunnel(host: NetlinkSocket): string[] {
   if (removed.length > 0 || hasRoute(host))
     for (const name of DEVICES) if (link.get(host, name) === null) removeSocket(name)
   if (applyHostTable({ ...filterTable(), chains: [] })) removed.push(NAMES.filter)
-  if (rule.list(host, 4).some(isOwnRule)) {
-    rule.del(host, RULE)
+  if (ipRule.list(host, 4).some(isOwnRule)) {
+    ipRule.del(host, RULE)
     removed.push(NAMES.rule)
   }
   if (hasRoute(host)) {
@@ -64,6 +77,56 @@ function hasRoute(host: NetlinkSocket): boolean {
   return route.list(host, { family: 4 }).some(({ dst, type }) => dst === TUNNEL_RANGE && type === "unreachable")
 }
 
-function isOwnRule({ dst, table, priority }: rule.Rule): boolean {
+function isOwnRule({ dst, table, priority }: ipRule.Rule): boolean {
   return dst === RULE.dst && table === RULE.table && priority === RULE.priority
+}
+
+// The nf_tables table `inet ovl-wg`: the tunnel's addresses and VXLAN port exist only on its devices, and the tunnel
+// leads neither to this host's other services nor to other interfaces.
+
+/** Before iptables' filter table, and before source NAT, which would hide a tunnel address. */
+const FILTER_PRIORITY = -10
+
+export function filterTable(): Table {
+  const [fromTunnel, toTunnel] = [iif({ prefix: TUNNEL_DEVICE }), oif({ prefix: TUNNEL_DEVICE })]
+  const elsewhere = [dport("udp", SECURE_VXLAN_PORT), daddr(TUNNEL_RANGE), saddr(TUNNEL_RANGE)]
+  const drops = elsewhere.map((match) => rule([match], DROP))
+  const served = [dport("udp", TUNNEL_PORT, HELLO_PORT), dport("udp", VXLAN_PORT), l4proto("icmp")]
+  const chain = (hook: Chain["hook"], rules: Rule[]): Chain => ({ name: hook, hook, priority: FILTER_PRIORITY, rules })
+  const chains = [
+    chain("input", [
+      ...served.map((match) => rule([fromTunnel, match], ACCEPT)),
+      rule([fromTunnel], DROP),
+      rule([iif("lo")], ACCEPT),
+      ...drops,
+    ]),
+    chain("forward", [
+      rule([fromTunnel, toTunnel, daddr(RELAYED_RANGE)], ACCEPT),
+      rule([fromTunnel], DROP),
+      rule([toTunnel], DROP),
+    ]),
+    chain("postrouting", [rule([toTunnel], ACCEPT), rule([oif("lo")], ACCEPT), ...drops]),
+  ]
+  return { family: "inet", name: TUNNEL_TABLE, chains }
+}
+
+// A workload that loses its interface on a secure network, as at every shutdown of its host, would send that network's
+// packets by its default route, in plain. An `unreachable` route beneath the interface's prevents it. The route belongs
+// to no interface and stays for the life of the namespace, since programs go on sending after a detach.
+
+/** Every other route to the same subnet wins. */
+const LAST_METRIC = 0x7fff_ffff
+
+/** Idempotent. */
+export function containSubnets(namespace: NamespacePath, subnets: readonly string[]): void {
+  try {
+    using socket = NetlinkSocket.open({ namespace })
+    const batch = socket.batch()
+    for (const dst of subnets) route.add(batch, { dst, type: "unreachable", metric: LAST_METRIC })
+    // EOPNOTSUPP: an IPv6 subnet on a kernel without IPv6.
+    batch.commit(["EEXIST", "EOPNOTSUPP"])
+  } catch (error) {
+    // The workload has ended meanwhile.
+    if (!isErrno(error, "ENOENT")) throw error
+  }
 }

@@ -5,19 +5,18 @@
  */
 import { isErrno } from "../../linux/errno.ts"
 import { close } from "../../linux/libc.ts"
-import { MountChanges } from "../../linux/mount-changes.ts"
+import { MountChanges } from "../../linux/mounts.ts"
 import { openNamespace } from "../../linux/namespaces.ts"
 import { whenReadable } from "../../linux/readable.ts"
-import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
+import { HOST_NAMESPACE, isHiddenPath, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
 import { usesOnlyNfTables } from "../firewall/iptables.ts"
-import { isHiddenPath, type NamespaceSockets } from "../namespace-sockets.ts"
+import type { NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
-import { inodeOf, isPinnedByMount, readRulesText } from "./polled-state.ts"
+import { inodeOf, isPinnedByMount, readRulesText, SysctlPoller } from "./polled-state.ts"
 import { type IsEcho, portEchoes } from "./port-echoes.ts"
-import { SysctlPoller } from "./sysctl-poller.ts"
 
 const isNoEcho = () => false
 

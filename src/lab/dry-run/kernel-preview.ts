@@ -4,12 +4,12 @@
  * names derived from them, are placeholders.
  */
 import { VNI_FIRST } from "../../base/limits.ts"
-import { restoreText } from "../../kernel/firewall/restore-text.ts"
+import { restoreText } from "../../kernel/firewall/installed-rules.ts"
 import { wantedTables } from "../../kernel/firewall/rules.ts"
 import { type Family, familyOf, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
-import { type HostFacts, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import {
   addressPools,
@@ -26,6 +26,7 @@ import { macOfIpv4, macOfIpv6 } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
+import type { HostFacts } from "../../model/observed.ts"
 import { renderOperation } from "../../model/operation.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { validateSubnets, nextDefaultSubnet } from "../../model/addresses/network-subnets.ts"

@@ -2,10 +2,8 @@ import { expect, test } from "bun:test"
 import type { Catalog } from "../../model/catalog.ts"
 import { newObservedPeer, type PeerConfig } from "../../model/tunnel/wireguard.ts"
 import { desiredNetwork } from "../desired-network.ts"
-import { NODE_1, NODE_2, RED } from "../fixture.ts"
-import { mainPeer } from "./desired.ts"
-import { HOME, LAPTOP, topologyAt, tunnelCatalog } from "./fixture.ts"
-import { planPeers } from "./plan-peers.ts"
+import { HOME, LAPTOP, NODE_1, NODE_2, RED, topologyAt, tunnelCatalog } from "../fixture.ts"
+import { mainPeer, planPeers } from "./desired.ts"
 
 function vxlanOf(catalog: Catalog, nodeId: string): string | null {
   const state = desiredNetwork(catalog, { nodeId }, RED)

@@ -1,6 +1,6 @@
 /** Writes pcapng to a file or pipe in large pieces that end with a whole block. */
 import { writeSync } from "node:fs"
-import { enlargePipe } from "../../../linux/pipe-size.ts"
+import { enlargePipe } from "../../../linux/descriptors.ts"
 import { OUTPUT_FULL } from "../../../model/diagnostics/capture-handover.ts"
 import { poll, POLLOUT } from "../../../linux/libc.ts"
 

@@ -1,8 +1,8 @@
 /** Docker cannot start a container whose network overlaps docker_gwbridge, and its error names neither of them. */
 import { parseSubnet, subnetsOverlap } from "../../../model/addresses/ip.ts"
-import type { HostFacts } from "../../../model/dataplane.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
+import type { HostFacts } from "../../../model/observed.ts"
 
 const BRIDGE = "docker_gwbridge"
 

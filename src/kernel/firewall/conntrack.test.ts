@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
-import type { PublishedPort } from "../../model/dataplane.ts"
-import { addressHex, staleConnections, type TrackedConnection, untranslatedConnections } from "./stale-connections.ts"
+import type { PublishedPort } from "../../model/firewall.ts"
+import { addressHex, staleConnections, type TrackedConnection, untranslatedConnections } from "./conntrack.ts"
 
 const OWN = ["192.168.1.51", "172.18.0.1"]
 

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { vniMatches as matchesOf } from "./vni-match.ts"
+import { vniMatches as matchesOf } from "./vxlan-filter.ts"
 
 const vniMatches = (vnis: number[], family: 4 | 6) => matchesOf(vnis, family).map(({ iptables }) => iptables!.join(" "))
 

@@ -3,10 +3,22 @@ import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import { type EgressState, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import type { AntiSpoofState } from "../../model/firewall.ts"
 import { egressAntiSpoof } from "../../overlay/desired-rules.ts"
 import { catalogOf } from "../../overlay/fixture.ts"
-import { AntiSpoofSync } from "./anti-spoof-sync.ts"
+import { AntiSpoofRules, AntiSpoofSync } from "./anti-spoof.ts"
 import { RepairTracker } from "./repair-tracker.ts"
+
+test("a port is allowed, beside the others, although another program has just removed the rules", () => {
+  const port = (n: number) => ({ device: `port${n}`, mac: `02:00:00:00:00:0${n}`, addresses: [`10.0.0.${n}`] })
+  const state: AntiSpoofState = { place: "overlay", gateways: [], allowSpoof: false, ports: [port(1)] }
+  const kernel = new FakeKernel({})
+  const rules = new AntiSpoofRules({ kernel, clock: new ManualClock() })
+  rules.install(HOST_NAMESPACE, state)
+  kernel.applyAntiSpoof(HOST_NAMESPACE, null)
+  rules.allowPorts(HOST_NAMESPACE, [port(2)])
+  expect(kernel.antiSpoofMatches(HOST_NAMESPACE, { ...state, ports: [port(1), port(2)] })).toBe(true)
+})
 
 test("a failed removal of anti-spoofing rules is reported and retried, and does not stop the reconcile", () => {
   const kernel = new FakeKernel({ facts: { routes: [] } })

@@ -2,8 +2,8 @@ import { expect, test } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { MountChanges } from "./mount-changes.ts"
 import { NOT_ROOT, testUnless } from "../../test/support/needs.ts"
+import { MountChanges, networkFileSystem, networkFileSystemOf } from "./mounts.ts"
 
 test("reports a change after it was closed", () => {
   const changes = new MountChanges()
@@ -14,7 +14,7 @@ test("reports a change after it was closed", () => {
 
 testUnless(NOT_ROOT)("reports a mount and an unmount once each, also after a search for the connected user", () => {
   const directory = mkdtempSync(join(tmpdir(), "ovl-mounts-"))
-  const program = join(import.meta.dir, "mount-changes.ts")
+  const program = join(import.meta.dir, "mounts.ts")
   const script = `
     const { MountChanges } = await import(${JSON.stringify(program)})
     const { userOfSocket } = await import(${JSON.stringify(join(import.meta.dir, "socket-user.ts"))})
@@ -34,4 +34,14 @@ testUnless(NOT_ROOT)("reports a mount and an unmount once each, also after a sea
   } finally {
     rmSync(directory, { recursive: true })
   }
+})
+
+test("recognises network file systems by their type", () => {
+  expect([0x6969, 0xff534d42, 0x01021997, 0x65735546].map(networkFileSystemOf)).toEqual(["NFS", "CIFS", "9p", "FUSE"])
+  // ext4, btrfs, tmpfs, overlayfs
+  for (const type of [0xef53, 0x9123683e, 0x01021994, 0x794c7630]) expect(networkFileSystemOf(type)).toBeNull()
+})
+
+test("a directory that does not exist yet is on the file system of its parent", () => {
+  expect(networkFileSystem("/proc/no/such/directory")).toBeNull()
 })

@@ -1,28 +1,34 @@
-/** Reads a network's hidden namespace: one dump for each kind of object. */
+/** Reads a network's hidden namespace, and the egress bridge with its ports: one dump for each kind of object. */
 import { withNamespace } from "../../linux/namespaces.ts"
 import {
   BRIDGE_NAME,
+  EGRESS_BRIDGE_NAME,
+  EGRESS_MARK,
+  isEgressPort,
   markedId,
   type NamespacePath,
-  type ObservedNetwork,
-  type ObservedPort,
-  type ObservedVxlan,
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
-import { fdb, type Link, link, type NetlinkSocket, neigh } from "../../netlink/index.ts"
-import { activeBridgeFilters } from "../bridge-filters.ts"
+import type {
+  ObservedBridge,
+  ObservedEgress,
+  ObservedNetwork,
+  ObservedPort,
+  ObservedVxlan,
+} from "../../model/observed.ts"
+import { fdb, type Link, link, neigh, type NetlinkSocket } from "../../netlink/index.ts"
 import type { BridgeScope } from "../kernel.ts"
-import { readSysctl } from "../sysctl.ts"
+import { activeBridgeFilters, readSysctl } from "../sysctl.ts"
 import {
-  type NameOf,
   addressesOf,
   flagsOf,
   hasIpv6,
+  type NameOf,
   namesOf,
   observedBridge,
+  observedLink,
   observedPorts,
   staticRows,
-  observedLink,
 } from "./links.ts"
 
 function observedVxlan(one: Link, nameOf: NameOf, rest: Pick<ObservedVxlan, "ipv6" | "staticMacs">): ObservedVxlan {
@@ -97,4 +103,48 @@ function readNeighbours(socket: NetlinkSocket, index: number): ObservedNetwork["
   return neigh
     .list(socket, { index })
     .flatMap(({ ip, mac, state }) => (state === "noarp" ? [] : [{ ip, mac, permanent: state === "permanent" }]))
+}
+
+export const ROUTE_LOCALNET_KEY = `net.ipv4.conf.${EGRESS_BRIDGE_NAME}.route_localnet`
+
+export const EGRESS_ACCEPT_RA_KEY = `net.ipv6.conf.${EGRESS_BRIDGE_NAME}.accept_ra`
+
+/** Placeholder for a missing egress bridge. */
+export const MISSING_BRIDGE: ObservedBridge = {
+  name: EGRESS_BRIDGE_NAME,
+  kind: null,
+  mac: "",
+  mtu: 0,
+  up: false,
+  alias: EGRESS_MARK,
+  master: null,
+  addresses: [],
+  multicastSnooping: false,
+  ipv6: false,
+}
+
+/** The egress bridge in the host's namespace, or its remaining ports; null if there is neither. */
+export function readEgress(socket: NetlinkSocket, scope: BridgeScope): ObservedEgress | null {
+  const bridge = link.get(socket, EGRESS_BRIDGE_NAME)
+  if (bridge === null) return scope === "whole" ? readStrayPorts(socket) : null
+  if (bridge.kind !== "bridge") return null
+  const ports = scope === "whole" ? link.list(socket, { master: bridge.index }) : []
+  const nameOf = namesOf([bridge, ...ports])
+  const rows = ports.length > 0 ? fdb.list(socket, { bridge: bridge.index }) : []
+  const ipv6 = hasIpv6(EGRESS_BRIDGE_NAME)
+  return {
+    bridge: observedBridge(bridge, nameOf, { addresses: addressesOf(socket, bridge.index), ipv6 }),
+    ipv6Off: !ipv6,
+    acceptsRouterAdvertisements: ipv6 && readSysctl(EGRESS_ACCEPT_RA_KEY) !== "0",
+    loopback: readSysctl(ROUTE_LOCALNET_KEY) === "1",
+    ports: observedPorts(ports, staticRows(rows), nameOf),
+  }
+}
+
+/** Ports whose bridge was deleted. */
+function readStrayPorts(socket: NetlinkSocket): ObservedEgress | null {
+  const ports = link.list(socket).filter(isEgressPort)
+  return ports.length === 0
+    ? null
+    : { bridge: MISSING_BRIDGE, ipv6Off: true, loopback: false, ports: observedPorts(ports, new Map(), () => null) }
 }

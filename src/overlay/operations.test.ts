@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test"
 import { renderPlan } from "../model/operation.ts"
-import { orderRemovals } from "./removal-order.ts"
-import { removeEgress, removeEgressPort, removeNetwork, removePeer, removePort } from "./operations.ts"
+import { orderRemovals, removeEgress, removeEgressPort, removeNetwork, removePeer, removePort } from "./operations.ts"
 
 const RED = "/run/netns/1-aaaaaaaaaa"
 const GREEN = "/run/netns/1-bbbbbbbbbb"

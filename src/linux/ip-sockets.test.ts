@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { filterProgram } from "./udp-capture.ts"
+import { filterProgram } from "./ip-sockets.ts"
 
 /** Renders a program as `tcpdump -d` does. */
 function listing(program: Uint8Array): string[] {

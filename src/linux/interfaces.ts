@@ -1,0 +1,97 @@
+/** What needs no netlink of network interfaces: indexes by name and names by index, counters, tap devices. */
+import { readFileSync } from "node:fs"
+import { close, ioctl, O_RDWR, open, tryIoctl } from "./libc.ts"
+import { isNamespace, withNamespace } from "./namespaces.ts"
+
+/** SIOCGIFINDEX of include/uapi/linux/sockios.h. */
+const SIOCGIFINDEX = 0x8933
+const SIOCGIFNAME = 0x8910
+/** `struct ifreq`: a name with its terminating zero, then a union that begins with the index. */
+const NAME_BYTES = 16
+const ifreq = new Uint8Array(40)
+const view = new DataView(ifreq.buffer)
+
+/**
+ * The index of an interface in the namespace of a socket of any family; null if there is none of this name, or if the
+ * name is longer than 15 characters. A tenth of the cost of reading the whole link.
+ */
+export function interfaceIndex(fd: number, name: string): number | null {
+  if (name.length >= NAME_BYTES) return null
+  ifreq.fill(0)
+  for (let at = 0; at < name.length; at++) ifreq[at] = name.charCodeAt(at)
+  return tryIoctl(fd, SIOCGIFINDEX, ifreq) ? view.getInt32(NAME_BYTES, true) : null
+}
+
+/** The name of an interface in the namespace of a socket of any family; null if there is none with this index. */
+export function interfaceName(fd: number, index: number): string | null {
+  ifreq.fill(0)
+  view.setInt32(NAME_BYTES, index, true)
+  if (!tryIoctl(fd, SIOCGIFNAME, ifreq)) return null
+  return new TextDecoder().decode(ifreq.subarray(0, ifreq.indexOf(0)))
+}
+
+// The counters of all interfaces of a namespace, from /proc/net/dev (proc_net(5)).
+
+export interface Counters {
+  bytes: number
+  packets: number
+  /** Dropped packets and errors. */
+  drops: number
+}
+
+export interface InterfaceCounters {
+  receive: Counters
+  transmit: Counters
+}
+
+const HEADER_LINES = 2
+const COLUMNS_OF_A_DIRECTION = 8
+
+/** By interface name. `""` is this thread's own namespace; a missing one has no interfaces. */
+export function readInterfaceCounters(namespace: string): Map<string, InterfaceCounters> {
+  if (namespace !== "" && !isNamespace(namespace)) return new Map()
+  const read = () => readFileSync("/proc/thread-self/net/dev", "latin1")
+  const lines = (namespace === "" ? read() : withNamespace(namespace, read)).trimEnd().split("\n")
+  return new Map(lines.slice(HEADER_LINES).map(parseLine))
+}
+
+function parseLine(line: string): [string, InterfaceCounters] {
+  const [name = "", ...columns] = line.trim().split(/[: ]+/)
+  const from = (first: number): Counters => {
+    const [bytes = 0, packets = 0, errors = 0, dropped = 0] = columns.slice(first, first + 4).map(Number)
+    return { bytes, packets, drops: errors + dropped }
+  }
+  return [name, { receive: from(0), transmit: from(COLUMNS_OF_A_DIRECTION) }]
+}
+
+// Creates tap devices (Documentation/networking/tuntap.rst); rtnetlink can only change and delete them.
+
+// include/uapi/linux/if_tun.h
+const TUNSETIFF = 0x400454ca
+const TUNSETPERSIST = 0x400454cb
+const TUNSETOWNER = 0x400454cc
+const IFF_TAP = 0x0002
+const IFF_NO_PI = 0x1000
+const IFF_VNET_HDR = 0x4000
+const IFF_TUN_EXCL = 0x8000
+/** `struct ifreq`: the name, then the flags. */
+const IFREQ_BYTES = 40
+
+/**
+ * Creates a persistent tap device that root and `uid` may open; one without an owner would be open to every user. It
+ * disappears again unless `prepare` returns. Throws `LinuxError`: EBUSY if the name is taken.
+ */
+export function createTap(name: string, uid: number, prepare: () => void): void {
+  const fd = open("/dev/net/tun", O_RDWR)
+  try {
+    const request = Buffer.alloc(IFREQ_BYTES)
+    request.write(name, 0, NAME_BYTES - 1)
+    request.writeUInt16LE(IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | IFF_TUN_EXCL, NAME_BYTES)
+    ioctl(fd, TUNSETIFF, request, "TUNSETIFF")
+    ioctl(fd, TUNSETOWNER, uid, "TUNSETOWNER")
+    prepare()
+    ioctl(fd, TUNSETPERSIST, 1, "TUNSETPERSIST")
+  } finally {
+    close(fd)
+  }
+}

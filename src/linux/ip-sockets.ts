@@ -1,0 +1,177 @@
+/** IP sockets that Bun does not offer. Packets are never fragmented: they are sent whole or not at all. */
+import { errnoName, LinuxError } from "./errno.ts"
+import {
+  bind,
+  close,
+  sendto,
+  setSocketFilter,
+  setsockopt,
+  SO_RCVBUF,
+  SOCK_CLOEXEC,
+  SOCK_DGRAM,
+  SOCK_NONBLOCK,
+  SOCK_RAW,
+  socket,
+  SOL_SOCKET,
+} from "./libc.ts"
+import { type NamespaceRef, withNamespace } from "./namespaces.ts"
+import { readDatagrams } from "./readable.ts"
+
+const IPPROTO_IP = 0
+const IPPROTO_UDP = 17
+const IPPROTO_IPV6 = 41
+/** include/uapi/linux/in.h and in6.h. PMTUDISC_PROBE sets DF and ignores path MTUs that the kernel has learned. */
+const IP_TTL = 2
+const IP_MTU_DISCOVER = 10
+const IPV6_MTU_DISCOVER = 23
+const PMTUDISC_PROBE = 3
+const UDP_HEADER_BYTES = 8
+
+export interface Datagram {
+  /** Addresses of four or sixteen bytes. */
+  from: Uint8Array
+  to: Uint8Array
+  port: number
+  payload: Uint8Array
+  /** The sending namespace; this thread's own if omitted. */
+  namespace?: NamespaceRef
+  /** Hop limit; default: the host's. IPv4 only. */
+  ttl?: number
+}
+
+/**
+ * Sends one UDP packet with DF set, from a port of the kernel's choice. Null on success, else the error's name:
+ * EMSGSIZE (larger than the device's MTU), EPERM (a firewall rule of this host), ENETUNREACH, ...
+ */
+export function sendUnfragmented({ from, to, port, payload, namespace, ttl }: Datagram): string | null {
+  const family = to.length === 4 ? AF_INET : AF_INET6
+  return withSocket({ family, type: SOCK_DGRAM, namespace }, (fd) => {
+    if (ttl !== undefined) setsockopt(fd, IPPROTO_IP, IP_TTL, ttl)
+    if (family === AF_INET) setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, PMTUDISC_PROBE)
+    else setsockopt(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_PROBE)
+    bind(fd, socketAddress(from, 0))
+    sendto(fd, payload, socketAddress(to, port))
+  })
+}
+
+/** Sends one IPv4 UDP packet from a port that another socket owns. The result is that of `sendUnfragmented`. */
+export function sendFromPort(sourcePort: number, { to, port, payload, ttl }: Omit<Datagram, "from" | "namespace">) {
+  // The checksum stays 0, which means none (RFC 768).
+  const packet = Buffer.concat([Buffer.alloc(UDP_HEADER_BYTES), payload])
+  for (const [at, value] of [sourcePort, port, packet.length].entries()) packet.writeUInt16BE(value, 2 * at)
+  return withSocket({ family: AF_INET, type: SOCK_RAW }, (fd) => {
+    if (ttl !== undefined) setsockopt(fd, IPPROTO_IP, IP_TTL, ttl)
+    sendto(fd, packet, socketAddress(to))
+  })
+}
+
+function withSocket(
+  { family, type, namespace }: { family: number; type: number; namespace?: NamespaceRef },
+  use: (fd: number) => void,
+): string | null {
+  let fd: number | null = null
+  try {
+    const create = () => socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP)
+    fd = namespace === undefined ? create() : withNamespace(namespace, create)
+    use(fd)
+    return null
+  } catch (error) {
+    if (error instanceof LinuxError) return errnoName(error.errno)
+    throw error
+  } finally {
+    if (fd !== null) close(fd)
+  }
+}
+
+// Receives chosen UDP packets to this host, whichever socket owns their port: a raw socket gets a copy of each packet
+// that the host's firewall accepts. A BPF filter in the kernel drops all others, so they cost no system call.
+
+export type AddressFamily = 4 | 6
+
+export interface UdpCaptureOptions {
+  family: AddressFamily
+  /** Destination port. */
+  port: number
+  /** 32-bit words that the UDP payload must contain, in network byte order. */
+  words: readonly { offset: number; value: number }[]
+  bufferBytes: number
+  /** `source` is the sender's address of four bytes; null for IPv6, where raw sockets do not return the IP header. */
+  onPacket: (payload: Uint8Array, source: Uint8Array | null, sourcePort: number) => void
+  /** The socket has failed and receives nothing more. */
+  onFailed: (error: unknown) => void
+}
+
+export interface UdpCapture {
+  /** Closing twice is allowed. */
+  close(): void
+}
+
+/** Uses this thread's network namespace. Throws `LinuxError`: EPERM without CAP_NET_RAW, EAFNOSUPPORT without IPv6. */
+export function openUdpCapture(options: UdpCaptureOptions): UdpCapture {
+  const fd = socket(options.family === 4 ? AF_INET : AF_INET6, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP)
+  try {
+    setSocketFilter(fd, filterProgram(options))
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, options.bufferBytes)
+  } catch (error) {
+    close(fd)
+    throw error
+  }
+  return readDatagrams(fd, { onDatagram: (bytes) => deliver(options, bytes), onFailed: options.onFailed })
+}
+
+function deliver({ family, onPacket }: UdpCaptureOptions, bytes: Uint8Array): void {
+  const headerBytes = family === 6 ? 0 : (bytes[0]! & 0xf) * 4
+  const sourcePort = (bytes[headerBytes]! << 8) | bytes[headerBytes + 1]!
+  onPacket(bytes.slice(headerBytes + UDP_HEADER_BYTES), family === 6 ? null : bytes.slice(12, 16), sourcePort)
+}
+
+/** `struct sock_filter` of include/uapi/linux/filter.h: code, jump if true, jump if false, value. */
+type Instruction = [code: number, jt: number, jf: number, k: number]
+const LOAD_HEADER_LENGTH = 0xb1 // x = 4 * (packet[k] & 0xf): BPF_LDX | BPF_B | BPF_MSH
+const LOAD_X = 0x01 // x = k: BPF_LDX | BPF_W | BPF_IMM
+const LOAD_HALF = 0x48 // a = 16 bits at x + k: BPF_LD | BPF_H | BPF_IND
+const LOAD_WORD = 0x40 // BPF_LD | BPF_W | BPF_IND
+const JUMP_EQUAL = 0x15 // BPF_JMP | BPF_JEQ | BPF_K
+const RETURN = 0x06 // BPF_RET | BPF_K
+
+/** Accepts packets to the port that contain the words. IPv4 packets begin with the IP header, IPv6 packets after it. */
+export function filterProgram({
+  family,
+  port,
+  words,
+}: Pick<UdpCaptureOptions, "family" | "port" | "words">): Uint8Array {
+  const tests: [load: number, at: number, value: number][] = [
+    [LOAD_HALF, 2, port],
+    ...words.map(({ offset, value }): [number, number, number] => [LOAD_WORD, UDP_HEADER_BYTES + offset, value]),
+  ]
+  const program: Instruction[] = [family === 4 ? [LOAD_HEADER_LENGTH, 0, 0, 0] : [LOAD_X, 0, 0, 0]]
+  tests.forEach(([load, at, value], index) => {
+    const toRefusal = (tests.length - index - 1) * 2 + 1
+    program.push([load, 0, 0, at], [JUMP_EQUAL, 0, toRefusal, value])
+  })
+  program.push([RETURN, 0, 0, 0xffffffff], [RETURN, 0, 0, 0])
+  const bytes = new Uint8Array(program.length * 8)
+  const view = new DataView(bytes.buffer)
+  program.forEach(([code, jt, jf, k], index) => {
+    view.setUint16(index * 8, code, true)
+    view.setUint8(index * 8 + 2, jt)
+    view.setUint8(index * 8 + 3, jf)
+    view.setUint32(index * 8 + 4, k, true)
+  })
+  return bytes
+}
+
+/** Socket addresses of IPv4 and IPv6 as bytes. */
+export const AF_INET = 2
+export const AF_INET6 = 10
+
+/** `struct sockaddr_in` (16 bytes) or `struct sockaddr_in6` (28) of an address of four or sixteen bytes. */
+export function socketAddress(address: Uint8Array, port = 0): Uint8Array {
+  const isIpv4 = address.length === 4
+  const bytes = new Uint8Array(isIpv4 ? 16 : 28)
+  const view = new DataView(bytes.buffer)
+  view.setUint16(0, isIpv4 ? AF_INET : AF_INET6, true)
+  view.setUint16(2, port)
+  bytes.set(address, isIpv4 ? 4 : 8)
+  return bytes
+}
