@@ -1,16 +1,9 @@
-/**
- * Runs the benchmarks.
- *
- *     bun scripts/bench.ts [NAME...] [--json] [--profile] [--long] [--released] [--write-docs]
- *
- * Runs all benchmarks unless names are given. The exit status is 1 if a measurement failed.
- * A new benchmark is a file in bench/ and an entry in GROUPS.
- */
+/** `make bench`: all benchmarks unless names are given. A new one is a file in bench/ and an entry in GROUPS. */
 import { existsSync } from "node:fs"
-import { join, resolve } from "node:path"
-import { parseArgs } from "node:util"
+import { join } from "node:path"
 import manifest from "../package.json"
-import { LAST_RELEASE, releasedProgram } from "../test/compat/released.ts"
+import { LAST_RELEASE } from "../test/compat/released.ts"
+import { ROOT } from "../test/support/environment.ts"
 import { attach } from "./attach.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { compare, ROUNDS } from "./compare.ts"
@@ -42,8 +35,16 @@ import { scaleJoin } from "./scale/join.ts"
 import { nat } from "./nat.ts"
 import { secure } from "./secure.ts"
 import { throughput } from "./throughput.ts"
+import {
+  flag,
+  oneOf,
+  requireRelease,
+  requireRoot,
+  runHarness,
+  UsageError,
+  type Values,
+} from "../test/support/harness.ts"
 
-const ROOT = resolve(import.meta.dir, "..")
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, runtimes, docker],
@@ -68,41 +69,23 @@ const COMPARED = [
   replicatedCatchUp,
 ]
 
-const USAGE = `usage: bench.ts [NAME...] [--json] [--profile] [--long] [--released] [--write-docs]
-  --json          one JSON document on stdout
-  --profile       also print where time and memory are spent, if the benchmark supports it
-  --long          larger samples, such as 50 failovers, 10 minutes of load, 60 s without servers
-  --released      ovl ${LAST_RELEASE} is the reference, in ${ROUNDS} runs in turn
-  --write-docs    writes the tables of docs/benchmarks.md and README.md, if no benchmark failed
-${BENCHMARKS.map(({ name, summary }) => `  ${name.padEnd(20)}  ${summary}`).join("\n")}`
+const OPTIONS = {
+  json: flag("one JSON document on stdout"),
+  profile: flag("also print where time and memory are spent, if the benchmark supports it"),
+  long: flag("larger samples, such as 50 failovers, 10 minutes of load, 60 s without servers"),
+  released: flag(`ovl ${LAST_RELEASE} is the reference, in ${ROUNDS} runs in turn`),
+  "write-docs": flag("writes the tables of docs/benchmarks.md and README.md, if no benchmark failed"),
+}
 
-class UsageError extends Error {}
-
-function readArguments() {
-  try {
-    const { values, positionals } = parseArgs({
-      args: process.argv.slice(2),
-      allowPositionals: true,
-      options: {
-        json: { type: "boolean", default: false },
-        profile: { type: "boolean", default: false },
-        long: { type: "boolean", default: false },
-        released: { type: "boolean", default: false },
-        "write-docs": { type: "boolean", default: false },
-        help: { type: "boolean", default: false },
-      },
-    })
-    const offered = values.released ? COMPARED : BENCHMARKS
-    const unknown = positionals.filter((name) => !offered.some((each) => each.name === name))
-    if (unknown.length > 0) throw new UsageError(`unknown benchmark ${unknown.join(", ")}`)
-    const chosen = offered.filter(({ name }) => positionals.length === 0 || positionals.includes(name))
-    if (values["write-docs"] && chosen.length < offered.length)
-      throw new UsageError("--write-docs requires all benchmarks, so that the table is one run")
-    if (values["write-docs"] && values.released) throw new UsageError("--write-docs and --released exclude each other")
-    return { ...values, chosen }
-  } catch (error) {
-    throw error instanceof UsageError ? error : new UsageError((error as Error).message)
-  }
+function choose(names: string[], options: Values<typeof OPTIONS>): Benchmark[] {
+  const offered = options.released ? COMPARED : BENCHMARKS
+  const known = offered.map(({ name }) => name)
+  for (const name of names) oneOf(known, name, "benchmark")
+  const chosen = offered.filter(({ name }) => names.length === 0 || names.includes(name))
+  if (options["write-docs"] && chosen.length < offered.length)
+    throw new UsageError("--write-docs requires all benchmarks, so that the table is one run")
+  if (options["write-docs"] && options.released) throw new UsageError("--write-docs and --released exclude each other")
+  return chosen
 }
 
 type Measure = (benchmark: Benchmark) => Promise<Row[]>
@@ -130,25 +113,15 @@ async function runAll(chosen: readonly Benchmark[], measure: Measure) {
 }
 
 function besideLastRelease(context: Context): Measure {
-  const program = releasedProgram(LAST_RELEASE)
-  if ("missing" in program) throw new Error(program.missing)
-  return (benchmark) => compare(benchmark, context, { version: LAST_RELEASE, path: program.path })
+  const path = requireRelease(LAST_RELEASE)
+  return (benchmark) => compare(benchmark, context, { version: LAST_RELEASE, path })
 }
 
-async function main(): Promise<number> {
-  const { chosen, help, json, profile, long, released, ...options } = readArguments()
-  if (help) {
-    console.log(USAGE)
-    return 0
-  }
-  if (process.getuid?.() !== 0) {
-    console.error("bench: not permitted: root is required for network namespaces and links\nhint: sudo make bench")
-    return 1
-  }
-  if (!existsSync(join(ROOT, "dist/ovl"))) {
-    console.error("bench: dist/ovl is missing\nhint: make build")
-    return 1
-  }
+async function main(options: Values<typeof OPTIONS>, names: string[]): Promise<boolean> {
+  const { json, profile, long, released } = options
+  const chosen = choose(names, options)
+  requireRoot("bench")
+  if (!existsSync(join(ROOT, "dist/ovl"))) throw new Error("dist/ovl is missing\nhint: make build")
   const context: Context = { profile, long, say: (line) => console.error(line) }
   const { sections, failed } = await runAll(chosen, released ? besideLastRelease(context) : ({ run }) => run(context))
   const [date, host] = [new Date().toISOString().slice(0, 10), describeHost()]
@@ -158,14 +131,8 @@ async function main(): Promise<number> {
   console.log(json ? JSON.stringify({ date, host, sections, failed }, null, 2) : [...tables, caption].join("\n\n"))
   if (failed.length > 0) console.error(`bench: failed: ${failed.join(" ")}`)
   else if (options["write-docs"]) writeDocs(ROOT, sections, caption)
-  return failed.length === 0 ? 0 : 1
+  return failed.length === 0
 }
 
-main().then(
-  (status) => process.exit(status),
-  (error) => {
-    console.error(`bench: ${error instanceof Error ? error.message : error}`)
-    if (error instanceof UsageError) console.error(USAGE)
-    process.exit(error instanceof UsageError ? 2 : 1)
-  },
-)
+const help = BENCHMARKS.map(({ name, summary }) => `  ${name.padEnd(25)}${summary}`).join("\n")
+await runHarness({ name: "bench", options: OPTIONS, positionals: { placeholder: "[NAME...]", help }, run: main })

@@ -1,42 +1,33 @@
 /** Simulates large clusters and prints what they cost: `make big-cluster`. See docs/operate/big-cluster.md. */
-import { parseArgs } from "node:util"
-import { messageOf } from "../../src/base/errors.ts"
 import { type Results, resultTable, type Size } from "./results.ts"
 import { runSimulation } from "./run.ts"
+import { count, runHarness, text, type Values, wholeNumber } from "../support/harness.ts"
 
 const OPTIONS = {
-  nodes: { type: "string", default: "1000,10000" },
-  agents: { type: "string", default: "20" },
-  networks: { type: "string", default: "100" },
-  "networks-per-node": { type: "string", default: "5" },
-  endpoints: { type: "string", default: "100000" },
-  "attaches-per-second": { type: "string", default: "10" },
-} as const
-
-function readSizes(): Size[] {
-  const { values } = parseArgs({ options: OPTIONS })
-  const count = (name: keyof typeof OPTIONS, least = 1, text = values[name]): number => {
-    if (/^\d+$/.test(text) && Number(text) >= least) return Number(text)
-    throw new Error(`--${name} ${text}: a whole number of at least ${least} is required`)
-  }
-  return values.nodes.split(",").map((nodes) => ({
-    nodes: count("nodes", count("agents") + 1, nodes),
-    agents: count("agents"),
-    networks: count("networks"),
-    networksPerNode: count("networks-per-node"),
-    endpoints: count("endpoints"),
-    attachesPerSecond: count("attaches-per-second"),
-    isTimed: true,
-  }))
+  nodes: text("N,N", "client nodes of each simulation (1000,10000)"),
+  agents: count("how many of them run the whole agent", 20, 1),
+  networks: count("networks in all", 100, 1),
+  "networks-per-node": count("networks of one node", 5, 1),
+  endpoints: count("endpoints in all", 100_000, 1),
+  "attaches-per-second": count("rate of attaches", 10, 1),
 }
 
-function exit(status: number, ...lines: string[]): never {
-  console.error(`big-cluster: ${lines.join("\n")}`)
-  process.exit(status)
+async function main({ agents, networks, endpoints, ...options }: Values<typeof OPTIONS>): Promise<boolean> {
+  const sizes = (options.nodes ?? "1000,10000").split(",").map(
+    (nodes): Size => ({
+      nodes: wholeNumber(nodes, "nodes", agents + 1),
+      agents,
+      networks,
+      networksPerNode: options["networks-per-node"],
+      endpoints,
+      attachesPerSecond: options["attaches-per-second"],
+      isTimed: true,
+    }),
+  )
+  const runs = new Map<number, Results>()
+  for (const size of sizes) runs.set(size.nodes, await runSimulation(size))
+  console.log(resultTable(runs))
+  return true
 }
 
-const usage = Object.entries(OPTIONS).map(([name, option]) => `[--${name} ${option.default}]`)
-const sizes = await Promise.try(readSizes).catch((error) => exit(2, messageOf(error), `options: ${usage.join(" ")}`))
-const runs = new Map<number, Results>()
-for (const size of sizes) runs.set(size.nodes, await runSimulation(size).catch((error) => exit(1, messageOf(error))))
-console.log(resultTable(runs))
+await runHarness({ name: "big-cluster", options: OPTIONS, run: main })

@@ -37,7 +37,7 @@ async function runFaults(
   const result = await runChaos({ cluster, seed, rounds, clients: CLIENTS, consul, streams, say: log })
   expect(result.recorder.counts.ok).toBeGreaterThan(100)
   if (result.violations.length === 0) return
-  const kept = saveRun(null, { seed, result, logs: cluster.logs(), plan: logged })
+  const kept = saveRun({ seed, result, logs: cluster.logs(), plan: logged })
   throw new Error(`${result.violations.join("\n")}\n${logged.join("\n")}\nhistory and logs: ${kept}`)
 }
 

@@ -1,10 +1,11 @@
 /** Saves the history, logs, plan and violations of a run. */
-import { mkdirSync, writeFileSync } from "node:fs"
-import { join, resolve } from "node:path"
+import { join } from "node:path"
+import { ROOT } from "../support/environment.ts"
 import type { RunResult } from "./run.ts"
+import { saveFiles } from "../support/harness.ts"
 
 /** Removed by `make clean`. */
-const DIRECTORY = resolve(import.meta.dir, "../../dist/chaos")
+const DIRECTORY = join(ROOT, "dist/chaos")
 
 export interface SavedRun {
   seed: number
@@ -14,17 +15,15 @@ export interface SavedRun {
 }
 
 /** Writes to `seed-N` in `directory` or `dist/chaos`, replacing an earlier run of that seed. Returns the path. */
-export function saveRun(directory: string | null, { seed, result, logs, plan }: SavedRun): string {
-  const runDirectory = join(directory ?? DIRECTORY, `seed-${seed}`)
-  mkdirSync(runDirectory, { recursive: true })
-  const write = (name: string, text: string) => writeFileSync(join(runDirectory, name), text)
-  write("history.jsonl", result.recorder.text())
-  write("stale.jsonl", lines(result.recorder.stale))
-  write("locks.jsonl", lines(result.locks))
-  write("plan.txt", `${plan.join("\n")}\n`)
-  write("violations.txt", `${result.violations.join("\n")}\n`)
-  for (const [name, log] of logs) write(`${name}.log`, log)
-  return runDirectory
+export function saveRun({ seed, result, logs, plan }: SavedRun, directory = DIRECTORY): string {
+  const files = {
+    "history.jsonl": result.recorder.text(),
+    "stale.jsonl": lines(result.recorder.stale),
+    "locks.jsonl": lines(result.locks),
+    "plan.txt": `${plan.join("\n")}\n`,
+    "violations.txt": `${result.violations.join("\n")}\n`,
+  }
+  return saveFiles(join(directory, `seed-${seed}`), files, logs)
 }
 
 function lines(rows: readonly object[]): string {

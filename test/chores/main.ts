@@ -1,13 +1,7 @@
-/**
- * A seeded random walk through an operator's life, on real daemons and the real kernel: docs/development/chores.md.
- *
- *     bun scripts/chores.ts [--seed N] [--seeds N] [--steps N] [--program PATH] [--replay FILE] ...
- *
- * The exit status is 0 if every walk passed, 1 if one failed, 2 for a usage error.
- */
+/** `make chores`: a seeded random walk through an operator's life, on real daemons (docs/development/chores.md). */
 import { readFileSync } from "node:fs"
 import { resolve } from "node:path"
-import { parseArgs } from "node:util"
+import { messageOf } from "../../src/base/errors.ts"
 import { CHORES, simulate } from "./chore-table.ts"
 import { mayUseControlGroups } from "./control-groups.ts"
 import { planSteps } from "./plan.ts"
@@ -15,58 +9,41 @@ import { programsOf } from "./programs.ts"
 import { describeFailure, listOf, saveFailure, shorten } from "./report.ts"
 import { parseSteps, type Step } from "./step.ts"
 import { walk } from "./walk.ts"
+import {
+  count,
+  flag,
+  requireRoot,
+  runEach,
+  runHarness,
+  seed,
+  text,
+  UsageError,
+  type Values,
+} from "../support/harness.ts"
 
-const USAGE = `usage: chores.ts [options]
-  --seed N            seed of the first walk (random, printed)
-  --seeds N           number of walks, with this seed and the next ones (1)
-  --steps N           steps of each walk (100)
-  --program PATH      the program under test (dist/ovl)
-  --without A,B       leave out the steps whose command contains one of these texts
-  --replay FILE       perform this list of steps instead; - is standard input
-  --shrink-seconds N  time for shortening the list after a failure (600)
-  --plan              only print the steps
-  -v, --verbose       print each step when it has passed`
-
-interface Settings {
-  /** The steps of each walk, by its name. */
-  plans: Map<string, Step[]>
-  program: string | undefined
-  shrinkSeconds: number
-  planOnly: boolean
-  verbose: boolean
+const OPTIONS = {
+  seed: seed("seed of the first walk"),
+  seeds: count("number of walks, with this seed and the next ones", 1, 1),
+  steps: count("steps of each walk", 100, 1),
+  program: text("PATH", "the program under test (dist/ovl)"),
+  without: text("A,B", "leave out the steps whose command contains one of these texts"),
+  replay: text("FILE", "perform this list of steps instead; - is standard input"),
+  "shrink-seconds": count("time for shortening the list after a failure", 600),
+  plan: flag("only print the steps"),
+  verbose: flag("print each step when it has passed", "v"),
 }
 
-function readArguments(argv: string[]): Settings | null {
-  const text = (value: string) => ({ type: "string", default: value }) as const
-  const { values } = parseArgs({
-    args: argv,
-    options: {
-      seed: text(String(Math.floor(Math.random() * 1_000_000))),
-      seeds: text("1"),
-      steps: text("100"),
-      program: { type: "string" },
-      without: { type: "string" },
-      replay: { type: "string" },
-      "shrink-seconds": text("600"),
-      plan: { type: "boolean", default: false },
-      verbose: { type: "boolean", short: "v", default: false },
-      help: { type: "boolean", short: "h", default: false },
-    },
-  })
-  if (values.help) return null
-  const number = (name: "seed" | "seeds" | "steps" | "shrink-seconds", least: number) => {
-    if (/^\d+$/.test(values[name]) && Number(values[name]) >= least) return Number(values[name])
-    throw new Error(`--${name} requires a number from ${least}, not ${values[name]}`)
+type Settings = Values<typeof OPTIONS>
+
+/** The name and the steps of each walk. */
+function plansOf({ seed, seeds, steps, without, replay }: Settings): [string, Step[]][] {
+  try {
+    const chores = choresWithout(without?.split(",") ?? [])
+    if (replay !== undefined) return [["replay", readSteps(replay)]]
+    return Array.from({ length: seeds }, (_, at) => [`seed ${seed + at}`, planSteps(seed + at, steps, chores)])
+  } catch (error) {
+    throw new UsageError(messageOf(error))
   }
-  const chores = choresWithout(values.without?.split(",") ?? [])
-  const seeds = Array.from({ length: number("seeds", 1) }, (_, at) => number("seed", 0) + at)
-  const plans =
-    values.replay === undefined
-      ? new Map(seeds.map((seed) => [`seed ${seed}`, planSteps(seed, number("steps", 1), chores)]))
-      : new Map([["replay", readSteps(values.replay)]])
-  const program = values.program && resolve(values.program)
-  if (program !== undefined && Bun.which(program) === null) throw new Error(`--program ${program}: not an executable`)
-  return { plans, program, shrinkSeconds: number("shrink-seconds", 0), planOnly: values.plan, verbose: values.verbose }
 }
 
 function choresWithout(texts: readonly string[]) {
@@ -85,7 +62,8 @@ function readSteps(file: string): Step[] {
 }
 
 /** Whether the walk passed. */
-async function run({ program, shrinkSeconds, verbose }: Settings, name: string, plan: Step[]): Promise<boolean> {
+async function run(settings: Settings, name: string, plan: Step[]): Promise<boolean> {
+  const { program, "shrink-seconds": shrinkSeconds, verbose } = settings
   const print = (text: string) => console.log(`chores: ${name}: ${text}`)
   const seconds = (ms: number) => `${(ms / 1_000).toFixed(1)} s`
   const programs = programsOf(program)
@@ -111,38 +89,19 @@ async function run({ program, shrinkSeconds, verbose }: Settings, name: string, 
   return false
 }
 
-async function main(argv: string[]): Promise<number> {
-  let settings: Settings | null
-  try {
-    settings = readArguments(argv)
-  } catch (error) {
-    console.error(`chores: ${(error as Error).message}\n${USAGE}`)
-    return 2
+async function main(values: Settings): Promise<boolean> {
+  const plans = plansOf(values)
+  const program = values.program && resolve(values.program)
+  if (program !== undefined && Bun.which(program) === null)
+    throw new UsageError(`--program ${program}: not an executable`)
+  if (values.plan) {
+    for (const [name, plan] of plans) console.log(`# ${name}\n${listOf(plan).trimEnd()}`)
+    return true
   }
-  if (settings === null) {
-    console.log(USAGE)
-    return 0
-  }
-  if (settings.planOnly) {
-    for (const [name, plan] of settings.plans) console.log(`# ${name}\n${listOf(plan).trimEnd()}`)
-    return 0
-  }
-  if (process.getuid?.() !== 0) {
-    console.error("chores: not permitted: root is required for network namespaces\nhint: sudo make chores")
-    return 1
-  }
+  requireRoot("chores")
   if (!mayUseControlGroups())
     console.log("chores: limits are left out: control groups are read-only, or need OVL_TEST_CGROUPS=1")
-  let passed = 0
-  for (const [name, plan] of settings.plans) if (await run(settings, name, plan)) passed++
-  if (settings.plans.size > 1) console.log(`chores: ${passed} of ${settings.plans.size} walks passed`)
-  return passed === settings.plans.size ? 0 : 1
+  return runEach("chores", plans, ([name, plan]) => run({ ...values, program }, name, plan))
 }
 
-main(process.argv.slice(2)).then(
-  (status) => process.exit(status),
-  (error) => {
-    console.error(`chores: ${error instanceof Error ? error.message : error}`)
-    process.exit(1)
-  },
-)
+await runHarness({ name: "chores", options: OPTIONS, run: main })

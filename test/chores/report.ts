@@ -1,11 +1,12 @@
 /** Turns a failed walk into the shortest list of steps that repeats it, and saves that with the logs. */
-import { mkdirSync, rmSync, writeFileSync } from "node:fs"
+import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { ROOT } from "../support/environment.ts"
 import { shrink } from "./shrink.ts"
 import type { Programs } from "./site.ts"
 import type { Step } from "./step.ts"
 import { type Failure, PATIENCE_MS, walk } from "./walk.ts"
+import { saveFiles } from "../support/harness.ts"
 
 /** A replay waits this long for the failure. The result is confirmed with the full time. */
 const SHORT_PATIENCE_MS = 3_000
@@ -51,8 +52,6 @@ export async function shorten(failed: Failed, programs: Programs, seconds: numbe
 export function saveFailure(name: string, failed: Failed): string {
   const directory = join(ROOT, "dist/chores", name)
   rmSync(directory, { recursive: true, force: true })
-  mkdirSync(directory, { recursive: true })
-  writeFileSync(join(directory, "steps"), `${describeFailure(failed).replaceAll(/^/gm, "# ")}\n${listOf(failed.steps)}`)
-  for (const [host, log] of Object.entries(failed.failure.logs)) writeFileSync(join(directory, `${host}.log`), log)
-  return directory
+  const steps = `${describeFailure(failed).replaceAll(/^/gm, "# ")}\n${listOf(failed.steps)}`
+  return saveFiles(directory, { steps }, Object.entries(failed.failure.logs))
 }

@@ -1,59 +1,23 @@
 /**
  * Checks recorded histories for linearizability: docs/development/linearizability.md.
  *
- *     bun run scripts/linearize.ts [--explain] [--max-seconds N] [--max-states N] FILE...
- *
  * Prints a line for each file: its name and `linearizable`, `not` or `unknown`. The exit status is 2 if any is `unknown`,
  * otherwise 0.
  */
 import { readFileSync, statSync } from "node:fs"
 import { basename } from "node:path"
-import { parseArgs } from "node:util"
 import { type Judgement, judge } from "./judge.ts"
+import { count, flag, runHarness, UsageError, type Values } from "../support/harness.ts"
 
-const MAX_SECONDS = 120
-const MAX_STATES = 500_000
 const HISTORY_MAX_BYTES = 268_435_456
 
-const USAGE = `usage: linearize.ts [--explain] [--max-seconds N] [--max-states N] FILE...
-  --explain        show the longest valid order, and the operation that does not fit
-  --max-seconds N  time limit for a file (${MAX_SECONDS})
-  --max-states N   limit of simultaneous possibilities (${MAX_STATES})
-FILE is the log of a Jepsen register test, or a history of ovl's store as JSON lines.`
-
-interface Settings {
-  files: string[]
-  explain: boolean
-  maxSeconds: number
-  maxStates: number
+const OPTIONS = {
+  explain: flag("show the longest valid order, and the operation that does not fit"),
+  "max-seconds": count("time limit for a file", 120),
+  "max-states": count("limit of simultaneous possibilities", 500_000),
 }
 
-class UsageError extends Error {}
-
-function readArguments(argv: string[]): Settings | null {
-  try {
-    const { values, positionals } = parseArgs({
-      args: argv,
-      allowPositionals: true,
-      options: {
-        explain: { type: "boolean", default: false },
-        help: { type: "boolean", short: "h", default: false },
-        "max-seconds": { type: "string", default: String(MAX_SECONDS) },
-        "max-states": { type: "string", default: String(MAX_STATES) },
-      },
-    })
-    if (values.help) return null
-    if (positionals.length === 0) throw new UsageError("no file given")
-    const limit = (name: "max-seconds" | "max-states") => {
-      if (!/^\d+$/.test(values[name])) throw new UsageError(`--${name} requires a number, not ${values[name]}`)
-      return Number(values[name])
-    }
-    const limits = { maxSeconds: limit("max-seconds"), maxStates: limit("max-states") }
-    return { files: positionals, explain: values.explain, ...limits }
-  } catch (error) {
-    throw new UsageError((error as Error).message)
-  }
-}
+type Settings = Values<typeof OPTIONS>
 
 function judgeFile(path: string, settings: Settings): Judgement {
   let text: string
@@ -65,8 +29,8 @@ function judgeFile(path: string, settings: Settings): Judgement {
   } catch (error) {
     return { verdict: "unknown", reason: [(error as Error).message] }
   }
-  const deadline = performance.now() + settings.maxSeconds * 1000
-  const limits = { maxStates: settings.maxStates, stop: () => performance.now() >= deadline }
+  const deadline = performance.now() + settings["max-seconds"] * 1000
+  const limits = { maxStates: settings["max-states"], stop: () => performance.now() >= deadline }
   return judge(text, { limits, explain: settings.explain })
 }
 
@@ -76,16 +40,12 @@ function nameOf(path: string, all: string[]): string {
   return all.some((other) => other !== path && basename(other) === name) ? path : name
 }
 
-function main(argv: string[]): number {
-  const settings = readArguments(argv)
-  if (settings === null) {
-    console.log(USAGE)
-    return 0
-  }
+function main(settings: Settings, files: string[]): number {
+  if (files.length === 0) throw new UsageError("no file given")
   let status = 0
-  for (const path of settings.files) {
+  for (const path of files) {
     const { verdict, reason } = judgeFile(path, settings)
-    console.log(`${nameOf(path, settings.files)} ${verdict}`)
+    console.log(`${nameOf(path, files)} ${verdict}`)
     if (verdict === "unknown") {
       status = 2
       console.error(`linearize: ${path}: ${reason.join("; ")}`)
@@ -94,10 +54,5 @@ function main(argv: string[]): number {
   return status
 }
 
-try {
-  process.exitCode = main(process.argv.slice(2))
-} catch (error) {
-  if (!(error instanceof UsageError)) throw error
-  console.error(`linearize: ${error.message}\n${USAGE}`)
-  process.exitCode = 2
-}
+const help = "FILE is the log of a Jepsen register test, or a history of ovl's store as JSON lines."
+await runHarness({ name: "linearize", options: OPTIONS, positionals: { placeholder: "FILE...", help }, run: main })

@@ -2,13 +2,13 @@
  * Simulates power cuts of running servers at hundreds of moments, and checks that the disks have everything that was
  * acknowledged: docs/development/power-cuts.md.
  *
- *     bun scripts/powercut.ts [--seed N] [--images N] [--clients N] [--operations N] [--run NAME,NAME]
- *
  * The exit status is 0 if all images of `alone` and `pair` are sound, and the faults of `late` and `never` were detected.
+ * It is 2 if a run cannot be judged.
  */
-import { parseArgs } from "node:util"
+import { messageOf } from "../../src/base/errors.ts"
 import { judge, type Summary, type Verdict } from "./judge.ts"
 import { type RecordingOptions, record } from "./recording.ts"
+import { count, requireRoot, runEach, runHarness, seed, someOf, type Values } from "../support/harness.ts"
 
 type RunOptions = Pick<RecordingOptions, "servers" | "restart" | "flush"> & {
   /** At least one image must have one of these verdicts; if empty, all must be `sound` or `unborn`. */
@@ -26,31 +26,15 @@ const RUNS: Readonly<Record<string, RunOptions>> = {
 }
 const TOLERATED: readonly Verdict[] = ["sound", "unborn"]
 
-interface Settings {
-  seed: number
-  images: number
-  clients: number
-  operations: number
-  runs: string[]
+const OPTIONS = {
+  seed: seed("seed of the load and of the cuts"),
+  images: count("disk images of a run", 300),
+  clients: count("clients that write", 24),
+  operations: count("operations of each client", 90),
+  run: someOf(Object.keys(RUNS), "only these runs"),
 }
 
-function readArguments(args: string[]): Settings {
-  const text = (value: string) => ({ type: "string", default: value }) as const
-  const seed = text(String(Math.floor(Math.random() * 1_000_000)))
-  const { values } = parseArgs({
-    args,
-    options: { seed, images: text("300"), clients: text("24"), operations: text("90"), run: text("") },
-  })
-  const number = (name: "seed" | "images" | "clients" | "operations"): number => {
-    if (!/^\d+$/.test(values[name])) throw new Error(`--${name} requires a number, not ${values[name]}`)
-    return Number(values[name])
-  }
-  const runs = values.run === "" ? Object.keys(RUNS) : values.run.split(",")
-  const unknown = runs.find((name) => !(name in RUNS))
-  if (unknown !== undefined) throw new Error(`unknown run ${unknown}; known are ${Object.keys(RUNS).join(", ")}`)
-  const [images, clients, operations] = [number("images"), number("clients"), number("operations")]
-  return { seed: number("seed"), images, clients, operations, runs }
-}
+type Settings = Values<typeof OPTIONS>
 
 /** Whether the run had the expected result. */
 async function run(name: string, { seed, images, clients, operations }: Settings): Promise<boolean> {
@@ -85,19 +69,14 @@ function lossesText({ losses: { kept, dropped, torn } }: Summary): string {
   return `${kept} kept, ${dropped} dropped, ${torn} torn`
 }
 
-async function main(args: string[]): Promise<number> {
-  if (process.getuid?.() !== 0) throw new Error("not permitted: root is required for network namespaces")
-  const settings = readArguments(args)
-  let failed = 0
-  for (const name of settings.runs) if (!(await run(name, settings))) failed++
-  console.log(`powercut: ${settings.runs.length - failed} of ${settings.runs.length} runs had the expected result`)
-  return failed === 0 ? 0 : 1
+async function main(settings: Settings): Promise<boolean | number> {
+  try {
+    requireRoot("powercut")
+    return await runEach("powercut", settings.run ?? Object.keys(RUNS), (name) => run(name, settings))
+  } catch (error) {
+    console.error(`powercut: ${messageOf(error)}`)
+    return 2
+  }
 }
 
-main(process.argv.slice(2)).then(
-  (status) => process.exit(status),
-  (error: Error) => {
-    console.error(`powercut: ${error.message}`)
-    process.exit(2)
-  },
-)
+await runHarness({ name: "powercut", options: OPTIONS, run: main })

@@ -2,30 +2,21 @@
  * Simulates clusters with one bug in the core until an invariant fails: `make sim-mutants`. A mutant that is not caught shows
  * a gap in the simulation; one whose patch does not match the source must be updated.
  *
- *   bun scripts/sim-mutants.ts [--seeds N] [--jobs N] [TEXT...]      only mutants whose name contains one of the texts
- *
  * Exit status 1 unless each of them was caught.
  */
-import { parseArgs } from "node:util"
 import { inParallel } from "../support/in-parallel.ts"
 import { runWorker } from "./worker-process.ts"
 import { MUTANTS } from "./mutants.ts"
+import { count, runHarness, UsageError, type Values } from "../support/harness.ts"
 
-/** Most mutants are caught within a hundred seeds; the rarest need about a thousand. */
-const SEEDS = 20_000
-const JOBS = 2
-
-const { values: options, positionals } = parseArgs({
-  options: {
-    seeds: { type: "string", default: String(SEEDS) },
-    jobs: { type: "string", default: String(JOBS) },
-  },
-  allowPositionals: true,
-})
+const OPTIONS = {
+  // Most mutants are caught within a hundred seeds; the rarest need about a thousand.
+  seeds: count("simulations of a mutant at most", 20_000, 1),
+  jobs: count("processes at a time", 2, 1),
+}
 
 /** Prints a line of the table; returns whether the mutant was caught. */
-async function hunt(name: string): Promise<boolean> {
-  const count = Number(options.seeds)
+async function hunt(name: string, count: number): Promise<boolean> {
   let steps = 0
   let verdict = `NOT CAUGHT in ${count} simulations`
   let isCaught = false
@@ -45,11 +36,17 @@ async function hunt(name: string): Promise<boolean> {
   return isCaught
 }
 
-const wanted = MUTANTS.filter(({ name }) => positionals.length === 0 || positionals.some((text) => name.includes(text)))
-let caught = 0
-const jobs = wanted.map(({ name }) => async () => {
-  if (await hunt(name)) caught++
-})
-await inParallel(jobs, Number(options.jobs))
-console.log(`sim-mutants: ${caught} of ${wanted.length} caught`)
-process.exitCode = caught === wanted.length ? 0 : 1
+async function main({ seeds, jobs }: Values<typeof OPTIONS>, texts: string[]): Promise<boolean> {
+  const wanted = MUTANTS.filter(({ name }) => texts.length === 0 || texts.some((text) => name.includes(text)))
+  if (wanted.length === 0) throw new UsageError(`no mutant's name contains ${texts.join(" or ")}`)
+  let caught = 0
+  const hunts = wanted.map(({ name }) => async () => {
+    if (await hunt(name, seeds)) caught++
+  })
+  await inParallel(hunts, jobs)
+  console.log(`sim-mutants: ${caught} of ${wanted.length} caught`)
+  return caught === wanted.length
+}
+
+const positionals = { placeholder: "[TEXT...]", help: "With texts, only mutants whose name contains one of them." }
+await runHarness({ name: "sim-mutants", options: OPTIONS, positionals, run: main })

@@ -1,37 +1,32 @@
 /**
  * Simulates whole clusters with faults: `make sim`, or one simulation again by its seed (docs/development/simulation.md).
  *
- *   bun scripts/sim.ts [--seeds N] [--first SEED] [--seconds N] [--jobs N]
- *   bun scripts/sim.ts --seed SEED [--events N] [--off FAULT,...] [--shrink] [--lines N]
- *
  * Exit status 1 if a simulation failed, or if none met one of the situations of test/sim/coverage.ts.
  */
-import { parseArgs } from "node:util"
 import { SituationCounts } from "./coverage.ts"
 import { inParallel } from "../support/in-parallel.ts"
 import { runWorker } from "./worker-process.ts"
 import type { Failure, SimulationResult } from "./simulation.ts"
 import { FAULTS } from "./plan.ts"
 import type { WorkerTask } from "./worker.ts"
+import { count, flag, runHarness, someOf, type Values } from "../support/harness.ts"
 
-const SEEDS = 10_000
-const JOBS = 2
 const FAILURES_MAX = 5
 const REPORT_MS = 10_000
 
-const { values: options } = parseArgs({
-  options: {
-    seeds: { type: "string", default: String(SEEDS) },
-    first: { type: "string", default: "1" },
-    seconds: { type: "string", default: "0" },
-    jobs: { type: "string", default: String(JOBS) },
-    seed: { type: "string" },
-    events: { type: "string" },
-    off: { type: "string", default: "" },
-    shrink: { type: "boolean", default: false },
-    lines: { type: "string", default: "60" },
-  },
-})
+const OPTIONS = {
+  seeds: count("number of simulations", 10_000, 1),
+  first: count("seed of the first one", 1),
+  seconds: count("stop after this time; 0 for no limit", 0),
+  jobs: count("processes at a time", 2, 1),
+  lines: count("lines of the trace of a failure", 60),
+  seed: count("only the simulation of this seed", null),
+  events: count("with --seed: end the faults after so many events", null),
+  off: someOf(FAULTS, "with --seed: switch off these faults"),
+  shrink: flag("with --seed: reduce a failure to the faults and events that it needs"),
+}
+
+type Settings = Values<typeof OPTIONS>
 
 const PLAIN: WorkerTask = { first: 1, step: 1, count: 1, untilFailure: false, events: null, off: [], mutant: null }
 
@@ -57,16 +52,16 @@ async function simulateOnce(work: Partial<WorkerTask>): Promise<SimulationResult
   return found!
 }
 
-async function one(seed: number): Promise<boolean> {
-  let off = options.off.split(",").filter((name) => name !== "")
-  let events = options.events === undefined ? null : Number(options.events)
+async function one(seed: number, options: Settings): Promise<boolean> {
+  let off: string[] = options.off ?? []
+  let { events } = options
   let end = await simulateOnce({ first: seed, events, off })
   if (end.failure !== null && options.shrink) {
     ;({ end, off, events } = await shrink(end, off))
     console.log(`reduced to ${events} events, ${off.length} of ${FAULTS.length} faults switched off`)
   }
   if (end.failure === null) console.log(`seed ${seed}: ${end.steps} steps, passed`)
-  else printFailure(end, end.failure, off, Number(options.lines))
+  else printFailure(end, end.failure, off, options.lines)
   return end.failure === null
 }
 
@@ -95,13 +90,7 @@ async function shrink(
   return { end, off, events: end.failure!.events }
 }
 
-async function many(): Promise<boolean> {
-  const [first, seeds, seconds, jobs] = [options.first, options.seeds, options.seconds, options.jobs].map(Number) as [
-    number,
-    number,
-    number,
-    number,
-  ]
+async function many({ first, seeds, seconds, jobs, lines }: Settings): Promise<boolean> {
   const startedAt = performance.now()
   const tally = new SituationCounts()
   const failures: SimulationResult[] = []
@@ -130,7 +119,7 @@ async function many(): Promise<boolean> {
   await inParallel(workers, jobs)
   const elapsed = (performance.now() - startedAt) / 1_000
   for (const [situation, count] of tally.entries()) console.log(`${String(count).padStart(12)}  ${situation}`)
-  for (const end of failures) printFailure(end, end.failure!, [], Number(options.lines))
+  for (const end of failures) printFailure(end, end.failure!, [], lines)
   const missing = tally.neverMet()
   for (const situation of missing) console.log(`situation never met: ${situation}`)
   console.log(
@@ -140,5 +129,8 @@ async function many(): Promise<boolean> {
   return failures.length === 0 && missing.length === 0
 }
 
-const isWell = options.seed === undefined ? await many() : await one(Number(options.seed))
-process.exitCode = isWell ? 0 : 1
+await runHarness({
+  name: "sim",
+  options: OPTIONS,
+  run: (options) => (options.seed === null ? many(options) : one(options.seed, options)),
+})

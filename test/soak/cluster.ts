@@ -4,14 +4,13 @@ import { join } from "node:path"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 
-export interface SoakCluster {
+export interface SoakCluster extends AsyncDisposable {
   /** All nodes. Each has a workload `on-NODE` on the network `steady`. */
   nodes: TestNode[]
   servers: TestNode[]
   /** The only daemon that is restarted, because a restart hides a leak. */
   restarted: TestNode
   labHost: TestNode
-  close(): Promise<void>
 }
 
 export async function startSoakCluster(): Promise<SoakCluster> {
@@ -34,5 +33,5 @@ export async function startSoakCluster(): Promise<SoakCluster> {
   client.ovl("run -d --network steady --name restarting --restart always -- sleep 11")
   labHost.machine.run("mount -t tmpfs lib /var/lib")
   delete labHost.machine.env.OVL_DATA_DIR
-  return { nodes, servers, restarted: cluster.node("s3"), labHost, close: () => cluster.close() }
+  return { nodes, servers, restarted: cluster.node("s3"), labHost, [Symbol.asyncDispose]: () => cluster.close() }
 }

@@ -1,52 +1,21 @@
-/**
- * Runs a cluster through hours of ordinary use and checks that nothing grows: docs/development/soak.md.
- * The exit status is 0 if nothing grew and no activity failed, 1 otherwise, 2 for a usage error.
- */
-import { mkdirSync, writeFileSync } from "node:fs"
+/** `make soak`: runs a cluster through hours of ordinary use and checks that nothing grows (docs/development/soak.md). */
 import { join } from "node:path"
-import { parseArgs } from "node:util"
 import { messageOf } from "../../src/base/errors.ts"
 import { ROOT } from "../support/environment.ts"
 import { ACTIVITIES, fillHistories } from "./activities.ts"
 import { type SoakCluster, startSoakCluster } from "./cluster.ts"
 import { growthTable, verdictOf } from "./growth.ts"
 import { Sampler } from "./sampler.ts"
+import { count, runHarness, saveFiles, text, type Values } from "../support/harness.ts"
 
-const USAGE = `usage: soak.ts [options]
-  --minutes N    duration (60)
-  --round-ms N   time from one round of activities to the next; 0 for no pause (2000)
-  --warm-up N    rounds without a pause before the measured time (1800)
-  --keep DIR     where samples and logs are saved (.cache/soak)`
+const OPTIONS = {
+  minutes: count("duration", 60),
+  "round-ms": count("time from one round of activities to the next; 0 for no pause", 2_000),
+  "warm-up": count("rounds without a pause before the measured time", 1_800),
+  keep: text("DIR", "where samples and logs are saved (.cache/soak)"),
+}
 const SAMPLES = 120
 const SAMPLES_PER_PROGRESS_LINE = 10
-
-interface Settings {
-  durationMs: number
-  roundMs: number
-  warmUpRounds: number
-  keep: string
-}
-
-function readArguments(): Settings {
-  const text = (value: string) => ({ type: "string", default: value }) as const
-  try {
-    const defaults = { minutes: text("60"), "round-ms": text("2000"), "warm-up": text("1800") }
-    const { values } = parseArgs({ options: { ...defaults, keep: text(join(ROOT, ".cache/soak")) } })
-    const number = (name: keyof typeof defaults) => {
-      if (!/^\d+$/.test(values[name])) throw new Error(`--${name} requires a number, not ${values[name]}`)
-      return Number(values[name])
-    }
-    return {
-      durationMs: number("minutes") * 60_000,
-      roundMs: number("round-ms"),
-      warmUpRounds: number("warm-up"),
-      keep: values.keep,
-    }
-  } catch (error) {
-    console.error(`soak: ${messageOf(error)}\n${USAGE}`)
-    process.exit(2)
-  }
-}
 
 /** Runs the activities that are due, and returns the number of failures. */
 async function runRound(cluster: SoakCluster, round: number): Promise<number> {
@@ -64,12 +33,13 @@ async function runRound(cluster: SoakCluster, round: number): Promise<number> {
 }
 
 function save(directory: string, cluster: SoakCluster, sampler: Sampler): void {
-  mkdirSync(directory, { recursive: true })
-  writeFileSync(join(directory, "samples.json"), JSON.stringify(sampler.series))
-  for (const { name, daemon } of cluster.nodes) writeFileSync(join(directory, `${name}.log`), daemon?.stderr ?? "")
+  const logs = cluster.nodes.map(({ name, daemon }): [string, string] => [name, daemon?.stderr ?? ""])
+  saveFiles(directory, { "samples.json": JSON.stringify(sampler.series) }, logs)
 }
 
-async function soak(cluster: SoakCluster, { durationMs, roundMs, warmUpRounds, keep }: Settings): Promise<boolean> {
+async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
+  const { minutes, "round-ms": roundMs, "warm-up": warmUpRounds, keep = join(ROOT, ".cache/soak") } = options
+  await using cluster = await startSoakCluster()
   console.log("soak: filling the bounded histories first; this takes minutes")
   await fillHistories(cluster)
   let [rounds, failures] = [0, 0]
@@ -82,7 +52,7 @@ async function soak(cluster: SoakCluster, { durationMs, roundMs, warmUpRounds, k
       const pause = Bun.sleep(roundMs)
       failures += await runRound(cluster, rounds++)
       await pause
-    } while (performance.now() - start < (durationMs * sample) / SAMPLES)
+    } while (performance.now() - start < (minutes * 60_000 * sample) / SAMPLES)
     sampler.sample(rounds)
     if (sample % SAMPLES_PER_PROGRESS_LINE !== 0) continue
     console.log(`soak: minute ${Math.round((performance.now() - start) / 60_000)}, ${rounds} rounds`)
@@ -94,10 +64,4 @@ async function soak(cluster: SoakCluster, { durationMs, roundMs, warmUpRounds, k
   return failures + growing === 0
 }
 
-const settings = readArguments()
-const cluster = await startSoakCluster()
-try {
-  process.exitCode = (await soak(cluster, settings)) ? 0 : 1
-} finally {
-  await cluster.close()
-}
+await runHarness({ name: "soak", options: OPTIONS, run: soak })
