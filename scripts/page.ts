@@ -1,7 +1,7 @@
 /** Bundles the page at `/ui/`: the document, one style sheet and one script, which request nothing from elsewhere. */
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
-import type { PageFile } from "../src/ui/page-files.ts"
+import type { PageFile } from "../src/ui/routes.ts"
 import { inputsOf } from "./compile.ts"
 
 /** `constant` is the value of `OVL_PAGE`, `inputs` are the files that the bundler has read. Throws with the bundler's messages. */

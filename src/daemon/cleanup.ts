@@ -2,24 +2,29 @@
  * `ovl down`: removes everything that ovl created on this host, whether or not the daemon is running. The node remains a
  * member of the cluster: its next start withdraws vanished endpoints and restores namespaces that still exist.
  */
-import { existsSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
+import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { CATALOG_CACHE_FILE, TUNNEL_KEY_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
-import { runningDaemon } from "../agent/host/daemon-lock.ts"
-import { cleanUpFailureFile, dataDirFile, kernelStateFile, pidFile, socketPath } from "../agent/host/run-dir.ts"
+import {
+  cleanUpFailureFile,
+  dataDirFile,
+  kernelStateFile,
+  pidFile,
+  runningDaemon,
+  socketPath,
+} from "../agent/host/run-dir.ts"
 import { processesInCgroups, removeCgroups } from "../agent/workload/cgroup.ts"
 import { CommandProcesses, killAll } from "../agent/workload/command-processes.ts"
-import { SAVED_WORKLOADS_DIRECTORY } from "../agent/workload/saved-workloads.ts"
 import { deleteRecord, loadRecords } from "../agent/workload/record.ts"
+import { SAVED_WORKLOADS_DIRECTORY } from "../agent/workload/saved-workloads.ts"
 import { messageOf, OvlError } from "../base/errors.ts"
 import { STOP_GRACE_MS } from "../base/limits.ts"
-import { systemClock } from "../linux/system-clock.ts"
-import { RETIRED_STORE, retireStore } from "./retired-store.ts"
-import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import type { Kernel } from "../kernel/kernel.ts"
+import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import { kill } from "../linux/libc.ts"
 import { deleteNamespace, processesIn } from "../linux/namespaces.ts"
 import { pidAlive } from "../linux/process.ts"
+import { systemClock } from "../linux/system-clock.ts"
 import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
 
 /** Time for the daemon to exit after SIGTERM, and again after SIGKILL. */
@@ -160,4 +165,18 @@ async function hasExited(pid: number): Promise<boolean> {
     await Bun.sleep(10)
   }
   return false
+}
+
+/** Directory of the retired store; a later one replaces it. */
+const RETIRED_STORE = "store.left"
+
+/**
+ * Keeps the store of a server whose membership has ended under a name that no start uses, for inspection. Starting from
+ * it would bring back a removed voter with an outdated log. Idempotent. The caller must remove the identity afterwards.
+ */
+export function retireStore(dataDir: string): void {
+  const store = join(dataDir, "store")
+  if (!existsSync(store)) return
+  rmSync(join(dataDir, RETIRED_STORE), { recursive: true, force: true })
+  renameSync(store, join(dataDir, RETIRED_STORE))
 }

@@ -1,8 +1,9 @@
-/** The first synchronisation of a started node with the cluster, and its heartbeats from then on. */
+/** What a started node reports to the cluster: its first synchronisation, heartbeats, and cluster-wide options. */
 import type { Component } from "../agent/components.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
 import type { LocalMember } from "../agent/services.ts"
-import { messageOf, type OvlError } from "../base/errors.ts"
+import type { Clock } from "../base/clock.ts"
+import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import type { Agent } from "./assemble-agent.ts"
@@ -109,5 +110,32 @@ function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions)
     stopped = true
     orders.stop()
     cancel()
+  }
+}
+
+const RETRY_MS = 2_000
+
+/**
+ * `--secure-by-default` is a setting of the cluster: it holds whichever server leads, until a server switches it off.
+ * The start never fails: a server that failed to start could cost the quorum. Without a leader, or while a node of an
+ * older version prevents the change, it is repeated in the background.
+ */
+export function secureDefault(enabled: boolean, node: LocalMember, clock: Clock, log: Log): Component {
+  let isStopped = false
+  const attempt = async (lastCode?: string): Promise<void> => {
+    const error = isStopped ? null : await node.cluster.setSecureByDefault({ enabled }).then(() => null, asOvlError)
+    if (error === null) return
+    if (error.kind !== "unavailable" && error.code !== lastCode)
+      log.error("secure-by-default is not changed yet, will retry", { why: error.message, hint: error.hint })
+    clock.after(RETRY_MS, () => void attempt(error.code))
+  }
+  return {
+    start: () =>
+      !enabled && node.role === "client"
+        ? log.warn("--no-secure-by-default has no effect on a client", { hint: "start a server with this option" })
+        : attempt(),
+    close: () => {
+      isStopped = true
+    },
   }
 }

@@ -1,16 +1,18 @@
 /** The first step of the start, which needs no cluster: the run directory, signals, ports and the kernel. */
-import { acquireDaemonLock } from "../agent/host/daemon-lock.ts"
+import { fstatSync } from "node:fs"
+import { createServer } from "node:net"
 import { ensurePrivateDir, loadIdentity } from "../agent/host/identity.ts"
-import { kernelStateFile, prepareRunDir, recordDataDir } from "../agent/host/run-dir.ts"
+import { acquireDaemonLock, kernelStateFile, prepareRunDir, recordDataDir } from "../agent/host/run-dir.ts"
 import { parseHttpAddress } from "../api/http-address.ts"
+import { AssertionError } from "../base/assert.ts"
+import { OvlError } from "../base/errors.ts"
+import type { Log } from "../base/log.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import { networkFileSystem } from "../linux/mounts.ts"
 import { raiseOpenFilesLimit, requireCapabilities } from "../linux/process.ts"
 import { systemClock } from "../linux/system-clock.ts"
-import { parseAddress } from "../transport/address.ts"
+import { formatAddress, parseAddress } from "../transport/address.ts"
 import { openAuditOutputs } from "./audit/audit.ts"
-import { checkListenAddresses } from "./check-listen-addresses.ts"
-import { handleStopSignals, handleUncaughtErrors } from "./process-events.ts"
 import { requireEmptyDataDir } from "./restore/restore-backup.ts"
 import type { DaemonOptions, Startup } from "./startup.ts"
 
@@ -52,4 +54,87 @@ export function warnAboutHost({ dataDir, log }: DaemonOptions, { openFiles }: Ho
   const type = networkFileSystem(dataDir)
   if (type !== null)
     log.warn("the data directory is on a network file system, where the store may be damaged", { dataDir, type })
+}
+
+/** An address to listen on, and the option that sets it. */
+export interface ListenAddress {
+  option: "--bind" | "--http"
+  host: string
+  port: number
+}
+
+/**
+ * Checks that the daemon's ports are free before anything is created: a start that fails because of a port must leave
+ * neither a new cluster nor a new member behind. Errors: port_in_use (conflict), address_not_local (invalid),
+ * port_unusable.
+ */
+async function checkListenAddresses(wanted: readonly ListenAddress[]): Promise<void> {
+  for (const each of wanted) await checkPort(each)
+}
+
+async function checkPort({ option, host, port }: ListenAddress): Promise<void> {
+  const server = createServer()
+  try {
+    await new Promise<void>((resolve, reject) => {
+      server.once("error", reject)
+      server.listen({ host, port, exclusive: true }, resolve)
+    })
+  } catch (cause) {
+    throw refusal(option, formatAddress({ host, port }), cause)
+  }
+  await new Promise<void>((resolve) => server.close(() => resolve()))
+}
+
+function refusal(option: ListenAddress["option"], address: string, cause: unknown): OvlError {
+  const { code, message } = cause as NodeJS.ErrnoException
+  if (code === "EADDRINUSE")
+    return new OvlError("port_in_use", `cannot listen on ${address}: the port is in use`, {
+      kind: "conflict",
+      hint: `stop the program that uses it, or choose another port with ${option} ADDR:PORT`,
+      cause,
+    })
+  if (code === "EADDRNOTAVAIL")
+    return new OvlError("address_not_local", `cannot listen on ${address}: this host has no such address`, {
+      kind: "invalid",
+      hint: `use an address of this host with ${option} ADDR:PORT`,
+      cause,
+    })
+  return new OvlError("port_unusable", `cannot listen on ${address}: ${message}`, {
+    hint: `choose another with ${option} ADDR:PORT`,
+    cause,
+  })
+}
+
+/** EX_SOFTWARE of sysexits(3): a service manager restarts the daemon. */
+const INTERNAL_ERROR_STATUS = 70
+const STDERR = 2
+
+/** Like `handleUncaughtErrors`, returns the function that removes its handlers. */
+function handleStopSignals(stop: () => void): () => void {
+  const signals = ["SIGTERM", "SIGINT"] as const
+  for (const signal of signals) process.on(signal, stop)
+  // Rotation scripts send SIGHUP. systemd counts an end by it as clean, and would not restart the service.
+  const ignore = () => {}
+  const mayBeTerminal = fstatSync(STDERR).isCharacterDevice()
+  if (!mayBeTerminal) process.on("SIGHUP", ignore)
+  return () => {
+    process.off("SIGHUP", ignore)
+    for (const signal of signals) process.off(signal, stop)
+  }
+}
+
+/**
+ * Logs uncaught errors. The daemon continues, so that an error in one request does not end the others; only a failed
+ * assertion stops it, because its state may be wrong. The data plane works without the daemon.
+ */
+function handleUncaughtErrors(log: Log, stop: (status: number) => void): () => void {
+  const handle = (thrown: unknown) => {
+    log.error("internal error", { why: thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown) })
+    if (thrown instanceof AssertionError) stop(INTERNAL_ERROR_STATUS)
+  }
+  const kinds = ["uncaughtException", "unhandledRejection"] as const
+  for (const kind of kinds) process.on(kind, handle)
+  return () => {
+    for (const kind of kinds) process.off(kind, handle)
+  }
 }

@@ -1,7 +1,6 @@
 /** Facts about the host and its daemon that several checks need. Each is read once. */
-import { runningDaemon } from "../agent/host/daemon-lock.ts"
+import { kernelStateFile, runningDaemon } from "../agent/host/run-dir.ts"
 import { type Identity, loadIdentity } from "../agent/host/identity.ts"
-import { kernelStateFile } from "../agent/host/run-dir.ts"
 import { chooseVtep, deviceWithAddress } from "../agent/underlay/choose-vtep.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { Logins } from "./logins.ts"
+import { Logins } from "./routes.ts"
 
 test("a code works once, and for ten minutes", () => {
   let now = 0

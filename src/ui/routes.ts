@@ -1,14 +1,27 @@
-/** The routes of the page: its files, the login, and a stream that reports changes of the catalog. */
+/** The routes of the page: its files, the login, what it shows of any node, and a stream of the catalog's changes. */
 import * as z from "zod"
+import type { NodeQueries } from "../agent/queries/node-queries.ts"
 import type { LocalMember } from "../agent/services.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
+import { findNetwork, findNode } from "../api/routes/find.ts"
+import { OvlError } from "../base/errors.ts"
+import { QUERIES, QUERY_NODES_MAX } from "../model/diagnostics/node-queries.ts"
 import { formatAddress } from "../transport/address.ts"
-import type { NodeQueries } from "../agent/queries/node-queries.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
-import { nodeRoutes } from "./node-routes.ts"
-import { Logins } from "./logins.ts"
-import { PAGE_FILES, type PageFile } from "./page-files.ts"
+
+/** The files of the page. `scripts/page.ts` bundles them, and the build puts them into the executable as a constant. */
+declare const OVL_PAGE: string | undefined
+
+export interface PageFile {
+  /** Below `/ui/`; empty for the document itself. */
+  name: string
+  type: string
+  text: string
+}
+
+/** Empty when ovl runs from source. */
+const PAGE_FILES: readonly PageFile[] = typeof OVL_PAGE === "string" ? (JSON.parse(OVL_PAGE) as PageFile[]) : []
 
 /** Validity of the token that a login creates. */
 const SESSION_TTL_MS = 12 * 3_600_000
@@ -147,4 +160,71 @@ function changes(node: Pick<LocalMember, "catalog">, signal: AbortSignal): Reada
     },
     new CountQueuingStrategy({ highWaterMark: CHANGES_QUEUE_MAX }),
   )
+}
+
+/** A node that has just failed delays the others by this time. */
+const ACTIVITY_TIMEOUT_MS = 1_000
+
+/**
+ * What the page shows of any node: traffic, events, problems and kernel rows. Nodes are asked only while a page is
+ * open. Each node's part of an answer is `{answer}` or `{failure}`.
+ */
+function nodeRoutes(queries: Pick<NodeQueries, "ask">): Route[] {
+  return [
+    route({
+      method: "POST",
+      path: "/ui/activity",
+      summary: "Traffic, events and problems of nodes, by id",
+      requirement: "read",
+      body: QUERIES.activity.params.refine((nodes) => Object.keys(nodes).length <= QUERY_NODES_MAX, {
+        error: `at most ${QUERY_NODES_MAX} nodes`,
+      }),
+      answer: { status: 200 },
+      handle: async ({ body }) =>
+        Object.fromEntries(await queries.ask(Object.keys(body), "activity", body, ACTIVITY_TIMEOUT_MS)),
+    }),
+    route({
+      method: "GET",
+      path: "/ui/kernel/:node/:network",
+      summary: "The kernel objects of a network on a node",
+      requirement: "read",
+      answer: { status: 200 },
+      async handle({ node, params }) {
+        const { id } = findNode(node, params.node!)
+        return (await queries.ask([id], "kernel", findNetwork(node, params.network!).id)).get(id)
+      },
+    }),
+  ]
+}
+
+const LOGIN_TTL_MS = 600_000
+/** Unused codes; beyond it the oldest one is dropped. */
+const LOGINS_MAX = 64
+const CODE_BYTES = 32
+
+/** One-time login codes, which `ovl ui` prints. They are kept in memory: a restart of the daemon invalidates them. */
+export class Logins {
+  /** Expiry by code, oldest first. */
+  readonly #codes = new Map<string, number>()
+
+  constructor(private readonly now: () => number) {}
+
+  create(): { code: string; expires: string } {
+    const code = Buffer.from(crypto.getRandomValues(new Uint8Array(CODE_BYTES))).toString("base64url")
+    const expires = this.now() + LOGIN_TTL_MS
+    this.#codes.set(code, expires)
+    if (this.#codes.size > LOGINS_MAX) this.#codes.delete(this.#codes.keys().next().value!)
+    return { code, expires: new Date(expires).toISOString() }
+  }
+
+  /** Accepts a code once. Errors: login_refused (forbidden). */
+  use(code: string): void {
+    const expires = this.#codes.get(code)
+    this.#codes.delete(code)
+    if (expires !== undefined && expires > this.now()) return
+    throw new OvlError("login_refused", "login refused: the code is unknown, used or expired", {
+      kind: "forbidden",
+      hint: "`ovl ui` prints a new address",
+    })
+  }
 }

@@ -2,8 +2,7 @@
  * Calls a plugin as Docker's engine does, in the order and with the fields of its versions (libnetwork's network.go,
  * endpoint.go, sandbox.go and drivers/remote), and holds the answers to the engine's own rules.
  */
-import type { PluginCalls } from "../../src/plugins/docker/plugin-socket.ts"
-import { answer } from "../../src/plugins/docker/plugin-socket.ts"
+import { answer, type PluginCalls } from "../../src/plugins/docker/plugin-socket.ts"
 import { silentLog } from "../../src/base/log.ts"
 
 export const ENGINES = ["20.10", "23", "24", "25", "26", "27", "28", "29"] as const

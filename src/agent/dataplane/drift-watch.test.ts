@@ -11,8 +11,7 @@ import { type Operation, renderPlan } from "../../model/operation.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { DataPlane } from "./dataplane.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { EventBus } from "../events/event-bus.ts"
-import { emitRepairEvents } from "../events/repair-events.ts"
+import { emitRepairEvents, EventBus } from "../events/event-bus.ts"
 import { DriftWatch } from "./drift-watch.ts"
 
 /** Longest time until a repair. */

@@ -1,9 +1,12 @@
-/** Events of this node, for `/api/v1/events` and the log. */
+/** Events of this node, for `/api/v1/events` and the log, and those that catalog changes and repairs cause. */
 import type { Clock } from "../../base/clock.ts"
+import type { EventType } from "../../base/event-types.ts"
 import { EVENT_HISTORY_MAX_EVENTS } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
-import type { EventType } from "../../base/event-types.ts"
+import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EventView } from "../../model/event.ts"
+import { pluralOf, resourceOf } from "../../model/resources.ts"
+import type { Repair } from "../dataplane/repair-tracker.ts"
 
 export class EventBus {
   readonly #listeners = new Set<(event: EventView) => void>()
@@ -43,4 +46,43 @@ export class EventBus {
     this.#listeners.add(onEvent)
     return () => this.#listeners.delete(onEvent)
   }
+}
+
+/** Emits nothing for a snapshot, which repeats known facts. */
+export function emitCatalogEvents(batch: ChangeBatch, catalog: Catalog, events: EventBus): void {
+  if (batch.snapshot) return
+  for (const change of batch.changes) emitChange(change, catalog, events)
+}
+
+function emitChange({ type, id, value }: Change, catalog: Catalog, events: EventBus): void {
+  if (type !== "alive") {
+    const event = resourceOf(pluralOf(type)!).event?.(id, value)
+    if (event) events.emit(event.type, event.message, event.fields)
+    return
+  }
+  const node = catalog.nodes.get(id)
+  // A node that has left is not a failed one.
+  if (node?.state !== "member") return
+  if (value) events.emit("node_alive", `node ${node.name} is alive`, { node: node.name })
+  else events.emit("node_failed", `node ${node.name} does not respond`, { node: node.name })
+}
+
+/** Events of one repair; the last one gives the number of further objects. */
+const REPAIR_EVENTS_MAX = 20
+
+/**
+ * Events for repairs: one for each object, with what was expected and what was found. Emits at most REPAIR_EVENTS_MAX
+ * events, and one with the number of further objects.
+ */
+export function emitRepairEvents({ findings, plan }: Repair, events: EventBus): void {
+  for (const { object, expected, found } of findings.slice(0, REPAIR_EVENTS_MAX))
+    events.emit("repaired", `repaired ${object}: expected ${expected}, found ${found}`, { object, expected, found })
+  const count = findings.length
+  if (count <= REPAIR_EVENTS_MAX) return
+  const more = `${count - REPAIR_EVENTS_MAX}`
+  events.emit("repaired", `repaired ${more} more kernel objects`, { more, plan: firstLines(plan) })
+}
+
+function firstLines(plan: string): string {
+  return plan.trim().split("\n").slice(0, REPAIR_EVENTS_MAX).join("; ")
 }

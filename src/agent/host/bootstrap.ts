@@ -21,7 +21,7 @@ import { fingerprint } from "../../transport/tls/certificates.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { requestJoin } from "../../transport/tls/request-join.ts"
 import { type Identity, loadIdentity, saveIdentity } from "./identity.ts"
-import { localAddresses } from "../underlay/local-addresses.ts"
+import { localAddresses } from "./host-facts.ts"
 
 export interface BootstrapOptions {
   mode: "serve" | "join"

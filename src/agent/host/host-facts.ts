@@ -1,8 +1,9 @@
-/** The host's name and boot id. */
+/** The host's name, boot id and addresses. */
 import { readFileSync } from "node:fs"
-import { hostname } from "node:os"
+import { hostname, networkInterfaces } from "node:os"
 import { OvlError } from "../../base/errors.ts"
 import { NAME_PATTERN } from "../../model/names.ts"
+import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/nat.ts"
 
 /** Changes with each boot of the kernel; kernel objects of an earlier boot are gone. */
 export function bootId(): string {
@@ -21,4 +22,11 @@ export function defaultNodeName(): string {
       hint: "set one with --name",
     },
   )
+}
+
+/** This host's IPv4 addresses, to detect NAT; null if there are too many to send. */
+export function localAddresses(): string[] | null {
+  const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? [])
+  const addresses = all.filter(({ family }) => family === "IPv4").map(({ address }) => address)
+  return addresses.length > LOCAL_ADDRESSES_MAX ? null : addresses
 }

@@ -8,6 +8,7 @@ import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { parseJsonOrNull } from "../../base/json.ts"
 import { roleSchema } from "../../model/node.ts"
+import type { ClusterIdentity, NodeCredentials } from "../../transport/peer.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
 
 const IDENTITY_FILE = "node.json"
@@ -95,4 +96,19 @@ export function dataDirError(dir: string, cause: unknown): OvlError {
     hint: "use a directory that root can write to, or choose another with --data-dir or --run-dir",
     cause,
   })
+}
+
+/** Credentials and cluster identity for connections to other nodes. */
+export function credentialsOf({ certPem, keyPem, caPem }: Identity): NodeCredentials {
+  return { cert: certPem, key: keyPem, ca: caPem }
+}
+
+/** Reads the recovery epoch at each use, because a recovery may increment it while the daemon is running. */
+export function clusterIdentity(identity: Identity): ClusterIdentity {
+  return {
+    clusterId: identity.clusterId,
+    get recoveryEpoch() {
+      return identity.recoveryEpoch
+    },
+  }
 }

@@ -1,7 +1,9 @@
 /** The run directory: socket, lock, workloads and the host's saved state. It does not survive a reboot. */
-import { chmodSync, chownSync, mkdirSync, readFileSync, rmSync } from "node:fs"
+import { chmodSync, chownSync, ftruncateSync, mkdirSync, readFileSync, rmSync, writeSync } from "node:fs"
 import { join, resolve } from "node:path"
+import { OvlError } from "../../base/errors.ts"
 import { groupId } from "../../linux/group-id.ts"
+import { close, O_CLOEXEC, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
 import { ensurePrivateDir } from "./identity.ts"
 
@@ -51,4 +53,56 @@ export function prepareRunDir(runDir: string): void {
     chmodSync(runDir, 0o710)
   }
   mkdirSync(join(runDir, "workloads"), { recursive: true, mode: 0o700 })
+}
+
+/**
+ * The lock on `<run-dir>/ovl.pid` allows one daemon per run directory. The kernel releases it when the process ends.
+ * The pid in the file is for `ovl down` and for people.
+ */
+export interface DaemonLock {
+  release(): void
+}
+
+/** Throws `daemon_running` (conflict) with the pid of the other daemon. */
+export function acquireDaemonLock(runDir: string): DaemonLock {
+  const fd = open(pidFile(runDir), O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+  if (!tryLock(fd)) {
+    close(fd)
+    const pid = readPid(runDir)
+    throw new OvlError(
+      "daemon_running",
+      `cannot start: a daemon${pid ? ` (pid ${pid})` : ""} already runs on ${runDir}`,
+      {
+        kind: "conflict",
+        hint: "a second daemon on this machine needs its own --run-dir, --data-dir and network namespace",
+      },
+    )
+  }
+  ftruncateSync(fd, 0)
+  writeSync(fd, `${process.pid}\n`)
+  return { release: () => close(fd) }
+}
+
+/** Pid of the running daemon, or null. */
+export function runningDaemon(runDir: string): number | null {
+  let fd: number
+  try {
+    fd = open(pidFile(runDir), O_RDWR | O_CLOEXEC)
+  } catch {
+    return null
+  }
+  try {
+    return tryLock(fd) ? null : readPid(runDir)
+  } finally {
+    close(fd)
+  }
+}
+
+function readPid(runDir: string): number | null {
+  try {
+    const pid = Number(readFileSync(pidFile(runDir), "utf8").trim())
+    return Number.isInteger(pid) && pid > 0 ? pid : null
+  } catch {
+    return null
+  }
 }

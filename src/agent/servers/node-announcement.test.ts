@@ -4,8 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import { systemRandom } from "../../linux/system-clock.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import type { Identity } from "../host/identity.ts"
-import { NodeAnnouncement } from "./node-announcement.ts"
-import { requireOnlyInstance } from "./require-only-instance.ts"
+import { NodeAnnouncement, requireOnlyInstance } from "./node-announcement.ts"
 
 const OWN = "a".repeat(64)
 const ORDERS = { probes: [], pings: [], captures: [], queries: [] }

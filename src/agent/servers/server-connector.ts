@@ -6,12 +6,14 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { formatAddress, parseAddress } from "../../transport/address.ts"
 import type { ClusterIdentity, ConnectOptions, NodeCredentials, PeerConnection } from "../../transport/peer.ts"
 import { connectTls } from "../../transport/tls/connect-tls.ts"
 
 /** The next server is tried in parallel when a connection takes longer than this. */
 const CONNECT_STAGGER_MS = 250
-export const CONNECT_TIMEOUT_MS = 2_000
+const CONNECT_TIMEOUT_MS = 2_000
 /** Servers tried in one round. */
 const SERVERS_PER_ROUND_MAX = 32
 /** Shortest time between two switches away from a server that has no leader. */
@@ -232,4 +234,31 @@ export class ServerConnector {
       hint: `tried ${this.#options.servers().join(", ") || "none"}; check that a server runs and that its port is reachable; if its address has changed: ovl join ADDR`,
     })
   }
+}
+
+/** `ADDR:PORT` of every member server, sorted. */
+function serverAddresses(catalog: Pick<Catalog, "nodes">): string[] {
+  const servers = [...catalog.nodes.values()].filter((node) => node.role === "server" && node.state === "member")
+  return servers.flatMap((node) => (node.peerAddress === null ? [] : [node.peerAddress])).sort()
+}
+
+/** The same at the public addresses that servers have. */
+function publicAddresses(catalog: Pick<Catalog, "nodes">): string[] {
+  return [...catalog.nodes.values()].flatMap(({ state, peerAddress, publicAddress: host }) =>
+    state === "member" && peerAddress && host ? [formatAddress({ ...parseAddress(peerAddress), host })] : [],
+  )
+}
+
+/**
+ * Addresses of the cluster's servers. They come from the nodes' records and are saved in `node.json`, so that a client
+ * finds its cluster again as long as one server has kept its address. The list that replaces `known`, or null if
+ * nothing has changed. An empty catalog changes nothing.
+ */
+export function newServerAddresses(
+  catalog: Pick<Catalog, "nodes">,
+  known: readonly string[],
+  isBehindNat = false,
+): string[] | null {
+  const current = [...serverAddresses(catalog), ...(isBehindNat ? publicAddresses(catalog) : [])].sort()
+  return current.length === 0 || current.join() === [...known].sort().join() ? null : current
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import { overlapProblems } from "./overlapping-networks.ts"
+import { overlapProblems } from "./catalog-problems.ts"
 
 const SUBNETS: Record<string, string[]> = {
   red: ["10.65.10.0/24"],

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { HostFacts } from "../../model/observed.ts"
-import { VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./limits.ts"
+import { VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
 import { silentLog } from "../../base/log.ts"
 import { VtepMonitor } from "./vtep-monitor.ts"
 

@@ -5,11 +5,10 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { HostFacts } from "../../model/observed.ts"
-import { VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./limits.ts"
+import { deviceWithAddress, replacementAddress, VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Problem } from "../../model/node.ts"
-import { deviceWithAddress, replacementAddress } from "./choose-vtep.ts"
 
 export interface VtepMonitorOptions {
   kernel: Pick<Kernel, "hostFacts">

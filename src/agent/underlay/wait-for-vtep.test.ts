@@ -1,11 +1,9 @@
 import { beforeEach, expect, test } from "bun:test"
 import { asOvlError } from "../../base/errors.ts"
 import type { HostFacts } from "../../model/observed.ts"
-import { VTEP_NEW_WAIT_MS } from "./wait-for-vtep.ts"
-import { VTEP_RETRY_MS } from "./limits.ts"
+import { VTEP_NEW_WAIT_MS, VTEP_RETRY_MS, waitForVtep } from "./choose-vtep.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { waitForVtep } from "./wait-for-vtep.ts"
 
 const ADDRESS = "192.168.1.51"
 let clock: ManualClock

@@ -57,7 +57,7 @@ async function workloadsToRestore(dataDir: string): Promise<string[]> {
 
 /** The daemon and the workloads on this run directory, whether or not the daemon runs. Changes nothing. */
 async function objectsOfNode(runDir: string): Promise<string[]> {
-  const { runningDaemon } = await import("../../agent/host/daemon-lock.ts")
+  const { runningDaemon } = await import("../../agent/host/run-dir.ts")
   const pid = runningDaemon(runDir)
   const workloads = subdirectories(join(runDir, "workloads")).map((name) => `workload ${name}`)
   return [...(pid === null ? [] : [`daemon ${pid}`]), ...workloads]

@@ -120,7 +120,7 @@ async function installRequest(context: InstallContext): Promise<InstallOptions> 
   const { ownProgram, resumes } = await import("../service/own-program.ts")
   const { isPackageInstalled, PACKAGED_PROGRAM } = await import("../service/debian-package.ts")
   const { systemdOf } = await import("../service/systemd.ts")
-  const { runningDaemon } = await import("../../agent/host/daemon-lock.ts")
+  const { runningDaemon } = await import("../../agent/host/run-dir.ts")
   const [dataDir, runDir] = [resolve(io.cwd(), options["data-dir"]), resolve(io.cwd(), settings.runDir)]
   const before = readManifest(root)
   const isNode = root === "" && resumes(dataDir)

@@ -1,8 +1,7 @@
 /** The daemon answers a leave before it cleans up, because it must not handle a request afterwards. */
 import { existsSync } from "node:fs"
 import { readTextIfExists } from "../../agent/host/atomic-files.ts"
-import { runningDaemon } from "../../agent/host/daemon-lock.ts"
-import { cleanUpFailureFile, pidFile } from "../../agent/host/run-dir.ts"
+import { cleanUpFailureFile, pidFile, runningDaemon } from "../../agent/host/run-dir.ts"
 import { OvlError } from "../../base/errors.ts"
 import { pidAlive } from "../../linux/process.ts"
 

@@ -2,8 +2,7 @@ import { afterAll, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { acquireDaemonLock } from "../../agent/host/daemon-lock.ts"
-import { cleanUpFailureFile, pidFile, recordDataDir } from "../../agent/host/run-dir.ts"
+import { acquireDaemonLock, cleanUpFailureFile, pidFile, recordDataDir } from "../../agent/host/run-dir.ts"
 import { ovl } from "../testing.ts"
 
 const dir = mkdtempSync(join(tmpdir(), "ovl-chosen-"))

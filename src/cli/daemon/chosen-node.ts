@@ -1,8 +1,7 @@
 /** Finds the run directory of the node that `--socket` names, for commands that work on the node's files. */
 import { readdirSync, readlinkSync, type Stats, statSync } from "node:fs"
 import { basename, dirname, resolve } from "node:path"
-import { runningDaemon } from "../../agent/host/daemon-lock.ts"
-import { pidFile, recordedDataDir, socketPath } from "../../agent/host/run-dir.ts"
+import { pidFile, recordedDataDir, runningDaemon, socketPath } from "../../agent/host/run-dir.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Context } from "../context.ts"
 import type { Origin } from "../option.ts"

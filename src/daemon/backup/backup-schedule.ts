@@ -3,8 +3,10 @@
  * the others skip a time for which the file exists: with a shared directory there is one for each time.
  */
 import { mkdir } from "node:fs/promises"
+import { resolve } from "node:path"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
+import { selfCommand } from "../../linux/self-command.ts"
 import type { Problem } from "../../model/node.ts"
 import { BackupFiles } from "./backup-files.ts"
 
@@ -120,5 +122,39 @@ export class BackupScheduler {
     // The clock may have been set back meanwhile.
     const untilNext = Math.min(everyMs, Math.max(0, planned + everyMs - clock.now()))
     this.#schedule(this.#failure === null ? untilNext : Math.min(untilNext, RETRY_MS))
+  }
+}
+
+/** A process that hangs must not prevent all later backups. */
+const SAVE_TIMEOUT_MS = 3_600_000
+
+/**
+ * Runs `ovl backup save` in a process of its own: deriving a key from a passphrase takes a second of processor time,
+ * and 256 MB, during which this server could not answer the others. Rejects with the command's error message.
+ */
+export async function saveInChild(path: string, seal: string[], socket: string): Promise<void> {
+  const args = ["backup", "save", resolve(path), "--json", "--socket", resolve(socket), ...seal]
+  // Settings for manual backups, such as another passphrase file, must not apply.
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("OVL_")))
+  const child = Bun.spawn(selfCommand(args), {
+    cwd: "/",
+    env: { ...env, OVL_CONFIG: "/dev/null" },
+    timeout: SAVE_TIMEOUT_MS,
+    killSignal: "SIGKILL",
+    stdin: "ignore",
+    stdout: "ignore",
+    stderr: "pipe",
+  })
+  const stderr = await new Response(child.stderr).text()
+  if ((await child.exited) === 0) return
+  throw new Error(messageIn(stderr) || `the process ended with ${child.signalCode ?? `status ${child.exitCode}`}`)
+}
+
+/** With `--json`, an error is an object too. */
+function messageIn(stderr: string): string {
+  try {
+    return (JSON.parse(stderr) as { error: { message: string } }).error.message
+  } catch {
+    return stderr.trim().split("\n").at(-1) ?? ""
   }
 }

@@ -11,7 +11,7 @@ import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { FakeReplication } from "../../cluster/servers/replication-fake.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import { finishRecovery, recoverAlone } from "./recover.ts"
-import { retireStore } from "../retired-store.ts"
+import { retireStore } from "../cleanup.ts"
 
 const SELF = "a".repeat(64)
 

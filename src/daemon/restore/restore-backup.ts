@@ -6,18 +6,19 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { SECURE_CONTAINERS_FILE } from "../../agent/host/atomic-files.ts"
-import { type BackupInfo, BACKUP_SCOPE, inspectContents } from "../../backup/contents.ts"
+import { BACKUP_SCOPE, type BackupInfo, inspectContents } from "../../backup/contents.ts"
 import type { Secret } from "../../backup/keys.ts"
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Random } from "../../base/random.ts"
 import { KV_PREFIX } from "../../model/keys.ts"
+import { foldName } from "../../model/names.ts"
+import type { NodeRecord } from "../../model/node.ts"
 import { openEmbeddedStore } from "../../store/open.ts"
 import { withHigherRevision } from "../../store/snapshot/header.ts"
 import type { Store } from "../../store/store.ts"
-import { chooseServer } from "./choose-server.ts"
-import { requireNoServerRuns } from "./running-servers.ts"
+import { parseAddress } from "../../transport/address.ts"
 import { type AdjustOptions, adjustRestoredCluster } from "./restored-cluster.ts"
 
 /** The store while it is built. It exists until the node has its identity. */
@@ -116,4 +117,73 @@ async function importContent(
   await store.transact({ operations: [{ op: "put", key, value: new Uint8Array() }] })
   const ahead = REVISIONS_AHEAD_MIN + Math.max(0, Math.floor(now - info.time))
   await store.importSnapshot(withHigherRevision(content, ahead), BACKUP_SCOPE)
+}
+
+export interface ServerChoice {
+  /** Requested with `--name`; null: none. */
+  name: string | null
+  /** The host's name. */
+  defaultName: string
+  address: string
+}
+
+/**
+ * Chooses which server of a backup this node continues as. The server with the requested name, else with this host's
+ * address or name, else the first by name. Errors: `node_not_found` where the backup has no server with the requested
+ * name.
+ */
+function chooseServer(servers: readonly NodeRecord[], { name, defaultName, address }: ServerChoice): NodeRecord {
+  const sorted = [...servers].sort((a, b) => (a.name < b.name ? -1 : 1))
+  const named = (wanted: string) => sorted.find((server) => foldName(server.name) === foldName(wanted))
+  if (name === null) return sorted.find((server) => server.address === address) ?? named(defaultName) ?? sorted[0]!
+  const found = named(name)
+  if (found) return found
+  throw new OvlError("node_not_found", `cannot restore as ${name}: the backup has no server of that name`, {
+    kind: "not_found",
+    hint: `leave out --name, or use one of: ${sorted.map((server) => server.name).join(", ")}`,
+  })
+}
+
+const CONNECT_TIMEOUT_MS = 1_000
+
+/**
+ * Refuses a restore while a server of the cluster runs: clients could follow either of the two clusters. Errors:
+ * `cluster_running` (conflict).
+ */
+async function requireNoServerRuns(
+  servers: readonly NodeRecord[],
+  { address, clock }: { address: string; clock: Clock },
+): Promise<void> {
+  // Nothing of ours listens at this host's own address yet.
+  const others = servers.filter((server) => server.peerAddress !== null && server.address !== address)
+  const answers = await Promise.all(others.map((server) => accepts(server.peerAddress!, clock)))
+  const running = others.find((_, index) => answers[index])
+  if (!running) return
+  throw new OvlError(
+    "cluster_running",
+    `cannot restore: server ${running.name} of this cluster answers at ${running.peerAddress}`,
+    {
+      kind: "conflict",
+      hint: `continue with it: \`ovl raft recover\` there, then join this host; or stop its daemon first`,
+    },
+  )
+}
+
+async function accepts(peerAddress: string, clock: Clock): Promise<boolean> {
+  const { host: hostname, port } = parseAddress(peerAddress)
+  const { promise, resolve } = Promise.withResolvers<boolean>()
+  const cancel = clock.after(CONNECT_TIMEOUT_MS, () => resolve(false))
+  Bun.connect({
+    hostname,
+    port,
+    socket: {
+      open: (socket) => {
+        resolve(true)
+        socket.terminate()
+      },
+      data: () => {},
+      connectError: () => resolve(false),
+    },
+  }).catch(() => resolve(false))
+  return promise.finally(cancel)
 }

@@ -1,5 +1,5 @@
 /** Listener for other nodes: Raft messages, calls of the store and of the cluster, and HTTP requests forwarded by clients. */
-import type { Identity } from "../../agent/host/identity.ts"
+import { clusterIdentity, credentialsOf, type Identity } from "../../agent/host/identity.ts"
 import {
   type AnswerForwardedRequest,
   FORWARD_METHOD,
@@ -18,7 +18,6 @@ import { type RaftInbound, withRaft } from "../../transport/raft/raft-transport.
 import { serverStarting } from "../../transport/session/session-errors.ts"
 import { listenTls } from "../../transport/tls/listen-tls.ts"
 import { auditPeerCalls } from "../audit/audit.ts"
-import { clusterIdentity, credentialsOf } from "../credentials.ts"
 
 /** Handlers of the listener. A starting server has only `raft`, by which it receives the store; the others follow. */
 export interface PeerHandlers {

@@ -3,24 +3,24 @@
  * the node records in the store. A server that has just joined has no records yet: it asks a known server, until the
  * leader has sent it the store.
  */
-import type { Identity } from "../../agent/host/identity.ts"
+import { clusterIdentity, credentialsOf, type Identity } from "../../agent/host/identity.ts"
 import { ServerConnector } from "../../agent/servers/server-connector.ts"
-import { messageOf } from "../../base/errors.ts"
+import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { systemClock, systemRandom } from "../../linux/system-clock.ts"
-import { raftIdOf } from "../../model/node.ts"
-import type { NodeId } from "../../raft/types.ts"
-import { CLUSTER_KEY } from "../../model/keys.ts"
+import { serverRecords } from "../../cluster/nodes/node-records.ts"
+import { secureNetworkIn } from "../../cluster/nodes/tunnels.ts"
 import { serverAddress } from "../../cluster/rpc/leader-connection.ts"
 import { remoteCluster } from "../../cluster/rpc/remote-cluster.ts"
-import type { EmbeddedStore } from "../../store/open.ts"
-import type { ConnectOptions, PeerConnection } from "../../transport/peer.ts"
-import type { RaftPeer, RaftTransport } from "../../transport/raft/raft-transport.ts"
-import { openRaftTransport } from "../../transport/raft/open-raft-transport.ts"
-import { clusterIdentity, credentialsOf } from "../credentials.ts"
-import { serverRecords } from "../../cluster/nodes/node-records.ts"
-import { OldServerFilter } from "./old-server-filter.ts"
+import { systemClock, systemRandom } from "../../linux/system-clock.ts"
+import { CLUSTER_KEY } from "../../model/keys.ts"
+import { raftIdOf } from "../../model/node.ts"
 import { recordsPrefix } from "../../model/resources.ts"
+import type { NodeId } from "../../raft/types.ts"
+import type { EmbeddedStore } from "../../store/open.ts"
+import type { Store } from "../../store/store.ts"
+import type { ConnectOptions, PeerConnection } from "../../transport/peer.ts"
+import { openRaftTransport } from "../../transport/raft/open-raft-transport.ts"
+import { RAFT_PIECE_METHOD, type RaftPeer, type RaftTransport } from "../../transport/raft/raft-transport.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -157,4 +157,65 @@ export class RaftPeers {
       this.#discovered = new Map()
     }
   }
+}
+
+/**
+ * The greetings of 0.1 and 0.2 are equal, and a starting server answers no call but that for a snapshot piece. This is
+ * the text with which only 0.1 rejects an empty one.
+ */
+const REJECTION_OF_0_1 = "the question for it makes no sense"
+
+/**
+ * Keeps servers of version 0.1 out of Raft while the cluster has a secure network: as the leader, such a server would
+ * accept endpoints that send it in plain. Each server sends its Raft messages on connections that it opens itself, so
+ * without those the old server receives neither entries nor votes. Its node record does not help: it names the version
+ * that ran last.
+ */
+class OldServerFilter {
+  readonly #store: Store
+  /** Open connections to servers of version 0.1. */
+  readonly #admitted = new Set<PeerConnection>()
+  #wait: { cancel(): void } | null = null
+
+  constructor(store: Store) {
+    this.#store = store
+  }
+
+  /** Takes a new Raft connection, and closes it on failure. Errors: node_cannot_encrypt, and those of a call. */
+  async admit(connection: PeerConnection): Promise<PeerConnection> {
+    const rejection = await connection.call(RAFT_PIECE_METHOD, {}).then(() => null, asOvlError)
+    if (rejection?.kind === "unavailable") throw closing(connection, rejection)
+    if (!rejection?.message.includes(REJECTION_OF_0_1)) return connection
+    if (secureNetworkIn(this.#store)) throw closing(connection, cannotEncrypt(connection.remote.identity.name))
+    this.#admitted.add(connection)
+    connection.onClose(() => this.#admitted.delete(connection))
+    this.#watchNetworks()
+    return connection
+  }
+
+  close(): void {
+    this.#wait?.cancel()
+  }
+
+  #watchNetworks(): void {
+    this.#wait ??= this.#store.waitFor({ prefix: recordsPrefix("networks") }, () => {
+      this.#wait = null
+      if (this.#admitted.size === 0) return
+      if (!secureNetworkIn(this.#store)) return this.#watchNetworks()
+      for (const connection of this.#admitted) connection.close()
+    })
+  }
+}
+
+function closing(connection: PeerConnection, error: OvlError): OvlError {
+  connection.close()
+  return error
+}
+
+function cannotEncrypt(name: string): OvlError {
+  const message = `server ${name} has version 0.1, which would send secure networks in plain, and is kept out of Raft`
+  return new OvlError("node_cannot_encrypt", message, {
+    kind: "forbidden",
+    hint: `upgrade it, or remove it: \`ovl node rm ${name}\``,
+  })
 }

@@ -3,7 +3,7 @@
  * changes of the cluster, forwarding them to the leader.
  */
 import type { AnswerForwardedRequest } from "../../agent/servers/http-forwarding.ts"
-import type { Identity } from "../../agent/host/identity.ts"
+import { clusterIdentity, credentialsOf, type Identity } from "../../agent/host/identity.ts"
 import type { LocalServer } from "../../agent/services.ts"
 import type { Components } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
@@ -23,12 +23,10 @@ import type { Replication } from "../../store/replication.ts"
 import type { ConnectOptions, PeerConnection, PeerListener } from "../../transport/peer.ts"
 import { connectTls } from "../../transport/tls/connect-tls.ts"
 import { checkMembership } from "./membership-check.ts"
-import { clusterIdentity, credentialsOf } from "../credentials.ts"
 import { listenForPeers, type PeerHandlers } from "./peer-listener.ts"
 import { RaftPeers } from "./raft-peers.ts"
 import { isUnfinished } from "../recovery/recover.ts"
-import { openLocalServer } from "./local-server.ts"
-import { peerMetrics, storeMetrics } from "./server-metrics.ts"
+import { openLocalServer, peerMetrics, storeMetrics } from "./local-server.ts"
 
 /** Timeout of the leadership transfer of a stopping server: about an election timeout, which it saves. */
 const SERVER_HANDOVER_MS = 1_000

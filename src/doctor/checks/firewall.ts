@@ -2,11 +2,10 @@
  * Reads the host's firewall rules and reports those of other programs that drop VXLAN or the traffic of workloads. Only
  * the text of the rules is examined; the probes of the paths show the actual effect.
  */
-
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
 import { CHAIN_PREFIX } from "../../model/firewall.ts"
-import { type Check, type Finding, failed, ok, warning } from "../check.ts"
+import { type Check, failed, type Finding, ok, warning } from "../check.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
 
 const REFUSALS = new Set(["DROP", "REJECT"])
@@ -170,4 +169,21 @@ export function nftRuleFindings(ruleset: string): Finding[] {
 
 function hasRules(saved: string): boolean {
   return saved.split("\n").some((line) => line.startsWith("-A ") && !line.includes(CHAIN_PREFIX))
+}
+
+/** Checks whether firewalld accepts VXLAN from other nodes and the traffic of workloads to the outside. */
+export const firewalld: Check = {
+  name: "firewalld",
+  run(context): Finding[] {
+    const blocked = context.blockedByFirewalld
+    // firewalld does not run here.
+    if (blocked === null) return []
+    if (blocked.remedy === "") return [ok("accepts VXLAN and the traffic of workloads")]
+    const what = [
+      ...(blocked.vxlan ? ["VXLAN from other nodes"] : []),
+      ...(blocked.egress ? ["the traffic of workloads to the outside"] : []),
+    ].join(" and ")
+    if (blocked.isCertain) return [failed(`blocks ${what}`, blocked.remedy)]
+    return [warning(`blocks ${what}, unless the zone's further rules allow it`, blocked.remedy)]
+  },
 }

@@ -2,6 +2,8 @@
  * Checks each kernel feature that ovl needs. As root, each is tested in a temporary network namespace; without root, the
  * kernel's build configuration is read.
  */
+import { readFileSync } from "node:fs"
+import { gunzipSync } from "node:zlib"
 import { asOvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { writeAntiSpoofTable } from "../../kernel/anti-spoof/table.ts"
@@ -10,9 +12,8 @@ import { vniMatches } from "../../kernel/firewall/vxlan-filter.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { ingress, type LinkSpec, link, NetlinkSocket } from "../../netlink/index.ts"
-import { type Check, type Finding, failed, ok, skipped, warning } from "../check.ts"
-import { readKernelConfig } from "./kernel-config.ts"
+import { ingress, link, type LinkSpec, NetlinkSocket } from "../../netlink/index.ts"
+import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
 
 interface KernelOption {
   name: string
@@ -208,4 +209,37 @@ function byConfig(): Finding[] {
       ? missingOptionFinding(option, "the kernel was built without it")
       : ok("the kernel was built with it", name)
   })
+}
+
+/** `y`: built in, `m`: module, `n`: not available. */
+export type BuiltAs = "y" | "m" | "n"
+
+/**
+ * Reads the build configuration of the running kernel. Used without root, when features cannot be tested. Options by
+ * name without CONFIG_; null if the host has no readable configuration.
+ */
+function readKernelConfig(): Map<string, BuiltAs> | null {
+  const release = readIfExists("/proc/sys/kernel/osrelease")?.toString().trim() ?? ""
+  const packed = readIfExists("/proc/config.gz")
+  const text = packed ? gunzipSync(packed).toString() : readIfExists(`/boot/config-${release}`)?.toString()
+  return text === undefined ? null : parseKernelConfig(text)
+}
+
+export function parseKernelConfig(text: string): Map<string, BuiltAs> {
+  const options = new Map<string, BuiltAs>()
+  for (const line of text.split("\n")) {
+    const set = /^CONFIG_(\w+)=([ym])$/.exec(line)
+    if (set) options.set(set[1]!, set[2] as BuiltAs)
+    const unset = /^# CONFIG_(\w+) is not set$/.exec(line)
+    if (unset) options.set(unset[1]!, "n")
+  }
+  return options
+}
+
+function readIfExists(path: string): Buffer | undefined {
+  try {
+    return readFileSync(path)
+  } catch {
+    return undefined
+  }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { tableFinding } from "./neighbour-tables.ts"
+import { tableFinding } from "./host.ts"
 
 const TITLES = "entries  allocs   destroys hash_grows lookups  hits     res_failed rcv_probes_mcast table_fulls\n"
 const line = (fulls: string) => `00000009 00000076 0000006d 00000000 00000be8 00000003 00000000 00000000 ${fulls}\n`

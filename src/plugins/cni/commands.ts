@@ -1,8 +1,14 @@
-/** The commands of CNI, in the daemon. */
+/** The daemon's side of the CNI plugin: its commands and their results. */
+import * as z from "zod"
+import { type Route, route } from "../../api/route.ts"
 import { OvlError } from "../../base/errors.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { isNamespace } from "../../linux/namespaces.ts"
-import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
+import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import type { Catalog } from "../../model/catalog.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
+import { networkMtu } from "../../model/views.ts"
 import {
   attachContainer,
   type ContainerHost,
@@ -10,11 +16,36 @@ import {
   disconnectEndpoint,
   endpointsOfContainer,
 } from "../containers/container-attachments.ts"
-import { type CniConfig, type CniResult, parseArgs, parseConfig, publishedPorts, requestedAddresses } from "./config.ts"
-import type { CniEnvironment } from "./environment.ts"
-import { NERDCTL_HOSTNAME, namesOf } from "./names.ts"
-import type { CniCall } from "./program.ts"
-import { resultOf } from "./result.ts"
+import {
+  callSchema,
+  type CniConfig,
+  type CniResult,
+  namesOf,
+  NERDCTL_HOSTNAME,
+  parseArgs,
+  parseConfig,
+  publishedPorts,
+  requestedAddresses,
+} from "./config.ts"
+import { CNI_PATH, type CniCall } from "./program.ts"
+import type { CniEnvironment, CniVersion } from "./protocol.ts"
+
+export function cniRoute(host: ContainerHost): Route {
+  // A DEL, or the next ADD, waits for an ADD whose caller was killed.
+  const containers = new KeyedQueue()
+  return route({
+    method: "POST",
+    path: CNI_PATH,
+    summary: "Run a command of the CNI plugin",
+    requirement: "full",
+    body: callSchema,
+    answer: { status: 200, schema: z.unknown() },
+    change: "cni",
+    object: ({ body: { command, containerId } }) =>
+      command === "ADD" || command === "DEL" || command === "GC" ? `${command} ${containerId}`.trim() : null,
+    handle: ({ body, signal }) => containers.run(body.containerId, () => runCniCommand(host, body, signal)),
+  })
+}
 
 const PROGRAM = "cni"
 /** How long CHECK waits for a repair in progress, and its polling interval. */
@@ -22,11 +53,7 @@ const CHECK_WAIT_MS = 3_000
 const CHECK_PAUSE_MS = 100
 
 /** Resolves to the result of ADD, or null. Errors: cni_config_invalid, cni_check_failed, and those of an attach. */
-export async function runCniCommand(
-  host: ContainerHost,
-  call: CniCall,
-  signal: AbortSignal,
-): Promise<CniResult | null> {
+async function runCniCommand(host: ContainerHost, call: CniCall, signal: AbortSignal): Promise<CniResult | null> {
   const config = parseConfig(call.config)
   if (call.command === "ADD") return add(host, call, config, signal)
   if (call.command === "DEL") await remove(host, call, config)
@@ -137,4 +164,67 @@ async function collectGarbage(host: ContainerHost, config: CniConfig): Promise<v
   const results = await Promise.allSettled(unused.map((endpoint) => detachEndpoint(host, endpoint)))
   const failed = results.find((result) => result.status === "rejected")
   if (failed) throw failed.reason
+}
+
+/**
+ * The result of ADD, in the form of the configuration's version. Lists the interface that the runtime asked for. The
+ * egress interface is left out: runtimes would take its address for one of the container's.
+ */
+function resultOf(
+  catalog: Catalog,
+  endpoint: EndpointRecord,
+  { version, netns, config }: { version: CniVersion; netns: string; config: CniConfig },
+): CniResult {
+  const network = catalog.networks.get(endpoint.networkId)
+  const before: CniResult = config.prevResult ?? {}
+  const interfaces = before.interfaces ?? []
+  const gateways = (network?.subnets ?? []).map(({ gateway }) => gateway)
+  const isOld = version === "0.3.1" || version === "0.4.0"
+  const mtu = network ? networkMtu(catalog, network) : undefined
+  return {
+    ...before,
+    cniVersion: version,
+    interfaces: [
+      ...interfaces,
+      {
+        name: endpoint.ifname,
+        mac: endpoint.mac,
+        sandbox: netns,
+        ...(version === "1.1.0" ? { mtu } : {}),
+      },
+    ],
+    ips: [
+      ...(before.ips ?? []),
+      ...addressesOf(endpoint).map((address) => {
+        const gateway = subnetOfAddress(network?.subnets ?? [], address)?.gateway
+        return {
+          ...(isOld ? { version: String(familyOf(address)) } : {}),
+          address,
+          ...(gateway ? { gateway } : {}),
+          interface: interfaces.length,
+        }
+      }),
+    ],
+    routes: [...(before.routes ?? []), ...defaultRoutes(endpoint)],
+    dns: dnsOf(gateways, config),
+  }
+}
+
+function defaultRoutes({ egress }: EndpointRecord): { dst: string; gw: string }[] {
+  if (!egress) return []
+  const ipv6 = egress.gateway6 ? [{ dst: "::/0", gw: bareIp(egress.gateway6) }] : []
+  return [{ dst: "0.0.0.0/0", gw: bareIp(egress.gateway) }, ...ipv6]
+}
+
+/** The network's gateway answers names of containers and passes on all others. */
+function dnsOf(gateways: readonly string[], { dns, runtimeConfig }: CniConfig) {
+  const wanted = runtimeConfig?.dns ?? dns ?? {}
+  const servers = wanted.servers ?? wanted.nameservers ?? []
+  const search = wanted.searches ?? wanted.search ?? []
+  return {
+    nameservers: [...new Set([...gateways.slice(0, 1), ...servers])],
+    ...(wanted.domain ? { domain: wanted.domain } : {}),
+    ...(search.length > 0 ? { search } : {}),
+    ...(wanted.options?.length ? { options: wanted.options } : {}),
+  }
 }

@@ -1,10 +1,8 @@
 /** The parser of CNI configurations, with the forms of several runtimes and with damaged ones. */
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
-import { parseArgs, parseConfig, publishedPorts, requestedAddresses } from "./config.ts"
-import { readEnvironment } from "./environment.ts"
-import { CniError } from "./errors.ts"
-import { namesOf } from "./names.ts"
+import { namesOf, parseArgs, parseConfig, publishedPorts, requestedAddresses } from "./config.ts"
+import { CniError, readEnvironment } from "./protocol.ts"
 import { seededRandom } from "../../../test/support/seed.ts"
 
 const FULL = {

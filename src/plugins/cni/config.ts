@@ -3,9 +3,8 @@ import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
-import { hostAddress, protocolOf } from "../containers/published-ports.ts"
-import { CNI_COMMANDS } from "./environment.ts"
-import { CNI_VERSIONS } from "./versions.ts"
+import { hostAddress, protocolOf } from "../containers/network-options.ts"
+import { CNI_COMMANDS, CNI_VERSIONS } from "./protocol.ts"
 
 const PORTS_MAX = 1_024
 const ATTACHMENTS_MAX = 16_384
@@ -160,4 +159,37 @@ function joinRanges(mappings: readonly PortMapping[]): PortMapping[] {
     else joined.push({ ...mapping })
   }
   return joined
+}
+
+const NOMAD_ID_CHARS = 8
+/** The container's host name; only nerdctl passes it. */
+export const NERDCTL_HOSTNAME = "NERDCTL_CNI_DHCP_HOSTNAME"
+/** ctr puts containerd's namespace before the name of a container. */
+const DEFAULT_NAMESPACE = /^default-/
+
+/** Names of a container for DNS, from the arguments that runtimes pass to CNI plugins. */
+export interface ContainerNames {
+  /** Candidates for the workload's name, in order of preference. */
+  names: string[]
+  /** Shared with others: all allocations of a Nomad group answer to the group's name. */
+  aliases: string[]
+}
+
+/**
+ * Kubernetes and Podman: `<pod>`, also as `<pod>.<namespace>`. Nomad: `<group>-<allocation>`, also as `<group>` and
+ * `<group>.<job>`. nerdctl: the host name. Others: the container's id, if it is short enough for a name.
+ */
+export function namesOf(args: ReadonlyMap<string, string>, containerId: string): ContainerNames {
+  const [pod, namespace] = [args.get("K8S_POD_NAME"), args.get("K8S_POD_NAMESPACE")]
+  if (pod) {
+    const qualified = namespace ? [`${pod}.${namespace}`] : []
+    return { names: [pod, ...qualified], aliases: qualified }
+  }
+  const [job, group, allocation] = [args.get("NOMAD_JOB_ID"), args.get("NOMAD_GROUP_NAME"), args.get("NOMAD_ALLOC_ID")]
+  if (!group || !allocation)
+    return { names: [args.get(NERDCTL_HOSTNAME) || containerId.replace(DEFAULT_NAMESPACE, "")], aliases: [] }
+  return {
+    names: [`${group}-${allocation.slice(0, NOMAD_ID_CHARS)}`],
+    aliases: job ? [group, `${group}.${job}`] : [group],
+  }
 }

@@ -3,9 +3,17 @@
  * errors go to stdout.
  */
 import { callPluginRoute, readInput } from "../containers/plugin-program.ts"
-import { type CniEnvironment, readEnvironment } from "./environment.ts"
-import { CNI_ERRORS, CniError, cniErrorOf } from "./errors.ts"
-import { CNI_VERSIONS, type CniVersion, hasCommand, isCniVersion } from "./versions.ts"
+import {
+  CNI_ERRORS,
+  CNI_VERSIONS,
+  type CniEnvironment,
+  CniError,
+  cniErrorOf,
+  type CniVersion,
+  hasCommand,
+  isCniVersion,
+  readEnvironment,
+} from "./protocol.ts"
 
 export const CNI_PATH = "/api/v1/plugins/cni"
 

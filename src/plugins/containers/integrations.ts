@@ -1,6 +1,63 @@
-/** The runtimes for which `ovl install` can put files in place. */
-import { CNI_FILES } from "../cni/network-file.ts"
-import { PODMAN_FILES } from "../podman/network-file.ts"
-import type { NetworkFiles } from "./network-files.ts"
+/** The runtimes for which `ovl install` can put files in place, and the file of a network for each. */
+import { familyOf } from "../../model/addresses/ip.ts"
+import { CNI_VERSIONS } from "../cni/protocol.ts"
+import { SOCKET_OPTION } from "../podman/program.ts"
+import type { DescribedNetwork, NetworkFiles } from "./network-files.ts"
+
+/** Runtimes take the first file of the directory for their default network: the host's own files must sort before. */
+const PREFIX = "99-ovl-"
+const MARK = '"managedBy": "ovl"'
+
+/** The configuration of a network for CNI runtimes. */
+export const CNI_FILES: NetworkFiles = {
+  runtime: "cni",
+  link: "/opt/cni/bin/ovl",
+  directory: "/etc/cni/net.d",
+  nameOf: (network) => `${PREFIX}${network}.conflist`,
+  textOf({ name }, socket) {
+    const capabilities = { ips: true, mac: true, portMappings: true, dns: true, aliases: true }
+    const plugin = { type: "ovl", network: name, ...(socket === undefined ? {} : { socket }), capabilities }
+    // Runtimes that do not know `cniVersions` are too old for 1.1.0.
+    const versions = { cniVersion: "1.0.0", cniVersions: CNI_VERSIONS }
+    return `${JSON.stringify({ ...versions, name, managedBy: "ovl", plugins: [plugin] }, null, 2)}\n`
+  },
+  isOurs: (name, text) => name.startsWith(PREFIX) && text.includes(MARK),
+}
+
+const DRIVER = "ovl"
+
+/** The address management of Podman is off: it would give out the same addresses on each host. */
+export function podmanNetwork({ id, name, subnets, internal, labels, created }: DescribedNetwork) {
+  return {
+    name,
+    id,
+    driver: DRIVER,
+    created,
+    subnets: subnets.map(({ subnet, gateway }) => ({ subnet, gateway })),
+    ipv6_enabled: subnets.some(({ subnet }) => familyOf(subnet) === 6),
+    internal,
+    dns_enabled: false,
+    labels,
+    ipam_options: { driver: "none" },
+  }
+}
+
+/** A network as Podman keeps it on each host. */
+export const PODMAN_FILES: NetworkFiles = {
+  runtime: "podman",
+  link: "/usr/local/libexec/netavark/ovl",
+  directory: "/etc/containers/networks",
+  nameOf: (network) => `${network}.json`,
+  textOf: (network, socket) =>
+    `${JSON.stringify({ ...podmanNetwork(network), options: socket === undefined ? {} : { [SOCKET_OPTION]: socket } }, null, 2)}\n`,
+  isOurs(name, text) {
+    if (!name.endsWith(".json")) return false
+    try {
+      return (JSON.parse(text) as { driver?: unknown }).driver === DRIVER
+    } catch {
+      return false
+    }
+  },
+}
 
 export const INTEGRATIONS: readonly NetworkFiles[] = [CNI_FILES, PODMAN_FILES]

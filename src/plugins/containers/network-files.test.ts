@@ -4,8 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { networkRecord, RED } from "../../overlay/fixture.ts"
-import { CNI_FILES } from "../cni/network-file.ts"
-import { PODMAN_FILES } from "../podman/network-file.ts"
+import { CNI_FILES, PODMAN_FILES } from "./integrations.ts"
 import { syncNetworkFiles } from "./network-files.ts"
 
 const FOREIGN = '{ "driver": "bridge" }\n'

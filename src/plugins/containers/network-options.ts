@@ -1,5 +1,6 @@
-/** The driver options of `docker network create -o` and `podman network create -o`. */
+/** What users give to runtimes: driver options of `docker|podman network create -o`, and published ports. */
 import { OvlError } from "../../base/errors.ts"
+import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
 
 /** Accepted names of each option. The name that Docker's overlay driver uses, if any, comes first. */
@@ -45,5 +46,27 @@ function optionRefused(why: string): OvlError {
   return new OvlError("container_option_unsupported", `option ${why}`, {
     kind: "invalid",
     hint: "the options are mtu, vni, encrypted, multicast and allow-spoof",
+  })
+}
+
+/** Errors: container_option_unsupported. */
+export function protocolOf(text: string | null | undefined): "tcp" | "udp" {
+  const protocol = (text || "tcp").toLowerCase()
+  if (protocol === "tcp" || protocol === "udp") return protocol
+  throw unsupported(`${protocol} is neither tcp nor udp`)
+}
+
+/** Null: all addresses. Errors: container_option_unsupported. */
+export function hostAddress(text: string | null | undefined): string | null {
+  if (!text || text === "0.0.0.0") return null
+  const address = canonicalIp(text)
+  if (address === null) throw unsupported(`${JSON.stringify(text)} is no address`)
+  return address
+}
+
+function unsupported(why: string): OvlError {
+  return new OvlError("container_option_unsupported", `published port: ${why}`, {
+    kind: "invalid",
+    hint: "leave this port out",
   })
 }

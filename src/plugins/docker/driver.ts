@@ -1,16 +1,17 @@
 /** Assembles the driver: handlers for Docker's calls, and the periodic comparison that makes up for missed calls. */
+import { networkNotSecure, plainSuccessor, problemOf } from "../../agent/endpoints/secure-successor.ts"
 import { messageOf } from "../../base/errors.ts"
+import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
+import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { CONSTANT_CALLS } from "./constant-calls.ts"
-import { disconnectedContainers } from "./disconnected-containers.ts"
-import { type DockerEvent, type DockerNetwork, nullIfNotFound, type ListedContainer } from "./docker-api.ts"
+import type { HostFacts } from "../../model/observed.ts"
+import { type DockerEvent, type DockerNetwork, type ListedContainer, nullIfNotFound } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
-import type { PluginContext } from "./host.ts"
+import { type PluginContext, PROGRAM } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
 import { endpointCalls, networkCalls } from "./network-driver.ts"
-import { gwbridgeOverlaps } from "./networks/gwbridge-overlap.ts"
 import { NetworkMirror } from "./networks/network-mirror.ts"
-import type { PluginCalls } from "./plugin-socket.ts"
+import { CONSTANT_CALLS, type PluginCalls } from "./plugin-socket.ts"
 import { StoppedContainers } from "./stopped-containers.ts"
 
 /** Time between two comparisons while something is unfinished, and otherwise. */
@@ -135,4 +136,42 @@ export class DockerDriver {
     this.#overlaps = gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts())
     this.#containers = containers
   }
+}
+
+/**
+ * Reports containers whose secure network was replaced by a plain one. Docker refers to a network by its id, so it does
+ * not connect them to the new one by itself. Takes all of Docker's containers.
+ */
+function disconnectedContainers(
+  { node, state, secureContainers }: PluginContext,
+  containers: readonly ListedContainer[],
+): Problem[] {
+  return secureContainers.of(PROGRAM).flatMap(({ network, id, workload }) => {
+    const successor = plainSuccessor(node.catalog, network)
+    const container = successor && containers.find(({ Id }) => Id === id)
+    if (!container) return []
+    const attachment = container.NetworkSettings.Networks[network]
+    if (attachment && (attachment.NetworkID === "" || state.networks.get(attachment.NetworkID) === successor.id))
+      return []
+    const steps = attachment ? ["disconnect", "connect"] : ["connect"]
+    const accept = steps.map((step) => `docker network ${step} ${successor.name} ${id.slice(0, 12)}`).join(" && ")
+    return problemOf(networkNotSecure(`container ${workload}`, successor.name, accept))
+  })
+}
+
+const GWBRIDGE = "docker_gwbridge"
+
+/** Docker cannot start a container whose network overlaps docker_gwbridge, and its error names neither of them. */
+function gwbridgeOverlaps(networks: Iterable<NetworkRecord>, { routes }: HostFacts): Problem[] {
+  const route = routes.find(({ device, via, dst }) => device === GWBRIDGE && via === null && dst.includes("/"))
+  if (!route) return []
+  const overlaps = ({ subnet }: { subnet: string }) => subnetsOverlap(parseSubnet(subnet), parseSubnet(route.dst))
+  return [...networks]
+    .filter(({ internal, subnets }) => !internal && subnets.some(overlaps))
+    .map(({ name }) => ({
+      code: "docker_gwbridge_overlap",
+      message: `network ${name} overlaps ${GWBRIDGE} (${route.dst}): Docker's containers on this host cannot use it`,
+      hint: `create ${name} again with another --subnet`,
+      level: "warning",
+    }))
 }

@@ -5,12 +5,11 @@
 import * as z from "zod"
 import { subnetsWithoutAddress } from "../../overlay/port-name.ts"
 import { addressesOf } from "../../model/endpoint.ts"
-import { ADDRESS_SPACE } from "./constant-calls.ts"
+import { ADDRESS_SPACE, type PluginCalls } from "./plugin-socket.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginHost } from "./host.ts"
 import type { NewNetwork } from "./networks/network-adoption.ts"
 import type { NetworkMirror } from "./networks/network-mirror.ts"
-import type { PluginCalls } from "./plugin-socket.ts"
 
 /** Route type of libnetwork: the destination is on the link. */
 const CONNECTED_ROUTE = 1

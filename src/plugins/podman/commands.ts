@@ -13,9 +13,8 @@ import {
   disconnectEndpoint,
   findAttachment,
 } from "../containers/container-attachments.ts"
-import { checkEncryption, specOfOptions } from "../containers/network-options.ts"
-import { hostAddress, protocolOf } from "../containers/published-ports.ts"
-import { podmanNetwork } from "./network-file.ts"
+import { checkEncryption, hostAddress, protocolOf, specOfOptions } from "../containers/network-options.ts"
+import { podmanNetwork } from "../containers/integrations.ts"
 import { PODMAN_PATH } from "./program.ts"
 
 const PROGRAM = "podman"

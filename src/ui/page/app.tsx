@@ -3,20 +3,16 @@
 import { useEffect, useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
 import type { ClusterActivity } from "./activity.ts"
 import { hasToken, logOut as revokeToken, setToken } from "./api.ts"
-import { type Cluster, ClusterFollower } from "./cluster.ts"
-import { networkHues } from "./colours.ts"
-import { forgetDrafts } from "./drafts.ts"
+import { type Cluster, ClusterFollower, type Selection, type View } from "./cluster.ts"
+import { forgetDrafts } from "./form.tsx"
 import { Health, problemsOf } from "./health.tsx"
 import { Keys } from "./keys.tsx"
 import { Lesson } from "./lesson.tsx"
-import { Login } from "./login.tsx"
+import { networkHues } from "./map-model.ts"
 import { ClusterMap } from "./map.tsx"
-import { Networks } from "./networks.tsx"
-import { type Failure, Shell } from "./parts.tsx"
-import { Tokens } from "./tokens.tsx"
+import { Networks, Tokens, Workloads } from "./manage.tsx"
+import { Command, ErrorNote, type Failure, Shell } from "./parts.tsx"
 import { type Ends, Trace } from "./trace.tsx"
-import type { Selection, View } from "./view.ts"
-import { Workloads } from "./workloads.tsx"
 
 const TITLES = { map: "Map", trace: "Packet", manage: "Manage", keys: "Keys", health: "Health", lesson: "Lesson" }
 type Screen = keyof typeof TITLES
@@ -150,4 +146,36 @@ function onKey(event: KeyboardEvent, close: () => void): void {
   if (event.key !== "/") return
   event.preventDefault()
   document.getElementById("search")?.focus()
+}
+
+/** Shown without a valid token. */
+function Login({ failure, logIn }: { failure: Failure | null; logIn(token: string): void }) {
+  const [token, setToken] = useState("")
+  const submit = (event: Event) => {
+    event.preventDefault()
+    if (token.trim() !== "") logIn(token.trim())
+  }
+  return (
+    <main class="login">
+      <h1>ovl</h1>
+      <p>Run this on the host, as root, and open the address that it prints:</p>
+      <Command line="ovl ui" />
+      <ErrorNote failure={failure} />
+      <form onSubmit={submit}>
+        <label for="token">Or use a token of role server</label>
+        <div class="row">
+          <input
+            id="token"
+            type="password"
+            autocomplete="off"
+            value={token}
+            onInput={(event: Event) => setToken((event.target as HTMLInputElement).value)}
+          />
+          <button type="submit" class="primary">
+            Log in
+          </button>
+        </div>
+      </form>
+    </main>
+  )
 }

@@ -12,7 +12,7 @@ import { ProblemNote } from "./health.tsx"
 import { KernelRows } from "./kernel-rows.tsx"
 import { type Tunnel, tunnelsOf } from "./map-model.ts"
 import { Command, countOf, type Fact, Facts, hueStyle } from "./parts.tsx"
-import type { Selection, View } from "./view.ts"
+import type { Selection, View } from "./cluster.ts"
 
 const TUNNELS_MAX = 12
 

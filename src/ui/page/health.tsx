@@ -5,7 +5,7 @@ import type { EventView } from "../../model/event.ts"
 import type { Problem } from "../../model/node.ts"
 import { Search } from "./form.tsx"
 import { Command, Hint, timeOf } from "./parts.tsx"
-import type { View } from "./view.ts"
+import type { View } from "./cluster.ts"
 
 const EVENTS_SHOWN = 100
 const PROBLEMS_SHOWN = 20

@@ -4,11 +4,12 @@ import { useEffect, useRef, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import { refusal } from "./api.ts"
 import { ConfirmButton } from "./confirm.tsx"
-import { useDraft } from "./drafts.ts"
-import { Field, Rows, TextArea, useAction } from "./form.tsx"
+import { Field, Rows, TextArea, useAction, useDraft } from "./form.tsx"
 import {
   draftOf,
+  edit,
   emptyDraft,
+  exactText,
   inFolder,
   isUnsaved,
   type KeyDraft,
@@ -26,7 +27,6 @@ import {
   type StoredKey,
   writeKey,
 } from "./key-requests.ts"
-import { edit, exactText } from "./line-ends.ts"
 import { Command, ErrorNote } from "./parts.tsx"
 
 /** The command line refuses empty arguments, and takes those with a leading dash for options. */

@@ -1,7 +1,7 @@
 /** The lesson: from an empty host to two networks with one subnet. It uses names of its own, so it fits into any cluster. */
 import type { KernelRow } from "../../model/kernel-view.ts"
 import { rateKey } from "./activity.ts"
-import type { View } from "./view.ts"
+import type { View } from "./cluster.ts"
 
 export const LESSON_NETWORKS = ["teal", "orange"]
 const SUBNET = "10.77.0.0/24"

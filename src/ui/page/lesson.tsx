@@ -7,7 +7,7 @@ import { Legend } from "./map.tsx"
 import { EVERYTHING, mapModel } from "./map-model.ts"
 import { Command } from "./parts.tsx"
 import { Picture } from "./picture.tsx"
-import type { View } from "./view.ts"
+import type { View } from "./cluster.ts"
 
 /** The reader's place survives a visit to another screen, and a reload. */
 const STEP_KEY = "ovl-lesson-step"

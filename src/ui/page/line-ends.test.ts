@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { edit, editable, exactText } from "./line-ends.ts"
+import { edit, editable, exactText } from "./key-drafts.ts"
 
 /** Each step is the text of the `textarea` after an input, with `|` for the caret. */
 function after(original: string, ...steps: string[]): string {

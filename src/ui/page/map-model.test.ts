@@ -2,8 +2,7 @@ import { expect, test } from "bun:test"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView } from "../../model/node.ts"
-import { networkHues } from "./colours.ts"
-import { mapModel, tunnelsOf } from "./map-model.ts"
+import { mapModel, networkHues, tunnelsOf } from "./map-model.ts"
 
 const node = (name: string) => ({ name, id: name, address: "192.168.1.51:8300", state: "alive" }) as NodeView
 const network = (name: string, vni: number, hosts: string[]) =>

@@ -8,7 +8,7 @@ import { EventList } from "./health.tsx"
 import { CARDS_MAX, EVERYTHING, type HostModel, LINES_MAX, mapModel } from "./map-model.ts"
 import { classes, countOf, hueStyle } from "./parts.tsx"
 import { hostState, Picture, selecting } from "./picture.tsx"
-import type { View } from "./view.ts"
+import type { View } from "./cluster.ts"
 
 const LATEST_EVENTS = 10
 const TILES_MAX = 240

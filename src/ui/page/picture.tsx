@@ -6,7 +6,7 @@ import type { NodeView } from "../../model/node.ts"
 import { type HostActivity, rateKey, rateText } from "./activity.ts"
 import type { HostModel, Lane, Rail } from "./map-model.ts"
 import { classes, countOf, hueStyle } from "./parts.tsx"
-import type { Selection, View } from "./view.ts"
+import type { Selection, View } from "./cluster.ts"
 
 /** Workloads that a lane shows at first, and how many more each press unfolds. */
 const FOLDED_ENDPOINTS = 8

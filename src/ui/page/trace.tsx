@@ -1,14 +1,13 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Chooses two workloads and sends a packet between them, as `ovl trace` does. */
-import { useMemo, useState } from "hono/jsx/dom"
+import { useEffect, useMemo, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
-import type { TraceView } from "../../model/diagnostics/trace.ts"
+import type { TraceHop, TraceView } from "../../model/diagnostics/trace.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
 import { Field, useAction } from "./form.tsx"
-import { Journey } from "./journey.tsx"
 import { compareNames } from "./map-model.ts"
-import { Command, ErrorNote } from "./parts.tsx"
+import { classes, Command, ErrorNote } from "./parts.tsx"
 
 /** Empty: not chosen yet. */
 export interface Ends {
@@ -70,6 +69,115 @@ export function Trace({ networks, chosen }: { networks: NetworkView[]; chosen: E
             : "Sends a real packet, and shows it as each interface on its way has seen it."}
         </p>
       )}
+    </div>
+  )
+}
+
+/** Time at each hop while the packet moves by itself. */
+const HOP_MS = 1_400
+const KEYS: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1 }
+
+/** The hops of a trace: down through the sender's host, across the underlay, up through the other. One hop is shown in full. */
+function Journey({ trace: { hops, ok, from, to, warnings } }: { trace: TraceView }) {
+  const [at, setAt] = useState(ok ? 0 : hops.length - 1)
+  const [isPlaying, setPlaying] = useState(ok && !matchMedia("(prefers-reduced-motion: reduce)").matches)
+  const go = (index: number) => {
+    setPlaying(false)
+    setAt(Math.max(0, Math.min(hops.length - 1, index)))
+  }
+  useEffect(() => {
+    if (!isPlaying) return
+    const timer = setTimeout(() => (at < hops.length - 1 ? setAt(at + 1) : setPlaying(false)), HOP_MS)
+    return () => clearTimeout(timer)
+  }, [at, isPlaying])
+  const play = () => {
+    if (at === hops.length - 1) setAt(0)
+    setPlaying(!isPlaying)
+  }
+  const hop = hops[at]!
+  return (
+    <section
+      class="journey"
+      aria-label="Hops"
+      onKeyDown={({ key }: KeyboardEvent) => key in KEYS && go(at + KEYS[key]!)}
+    >
+      <div class="toolbar">
+        <strong class={ok ? "verdict ok" : "verdict bad"} role="status">
+          {ok ? `${to} answers ${from}` : `${from} cannot reach ${to}`}
+        </strong>
+        <span class="count">{`${hop.direction === "there" ? "The way there" : "The way back"}, hop ${at + 1} of ${hops.length}`}</span>
+        <div class="row">
+          <button type="button" aria-label="Previous hop" onClick={() => go(at - 1)}>
+            ←
+          </button>
+          <button type="button" class="play" onClick={play}>
+            {isPlaying ? "Pause" : "Play"}
+          </button>
+          <button type="button" aria-label="Next hop" onClick={() => go(at + 1)}>
+            →
+          </button>
+        </div>
+      </div>
+      <Way hops={hops} at={at} go={go} />
+      <HopDetails hop={hop} />
+      {warnings.map(({ node, detail, hint }) => (
+        <div class="note warning" key={detail}>
+          <span>{`On ${node}: ${detail}`}</span>
+          {hint && <Command line={hint} host={node} />}
+        </div>
+      ))}
+    </section>
+  )
+}
+
+/** The hops of the current direction. The source's host stays on the left. */
+function Way({ hops, at, go }: { hops: TraceHop[]; at: number; go(index: number): void }) {
+  const { direction } = hops[at]!
+  const indexes = [...hops.keys()].filter((index) => hops[index]!.direction === direction)
+  return (
+    <div class={`way ${direction}`}>
+      {[...Map.groupBy(indexes, (index) => hops[index]!.node)].map(([node, own]) => (
+        <div class="way-host" key={node}>
+          <h3>{node}</h3>
+          <ol>
+            {own.map((index) => (
+              <li key={index} class={classes("hop", index < at && "passed", !hops[index]!.ok && "broken")}>
+                <button type="button" aria-current={index === at ? "step" : "false"} onClick={() => go(index)}>
+                  <b>{hops[index]!.at}</b>
+                  <small>{hops[index]!.detail}</small>
+                </button>
+              </li>
+            ))}
+          </ol>
+        </div>
+      ))}
+    </div>
+  )
+}
+
+function HopDetails({ hop: { node, at, ok, why, detail, hint, headers } }: { hop: TraceHop }) {
+  return (
+    <div class="panel hop-details">
+      <h2>
+        {at} <small>on {node}</small>
+      </h2>
+      <p class={ok ? "" : "empty"}>{ok ? why : `What should happen: ${why}`}</p>
+      <div class={ok ? "note ok" : "note bad"}>
+        {ok ? <code>{detail}</code> : <strong>{detail}</strong>}
+        {hint && <Command line={hint} host={node} />}
+      </div>
+      {headers.length > 0 && <Headers headers={headers} />}
+    </div>
+  )
+}
+
+/** Each header encloses what it carries. */
+function Headers({ headers }: { headers: TraceHop["headers"] }) {
+  const { layer, text } = headers[0]!
+  return (
+    <div class={classes("header", headers.some((each) => each.layer === "VXLAN") && "outer")}>
+      <b>{layer}</b> <code>{text}</code>
+      {headers.length > 1 && <Headers headers={headers.slice(1)} />}
     </div>
   )
 }

@@ -2,9 +2,8 @@
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { silentLog } from "../../../base/log.ts"
-import { CONSTANT_CALLS } from "../constant-calls.ts"
+import { CONSTANT_CALLS, PLUGIN_SOCKET, servePlugin } from "../plugin-socket.ts"
 import { DockerApi, type DockerNetwork, nullIfNotFound } from "../docker-api.ts"
-import { PLUGIN_SOCKET, servePlugin } from "../plugin-socket.ts"
 import { DOCKER_STATE_FILE, SavedState } from "../saved-state.ts"
 
 export const NETWORKS_KEPT = "Docker is stopped or refused, and still has ovl's networks"

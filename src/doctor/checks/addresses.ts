@@ -1,13 +1,47 @@
-/** Finds subnets of networks and of the egress bridge that overlap routes of the host. */
+/** Checks the host's addresses and routes. */
 import { MOVE_EGRESS_HINT } from "../../agent/dataplane/egress-problems.ts"
+import { chooseVtep, deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
 import { OvlError } from "../../base/errors.ts"
-import { type Subnet, parseIp, formatSubnet, subnetsOverlap, ADDRESS_BITS } from "../../model/addresses/ip.ts"
+import { ADDRESS_BITS, formatSubnet, parseIp, type Subnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import { CATCH_ALL_PREFIX_MAX, chooseEgressAddress } from "../../overlay/egress-ipv4.ts"
-import { type Check, type Finding, failed, ok, warning } from "../check.ts"
+import { type Check, failed, type Finding, ok, warning } from "../check.ts"
+import type { DoctorContext } from "../context.ts"
 
+/** Checks that the node has an underlay address (VTEP) on one of the host's interfaces. */
+export const address: Check = {
+  name: "address",
+  run(context): Finding[] {
+    const { facts, options } = context
+    const known = knownAddress(context)
+    try {
+      const { address: vtep, mtu } = chooseVtep(facts, options.advertise, known)
+      const device = deviceWithAddress(facts, vtep)
+      if (device !== null) return [ok(`${vtep} on ${device}, MTU ${mtu}`)]
+      return [
+        failed(
+          `no interface of this host has the address ${vtep}`,
+          "add it, or choose another one with --advertise ADDR",
+        ),
+      ]
+    } catch (error) {
+      if (error instanceof OvlError) return [failed(error.message, error.hint)]
+      throw error
+    }
+  },
+}
+
+function knownAddress(context: DoctorContext): string | null {
+  try {
+    return context.identity()?.address ?? null
+  } catch {
+    return null // Not readable without root: the address is chosen from the host's interfaces.
+  }
+}
+
+/** Finds subnets of networks and of the egress bridge that overlap routes of the host. */
 export const routes: Check = {
   name: "routes",
   async run(context): Promise<Finding[]> {

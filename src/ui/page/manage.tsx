@@ -1,0 +1,237 @@
+/** @jsxImportSource hono/jsx/dom */
+/** The screen Manage: networks, workloads and tokens. */
+import { useEffect, useState } from "hono/jsx/dom"
+import { shellWord } from "../../base/shell-word.ts"
+import type { TokenCreated, TokenView } from "../../model/node.ts"
+import { formatPortMapping } from "../../model/port-mapping-text.ts"
+import { removeById, request } from "./api.ts"
+import type { Cluster } from "./cluster.ts"
+import { ConfirmButton } from "./confirm.tsx"
+import { Field, Rows, TextArea, useAction, useDraft } from "./form.tsx"
+import { Command, countOf, ErrorNote } from "./parts.tsx"
+
+/** Creates and removes networks. */
+export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): void }) {
+  const [spec, changeSpec] = useDraft("network", { name: "", subnet: "", secure: false })
+  const { name, subnet, secure } = spec
+  const set = (change: Partial<typeof spec>) => changeSpec((current) => ({ ...current, ...change }))
+  const [last, setLast] = useState<string | null>(null)
+  const action = useAction()
+  const line = `ovl network create ${shellWord(name.trim() || "NAME")}${subnet.trim() && ` --subnet ${shellWord(subnet.trim())}`}${secure ? " --secure" : ""}`
+  const submit = async (event: Event) => {
+    event.preventDefault()
+    const subnets = subnet.trim() === "" ? undefined : [{ subnet: subnet.trim() }]
+    if (
+      !(await action.run(() =>
+        request("POST", "/api/v1/networks", { name: name.trim(), subnets, ...(secure && { secure }) }),
+      ))
+    )
+      return
+    setLast(line)
+    // What was typed during the request stays.
+    changeSpec((current) => (current === spec ? { name: "", subnet: "", secure } : current))
+    refresh()
+  }
+  const remove = async (network: { id: string; name: string }) => {
+    setLast(`ovl network rm ${shellWord(network.name)}`)
+    if (await action.run(() => removeById(`/api/v1/networks/${network.id}`, network.name))) refresh()
+  }
+  return (
+    <section class="panel" aria-label="Networks">
+      <h2>Networks</h2>
+      <form class="fields" onInput={() => setLast(null)} onSubmit={(event: Event) => void submit(event)}>
+        <Field label="Network name" value={name} onValue={(name) => set({ name })} required />
+        <Field label="Subnet" value={subnet} onValue={(subnet) => set({ subnet })} placeholder="chosen by ovl" />
+        <label class="check">
+          <input type="checkbox" checked={secure} onChange={() => set({ secure: !secure })} /> Encrypted
+        </label>
+        <button type="submit" class="primary" disabled={action.busy}>
+          Create
+        </button>
+      </form>
+      <Command line={last ?? line} />
+      <ErrorNote failure={action.failure} />
+      <Rows
+        noun="networks"
+        items={cluster.networks}
+        idOf={({ id }) => id}
+        nameOf={({ name }) => name}
+        row={(network) => (
+          <>
+            <b>{network.name}</b>
+            <span>
+              {network.subnets.map((one) => one.subnet).join(", ")}
+              {network.secure && " · encrypted"}
+            </span>
+            <small>{countOf(network.endpoints.length, "endpoint")}</small>
+            <ConfirmButton
+              verb="Remove"
+              name={network.name}
+              disabled={action.busy}
+              onConfirm={() => void remove(network)}
+            />
+          </>
+        )}
+      />
+    </section>
+  )
+}
+
+interface Spec {
+  name: string
+  network: string
+  publish: string
+  command: string
+}
+
+const EMPTY: Spec = { name: "", network: "", publish: "", command: "" }
+
+function mappingsOf(text: string): string[] {
+  return text.match(/[^\s,]+/g) ?? []
+}
+
+function runLine({ name, network, publish, command }: Spec): string {
+  const words = ["ovl run -d --network", shellWord(network || "NETWORK")]
+  if (name !== "") words.push("--name", shellWord(name))
+  for (const mapping of mappingsOf(publish)) words.push("-p", shellWord(mapping))
+  if (command !== "") words.push("-- sh -c", shellWord(command))
+  return words.join(" ")
+}
+
+function bodyOf({ name, network, publish, command }: Spec) {
+  return {
+    networks: [network],
+    detach: true,
+    ...(name !== "" && { name }),
+    publish: mappingsOf(publish),
+    ...(command !== "" && { command: ["sh", "-c", command] }),
+  }
+}
+
+/** Runs and removes workloads of the page's own node. */
+export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): void }) {
+  const [spec, changeSpec] = useDraft("workload", EMPTY)
+  const [last, setLast] = useState<string | null>(null)
+  const action = useAction()
+  const set = (field: keyof Spec) => (value: string) => {
+    setLast(null)
+    changeSpec((current) => ({ ...current, [field]: value }))
+  }
+  const submit = async (event: Event) => {
+    event.preventDefault()
+    if (!(await action.run(() => request("POST", "/api/v1/workloads", bodyOf(spec))))) return
+    setLast(runLine(spec))
+    // What was typed during the request stays.
+    changeSpec((current) => (current === spec ? { ...EMPTY, network: spec.network } : current))
+    refresh()
+  }
+  const remove = async ({ id, name }: { id: string; name: string }) => {
+    setLast(`ovl rm -f ${shellWord(name)}`)
+    if (await action.run(() => removeById(`/api/v1/workloads/${id}?force=true`, name))) refresh()
+  }
+  const networks = cluster.networks.map(({ name }) => name)
+  return (
+    <section class="panel" aria-label="Workloads">
+      <h2>Workloads on {cluster.status.node.name}</h2>
+      <form class="fields" onSubmit={(event: Event) => void submit(event)}>
+        <Field label="On network" value={spec.network} onValue={set("network")} suggests={networks} required />
+        <Field label="Workload name" value={spec.name} onValue={set("name")} placeholder="chosen by ovl" />
+        <Field label="Published ports" value={spec.publish} onValue={set("publish")} placeholder="8080:80, 53:53/udp" />
+        <TextArea label="Shell command" rows={1} value={spec.command} onValue={set("command")} placeholder="none" />
+        <button type="submit" class="primary" disabled={action.busy}>
+          Run
+        </button>
+      </form>
+      <Command line={last ?? runLine(spec)} host={cluster.status.node.name} />
+      <ErrorNote failure={action.failure} />
+      <Rows
+        noun="workloads"
+        items={cluster.workloads}
+        idOf={({ id }) => id}
+        nameOf={({ name }) => name}
+        row={(workload) => (
+          <>
+            <b>{workload.name}</b>
+            <span>
+              {[
+                ...workload.networks,
+                ...workload.ports.map(formatPortMapping),
+                workload.command.map(shellWord).join(" "),
+              ]
+                .filter(Boolean)
+                .join(" · ")}
+            </span>
+            <small>{workload.status === "exited" ? `exited ${workload.exitCode ?? ""}` : workload.status}</small>
+            <ConfirmButton
+              verb="Remove"
+              name={workload.name}
+              disabled={action.busy}
+              onConfirm={() => void remove(workload)}
+            />
+          </>
+        )}
+      />
+    </section>
+  )
+}
+
+/** Creates and revokes tokens. */
+export function Tokens() {
+  const [tokens, setTokens] = useState<TokenView[]>([])
+  const [created, setCreated] = useState<TokenCreated | null>(null)
+  const [servers, setServers] = useState<string[]>([])
+  const [line, setLine] = useState("ovl token create")
+  const action = useAction()
+  const load = async () => setTokens(await request<TokenView[]>("GET", "/api/v1/tokens"))
+  useEffect(() => void action.run(load), [])
+  const create = () => {
+    setLine("ovl token create")
+    void action.run(async () => {
+      setServers(await request<string[]>("GET", "/v1/status/peers"))
+      setCreated(await request<TokenCreated>("POST", "/api/v1/tokens", {}))
+      await load()
+    })
+  }
+  const remove = (id: string) => {
+    setLine(`ovl token rm ${id}`)
+    void action.run(async () => {
+      await request("DELETE", `/api/v1/tokens/${id}`)
+      await load()
+    })
+  }
+  return (
+    <section class="panel" aria-label="Tokens">
+      <h2>Tokens to join</h2>
+      <button type="button" class="primary once" onClick={create} disabled={action.busy}>
+        Create a token
+      </button>
+      <Command line={line} />
+      <ErrorNote failure={action.failure} />
+      {created && (
+        <div class="note ok">
+          <strong>Run this on the new host. The token is not shown again.</strong>
+          <Command line={`ovl join ${servers.join(",")} --token ${created.token}`} host={null} />
+        </div>
+      )}
+      <Rows
+        noun="tokens"
+        items={tokens}
+        idOf={({ id }) => id}
+        nameOf={({ id }) => id}
+        row={(token) => (
+          <>
+            <b>{token.id}</b>
+            <span>{token.role}</span>
+            <small>until {new Date(token.expires).toLocaleString()}</small>
+            <ConfirmButton
+              verb="Remove"
+              name={`token ${token.id}`}
+              disabled={action.busy}
+              onConfirm={() => remove(token.id)}
+            />
+          </>
+        )}
+      />
+    </section>
+  )
+}
