@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process"
 import { mkdirSync, writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { labJsonSchema } from "../src/lab/file/json-schema.ts"
+import { labJsonSchema } from "../src/lab/file/schema.ts"
 
 const root = resolve(import.meta.dir, "..")
 const file = join(root, "schemas/lab.schema.json")

@@ -1,7 +1,6 @@
 /** argv in, exit status out; the only `process.exit` of the program. */
 import { losslessArguments } from "./cli/io/arguments.ts"
-import { internalCommand } from "./cli/internal-commands.ts"
-import { pluginCall } from "./cli/plugin-call.ts"
+import { internalCommand, pluginCall } from "./cli/internal-commands.ts"
 
 async function main(decoded: string[]): Promise<number> {
   const plugin = pluginCall(process.argv0, decoded, process.env)

@@ -7,6 +7,10 @@
 import type { Clock } from "../base/clock.ts"
 import { asOvlError } from "../base/errors.ts"
 import type { Bindings } from "./request-context.ts"
+import { createHash } from "node:crypto"
+import type { Cluster } from "../cluster/cluster.ts"
+import { parseToken } from "../transport/tls/join-token.ts"
+import { type AccessRequest, presentedToken } from "./access.ts"
 
 /**
  * Rate limits for changes of keys and sessions, and for refused requests: together below the 10,000 lines in 30 s at which
@@ -177,4 +181,45 @@ export function outcomeOf(thrown: unknown): { outcome: AuditedOutcome; limitClas
 function printable(object: string): string {
   const truncated = object.length <= AUDIT_OBJECT_MAX_CHARS ? object : `${object.slice(0, AUDIT_OBJECT_MAX_CHARS)}...`
   return truncated.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`)
+}
+
+/** Results are cached, because a client node asks a server. */
+const CACHED_MS = 10_000
+const CACHED_MAX = 256
+
+/**
+ * Identifies the caller of a request by its token where the access rules require none. Only for the audit: an invalid token
+ * is ignored, as in a Consul without ACLs.
+ */
+export class TokenIdentifier {
+  readonly #cluster: Pick<Cluster, "checkToken">
+  /** By the hash of the token. */
+  readonly #known = new Map<string, { who: string; until: number }>()
+
+  constructor(cluster: Pick<Cluster, "checkToken">) {
+    this.#cluster = cluster
+  }
+
+  /** `token/<id>` for a valid token, else `nobody`. */
+  async identify(request: Pick<AccessRequest, "target" | "headers">): Promise<string> {
+    const token = presentedToken(request)
+    if (token === null) return "nobody"
+    const hash = createHash("sha256").update(token).digest("base64")
+    const known = this.#known.get(hash)
+    if (known && known.until > performance.now()) return known.who
+    const caller = await this.#check(token)
+    if (this.#known.size >= CACHED_MAX) this.#known.clear()
+    this.#known.set(hash, { who: caller, until: performance.now() + CACHED_MS })
+    return caller
+  }
+
+  async #check(token: string): Promise<string> {
+    try {
+      const { id } = parseToken(token)
+      await this.#cluster.checkToken({ token })
+      return `token/${id}`
+    } catch {
+      return "nobody"
+    }
+  }
 }

@@ -11,14 +11,14 @@ import {
 } from "../model/node.ts"
 import { raftViewSchema, recoveryPreviewSchema } from "../model/raft.ts"
 import { runSpecSchema, workloadViewSchema } from "../model/workload.ts"
-import { describeEndpoint } from "./consul/openapi.ts"
 import {
+  describeEndpoint,
   kvEntrySchema,
   sessionSchema,
   sessionSpecSchema,
   txnOperationSchema,
   txnResultSchema,
-} from "./consul/openapi-schemas.ts"
+} from "./consul/openapi.ts"
 import { CONSUL_ENDPOINTS } from "./consul/table.ts"
 import { type Route, route } from "./route.ts"
 import { eventSchema } from "../model/event.ts"

@@ -48,3 +48,10 @@ export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promis
   if (cluster === null || servers.length === 0) throw backupInvalid("it contains no cluster")
   return { ...counts, cluster, revision, time, sessions, bytes, servers }
 }
+
+/** JSON form of a backup's content. */
+export function backupDocument(info: BackupInfo): object {
+  const { cluster, revision, time, networks, endpoints, nodes, tokens, keys, sessions, bytes } = info
+  const counts = { networks, endpoints, nodes, tokens, keys, sessions, bytes }
+  return { cluster: cluster.id, revision, time: new Date(time).toISOString(), ...counts }
+}

@@ -5,7 +5,7 @@
 import type { Warn } from "../base/byte-text.ts"
 import { asOvlError } from "../base/errors.ts"
 import { invocationOf, type Command, nameOf } from "./command.ts"
-import type { OptionTable } from "./option.ts"
+import type { GivenOption, OptionTable } from "./option.ts"
 import { type Configuration, loadConfiguration } from "./parse/config-file.ts"
 import { Context, type Settings, type Runtime } from "./context.ts"
 import { GLOBAL_OPTIONS, type GlobalValues, socketOf } from "./global-options.ts"
@@ -19,7 +19,6 @@ import type { Found } from "./find-command.ts"
 import { styleFor } from "./render/style.ts"
 import { errorText } from "./render/error.ts"
 import { positionalsBeforeCommand, type SplitLine, splitLine, optionTablesOf } from "./parse/split-line.ts"
-import type { GivenOption } from "./option.ts"
 
 const HELP = ["-h", "--help"]
 
@@ -133,7 +132,7 @@ async function readConfiguration(
 ): Promise<Configuration> {
   const { values } = resolveOptions({ config: GLOBAL_OPTIONS.config }, null, line, env, new Map())
   const keys = async () => {
-    const { configKeys } = await import("./parse/config-keys.ts")
+    const { configKeys } = await import("./parse/config-file.ts")
     return configKeys(await loadAllCommands())
   }
   return loadConfiguration(values.config as string, keys, warn)

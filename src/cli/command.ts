@@ -54,3 +54,10 @@ export function nameOf(command: Command): string {
 export function invocationOf(command: Command): string {
   return `ovl ${nameOf(command)}`
 }
+
+// Exit statuses that do not come from an error.
+
+/** `status`, `doctor` and `lab verify`: the command worked and found a fault. */
+export const DEGRADED = 7
+/** A foreground command could not be started. The same status as docker's. */
+export const NOT_STARTED = 125

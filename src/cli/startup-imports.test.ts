@@ -29,7 +29,6 @@ test("static imports of main.ts", () => {
     "base/errors.ts",
     "cli/internal-commands.ts",
     "cli/io/arguments.ts",
-    "cli/plugin-call.ts",
     "main.ts",
     "node:fs",
     "node:path",

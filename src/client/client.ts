@@ -9,7 +9,6 @@ import type { RaftView, RecoveryPreview } from "../model/raft.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../model/workload.ts"
 import { bodyChunks, type DaemonAddress, type HttpRequest, readBody, request, splitStream, streamBody } from "./http.ts"
 import type { EventView } from "../model/event.ts"
-import { parseEvents } from "./event-stream.ts"
 import { KvClient } from "./kv.ts"
 import type { KeyRotationView } from "../model/tunnel/schemas.ts"
 import type { Plural, SpecOf, ViewOf } from "../model/resources.ts"
@@ -265,4 +264,16 @@ const encode = encodeURIComponent
 function queryText(query: Query): string {
   const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== false)
   return given.map(([name, value], at) => `${at === 0 ? "?" : "&"}${name}=${encode(String(value))}`).join("")
+}
+
+// Parses server-sent events (WHATWG HTML, section 9.2) as the daemon sends them.
+
+const DATA = "data: "
+
+/** Yields the data of each event. Ignores comments, which the daemon sends to keep the connection open. */
+async function* parseEvents(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<EventView> {
+  for await (const event of splitStream(chunks, "\n\n")) {
+    const data = event.split("\n").filter((line) => line.startsWith(DATA))
+    if (data.length > 0) yield JSON.parse(data.map((line) => line.slice(DATA.length)).join("\n")) as EventView
+  }
 }

@@ -3,8 +3,7 @@ import { bytesFromText } from "../base/byte-text.ts"
 import { ERROR_CODE_HEADER, type OvlError } from "../base/errors.ts"
 import { readBody, bodyChunks, type DaemonAddress, type HttpRequest, send } from "./http.ts"
 import { consulError } from "./consul-error.ts"
-import { jsonItems } from "./json-items.ts"
-import { exactNumber, type KvEntry, parseEntries, parseEntry } from "./kv-json.ts"
+import { exactNumber, jsonItems, type KvEntry, parseEntries, parseEntry } from "./kv-json.ts"
 
 export type { KvEntry } from "./kv-json.ts"
 

@@ -11,6 +11,15 @@ import { DECISION_QUEUE_MAX_CALLS } from "./limits.ts"
 import type { Compare, Operation, Store } from "../store/store.ts"
 import { OVL_PREFIX } from "../model/keys.ts"
 
+/** Names of the locks that transactions hold while they run (see `transactions.ts`). */
+export const NETWORKS_LOCK = "networks"
+export const NODES_LOCK = "nodes"
+export const TOKENS_LOCK = "tokens"
+export const RECOVERY_LOCK = "recovery"
+export const networkLock = (networkId: string): string => `network/${networkId}`
+export const endpointLock = (endpointId: string): string => `endpoint/${endpointId}`
+export const livenessLock = (nodeId: string): string => `alive/${nodeId}`
+
 /** How often a transaction is repeated after conflicts. */
 export const DECISION_ATTEMPTS_MAX = 32
 /** Callers have given up long before. Carrying out their changes later would surprise them, and prolong an overload. */

@@ -15,7 +15,7 @@ import { nodesWithout } from "../model/features.ts"
 import { formatAddress } from "../transport/address.ts"
 import { mayBeBehindNat } from "../cluster/nodes/nodes.ts"
 import type { NodeRecord } from "../model/node.ts"
-import { isTranslated } from "../model/tunnel/nat.ts"
+import { isTranslated } from "../model/tunnel/usage.ts"
 
 /**
  * Used VNIs change without notice. To find them, all namespaces of the host are read, which may take a thousandth of

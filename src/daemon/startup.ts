@@ -1,6 +1,6 @@
 /** The daemon's options, and what all steps of its start share. */
 import type { Components } from "../agent/components.ts"
-import type { ConsulSettings } from "../api/consul/settings.ts"
+import type { ConsulSettings } from "../api/consul/endpoint.ts"
 import type { Log } from "../base/log.ts"
 import type { AuditSettings } from "./audit/audit.ts"
 import type { BackupSchedule } from "./backup/backup-schedule.ts"

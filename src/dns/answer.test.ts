@@ -1,12 +1,11 @@
 import { describe, expect, test } from "bun:test"
 import { ManualClock } from "../base/manual-clock.ts"
-import type { ChangeBatch } from "../model/catalog.ts"
-import { Catalog } from "../model/catalog.ts"
+import { Catalog, type ChangeBatch } from "../model/catalog.ts"
 import type { EndpointRecord } from "../model/endpoint.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import { answerMessage, type DnsTransport } from "./answer.ts"
 import { type QuestionOptions, question, readable, type TypeName } from "./test-messages.ts"
-import { SearchListQueries } from "./search-list.ts"
+import { SearchListQueries } from "./resolv-conf.ts"
 import { ENDED_NAME_KEPT_MS, WorkloadNames } from "./workload-names.ts"
 
 const [RED, GREEN, BLUE] = ["r", "g", "b"].map((letter) => letter.repeat(64)) as [string, string, string]

@@ -2,7 +2,13 @@
  * Decides how a query is answered: from the names of workloads, or by the host's resolvers. Queries for a workload's
  * name are never forwarded: a missing record type gets an empty answer.
  */
-import { addressBytes, reversedAddress } from "./address-records.ts"
+import {
+  addressBytes,
+  type DnsClient,
+  type LookupResult,
+  reversedAddress,
+  type WorkloadNames,
+} from "./workload-names.ts"
 import {
   type AnswerRecord,
   CLASS_IN,
@@ -14,8 +20,7 @@ import {
   writeAnswer,
   writeError,
 } from "./message.ts"
-import type { SearchListQueries } from "./search-list.ts"
-import type { DnsClient, LookupResult, WorkloadNames } from "./workload-names.ts"
+import type { SearchListQueries } from "./resolv-conf.ts"
 
 /** TTL of answers about workloads. Short, as an address may be reassigned. */
 const DNS_TTL_SECONDS = 1

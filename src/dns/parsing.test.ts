@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import { addressBytes, addressKey, reversedAddress } from "./address-records.ts"
+import { addressBytes, addressKey, reversedAddress } from "./workload-names.ts"
 import { withLengthPrefix, TcpMessageReader } from "./tcp-framing.ts"
 import { parseResolvConf, workloadResolvConf } from "./resolv-conf.ts"
 

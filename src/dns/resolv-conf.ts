@@ -1,5 +1,6 @@
 /** Parses the host's resolv.conf(5), and writes that of a workload. */
 import { isAddress } from "../model/addresses/ipv4.ts"
+import type { Clock } from "../base/clock.ts"
 
 /** Nameservers that the C library uses (MAXNS, resolv.h). */
 const DNS_RESOLVERS_MAX = 3
@@ -35,7 +36,7 @@ export function parseResolvConf(text: string): ResolvConf {
 /**
  * The resolv.conf of a workload whose nameservers are these gateways. With `ndots:0` names are first resolved as they
  * are, so that `<workload>` and `<workload>.<network>` are not tried in the host's search domains before. glibc tries
- * unknown names in the search domains afterwards (see `search-list.ts`); musl does not with ndots:0. musl waits for
+ * unknown names in the search domains afterwards; musl does not with ndots:0. musl waits for
  * `timeout` after a failure.
  */
 export function workloadResolvConf(gateways: readonly string[], search: readonly string[]): string {
@@ -46,4 +47,47 @@ export function workloadResolvConf(gateways: readonly string[], search: readonly
     `options ndots:0 timeout:${DNS_CLIENT_TIMEOUT_S}`,
     "",
   ].join("\n")
+}
+
+/** The next query of a search follows within milliseconds, unless an answer was lost. */
+const FOLLOW_UP_MS = 5_000
+const EMPTY_ANSWERS_MAX = 4_096
+
+/**
+ * Recognises queries that a resolver library only sends because of the `search` domains in resolv.conf(5). Where `web`
+ * has no AAAA record, glibc continues with `web.corp.example`, and a wildcard record there would send the workload to
+ * an unrelated address.
+ */
+export class SearchListQueries {
+  readonly #clock: Clock
+  readonly #domains: () => readonly string[]
+  /** `<client> <type> <name>`, with the end of FOLLOW_UP_MS, oldest first. */
+  readonly #emptyAnswers = new Map<string, number>()
+
+  /** `domains`: the search domains of the host's resolv.conf, which workloads have too. */
+  constructor(clock: Clock, domains: () => readonly string[]) {
+    this.#clock = clock
+    this.#domains = domains
+  }
+
+  /** Call when a workload's name was answered without a record of this type. */
+  noteEmptyAnswer(client: string, name: string, type: number): void {
+    const key = `${client} ${type} ${name}`
+    this.#emptyAnswers.delete(key)
+    for (const oldest of this.#emptyAnswers.keys()) {
+      if (this.#emptyAnswers.size < EMPTY_ANSWERS_MAX) break
+      this.#emptyAnswers.delete(oldest)
+    }
+    this.#emptyAnswers.set(key, this.#clock.monotonic() + FOLLOW_UP_MS)
+  }
+
+  /** Whether the name is that of a recent empty answer to the same client, with a search domain appended. */
+  isFollowUp(client: string, name: string, type: number): boolean {
+    return this.#domains().some((domain) => {
+      const suffix = `.${domain.toLowerCase().replace(/\.$/, "")}`
+      if (!name.endsWith(suffix)) return false
+      const key = `${client} ${type} ${name.slice(0, -suffix.length)}`
+      return (this.#emptyAnswers.get(key) ?? 0) > this.#clock.monotonic()
+    })
+  }
 }

@@ -4,11 +4,12 @@ import { endpointName } from "../model/names.ts"
 import { type Clients, observeCluster } from "./cluster/observe.ts"
 import { type ObservedCluster, EMPTY_CLUSTER } from "./cluster/plan.ts"
 import { clientOf, daemonPid } from "./host/daemon.ts"
-import type { LabPaths } from "./paths.ts"
+import { LabPaths } from "./paths.ts"
 import type { LabState } from "./saved-state.ts"
 import type { Topology } from "./topology.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
 import { NO_UNDERLAY, type ObservedUnderlay } from "./underlay/plan.ts"
+import type { ForeignAddress } from "./file/resolve-workloads.ts"
 
 export interface CurrentState {
   saved: LabState | null
@@ -63,4 +64,18 @@ function savedCluster({ networks, workloads, hosts }: Topology): ObservedCluster
       ]),
     ),
   }
+}
+
+// Finds the addresses in a running lab that its file does not fix: of workloads created by hand, and on further networks.
+
+/** Empty if the lab is not up or none of its servers answers. Needs root. */
+export async function foreignAddresses(lab: string): Promise<ForeignAddress[]> {
+  const paths = new LabPaths(lab)
+  if (paths.loadState() === null) return []
+  const { saved, cluster } = await readCurrentState(paths)
+  // The endpoint on the first network has the name of its workload.
+  const own = (saved?.workloads ?? []).map(({ name }) => name)
+  return cluster.endpoints
+    .filter(({ name }) => !own.includes(name))
+    .flatMap(({ name, network, addresses = [] }) => addresses.map((address) => ({ network, address, owner: name })))
 }

@@ -1,4 +1,4 @@
-/** Time limits of `ovl lab up` and `down`. */
+/** Limits of labs. */
 
 /** How long `lab up` waits for a daemon to answer, and for nodes to list what was created. */
 export const READY_TIMEOUT_MS = 60_000
@@ -6,3 +6,22 @@ export const READY_TIMEOUT_MS = 60_000
 export const STOP_TIMEOUT_MS = 10_000
 /** Interval of these checks. */
 export const POLL_MS = 10
+
+// Limits of a lab file.
+
+export const LAB_FILE_MAX_BYTES = 262_144
+/** A node is a daemon of about 60 MB. */
+export const LAB_NODES_MAX = 32
+export const LAB_NETWORKS_MAX = 64
+export const LAB_WORKLOADS_MAX = 256
+
+// Time limits of the checks of `ovl lab verify`.
+
+/** How long a check waits for a reply that must arrive. */
+export const REPLY_TIMEOUT_MS = 1_000
+/** How long a check waits for a reply that must not arrive. */
+export const SILENCE_MS = 150
+/** After the last expected frame, how long a capture continues for frames that must not arrive. */
+export const SETTLE_MS = 50
+/** Parallel UDP requests: each needs a socket. */
+export const PARALLEL_REQUESTS_MAX = 256

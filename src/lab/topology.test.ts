@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import { BUILT_IN_LAB, builtInLab } from "./file/built-in.ts"
+import { BUILT_IN_LAB, builtInLab } from "./file/read.ts"
 import { areConnected, withoutPrefix, suggestedCommands, topologySchema } from "./topology.ts"
 
 const RED_GREEN = builtInLab()

@@ -1,10 +1,8 @@
 /** `ovl lab up`: creates a lab, repairs it, or applies a changed file to it. */
 import { checkName } from "../model/names.ts"
-import { applyCluster } from "./cluster/apply.ts"
-import { waitForNodes } from "./cluster/wait-for-nodes.ts"
+import { applyCluster, removeNode } from "./cluster/apply.ts"
+import { startNodes, waitForNodes } from "./cluster/start-nodes.ts"
 import { observeCluster } from "./cluster/observe.ts"
-import { removeNode } from "./cluster/remove-node.ts"
-import { startNodes } from "./cluster/start-nodes.ts"
 import { type NodePlan, planCluster, planNodes } from "./cluster/plan.ts"
 import { findDaemon, stopDaemon } from "./host/daemon.ts"
 import { ensureHostNamespaces, mountNamespaceDir } from "./host/namespaces.ts"

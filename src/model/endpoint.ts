@@ -3,7 +3,7 @@
  * `EndpointView` the JSON of the API with references by name.
  */
 import * as z from "zod"
-import { CONTAINER_PATTERN } from "./container-name.ts"
+import { CONTAINER_PATTERN } from "./name-rule.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { foldName, nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { asOvlError } from "../base/errors.ts"
-import { isRestoredAtStart, nextRestart, NO_RESTARTS, parseRestartPolicy, type Restarts } from "./restart-policy.ts"
+import { isRestoredAtStart, nextRestart, NO_RESTARTS, parseRestartPolicy, type Restarts } from "./workload-options.ts"
 
 const FAILED = { exitCode: 1, ranMs: 5 }
 

@@ -1,11 +1,16 @@
 /** A workload of `ovl run`: a network namespace with endpoints, with or without a command. */
 import * as z from "zod"
 import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
-import { INHERITED_VARIABLES } from "./inherited-variables.ts"
+import {
+  CPUS_MAX,
+  CPUS_MIN,
+  INHERITED_VARIABLES,
+  MEMORY_MIN_BYTES,
+  parseRestartPolicy,
+  PIDS_MAX,
+} from "./workload-options.ts"
 import { nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"
-import { parseRestartPolicy } from "./restart-policy.ts"
-import { CPUS_MAX, CPUS_MIN, MEMORY_MIN_BYTES, PIDS_MAX } from "./workload-limits.ts"
 
 export const WORKLOAD_ALIASES_MAX = 32
 const ADDED_HOSTS_MAX = 256

@@ -1,9 +1,7 @@
 /** The leader role: proposals, the commit index, reads, member changes and the transfer of leadership. */
-
 import { countVoterChanges, hasMajority, isMember, isVoter, majorityValue } from "./configuration.ts"
-import { RAFT_READS_MAX } from "./limits.ts"
+import { RAFT_READS_MAX, RAFT_UNCOMMITTED_MAX_BYTES } from "./limits.ts"
 import type { MessageOf } from "./messages.ts"
-import { ProposalBudget } from "./proposal-budget.ts"
 import { Replicator } from "./replicator.ts"
 import type { Server } from "./server.ts"
 import { TRANSFER_TICKS } from "./timeouts.ts"
@@ -190,5 +188,33 @@ export class Leader {
     if (!transfer?.isTimeoutNowDue || this.replicators.get(transfer.to)!.matchIndex < server.log.lastIndex()) return
     transfer.isTimeoutNowDue = false
     server.send(transfer.to, { type: "timeoutNow" })
+  }
+}
+
+/** Bounds the data of the commands that a leader has appended and not applied. */
+class ProposalBudget {
+  usedBytes = 0
+  private readonly bytesByIndex = new Map<number, number>()
+
+  /** `releasedIndex` is the last index before this leader's commands. */
+  constructor(private releasedIndex: number) {}
+
+  /** An unused budget admits any proposal: a large one could otherwise never be made. */
+  admits(commands: readonly Uint8Array[]): boolean {
+    const bytes = commands.reduce((sum, command) => sum + command.length, 0)
+    return this.usedBytes === 0 || this.usedBytes + bytes <= RAFT_UNCOMMITTED_MAX_BYTES
+  }
+
+  charge(index: number, bytes: number): void {
+    this.bytesByIndex.set(index, bytes)
+    this.usedBytes += bytes
+  }
+
+  releaseUpTo(appliedIndex: number): void {
+    while (this.releasedIndex < appliedIndex) {
+      this.releasedIndex++
+      this.usedBytes -= this.bytesByIndex.get(this.releasedIndex) ?? 0
+      this.bytesByIndex.delete(this.releasedIndex)
+    }
   }
 }

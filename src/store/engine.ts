@@ -43,15 +43,14 @@ import type {
   Watch,
   WatchBatch,
 } from "./store.ts"
-import { RevisionWaiter } from "./watches/revision-waiter.ts"
+import { RevisionWaiter, Waits } from "./watches/waits.ts"
 import { StateReader } from "./state/state-reader.ts"
 import { notLeader, storeBusy, storeClosed } from "./errors.ts"
 import { refusedResult, StateQueries, emptyKeyProblems } from "./state/queries.ts"
-import { proposeRestore } from "./snapshot/propose-restore.ts"
+import { proposeRestore } from "./snapshot/restore-chunks.ts"
 import { exportChunks } from "./snapshot/export.ts"
 import { checkSnapshot } from "./snapshot/check.ts"
 import { Views } from "./state/views.ts"
-import { Waits } from "./watches/waits.ts"
 import { Watches } from "./watches/watches.ts"
 
 /** Leases in the store. */

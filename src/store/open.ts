@@ -12,11 +12,10 @@ import type { StateMachineOptions } from "./state/state-machine.ts"
 import { openLmdbBackend } from "./tables/lmdb-backend.ts"
 import type { Store } from "./store.ts"
 import type { RaftConsensus } from "./replicated/raft-consensus.ts"
-import type { StoreCounters } from "./replicated/counters.ts"
-import { DriverTransport } from "./replicated/driver-transport.ts"
+import type { StoreCounters } from "./replicated/driver-environment.ts"
+import { DriverTransport, type ReplicationTransport } from "./replicated/driver-transport.ts"
 import { Membership } from "./replicated/membership.ts"
 import { openStandalone, openMember } from "./replicated/open.ts"
-import type { ReplicationTransport } from "./replicated/replication-transport.ts"
 import type { Replication } from "./replication.ts"
 
 export interface StandaloneStoreOptions extends StateMachineOptions {

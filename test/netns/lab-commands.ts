@@ -1,6 +1,6 @@
 /** `ovl lab` on a test host with an empty /var/lib, where the left-overs of a lab can be listed. */
 import { writeFileSync } from "node:fs"
-import type { LabVerify } from "../../src/model/lab.ts"
+import type { LabVerify } from "../../src/lab/verify/check.ts"
 import { ovlCommand } from "../support/cluster.ts"
 import type { CommandResult, TestHost } from "../support/host.ts"
 

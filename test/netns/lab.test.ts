@@ -1,7 +1,7 @@
 /** The red/green lab on the real kernel: created, verified, damaged, repaired, interrupted, and removed without a trace. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { basename, join, resolve } from "node:path"
-import type { LabVerify } from "../../src/model/lab.ts"
+import type { LabVerify } from "../../src/lab/verify/check.ts"
 import type { NetworkView } from "../../src/model/network.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { type CommandResult, TestHost } from "../support/host.ts"

@@ -199,7 +199,7 @@ const DRIVER: readonly Mutant[] = [
   ),
   mutant(
     "the log is compacted beyond the stored state",
-    "store/replicated/compaction.ts",
+    "store/replicated/write-batches.ts",
     "Math.min(flushedIndex, disk.lastIndex() - kept,",
     "Math.min(disk.lastIndex() - kept,",
   ),

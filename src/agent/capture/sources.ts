@@ -12,7 +12,7 @@ import { portName } from "../../overlay/port-name.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { type Condition, conditionOf, vxlanCondition } from "../../packets/filter/condition.ts"
 import { type Expression, parseFilter } from "../../packets/filter/expression.ts"
-import { networkDescription } from "../../packets/pcapng/descriptions.ts"
+import { networkDescription } from "../../packets/pcapng/blocks.ts"
 import type { CaptureSource } from "./program/task.ts"
 
 interface Here {

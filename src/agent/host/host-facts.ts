@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs"
 import { hostname, networkInterfaces } from "node:os"
 import { OvlError } from "../../base/errors.ts"
 import { NAME_PATTERN } from "../../model/names.ts"
-import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/nat.ts"
+import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
 
 /** Changes with each boot of the kernel; kernel objects of an earlier boot are gone. */
 export function bootId(): string {

@@ -1,7 +1,7 @@
 /** `ovl leave`: ends this node's workloads and its membership. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
-import { checkQuorumWithout } from "../../cluster/servers/raft-view.ts"
+import { checkQuorumWithout } from "../../cluster/servers/servers.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { LocalMember, Workloads } from "../services.ts"
 

@@ -9,7 +9,7 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { kill } from "../../linux/libc.ts"
 import { INHERITED_FD } from "../../linux/process.ts"
-import type { WorkloadLimits } from "../../model/workload-limits.ts"
+import type { WorkloadLimits } from "../../model/workload-options.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
 import { groupOfProcess, type Scope, startScope } from "./cgroup-scope.ts"
 

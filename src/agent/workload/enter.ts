@@ -19,7 +19,7 @@ import {
 } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
-import { inheritedVariables } from "../../model/inherited-variables.ts"
+import { inheritedVariables } from "../../model/workload-options.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 import { joinCgroups, openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, type EtcSources, openEtcMounts } from "./etc-mounts.ts"

@@ -1,6 +1,6 @@
 /** Runs a command and restarts it according to its restart policy. */
 import type { Clock } from "../../base/clock.ts"
-import { nextRestart, type RestartPolicy, type Restarts } from "../../model/restart-policy.ts"
+import { nextRestart, type RestartPolicy, type Restarts } from "../../model/workload-options.ts"
 
 export interface KeepRunningOptions<Exit extends { exitCode: number }> {
   policy: RestartPolicy

@@ -1,4 +1,4 @@
-import { isRestoredAtStart, parseRestartPolicy } from "../../model/restart-policy.ts"
+import { isRestoredAtStart, parseRestartPolicy } from "../../model/workload-options.ts"
 import type { WorkloadRecord } from "./record.ts"
 import type { SavedWorkload } from "./saved-workloads.ts"
 

@@ -3,8 +3,24 @@ import type { LocalMember } from "../../agent/services.ts"
 import type { Store } from "../../store/store.ts"
 import type { TokenWatch } from "../token-watch.ts"
 import type { ReadOptions } from "./read-options.ts"
-import type { ConsulSettings } from "./settings.ts"
 import type { BlockingQueries } from "./blocking-queries.ts"
+import { KV_VALUE_MAX_BYTES, SESSION_TTL_MIN_MS, TXN_OPERATIONS_MAX } from "../../base/limits.ts"
+
+// Settings of the Consul-compatible API, with Consul's defaults.
+
+export interface ConsulSettings {
+  /** Consul's `session_ttl_min`. */
+  sessionTtlMinMs: number
+  /** Consul's `limits.kv_max_value_size`. */
+  valueMaxBytes: number
+  txnOperationsMax: number
+}
+
+export const DEFAULT_SETTINGS: ConsulSettings = {
+  sessionTtlMinMs: SESSION_TTL_MIN_MS,
+  valueMaxBytes: KV_VALUE_MAX_BYTES,
+  txnOperationsMax: TXN_OPERATIONS_MAX,
+}
 
 /** Shared by all requests to a node. */
 export interface ConsulContext {

@@ -1,6 +1,6 @@
 /** Responses in Consul's format: JSON and headers. Plain-text errors are in ../errors.ts. */
 import type { Entry } from "../../store/store.ts"
-import { FRESH, type Freshness } from "./consistency.ts"
+import { FRESH, type Freshness } from "./read-options.ts"
 import { toText } from "./decode.ts"
 import { indentJson } from "./json.ts"
 

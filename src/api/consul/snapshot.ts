@@ -5,7 +5,7 @@
 import { KV_PREFIX, kvKey, protectedPrefix } from "../../model/keys.ts"
 import { consulText } from "../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "./endpoint.ts"
-import { beforeReading, freshness } from "./consistency.ts"
+import { beforeReading, freshness } from "./read-options.ts"
 import { readHeaders } from "./respond.ts"
 import { packSnapshot, unpackSnapshot } from "./snapshot-archive.ts"
 

@@ -1,6 +1,6 @@
 /** `/api/v1/nodes/:ref/rotate-key`. */
 import { OvlError } from "../../base/errors.ts"
-import { requireFeature } from "../../cluster/features.ts"
+import { requireFeature } from "../../model/features.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"

@@ -5,11 +5,10 @@ import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
 import { type NetworkRecord, type NetworkView, networkSpecSchema, networkViewSchema } from "../../model/network.ts"
-import { networkProblems } from "../../model/network-problems.ts"
-import { endpointView, networkView } from "../../model/views.ts"
+import { endpointView, networkProblems, networkView } from "../../model/views.ts"
 import { findNetwork } from "./find.ts"
 import { type Route, route, flagSchema } from "../route.ts"
-import { requireFeature } from "../../cluster/features.ts"
+import { requireFeature } from "../../model/features.ts"
 
 export const networkRoutes: Route[] = [
   route({

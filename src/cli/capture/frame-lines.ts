@@ -2,8 +2,7 @@
 import { VXLAN_PORT } from "../../base/limits.ts"
 import type { Client } from "../../client/client.ts"
 import { decodeFrame, decodeVxlan, type DecodedFrame } from "../../packets/decode.ts"
-import { type CapturedFrame, parseBlocks } from "../../packets/pcapng/blocks.ts"
-import { parseNetworkDescription } from "../../packets/pcapng/descriptions.ts"
+import { type CapturedFrame, parseBlocks, parseNetworkDescription } from "../../packets/pcapng/blocks.ts"
 import type { Style } from "../render/style.ts"
 import { escapeControls } from "../render/text.ts"
 

@@ -2,8 +2,7 @@
 import { closeSync, openSync, writeSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import type { CaptureOptions } from "../../model/diagnostics/capture.ts"
-import { BlockSplitter, parseBlocks } from "../../packets/pcapng/blocks.ts"
-import { MISSING_POINT_PREFIX } from "../../packets/pcapng/missing-point.ts"
+import { BlockSplitter, MISSING_POINT_PREFIX, parseBlocks } from "../../packets/pcapng/blocks.ts"
 import type { Context } from "../context.ts"
 import { plural } from "../render/text.ts"
 

@@ -1,7 +1,6 @@
 import { resolve } from "node:path"
 import type { AttachSpec } from "../../model/endpoint.ts"
-import { CONTAINER_PATTERN } from "../../model/container-name.ts"
-import { checkTapName } from "../../model/name-rule.ts"
+import { checkTapName, CONTAINER_PATTERN } from "../../model/name-rule.ts"
 import { defineCommand } from "../command.ts"
 import type { OptionTable } from "../option.ts"
 import { withProgress } from "../render/progress.ts"

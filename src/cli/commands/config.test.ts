@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { configKeys } from "../parse/config-keys.ts"
+import { configKeys } from "../parse/config-file.ts"
 import { parseConfiguration } from "../parse/parse-config.ts"
 import { ovl } from "../testing.ts"
 

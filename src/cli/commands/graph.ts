@@ -34,12 +34,12 @@ export const graph = defineCommand({
     const client = await context.client()
     const one = network === undefined ? null : await client.get("networks", network)
     const [all, nodes] = await Promise.all([client.list("networks"), client.list("nodes")])
-    const { graphOf } = await import("../graph/graph.ts")
+    const { graphOf } = await import("../render/graph.ts")
     const drawn = graphOf(withNetwork(all, one), nodes, one?.name)
     const columns = context.io.stdoutIsTerminal ? context.io.stdoutColumns : Infinity
-    const { asciiGraph } = await import("../graph/ascii.ts")
-    const { dotGraph } = await import("../graph/dot.ts")
-    const { mermaidGraph } = await import("../graph/mermaid.ts")
+    const { asciiGraph } = await import("../render/graph.ts")
+    const { dotGraph } = await import("../render/graph.ts")
+    const { mermaidGraph } = await import("../render/graph.ts")
     context.writeResult(drawn, () => {
       if (format === "dot") return dotGraph(drawn)
       return format === "mermaid" ? mermaidGraph(drawn) : asciiGraph(drawn, columns)

@@ -117,8 +117,8 @@ async function installRequest(context: InstallContext): Promise<InstallOptions> 
   }
   const { unitArguments } = await import("../service/unit-arguments.ts")
   const { readManifest } = await import("../service/manifest.ts")
-  const { ownProgram, resumes } = await import("../service/own-program.ts")
-  const { isPackageInstalled, PACKAGED_PROGRAM } = await import("../service/debian-package.ts")
+  const { ownProgram, resumes } = await import("../service/install.ts")
+  const { isPackageInstalled, PACKAGED_PROGRAM } = await import("../service/installed-files.ts")
   const { systemdOf } = await import("../service/systemd.ts")
   const { runningDaemon } = await import("../../agent/host/run-dir.ts")
   const [dataDir, runDir] = [resolve(io.cwd(), options["data-dir"]), resolve(io.cwd(), settings.runDir)]

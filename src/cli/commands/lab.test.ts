@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { builtInLab } from "../../lab/file/built-in.ts"
+import { builtInLab } from "../../lab/file/read.ts"
 import { tryNext } from "../lab/options.ts"
 import { styleFor } from "../render/style.ts"
 import { ovl } from "../testing.ts"

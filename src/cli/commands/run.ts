@@ -1,13 +1,11 @@
 import { resolve } from "node:path"
 import { asOvlError } from "../../base/errors.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { inheritedVariables } from "../../model/inherited-variables.ts"
+import { inheritedVariables, PIDS_MAX, type WorkloadLimits } from "../../model/workload-options.ts"
 import type { RunSpec } from "../../model/workload.ts"
-import { PIDS_MAX, type WorkloadLimits } from "../../model/workload-limits.ts"
-import { defineCommand } from "../command.ts"
+import { defineCommand, NOT_STARTED } from "../command.ts"
 import type { Context } from "../context.ts"
 import { withProgress } from "../render/progress.ts"
-import { NOT_STARTED } from "../exit-status.ts"
 import { requireRoot, requireTerminal } from "../preconditions.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
 
@@ -165,7 +163,7 @@ export const run = defineCommand({
       )
     requireTerminal(io, "run", options.tty)
     const { checkNetworks } = await import("../parse/check-values.ts")
-    const { parseCpus, parseMemory } = await import("../../model/workload-limits.ts")
+    const { parseCpus, parseMemory } = await import("../../model/workload-options.ts")
     checkNetworks(options.network)
     const spec: RunSpec = {
       networks: options.network,

@@ -1,9 +1,8 @@
 import type { StatusView } from "../../model/node.ts"
-import { defineCommand } from "../command.ts"
-import { DEGRADED } from "../exit-status.ts"
+import { defineCommand, DEGRADED } from "../command.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
-import { pathText } from "../../model/tunnel/path-text.ts"
+import { pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
 export const status = defineCommand({

@@ -1,16 +1,14 @@
 /** The internal command that the shells' completion scripts call: takes the words of the line, prints candidates. */
 import { COMMANDS } from "../all-commands.ts"
 import type { Client } from "../../client/client.ts"
-import { loadConfiguration } from "../parse/config-file.ts"
+import { configKeys, loadConfiguration } from "../parse/config-file.ts"
 import type { Runtime } from "../context.ts"
 import { GLOBAL_OPTIONS, type GlobalValues, socketOf } from "../global-options.ts"
 import { resolveOptions } from "../parse/resolve-options.ts"
-import { configKeys } from "../parse/config-keys.ts"
 import { isOption, takeOption } from "../parse/split-line.ts"
 import type { GivenOption } from "../option.ts"
-import { completionText } from "./candidate.ts"
+import { completionText, liveNames, type LiveSources } from "./names.ts"
 import { complete, type LabHost } from "./complete.ts"
-import { liveNames, type LiveSources } from "./names.ts"
 
 /** Resolves to exit status 0. */
 export async function completionProgram(words: readonly string[], runtime: Runtime): Promise<number> {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import { type Candidate, completionText } from "./candidate.ts"
+import { type Candidate, completionText } from "./names.ts"
 import { complete, type Names } from "./complete.ts"
 
 const THERE: Record<string, string[]> = {

@@ -5,7 +5,7 @@ import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { summaryOf } from "../help/pages.ts"
 import { commandAt, commandsBelow } from "../find-command.ts"
 import { positionalsBeforeCommand } from "../parse/split-line.ts"
-import { beginningWith, type Candidate, type Completion, fromShell, NO_COMPLETION } from "./candidate.ts"
+import { beginningWith, type Candidate, type Completion, fromShell, NO_COMPLETION } from "./names.ts"
 
 /** The lab host whose daemon is queried for names; `lab` is undefined if only one lab is running. */
 export interface LabHost {

@@ -1,6 +1,6 @@
 import { afterAll, expect, test } from "bun:test"
 import { closeSync, fstatSync, openSync } from "node:fs"
-import { isJournal } from "./journal.ts"
+import { isJournal } from "./start.ts"
 
 const fd = openSync(import.meta.path, "r")
 afterAll(() => closeSync(fd))

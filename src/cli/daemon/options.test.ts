@@ -7,7 +7,7 @@ import { join } from "../commands/join.ts"
 import { serve } from "../commands/serve.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { resolveOptions } from "../parse/resolve-options.ts"
-import { configKeys } from "../parse/config-keys.ts"
+import { configKeys } from "../parse/config-file.ts"
 import { splitLine, optionTablesOf } from "../parse/split-line.ts"
 
 /** Valid values that differ from the default, as texts: for the file, the variable and the line. */

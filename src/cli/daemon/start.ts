@@ -8,8 +8,8 @@ import { backupSchedule } from "./backup-options.ts"
 import { requireRoot } from "../preconditions.ts"
 import type { TokenSource } from "./join-token.ts"
 import { ignoredOnHost, ignoredOptions } from "./ignored-options.ts"
-import { isJournal } from "./journal.ts"
 import { checkDaemonOptions, checkJoin, type DaemonValues } from "./options.ts"
+import { fstatSync } from "node:fs"
 
 const STDERR = 2
 
@@ -97,7 +97,7 @@ function requireClient(role: string): void {
 }
 
 async function disableService({ io }: DaemonContext): Promise<void> {
-  const { disableOwnUnit } = await import("../service/disable-own-unit.ts")
+  const { disableOwnUnit } = await import("../service/systemd.ts")
   const { systemdOf } = await import("../service/systemd.ts")
   await disableOwnUnit(systemdOf(io))
 }
@@ -137,4 +137,14 @@ async function importDaemon(): Promise<typeof import("../../daemon/daemon.ts")> 
       cause,
     })
   }
+}
+
+/**
+ * Whether stderr is connected to systemd's journal: JOURNAL_STREAM has the device and inode of that socket
+ * (systemd.exec(5)). They do not match if stderr was redirected.
+ */
+export function isJournal(stream: string | undefined, fd = STDERR): boolean {
+  if (stream === undefined) return false
+  const { dev, ino } = fstatSync(fd, { bigint: true })
+  return stream === `${dev}:${ino}`
 }

@@ -5,7 +5,7 @@ import { type Argument, type Option, type OptionTable, variableOf } from "../opt
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { COMMANDS } from "../all-commands.ts"
 import { commandAt, commandsBelow } from "../find-command.ts"
-import { PAGE_COLUMNS, wrap } from "../render/lines.ts"
+import { PAGE_COLUMNS, wrap } from "../render/text.ts"
 import type { Style } from "../render/style.ts"
 import { durationText } from "../parse/convert.ts"
 import { GROUPS } from "../command-table.ts"

@@ -38,8 +38,8 @@ export async function labOfFile(
   name: string | undefined,
 ): Promise<Topology> {
   const { io } = context
-  if (file === undefined) return (await import("../../lab/file/built-in.ts")).builtInLab(name)
-  const { LAB_FILE_MAX_BYTES } = await import("../../lab/file/limits.ts")
+  if (file === undefined) return (await import("../../lab/file/read.ts")).builtInLab(name)
+  const { LAB_FILE_MAX_BYTES } = await import("../../lab/limits.ts")
   const bytes = readInput(io, file, LAB_FILE_MAX_BYTES, "a lab's file")
   const { readLabFile } = await import("../../lab/file/read.ts")
   const { LabPaths } = await import("../../lab/paths.ts")
@@ -48,7 +48,7 @@ export async function labOfFile(
   const text = decodeTextFile(sourceName(file), bytes, (message) => context.warn(message))
   const topology = readLabFile(sourceName(file), text, { name, known })
   if (!io.isRoot) return topology
-  const { foreignAddresses } = await import("../../lab/foreign-addresses.ts")
+  const { foreignAddresses } = await import("../../lab/current-state.ts")
   const foreign = await foreignAddresses(topology.name)
   return foreign.length === 0 ? topology : readLabFile(sourceName(file), text, { name, known, foreign })
 }

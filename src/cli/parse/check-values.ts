@@ -4,17 +4,15 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { LABEL_MAX_CHARS, LABELS_MAX, NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { isRequestedAddress } from "../../model/addresses/requested-address.ts"
+import { isRequestedAddress } from "../../model/addresses/ip.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName, NAME_RULE } from "../../model/name-rule.ts"
 import type { NetworkSpec } from "../../model/network.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
-import { parseRestartPolicy } from "../../model/restart-policy.ts"
-import { parseCpus, parseMemory } from "../../model/workload-limits.ts"
+import { parseCpus, parseMemory, parseRestartPolicy } from "../../model/workload-options.ts"
 import { validateSubnets } from "../../model/addresses/network-subnets.ts"
 import type { ArgumentTable, ValueFormat, OptionTable } from "../option.ts"
-import { checkKey } from "../kv/key.ts"
-import { checkUint64 } from "../kv/numbers.ts"
+import { checkKey, checkUint64 } from "../kv/checks.ts"
 import { usageError } from "../usage-error.ts"
 
 /** A reference to an existing object: its name, an id or the beginning of one, or `<workload>.<network>`. */

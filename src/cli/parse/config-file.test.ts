@@ -3,10 +3,9 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { COMMANDS } from "../all-commands.ts"
 import { expect, test } from "bun:test"
-import { loadConfiguration } from "./config-file.ts"
+import { configKeys, loadConfiguration } from "./config-file.ts"
 import { parseConfiguration } from "./parse-config.ts"
 import { DEFAULT_CONFIG } from "../global-options.ts"
-import { configKeys } from "./config-keys.ts"
 
 async function parsed(text: string): Promise<string> {
   try {

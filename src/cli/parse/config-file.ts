@@ -2,8 +2,9 @@
 import { closeSync, existsSync, openSync, readSync } from "node:fs"
 import type { Warn } from "../../base/byte-text.ts"
 import { OvlError } from "../../base/errors.ts"
-import { DEFAULT_CONFIG } from "../global-options.ts"
-import type { GivenTexts, Option } from "../option.ts"
+import { DEFAULT_CONFIG, GLOBAL_OPTIONS } from "../global-options.ts"
+import { configKeyOf, type GivenTexts, type Option } from "../option.ts"
+import type { Command } from "../command.ts"
 
 const CONFIG_FILE_MAX_BYTES = 1_048_576
 
@@ -66,4 +67,19 @@ function readBytes(path: string, maxBytes: number): Uint8Array {
   } finally {
     closeSync(file)
   }
+}
+
+// The keys of the configuration file, derived from the options of all commands.
+
+/** Each dotted key that the file may hold, with its option. */
+export function configKeys(commands: readonly Command[]): Map<string, Option> {
+  const keys = new Map<string, Option>()
+  const add = (command: Command | null, name: string, option: Option) => {
+    const key = configKeyOf(command, name, option)
+    if (key !== null) keys.set(key, option)
+  }
+  for (const [name, option] of Object.entries(GLOBAL_OPTIONS)) add(null, name, option)
+  for (const command of commands)
+    for (const [name, option] of Object.entries(command.options)) add(command, name, option)
+  return keys
 }

@@ -2,9 +2,8 @@
 import { allCodes, CODE_SUBJECTS, type CodeRow, codeNear, findCode } from "../../base/codes/codes.ts"
 import { type ErrorKind, statusesOf } from "../../base/error-kind.ts"
 import { OvlError } from "../../base/errors.ts"
-import { PAGE_COLUMNS, wrap } from "./lines.ts"
+import { escapeControls, PAGE_COLUMNS, wrap } from "./text.ts"
 import type { Style } from "./style.ts"
-import { escapeControls } from "./text.ts"
 
 /** Errors: code_not_found. */
 export function lookUp(code: string): CodeRow {

@@ -1,5 +1,4 @@
 /** Text formatting that commands share: tables, aligned values, relative times, and escaped control characters. */
-
 import { foreignByte } from "../../base/byte-text.ts"
 
 /** A column: its title, and the text of a row in it. */
@@ -97,4 +96,23 @@ export function shortId(id: string): string {
 /** `1 network`, `2 networks`. */
 export function plural(n: number, noun: string): string {
   return `${n} ${noun}${n === 1 ? "" : "s"}`
+}
+
+// Wraps text for help and other pages.
+
+/** Width of help pages, independent of the terminal. */
+export const PAGE_COLUMNS = 80
+
+/** Lines of at most `width` characters including `indent`, which is added to all but the first. Never splits a word. */
+export function wrap(text: string, width: number, indent = 0): string {
+  const available = Math.max(1, width - indent)
+  const lines: string[] = []
+  let line = ""
+  for (const word of text.split(" ")) {
+    if (line !== "" && line.length + 1 + word.length > available) {
+      lines.push(line)
+      line = word
+    } else line = line === "" ? word : `${line} ${word}`
+  }
+  return [...lines, line].join(`\n${" ".repeat(indent)}`)
 }

@@ -13,11 +13,10 @@ import {
 } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { disableOwnUnit } from "./disable-own-unit.ts"
-import { isPackageInstalled } from "./debian-package.ts"
+import { disableOwnUnit, systemdOf } from "./systemd.ts"
+import { isPackageInstalled } from "./installed-files.ts"
 import { type InstallOptions, install } from "./install.ts"
 import { fileLines } from "./file-lines.ts"
-import { systemdOf } from "./systemd.ts"
 import { uninstall } from "./uninstall.ts"
 import type { Io } from "../io/io.ts"
 

@@ -1,20 +1,20 @@
 /** `ovl install`: writes the program, its unit and its configuration files, then starts the service. */
-import { existsSync, rmSync, writeFileSync } from "node:fs"
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { OvlError } from "../../base/errors.ts"
 import { MANIFEST_PATH, type Manifest, readManifest, writeManifest } from "./manifest.ts"
-import { PACKAGED_PROGRAM } from "./debian-package.ts"
 import {
   type FileOutcome,
-  planFiles,
-  planRemoval,
-  type RemoveAction,
-  removeFiles,
+  type FileToInstall,
   type InstallAction,
   installFile,
+  PACKAGED_PROGRAM,
+  planFiles,
+  planRemoval,
   recordOf,
-  type FileToInstall,
+  type RemoveAction,
+  removeFiles,
   writing,
 } from "./installed-files.ts"
 import { isActive, type Systemd, reloadServices } from "./systemd.ts"
@@ -33,6 +33,7 @@ import {
   UNIT_PATH,
   unitText,
 } from "./unit-files.ts"
+import { loadIdentity } from "../../agent/host/identity.ts"
 
 export interface InstallOptions {
   /** Prepended to every path; empty for this host. With a root, systemd is not called. */
@@ -208,4 +209,24 @@ async function runChecked(systemd: Systemd, ...words: string[]): Promise<void> {
   throw new OvlError("service_failed", `cannot set up the service: ${words.join(" ")} exited with status ${status}`, {
     hint: starting ? "journalctl -u ovl -n 50 shows why" : "`ovl uninstall` removes what was installed so far",
   })
+}
+
+// The running program as bytes, and whether a data directory belongs to a cluster.
+
+/** Works even if the program's file has been replaced since its start. Errors: install_from_source. */
+export function ownProgram(): Uint8Array {
+  if (Bun.main.startsWith("/$bunfs/")) return readFileSync("/proc/self/exe")
+  throw new OvlError("install_from_source", "cannot install: ovl runs from its sources, not as an executable", {
+    hint: "run make build, then dist/ovl install",
+  })
+}
+
+/** False if the caller may not read the directory, which belongs to root. */
+export function resumes(dataDir: string): boolean {
+  try {
+    return loadIdentity(dataDir) !== null
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EACCES") return false
+    throw error
+  }
 }

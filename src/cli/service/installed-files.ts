@@ -3,7 +3,7 @@
  * is itself an ovl program.
  */
 import { createHash } from "node:crypto"
-import { chmodSync, lstatSync, mkdirSync, readFileSync, rmdirSync, rmSync } from "node:fs"
+import { chmodSync, existsSync, lstatSync, mkdirSync, readFileSync, rmdirSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -155,4 +155,21 @@ function hashesOf(manifest: Manifest | null): Map<string, string> {
 
 function sha256(content: Uint8Array): string {
   return createHash("sha256").update(content).digest("hex")
+}
+
+// The program and files that ovl's Debian package provides. `ovl install` uses them, and neither copies nor removes them.
+
+export const PACKAGED_PROGRAM = "/usr/bin/ovl"
+
+/** dpkg's list of the package's files; without `Multi-Arch: same` its name has no architecture. */
+const FILE_LIST = "/var/lib/dpkg/info/ovl.list"
+
+/** Whether the package is installed below `root`. */
+export function isPackageInstalled(root: string): boolean {
+  try {
+    const files = readFileSync(join(root, FILE_LIST), "utf8").split("\n")
+    return files.includes(PACKAGED_PROGRAM) && existsSync(join(root, PACKAGED_PROGRAM))
+  } catch {
+    return false
+  }
 }

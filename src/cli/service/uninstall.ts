@@ -3,9 +3,16 @@ import { existsSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import type { ChangedFile } from "../../plugins/containers/network-files.ts"
 import { uninstallAllIntegrations } from "./integrations.ts"
-import { isPackageInstalled, PACKAGED_PROGRAM } from "./debian-package.ts"
+import {
+  type FileOutcome,
+  isPackageInstalled,
+  PACKAGED_PROGRAM,
+  planRemoval,
+  type RemoveAction,
+  removeDirectories,
+  removeFiles,
+} from "./installed-files.ts"
 import { type Manifest, MANIFEST_PATH, readManifest, removeManifest } from "./manifest.ts"
-import { type FileOutcome, planRemoval, removeDirectories, type RemoveAction, removeFiles } from "./installed-files.ts"
 import { isActive, type Systemd, reloadServices } from "./systemd.ts"
 import { JOIN_TOKEN_PATH, RESTART_NEEDED_PATH, UNIT_NAME } from "./unit-files.ts"
 

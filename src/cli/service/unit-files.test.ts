@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { egressDevice } from "../../model/dataplane.ts"
 import { parseConfiguration } from "../parse/parse-config.ts"
-import { configKeys } from "../parse/config-keys.ts"
+import { configKeys } from "../parse/config-file.ts"
 import {
   configText,
   JOIN_TOKEN_PATH,

@@ -2,7 +2,7 @@
 import { NETWORKS_MAX } from "../limits.ts"
 import { randomHex } from "../../base/random.ts"
 import { familyOf, parseSubnet } from "../../model/addresses/ip.ts"
-import { NEW_CURSOR } from "../../model/addresses/ipam.ts"
+import { NEW_CURSOR, skipAhead } from "../../model/addresses/ipam.ts"
 import { type Cidr, formatCidr, parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import {
   chooseGateway,
@@ -10,7 +10,7 @@ import {
   type SubnetSettings,
   validateSubnets,
 } from "../../model/addresses/network-subnets.ts"
-import { nextVni } from "../../model/addresses/vni.ts"
+import { checkEgressClash, checkMtuFits, checkNetworkSpec, nextVni } from "./validate.ts"
 import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-record.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
@@ -18,14 +18,22 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { NETWORKS_LOCK, NODES_LOCK } from "../locks.ts"
-import { absent, allRecords, put, readVersioned, writeRecord } from "../records.ts"
-import type { Decision } from "../transactions.ts"
-import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./cursor.ts"
+import { type Decision, NETWORKS_LOCK, NODES_LOCK } from "../transactions.ts"
+import { absent, allRecords, put, readRecord, readVersioned, writeRecord } from "../records.ts"
 import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./errors.ts"
-import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "./validate.ts"
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
+import type { Params } from "../rpc/methods.ts"
+
+/** The allocation cursor for new networks: the last VNI and the number of the last default subnet. */
+export interface NetworksCursor {
+  vni: number | null
+  subnet: number | null
+  /** How many networks exist. */
+  count: number
+}
+
+export const NEW_NETWORKS_CURSOR: NetworksCursor = { vni: null, subnet: null, count: 0 }
 
 /**
  * Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large, and those of checkNetworkSpec.
@@ -137,4 +145,38 @@ function chooseVni(
   }
   if (next !== null) return { vni: next, last: next }
   throw vnisExhausted()
+}
+
+// Adds a network again that a node still has in its kernel and the cluster has lost, because it continues from a backup or
+// from an incomplete log. The network keeps its id, VNI and subnets, so that the kernels need no change.
+
+/** Errors: network_name_taken, vni_taken (conflict), and those of checkNetworkSpec. */
+export async function restoreNetwork(
+  context: ClusterContext,
+  { network }: Params<"restoreNetwork">,
+): Promise<{ revision: number }> {
+  const { name, vni, mtu, subnets, ipRange, labels } = network
+  checkNetworkSpec({ name, vni, mtu: mtu || undefined, subnets, ipRange: ipRange ?? undefined, labels })
+  const { revision } = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
+    decideRestoring(context.store, network),
+  )
+  return { revision }
+}
+
+function decideRestoring(store: Store, network: NetworkRecord): Decision<null> {
+  if (readRecord(store, "networks", network.id)) return { compare: [], operations: [], result: null }
+  if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
+  if (store.get(keys.networkNameKey(network.tenant, network.name))) throw networkNameTaken(network.name)
+  if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni)
+  const { value = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)
+  return {
+    compare: [...absent("networks", network), { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
+    operations: [
+      ...networkOperations(clusterRecord(store).kvPrefix, network),
+      // Other nodes may have endpoints there that they have not reported yet.
+      put(keys.addressCursorKey(network.id), skipAhead(network, NEW_CURSOR)),
+      put(keys.NETWORKS_CURSOR_KEY, { ...value, count: value.count + 1 }),
+    ],
+    result: null,
+  }
 }

@@ -1,14 +1,14 @@
 /** Checks a request for a network. What depends on other networks and nodes is passed in. */
 import { notAvailable, OvlError } from "../../base/errors.ts"
-import { MTU_MAX_BYTES, MTU_MIN_BYTES } from "../../base/limits.ts"
-import { EGRESS_IPV6_POOL } from "../../model/addresses/egress-pool.ts"
+import { MTU_MAX_BYTES, MTU_MIN_BYTES, VNI_FIRST, VNI_MAX } from "../../base/limits.ts"
+import { EGRESS_IPV6_POOL, validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { formatSubnet, parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
-import { validateSubnets } from "../../model/addresses/network-subnets.ts"
-import { checkVni } from "../../model/addresses/vni.ts"
 import { checkName, DEFAULT_TENANT } from "../../model/names.ts"
 import { labelsSchema, type NetworkRecord, type NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { narrowestMember, overlayMtu, vxlanOverhead } from "../../model/views.ts"
+import { assert } from "../../base/assert.ts"
+import { nextFit } from "../../model/addresses/ipam.ts"
 
 /**
  * Validates what can be checked without the cluster's state. Errors: name_invalid, not_available, driver_unknown,
@@ -84,4 +84,27 @@ function egressClash(subnet: string, why: string): OvlError {
     kind: "conflict",
     hint: "choose another subnet, or make the network --internal",
   })
+}
+
+// VXLAN network identifiers: validation and allocation.
+
+/**
+ * Errors: `vni_invalid` (usage) unless it is a whole number from 1 to 2^24 - 1 (RFC 7348 section 5; ovl uses 0 for
+ * probes).
+ */
+export function checkVni(vni: number): number {
+  if (Number.isInteger(vni) && vni >= 1 && vni <= VNI_MAX) return vni
+  throw new OvlError("vni_invalid", `VNI ${vni}: must be a whole number from 1 to ${VNI_MAX}`, {
+    kind: "usage",
+    hint: `leave --vni out to get the next free one from ${VNI_FIRST} up`,
+  })
+}
+
+/**
+ * The next free VNI after the last allocated one, wrapping around: a released VNI is not reused while a node may still
+ * have its device. Null when none is free.
+ */
+export function nextVni(last: number | null, isTaken: (vni: number) => boolean): number | null {
+  assert(last === null || last >= VNI_FIRST, "the VNI cursor is below the first VNI")
+  return nextFit({ first: VNI_FIRST, last: VNI_MAX }, last, isTaken)
 }

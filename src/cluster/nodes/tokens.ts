@@ -21,8 +21,7 @@ import {
   writeRecord,
 } from "../records.ts"
 import { type ClusterContext, noCluster, timestamp } from "../context.ts"
-import { TOKENS_LOCK } from "../locks.ts"
-import type { Decision } from "../transactions.ts"
+import { type Decision, TOKENS_LOCK } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
 import { recordsPrefix } from "../../model/resources.ts"
 

@@ -13,7 +13,7 @@ import { captureOrderSchema } from "../../model/diagnostics/capture.ts"
 import { pingOrderSchema } from "../../model/diagnostics/ping.ts"
 import { queryOrderSchema } from "../../model/diagnostics/node-queries.ts"
 import { probeOrderSchema } from "../../model/diagnostics/probe.ts"
-import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/nat.ts"
+import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
 
 export const idSchema = z.string().min(1).max(64)
 export const revisionSchema = z.int().min(0)

@@ -1,6 +1,6 @@
 /** Shows the servers, transfers leadership and removes a server. New servers become voters by `membership.ts`. */
 import { OvlError } from "../../base/errors.ts"
-import type { RaftView } from "../../model/raft.ts"
+import type { RaftServerView, RaftView } from "../../model/raft.ts"
 import { readRecord } from "../records.ts"
 import type { ClusterContext } from "../context.ts"
 import { catalogRevision } from "../transactions.ts"
@@ -10,10 +10,13 @@ import { nodeName } from "../nodes/nodes.ts"
 import { removeNode } from "../nodes/removal.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft, requireLeader } from "./raft-removal.ts"
-import { raftView } from "./raft-view.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
+import { MEMBER_LOST_MS } from "../../base/limits.ts"
+import { isMajority, quorumLostError } from "./membership-plan.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import type { ReplicationMember, ReplicationStatus } from "../../store/replication.ts"
 
 /** As `raft` of `Cluster`; on a follower, fields that only the leader knows are null. */
 export function localRaftView({ store, replication }: ClusterContext): RaftView {
@@ -62,4 +65,69 @@ export async function removeServer(
   if (node) return removeNode(context, { id, leave: false })
   await removeFromRaft(context, id)
   return { revision: catalogRevision(store) }
+}
+
+// The servers as `ovl raft ls` shows them, from Raft's status and the node records. Pure.
+
+/** `isAlive`: whether a node holds its lease. A member without a record is being removed and shown by its id. */
+function raftView(
+  status: ReplicationStatus,
+  nodes: readonly NodeRecord[],
+  isAlive: (nodeId: string) => boolean,
+): RaftView {
+  const records = new Map(nodes.map((node) => [node.id, node]))
+  const servers = status.members.map((member) => memberView(status, member, records.get(member.nodeId), isAlive))
+  for (const node of nodes) {
+    const counts = node.role === "server" && node.state === "member"
+    if (counts && !status.members.some(({ nodeId }) => nodeId === node.id)) servers.push(waitingView(node))
+  }
+  servers.sort((a, b) => (a.name < b.name ? -1 : 1))
+  const nameOf = (id: string) => records.get(id)?.name ?? id
+  const { leader, self, term, commit, applied } = status
+  return { source: nameOf(self), leader: leader && nameOf(leader), term, commit, applied, servers }
+}
+
+function memberView(
+  status: ReplicationStatus,
+  { nodeId, voter, progress }: ReplicationMember,
+  node: NodeRecord | undefined,
+  isAlive: (nodeId: string) => boolean,
+): RaftServerView {
+  const silent = progress?.lastContactMs != null && progress.lastContactMs > MEMBER_LOST_MS
+  const stateOf = (): RaftServerView["state"] => {
+    if (node?.state !== "member") return "leaving"
+    if (status.leader === null && nodeId !== status.self) return "unknown"
+    return silent || !(isAlive(nodeId) || nodeId === status.self) ? "failed" : "alive"
+  }
+  return {
+    id: nodeId,
+    name: node?.name ?? nodeId,
+    address: node?.peerAddress ?? "",
+    role: nodeId === status.leader ? "leader" : voter ? "voter" : "learner",
+    state: stateOf(),
+    match: progress?.match ?? null,
+    lag: progress?.lag ?? null,
+    progress: progress?.state ?? null,
+    lastContactMs: progress?.lastContactMs == null ? null : Math.round(progress.lastContactMs),
+    version: node?.version ?? "",
+  }
+}
+
+/** A server that has joined but is not in the Raft configuration yet. */
+function waitingView(node: NodeRecord): RaftServerView {
+  const unknown = { match: null, lag: null, progress: null, lastContactMs: null }
+  const { id, name, peerAddress, version } = node
+  return { id, name, address: peerAddress ?? "", role: "learner", state: "waiting", ...unknown, version }
+}
+
+/** Errors: `quorum_would_be_lost` (conflict) unless a majority of the remaining voters is alive. */
+export function checkQuorumWithout({ servers }: RaftView, id: string): void {
+  const leaving = servers.find((server) => server.id === id)
+  if (!leaving || leaving.role === "learner") return
+  const others = servers.filter((server) => server.id !== id)
+  const voters = others.filter(({ role }) => role !== "learner")
+  const lost = voters.filter(({ state }) => state === "failed")
+  if (isMajority(voters.length - lost.length, voters.length)) return
+  const names = (group: RaftServerView[]) => group.map(({ name }) => name)
+  throw quorumLostError(leaving.name, names(lost), names(others.filter(({ role }) => role === "learner")))
 }

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
-import { sealBackup } from "../../backup/seal.ts"
+import { sealBackup } from "../../backup/encryption.ts"
 import { silentLog } from "../../base/log.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { type ClusterRecord, clusterRecord } from "../../cluster/context.ts"

@@ -69,7 +69,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
   const { dataDir, file, secret, clock, log } = options
   requireEmptyDataDir(dataDir)
   // Loaded only here: the ciphers would slow down every start of the daemon.
-  const { openBackup } = await import("../../backup/open-backup.ts")
+  const { openBackup } = await import("../../backup/encryption.ts")
   const content = await openBackup(file, secret)
   const info = await inspectContents(content())
   const self = chooseServer(info.servers, options)

@@ -1,6 +1,6 @@
 /** Applies the planned steps for networks and workloads and waits until every node lists the result. */
 import { OvlError } from "../../base/errors.ts"
-import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
+import { POLL_MS, READY_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import type { Client } from "../../client/client.ts"
 import { endpointName } from "../../model/names.ts"
 import type { Progress } from "../progress.ts"
@@ -9,6 +9,11 @@ import { runLimited } from "../run-limited.ts"
 import type { Clients } from "./observe.ts"
 import { STARTS_AT_ONCE_MAX } from "./start-nodes.ts"
 import type { ClusterStep } from "./steps.ts"
+import { rmSync } from "node:fs"
+import { clientOf, daemonPid, findDaemon, stopDaemon } from "../host/daemon.ts"
+import { killProcesses } from "../host/processes.ts"
+import type { LabPaths } from "../paths.ts"
+import { removeHost } from "../underlay/apply.ts"
 
 const RETRY_DELAY_MS = 500
 
@@ -142,4 +147,30 @@ async function listOrWhy(client: Client, list: (client: Client) => Promise<strin
     if (error instanceof OvlError && error.kind === "unavailable") return error.message
     throw error
   }
+}
+
+// Removes a node from the cluster of a lab, and its host from the lab.
+
+/** `server` is a node that stays. */
+export async function removeNode(paths: LabPaths, host: string, server: Client): Promise<void> {
+  if (findDaemon(paths, host) !== null) await leave(paths, host)
+  await stopDaemon(paths, host)
+  const known = (await server.list("nodes")).find((node) => node.name === host && node.state !== "left")
+  if (known) await server.remove("nodes", known.id)
+  await killProcesses(paths, [host])
+  removeHost(paths, host)
+  rmSync(paths.nodeDataDir(host), { recursive: true, force: true })
+  rmSync(paths.nodeLog(host), { force: true })
+}
+
+/** Asks the node to leave. Errors are ignored: the caller removes the node through a server as well. */
+async function leave(paths: LabPaths, host: string): Promise<void> {
+  try {
+    await clientOf(paths, host).leave()
+  } catch (error) {
+    if (error instanceof OvlError) return
+    throw error
+  }
+  const until = performance.now() + STOP_TIMEOUT_MS
+  while (daemonPid(paths, host) !== null && performance.now() < until) await Bun.sleep(POLL_MS)
 }

@@ -11,8 +11,7 @@ import { LAB_RUN_ROOT, LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import type { LabState } from "../saved-state.ts"
 import type { Topology } from "../topology.ts"
 import { readCurrentState, NO_LAB } from "../current-state.ts"
-import { type ObservedUnderlay, planDisconnects, planUnderlay } from "../underlay/plan.ts"
-import { renderStep } from "../underlay/steps.ts"
+import { type ObservedUnderlay, planDisconnects, planUnderlay, renderStep } from "../underlay/plan.ts"
 import { desiredUnderlay } from "../underlay/desired.ts"
 
 export interface DryRun {

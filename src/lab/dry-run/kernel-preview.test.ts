@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test"
-import { builtInLab } from "../file/built-in.ts"
-import { readLabFile } from "../file/read.ts"
+import { builtInLab, readLabFile } from "../file/read.ts"
 import { dryRun } from "./dry-run.ts"
 import { previewKernelCommands } from "./kernel-preview.ts"
 

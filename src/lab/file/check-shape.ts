@@ -1,10 +1,9 @@
 /** Validates a lab file against its schema and translates zod's issues to messages with a position. */
 import type { z } from "zod"
-import { LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_WORKLOADS_MAX } from "./limits.ts"
+import { LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
 import { nearest } from "../../base/nearest.ts"
-import type { LabFileMistake } from "./file-error.ts"
 import { keysAt, type LabFile, labFileSchema, NOT_AVAILABLE_KEYS, SECTIONS } from "./schema.ts"
-import { type Path, pathText, type YamlSource } from "./yaml-source.ts"
+import { type LabFileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
 
 type Issue = z.core.$ZodIssue
 

@@ -3,17 +3,12 @@
  * itself and a caret below the position.
  */
 import { OvlError } from "../../base/errors.ts"
-import { excerpt, type TextPlace, withoutControls } from "../../base/excerpt.ts"
+import { excerpt, withoutControls } from "../../base/excerpt.ts"
+import { foldName } from "../../model/names.ts"
+import { type LabFileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
 
 /** Maximum number of mistakes listed in one error. */
 export const REPORTED_MISTAKES_MAX = 10
-
-/** One validation error and its position. The field names are part of the `--json` output. */
-export interface LabFileMistake extends TextPlace {
-  /** Path of the value, such as `nodes.swarm-01.address`; "" for the whole file. */
-  what: string
-  why: string
-}
 
 export interface LabFileErrorBody {
   error: {
@@ -56,4 +51,58 @@ export class LabFileError extends OvlError {
 
 function summary(file: string, { line, column, what, why }: LabFileMistake): string {
   return `${file}:${line}:${column}: ${what === "" ? "" : `${what}: `}${why}`
+}
+
+// Collects the mistakes that are found in a file that matches the schema: references, addresses, duplicates.
+
+export class MistakeReport {
+  readonly mistakes: LabFileMistake[] = []
+  readonly #source: YamlSource
+
+  constructor(source: YamlSource) {
+    this.#source = source
+  }
+
+  /** Reports the value at this path, or its parent if it is missing. */
+  add(path: Path, why: string): void {
+    this.mistakes.push({ ...this.#source.place(path), what: pathText(path), why })
+  }
+
+  /** Reports the key at this path. */
+  addForKey(path: Path, why: string): void {
+    this.mistakes.push({ ...this.#source.keyPlace(path), what: pathText(path), why })
+  }
+
+  /** Returns the result of `check`; if that throws an OvlError, reports its message and returns null. */
+  validate<T>(path: Path, check: () => T): T | null {
+    try {
+      return check()
+    } catch (error) {
+      if (!(error instanceof OvlError)) throw error
+      this.add(path, error.hint.startsWith("did you mean") ? `${error.message}: ${error.hint}` : error.message)
+      return null
+    }
+  }
+
+  /** The source text of a scalar. */
+  text(path: Path): string {
+    return this.#source.textOf(path) ?? ""
+  }
+}
+
+/** Values that must be unique, such as names and addresses, and their owners. Case is ignored. */
+export class UniqueValues {
+  readonly #owners = new Map<string, string>()
+
+  /** Assigns the value to `owner` and returns null; if it has an owner already, returns that one. */
+  claim(value: string, owner: string): string | null {
+    const known = this.#owners.get(foldName(value))
+    if (known !== undefined) return known
+    this.#owners.set(foldName(value), owner)
+    return null
+  }
+
+  has(value: string): boolean {
+    return this.#owners.has(foldName(value))
+  }
 }

@@ -5,7 +5,7 @@ import { join, resolve } from "node:path"
 import { REPORTED_MISTAKES_MAX } from "./file-error.ts"
 import { type Topology, topologySchema } from "../topology.ts"
 import { GOOD, mistakesOf, withLine } from "./fixture.ts"
-import { labJsonSchema } from "./json-schema.ts"
+import { labJsonSchema } from "./schema.ts"
 import { readLabFile } from "./read.ts"
 
 const ROOT = resolve(import.meta.dir, "../../..")

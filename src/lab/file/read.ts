@@ -1,15 +1,18 @@
 /** Parses the text of a lab file into a complete topology, or throws an error that lists all mistakes. Pure. */
 import { checkName } from "../../model/names.ts"
-import type { Topology } from "../topology.ts"
+import { type Topology, withoutPrefix } from "../topology.ts"
 import { checkShape } from "./check-shape.ts"
-import { LabFileError } from "./file-error.ts"
-import { MistakeReport, UniqueValues } from "./mistake-report.ts"
-import { resolveExpectations } from "./resolve-expectations.ts"
-import { resolveNetworks } from "./resolve-networks.ts"
-import { resolveUnderlay } from "./resolve-underlay.ts"
+import { LabFileError, MistakeReport, UniqueValues } from "./file-error.ts"
+import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
 import { type ForeignAddress, resolveWorkloads } from "./resolve-workloads.ts"
 import type { LabFile } from "./schema.ts"
-import { YamlSource } from "./yaml-source.ts"
+import { type Path, YamlSource } from "./yaml-source.ts"
+import type { NetworkSpec } from "../../model/network.ts"
+import { parseIp } from "../../model/addresses/ip.ts"
+import { validateSubnets, assignGateways } from "../../model/addresses/network-subnets.ts"
+import { PORT_MAX } from "../../base/limits.ts"
+import { EXPECTATION_FORMS, type Expectation, parseExpectation } from "../expectation.ts"
+import text from "../../../labs/red-green.yaml" with { type: "text" }
 
 const DEFAULT_KV_PREFIX = "ovl"
 
@@ -57,4 +60,117 @@ function resolve(
     ...members,
     expect: resolveExpectations(file, members, report),
   }
+}
+
+type NetworkEntry = NonNullable<LabFile["networks"]>[string]
+
+/** Converts the networks of a lab file to the requests of `ovl network create`. */
+function resolveNetworks(file: LabFile, report: MistakeReport): NetworkSpec[] {
+  const names = new UniqueValues()
+  const vnis = new UniqueValues()
+  return Object.entries(file.networks ?? {}).map(([name, entry]) => {
+    const path = ["networks", name]
+    const other = names.claim(name, name)
+    if (other !== null) report.addForKey(path, `the name is used by ${other}: case is ignored`)
+    const owner = entry.vni === undefined ? null : vnis.claim(String(entry.vni), `network ${name}`)
+    if (owner !== null) report.add([...path, "vni"], `VNI ${entry.vni} is used by ${owner}`)
+    const spec = specOf(name, entry, report)
+    report.validate([...path, entry.subnet === undefined ? "ip-range" : "subnet"], () => validateSubnets(spec))
+    return spec
+  })
+}
+
+/** Keys that the file does not have are left out: saved and new requests are compared as JSON. */
+function specOf(name: string, entry: NetworkEntry, report: MistakeReport): NetworkSpec {
+  const path = ["networks", name]
+  const requested = entry.subnet === undefined ? [] : [entry.subnet].flat()
+  const gateways = entry.gateway === undefined ? [] : [entry.gateway].flat()
+  const malformed = gateways.filter((gateway) => parseIp(gateway) === null)
+  for (const gateway of malformed) report.add([...path, "gateway"], `${gateway}: not an IP address`)
+  const wellFormed = gateways.filter((gateway) => !malformed.includes(gateway))
+  const subnets =
+    report.validate([...path, "gateway"], () => assignGateways(requested, wellFormed)) ?? assignGateways(requested, [])
+  const labels = Object.keys(entry.labels ?? {}).map((key) => [key, report.text([...path, "labels", key])])
+  return {
+    name,
+    ...(subnets.length > 0 && { subnets }),
+    ...(entry["ip-range"] !== undefined && { ipRange: entry["ip-range"] }),
+    ...(entry.vni !== undefined && { vni: entry.vni }),
+    ...(entry.mtu !== undefined && { mtu: entry.mtu }),
+    ...(entry.internal && { internal: true }),
+    ...(entry.secure && { secure: true }),
+    ...(entry.multicast && { multicast: true }),
+    ...(entry["allow-spoof"] && { allowSpoof: true }),
+    ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
+  }
+}
+
+type Members = Pick<Topology, "hosts" | "outside" | "networks" | "workloads">
+
+/** Parses the expectations of a lab file and checks the names in them. */
+function resolveExpectations(file: LabFile, members: Members, report: MistakeReport): Expectation[] {
+  const workloads = members.workloads.map((workload) => workload.name)
+  const sources = [...workloads, ...members.hosts.map((host) => host.name), members.outside.name]
+  const networks = members.networks.map((network) => network.name)
+  return (file.expect ?? []).flatMap((words, at) => {
+    const path = ["expect", at]
+    const expectation = parseExpectation(words)
+    if (expectation === null) {
+      report.add(path, `not an expectation: the forms are ${EXPECTATION_FORMS.map((form) => `"${form}"`).join(", ")}`)
+      return []
+    }
+    if (expectation.kind === "all") checkKnown(path, expectation.network, "network", networks, report)
+    else if (expectation.kind === "hear") {
+      for (const name of [expectation.from, expectation.to]) checkKnown(path, name, "workload", workloads, report)
+      if (!isGroup(expectation.group)) report.add(path, `${expectation.group} is not an IPv4 multicast address`)
+    } else {
+      checkKnown(path, expectation.from, "workload or node", sources, report)
+      checkTarget(path, expectation.to, expectation.holds, members, sources, report)
+      if (expectation.from === expectation.to) report.add(path, `source and target are both ${expectation.to}`)
+      const { port, bytes } = expectation
+      if (port && (port.number < 1 || port.number > PORT_MAX)) report.add(path, `a port must be from 1 to ${PORT_MAX}`)
+      if (bytes !== null && (bytes < PACKET_MIN_BYTES || bytes > PACKET_MAX_BYTES))
+        report.add(path, `the packet size must be from ${PACKET_MIN_BYTES} to ${PACKET_MAX_BYTES} bytes`)
+      if (port && bytes !== null) report.add(path, "a packet size cannot be combined with a port")
+    }
+    return [expectation]
+  })
+}
+
+/** Enough for the marker of a check and its headers; the maximum of IPv4. */
+const PACKET_MIN_BYTES = 200
+const PACKET_MAX_BYTES = 65_535
+
+function checkKnown(path: Path, name: string, kind: string, known: readonly string[], report: MistakeReport): void {
+  if (!known.includes(name)) report.add(path, unknownName(name, kind, known))
+}
+
+/** The address of "A reaches ADDRESS" must belong to a host or workload of the lab. */
+function checkTarget(
+  path: Path,
+  to: string,
+  holds: boolean,
+  { hosts, outside, workloads }: Members,
+  sources: readonly string[],
+  report: MistakeReport,
+): void {
+  if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", sources, report)
+  const own = [...hosts.map(({ address }) => address), outside.address, outside.underlay]
+  const known = [...own.map(withoutPrefix), ...workloads.flatMap(({ address, address6 }) => [address, address6])]
+  if (holds && !known.includes(to)) report.add(path, `no host or workload of this lab has the address ${to}`)
+}
+
+function isGroup(text: string): boolean {
+  const first = Number(text.split(".")[0])
+  return parseIp(text)?.family === 4 && first >= 224 && first <= 239
+}
+
+// The built-in lab: `labs/red-green.yaml`, embedded in the program.
+
+export const BUILT_IN_LAB = "red-green"
+const BUILT_IN_FILE = "labs/red-green.yaml"
+
+/** `name` replaces the name in the file. Errors: name_invalid. */
+export function builtInLab(name?: string): Topology {
+  return readLabFile(BUILT_IN_FILE, text, { name })
 }

@@ -15,7 +15,7 @@ import {
 import { SWITCH_NAMESPACE } from "../paths.ts"
 import { withoutPrefix, type LabHost, type Topology } from "../topology.ts"
 import { SWITCH_BRIDGE } from "../underlay/desired.ts"
-import { type MistakeReport, UniqueValues } from "./mistake-report.ts"
+import { type MistakeReport, UniqueValues } from "./file-error.ts"
 import type { LabFile } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
 

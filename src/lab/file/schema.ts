@@ -1,6 +1,6 @@
 /**
  * Schema of a lab file: the source of its type, its validation and `schemas/lab.schema.json`. References between entries
- * and addresses are checked by `resolve-*.ts`.
+ * and addresses are checked by `read.ts`.
  */
 import * as z from "zod"
 import {
@@ -157,4 +157,23 @@ export function keysAt(path: readonly (string | number)[]): string[] | null {
   if (section === "outside") return Object.keys(outsideSchema.shape)
   const schema = SECTIONS[section as keyof typeof SECTIONS]
   return schema && path.length === 2 && rest.length === 0 ? Object.keys(schema.shape) : null
+}
+
+// Generates `schemas/lab.schema.json`, with which editors complete and validate lab files.
+
+type JsonSchema = Record<string, unknown> & { properties?: Record<string, JsonSchema> }
+
+const DIALECT = "http://json-schema.org/draft-07/schema#"
+
+/** The content of the file. */
+export function labJsonSchema(): string {
+  const { $schema: _, ...schema } = z.toJSONSchema(labFileSchema, { target: "draft-7", io: "input" }) as JsonSchema
+  for (const section of Object.keys(SECTIONS)) {
+    const entries = schema.properties?.[section] as { additionalProperties?: JsonSchema }
+    // An entry may have no value: `red:`.
+    if (entries.additionalProperties) entries.additionalProperties.type = ["object", "null"]
+  }
+  // Only one `$schema`: the one that zod adds is dropped above.
+  const document = { $schema: DIALECT, title: "A lab of ovl", ...schema }
+  return `${JSON.stringify(document, null, 2)}\n`
 }

@@ -1,6 +1,6 @@
 /** Syntax, keys, types and limits: each mistake with its exact message. */
 import { expect, test } from "bun:test"
-import { LAB_FILE_MAX_BYTES, LAB_NODES_MAX } from "./limits.ts"
+import { LAB_FILE_MAX_BYTES, LAB_NODES_MAX } from "../limits.ts"
 import { GOOD, mistakesOf, withLine } from "./fixture.ts"
 
 const WRONG: [what: string, text: string, expected: string[]][] = [

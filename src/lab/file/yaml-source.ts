@@ -14,10 +14,15 @@ import {
   parseDocument,
   type YAMLParseError,
 } from "yaml"
-import { unusualBlank } from "../../base/excerpt.ts"
-import type { TextPlace } from "../../base/excerpt.ts"
-import { LAB_FILE_MAX_BYTES } from "./limits.ts"
-import type { LabFileMistake } from "./file-error.ts"
+import { type TextPlace, unusualBlank } from "../../base/excerpt.ts"
+import { LAB_FILE_MAX_BYTES } from "../limits.ts"
+
+/** One validation error and its position. The field names are part of the `--json` output. */
+export interface LabFileMistake extends TextPlace {
+  /** Path of the value, such as `nodes.swarm-01.address`; "" for the whole file. */
+  what: string
+  why: string
+}
 
 /** Nesting levels of a lab file. */
 const MAX_DEPTH = 16

@@ -8,8 +8,7 @@ import { close, kill, O_PATH, open } from "../../linux/libc.ts"
 import { pidAlive, processStartTime } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { HOST_MARKER_FILE, HOST_RUN_DIR, hostMarker, type LabPaths } from "../paths.ts"
-import { HOST_NAMESPACES, withHost } from "./enter.ts"
-import { hostEnvironment } from "./environment.ts"
+import { HOST_NAMESPACES, hostEnvironment, withHost } from "./enter.ts"
 import { processesOnHost } from "./processes.ts"
 
 /** A daemon's log that is larger is truncated when the daemon starts. */

@@ -3,7 +3,8 @@
  * runs JavaScript.
  */
 import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, close, O_RDONLY, open, setns } from "../../linux/libc.ts"
-import type { LabPaths, NamespaceKind } from "../paths.ts"
+import { HOST_RUN_DIR, type LabPaths, type NamespaceKind } from "../paths.ts"
+import { delimiter, dirname } from "node:path"
 
 const FLAGS: Record<NamespaceKind, number> = { net: CLONE_NEWNET, uts: CLONE_NEWUTS, mnt: CLONE_NEWNS }
 /** In this order: once the mount namespace is entered, the other namespace files are no longer visible. */
@@ -70,4 +71,25 @@ function switchTo(namespaces: readonly OpenNamespace[]): void {
     setns(fd, FLAGS[kind], `${kind} namespace`)
     close(fd)
   }
+}
+
+// Environment variables of processes on a lab host.
+
+/** The only OVL_* variable that is passed on: all others could point to the machine's own daemon. */
+const TOKEN_VARIABLE = "OVL_TOKEN"
+
+/** `base`, changed so that `ovl` is this program and uses this host's daemon and data only. */
+export function hostEnvironment(
+  paths: LabPaths,
+  host: string,
+  base: Record<string, string | undefined>,
+): Record<string, string> {
+  const env: Record<string, string> = {}
+  for (const [name, value] of Object.entries(base)) {
+    if (value !== undefined && (!name.startsWith("OVL_") || name === TOKEN_VARIABLE)) env[name] = value
+  }
+  env.PATH = [dirname(process.execPath), env.PATH].filter(Boolean).join(delimiter)
+  env.OVL_RUN_DIR = HOST_RUN_DIR
+  env.OVL_DATA_DIR = paths.nodeDataDir(host)
+  return env
 }

@@ -8,8 +8,7 @@ import { execProgram } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { refuseOnLabHost } from "../lock.ts"
 import { LabPaths, listLabNames } from "../paths.ts"
-import { enterHost, HOST_NAMESPACES } from "./enter.ts"
-import { hostEnvironment } from "./environment.ts"
+import { enterHost, HOST_NAMESPACES, hostEnvironment } from "./enter.ts"
 import { listHosts } from "./namespaces.ts"
 
 /**

@@ -9,7 +9,7 @@ import { removeHostNamespaces } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { writeBlockedLinks } from "./blocked-links.ts"
 import { openHostNetlink } from "./observe.ts"
-import type { UnderlayStep } from "./steps.ts"
+import type { UnderlayStep } from "./plan.ts"
 import { tokenBucketOf, HOST_LINK, HOST_LINK_INDEX, SWITCH_BRIDGE, SWITCH_BRIDGE_INDEX } from "./desired.ts"
 
 /** Errors: lab_rate_refused, lab_cut_refused, and kernel errors. */

@@ -23,7 +23,7 @@ import {
   textOf,
 } from "../../netlink/nfnetlink.ts"
 import type { BlockedLink } from "../topology.ts"
-import { BLOCK_CHAIN, BLOCK_TABLE, dropRuleText } from "./steps.ts"
+import { BLOCK_CHAIN, BLOCK_TABLE, dropRuleText } from "./plan.ts"
 import { sortedPair } from "./desired.ts"
 
 // include/uapi/linux/netfilter/nf_tables.h and netfilter_bridge.h

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { builtInLab } from "../file/built-in.ts"
+import { builtInLab } from "../file/read.ts"
 import type { Topology } from "../topology.ts"
 import {
   NO_UNDERLAY,
@@ -8,8 +8,9 @@ import {
   planDisconnects,
   planReconnects,
   planUnderlay,
+  renderStep,
+  type UnderlayStep,
 } from "./plan.ts"
-import { renderStep, type UnderlayStep } from "./steps.ts"
 import { tokenBucketOf, desiredUnderlay } from "./desired.ts"
 
 const LAB = builtInLab("lab")

@@ -2,7 +2,7 @@
  * Captures frames at an interface and finds markers in them: unique strings that a check puts into its own frames to tell
  * them from other traffic.
  */
-import { REPLY_TIMEOUT_MS, SETTLE_MS } from "./limits.ts"
+import { REPLY_TIMEOUT_MS, SETTLE_MS } from "../limits.ts"
 import { type Frame, PacketSocket } from "../../linux/packet-socket.ts"
 
 /** Frames that one capture stores. */

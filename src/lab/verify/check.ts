@@ -1,6 +1,19 @@
 /** A check of `ovl lab verify`. It records facts; it fails if one of them is wrong, if there are none, or if it throws. */
 import { asOvlError } from "../../base/errors.ts"
-import type { LabCheck } from "../../model/lab.ts"
+import * as z from "zod"
+
+// What `ovl lab verify` reports.
+
+const labCheckSchema = z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })
+export type LabCheck = z.infer<typeof labCheckSchema>
+
+const labVerifySchema = z.object({
+  lab: z.string(),
+  passed: z.int(),
+  failed: z.int(),
+  checks: z.array(labCheckSchema),
+})
+export type LabVerify = z.infer<typeof labVerifySchema>
 
 export interface Check {
   name: string

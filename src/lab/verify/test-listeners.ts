@@ -1,9 +1,8 @@
 /** TCP and UDP listeners that `ovl lab verify` opens in workloads for the expectations about ports. They reply with the workload's name. */
 import { OvlError } from "../../base/errors.ts"
-import { REPLY_TIMEOUT_MS } from "./limits.ts"
+import { REPLY_TIMEOUT_MS } from "../limits.ts"
 import { isErrno } from "../../linux/errno.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
-import { startResponder } from "./udp-echo.ts"
 
 export interface TestListener {
   netns: string
@@ -79,4 +78,122 @@ export function readGreeting(netns: string, address: string, port: number, timeo
     clearTimeout(timer)
     connection.then((peer) => peer.end()).catch(() => {})
   })
+}
+
+// UDP requests and replies between namespaces. Responders reply with the workload's name, so that a check knows which
+// workload replied; a ping cannot tell.
+
+/** Below the ephemeral port range, and not assigned to a service. */
+export const ECHO_PORT = 27_946
+
+/** Number of pending ICMP errors that a send may have to clear first. */
+const SEND_ATTEMPTS = 8
+
+export interface Responder {
+  close(): void
+}
+
+/**
+ * Replies to every datagram with `<name> <source address> <datagram>`. `address` is also the source of the replies: give
+ * the address that is tested on a host with several. Errors: probe_failed.
+ */
+export async function startResponder(
+  netns: string,
+  name: string,
+  address = "0.0.0.0",
+  port = ECHO_PORT,
+): Promise<Responder> {
+  const answer = (socket: Socket, question: Buffer, from: number, source: string) =>
+    trySend(socket, `${name} ${source} ${question.toString()}`, source, from)
+  // ICMP errors from closed sockets of earlier requests are ignored.
+  const socket = { data: answer, error: () => {} }
+  try {
+    return await withNamespace(netns, () => Bun.udpSocket({ hostname: address, port, socket }))
+  } catch (error) {
+    throw new OvlError("probe_failed", `cannot listen on UDP port ${port} in ${name}: ${String(error)}`)
+  }
+}
+
+export interface Answer {
+  /** Name of the responder. */
+  name: string
+  /** Source address that the responder saw. */
+  seen: string
+}
+
+/**
+ * The timeout is divided into this many ticks. The request is resent after some of them, because a datagram may be
+ * lost.
+ */
+const TIMEOUT_TICKS = 10
+const RESEND_TICKS: readonly number[] = [4, 7]
+
+/**
+ * Sends `question` and returns the reply, or null after `timeoutMs`. Only time in which this process runs counts: on a busy
+ * machine, or in a large lab, a reply may be waiting while other checks keep the event loop busy.
+ */
+export async function askByUdp(
+  netns: string,
+  address: string,
+  question: string,
+  timeoutMs: number,
+  port = ECHO_PORT,
+): Promise<Answer | null> {
+  const { promise, resolve } = Promise.withResolvers<Answer | null>()
+  const socket = await openSocket(netns, address, (text) => {
+    const [name = "", seen = "", echoed = ""] = text.split(" ")
+    if (echoed === question) resolve({ name, seen })
+  })
+  let ticks = 0
+  const tick = () => {
+    if (++ticks === TIMEOUT_TICKS) return resolve(null)
+    if (RESEND_TICKS.includes(ticks)) trySend(socket, question, address, port)
+    timer = setTimeout(tick, timeoutMs / TIMEOUT_TICKS)
+  }
+  let timer = setTimeout(tick, timeoutMs / TIMEOUT_TICKS)
+  try {
+    // A send error such as "no route" counts as no reply.
+    trySend(socket, question, address, port)
+    return await promise
+  } finally {
+    clearTimeout(timer)
+    socket.close()
+  }
+}
+
+/** Sends datagrams from a namespace without waiting for replies. */
+export async function sendDatagrams(
+  netns: string,
+  datagrams: { address: string; port: number; data: string | Uint8Array }[],
+): Promise<void> {
+  const socket = await openSocket(netns, "", () => {})
+  try {
+    for (const { address, port, data } of datagrams) trySend(socket, data, address, port)
+  } finally {
+    socket.close()
+  }
+}
+
+type Socket = Bun.udp.Socket<"buffer">
+
+/** Opens a socket of the address family of `address`. */
+function openSocket(netns: string, address: string, onText: (text: string) => void): Promise<Socket> {
+  const socket = { data: (_: Socket, data: Buffer) => onText(data.toString()), error: () => {} }
+  const hostname = address.includes(":") ? "::" : "0.0.0.0"
+  return withNamespace(netns, () => Bun.udpSocket({ hostname, socket }))
+}
+
+/**
+ * Sends a datagram and ignores errors. After an ICMP "port unreachable" for an earlier datagram, the next send fails with
+ * ECONNREFUSED without sending anything: so it is repeated.
+ */
+function trySend(socket: Socket, data: string | Uint8Array, address: string, port: number): void {
+  for (let attempt = 0; attempt < SEND_ATTEMPTS; attempt++) {
+    try {
+      socket.send(data, port, address)
+      return
+    } catch (error) {
+      if (!isErrno(error, "ECONNREFUSED")) return
+    }
+  }
 }

@@ -1,20 +1,18 @@
 /** `ovl lab verify`: runs all checks on a lab that is up. Changes nothing. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import type { LabCheck, LabVerify } from "../../model/lab.ts"
+import { type Check, type LabCheck, type LabVerify, runChecks } from "./check.ts"
 import { lockLab } from "../lock.ts"
 import { LabPaths } from "../paths.ts"
 import { withoutPrefix } from "../topology.ts"
 import { resolveLabName } from "../list.ts"
 import type { CheckProgress } from "../progress.ts"
-import { type Check, runChecks } from "./check.ts"
 import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
 import { recordChecks } from "./checks/store.ts"
 import { wireChecks } from "./checks/wire.ts"
-import { openTestListeners } from "./test-listeners.ts"
+import { openTestListeners, type Responder, startResponder } from "./test-listeners.ts"
 import { testListenersFor, expectationChecks } from "./checks/expectations.ts"
-import { type Responder, startResponder } from "./udp-echo.ts"
 import { loadVerifyContext, type VerifyContext } from "./context.ts"
 
 /**

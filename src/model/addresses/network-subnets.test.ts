@@ -10,7 +10,6 @@ import {
   nextDefaultSubnet,
   assignGateways,
 } from "./network-subnets.ts"
-import { checkVni, nextVni } from "./vni.ts"
 
 const subnet = parseSubnet("10.65.10.0/24")
 
@@ -159,12 +158,4 @@ test("the default subnet is the next free one of 10.0.0.0/8", () => {
   expect(next(null, ["10.0.0.0/16"], ["10.1.0.7"])).toBe("10.1.1.0/24")
   expect(next(65_535, [])).toBe("10.0.1.0/24")
   expect(() => next(null, ["10.0.0.0/8"])).toThrow("no free subnet")
-})
-
-test("VNIs start at 256, continue after the last one, and wrap around", () => {
-  expect(nextVni(null, () => false)).toBe(256)
-  expect(nextVni(257, (vni) => vni === 258)).toBe(259)
-  expect(nextVni(16_777_215, (vni) => vni === 256)).toBe(257)
-  expect([1, 16_777_215].map(checkVni)).toEqual([1, 16_777_215])
-  for (const bad of [0, -1, 16_777_216, 1.5, Number.NaN]) expect(() => checkVni(bad)).toThrow("from 1 to 16777215")
 })

@@ -8,11 +8,11 @@ import {
   firstHostIp,
   formatIp,
   formatSubnet,
-  subnetContains,
-  subnetContainsSubnet,
   parseIp,
   parseSubnet,
   type Subnet,
+  subnetContains,
+  subnetContainsSubnet,
   subnetsOverlap,
   whyNotAssignable,
 } from "./ip.ts"
@@ -202,3 +202,9 @@ export type SubnetSettings = Pick<NetworkRecord, "subnets" | "ipRange">
 export function subnetOfAddress(subnets: NetworkRecord["subnets"], address: string) {
   return subnets.find(({ subnet }) => subnetContains(parseSubnet(subnet), parseIp(bareIp(address))!))
 }
+
+/**
+ * The IPv6 subnets of egress bridges: unique local addresses (RFC 4193), the same on every node like 172.18.0.0/16, as
+ * they never leave a node. A network with egress must not overlap the pool.
+ */
+export const EGRESS_IPV6_POOL: Subnet = parseSubnet("fd6f:766c:6777::/48")

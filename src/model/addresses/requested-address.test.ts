@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { isRequestedAddress, withoutPrefix } from "./requested-address.ts"
+import { isRequestedAddress, withoutPrefix } from "./ip.ts"
 
 const SUBNETS = [{ subnet: "10.70.0.0/24" }, { subnet: "fd00:70::/64" }]
 

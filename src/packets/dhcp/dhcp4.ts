@@ -2,8 +2,7 @@
 import { bareIp, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
 import type { GuestAddress, GuestLease } from "../../model/guest.ts"
 import { type Bytes, concat, macBytes, maskBytes, sameBytes, uint16 } from "../fields.ts"
-import { dhcpFrame } from "./frames.ts"
-import { domainList, INFINITE } from "./options.ts"
+import { dhcpFrame, domainList, INFINITE } from "./frames.ts"
 
 const TYPE = { discover: 1, offer: 2, request: 3, ack: 5, nak: 6, inform: 8 } as const
 /** Option codes of RFC 2132, RFC 3397 (119) and RFC 3442 (121). */

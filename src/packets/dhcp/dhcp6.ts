@@ -2,7 +2,7 @@
 import { ipBytes } from "../../model/addresses/ip.ts"
 import type { GuestAddress, GuestLease } from "../../model/guest.ts"
 import { type Bytes, concat, macBytes, readUint16, sameBytes, uint16, uint32 } from "../fields.ts"
-import { domainList, INFINITE, labelsOf } from "./options.ts"
+import { domainList, INFINITE, labelsOf } from "./frames.ts"
 
 const TYPE = {
   solicit: 1,

@@ -3,7 +3,7 @@ import { bareIp, type Family, ipBytes } from "../../model/addresses/ip.ts"
 import { linkLocalOf } from "../../model/addresses/mac.ts"
 import { checksum } from "../../model/diagnostics/icmp-echo.ts"
 import type { GuestLease } from "../../model/guest.ts"
-import { type Bytes, concat, macBytes, readUint16, uint16 } from "../fields.ts"
+import { type Bytes, concat, macBytes, readUint16, uint16, uint32 } from "../fields.ts"
 
 export const ETHERTYPE = { arp: 0x0806, 4: 0x0800, 6: 0x86dd } as const
 export const PROTOCOL = { icmp: 1, tcp: 6, udp: 17, icmp6: 58 } as const
@@ -79,4 +79,31 @@ function destinationMac({ mac }: GuestLease, addresses: Uint8Array): Bytes {
   const to = addresses.subarray(addresses.length / 2)
   if (to[0] !== 0xff) return macBytes(mac)
   return to.length === 4 ? macBytes("ff:ff:ff:ff:ff:ff") : [0x33, 0x33, ...to.subarray(12)]
+}
+
+// Values that DHCP, DHCPv6 and router advertisements have in common.
+
+/** Leases never end, so a guest keeps its address however long the daemon is down. */
+export const INFINITE: Bytes = uint32(0xffff_ffff)
+
+const LABEL_MAX_BYTES = 63
+/** Leaves room for the other options in the 576 bytes that every DHCP client accepts. */
+const DOMAIN_LIST_MAX_BYTES = 128
+
+/** The labels of a name (RFC 1035, 3.1) without the final empty one; null if it is malformed. */
+export function labelsOf(name: string): Uint8Array | null {
+  const labels = name
+    .replace(/\.$/, "")
+    .split(".")
+    .map((label) => new TextEncoder().encode(label))
+  if (labels.some(({ length }) => length === 0 || length > LABEL_MAX_BYTES)) return null
+  return concat(...labels.map((label) => [label.length, ...label]))
+}
+
+/** Uncompressed. Domains that are malformed or do not fit are left out. */
+export function domainList(domains: readonly string[]): Uint8Array {
+  let list = concat()
+  for (const labels of domains.map(labelsOf))
+    if (labels && list.length + labels.length < DOMAIN_LIST_MAX_BYTES) list = concat(list, labels, [0])
+  return list
 }

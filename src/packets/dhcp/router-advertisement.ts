@@ -2,8 +2,7 @@
 import { bareIp, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
 import type { GuestAddress, GuestLease } from "../../model/guest.ts"
 import { type Bytes, concat, macBytes, uint16, uint32 } from "../fields.ts"
-import { icmp6Frame } from "./frames.ts"
-import { INFINITE } from "./options.ts"
+import { icmp6Frame, INFINITE } from "./frames.ts"
 
 export const ROUTER_SOLICITATION = 133
 const ROUTER_ADVERTISEMENT = 134

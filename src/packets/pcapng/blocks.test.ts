@@ -3,13 +3,14 @@ import {
   type Block,
   BlockSplitter,
   interfaceBlock,
+  networkDescription,
   packetBlockBytes,
   parseBlocks,
+  parseNetworkDescription,
   sectionBlock,
   statisticsBlock,
   writePacketBlock,
 } from "./blocks.ts"
-import { networkDescription, parseNetworkDescription } from "./descriptions.ts"
 import { seededRandom } from "../../../test/support/seed.ts"
 
 const FRAME = { interface: 0, time: 1_797_621_395_204_190_557n, length: 98, bytes: new Uint8Array([1, 2, 3, 4, 5]) }

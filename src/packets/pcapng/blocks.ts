@@ -226,3 +226,21 @@ function optionsOf(view: DataView, from: number): Map<number, Uint8Array> {
   }
   return found
 }
+
+// The network of a point of capture, in the description of its interface.
+
+export function networkDescription({ name, vni }: { name: string; vni: number }): string {
+  return `network ${name}, VNI ${vni}`
+}
+
+/** Null for other points, such as those on the underlay. */
+export function parseNetworkDescription(text: string | null): { name: string; vni: number } | null {
+  const found = /^network (\S+), VNI (\d+)$/.exec(text ?? "")
+  return found ? { name: found[1]!, vni: Number(found[2]) } : null
+}
+
+/**
+ * `(missing)@<node>` is an interface without frames, whose description says why a node's frames are missing. Unlike a
+ * comment of the section, it can be written while the capture runs. No workload has this name, for its parentheses.
+ */
+export const MISSING_POINT_PREFIX = "(missing)@"

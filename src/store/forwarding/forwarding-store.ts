@@ -11,9 +11,8 @@ import { grantCommand, kvCommand, openCommand, transactionCommand } from "../sta
 import { decodeKvResult, decodeTransactionResult, encodeKv, encodeTransaction } from "./codec.ts"
 import { type ResultAtRevision, type SmallMethod, STORE_METHODS } from "./methods.ts"
 import { storeBusy } from "../errors.ts"
-import type { LeaderLink } from "./leader-link.ts"
+import { type LeaderLink, LeaderRoute } from "./leader-route.ts"
 import { sendSnapshot } from "./restore.ts"
-import { LeaderRoute } from "./leader-route.ts"
 import type {
   Entry,
   KeyNames,

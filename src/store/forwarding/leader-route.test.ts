@@ -3,8 +3,7 @@ import type { ErrorCode } from "../../base/codes/codes.ts"
 import { OvlError } from "../../base/errors.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import type { Replication } from "../replication.ts"
-import type { LeaderLink } from "./leader-link.ts"
-import { LeaderRoute } from "./leader-route.ts"
+import { type LeaderLink, LeaderRoute } from "./leader-route.ts"
 
 test.each<[ErrorCode[], ErrorCode]>([
   [["not_leader", "store_replaced"], "store_replaced"],

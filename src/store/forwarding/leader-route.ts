@@ -8,8 +8,19 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import { noLeader, outcomeUnknown, perhapsWritten, storeClosed } from "../errors.ts"
 import { LEADER_GRACE_MS, LEADER_RETRY_MS } from "../../base/limits.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
-import type { LeaderLink } from "./leader-link.ts"
 import type { Replication } from "../replication.ts"
+
+/** Connection to the leader, provided by the cluster layer. */
+export interface LeaderLink {
+  /**
+   * Returns an existing or new connection to the present leader. If it rejects, nothing was sent: with `no_leader` if
+   * none is known or this server is the leader, with `leader_unreachable`, both unavailable, or with the error by which
+   * the leader refused the connection.
+   */
+  connection(): Promise<PeerConnection>
+  /** Closes the connection permanently. */
+  close(): void
+}
 
 /** How long a request waits for a leader: less than a client waits for its answer. */
 const LEADER_WAIT_MS = 2_500

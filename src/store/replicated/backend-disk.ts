@@ -8,7 +8,6 @@ import { asOvlError, type OvlError } from "../../base/errors.ts"
 import type { Entry, EntryId } from "../../raft/types.ts"
 import type { Backend, FileCheck, PinnedTables } from "../tables/backend.ts"
 import type { CommitTables, ReadTables, Table } from "../tables/tables.ts"
-import { LogTail } from "./log-tail.ts"
 import { type DurableRaft, NO_MEMBERS, type RaftDisk, type WriteBatch } from "./raft-disk.ts"
 import {
   decodeLogRow,
@@ -250,4 +249,60 @@ export class BackendDisk implements RaftDisk {
 
 function deleteEntries(log: Table, from: number, to: number): void {
   for (let index = from; index <= to; index++) log.delete(logKey(index))
+}
+
+/** Cache of the latest log entries, which are sent to followers and applied next. */
+class LogTail {
+  #entries: Entry[] = []
+  /** Number of entries at the front that are already dropped. They are removed from the array later, many at once. */
+  #dropped = 0
+  /** Size of the entries that are not dropped. */
+  #bytes = 0
+  readonly #maxBytes: number
+  readonly #maxEntries: number
+
+  constructor(maxBytes: number, maxEntries: number) {
+    this.#maxBytes = maxBytes
+    this.#maxEntries = maxEntries
+  }
+
+  get(index: number): Entry | undefined {
+    const first = this.#entries[0]
+    const at = first === undefined ? -1 : index - first.index
+    return at < this.#dropped ? undefined : this.#entries[at]
+  }
+
+  /** Replaces cached entries from the index of the first new one on. */
+  append(entries: readonly Entry[]): void {
+    const [next] = entries
+    if (next === undefined) return
+    const last = this.#entries.at(-1)
+    if (last !== undefined && next.index !== last.index + 1) this.#cut(next.index)
+    for (const entry of entries) {
+      this.#entries.push(entry)
+      this.#bytes += entry.data.length
+    }
+    while (this.#isFull()) this.#bytes -= this.#entries[this.#dropped++]!.data.length
+    if (this.#dropped * 2 < this.#entries.length) return
+    this.#entries = this.#entries.slice(this.#dropped)
+    this.#dropped = 0
+  }
+
+  clear(): void {
+    this.#entries = []
+    this.#dropped = this.#bytes = 0
+  }
+
+  /** Keeps at least one entry, however large. */
+  #isFull(): boolean {
+    const count = this.#entries.length - this.#dropped
+    return count > 1 && (count > this.#maxEntries || this.#bytes > this.#maxBytes)
+  }
+
+  /** Removes entries from `index` on; all of them if `index` does not continue the cache. */
+  #cut(index: number): void {
+    const kept = index - this.#entries[0]!.index
+    if (kept <= this.#dropped || kept > this.#entries.length) return this.clear()
+    for (const entry of this.#entries.splice(kept)) this.#bytes -= entry.data.length
+  }
 }

@@ -15,14 +15,18 @@ import type { EntryId, NodeId, Snapshot } from "../../raft/types.ts"
 import { COMMIT_BATCH_MAX_COMMANDS } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
-import type { FileCheck, Stage } from "../tables/backend.ts"
-import { dataOutdated } from "../tables/data-errors.ts"
+import { dataOutdated, type FileCheck, type Stage } from "../tables/backend.ts"
 import type { Memtables } from "../tables/memtables.ts"
 import type { ReadTables } from "../tables/tables.ts"
 import { type AppliedEntry, AppliedState } from "./applied-state.ts"
-import { newDriverCounters } from "./counters.ts"
-import type { DriverEnvironment, DriverOptions, ProposalResult, RaftRole } from "./driver-environment.ts"
-import { IncomingSnapshot } from "./incoming-snapshot.ts"
+import {
+  type DriverEnvironment,
+  type DriverOptions,
+  newDriverCounters,
+  type ProposalResult,
+  type RaftRole,
+} from "./driver-environment.ts"
+import { IncomingSnapshot, SnapshotPins } from "./snapshots.ts"
 import { LastContacts } from "./last-contacts.ts"
 import { encodeMemberChange, type MemberChange, memberChangeBusy, membersAfter } from "./member-changes.ts"
 import { notLeader, outcomeUnknown, perhapsWritten } from "../errors.ts"
@@ -31,7 +35,6 @@ import type { Members, RaftDisk } from "./raft-disk.ts"
 import { membersText } from "./raft-rows.ts"
 import { ReadIndexRequests } from "./read-index.ts"
 import { RoleTracker } from "./role-tracker.ts"
-import { SnapshotPins } from "./snapshot-pins.ts"
 import { type BatchInProgress, BatchPlanner, recoveryBatch } from "./write-batches.ts"
 
 /** How long a server that lost the lead waits for the results of its proposals. */

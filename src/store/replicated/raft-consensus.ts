@@ -16,10 +16,9 @@ import { storeClosed } from "../errors.ts"
 import type { StateMachineOptions } from "../state/state-machine.ts"
 import type { StoreStatus } from "../store.ts"
 import { CommitAppends } from "./commit-appends.ts"
-import type { StoreCounters } from "./counters.ts"
+import type { RaftRole, SnapshotOffer, StoreCounters } from "./driver-environment.ts"
 import type { BackendDisk } from "./backend-disk.ts"
 import { RaftDriver } from "./driver.ts"
-import type { RaftRole, SnapshotOffer } from "./driver-environment.ts"
 
 /** How long a server that is being closed waits for the results of its proposals. */
 const RAFT_CLOSE_TICKS = 20

@@ -6,7 +6,7 @@
 import { ByteReader, ByteWriter, setUint32, setUint48 } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Entry, EntryId, NodeId, PersistentState } from "../../raft/types.ts"
-import { dataCorrupt } from "../tables/data-errors.ts"
+import { dataCorrupt } from "../tables/backend.ts"
 import type { Members } from "./raft-disk.ts"
 
 export const NUMBERS_KEY = "numbers"

@@ -1,8 +1,7 @@
 /** Follows the role of this server and counts changes of the leader. */
 import type { Raft } from "../../raft/raft.ts"
 import { type NodeId, NONE } from "../../raft/types.ts"
-import type { DriverCounters } from "./counters.ts"
-import type { RaftRole } from "./driver-environment.ts"
+import type { DriverCounters, RaftRole } from "./driver-environment.ts"
 
 export class RoleTracker {
   readonly #counters: DriverCounters

@@ -5,10 +5,17 @@ import { type Entry, type NodeId, NONE } from "../../raft/types.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { Stage } from "../tables/backend.ts"
 import type { AppliedState } from "./applied-state.ts"
-import { compactionIndex } from "./compaction.ts"
-import { FlushPolicy } from "./flush-policy.ts"
 import type { Members, RaftDisk, WriteBatch } from "./raft-disk.ts"
 import { membersOfText } from "./raft-rows.ts"
+import {
+  MEMTABLE_FLUSH_TICKS,
+  MEMTABLE_MAX_ROWS,
+  RAFT_COMPACT_SLICE_ENTRIES,
+  RAFT_LOG_KEPT_BYTES,
+  RAFT_LOG_KEPT_ENTRIES,
+  RAFT_LOG_MAX_BYTES,
+  RAFT_LOG_MAX_ENTRIES,
+} from "../limits.ts"
 
 /** A batch that writes only what `fields` names. */
 export function writeBatch(fields: Partial<WriteBatch>): WriteBatch {
@@ -121,5 +128,58 @@ export class BatchPlanner {
     const at = { index: snapshot.index, term: snapshot.term }
     const batch = writeBatch({ installState, resetLogTo: at, entries, persistent, applied: at, members })
     return { batch, hasCoreWrite: true }
+  }
+}
+
+// Decides when to compact the log: it stays long enough for briefly offline servers to catch up, but bounded if one
+// never returns.
+
+/**
+ * The index up to which the next batch deletes log entries; 0 if it should not. `flushedIndex`: the last entry whose
+ * effects are on disk. On a full disk the log keeps no applied entry; servers that lag then fetch the whole state.
+ */
+function compactionIndex(disk: RaftDisk, flushedIndex: number): number {
+  const { logEntries, logBytes } = disk
+  const before = disk.firstIndex() - 1
+  const full = disk.fullDiskError() !== null
+  if (!full && logEntries <= RAFT_LOG_MAX_ENTRIES && logBytes <= RAFT_LOG_MAX_BYTES) return 0
+  const kept = full ? 0 : Math.min(RAFT_LOG_KEPT_ENTRIES, Math.floor((RAFT_LOG_KEPT_BYTES / logBytes) * logEntries))
+  const to = Math.min(flushedIndex, disk.lastIndex() - kept, before + RAFT_COMPACT_SLICE_ENTRIES)
+  return to > before ? to : 0
+}
+
+/** Unflushed log entries, and size of unflushed rows, that cause a flush. */
+const MEMTABLE_MAX_ENTRIES = 4_096
+const MEMTABLE_MAX_BYTES = 1_048_576
+
+/**
+ * Decides when changes that are only in memtables are written to disk: when they have become many, or when no command
+ * was applied for a while.
+ */
+class FlushPolicy {
+  #appliedAt = 0
+  #isWanted = false
+
+  /** Flushes with the next batch. */
+  request(): void {
+    this.#isWanted = true
+  }
+
+  applied(tick: number): void {
+    this.#appliedAt = tick
+  }
+
+  started(): void {
+    this.#isWanted = false
+  }
+
+  /** Too many unflushed entries would delay a restart after a crash, and keep the log from being compacted. */
+  isDue({ memtables, hasUnflushed: isAhead, applied, flushedEntry: durable }: AppliedState, tick: number): boolean {
+    if (!isAhead) return false
+    const large =
+      memtables.rows >= MEMTABLE_MAX_ROWS ||
+      memtables.bytes >= MEMTABLE_MAX_BYTES ||
+      applied.index - durable.index >= MEMTABLE_MAX_ENTRIES
+    return large || this.#isWanted || tick - this.#appliedAt >= MEMTABLE_FLUSH_TICKS
   }
 }

@@ -3,7 +3,7 @@
  * same log, so an existing format never changes: anything new gets a new type or version.
  */
 import { OvlError } from "../../base/errors.ts"
-import { dataCorrupt } from "../tables/data-errors.ts"
+import { dataCorrupt } from "../tables/backend.ts"
 import type { Command } from "./commands.ts"
 import type { Compare, KvVerb, Operation, SessionSpec, SnapshotInfo, SnapshotScope } from "../store.ts"
 import { ByteReader, ByteWriter } from "../../base/bytes.ts"

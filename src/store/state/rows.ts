@@ -4,7 +4,7 @@
  */
 import { copyOrView, getUint48, getUint64, setUint48, setUint64 } from "../../base/bytes.ts"
 import type { Entry, Session } from "../store.ts"
-import { dataCorrupt } from "../tables/data-errors.ts"
+import { dataCorrupt } from "../tables/backend.ts"
 
 /**
  * Entry: u8 version (high half) and optional fields (low half), u48 create revision, u48 modify revision, optional

@@ -6,7 +6,6 @@
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { Channel, type Wire } from "./channel.ts"
-import { HandshakeLimiter, type EvictionReason } from "./handshake-limiter.ts"
 import { peerLimits } from "./peer-limits.ts"
 import type { ListenOptions, PeerIdentity, PeerLimits } from "../peer.ts"
 import { notMember, ServerSession } from "./server-session.ts"
@@ -152,4 +151,50 @@ export class ConnectionManager {
 function evictionError(why: EvictionReason): OvlError {
   if (why === "full") return peerBusy("too many connections without a certificate")
   return peerClosed("a new connection", "no certificate or join request in time")
+}
+
+interface HandshakeLimiterOptions {
+  maxConnections: number
+  timeoutMs: number
+  clock: Clock
+}
+
+/** Why an unauthenticated connection is closed. */
+type EvictionReason = "full" | "timeout"
+
+/**
+ * Limits the number and the duration of unauthenticated connections: those without a valid certificate, handshakes in
+ * progress included. At the limit the oldest is closed; refusing the newest would allow anyone to lock the nodes out
+ * with a few silent connections.
+ */
+export class HandshakeLimiter {
+  readonly #options: HandshakeLimiterOptions
+  readonly #pending = new Map<symbol, { dismiss: (why: EvictionReason) => void; cancelTimer: () => void }>()
+
+  constructor(options: HandshakeLimiterOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Adds a connection. `dismiss` is called when it must be closed. Call the returned function once it is authenticated.
+   */
+  add(dismiss: (why: EvictionReason) => void): () => void {
+    const oldest = this.#pending.keys().next().value
+    if (oldest !== undefined && this.#pending.size >= this.#options.maxConnections) this.#evict(oldest, "full")
+    const key = Symbol("connection")
+    const cancelTimer = this.#options.clock.after(this.#options.timeoutMs, () => this.#evict(key, "timeout"))
+    this.#pending.set(key, { dismiss, cancelTimer })
+    return () => this.#remove(key)
+  }
+
+  #evict(key: symbol, why: EvictionReason): void {
+    const connection = this.#pending.get(key)
+    this.#remove(key)
+    connection?.dismiss(why)
+  }
+
+  #remove(key: symbol): void {
+    this.#pending.get(key)?.cancelTimer()
+    this.#pending.delete(key)
+  }
 }

@@ -1,8 +1,14 @@
 import { beforeAll, describe, expect, test } from "bun:test"
 import { X509Certificate } from "node:crypto"
 import type { OvlError } from "../../base/errors.ts"
-import { type Authority, createAuthority, createKeyAndRequest, fingerprint, signRequest } from "./certificates.ts"
-import { identityOf } from "./certificate-identity.ts"
+import {
+  type Authority,
+  createAuthority,
+  createKeyAndRequest,
+  fingerprint,
+  identityOf,
+  signRequest,
+} from "./certificates.ts"
 
 const NODE = { nodeId: "a".repeat(64), name: "swarm-02" }
 let authority: Authority

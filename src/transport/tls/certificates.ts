@@ -1,6 +1,6 @@
 /**
- * The cluster's certificate authority: creates its key and signs node certificates that contain the node's identity
- * (`certificate-identity.ts`). EC P-256 and SHA-256 throughout. Written with `der.ts`, because loading a general X.509
+ * The cluster's certificate authority: creates its key and signs node certificates that contain the node's identity.
+ * EC P-256 and SHA-256 throughout. Written with `der.ts`, because loading a general X.509
  * library takes longer than all other work of a first start.
  */
 import {
@@ -18,7 +18,6 @@ import { OvlError } from "../../base/errors.ts"
 import { UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
 import type { Role } from "../../model/node.ts"
 import { NAME_PATTERN } from "../../model/names.ts"
-import { identityUri, NODE_ID_PATTERN } from "./certificate-identity.ts"
 import {
   bitString,
   boolean,
@@ -34,6 +33,7 @@ import {
   time,
   utf8String,
 } from "./der.ts"
+import type { PeerIdentity } from "../peer.ts"
 
 /** Validity of the cluster's authority. It cannot be renewed: all nodes would have to join again. */
 const AUTHORITY_DAYS = 7_300
@@ -247,4 +247,32 @@ function derOf(label: string, text: string): Uint8Array<ArrayBuffer> {
   const [, base64] = new RegExp(`-----BEGIN ${label}-----([A-Za-z0-9+/=\\s]+)-----END ${label}-----`).exec(text) ?? []
   if (base64 === undefined) throw new TypeError(`no PEM block ${label} in the text`)
   return new Uint8Array(Buffer.from(base64, "base64"))
+}
+
+// The node identity in a certificate. The subject's common name is the node's name; node id and role are in the only
+// subject alternative name, the URI `ovl://node/<id>?role=server|client`. Certificates contain neither host names nor
+// addresses, because those of nodes change.
+
+/** Node ids are 64 hexadecimal digits; tests use shorter words. Characters with a meaning in URIs are not allowed. */
+const NODE_ID_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9-]{0,63}$/
+
+/** The fields used of `getPeerCertificate()` of node:tls. */
+interface ShownCertificate {
+  subject?: { CN?: string | string[] }
+  subjectaltname?: string
+}
+
+function identityUri(nodeId: string, role: Role): string {
+  return `ovl://node/${nodeId}?role=${role}`
+}
+
+/** The identity in a certificate, or null without one. The caller must have verified the certificate. */
+export function identityOf(certificate: ShownCertificate): PeerIdentity | null {
+  const name = certificate.subject?.CN
+  // The whole field must match: certificates of this authority have no second name beside the URI.
+  const uri = /^URI:ovl:\/\/node\/([a-zA-Z0-9-]+)\?role=(server|client)$/.exec(certificate.subjectaltname ?? "")
+  const [, nodeId, role] = uri ?? []
+  if (typeof name !== "string" || !NAME_PATTERN.test(name)) return null
+  if (nodeId === undefined || !NODE_ID_PATTERN.test(nodeId)) return null
+  return { nodeId, name, role: role as Role }
 }

@@ -1,6 +1,5 @@
 /** The pcapng streams of other nodes, which become interfaces and frames of this one. */
-import { BlockSplitter, parseBlocks } from "../../../packets/pcapng/blocks.ts"
-import { MISSING_POINT_PREFIX } from "../../../packets/pcapng/missing-point.ts"
+import { BlockSplitter, MISSING_POINT_PREFIX, parseBlocks } from "../../../packets/pcapng/blocks.ts"
 import type { FrameMerger } from "./frame-merger.ts"
 import type { InterfaceTable } from "./interface-table.ts"
 

@@ -2,7 +2,7 @@
 import { ALIVE_PREFIX } from "../../../model/keys.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
-import { afterWaiting, beforeReading, freshness } from "../consistency.ts"
+import { afterWaiting, beforeReading, freshness } from "../read-options.ts"
 import { decodeSegment } from "../decode.ts"
 import {
   CONSUL_SERVICE,

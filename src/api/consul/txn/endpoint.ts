@@ -2,7 +2,7 @@
 import type { KvResult, KvVerb } from "../../../store/store.ts"
 import { consulText } from "../../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "../endpoint.ts"
-import { beforeReading, freshness } from "../consistency.ts"
+import { beforeReading, freshness } from "../read-options.ts"
 import { toText } from "../decode.ts"
 import { parseJson } from "../json.ts"
 import { shownKey } from "../kv/key.ts"

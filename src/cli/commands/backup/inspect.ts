@@ -1,4 +1,3 @@
-import { backupDocument } from "../../backup-document.ts"
 import { backupFile, PASSPHRASE_FILE_OPTION, readSecret } from "../../backup-secret.ts"
 import { defineCommand } from "../../command.ts"
 import { alignedFacts, relativeTime } from "../../render/text.ts"
@@ -18,7 +17,7 @@ export const backupInspect = defineCommand({
   async run(context) {
     const { file } = context.arguments
     const secretFile = context.options["passphrase-file"]
-    const { openBackup, readHeader } = await import("../../../backup/open-backup.ts")
+    const { openBackup, readHeader } = await import("../../../backup/encryption.ts")
     const blob = backupFile(file)
     const { sealedWith, facts } = await readHeader(blob)
     const sealed = { file, sealedWith, size: blob.size }
@@ -39,7 +38,7 @@ export const backupInspect = defineCommand({
       )
       return 0
     }
-    const { inspectContents } = await import("../../../backup/contents.ts")
+    const { backupDocument, inspectContents } = await import("../../../backup/contents.ts")
     const content = await openBackup(blob, await readSecret(context.io, secretFile))
     const info = await inspectContents(content())
     context.writeResult({ ...sealed, ...backupDocument(info) }, () =>

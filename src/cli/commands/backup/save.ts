@@ -31,13 +31,13 @@ export const backupSave = defineCommand({
     const seal = await readSeal(io, { recipients: options.recipient, file: options["passphrase-file"] })
     const client = await context.client()
     const { cluster } = await client.status()
-    const { sealBackup } = await import("../../../backup/seal.ts")
+    const { sealBackup } = await import("../../../backup/encryption.ts")
     const { writeAtomically } = await import("../../io/atomic-file.ts")
     const write = async (put: Put, signal?: AbortSignal) =>
       sealBackup(await client.backup({ signal }), { seal, cluster: cluster.id, put })
     const saving = file === "-" ? write(async (bytes) => context.write(bytes)) : writeAtomically(file, write)
     const info = await withProgress(context, saving, "reading the store")
-    const { backupDocument } = await import("../../backup-document.ts")
+    const { backupDocument } = await import("../../../backup/contents.ts")
     if (settings.json) context.writeJson({ file, ...backupDocument(info) })
     else
       context.notice(

@@ -1,6 +1,5 @@
 import { defineCommand } from "../../command.ts"
-import { keyOf, prefixOf } from "../../kv/key.ts"
-import { casIndex } from "../../kv/numbers.ts"
+import { casIndex, keyOf, prefixOf } from "../../kv/checks.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
 import { casFailed } from "./put.ts"

@@ -1,8 +1,8 @@
 import { OvlError } from "../../../base/errors.ts"
 import type { KvClient, KvEntry } from "../../../client/kv.ts"
 import { defineCommand } from "../../command.ts"
-import { fitsInPath, prefixOf } from "../../kv/key.ts"
-import { EXCLUDE_OPTION, exportItems, isExcluded } from "../../kv/export-format.ts"
+import { fitsInPath, prefixOf } from "../../kv/checks.ts"
+import { EXCLUDE_OPTION, exportItems, isExcluded } from "../../kv/formats.ts"
 
 export const kvExport = defineCommand({
   path: ["kv", "export"],

@@ -5,8 +5,8 @@ import { defineCommand } from "../../command.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import { readInput, sourceName } from "../../io/read-input.ts"
-import { fitsInPath, prefixOf } from "../../kv/key.ts"
-import { EXCLUDE_OPTION, isExcluded, parseImport } from "../../kv/export-format.ts"
+import { fitsInPath, prefixOf } from "../../kv/checks.ts"
+import { EXCLUDE_OPTION, isExcluded, parseImport } from "../../kv/formats.ts"
 import { plural } from "../../render/text.ts"
 
 const KV_IMPORT_MAX_BYTES = 536_870_912

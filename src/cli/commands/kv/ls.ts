@@ -1,5 +1,5 @@
 import { defineCommand } from "../../command.ts"
-import { prefixOf } from "../../kv/key.ts"
+import { prefixOf } from "../../kv/checks.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { escapeControls } from "../../render/text.ts"
 

@@ -1,7 +1,7 @@
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
-import { keyOf, prefixOf } from "../../kv/key.ts"
-import { entryDocument, valueLine } from "../../kv/format-entry.ts"
+import { keyOf, prefixOf } from "../../kv/checks.ts"
+import { entryDocument, valueLine } from "../../kv/formats.ts"
 import { type Change, watchKeys } from "../../kv/watch.ts"
 import { truncate, escapeControls } from "../../render/text.ts"
 

@@ -1,6 +1,5 @@
-import type { LabVerify } from "../../../model/lab.ts"
-import { defineCommand } from "../../command.ts"
-import { DEGRADED } from "../../exit-status.ts"
+import type { LabVerify } from "../../../lab/verify/check.ts"
+import { defineCommand, DEGRADED } from "../../command.ts"
 import { LAB_OPTIONS, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
 import { progressOf } from "../../render/progress.ts"
 import type { Style } from "../../render/style.ts"

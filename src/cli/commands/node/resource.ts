@@ -1,6 +1,6 @@
 /** `node ls`, `inspect` and `rm`. */
 import type { NodeView } from "../../../model/node.ts"
-import { pathText } from "../../../model/tunnel/path-text.ts"
+import { pathText } from "../../../model/tunnel/usage.ts"
 import { defineCommand } from "../../command.ts"
 import { DRY_RUN_OPTION } from "../../ended-objects.ts"
 import { removeNodes } from "../../removed-nodes.ts"

@@ -3,7 +3,7 @@
  * no access to the node itself. Each check that expects silence also sends control frames that must arrive, from the same
  * sender or to the same capture: otherwise a broken sender or capture would pass.
  */
-import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../limits.ts"
+import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
 import { EGRESS_BRIDGE_NAME } from "../../../model/dataplane.ts"
 import type { Egress } from "../../../model/endpoint.ts"
@@ -12,7 +12,7 @@ import { areConnected, withoutPrefix } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { udpFrame } from "../frames.ts"
-import { askByUdp, ECHO_PORT, sendDatagrams } from "../udp-echo.ts"
+import { askByUdp, ECHO_PORT, sendDatagrams } from "../test-listeners.ts"
 import { withEgressWorkloads, type VerifyContext, type VerifiedWorkload, networkPeers } from "../context.ts"
 import { newMarkers, type Capture, CaptureSet } from "../capture.ts"
 

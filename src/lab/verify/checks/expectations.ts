@@ -2,7 +2,7 @@
  * Checks the `expect` lines of the lab file, one check each. Responders reply with their name, so that a reply from another
  * workload does not count.
  */
-import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SETTLE_MS, SILENCE_MS } from "../limits.ts"
+import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SETTLE_MS, SILENCE_MS } from "../../limits.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import { parsePortMapping } from "../../../model/port-mapping.ts"
 import { link, NetlinkSocket } from "../../../netlink/index.ts"
@@ -11,9 +11,8 @@ import { runLimited } from "../../run-limited.ts"
 import { withoutPrefix } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
-import { type TestListener, readGreeting } from "../test-listeners.ts"
+import { askByUdp, ECHO_PORT, readGreeting, type TestListener } from "../test-listeners.ts"
 import { groupMac, udpFrame } from "../frames.ts"
-import { askByUdp, ECHO_PORT } from "../udp-echo.ts"
 import type { VerifyContext, VerifiedWorkload } from "../context.ts"
 import { newMarkers, CaptureSet } from "../capture.ts"
 

@@ -5,7 +5,7 @@
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
 import type { Check, Findings } from "../check.ts"
 import { BROADCAST_MAC, udpFrame, vxlanPayload } from "../frames.ts"
-import { ECHO_PORT, sendDatagrams } from "../udp-echo.ts"
+import { ECHO_PORT, sendDatagrams } from "../test-listeners.ts"
 import {
   withPlainWorkloads,
   type VerifyContext,

@@ -3,14 +3,14 @@
  * at the workloads and on the underlay are captured. The checks evaluate the replies and the captured frames.
  */
 import { VXLAN_PORT } from "../../../base/limits.ts"
-import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS } from "../limits.ts"
+import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
 import { PROBE_VNI } from "../../../model/diagnostics/probe-packet.ts"
 import { link, NetlinkSocket, neigh } from "../../../netlink/index.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { type ArpMessage, isGroupMac, parseArp, parseFrame, parseVxlan, type VxlanFrame } from "../frames.ts"
-import { type Answer, askByUdp } from "../udp-echo.ts"
+import { type Answer, askByUdp } from "../test-listeners.ts"
 import {
   withPlainWorkloads,
   type VerifyContext,

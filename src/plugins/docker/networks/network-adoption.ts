@@ -4,7 +4,7 @@
  */
 import { networkNotSecure } from "../../../agent/endpoints/secure-successor.ts"
 import { asOvlError, OvlError } from "../../../base/errors.ts"
-import { requireFeature } from "../../../cluster/features.ts"
+import { requireFeature } from "../../../model/features.ts"
 import { networkNameTaken } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "../../../cluster/networks/validate.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"

@@ -1,0 +1,31 @@
+import { expect, test } from "bun:test"
+import { networkProblems } from "./views.ts"
+import type { NetworkRecord } from "./network.ts"
+import type { NodeRecord } from "./node.ts"
+
+const node = (name: string, address: string, given: Partial<NodeRecord> = {}) =>
+  [name, { name, address, state: "member", ...given } as NodeRecord] as const
+const network = (subnet: string, given: Partial<NetworkRecord> = {}) =>
+  ({ name: "red", vni: 256, subnets: [{ subnet, gateway: "" }], internal: false, ...given }) as NetworkRecord
+const messages = (nodes: (readonly [string, NodeRecord])[], record: NetworkRecord) =>
+  networkProblems({ nodes: new Map(nodes) }, record).map(({ code, message }) => `${code}: ${message}`)
+
+test("a subnet that contains nodes", () => {
+  const nodes = [1, 2, 3, 4].map((n) => node(`n${n}`, `192.168.1.${n}`))
+  expect(messages(nodes, network("192.168.0.0/16"))).toEqual([
+    "subnet_of_hosts: network red: subnet 192.168.0.0/16 contains the addresses of " +
+      "n1 (192.168.1.1), n2 (192.168.1.2), n3 (192.168.1.3) and 1 more: its workloads cannot reach them",
+  ])
+  expect(messages([node("n6", "fd00::6")], network("fd00::/64"))).toHaveLength(1)
+  expect(messages(nodes, network("192.168.2.0/24"))).toEqual([])
+  expect(messages(nodes, network("192.168.1.0/24", { internal: true }))).toEqual([])
+  expect(messages([node("n1", "192.168.1.1", { state: "left" })], network("192.168.1.0/24"))).toEqual([])
+})
+
+test("a VNI that another program uses", () => {
+  const nodes = [node("n1", "192.168.1.1", { usedVnis: [1, 256] }), node("n2", "192.168.1.2", { usedVnis: [257] })]
+  expect(messages(nodes, network("10.1.0.0/24"))).toEqual([
+    "vni_used_on_node: network red: another program uses VNI 256 on n1",
+  ])
+  expect(messages(nodes, network("10.1.0.0/24", { vni: 258 }))).toEqual([])
+})

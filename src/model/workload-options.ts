@@ -1,0 +1,117 @@
+/**
+ * Options of a workload in Docker's spelling: limits of its control group, restart policy, environment. Without zod,
+ * because the command line checks them too.
+ */
+import { OvlError } from "../base/errors.ts"
+
+/** Null or left out: unlimited. */
+export interface WorkloadLimits {
+  memoryBytes?: number | null
+  /** In processors: 0.5 is half the time of one. */
+  cpus?: number | null
+  pids?: number | null
+}
+
+/** As with Docker: a process needs some memory to start at all. */
+export const MEMORY_MIN_BYTES = 6 * 1024 * 1024
+export const CPUS_MIN = 0.01
+export const CPUS_MAX = 4_096
+/** PID_MAX_LIMIT of include/linux/threads.h. */
+export const PIDS_MAX = 4_194_304
+
+const UNITS = ["", "k", "m", "g", "t", "p"]
+const SIZE_PATTERN = /^(\d{1,15}(?:\.\d{1,9})?)(?:([kmgtp])i?)?b?$/i
+
+/** `512m`, `1.5g`, `512Mi`, `6291456`: bytes, with units of 1,024. Errors: `limit_invalid` (usage). */
+export function parseMemory(text: string): number {
+  const match = SIZE_PATTERN.exec(text)
+  const bytes = match ? Math.floor(Number(match[1]) * 1024 ** UNITS.indexOf(match[2]?.toLowerCase() ?? "")) : Number.NaN
+  if (Number.isSafeInteger(bytes) && bytes >= MEMORY_MIN_BYTES) return bytes
+  throw limitInvalid(`memory ${text}`, match ? "not between 6m and 8191t" : "not a size", "for example: 512m or 2g")
+}
+
+/** Errors: `limit_invalid` (usage). */
+export function parseCpus(text: string): number {
+  const cpus = /^(\d{1,4}(\.\d{0,9})?|\.\d{1,9})$/.test(text) ? Number(text) : Number.NaN
+  if (cpus >= CPUS_MIN && cpus <= CPUS_MAX) return cpus
+  throw limitInvalid(`cpus ${text}`, `not a number from ${CPUS_MIN} to ${CPUS_MAX}`, "for example: 0.5 or 2")
+}
+
+function limitInvalid(what: string, why: string, hint: string): OvlError {
+  return new OvlError("limit_invalid", `${what}: ${why}`, { kind: "usage", hint })
+}
+
+/** `512m`: the shortest form that `parseMemory` accepts, rounded. */
+export function formatMemory(bytes: number): string {
+  let unit = 0
+  while (unit < UNITS.length - 1 && bytes >= 1024 ** (unit + 1)) unit++
+  return `${Number((bytes / 1024 ** unit).toFixed(1))}${UNITS[unit]}`
+}
+
+// When the command of a detached workload is started again: the policies and delays of Docker. Without zod, because the
+// command line checks them too.
+
+const RESTART_MODES = ["no", "on-failure", "always", "unless-stopped"] as const
+
+export interface RestartPolicy {
+  mode: (typeof RESTART_MODES)[number]
+  /** Restarts of `on-failure`; 0: unlimited. */
+  retriesMax: number
+}
+
+/** Delay before the first restart. It doubles with each further one. */
+const RESTART_DELAY_MIN_MS = 100
+const RESTART_DELAY_MAX_MS = 60_000
+/** A command that ran for this time starts again at the shortest delay. */
+const RESTART_RESET_MS = 10_000
+
+const PATTERN = /^(no|always|unless-stopped|on-failure(?::(\d{1,9}))?)$/
+
+/** Errors: `restart_policy_invalid` (usage). */
+export function parseRestartPolicy(text: string): RestartPolicy {
+  const match = PATTERN.exec(text)
+  if (match) return { mode: text.replace(/:.*/, "") as RestartPolicy["mode"], retriesMax: Number(match[2] ?? 0) }
+  throw new OvlError("restart_policy_invalid", `restart policy ${JSON.stringify(text)}: unknown`, {
+    kind: "usage",
+    hint: "use no, always, unless-stopped, on-failure, or on-failure:N for at most N restarts",
+  })
+}
+
+/** The restarts so far, and the delay before the last one; 0 before the first. */
+export interface Restarts {
+  count: number
+  delayMs: number
+}
+
+export const NO_RESTARTS: Restarts = { count: 0, delayMs: 0 }
+
+/** What follows the end of a command: the next restart, or null if it stays ended. */
+export function nextRestart(
+  policy: RestartPolicy,
+  { count, delayMs }: Restarts,
+  ended: { exitCode: number; ranMs: number },
+): Restarts | null {
+  if (policy.mode === "no") return null
+  if (policy.mode === "on-failure") {
+    const isUsedUp = policy.retriesMax > 0 && count >= policy.retriesMax
+    if (ended.exitCode === 0 || isUsedUp) return null
+  }
+  const doubled = ended.ranMs >= RESTART_RESET_MS ? 0 : delayMs * 2
+  return { count: count + 1, delayMs: Math.min(Math.max(doubled, RESTART_DELAY_MIN_MS), RESTART_DELAY_MAX_MS) }
+}
+
+/** How a workload ended: by `ovl stop`, or by itself. */
+export type WorkloadEnd = "stopped" | "exited"
+
+/** Whether the next start of the node starts the workload again. `end` is null if it was running. */
+export function isRestoredAtStart({ mode }: RestartPolicy, end: WorkloadEnd | null): boolean {
+  if (mode === "no") return false
+  return end === null || mode === "always" || (mode === "unless-stopped" && end === "exited")
+}
+
+/** Variables of the caller's environment that the command of a workload inherits. */
+export const INHERITED_VARIABLES = ["PATH", "HOME", "TERM", "LANG", "LC_ALL", "USER", "SHELL"] as const
+
+export function inheritedVariables(env: Readonly<Record<string, string | undefined>>): Record<string, string> {
+  return Object.fromEntries(INHERITED_VARIABLES.flatMap((name) => (env[name] === undefined ? [] : [[name, env[name]]])))
+}
