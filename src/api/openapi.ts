@@ -1,14 +1,7 @@
 /** `/openapi.json`: an OpenAPI 3.1 description, generated from the route tables. */
 import * as z from "zod"
-import { attachSpecSchema, connectSpecSchema, endpointViewSchema } from "../model/endpoint.ts"
-import { networkSpecSchema, networkViewSchema } from "../model/network.ts"
-import {
-  nodeViewSchema,
-  statusViewSchema,
-  tokenCreatedSchema,
-  tokenSpecSchema,
-  tokenViewSchema,
-} from "../model/node.ts"
+import { attachSpecSchema, connectSpecSchema } from "../model/endpoint.ts"
+import { statusViewSchema, tokenCreatedSchema } from "../model/node.ts"
 import { raftViewSchema, recoveryPreviewSchema } from "../model/raft.ts"
 import { runSpecSchema, workloadViewSchema } from "../model/workload.ts"
 import {
@@ -23,26 +16,27 @@ import { CONSUL_ENDPOINTS } from "./consul/table.ts"
 import { type Route, route } from "./route.ts"
 import { eventSchema } from "../model/event.ts"
 import { ROUTES } from "./routes/table.ts"
+import { plurals, resourceOf } from "../model/resources.ts"
+import { capitalised } from "./routes/resource.ts"
 
 const errorSchema = z.object({ error: z.object({ code: z.string(), message: z.string(), hint: z.string() }) })
 
 /** Schemas listed under `components`; all others are written inline. */
 const named = z.registry<{ id: string }>()
-named.add(networkViewSchema, { id: "Network" })
-named.add(networkSpecSchema, { id: "NetworkSpec" })
-named.add(endpointViewSchema, { id: "Endpoint" })
-named.add(nodeViewSchema, { id: "Node" })
+for (const plural of plurals()) {
+  const { kind, view, spec } = resourceOf(plural)
+  named.add(view, { id: capitalised(kind) })
+  if (spec) named.add(spec, { id: `${capitalised(kind)}Spec` })
+}
 named.add(statusViewSchema, { id: "Status" })
 named.add(raftViewSchema, { id: "Raft" })
 named.add(recoveryPreviewSchema, { id: "Recovery" })
-named.add(tokenViewSchema, { id: "Token" })
 named.add(tokenCreatedSchema, { id: "TokenCreated" })
 named.add(workloadViewSchema, { id: "Workload" })
 named.add(runSpecSchema, { id: "WorkloadSpec" })
 named.add(eventSchema, { id: "Event" })
 named.add(attachSpecSchema, { id: "AttachSpec" })
 named.add(connectSpecSchema, { id: "ConnectSpec" })
-named.add(tokenSpecSchema, { id: "TokenSpec" })
 named.add(kvEntrySchema, { id: "KvEntry" })
 named.add(sessionSchema, { id: "Session" })
 named.add(sessionSpecSchema, { id: "SessionSpec" })

@@ -15,16 +15,7 @@ import {
 } from "../model/addresses/ip.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import {
-  EGRESS_BRIDGE_NAME,
-  type EgressIpv6,
-  type EgressState,
-  type FirewallState,
-  HOST_NAMESPACE,
-  type HostFacts,
-  type Ipv6Facts,
-  type ObservedEgress,
-} from "../model/dataplane.ts"
+import { EGRESS_BRIDGE_NAME, type EgressIpv6, type EgressState, HOST_NAMESPACE } from "../model/dataplane.ts"
 import { EGRESS_IPV6_POOL } from "../model/addresses/network-subnets.ts"
 import { linkLocalOf } from "../model/addresses/mac.ts"
 import type { FirewallState } from "../model/firewall.ts"

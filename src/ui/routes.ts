@@ -4,7 +4,6 @@ import type { NodeQueries } from "../agent/queries/node-queries.ts"
 import type { LocalMember } from "../agent/services.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
-import { findNetwork, findNode } from "../api/routes/find.ts"
 import { OvlError } from "../base/errors.ts"
 import { QUERIES, QUERY_NODES_MAX } from "../model/diagnostics/node-queries.ts"
 import { formatAddress } from "../transport/address.ts"
@@ -190,8 +189,8 @@ function nodeRoutes(queries: Pick<NodeQueries, "ask">): Route[] {
       requirement: "read",
       answer: { status: 200 },
       async handle({ node, params }) {
-        const { id } = findNode(node, params.node!)
-        return (await queries.ask([id], "kernel", findNetwork(node, params.network!).id)).get(id)
+        const { id } = node.catalog.get("nodes", params.node!)
+        return (await queries.ask([id], "kernel", node.catalog.get("networks", params.network!).id)).get(id)
       },
     }),
   ]

@@ -4,20 +4,18 @@ import type { Services } from "../../agent/services.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
-import { type NetworkRecord, type NetworkView, networkSpecSchema, networkViewSchema } from "../../model/network.ts"
+import type { NetworkRecord, NetworkView } from "../../model/network.ts"
 import { endpointView, networkProblems, networkView } from "../../model/views.ts"
-import { findNetwork } from "./find.ts"
 import { type Route, route, flagSchema } from "../route.ts"
 import { requireFeature } from "../../model/features.ts"
+import { standardRoutes } from "./resource.ts"
+
+const { list, create, get, remove } = standardRoutes("networks")
 
 export const networkRoutes: Route[] = [
   route({
-    method: "GET",
-    path: "/api/v1/networks",
-    operationId: "listNetworks",
+    ...list,
     summary: "All networks, by name",
-    requirement: "read",
-    answer: { status: 200, schema: z.array(networkViewSchema) },
     async handle({ node, dataplane }) {
       const catalog = await node.completeCatalog(null)
       const networks = [...catalog.networks.values()]
@@ -26,14 +24,8 @@ export const networkRoutes: Route[] = [
     },
   }),
   route({
-    method: "POST",
-    path: "/api/v1/networks",
-    operationId: "createNetwork",
+    ...create,
     summary: "Create a network; omitted fields get defaults",
-    requirement: "full",
-    body: networkSpecSchema,
-    answer: { status: 201, schema: networkViewSchema },
-    change: "network create",
     object: ({ body }) => body.name,
     async handle({ node, dataplane, tunnel, body, waitFor }) {
       if (body.secure) {
@@ -48,32 +40,23 @@ export const networkRoutes: Route[] = [
     },
   }),
   route({
-    method: "GET",
-    path: "/api/v1/networks/:ref",
-    operationId: "getNetwork",
+    ...get,
     summary:
       "Show a network by id, unique id prefix or name; with kernel, also its current state in this node's kernel",
-    requirement: "read",
     query: z.strictObject({ kernel: flagSchema }),
-    answer: { status: 200, schema: networkViewSchema },
     async handle({ node, dataplane, params, query }) {
-      const network = findNetwork(node, params.ref!)
+      const network = node.catalog.get("networks", params.ref!)
       const view = show(dataplane, await node.completeCatalog([network.id]), network)
       return query.kernel ? { ...view, kernel: dataplane.kernelView(network.id) } : view
     },
   }),
   route({
-    method: "DELETE",
-    path: "/api/v1/networks/:ref",
-    operationId: "removeNetwork",
+    ...remove,
     summary: "Remove a network; with force, its endpoints too",
-    requirement: "full",
     query: z.strictObject({ force: flagSchema }),
-    answer: { status: 204 },
-    change: "network rm",
     async handle({ node, params, query, waitFor }) {
       const { revision } = await node.cluster.removeNetwork({
-        id: findNetwork(node, params.ref!).id,
+        id: node.catalog.get("networks", params.ref!).id,
         force: query.force,
       })
       await waitFor(revision)

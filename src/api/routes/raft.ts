@@ -7,7 +7,6 @@ import type { LocalMember } from "../../agent/services.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/raft.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
-import { findNode } from "./find.ts"
 import { type Route, route } from "../route.ts"
 import { notFound } from "../../model/lookup.ts"
 
@@ -32,7 +31,7 @@ export const raftRoutes: Route[] = [
     change: "raft transfer",
     object: ({ body, result }) => body.node ?? (result as { leader: string } | null)?.leader ?? "",
     async handle({ node, body }) {
-      const wanted = body.node === undefined ? null : findNode(node, body.node).id
+      const wanted = body.node === undefined ? null : node.catalog.get("nodes", body.node).id
       const { leader } = await node.cluster.transferLeader({ nodeId: wanted })
       return { leader: node.catalog.nodes.get(leader)?.name ?? leader }
     },

@@ -1,4 +1,7 @@
-/** Pings between workloads of any nodes; the node of the source workload sends the packets. */
+/**
+ * Pings and traces between workloads of any nodes, which the node of the source workload sends; probes of the VXLAN
+ * paths in each direction; captures as pcapng.
+ */
 import * as z from "zod"
 import type { Services } from "../../agent/services.ts"
 import {
@@ -9,9 +12,14 @@ import {
   pingRequestSchema,
   pingViewSchema,
 } from "../../model/diagnostics/ping.ts"
-import { type Route, route, flagSchema } from "../route.ts"
+import { flagSchema, type Route, route } from "../route.ts"
+import { probeRequestSchema, probeViewSchema } from "../../model/diagnostics/probe.ts"
+import { captureRequestSchema } from "../../model/diagnostics/capture.ts"
+import { traceRequestSchema, traceViewSchema } from "../../model/diagnostics/trace.ts"
 
-export const pingRoutes: Route[] = [
+const PCAPNG = "application/x-pcapng"
+
+export const diagnosticRoutes: Route[] = [
   route({
     method: "POST",
     path: "/api/v1/ping",
@@ -33,6 +41,41 @@ export const pingRoutes: Route[] = [
     body: pingNetworkRequestSchema,
     answer: { status: 200, schema: pingNetworkViewSchema },
     handle: ({ pinger, params, body }) => pinger.pingNetwork(params.ref!, body),
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/probe",
+    operationId: "probePaths",
+    summary:
+      "Probe the paths to and from another node, or all: on the VXLAN port, with small and with full-size frames",
+    requirement: "full",
+    body: probeRequestSchema,
+    answer: { status: 200, schema: z.array(probeViewSchema) },
+    handle: ({ probes, body }) => probes.probe(body.node ?? null),
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/capture",
+    operationId: "capture",
+    summary: "Capture frames of networks, workloads and nodes as pcapng, until the client disconnects",
+    requirement: "full",
+    body: captureRequestSchema,
+    answer: { status: 200, type: PCAPNG },
+    // Changes nothing, but shows what workloads say to each other.
+    change: "capture",
+    object: ({ body }) => body.targets.join(" "),
+    handle: async ({ capturer, body, signal }) =>
+      new Response(await capturer.capture(body, signal), { headers: { "Content-Type": PCAPNG } }),
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/trace",
+    operationId: "trace",
+    summary: "Send packets from a workload of any node and report each hop, up to the first that is broken",
+    requirement: "full",
+    body: traceRequestSchema,
+    answer: { status: 200, schema: traceViewSchema },
+    handle: ({ trace, body }) => trace(body),
   }),
 ]
 
