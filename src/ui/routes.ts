@@ -1,11 +1,11 @@
 /** The routes of the page: its files, the login, what it shows of any node, and a stream of the catalog's changes. */
 import * as z from "zod"
-import type { NodeQueries } from "../agent/queries/node-queries.ts"
+import type { NodeQueries } from "../agent/requests/node-requests.ts"
 import type { LocalMember } from "../agent/services.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
 import { OvlError } from "../base/errors.ts"
-import { QUERIES, QUERY_NODES_MAX } from "../model/diagnostics/node-queries.ts"
+import { QUERIES, QUERY_NODES_MAX } from "../model/diagnostics/requests.ts"
 import { formatAddress } from "../transport/address.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
 

@@ -1,13 +1,12 @@
 import { beforeEach, expect, test } from "bun:test"
 import type { Clock } from "../../base/clock.ts"
-import { PROBE_ANSWERS_PER_SECOND_MAX } from "./probe-responder.ts"
+import { AnswerRateLimit, PROBE_ANSWERS_PER_SECOND_MAX, ReceivedProbes } from "./probe-responder.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { decodeProbe, encodeProbe, type Probe, probeNodeTag } from "../../model/diagnostics/probe-packet.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
-import { DiagnosticRounds } from "../../cluster/nodes/diagnostic-rounds.ts"
-import { AnswerRateLimit, ReceivedProbes } from "./probe-responder.ts"
+import { DiagnosticRounds } from "../../cluster/requests/rounds.ts"
 import { Prober } from "./prober.ts"
 
 const [A, B, STRANGER] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as [string, string, string]

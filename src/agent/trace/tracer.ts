@@ -10,7 +10,7 @@ import {
   type TraceView,
 } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { type NodeQueries, QUERY_TIMEOUT_MS } from "../queries/node-queries.ts"
+import { type NodeQueries, QUERY_TIMEOUT_MS } from "../requests/node-requests.ts"
 import { type Diagnosis, diagnose } from "./diagnosis.ts"
 import type { Side, TraceFacts } from "./steps.ts"
 import { planTrace, type TracePlan } from "./trace-plan.ts"

@@ -1,7 +1,7 @@
 /** The path to each peer, why one is down, and the metrics. Pure. */
 import type { Clock } from "../../base/clock.ts"
 import type { Measure } from "../../base/measures.ts"
-import { QUERY_NODES_MAX } from "../../model/diagnostics/node-queries.ts"
+import { QUERY_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import type { Problem } from "../../model/node.ts"
 import { isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { type TunnelPath, type TunnelPeerView, tunnelPathSchema } from "../../model/tunnel/schemas.ts"

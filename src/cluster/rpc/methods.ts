@@ -17,7 +17,7 @@ import {
 } from "../../model/diagnostics/capture.ts"
 import { pingReportSchema, pingRoundSchema } from "../../model/diagnostics/ping.ts"
 import { probeOrderSchema, probeReportSchema } from "../../model/diagnostics/probe.ts"
-import { queryReportSchema, queryRoundSchema } from "../../model/diagnostics/node-queries.ts"
+import { queryReportSchema, queryRoundSchema } from "../../model/diagnostics/requests.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"

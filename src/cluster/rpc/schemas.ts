@@ -11,7 +11,7 @@ import { portMappingSchema } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { captureOrderSchema } from "../../model/diagnostics/capture.ts"
 import { pingOrderSchema } from "../../model/diagnostics/ping.ts"
-import { queryOrderSchema } from "../../model/diagnostics/node-queries.ts"
+import { queryOrderSchema } from "../../model/diagnostics/requests.ts"
 import { probeOrderSchema } from "../../model/diagnostics/probe.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
 

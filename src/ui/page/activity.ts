@@ -1,6 +1,6 @@
 /** Rates, events and problems of the nodes. Visible nodes are polled with each request, the others round-robin. */
-import type { QueryResult } from "../../agent/queries/node-queries.ts"
-import type { Activity, QueryParams, Traffic } from "../../model/diagnostics/node-queries.ts"
+import type { QueryResult } from "../../agent/requests/node-requests.ts"
+import type { Activity, QueryParams, Traffic } from "../../model/diagnostics/requests.ts"
 import type { EventView } from "../../model/event.ts"
 import type { NodeView, Problem } from "../../model/node.ts"
 

@@ -2,7 +2,7 @@
 /** What a node's kernel has of a network, below the `ip` or `bridge` command that shows the same. */
 import { useEffect, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
-import type { QueryResult } from "../../agent/queries/node-queries.ts"
+import type { QueryResult } from "../../agent/requests/node-requests.ts"
 import type { KernelRow } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"

@@ -5,9 +5,8 @@
 import type { Clock } from "../../base/clock.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { Cluster, NodeOrders } from "../cluster.ts"
-import { CaptureRelay } from "./capture-relay.ts"
-import { DiagnosticRounds } from "./diagnostic-rounds.ts"
-import { OrderWaiters } from "./order-waiters.ts"
+import { CaptureRelay } from "./stream-relay.ts"
+import { DiagnosticRounds, OrderWaiters } from "./rounds.ts"
 
 export function openOrders(clock: Clock, replication: Replication) {
   const rounds = new DiagnosticRounds(clock)

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "bun:test"
 import { asOvlError } from "../../base/errors.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { CaptureRelay, RELAYED_CAPTURES_MAX } from "./capture-relay.ts"
+import { CaptureRelay, RELAYED_CAPTURES_MAX } from "./stream-relay.ts"
 
 const ROUND = "0011223344556677"
 const part = { networkIds: ["red"], endpointIds: [], filter: null, outer: false, snaplen: 64 }

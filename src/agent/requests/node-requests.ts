@@ -13,7 +13,7 @@ import {
   type QueryOrder,
   type QueryParams,
   type QueryReport,
-} from "../../model/diagnostics/node-queries.ts"
+} from "../../model/diagnostics/requests.ts"
 import { nodesWithout } from "../../model/features.ts"
 import { RequestedRounds } from "../reachability/requested-rounds.ts"
 

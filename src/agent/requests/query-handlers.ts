@@ -5,7 +5,7 @@ import type { EventBus } from "../events/event-bus.ts"
 import type { TraceHost } from "../trace/local-end.ts"
 import type { TraceWatches } from "../trace/trace-watches.ts"
 import { readTraffic } from "../traffic/traffic.ts"
-import type { QueryHandlers } from "./node-queries.ts"
+import type { QueryHandlers } from "./node-requests.ts"
 
 /** The newest events in one answer. */
 const EVENTS_MAX = 50

@@ -1,9 +1,14 @@
 import { expect, test } from "bun:test"
 import { PING_ORDERS_PER_NODE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
-import { PING_ROUNDS_MAX, PING_ROUNDS_PER_ASKER_MAX } from "./diagnostic-rounds.ts"
+import {
+  DiagnosticRounds,
+  ORDER_WAITERS_MAX,
+  OrderWaiters,
+  PING_ROUNDS_MAX,
+  PING_ROUNDS_PER_ASKER_MAX,
+} from "./rounds.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { PingRound } from "../../model/diagnostics/ping.ts"
-import { DiagnosticRounds } from "./diagnostic-rounds.ts"
 
 const codeOf = (promise: Promise<unknown>) => promise.then(String, ({ code, kind }) => `${code} ${kind}`)
 
@@ -91,4 +96,21 @@ test("pings: one node cannot use up the rounds of all", async () => {
   running.push(start(1_001, "c"))
   rounds.close()
   expect((await Promise.all(running)).length).toBe(PING_ROUNDS_PER_ASKER_MAX + 1)
+})
+
+test("an order ends the wait of its node, also when it came between two waits", async () => {
+  const waiters = new OrderWaiters(new ManualClock())
+  const [a, b] = [waiters.wait("a", 1_000), waiters.wait("b", 1_000)]
+  waiters.wake(["a", "c"])
+  expect([await a, await waiters.wait("c", 1_000)]).toEqual([true, true])
+  const again = waiters.wait("c", 1_000)
+  waiters.releaseAll()
+  expect([await b, await again]).toEqual([false, false])
+})
+
+test("a node has one wait, and nodes beyond the limit are left to their heartbeats", async () => {
+  const waiters = new OrderWaiters(new ManualClock())
+  const [first] = Array.from({ length: ORDER_WAITERS_MAX }, (_, n) => waiters.wait(`n${n}`, 1_000))
+  void waiters.wait("n0", 1_000)
+  expect([await first, await waiters.wait("further", 1_000)]).toEqual([false, false])
 })
