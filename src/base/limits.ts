@@ -76,9 +76,11 @@ export const PING_PAIRS_MAX = 1_056
 export const PING_PAIR_COUNT_MAX = 10
 export const PING_PAIR_INTERVAL_MAX_MS = 1_000
 /** Pings for other nodes that one node runs at the same time. */
-export const PING_ORDERS_PER_NODE_MAX = 16
+export const PING_REQUESTS_PER_NODE_MAX = 16
 /** Longest wait for the reports of other nodes on a ping. */
 export const PING_ROUND_MAX_MS = 120_000
+/** Captures that a node runs at the same time; each takes up to 64 MiB in the kernel, and twice that in its process. */
+export const CAPTURES_MAX = 8
 /** Bytes of a frame that a capture keeps: by default and at most all of a frame that the kernel has merged. */
 export const CAPTURE_SNAPLEN_MAX_BYTES = 65_600
 export const CAPTURE_SNAPLEN_MIN_BYTES = 64

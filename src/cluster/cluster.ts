@@ -15,7 +15,6 @@ export type {
   JoinAnswer,
   JoinRequest,
   NodeFacts,
-  NodeOrders,
 } from "./rpc/schemas.ts"
 
 /** Absent parameters or results are null on the wire and omitted in this type. */

@@ -14,7 +14,7 @@ import { renameEndpoint } from "./endpoints/rename.ts"
 import { createNetwork, restoreNetwork } from "./networks/creation.ts"
 import { removeNetwork } from "./networks/removal.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
-import { openOrders } from "./requests/adapter.ts"
+import { RequestRelay } from "./requests/adapter.ts"
 import { Heartbeats } from "./nodes/heartbeat.ts"
 import { admitInstance, NodeInstances } from "./nodes/instances.ts"
 import { join, serverAddresses } from "./nodes/join.ts"
@@ -109,7 +109,10 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const convergence = new ConvergenceTracker(clock)
   const heartbeats = new Heartbeats(context)
   const instances = new NodeInstances(clock)
-  const orders = openOrders(clock, replication)
+  const requests = new RequestRelay(clock)
+  const unlisten = replication.onChange(() => {
+    if (replication.status().role !== "leader") requests.endLongPolls()
+  })
   const removed = new Set<string>()
   const sessions = new SessionInvalidator({ store, replication, clock, log })
   const subscription = stream.subscribe(
@@ -128,21 +131,21 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     pacer: new StreamPacer(clock),
     ...storedCalls(context),
     info: async () => clusterInfo(context, record, stream),
-    awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker = self }) => {
-      const lagging = await convergence.wait(networkIds, revision, timeoutMs, asker)
+    awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {
+      const lagging = await convergence.wait(networkIds, revision, timeoutMs, requester)
       return { lagging: lagging.map((nodeId) => nodeName(store, nodeId)) }
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     heartbeat: async ({ nodeId }) => {
       await heartbeats.receive(nodeId)
-      return orders.of(nodeId)
+      return requests.pendingFor(nodeId)
     },
     announceNode: async (params) => {
       await admitInstance(context, instances, params)
       await heartbeats.receive(params.nodeId)
-      return orders.of(params.nodeId)
+      return requests.pendingFor(params.nodeId)
     },
-    ...orders.calls,
+    ...requests.calls,
     follow: (fromRevision, onBatch, onEnd, interest, nodeId = self) =>
       stream.subscribe(fromRevision, onBatch, onEnd, interest ? { interest, nodeId } : null),
     isMember: (nodeId) => isMember(store, nodeId),
@@ -160,7 +163,8 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     close: () => {
       subscription.close()
       sessions.close()
-      orders.close()
+      unlisten()
+      requests.close()
     },
   }
   return cluster

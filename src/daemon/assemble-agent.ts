@@ -24,8 +24,8 @@ import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
 import { PathMonitor } from "../agent/reachability/path-monitor.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
 import { startCaptureProcess } from "../agent/capture/capture-process.ts"
-import { NodeQueries } from "../agent/requests/node-requests.ts"
-import { queryHandlers } from "../agent/requests/query-handlers.ts"
+import { NodeRequests } from "../agent/requests/node-requests.ts"
+import { handleQueries } from "../agent/requests/query-handlers.ts"
 import { kernelProblems } from "../agent/status/status.ts"
 import { Pinger } from "../agent/reachability/pinger.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
@@ -123,7 +123,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     },
     onRenamed: (id, before, after) => void agent.endpoints.recordRename(id, before, after),
     onAttached: () => agent.names.networksChanged(),
-    askDaemons: (nodeIds) => agent.queries.answering(nodeIds),
+    askDaemons: (nodeIds) => agent.requests.answering(nodeIds),
   })
   const endpointParts = createEndpointParts(common, catalogParts, kernelParts)
   const diagnostics = createDiagnostics(common, kernelParts, endpointParts)
@@ -233,25 +233,25 @@ function createEndpointParts(common: Common, { cache, withdrawals }: CatalogPart
   return { endpoints, names, workloads, guests, secureContainers, connections }
 }
 
-/** Probes, pings, captures, traces, and the answers to other nodes' queries. */
+/** Probes, pings, captures, traces, and the answers to other nodes' requests. */
 function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: KernelParts, { names }: EndpointParts) {
   const { replica, log } = common
-  const prober = new Prober({ ...common, openWire: (onPacket) => openProbeSocket(onPacket, log) })
+  const requests = new NodeRequests(common)
+  const prober = new Prober({ ...common, requests, openWire: (onPacket) => openProbeSocket(onPacket, log) })
   const probes = new ProbeCalls({ ...common, prober })
   const paths = new PathMonitor({ ...common, prober })
-  const pinger = new Pinger({ ...common, echo: sendEchoRequests })
-  const capturer = new Capturer({ ...common, start: startCaptureProcess })
+  const pinger = new Pinger({ ...common, requests, echo: sendEchoRequests })
+  const capturer = new Capturer({ ...common, requests, start: startCaptureProcess })
   const problems = () => [
     ...kernelProblems({ kernel: dataplane.health() }),
     ...[underlay, paths, names, tunnel].flatMap((part) => part?.problems() ?? []),
   ]
-  const handlers = queryHandlers({ ...common, dataplane, tunnel, problems })
-  const queries = new NodeQueries({ ...common, handlers })
+  handleQueries(requests, { ...common, dataplane, tunnel, problems })
   const trace = async (request: TraceRequest) => {
     const tracer = await import("../agent/trace/tracer.ts")
-    return tracer.trace({ ...common, completeCatalog: () => replica.completeCatalog(null), queries }, request)
+    return tracer.trace({ ...common, completeCatalog: () => replica.completeCatalog(null), requests }, request)
   }
-  return { prober, probes, paths, pinger, capturer, queries, trace }
+  return { prober, probes, paths, pinger, capturer, requests, trace }
 }
 
 /** Reports a batch that all components have applied: to the leader, and as events. */

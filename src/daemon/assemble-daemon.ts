@@ -127,7 +127,7 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
 function createApi({ options: { log, consul }, agent, node, server, http, auditOutputs }: Parts, services: Services) {
   const audit = new Audit({ ...auditOutputs, node: node.name })
   const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
-  const page = pageRoutes({ http, lab: labPage, queries: agent.queries, now: () => clock.now() })
+  const page = pageRoutes({ http, lab: labPage, requests: agent.requests, now: () => clock.now() })
   const containers = { ...agent, node, log }
   const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
   const app = createApp(services, { log, consul, audit, pluginRoutes })

@@ -7,7 +7,6 @@ import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import type { Agent } from "./assemble-agent.ts"
-import { followOrders } from "./follow-orders.ts"
 import type { NodeFactsReporter } from "./node-facts-reporter.ts"
 
 /** Interval of heartbeats, which renew the node's lease. */
@@ -91,24 +90,27 @@ function withdrawVanished(agent: Agent): Promise<void> {
 }
 
 /**
- * Sends a heartbeat every NODE_HEARTBEAT_MS. The response carries the probe and ping rounds that this node takes part in.
+ * Sends a heartbeat every NODE_HEARTBEAT_MS. The response carries the requests of other nodes.
  * Returns the function that stops it.
  */
 function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions): () => void {
-  const orders = followOrders(node, agent, log)
+  agent.requests.poll()
   let stopped = false
   let cancel = () => {}
   const sendHeartbeat = async () => {
     await announcement
       .heartbeat(node.cluster)
-      .then((received) => orders.afterHeartbeat(received))
+      .then((pending) => {
+        agent.requests.receive(pending)
+        agent.requests.poll()
+      })
       .catch((error) => log.debug("heartbeat failed", { why: messageOf(error) }))
     if (!stopped) cancel = systemClock.after(NODE_HEARTBEAT_MS, sendHeartbeat)
   }
   cancel = systemClock.after(NODE_HEARTBEAT_MS, sendHeartbeat)
   return () => {
     stopped = true
-    orders.stop()
+    agent.requests.close()
     cancel()
   }
 }

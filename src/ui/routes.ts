@@ -1,11 +1,11 @@
 /** The routes of the page: its files, the login, what it shows of any node, and a stream of the catalog's changes. */
 import * as z from "zod"
-import type { NodeQueries } from "../agent/requests/node-requests.ts"
+import type { NodeRequests } from "../agent/requests/node-requests.ts"
 import type { LocalMember } from "../agent/services.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type Route, route } from "../api/route.ts"
 import { OvlError } from "../base/errors.ts"
-import { QUERIES, QUERY_NODES_MAX } from "../model/diagnostics/requests.ts"
+import { REQUEST_NODES_MAX, REQUESTS } from "../model/diagnostics/requests.ts"
 import { formatAddress } from "../transport/address.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
 
@@ -44,15 +44,15 @@ export interface PageOptions {
   /** The TCP listener; null without one. */
   http: HttpAddress | null
   lab: LabListener
-  queries: Pick<NodeQueries, "ask">
+  requests: Pick<NodeRequests, "call">
   now: () => number
 }
 
-export function pageRoutes({ http, lab, queries, now }: PageOptions): Route[] {
+export function pageRoutes({ http, lab, requests, now }: PageOptions): Route[] {
   const logins = new Logins(now)
   return [
     ...PAGE_FILES.map(fileRoute),
-    ...nodeRoutes(queries),
+    ...nodeRoutes(requests),
     route({
       method: "GET",
       path: "/ui/lab",
@@ -168,19 +168,21 @@ const ACTIVITY_TIMEOUT_MS = 1_000
  * What the page shows of any node: traffic, events, problems and kernel rows. Nodes are asked only while a page is
  * open. Each node's part of an answer is `{answer}` or `{failure}`.
  */
-function nodeRoutes(queries: Pick<NodeQueries, "ask">): Route[] {
+function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
   return [
     route({
       method: "POST",
       path: "/ui/activity",
       summary: "Traffic, events and problems of nodes, by id",
       requirement: "read",
-      body: QUERIES.activity.params.refine((nodes) => Object.keys(nodes).length <= QUERY_NODES_MAX, {
-        error: `at most ${QUERY_NODES_MAX} nodes`,
+      body: REQUESTS.activity.params.refine((nodes) => Object.keys(nodes).length <= REQUEST_NODES_MAX, {
+        error: `at most ${REQUEST_NODES_MAX} nodes`,
       }),
       answer: { status: 200 },
       handle: async ({ body }) =>
-        Object.fromEntries(await queries.ask(Object.keys(body), "activity", body, ACTIVITY_TIMEOUT_MS)),
+        Object.fromEntries(
+          await requests.call(Object.keys(body), "activity", body, { timeoutMs: ACTIVITY_TIMEOUT_MS }),
+        ),
     }),
     route({
       method: "GET",
@@ -190,7 +192,7 @@ function nodeRoutes(queries: Pick<NodeQueries, "ask">): Route[] {
       answer: { status: 200 },
       async handle({ node, params }) {
         const { id } = node.catalog.get("nodes", params.node!)
-        return (await queries.ask([id], "kernel", node.catalog.get("networks", params.network!).id)).get(id)
+        return (await requests.call([id], "kernel", node.catalog.get("networks", params.network!).id)).get(id)
       },
     }),
   ]

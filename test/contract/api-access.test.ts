@@ -121,8 +121,8 @@ test("another node may forward Consul's paths, and none of the routes that act o
 
 test("a login code of the page, which yields a server's token, is not given out over TCP", async () => {
   const lab = new LabListener(createApp(fixture.services, { log: silentLog }))
-  const queries = { ask: () => Promise.reject(new Error("no node is asked")) }
-  const pluginRoutes = pageRoutes({ http: null, lab, queries, now: Date.now })
+  const requests = { call: () => Promise.reject(new Error("no node is asked")) }
+  const pluginRoutes = pageRoutes({ http: null, lab, requests, now: Date.now })
   const listener = listenTcp(
     createApp(fixture.services, { log: silentLog, pluginRoutes }),
     parseHttpAddress("127.0.0.1:0")!,

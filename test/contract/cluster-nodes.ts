@@ -202,7 +202,7 @@ function membershipContract(harness: () => Harness): void {
     expect((await local.sendCapture(frames)).wanted).toBe(false)
   })
 
-  test("a node that waits for orders receives a query without a heartbeat, and its answer comes back", async () => {
+  test("a node that waits for requests receives a query without a heartbeat, and its answer comes back", async () => {
     const { cluster, local, node, otherNode } = harness()
     const order = { asker: otherNode, round: "0011223344556677", name: "kernel", params: "red" }
     const waiting = cluster.awaitOrders({ nodeId: node, waitMs: 60_000 })

@@ -5,7 +5,10 @@ import { Catalog, type Change } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import type { PingReport, PingReply, PingRound } from "../../model/diagnostics/ping.ts"
+import type { PingReply } from "../../model/diagnostics/ping.ts"
+import { RequestRelay } from "../../cluster/requests/adapter.ts"
+import type { Params } from "../../cluster/rpc/methods.ts"
+import { NodeRequests } from "../requests/node-requests.ts"
 import type { EchoOptions } from "./icmp-echo.ts"
 import { Pinger } from "./pinger.ts"
 
@@ -42,19 +45,32 @@ function setUp(changes: Change[], self = "n1") {
   const catalog = new Catalog()
   catalog.apply({ revision: 1, snapshot: true, changes })
   const asked: EchoOptions[] = []
-  const rounds: PingRound[] = []
-  const reports: PingReport[] = []
-  const world = { most: 0, now: 0, reports: [] as PingReport[], echo: async (): Promise<PingReply[]> => answered }
-  const pinger = new Pinger({
-    replica: { catalog, completeCatalog: async () => catalog },
-    nodeId: self,
+  const rounds: Params<"pingRound">[] = []
+  const reports: Params<"reportPing">[] = []
+  const world = {
+    most: 0,
+    now: 0,
+    reports: [] as Params<"reportPing">[],
+    echo: async (): Promise<PingReply[]> => answered,
+  }
+  const random = { bytes: (length: number) => new Uint8Array(length).fill(7) }
+  const common = { nodeId: self, clock: new ManualClock(), random, log }
+  const requests = new NodeRequests({
+    ...common,
+    catalog,
     cluster: {
+      ...new RequestRelay(common.clock).calls,
       pingRound: async (round) => {
         rounds.push(round)
         return { reports: world.reports }
       },
       reportPing: async (report) => void reports.push(report),
     },
+  })
+  const pinger = new Pinger({
+    ...common,
+    requests,
+    replica: { catalog, completeCatalog: async () => catalog },
     echo: async (options) => {
       asked.push(options)
       world.most = Math.max(world.most, ++world.now)
@@ -64,11 +80,8 @@ function setUp(changes: Change[], self = "n1") {
         world.now--
       }
     },
-    clock: new ManualClock(),
-    random: { bytes: (length) => new Uint8Array(length).fill(7) },
-    log,
   })
-  return { pinger, asked, rounds, reports, world, catalog }
+  return { pinger, requests, asked, rounds, reports, world, catalog }
 }
 
 const base = [...node("n1"), ...node("n2"), network(RED, "red", "10.0.0.0/24")]
@@ -136,12 +149,12 @@ test("a request is carried out once, only for endpoints of this node, and report
     endpoint("a", "n1", "10.0.0.2/24", { state: "pending" }),
     endpoint("b", "n2", "10.0.0.3/24"),
   ]
-  const { pinger, asked, reports } = setUp(changes, "n2")
+  const { requests, asked, reports } = setUp(changes, "n2")
   const task = { to: "10.0.0.2", onLink: true, ...pace }
   const round = "0011223344556677"
   const tasks = ["b", "a", "gone"].map((name, at) => ({ ...task, task: at, endpointId: idOf(name) }))
-  pinger.joinRounds([{ asker: "n1", round, tasks }])
-  pinger.joinRounds([{ asker: "n1", round, tasks }])
+  requests.receive({ probes: [], captures: [], queries: [], pings: [{ asker: "n1", round, tasks }] })
+  requests.receive({ probes: [], captures: [], queries: [], pings: [{ asker: "n1", round, tasks }] })
   for (let n = 0; n < 50; n++) await Promise.resolve()
   expect(asked).toHaveLength(1)
   expect(reports).toEqual([

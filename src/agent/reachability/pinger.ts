@@ -4,29 +4,25 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import { PING_ORDERS_PER_NODE_MAX, PING_ROUND_MAX_MS } from "../../base/limits.ts"
+import { PING_ROUND_MAX_MS } from "../../base/limits.ts"
 import { PING_ANSWER_WAIT_MS } from "./limits.ts"
-import type { Log } from "../../base/log.ts"
-import { type Random, randomHex } from "../../base/random.ts"
+import type { Random } from "../../base/random.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type {
   PingLine,
   PingNetworkRequest,
   PingNetworkView,
-  PingOrder,
   PingReply,
-  PingReport,
   PingRequest,
   PingResult,
   PingTask,
   PingView,
 } from "../../model/diagnostics/ping.ts"
 import { isAnswered, pingDurationMs, pingStatistics } from "../../model/diagnostics/ping-statistics.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
-import { RequestedRounds } from "./requested-rounds.ts"
+import type { NodeRequests } from "../requests/node-requests.ts"
 import { type PingPair, pairOf, pairsOf } from "./ping-pairs.ts"
 import { notFound } from "../../model/lookup.ts"
 
@@ -38,11 +34,10 @@ const PING_ROUND_SLACK_MS = 5_500
 export interface PingerOptions {
   replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
   nodeId: string
-  cluster: Pick<Cluster, "pingRound" | "reportPing">
+  requests: NodeRequests
   echo: typeof sendEchoRequests
   clock: Clock
   random: Random
-  log: Log
 }
 
 type OnReply = (reply: PingReply) => void
@@ -50,7 +45,6 @@ type Pace = Pick<PingTask, "count" | "intervalMs">
 
 export class Pinger {
   readonly #o: PingerOptions
-  readonly #joined = new RequestedRounds(PING_ORDERS_PER_NODE_MAX)
   readonly #end = new AbortController()
   /** Pings in flight, and the callers waiting for a free slot. */
   #running = 0
@@ -58,6 +52,7 @@ export class Pinger {
 
   constructor(options: PingerOptions) {
     this.#o = options
+    options.requests.handle("ping", (tasks) => this.#runAll(tasks[options.nodeId] ?? []))
   }
 
   close(): void {
@@ -96,33 +91,24 @@ export class Pinger {
     })
   }
 
-  /** Carries out pings that other nodes have requested; duplicates are ignored. */
-  joinRounds(orders: readonly PingOrder[]): void {
-    if (this.#end.signal.aborted) return
-    for (const { asker, round, tasks } of orders)
-      this.#joined.start(asker, round, () => this.#runAndReport(round, tasks))
-  }
-
-  async #runAndReport(round: string, tasks: readonly PingTask[]): Promise<void> {
-    const { cluster, nodeId, log } = this.#o
+  /** Pings for another node. */
+  async #runAll(tasks: readonly PingTask[]): Promise<PingResult[]> {
     const results = await Promise.all(tasks.map((task) => this.#run(task)))
-    if (this.#end.signal.aborted) return
-    await cluster
-      .reportPing({ nodeId, round, results })
-      .catch((error) => log.debug("cannot report the results of a ping", { why: asOvlError(error).message }))
+    this.#end.signal.throwIfAborted()
+    return results
   }
 
   /** Views in the order of the pairs. */
   async #pingPairs(pairs: readonly PingPair[], pace: Pace, onReply?: OnReply): Promise<PingView[]> {
     const { nodeId } = this.#o
+    const { count, intervalMs } = pace
     const tasks = pairs.map(({ source, to, onLink }, task) => {
-      const { count, intervalMs } = pace
-      return { nodeId: source.nodeId, task, endpointId: source.id, to, onLink, count, intervalMs }
+      return { task, endpointId: source.id, to, onLink, count, intervalMs }
     })
-    const remoteTasks = tasks.filter((task) => task.nodeId !== nodeId)
+    const byNode = Map.groupBy(tasks, ({ task }) => pairs[task]!.source.nodeId)
     const [localResults, remoteResults] = await Promise.all([
-      Promise.all(tasks.filter((task) => task.nodeId === nodeId).map((task) => this.#run(task, onReply))),
-      this.#requestPings(remoteTasks, pace),
+      Promise.all((byNode.get(nodeId) ?? []).map((task) => this.#run(task, onReply))),
+      this.#requestPings(byNode, pace),
     ])
     const results = new Map([...localResults, ...remoteResults].map((result) => [result.task, result]))
     return pairs.map(({ sides }, task) => {
@@ -132,20 +118,20 @@ export class Pinger {
   }
 
   /** Requests pings from other nodes. Never rejects: failures are in the results. */
-  async #requestPings(tasks: readonly (PingTask & { nodeId: string })[], pace: Pace): Promise<PingResult[]> {
-    const { cluster, nodeId, random } = this.#o
-    const alive = tasks.filter((task) => this.#o.replica.catalog.alive.has(task.nodeId))
-    if (alive.length === 0) return []
-    const turns = Math.ceil(alive.length / PING_AT_ONCE_MAX)
-    const timeoutMs = turns * (pingDurationMs(pace) + PING_ANSWER_WAIT_MS) + PING_ROUND_SLACK_MS
-    const request = { asker: nodeId, round: randomHex(random, 16), tasks: alive }
-    try {
-      const { reports } = await cluster.pingRound({ ...request, timeoutMs: Math.min(timeoutMs, PING_ROUND_MAX_MS) })
-      return reports.flatMap((report) => resultsOfOwn(report, alive))
-    } catch (error) {
-      const { message } = asOvlError(error)
-      return alive.map(({ task }) => ({ task, replies: [], problem: `cannot reach its node: ${message}` }))
-    }
+  async #requestPings(byNode: ReadonlyMap<string, PingTask[]>, pace: Pace): Promise<PingResult[]> {
+    const { requests, replica, nodeId } = this.#o
+    const others = [...byNode.keys()].filter((id) => id !== nodeId && replica.catalog.alive.has(id))
+    const turns = Math.ceil(others.flatMap((id) => byNode.get(id)!).length / PING_AT_ONCE_MAX)
+    const neededMs = turns * (pingDurationMs(pace) + PING_ANSWER_WAIT_MS) + PING_ROUND_SLACK_MS
+    const timeoutMs = Math.min(neededMs, PING_ROUND_MAX_MS)
+    const results = await requests.call(others, "ping", Object.fromEntries(byNode), { timeoutMs })
+    return [...results].flatMap(([id, result]) => {
+      const own = new Set(byNode.get(id)!.map(({ task }) => task))
+      // A node's answer counts only for its own workloads.
+      if ("answer" in result) return result.answer.filter(({ task }) => own.has(task))
+      const problem = `cannot reach its node: ${result.failure}`
+      return result.atLeader ? [...own].map((task) => ({ task, replies: [], problem })) : []
+    })
   }
 
   /** Pings from an endpoint of this node. Never rejects. */
@@ -185,15 +171,6 @@ export class Pinger {
     while (this.#running >= PING_AT_ONCE_MAX) await new Promise<void>((resolve) => this.#waiting.push(resolve))
     this.#running++
   }
-}
-
-/** Keeps only results for the reporting node's own workloads. */
-function resultsOfOwn(
-  { nodeId, results }: PingReport,
-  tasks: readonly (PingTask & { nodeId: string })[],
-): PingResult[] {
-  const own = new Set(tasks.flatMap((each) => (each.nodeId === nodeId ? [each.task] : [])))
-  return results.filter(({ task }) => own.has(task))
 }
 
 function silent(task: number, node: string): PingResult {

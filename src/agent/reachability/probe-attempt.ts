@@ -1,6 +1,6 @@
 /** Collects the answers of one node in one round, and turns them into a view. */
 import type { NodeRecord } from "../../model/node.ts"
-import type { ProbeReport, ProbeView } from "../../model/diagnostics/probe.ts"
+import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import { PROBE_SMALL_BYTES, type Probe, probeNodeTag } from "../../model/diagnostics/probe-packet.ts"
 import type { ReceivedSizes } from "./probe-responder.ts"
 
@@ -18,7 +18,7 @@ export class ProbeAttempt {
   /** Why this host could not send. */
   refused: string | null = null
   /** The other node's report of what it received. */
-  report: ProbeReport | null = null
+  report: ReceivedSizes | null = null
   /** Time of the last request, on the monotonic clock. */
   sentAt = 0
   #ms: number | null = null

@@ -6,7 +6,8 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { decodeProbe, encodeProbe, type Probe, probeNodeTag } from "../../model/diagnostics/probe-packet.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
-import { DiagnosticRounds } from "../../cluster/requests/rounds.ts"
+import { RequestRelay } from "../../cluster/requests/adapter.ts"
+import { NodeRequests } from "../requests/node-requests.ts"
 import { Prober } from "./prober.ts"
 
 const [A, B, STRANGER] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as [string, string, string]
@@ -46,8 +47,8 @@ class QuickClock implements Clock {
 type Packet = { from: string; to: string; size: number; probe: Probe }
 
 let clock: QuickClock
-let rounds: DiagnosticRounds
-let probers: Map<string, Prober>
+let rounds: RequestRelay
+let targets: Map<string, NodeRequests>
 let receivers: Map<string, (payload: Uint8Array, source: string | null) => void>
 let sent: Packet[]
 /** Nodes that cannot receive probes. */
@@ -56,19 +57,25 @@ let deaf: Set<string>
 let route: (packet: Packet) => string | null
 
 function start(nodeId: string, catalog: Catalog): Prober {
-  const prober = new Prober({
-    catalog,
-    nodeId,
-    clusterId: CLUSTER,
+  const random = { bytes: (length: number) => crypto.getRandomValues(new Uint8Array(length)) }
+  const common = { catalog, nodeId, clock, random, log: silentLog }
+  const requests = new NodeRequests({
+    ...common,
     cluster: {
+      ...rounds.calls,
       probeRound: (params) => {
-        const running = rounds.probe(params)
+        const running = rounds.calls.probeRound(params)
         // As the leader does with the next heartbeat.
-        for (const id of params.others) probers.get(id)?.joinRounds(rounds.ordersFor(id).probes)
+        for (const id of params.others) targets.get(id)?.receive(rounds.pendingFor(id))
         return running
       },
-      reportProbe: async (report) => rounds.reportProbe(report),
     },
+  })
+  targets.set(nodeId, requests)
+  return new Prober({
+    ...common,
+    requests,
+    clusterId: CLUSTER,
     openWire: (onPacket) => {
       receivers.set(ADDRESS[nodeId]!, onPacket)
       return {
@@ -83,12 +90,7 @@ function start(nodeId: string, catalog: Catalog): Prober {
         close: () => {},
       }
     },
-    clock,
-    random: { bytes: (length) => crypto.getRandomValues(new Uint8Array(length)) },
-    log: silentLog,
   })
-  probers.set(nodeId, prober)
-  return prober
 }
 
 let a: Prober
@@ -96,8 +98,8 @@ const b = nodeRecord(B, ADDRESS[B]!, { name: "b" })
 
 beforeEach(() => {
   clock = new QuickClock()
-  rounds = new DiagnosticRounds(clock)
-  probers = new Map()
+  rounds = new RequestRelay(clock)
+  targets = new Map()
   receivers = new Map()
   sent = []
   route = () => null
@@ -151,7 +153,7 @@ test("the report of the other node shows which direction is blocked", async () =
 
 test("a node that does not take part is not blamed", async () => {
   route = () => "lost"
-  probers.delete(B)
+  targets.delete(B)
   expect((await a.probe([b]))[0]).toMatchObject({
     there: { small: null, full: null },
     back: { small: null, full: null },

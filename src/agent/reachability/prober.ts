@@ -5,13 +5,12 @@
  * probes, with or without networks.
  */
 import type { Clock } from "../../base/clock.ts"
-import { asOvlError } from "../../base/errors.ts"
 import { PROBE_PEERS_AT_ONCE_MAX, PROBE_ROUND_MS } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import type { ProbeReport, ProbeView, ProbeOrder } from "../../model/diagnostics/probe.ts"
+import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import {
   decodeProbe,
   encodeProbe,
@@ -22,10 +21,9 @@ import {
   probeNodeTag,
 } from "../../model/diagnostics/probe-packet.ts"
 import { overlayMtu } from "../../model/views.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
-import { AnswerRateLimit, ReceivedProbes } from "./probe-responder.ts"
+import type { NodeRequests } from "../requests/node-requests.ts"
+import { AnswerRateLimit, ReceivedProbes, type ReceivedSizes } from "./probe-responder.ts"
 import { attemptKey, ProbeAttempt } from "./probe-attempt.ts"
-import { RequestedRounds } from "./requested-rounds.ts"
 import type { OnProbePacket, ProbeSocket } from "./probe-socket.ts"
 
 /** Time between two probes of a node, and how many are sent before it counts as silent. */
@@ -35,14 +33,12 @@ const PROBE_TRIES_MAX = 4
 const PROBE_ROUND_SEND_MS = 1_200
 /** Rounds whose received probes are remembered. */
 const REMEMBERED_ROUNDS_MAX = 512
-/** Requested rounds that this node takes part in at the same time. */
-const JOINED_ROUNDS_MAX = 32
 
 export interface ProberOptions {
   catalog: Catalog
   nodeId: string
   clusterId: string
-  cluster: Pick<Cluster, "probeRound" | "reportProbe">
+  requests: NodeRequests
   openWire: (onPacket: OnProbePacket) => ProbeSocket
   clock: Clock
   random: Random
@@ -65,8 +61,6 @@ export class Prober {
   readonly #answerRate: AnswerRateLimit
   readonly #received = new ReceivedProbes(REMEMBERED_ROUNDS_MAX)
   readonly #attempts = new Map<string, ProbeAttempt>()
-  /** Requested rounds that this node takes part in. */
-  readonly #joined = new RequestedRounds(JOINED_ROUNDS_MAX)
   readonly #waits = new Set<() => void>()
   #byTag = new Map<string, NodeRecord>()
   #byTagAt = -1
@@ -78,6 +72,7 @@ export class Prober {
     this.#o = options
     this.#answerRate = new AnswerRateLimit(options.clock)
     this.#socket = options.openWire((payload, source) => this.#receive(payload, source))
+    options.requests.handle("probe", (_, { requester, round }) => this.#joinRound(requester, round))
   }
 
   close(): void {
@@ -96,29 +91,19 @@ export class Prober {
     return views
   }
 
-  /** Takes part in rounds that other nodes have requested; duplicates are ignored. */
-  joinRounds(orders: readonly ProbeOrder[]): void {
-    for (const { asker, round } of orders) {
-      const node = this.#o.catalog.nodes.get(asker)
-      // A node that cannot receive probes would report every path as blocked.
-      if (!node || !this.#socket.canReceive(node.address) || this.#closed) continue
-      this.#joined.start(asker, round, () => this.#sendAndReport(node, round))
-    }
-  }
-
-  /** Sends probes to the requesting node, then reports what was received from it. */
-  async #sendAndReport(requester: NodeRecord, round: string): Promise<void> {
-    const { clock, cluster, nodeId, log } = this.#o
+  /** Sends probes to the requester, then returns what was received from it. */
+  async #joinRound(requesterId: string, round: string): Promise<ReceivedSizes> {
+    const { clock, catalog } = this.#o
+    const requester = catalog.nodes.get(requesterId)
+    // A node that cannot receive probes would report every path as blocked.
+    if (!requester || !this.#socket.canReceive(requester.address)) throw new Error("it cannot receive probes")
     const end = clock.monotonic() + PROBE_ROUND_SEND_MS
     while (clock.monotonic() < end && !this.#closed) {
       this.#sendAsks(requester, round, this.#fullSize(requester))
       await this.#wait(PROBE_RETRY_MS)
     }
-    if (this.#closed) return
-    const received = this.#received.get(round, probeNodeTag(requester.id))
-    await cluster
-      .reportProbe({ nodeId, asker: requester.id, round, ...received })
-      .catch((error) => log.debug("cannot report received probes", { why: asOvlError(error).message }))
+    if (this.#closed) throw new Error("it is stopping")
+    return this.#received.get(round, probeNodeTag(requesterId))
   }
 
   async #probeSome(nodes: readonly NodeRecord[], options: ProbeOptions): Promise<ProbeView[]> {
@@ -162,28 +147,22 @@ export class Prober {
 
   /** Requests probes from silent nodes through the leader, and keeps sending meanwhile. */
   async #requestProbes(round: string, silent: readonly ProbeAttempt[]): Promise<void> {
-    const { cluster, nodeId, catalog, log } = this.#o
+    const { requests, catalog, log } = this.#o
     const alive = silent.filter(({ node }) => catalog.alive.has(node.id))
     if (alive.length === 0 || this.#closed) return
     const others = alive.map(({ node }) => node.id)
     let finished = false
-    const reports = cluster
-      .probeRound({ asker: nodeId, round, others, timeoutMs: PROBE_ROUND_MS })
-      .then((answer) => answer.reports)
-      .catch((error): ProbeReport[] => {
-        log.debug("cannot request a round of probes", { why: asOvlError(error).message })
-        return []
-      })
-      .finally(() => {
-        finished = true
-      })
+    const results = requests.call(others, "probe", null, { round, timeoutMs: PROBE_ROUND_MS }).finally(() => {
+      finished = true
+    })
     while (!finished && !this.#closed) {
       for (const attempt of alive) if (!attempt.small) this.#send(attempt)
-      await Promise.race([reports, this.#wait(PROBE_RETRY_MS)])
+      await Promise.race([results, this.#wait(PROBE_RETRY_MS)])
     }
-    for (const report of await reports) {
-      const attempt = alive.find(({ node }) => node.id === report.nodeId)
-      if (attempt) attempt.report = report
+    for (const attempt of alive) {
+      const result = (await results).get(attempt.node.id)!
+      if ("answer" in result) attempt.report = result.answer
+      else log.debug("no report of received probes", { node: attempt.node.name, why: result.failure })
     }
   }
 

@@ -1,128 +1,214 @@
-/** Asks nodes through the leader, and answers their queries. A query to this node itself needs no leader. */
+/**
+ * Requests between nodes: sends this node's through the leader, and answers those of others. `REQUESTS` and `STREAMS`
+ * list them. A call to this node itself needs no leader.
+ */
 import type { Clock } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
-import type { Params } from "../../cluster/rpc/methods.ts"
+import { type NodeRequest, type Outcome, RequestAdapter, type RequestCalls } from "../../cluster/requests/adapter.ts"
+import type { PendingRequests } from "../../cluster/requests/methods.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import {
-  QUERIES,
-  type QueryAnswer,
-  type QueryName,
-  type QueryOrder,
-  type QueryParams,
-  type QueryReport,
+  REQUESTS,
+  type RequestAnswer,
+  type RequestName,
+  type RequestParams,
+  type RequestResult,
+  type RequestRules,
+  STREAMS,
+  type StreamName,
+  type StreamParams,
 } from "../../model/diagnostics/requests.ts"
 import { nodesWithout } from "../../model/features.ts"
-import { RequestedRounds } from "../reachability/requested-rounds.ts"
+import { sendStream, StreamReader, type StreamSource } from "./streams.ts"
 
-/** Queries of other nodes that are answered at the same time. */
-const QUERIES_AT_ONCE_MAX = 32
-/** Longer than the interval of heartbeats, which deliver a query after a change of leader. */
-export const QUERY_TIMEOUT_MS = 4_000
+/** Longer than the interval of heartbeats, which deliver a request after a change of leader. */
+export const REQUEST_TIMEOUT_MS = 4_000
 /** Further time for the leader's answer. */
 const LEADER_MARGIN_MS = 500
 
-export type QueryHandlers = { [N in QueryName]: (params: QueryParams<N>) => Promise<QueryAnswer<N>> }
-/** `failure` completes the sentence "The node has not answered: ". */
-export type QueryResult<N extends QueryName> = { answer: QueryAnswer<N> } | { failure: string }
-
-export interface NodeQueriesOptions {
+export interface NodeRequestsOptions {
   nodeId: string
   catalog: Catalog
-  cluster: Pick<Cluster, "queryRound" | "reportQuery">
-  handlers: QueryHandlers
+  cluster: RequestCalls
   clock: Clock
   random: Random
   log: Log
 }
 
-type Outcome = Pick<QueryReport, "answer" | "failure">
+type Handler<Params, Result> = (params: Params, request: Pick<NodeRequest, "requester" | "round">) => Result
 
-export class NodeQueries {
-  readonly #o: NodeQueriesOptions
-  readonly #joined = new RequestedRounds(QUERIES_AT_ONCE_MAX)
+export class NodeRequests {
+  readonly #o: NodeRequestsOptions
+  readonly #wire: RequestAdapter
+  readonly #calls = new Map<string, (request: NodeRequest) => Promise<unknown>>()
+  readonly #streams = new Map<string, (request: NodeRequest) => StreamSource>()
+  /** The names of the requests that are being answered, by requester and round. */
+  readonly #running = new Map<string, string>()
+  #isPolling = false
+  #isClosed = false
 
-  constructor(options: NodeQueriesOptions) {
+  constructor(options: NodeRequestsOptions) {
     this.#o = options
+    this.#wire = new RequestAdapter(options.cluster, options.nodeId)
   }
 
-  /** A result for each of up to QUERY_NODES_MAX nodes, by id. Never rejects. */
-  async ask<N extends QueryName>(
+  /** Sets this node's answer to a request. The message of an error becomes the failure. */
+  handle<N extends RequestName>(name: N, handler: Handler<RequestParams<N>, Promise<RequestAnswer<N>>>): void {
+    this.#calls.set(name, (request) =>
+      handler(REQUESTS[name].params.parse(request.params) as RequestParams<N>, request),
+    )
+  }
+
+  handleStream<N extends StreamName>(name: N, handler: Handler<StreamParams<N>, StreamSource>): void {
+    this.#streams.set(name, (request) =>
+      handler(STREAMS[name].params.parse(request.params) as StreamParams<N>, request),
+    )
+  }
+
+  /**
+   * A result for each of up to REQUEST_NODES_MAX nodes, by id. Nodes that are down or too old are not asked, and their
+   * failure says so. Never rejects.
+   */
+  async call<N extends RequestName>(
     nodeIds: readonly string[],
     name: N,
-    params: QueryParams<N>,
-    timeoutMs = QUERY_TIMEOUT_MS,
-  ): Promise<Map<string, QueryResult<N>>> {
-    const { nodeId: asker, random } = this.#o
-    const outcomes = new Map<string, Outcome>()
-    const others = nodeIds.filter((id) => id !== asker && absenceOf(this.#o.catalog, id) === null)
-    const asked =
-      others.length > 0
-        ? this.#askLeader({ asker, round: randomHex(random, 16), name, params, nodeIds: others, timeoutMs })
-        : null
-    if (nodeIds.includes(asker)) outcomes.set(asker, await this.#answer(name, params))
-    const { reports = [], silence = "it does not answer" } = (await asked) ?? {}
-    for (const report of reports) outcomes.set(report.nodeId, report)
-    const missing = (id: string) => ({ answer: null, failure: absenceOf(this.#o.catalog, id) ?? silence })
-    return new Map(nodeIds.map((id) => [id, resultOf(name, outcomes.get(id) ?? missing(id))]))
+    params: RequestParams<N>,
+    { timeoutMs = REQUEST_TIMEOUT_MS, round = randomHex(this.#o.random, 16) } = {},
+  ): Promise<Map<string, RequestResult<N>>> {
+    const { nodeId: requester } = this.#o
+    const rules: RequestRules = REQUESTS[name]
+    const request = { requester, round, name, params }
+    const others = nodeIds.filter((id) => id !== requester && this.#absenceOf(id, rules) === null)
+    const relayed = others.length > 0 ? this.#relay(others, request, rules, timeoutMs) : null
+    const own = nodeIds.includes(requester) ? await this.#answer(request) : undefined
+    const { outcomes, leaderFailure } = (await relayed) ?? {}
+    const resultOf = (id: string): RequestResult<N> => {
+      const outcome = id === requester ? own : outcomes?.get(id)
+      if (outcome) return parseOutcome(name, outcome)
+      const absence = this.#absenceOf(id, rules)
+      if (absence === null && leaderFailure) return { failure: leaderFailure, atLeader: true }
+      return { failure: absence ?? "it does not answer" }
+    }
+    return new Map(nodeIds.map((id) => [id, resultOf(id)]))
   }
 
-  /** Those of up to QUERY_NODES_MAX nodes whose daemon answers. Never rejects. */
+  /** Opens a stream from other nodes. `absent`: why nodes take no part; `reader` is null if none does. Never rejects. */
+  async stream<N extends StreamName>(
+    nodeIds: readonly string[],
+    name: N,
+    params: StreamParams<N>,
+  ): Promise<{ absent: Map<string, string>; reader: StreamReader | null }> {
+    const absent = new Map<string, string>()
+    for (const id of nodeIds) {
+      const why = this.#absenceOf(id, STREAMS[name])
+      if (why !== null) absent.set(id, why)
+    }
+    const present = nodeIds.filter((id) => !absent.has(id))
+    if (present.length === 0) return { absent, reader: null }
+    const reader = new StreamReader({ ...this.#o, wire: this.#wire, nodeIds: present, params })
+    try {
+      await reader.open()
+      return { absent, reader }
+    } catch (error) {
+      for (const id of present) absent.set(id, messageOf(error))
+      return { absent, reader: null }
+    }
+  }
+
+  /** Those of up to REQUEST_NODES_MAX nodes whose daemon answers. Never rejects. */
   async answering(nodeIds: readonly string[]): Promise<string[]> {
-    // A query that version 0.2 has too, for neither events nor traffic.
+    // A request that version 0.2 has too, for neither events nor traffic.
     const nothing = { since: Number.MAX_SAFE_INTEGER, traffic: false }
-    const results = await this.ask(nodeIds, "activity", Object.fromEntries(nodeIds.map((id) => [id, nothing])))
+    const results = await this.call(nodeIds, "activity", Object.fromEntries(nodeIds.map((id) => [id, nothing])))
     return [...results].flatMap(([id, result]) => ("answer" in result ? [id] : []))
   }
 
-  /** Runs a query round on the leader. On failure, `silence` has the reason. */
-  #askLeader(round: Params<"queryRound">): Promise<{ reports?: QueryReport[]; silence?: string }> {
-    const { cluster, clock } = this.#o
-    return new Promise((resolve) => {
-      const cancel = clock.after(round.timeoutMs + LEADER_MARGIN_MS, () =>
-        resolve({ silence: "the leader cannot be reached" }),
-      )
-      cluster
-        .queryRound(round)
-        .finally(cancel)
-        .then(resolve, (error) => resolve({ silence: messageOf(error) }))
-    })
+  /** Begins to long-poll the leader, until that fails. Call with each heartbeat response too: it implies a leader. */
+  poll(): void {
+    if (!this.#isPolling) void this.#poll()
   }
 
-  /** Answers what other nodes have asked; duplicates are ignored. */
-  joinRounds(orders: readonly QueryOrder[]): void {
-    const { cluster, nodeId, log } = this.#o
-    for (const { asker, round, name, params } of orders)
-      this.#joined.start(asker, round, () =>
-        this.#answer(name, params)
-          .then((outcome) => cluster.reportQuery({ nodeId, round, ...outcome }))
-          .catch((error) => log.debug("cannot answer a query", { name, why: messageOf(error) })),
-      )
+  /** Starts the handlers. The leader repeats a request until it has the report, so a running one is not started again. */
+  receive(pending: PendingRequests): void {
+    if (this.#isClosed) return
+    const { calls, streams } = this.#wire.decode(pending)
+    for (const call of calls)
+      this.#start(call, async () => {
+        const outcome = await this.#answer(call)
+        if (!this.#isClosed) await call.reply(outcome)
+      })
+    for (const stream of streams) {
+      const open = this.#streams.get(stream.name)
+      if (open) this.#start(stream, async () => sendStream(open(stream), stream, this.#o.clock))
+    }
   }
 
-  async #answer(name: string, params: unknown): Promise<Outcome> {
-    if (!Object.hasOwn(QUERIES, name)) return { answer: null, failure: `its version has no query ${name}` }
+  close(): void {
+    this.#isClosed = true
+  }
+
+  async #poll(): Promise<void> {
     try {
-      // The table ties the schema of the parameters to the handler of the same name.
-      const parsed = QUERIES[name as QueryName].params.parse(params) as never
-      return { answer: await this.#o.handlers[name as QueryName](parsed), failure: null }
+      for (this.#isPolling = true; this.#isPolling && !this.#isClosed; ) {
+        const { pending, again } = await this.#wire.awaitRequests()
+        this.#isPolling = again
+        this.receive(pending)
+      }
+    } catch (error) {
+      this.#isPolling = false
+      this.#o.log.debug("cannot wait for requests", { why: messageOf(error) })
+    }
+  }
+
+  /** A request beyond `atOnceMax` starts when it is repeated. */
+  #start({ requester, round, name }: NodeRequest, run: () => Promise<void>): void {
+    const key = `${requester} ${round}`
+    const running = [...this.#running.values()].filter((each) => each === name).length
+    if (this.#running.has(key) || running >= (RULES.get(name)?.atOnceMax ?? 1)) return
+    this.#running.set(key, name)
+    void run()
+      .catch((error) => this.#o.log.debug("cannot answer a request", { name, why: messageOf(error) }))
+      .finally(() => this.#running.delete(key))
+  }
+
+  async #answer(request: NodeRequest): Promise<Outcome> {
+    const handler = this.#calls.get(request.name)
+    if (!handler) return { answer: null, failure: `its version has no query ${request.name}` }
+    try {
+      return { answer: await handler(request), failure: null }
     } catch (error) {
       return { answer: null, failure: messageOf(error) }
     }
   }
+
+  #relay(nodeIds: string[], request: NodeRequest, { awaitsElection }: RequestRules, timeoutMs: number) {
+    return new Promise<{ outcomes?: Map<string, Outcome>; leaderFailure?: string }>((resolve) => {
+      const giveUp = () => resolve({ leaderFailure: "the leader cannot be reached" })
+      const cancel = awaitsElection ? null : this.#o.clock.after(timeoutMs + LEADER_MARGIN_MS, giveUp)
+      this.#wire
+        .call(nodeIds, request, timeoutMs)
+        .finally(cancel)
+        .then(
+          (outcomes) => resolve({ outcomes }),
+          (error) => resolve({ leaderFailure: messageOf(error) }),
+        )
+    })
+  }
+
+  /** Why another node cannot take part; null if it can. */
+  #absenceOf(nodeId: string, { since }: RequestRules): string | null {
+    const node = this.#o.catalog.nodes.get(nodeId)
+    if (!node || !this.#o.catalog.alive.has(nodeId)) return "it is down"
+    return since !== null && nodesWithout([node], since).length > 0 ? `its version is ${node.version}` : null
+  }
 }
 
-/** Why another node cannot take part in a query or a capture; null if it can. */
-export function absenceOf(catalog: Catalog, nodeId: string): string | null {
-  const node = catalog.nodes.get(nodeId)
-  if (!node || !catalog.alive.has(nodeId)) return "it is down"
-  return nodesWithout([node], "capture").length > 0 ? `its version is ${node.version}` : null
-}
+const RULES = new Map<string, RequestRules>(Object.entries({ ...REQUESTS, ...STREAMS }))
 
-function resultOf<N extends QueryName>(name: N, { answer, failure }: Outcome): QueryResult<N> {
+function parseOutcome<N extends RequestName>(name: N, { answer, failure }: Outcome): RequestResult<N> {
   if (failure !== null) return { failure }
-  const parsed = QUERIES[name].answer.safeParse(answer)
-  return parsed.success ? { answer: parsed.data as QueryAnswer<N> } : { failure: "its answer is malformed" }
+  const parsed = REQUESTS[name].answer.safeParse(answer)
+  return parsed.success ? { answer: parsed.data as RequestAnswer<N> } : { failure: "its answer is malformed" }
 }

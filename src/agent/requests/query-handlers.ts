@@ -1,11 +1,11 @@
-/** This node's answers to queries. */
+/** This node's answers to the requests of traces and of the web page. */
 import type { EventView } from "../../model/event.ts"
 import type { Problem } from "../../model/node.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import type { TraceHost } from "../trace/local-end.ts"
 import type { TraceWatches } from "../trace/trace-watches.ts"
 import { readTraffic } from "../traffic/traffic.ts"
-import type { QueryHandlers } from "./node-requests.ts"
+import type { NodeRequests } from "./node-requests.ts"
 
 /** The newest events in one answer. */
 const EVENTS_MAX = 50
@@ -15,26 +15,24 @@ export interface QueryHandlerOptions extends TraceHost {
   problems: () => Problem[]
 }
 
-export function queryHandlers(options: QueryHandlerOptions): QueryHandlers {
+export function handleQueries(requests: NodeRequests, options: QueryHandlerOptions): void {
   const { catalog, nodeId, dataplane, clock } = options
   let loaded: Promise<TraceWatches> | undefined
   const watches = () => {
     loaded ??= import("../trace/trace-watches.ts").then((module) => new module.TraceWatches(options))
     return loaded
   }
-  return {
-    watchTrace: async (task) => {
-      ;(await watches()).watch(task)
-      return null
-    },
-    finishTrace: async (token) => (await watches()).finish(token),
-    kernel: async (networkId) => dataplane.kernelView(networkId),
-    activity: async ({ [nodeId]: wanted }) => {
-      const events: EventView[] = []
-      const unsubscribe = options.events.subscribe((event) => events.push(event), { since: wanted?.since ?? 0 })
-      unsubscribe()
-      const traffic = wanted?.traffic ? readTraffic(catalog, nodeId) : []
-      return { readAtMs: clock.monotonic(), traffic, events: events.slice(-EVENTS_MAX), problems: options.problems() }
-    },
-  }
+  requests.handle("watchTrace", async (task) => {
+    ;(await watches()).watch(task)
+    return null
+  })
+  requests.handle("finishTrace", async (token) => (await watches()).finish(token))
+  requests.handle("kernel", async (networkId) => dataplane.kernelView(networkId))
+  requests.handle("activity", async ({ [nodeId]: wanted }) => {
+    const events: EventView[] = []
+    const unsubscribe = options.events.subscribe((event) => events.push(event), { since: wanted?.since ?? 0 })
+    unsubscribe()
+    const traffic = wanted?.traffic ? readTraffic(catalog, nodeId) : []
+    return { readAtMs: clock.monotonic(), traffic, events: events.slice(-EVENTS_MAX), problems: options.problems() }
+  })
 }

@@ -1,107 +1,84 @@
-/** The other nodes' part of a capture, as the node that asked sees it: reads their frames from the leader. */
+/** The two ends of a stream between nodes. A slow reader holds up the leader, and the leader the sources. */
 import type { Clock } from "../../base/clock.ts"
 import { type Random, randomHex } from "../../base/random.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
-import { CAPTURE_READ_WAIT_MS, type CapturePart } from "../../model/diagnostics/capture.ts"
-import type { CaptureProcess } from "../capture/capture-process.ts"
+import type { IncomingStream, RequestAdapter } from "../../cluster/requests/adapter.ts"
+import type { StreamChunk, StreamName, StreamParams } from "../../model/diagnostics/requests.ts"
 
-/** Time for all nodes to begin: after a change of leader, the order comes with the next heartbeat. */
+/** Time for all nodes to begin: after a change of leader, the request comes with the next heartbeat. */
 const START_MAX_MS = 6_000
-/** Pause before the capture is opened again after a change of leader. */
+/** Pause before the stream is opened again after a change of leader. */
 const REOPEN_PAUSE_MS = 500
+/** Bytes are sent together for this time, or when there are enough of them. */
+const GATHER_MS = 20
+const SENT_AT_ONCE_BYTES = 2_097_152
+/** Without bytes, the node asks this often whether the stream is still wanted. */
+const QUIET_MS = 400
 
-export interface RemoteCaptureOptions {
-  cluster: Pick<Cluster, "openCapture" | "readCapture">
-  asker: string
-  /** Parts of the other nodes, by node id. */
-  parts: ReadonlyMap<string, CapturePart>
-  nameOf: (nodeId: string) => string
+interface StreamReaderOptions {
+  wire: RequestAdapter
+  nodeIds: readonly string[]
+  params: StreamParams<StreamName>
   clock: Clock
   random: Random
 }
 
-export class RemoteCapture {
-  readonly #o: RemoteCaptureOptions
+/** The requester's end. */
+export class StreamReader {
+  readonly #o: StreamReaderOptions
   #round = ""
 
-  constructor(options: RemoteCaptureOptions) {
+  constructor(options: StreamReaderOptions) {
     this.#o = options
   }
 
   /** Errors: those of the cluster; capture_busy (unavailable). */
-  async open(): Promise<void> {
-    const { cluster, asker, parts, random } = this.#o
+  open(): Promise<void> {
+    const { wire, nodeIds, params, random } = this.#o
     this.#round = randomHex(random, 16)
-    await cluster.openCapture({
-      asker,
-      round: this.#round,
-      parts: [...parts].map(([nodeId, part]) => ({ nodeId, part })),
-    })
+    return wire.openStream(nodeIds, this.#round, params)
   }
 
-  /** Passes the frames on to the program until it has ended, then ends the capture on the other nodes. */
-  async feed(process: CaptureProcess): Promise<void> {
+  /**
+   * Passes the chunks on until `over` resolves, then ends the stream on the other nodes. A node that does not begin in
+   * time counts as ended. After a change of leader all streams end and begin again.
+   */
+  async pipe(onChunk: (chunk: StreamChunk) => Promise<void>, over: Promise<unknown>): Promise<void> {
+    const { wire, nodeIds, clock } = this.#o
     let isOver = false
-    void process.ended.then(() => {
+    void over.then(() => {
       isOver = true
     })
-    const endAll = () => Promise.all([...this.#o.parts.keys()].map((id) => this.#sendEnd(process, id)))
-    const heard = new Set<string>()
-    const cancel = this.#o.clock.after(START_MAX_MS, () => {
-      for (const id of this.#o.parts.keys()) if (!heard.has(id)) void this.#sendEnd(process, id)
-    })
+    const end = (ids: Iterable<string>) =>
+      Promise.all([...ids].map((nodeId) => onChunk({ nodeId, data: "", ended: true })))
+    const silent = new Set(nodeIds)
+    const cancel = clock.after(START_MAX_MS, () => void end(silent))
     while (!isOver) {
       try {
-        for (const { nodeId, data, ended } of await this.#read(false)) {
-          heard.add(nodeId)
-          if (data !== "") await process.send({ node: this.#o.nameOf(nodeId), data })
-          if (ended) await this.#sendEnd(process, nodeId)
+        for (const chunk of await wire.readStream(this.#round, false)) {
+          silent.delete(chunk.nodeId)
+          await onChunk(chunk)
         }
       } catch {
-        await endAll()
-        await this.#pause()
+        await end(nodeIds)
+        await new Promise<void>((resolve) => clock.after(REOPEN_PAUSE_MS, resolve))
         if (!isOver) await this.open().catch(() => {})
       }
     }
     cancel()
     // Without this call, the nodes notice it a few seconds later.
-    await this.#read(true).catch(() => {})
-  }
-
-  #sendEnd(process: CaptureProcess, nodeId: string): Promise<void> {
-    return process.send({ node: this.#o.nameOf(nodeId), ended: true })
-  }
-
-  async #read(last: boolean) {
-    const { cluster, asker } = this.#o
-    const { chunks } = await cluster.readCapture({ asker, round: this.#round, waitMs: CAPTURE_READ_WAIT_MS / 4, last })
-    return chunks
-  }
-
-  #pause(): Promise<void> {
-    return new Promise((resolve) => this.#o.clock.after(REOPEN_PAUSE_MS, resolve))
+    await wire.readStream(this.#round, true).catch(() => {})
   }
 }
 
-/** This node's part of a capture that another node asked for: sends its frames to the leader. */
-
-/** Frames are sent together for this time, or when there are enough of them. */
-const GATHER_MS = 20
-const SENT_AT_ONCE_BYTES = 2_097_152
-/** Without frames, the node asks this often whether the capture is still wanted. */
-const QUIET_MS = 400
-
-export interface OrderedCaptureOptions {
-  cluster: Pick<Cluster, "sendCapture">
-  nodeId: string
-  round: string
-  clock: Clock
+/** What a handler answers a request for a stream with. */
+export interface StreamSource {
+  output: ReadableStream<Uint8Array>
+  kill(): void
 }
 
-/** Resolves when the capture has ended, for whatever reason. Never rejects. */
-export async function sendFrames(process: CaptureProcess, options: OrderedCaptureOptions): Promise<void> {
-  const { cluster, nodeId, round, clock } = options
-  const output = new BufferedOutput(process.output)
+/** The source's end. Resolves when the stream has ended, for whatever reason. Never rejects. */
+export async function sendStream(source: StreamSource, { write }: IncomingStream, clock: Clock): Promise<void> {
+  const output = new BufferedOutput(source.output)
   const pause = (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve))
   try {
     let isWanted = true
@@ -110,17 +87,16 @@ export async function sendFrames(process: CaptureProcess, options: OrderedCaptur
       if (!output.ended && !output.isFull) await pause(GATHER_MS)
       const data = output.take(SENT_AT_ONCE_BYTES).toString("base64")
       const ended = output.ended
-      for (let taken = false; isWanted && !taken; )
-        ({ wanted: isWanted, taken } = await cluster.sendCapture({ nodeId, round, data, ended }))
+      for (let taken = false; isWanted && !taken; ) ({ wanted: isWanted, taken } = await write({ data, ended }))
       if (ended) break
     }
   } catch {
-    // The leader is gone: the node that asked opens the capture again.
+    // The leader is gone: the requester opens the stream again.
   }
-  process.kill()
+  source.kill()
 }
 
-/** Reads a stream ahead, up to a limit; then the capture program waits and the kernel counts what it drops. */
+/** Reads a stream ahead, up to a limit; then its source waits. */
 class BufferedOutput {
   readonly #pieces: Uint8Array[] = []
   #bytes = 0

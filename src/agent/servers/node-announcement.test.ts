@@ -7,7 +7,7 @@ import type { Identity } from "../host/identity.ts"
 import { NodeAnnouncement, requireOnlyInstance } from "./node-announcement.ts"
 
 const OWN = "a".repeat(64)
-const ORDERS = { probes: [], pings: [], captures: [], queries: [] }
+const NO_REQUESTS = { probes: [], pings: [], captures: [], queries: [] }
 const runningElsewhere = new OvlError("node_running_elsewhere", "node n2: runs at 10.0.0.2", { kind: "conflict" })
 const unknownMethod = new OvlError("method_unknown", "call", { kind: "not_found" })
 
@@ -33,7 +33,7 @@ const fail = (error: OvlError) => () => {
 test("an accepted instance is not announced again; a refusal is final", async () => {
   const one = announcement()
   const calls: string[] = []
-  const good = connection("s", () => ORDERS, calls)
+  const good = connection("s", () => NO_REQUESTS, calls)
   await Promise.all([one.announceOver(good), one.announceOver(good)])
   expect(calls.length).toBe(1)
   await one.announceOver(connection("s", fail(runningElsewhere)))
@@ -48,10 +48,10 @@ test("a heartbeat to an older server does not contain the instance", async () =>
     announceNode: async () => fail(unknownMethod)() as never,
     heartbeat: async (params: unknown) => {
       beats.push(params)
-      return ORDERS
+      return NO_REQUESTS
     },
   }
-  expect(await announcement().heartbeat(cluster)).toEqual(ORDERS)
+  expect(await announcement().heartbeat(cluster)).toEqual(NO_REQUESTS)
   expect(beats).toEqual([{ nodeId: OWN }])
 })
 
@@ -81,7 +81,7 @@ function start(address: string, peers: Record<string, PeerConnection>) {
 }
 
 test("a copied server finds the original at its address, or through another server", async () => {
-  const original = { "10.0.0.1:8300": connection(OWN, () => ORDERS) }
+  const original = { "10.0.0.1:8300": connection(OWN, () => NO_REQUESTS) }
   expect(start("10.0.0.3", original).done).rejects.toThrow("runs at 10.0.0.1; the machine at 10.0.0.3 has a copy")
   const other = { "10.0.0.2:8300": connection("b".repeat(64), fail(runningElsewhere)) }
   expect(start("10.0.0.3", other).done).rejects.toThrow("runs at 10.0.0.2")

@@ -6,7 +6,8 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { type Random, randomHex } from "../../base/random.ts"
-import type { Cluster, NodeOrders } from "../../cluster/cluster.ts"
+import type { Cluster } from "../../cluster/cluster.ts"
+import type { PendingRequests } from "../../cluster/requests/methods.ts"
 import { runningElsewhere } from "../../cluster/nodes/instances.ts"
 import type { Params } from "../../cluster/rpc/methods.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
@@ -79,7 +80,7 @@ export class NodeAnnouncement {
   }
 
   /** Sends a heartbeat. Errors: those of `announceNode`. */
-  async heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<NodeOrders> {
+  async heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
     try {
       return await cluster.announceNode(this.params)
     } catch (error) {

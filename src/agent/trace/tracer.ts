@@ -10,7 +10,7 @@ import {
   type TraceView,
 } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { type NodeQueries, QUERY_TIMEOUT_MS } from "../requests/node-requests.ts"
+import { type NodeRequests, REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
 import { type Diagnosis, diagnose } from "./diagnosis.ts"
 import type { Side, TraceFacts } from "./steps.ts"
 import { planTrace, type TracePlan } from "./trace-plan.ts"
@@ -27,7 +27,7 @@ export interface TracerOptions {
   /** This node's own; a client has only the endpoints of its networks. */
   catalog: Catalog
   completeCatalog(): Promise<Catalog>
-  queries: Pick<NodeQueries, "ask">
+  requests: Pick<NodeRequests, "call">
   random: Random
 }
 
@@ -74,7 +74,7 @@ function sizesBetween(small: number, large: number): number[] {
 }
 
 async function run(
-  { catalog, queries, random }: TracerOptions,
+  { catalog, requests, random }: TracerOptions,
   plan: TracePlan,
   manner: Pick<TraceTask, "waitMs" | "withRules">,
 ): Promise<TraceFacts> {
@@ -85,8 +85,8 @@ async function run(
   const failures = new Map<string, string>()
   const ends: TraceEnd[] = []
   // One after the other: the target's node watches until the source's has sent everything.
-  for (const [id, watching] of await queries.ask(nodeIds, "watchTrace", task)) {
-    const finish = () => queries.ask([id], "finishTrace", token, QUERY_TIMEOUT_MS + task.waitMs)
+  for (const [id, watching] of await requests.call(nodeIds, "watchTrace", task)) {
+    const finish = () => requests.call([id], "finishTrace", token, { timeoutMs: REQUEST_TIMEOUT_MS + task.waitMs })
     const result = "failure" in watching ? watching : (await finish()).get(id)!
     if ("failure" in result) failures.set(id, result.failure)
     else ends.push(...result.answer)

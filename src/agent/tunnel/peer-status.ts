@@ -1,7 +1,7 @@
 /** The path to each peer, why one is down, and the metrics. Pure. */
 import type { Clock } from "../../base/clock.ts"
 import type { Measure } from "../../base/measures.ts"
-import { QUERY_NODES_MAX } from "../../model/diagnostics/requests.ts"
+import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import type { Problem } from "../../model/node.ts"
 import { isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { type TunnelPath, type TunnelPeerView, tunnelPathSchema } from "../../model/tunnel/schemas.ts"
@@ -175,7 +175,7 @@ export class Outages {
     this.#outages = new Map(down.map((id) => [id, this.#outages.get(id) ?? { answers: 0, dueAt: now }]))
     const due = [...this.#outages].filter(([id, { dueAt }]) => dueAt <= now && !this.isConfirmed(id))
     if (this.#isAsking || due.length === 0) return
-    const asked = due.sort(([, a], [, b]) => a.dueAt - b.dueAt).slice(0, QUERY_NODES_MAX)
+    const asked = due.sort(([, a], [, b]) => a.dueAt - b.dueAt).slice(0, REQUEST_NODES_MAX)
     this.#isAsking = true
     const answering = await this.#ask(asked.map(([id]) => id))
     this.#isAsking = false

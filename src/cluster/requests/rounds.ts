@@ -1,137 +1,75 @@
 /**
- * Pings, probes and queries that one node asks of others. Each node fetches its orders, carries them out and reports. All
- * of it is in memory at the leader and over within seconds.
+ * Requests between nodes at the leader. Each node fetches its requests, carries them out and reports. A round is over
+ * within seconds.
  */
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
-import { PING_ORDERS_PER_NODE_MAX, PROBE_PEERS_AT_ONCE_MAX } from "../../base/limits.ts"
-import type { PingOrder, PingReport } from "../../model/diagnostics/ping.ts"
-import type { ProbeOrder, ProbeReport } from "../../model/diagnostics/probe.ts"
-import type { QueryOrder, QueryReport } from "../../model/diagnostics/requests.ts"
-import type { Params } from "../rpc/methods.ts"
-import type { NodeOrders } from "../rpc/schemas.ts"
-
-/** Rounds of probes at the same time, at most one for each node. */
-const PROBE_ROUNDS_MAX = 1_024
-/** Rounds of pings at the same time, in total and for each node that starts them. */
-export const PING_ROUNDS_MAX = 128
-export const PING_ROUNDS_PER_ASKER_MAX = 32
-
-/** Rounds of queries at the same time, in total and for each node that starts them. */
-const QUERY_ROUNDS_MAX = 256
-const QUERY_ROUNDS_PER_ASKER_MAX = 32
-
-export class DiagnosticRounds {
-  readonly #queries: Rounds<QueryOrder, QueryReport>
-  readonly #probes: Rounds<ProbeOrder, ProbeReport>
-  readonly #pings: Rounds<PingOrder, PingReport>
-
-  constructor(clock: Clock) {
-    this.#probes = new Rounds(clock, { rounds: PROBE_ROUNDS_MAX, perAsker: 1, ordersPerNode: PROBE_ROUNDS_MAX })
-    this.#pings = new Rounds(clock, {
-      rounds: PING_ROUNDS_MAX,
-      perAsker: PING_ROUNDS_PER_ASKER_MAX,
-      ordersPerNode: PING_ORDERS_PER_NODE_MAX,
-    })
-    this.#queries = new Rounds(clock, {
-      rounds: QUERY_ROUNDS_MAX,
-      perAsker: QUERY_ROUNDS_PER_ASKER_MAX,
-      ordersPerNode: QUERY_ROUNDS_PER_ASKER_MAX,
-    })
-  }
-
-  /** As `probeRound` of `Cluster`. Errors: `probe_busy` (conflict), `probe_too_many` (invalid). */
-  async probe({ asker, round, others, timeoutMs }: Params<"probeRound">): Promise<{ reports: ProbeReport[] }> {
-    if (others.length > PROBE_PEERS_AT_ONCE_MAX) throw tooManyNodes()
-    const orders = new Map(others.filter((id) => id !== asker).map((id) => [id, { asker, round }]))
-    const reports = this.#probes.start({ asker, round, orders, timeoutMs })
-    if (reports === null) throw probeBusy()
-    return { reports: await reports }
-  }
-
-  /** As `pingRound` of `Cluster`. Errors: `ping_busy` (unavailable). */
-  async ping({ asker, round, tasks, timeoutMs }: Params<"pingRound">): Promise<{ reports: PingReport[] }> {
-    const orders = new Map<string, PingOrder>()
-    for (const [nodeId, group] of Map.groupBy(tasks, (task) => task.nodeId))
-      orders.set(nodeId, { asker, round, tasks: group.map(({ nodeId: _, ...task }) => task) })
-    const reports = this.#pings.start({ asker, round, orders, timeoutMs })
-    if (reports === null) throw pingBusy()
-    return { reports: await reports }
-  }
-
-  /** As `queryRound` of `Cluster`. Errors: `trace_busy` (unavailable). */
-  async query({ nodeIds, timeoutMs, ...order }: Params<"queryRound">): Promise<{ reports: QueryReport[] }> {
-    const { asker, round } = order
-    const orders = new Map(nodeIds.map((nodeId) => [nodeId, order]))
-    const reports = this.#queries.start({ asker, round, orders, timeoutMs })
-    if (reports === null) throw queryBusy()
-    return { reports: await reports }
-  }
-
-  reportQuery(report: QueryReport): void {
-    this.#queries.report(report)
-  }
-
-  reportProbe(report: ProbeReport): void {
-    this.#probes.report(report)
-  }
-
-  reportPing(report: PingReport): void {
-    this.#pings.report(report)
-  }
-
-  /** What the node has not reported on yet, oldest first. */
-  ordersFor(nodeId: string): Omit<NodeOrders, "captures"> {
-    return {
-      probes: this.#probes.ordersFor(nodeId),
-      pings: this.#pings.ordersFor(nodeId),
-      queries: this.#queries.ordersFor(nodeId),
-    }
-  }
-
-  close(): void {
-    this.#probes.close()
-    this.#pings.close()
-    this.#queries.close()
-  }
-}
+import { PING_REQUESTS_PER_NODE_MAX } from "../../base/limits.ts"
 
 interface RoundLimits {
-  rounds: number
-  perAsker: number
-  /** Orders in one response: as many as a node runs at a time. This bounds the size of the response. */
-  ordersPerNode: number
+  /** Rounds at the same time, in total and for each node that starts them. */
+  roundsMax: number
+  perRequesterMax: number
+  /** Requests in one response: as many as a node runs at a time. This bounds the size of the response. */
+  perResponseMax: number
+  busy: () => OvlError
 }
 
-interface Round<Order, Report> {
-  asker: string
-  /** By node; the orders that were not reported on. */
-  pending: Map<string, Order>
+const hint = "try again in a few seconds"
+
+export const PROBE_ROUNDS: RoundLimits = {
+  roundsMax: 1_024,
+  perRequesterMax: 1,
+  perResponseMax: 1_024,
+  busy: () => new OvlError("probe_busy", "probe: another one is running", { kind: "conflict", hint }),
+}
+
+export const PING_ROUNDS: RoundLimits = {
+  roundsMax: 128,
+  perRequesterMax: 32,
+  perResponseMax: PING_REQUESTS_PER_NODE_MAX,
+  busy: () => new OvlError("ping_busy", "ping: too many are running in this cluster", { kind: "unavailable", hint }),
+}
+
+export const QUERY_ROUNDS: RoundLimits = {
+  roundsMax: 256,
+  perRequesterMax: 32,
+  perResponseMax: 32,
+  busy: () =>
+    new OvlError("trace_busy", "too many queries of other nodes are running, by traces or the web page", {
+      kind: "unavailable",
+      hint,
+    }),
+}
+
+interface Round<Request, Report> {
+  requester: string
+  /** By node; the requests that were not reported on. */
+  pending: Map<string, Request>
   reports: Report[]
   finish: () => void
 }
 
 /** Rounds of one kind, by their id. */
-class Rounds<Order, Report extends { nodeId: string; round: string; asker?: string }> {
+export class Rounds<Request, Report extends { nodeId: string; round: string }> {
   readonly #clock: Clock
   readonly #limits: RoundLimits
-  readonly #rounds = new Map<string, Round<Order, Report>>()
+  readonly #rounds = new Map<string, Round<Request, Report>>()
 
   constructor(clock: Clock, limits: RoundLimits) {
     this.#clock = clock
     this.#limits = limits
   }
 
-  /** Resolves with the reports: when all nodes have reported, or after `timeoutMs`. Null where a limit is reached. */
-  start(options: {
-    asker: string
-    round: string
-    orders: Map<string, Order>
-    timeoutMs: number
-  }): Promise<Report[]> | null {
-    const { asker, round, orders, timeoutMs } = options
-    if (this.#rounds.has(round) || this.#isFull(asker)) return null
-    if (orders.size === 0) return Promise.resolve([])
+  /** Resolves with the reports: when all nodes have reported, or after `timeoutMs`. Throws where a limit is reached. */
+  start(
+    requester: string,
+    round: string,
+    requests: ReadonlyMap<string, Request>,
+    timeoutMs: number,
+  ): Promise<Report[]> {
+    if (this.#rounds.has(round) || this.#isFull(requester)) throw this.#limits.busy()
+    if (requests.size === 0) return Promise.resolve([])
     return new Promise((resolve) => {
       const reports: Report[] = []
       const cancel = this.#clock.after(timeoutMs, () => finish())
@@ -140,29 +78,29 @@ class Rounds<Order, Report extends { nodeId: string; round: string; asker?: stri
         this.#rounds.delete(round)
         resolve(reports)
       }
-      this.#rounds.set(round, { asker, pending: new Map(orders), reports, finish })
+      this.#rounds.set(round, { requester, pending: new Map(requests), reports, finish })
     })
   }
 
   #isFull(requester: string): boolean {
-    const own = [...this.#rounds.values()].filter((round) => round.asker === requester)
-    return this.#rounds.size >= this.#limits.rounds || own.length >= this.#limits.perAsker
+    const own = [...this.#rounds.values()].filter((round) => round.requester === requester)
+    return this.#rounds.size >= this.#limits.roundsMax || own.length >= this.#limits.perRequesterMax
   }
 
-  ordersFor(nodeId: string): Order[] {
-    const orders: Order[] = []
+  pendingFor(nodeId: string): Request[] {
+    const requests: Request[] = []
     for (const { pending } of this.#rounds.values()) {
-      if (orders.length === this.#limits.ordersPerNode) break
-      const order = pending.get(nodeId)
-      if (order) orders.push(order)
+      if (requests.length === this.#limits.perResponseMax) break
+      const request = pending.get(nodeId)
+      if (request) requests.push(request)
     }
-    return orders
+    return requests
   }
 
   /** A report that comes late or twice is ignored. */
-  report(report: Report): void {
+  report(report: Report, requester?: string): void {
     const round = this.#rounds.get(report.round)
-    if (!round || (report.asker ?? round.asker) !== round.asker || !round.pending.delete(report.nodeId)) return
+    if (!round || (requester ?? round.requester) !== round.requester || !round.pending.delete(report.nodeId)) return
     round.reports.push(report)
     if (round.pending.size === 0) round.finish()
   }
@@ -172,57 +110,29 @@ class Rounds<Order, Report extends { nodeId: string; round: string; asker?: stri
   }
 }
 
-function tooManyNodes(): OvlError {
-  return new OvlError("probe_too_many", `probe: more than ${PROBE_PEERS_AT_ONCE_MAX} nodes in one round`, {
-    kind: "invalid",
-  })
-}
-
-function probeBusy(): OvlError {
-  return new OvlError("probe_busy", "probe: another one is running", {
-    kind: "conflict",
-    hint: "try again in a few seconds",
-  })
-}
-
-function queryBusy(): OvlError {
-  return new OvlError("trace_busy", "too many queries of other nodes are running, by traces or the web page", {
-    kind: "unavailable",
-    hint: "try again in a few seconds",
-  })
-}
-
-function pingBusy(): OvlError {
-  return new OvlError("ping_busy", "ping: too many are running in this cluster", {
-    kind: "unavailable",
-    hint: "try again in a few seconds",
-  })
-}
-
-/** Long polls of nodes for orders at the leader, so that a ping, trace or capture starts on all nodes at once. */
-
 /**
  * Half the call limit of one connection, since a follower forwards all its clients' calls over one. Further nodes
- * receive their orders in heartbeat responses.
+ * receive their requests in heartbeat responses.
  */
-export const ORDER_WAITERS_MAX = 2_048
+export const REQUEST_WAITERS_MAX = 2_048
 
-export class OrderWaiters {
+/** Long polls of nodes for requests, so that a ping, trace or capture starts on all nodes at once. */
+export class RequestWaiters {
   readonly #clock: Clock
   /** Callbacks that end a wait, by node id. */
   readonly #waiting = new Map<string, (again: boolean) => void>()
-  /** Nodes that got an order between two waits. */
+  /** Nodes that got a request between two waits. */
   readonly #missed = new Set<string>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  /** Resolves when the node has a new order, or after `waitMs`. False: the node should not wait again at once. */
+  /** Resolves when the node has a new request, or after `waitMs`. False: the node should not wait again at once. */
   wait(nodeId: string, waitMs: number): Promise<boolean> {
     this.#waiting.get(nodeId)?.(false)
     if (this.#missed.delete(nodeId)) return Promise.resolve(true)
-    if (this.#waiting.size >= ORDER_WAITERS_MAX) return Promise.resolve(false)
+    if (this.#waiting.size >= REQUEST_WAITERS_MAX) return Promise.resolve(false)
     return new Promise((resolve) => {
       const end = (again: boolean) => {
         cancel()
@@ -234,12 +144,12 @@ export class OrderWaiters {
     })
   }
 
-  /** Call after these nodes were given an order. */
+  /** Call after these nodes were given a request. */
   wake(nodeIds: Iterable<string>): void {
     for (const nodeId of nodeIds) {
       const end = this.#waiting.get(nodeId)
       if (end) end(true)
-      else if (this.#missed.size < ORDER_WAITERS_MAX) this.#missed.add(nodeId)
+      else if (this.#missed.size < REQUEST_WAITERS_MAX) this.#missed.add(nodeId)
     }
   }
 

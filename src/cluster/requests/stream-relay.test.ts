@@ -1,7 +1,8 @@
 import { beforeEach, expect, test } from "bun:test"
 import { asOvlError } from "../../base/errors.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { CaptureRelay, RELAYED_CAPTURES_MAX } from "./stream-relay.ts"
+import { RequestRelay } from "./adapter.ts"
+import { RELAYED_CAPTURES_MAX } from "./stream-relay.ts"
 
 const ROUND = "0011223344556677"
 const part = { networkIds: ["red"], endpointIds: [], filter: null, outer: false, snaplen: 64 }
@@ -11,22 +12,22 @@ const parts = [
 ]
 
 let clock: ManualClock
-let relay: CaptureRelay
+let relay: RequestRelay
 beforeEach(() => {
   clock = new ManualClock()
-  relay = new CaptureRelay(clock)
-  relay.open({ asker: "a", round: ROUND, parts })
+  relay = new RequestRelay(clock)
+  relay.calls.openCapture({ asker: "a", round: ROUND, parts })
 })
 
-const read = (last = false) => relay.read({ asker: "a", round: ROUND, waitMs: 500, last })
-const send = (nodeId: string, data: string) => relay.send({ nodeId, round: ROUND, data, ended: false })
+const read = (last = false) => relay.calls.readCapture({ asker: "a", round: ROUND, waitMs: 500, last })
+const send = (nodeId: string, data: string) => relay.calls.sendCapture({ nodeId, round: ROUND, data, ended: false })
 
-test("a node has its order until it sends, and the asker reads in the order of arrival", async () => {
-  expect(relay.ordersFor("b")).toEqual([{ asker: "a", round: ROUND, part }])
-  expect(relay.ordersFor("a")).toEqual([])
+test("a node has its request until it sends, and the requester reads in the order of arrival", async () => {
+  expect(relay.pendingFor("b").captures).toEqual([{ asker: "a", round: ROUND, part }])
+  expect(relay.pendingFor("a").captures).toEqual([])
   const reading = read()
   expect(await send("b", "one")).toEqual({ wanted: true, taken: true })
-  expect(relay.ordersFor("b")).toEqual([])
+  expect(relay.pendingFor("b").captures).toEqual([])
   expect((await reading).chunks).toEqual([{ nodeId: "b", data: "one", ended: false }])
   await send("c", "two")
   await send("b", "three")
@@ -39,18 +40,18 @@ test("reading ends after its wait without frames", async () => {
   expect((await reading).chunks).toEqual([])
 })
 
-test("nodes stop when the asker ends the capture, or no longer reads", async () => {
+test("nodes stop when the requester ends the capture, or no longer reads", async () => {
   await read(true)
   expect(await send("b", "")).toEqual({ wanted: false, taken: false })
   expect(await read().catch((error) => asOvlError(error).code)).toBe("capture_lost")
-  relay.open({ asker: "a", round: ROUND, parts })
+  relay.calls.openCapture({ asker: "a", round: ROUND, parts })
   clock.advance(3_000)
   expect((await send("b", "")).wanted).toBe(false)
 })
 
-test("only the nodes of a capture may send, and only its asker reads", async () => {
+test("only the nodes of a capture may send, and only its requester reads", async () => {
   expect((await send("x", "one")).wanted).toBe(false)
-  const foreign = relay.read({ asker: "b", round: ROUND, waitMs: 0, last: false })
+  const foreign = relay.calls.readCapture({ asker: "b", round: ROUND, waitMs: 0, last: false })
   expect(await foreign.catch((error) => asOvlError(error).code)).toBe("capture_lost")
 })
 
@@ -65,7 +66,8 @@ test("a node waits while too much is unread", async () => {
   expect((await again).taken).toBe(true)
 })
 
-test("the number of captures is limited", () => {
-  for (let n = 1; n < RELAYED_CAPTURES_MAX; n++) relay.open({ asker: "a", round: `${n}`.padStart(16, "0"), parts })
-  expect(() => relay.open({ asker: "a", round: "f".repeat(16), parts })).toThrow("are running")
+test("the number of captures is limited", async () => {
+  for (let n = 1; n < RELAYED_CAPTURES_MAX; n++)
+    relay.calls.openCapture({ asker: "a", round: `${n}`.padStart(16, "0"), parts })
+  await expect(relay.calls.openCapture({ asker: "a", round: "f".repeat(16), parts })).rejects.toThrow("are running")
 })

@@ -1,12 +1,10 @@
 /**
- * Passes captured frames between nodes that cannot call each other. Each node fetches its order
- * and sends its frames to the leader, from which the node that asked reads them. All of it is in the
- * leader's memory: after a change of leader, the node that asked opens the capture again.
+ * Passes the streams of captures between nodes that cannot call each other. Each node fetches its request and sends its
+ * frames to the leader, from which the requester reads them. After a change of leader, the requester opens it again.
  */
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
-import type { CaptureChunk, CaptureOrder } from "../../model/diagnostics/capture.ts"
-import type { Params } from "../rpc/methods.ts"
+import type { StreamChunk } from "../../model/diagnostics/requests.ts"
 
 /** Captures of several nodes at the same time. */
 export const RELAYED_CAPTURES_MAX = 16
@@ -17,39 +15,47 @@ const READER_LOST_MS = 3_000
 /** How long a node waits for space before it asks again. */
 const SPACE_WAIT_MS = 400
 
-interface Relayed {
-  asker: string
-  /** By node; the orders of nodes that have not sent anything. */
-  pending: Map<string, CaptureOrder>
+interface Relayed<Request> {
+  requester: string
+  /** By node; the requests of nodes that have not sent anything. */
+  pending: Map<string, Request>
   members: ReadonlySet<string>
-  chunks: CaptureChunk[]
+  chunks: StreamChunk[]
   characters: number
   /** Wakes the reader, and the nodes that wait for space. */
   changed: PromiseWithResolvers<void>
   cancelExpiry: () => void
 }
 
-export class CaptureRelay {
+interface Reading {
+  requester: string
+  round: string
+  waitMs: number
+  /** Ends the stream. */
+  last: boolean
+}
+
+export class StreamRelay<Request> {
   readonly #clock: Clock
-  readonly #captures = new Map<string, Relayed>()
+  readonly #captures = new Map<string, Relayed<Request>>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
   /** Errors: `capture_busy` (unavailable). */
-  open({ asker, round, parts }: Params<"openCapture">): void {
+  open(requester: string, round: string, requests: ReadonlyMap<string, Request>): void {
     if (this.#captures.size >= RELAYED_CAPTURES_MAX) throw captureBusy()
-    const pending = new Map(parts.map(({ nodeId, part }) => [nodeId, { asker, round, part }]))
+    const pending = new Map(requests)
     const empty = { chunks: [], characters: 0, changed: Promise.withResolvers<void>(), cancelExpiry: () => {} }
-    this.#captures.set(round, { asker, pending, members: new Set(pending.keys()), ...empty })
+    this.#captures.set(round, { requester, pending, members: new Set(pending.keys()), ...empty })
     this.#expectReader(round)
   }
 
   /** Waits up to `waitMs` for frames. Errors: `capture_lost` (unavailable) if this server does not know the capture. */
-  async read({ asker, round, waitMs, last }: Params<"readCapture">): Promise<{ chunks: CaptureChunk[] }> {
+  async read({ requester, round, waitMs, last }: Reading): Promise<{ chunks: StreamChunk[] }> {
     const capture = this.#captures.get(round)
-    if (capture?.asker !== asker) throw captureLost()
+    if (capture?.requester !== requester) throw captureLost()
     if (last) {
       this.#end(round)
       return { chunks: [] }
@@ -65,7 +71,7 @@ export class CaptureRelay {
   }
 
   /** `wanted` false: the capture has ended. `taken` false: there was no space, the node sends the same again. */
-  async send({ nodeId, round, data, ended }: Params<"sendCapture">): Promise<{ wanted: boolean; taken: boolean }> {
+  async send(round: string, { nodeId, data, ended }: StreamChunk): Promise<{ wanted: boolean; taken: boolean }> {
     const capture = this.#captures.get(round)
     if (!capture?.members.has(nodeId)) return { wanted: false, taken: false }
     capture.pending.delete(nodeId)
@@ -79,7 +85,7 @@ export class CaptureRelay {
     return { wanted: this.#captures.has(round), taken }
   }
 
-  ordersFor(nodeId: string): CaptureOrder[] {
+  pendingFor(nodeId: string): Request[] {
     return [...this.#captures.values()].flatMap(({ pending }) => pending.get(nodeId) ?? [])
   }
 
@@ -100,7 +106,7 @@ export class CaptureRelay {
     if (capture) capture.cancelExpiry = this.#clock.after(READER_LOST_MS, () => this.#end(round))
   }
 
-  #changeOf({ changed }: Relayed, waitMs: number): Promise<void> {
+  #changeOf({ changed }: Relayed<Request>, waitMs: number): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.#clock.after(waitMs, resolve)
       void changed.promise.then(() => {
@@ -111,7 +117,7 @@ export class CaptureRelay {
   }
 }
 
-function signalChange(capture: Relayed): void {
+function signalChange(capture: Relayed<unknown>): void {
   capture.changed.resolve()
   capture.changed = Promise.withResolvers<void>()
 }

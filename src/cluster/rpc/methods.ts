@@ -4,64 +4,27 @@
  * (`peer-handler.ts`) and the forwarding to the leader (`leader-cluster.ts`) are derived from this table.
  */
 import * as z from "zod"
-import { PROBE_PEERS_AT_ONCE_MAX, PROBE_ROUND_MS } from "../../base/limits.ts"
 import { MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
 import { endpointOwnerSchema, endpointRecordSchema } from "../../model/endpoint.ts"
 import { networkRecordSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
-import {
-  captureChunkSchema,
-  captureOpeningSchema,
-  captureReadingSchema,
-  captureSendingSchema,
-} from "../../model/diagnostics/capture.ts"
-import { pingReportSchema, pingRoundSchema } from "../../model/diagnostics/ping.ts"
-import { probeOrderSchema, probeReportSchema } from "../../model/diagnostics/probe.ts"
-import { queryReportSchema, queryRoundSchema } from "../../model/diagnostics/requests.ts"
 import { raftViewSchema } from "../../model/raft.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
+import { pendingRequestsSchema, REQUEST_METHODS } from "../requests/methods.ts"
 import * as schemas from "./schemas.ts"
 
 /** The longest wait for other nodes to program a change. */
 const PROGRAMMED_WAIT_MAX_MS = 60_000
 
-/** The longest wait of a node for orders. */
-export const ORDERS_WAIT_MS = 60_000
-
-interface Method<P extends z.ZodType, A extends z.ZodType> {
-  params: P
-  answer: A
-  /**
-   * `leader`: a server that does not lead forwards the call. `any`: every server answers by itself. `view`: the leader
-   * answers, but a server that is asked by another server answers by itself, so that a new one learns the addresses of
-   * the others.
-   */
-  decidedBy: "leader" | "any" | "view"
-  /** The call may be repeated when its connection broke: a second execution has the same result. */
-  repeatable?: boolean
-  /** The nodes that the call acts for. A client may only act for itself. Left out: every member may make the call. */
-  nodes?: (params: z.output<P>) => string[]
-  /** The endpoints that the call changes. A client may only change its own. */
-  endpoints?: (params: z.output<P>) => string[]
-  /** How long the execution itself may take, in milliseconds, beyond the usual time for an answer. */
-  durationMs?: (params: z.output<P>) => number
-}
-
-/** Ties the functions of an entry to the type of its parameters. */
-function method<P extends z.ZodType, A extends z.ZodType>(entry: Method<P, A>): Method<P, A> {
-  return entry
-}
-
 /** The leader may wait this long for another instance of the node. */
 const ANNOUNCE_MAX_MS = 4_000
 
-const { idSchema: id, revisionSchema: revision, textSchema: text } = schemas
+const { idSchema: id, method, revisionSchema: revision, textSchema: text } = schemas
 const nothing = z.null()
 const revisionAnswer = z.object({ revision })
 const memberChangeMs = () => MEMBER_CHANGE_WAIT_MS
-const timeoutOf = ({ timeoutMs }: { timeoutMs: number }) => timeoutMs
 
 /** All writes answer with the revision that made them: wait for a replica to reach it before reading there. */
 export const METHODS = {
@@ -149,7 +112,7 @@ export const METHODS = {
     decidedBy: "leader",
     repeatable: true,
     nodes: ({ asker }) => (asker === undefined ? [] : [asker]),
-    durationMs: timeoutOf,
+    durationMs: ({ timeoutMs }) => timeoutMs,
   }),
   /** The node has programmed everything up to `revision` into its kernel. */
   reportProgrammed: method({
@@ -167,12 +130,12 @@ export const METHODS = {
     nodes: ({ reports }) => reports.map(([nodeId]) => nodeId),
   }),
   /**
-   * Keeps the node alive for NODE_LEASE_TTL_MS. The answer has what other nodes ask of it: probes and pings that it has
-   * not reported on. Errors: node_not_found, not_member.
+   * Keeps the node alive for NODE_LEASE_TTL_MS. The answer has the requests of other nodes that it has not reported
+   * on. Errors: node_not_found, not_member.
    */
   heartbeat: method({
     params: z.strictObject({ nodeId: id }),
-    answer: schemas.nodeOrdersSchema,
+    answer: pendingRequestsSchema,
     decidedBy: "leader",
     repeatable: true,
     nodes: ({ nodeId }) => [nodeId],
@@ -190,100 +153,13 @@ export const METHODS = {
       address: text,
       bootId: text,
     }),
-    answer: schemas.nodeOrdersSchema,
+    answer: pendingRequestsSchema,
     decidedBy: "leader",
     repeatable: true,
     nodes: ({ nodeId }) => [nodeId],
     durationMs: () => ANNOUNCE_MAX_MS,
   }),
-  /**
-   * Asks other nodes to send probes to `asker` and to report what they receive from it. Resolves with the reports that
-   * came within `timeoutMs`. Errors: probe_busy (conflict) while the node has a round under way, probe_too_many.
-   */
-  probeRound: method({
-    params: z.strictObject({
-      ...probeOrderSchema.shape,
-      others: z.array(id).max(PROBE_PEERS_AT_ONCE_MAX),
-      timeoutMs: z.number().min(0).max(PROBE_ROUND_MS),
-    }),
-    answer: z.object({ reports: z.array(probeReportSchema) }),
-    decidedBy: "leader",
-    nodes: ({ asker }) => [asker],
-    durationMs: timeoutOf,
-  }),
-  reportProbe: method({
-    params: probeReportSchema,
-    answer: nothing,
-    decidedBy: "leader",
-    repeatable: true,
-    nodes: ({ nodeId }) => [nodeId],
-  }),
-  /**
-   * Asks other nodes to ping from their endpoints. Resolves with the reports that came within `timeoutMs`.
-   * Errors: ping_busy (unavailable).
-   */
-  pingRound: method({
-    params: pingRoundSchema,
-    answer: z.object({ reports: z.array(pingReportSchema) }),
-    decidedBy: "leader",
-    nodes: ({ asker }) => [asker],
-    durationMs: timeoutOf,
-  }),
-  reportPing: method({
-    params: pingReportSchema,
-    answer: nothing,
-    decidedBy: "leader",
-    repeatable: true,
-    nodes: ({ nodeId }) => [nodeId],
-  }),
-  /**
-   * Answers like a heartbeat, as soon as the node has a new order or after `waitMs`. `again` false: the node calls again
-   * after its next heartbeat. Servers of version 0.1 do not know it.
-   */
-  awaitOrders: method({
-    params: z.strictObject({ nodeId: id, waitMs: z.number().min(0).max(ORDERS_WAIT_MS) }),
-    answer: z.object({ orders: schemas.nodeOrdersSchema, again: z.boolean() }),
-    decidedBy: "leader",
-    nodes: ({ nodeId }) => [nodeId],
-    durationMs: ({ waitMs }) => waitMs,
-  }),
-  /** Asks other nodes, and resolves with the reports that came within `timeoutMs`. Errors: trace_busy (unavailable). */
-  queryRound: method({
-    params: queryRoundSchema,
-    answer: z.object({ reports: z.array(queryReportSchema) }),
-    decidedBy: "leader",
-    nodes: ({ asker }) => [asker],
-    durationMs: timeoutOf,
-  }),
-  reportQuery: method({
-    params: queryReportSchema,
-    answer: nothing,
-    decidedBy: "leader",
-    repeatable: true,
-    nodes: ({ nodeId }) => [nodeId],
-  }),
-  /** Asks other nodes to capture frames. Errors: capture_busy (unavailable). */
-  openCapture: method({
-    params: captureOpeningSchema,
-    answer: nothing,
-    decidedBy: "leader",
-    nodes: ({ asker }) => [asker],
-  }),
-  /** Frames that the other nodes have sent. Errors: capture_lost (unavailable). */
-  readCapture: method({
-    params: captureReadingSchema,
-    answer: z.object({ chunks: z.array(captureChunkSchema) }),
-    decidedBy: "leader",
-    nodes: ({ asker }) => [asker],
-    durationMs: ({ waitMs }) => waitMs,
-  }),
-  /** `wanted` false: the capture has ended. `taken` false: call again with the same frames. */
-  sendCapture: method({
-    params: captureSendingSchema,
-    answer: z.object({ wanted: z.boolean(), taken: z.boolean() }),
-    decidedBy: "leader",
-    nodes: ({ nodeId }) => [nodeId],
-  }),
+  ...REQUEST_METHODS,
   /** Errors: node_not_found, not_member (forbidden), address_taken, address_family. */
   updateNode: method({
     params: z.strictObject({ id, facts: schemas.nodeFactsSchema }),

@@ -9,11 +9,32 @@ import { networkSpecSchema } from "../../model/network.ts"
 import { nodeRecordSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
-import { captureOrderSchema } from "../../model/diagnostics/capture.ts"
-import { pingOrderSchema } from "../../model/diagnostics/ping.ts"
-import { queryOrderSchema } from "../../model/diagnostics/requests.ts"
-import { probeOrderSchema } from "../../model/diagnostics/probe.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
+
+/** An entry of the table of calls. */
+export interface Method<P extends z.ZodType, A extends z.ZodType> {
+  params: P
+  answer: A
+  /**
+   * `leader`: a server that does not lead forwards the call. `any`: every server answers by itself. `view`: the leader
+   * answers, but a server that is asked by another server answers by itself, so that a new one learns the addresses of
+   * the others.
+   */
+  decidedBy: "leader" | "any" | "view"
+  /** The call may be repeated when its connection broke: a second execution has the same result. */
+  repeatable?: boolean
+  /** The nodes that the call acts for. A client may only act for itself. Left out: every member may make the call. */
+  nodes?: (params: z.output<P>) => string[]
+  /** The endpoints that the call changes. A client may only change its own. */
+  endpoints?: (params: z.output<P>) => string[]
+  /** How long the execution itself may take, in milliseconds, beyond the usual time for an answer. */
+  durationMs?: (params: z.output<P>) => number
+}
+
+/** Ties the functions of an entry to the type of its parameters. */
+export function method<P extends z.ZodType, A extends z.ZodType>(entry: Method<P, A>): Method<P, A> {
+  return entry
+}
 
 export const idSchema = z.string().min(1).max(64)
 export const revisionSchema = z.int().min(0)
@@ -139,18 +160,6 @@ export const clusterInfoSchema = z.object({
   endpoints: z.int(),
 })
 export type ClusterInfo = z.infer<typeof clusterInfoSchema>
-
-/** What other nodes ask of a node, until it has reported on it. The released build sends null for "nothing". */
-export const nodeOrdersSchema = z
-  .object({
-    probes: z.array(probeOrderSchema),
-    pings: z.array(pingOrderSchema).default([]),
-    captures: z.array(captureOrderSchema).default([]),
-    queries: z.array(queryOrderSchema).default([]),
-  })
-  .nullable()
-  .transform((orders) => orders ?? { probes: [], pings: [], captures: [], queries: [] })
-export type NodeOrders = z.infer<typeof nodeOrdersSchema>
 
 /**
  * The networks whose endpoints a subscriber receives, beside its own endpoints. Networks, nodes and their liveness are

@@ -40,36 +40,3 @@ export const capturePartSchema = z.strictObject({
   snaplen: snaplenSchema,
 })
 export type CapturePart = z.infer<typeof capturePartSchema>
-
-const nodeIdSchema = z.string().min(1).max(64)
-const roundSchema = z.string().regex(/^[0-9a-f]{16}$/)
-
-/** Asks a node to capture for `asker`, until the leader says that the capture has ended. */
-export const captureOrderSchema = z.object({ asker: nodeIdSchema, round: roundSchema, part: capturePartSchema })
-export type CaptureOrder = z.infer<typeof captureOrderSchema>
-
-/** Nodes of one capture. */
-const PARTS_MAX = 1_024
-
-export const captureOpeningSchema = z.strictObject({
-  asker: nodeIdSchema,
-  round: roundSchema,
-  parts: z.array(z.strictObject({ nodeId: nodeIdSchema, part: capturePartSchema })).max(PARTS_MAX),
-})
-
-/** Longest wait of one reading call. */
-export const CAPTURE_READ_WAIT_MS = 1_000
-
-export const captureReadingSchema = z.strictObject({
-  asker: nodeIdSchema,
-  round: roundSchema,
-  waitMs: z.number().min(0).max(CAPTURE_READ_WAIT_MS),
-  /** Ends the capture. */
-  last: z.boolean(),
-})
-
-/** Pcapng of one node, in base64: any piece of its stream. */
-export const captureChunkSchema = z.object({ nodeId: nodeIdSchema, data: z.string(), ended: z.boolean() })
-export type CaptureChunk = z.infer<typeof captureChunkSchema>
-
-export const captureSendingSchema = captureChunkSchema.extend({ round: roundSchema })

@@ -1,5 +1,5 @@
 /**
- * Pings between workloads: the request, the result, and the orders between nodes. An echo request is sent from inside
+ * Pings between workloads: the request, the result, and the tasks of other nodes. An echo request is sent from inside
  * the workload's namespace, so the workload's node has to do it.
  */
 import * as z from "zod"
@@ -13,7 +13,6 @@ import {
   PING_PAIR_COUNT_MAX,
   PING_PAIR_INTERVAL_MAX_MS,
   PING_PAIRS_MAX,
-  PING_ROUND_MAX_MS,
 } from "../../base/limits.ts"
 import { pingDurationMs } from "./ping-statistics.ts"
 
@@ -91,11 +90,8 @@ export const pingNetworkViewSchema = z.object({
 })
 export type PingNetworkView = z.infer<typeof pingNetworkViewSchema>
 
-const nodeId = z.string().min(1).max(64)
-const round = z.string().regex(/^[0-9a-f]{16}$/)
-
 /** Echo requests from one endpoint of the node that receives the task. */
-const pingTaskSchema = z.strictObject({
+export const pingTaskSchema = z.strictObject({
   /** Index of the task in its round. */
   task: z.int().min(0).max(PING_PAIRS_MAX),
   endpointId: z.string().min(1).max(64),
@@ -108,36 +104,12 @@ const pingTaskSchema = z.strictObject({
 })
 export type PingTask = z.infer<typeof pingTaskSchema>
 
-const pingResultSchema = z.strictObject({
+export const pingResultSchema = z.strictObject({
   task: z.int(),
   replies: z.array(pingReplySchema).max(PING_COUNT_MAX),
   problem: z.string().max(1_024).nullable(),
 })
 export type PingResult = z.infer<typeof pingResultSchema>
-
-/** The tasks of one node in a round that `asker` started. */
-export const pingOrderSchema = z.strictObject({
-  asker: nodeId,
-  round,
-  tasks: z.array(pingTaskSchema).max(PING_PAIRS_MAX),
-})
-export type PingOrder = z.infer<typeof pingOrderSchema>
-
-export const pingRoundSchema = z.strictObject({
-  asker: nodeId,
-  round,
-  tasks: z.array(pingTaskSchema.extend({ nodeId })).max(PING_PAIRS_MAX),
-  timeoutMs: z.number().min(0).max(PING_ROUND_MAX_MS),
-})
-/** Tasks for several nodes, and how long to wait for their reports. */
-export type PingRound = z.infer<typeof pingRoundSchema>
-
-export const pingReportSchema = z.strictObject({
-  nodeId,
-  round,
-  results: z.array(pingResultSchema).max(PING_PAIRS_MAX),
-})
-export type PingReport = z.infer<typeof pingReportSchema>
 
 function fitsTime(request: { count: number; intervalMs: number }): boolean {
   return pingDurationMs(request) <= PING_DURATION_MAX_MS

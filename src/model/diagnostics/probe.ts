@@ -1,7 +1,4 @@
-/**
- * A probe of the VXLAN path between two nodes: each direction separately, with small and with full-size frames. Also
- * the messages about it over the control plane.
- */
+/** A probe of the VXLAN path between two nodes: each direction separately, with small and with full-size frames. */
 import * as z from "zod"
 
 /** Null: unknown, as the other node's daemon did not take part. */
@@ -31,23 +28,6 @@ export const probeViewSchema = z.object({
 export type ProbeView = z.infer<typeof probeViewSchema>
 
 export const probeRequestSchema = z.strictObject({ node: z.string().optional() })
-
-/** Asks a node to send probes to `asker`, and to report what it receives from it. */
-export const probeOrderSchema = z.object({
-  asker: z.string().min(1).max(64),
-  round: z.string().regex(/^[0-9a-f]{16}$/),
-})
-export type ProbeOrder = z.infer<typeof probeOrderSchema>
-
-/** What one node received from the asker of a round. */
-export const probeReportSchema = z.strictObject({
-  nodeId: z.string().min(1).max(64),
-  asker: z.string().min(1).max(64),
-  round: z.string().regex(/^[0-9a-f]{16}$/),
-  small: z.boolean(),
-  full: z.boolean(),
-})
-export type ProbeReport = z.infer<typeof probeReportSchema>
 
 export interface ProbeFault {
   code: "path_blocked" | "path_mtu" | "probe_unanswered"

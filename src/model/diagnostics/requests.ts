@@ -1,12 +1,15 @@
-/** What one node can ask another. The leader passes queries and answers on without reading them. */
+/** What one node can ask of another. A new request is a row of `REQUESTS` and a handler given to `NodeRequests`. */
 import * as z from "zod"
+import { CAPTURES_MAX, PING_PAIRS_MAX, PING_REQUESTS_PER_NODE_MAX } from "../../base/limits.ts"
 import { eventSchema } from "../event.ts"
+import type { Feature } from "../features.ts"
 import { networkViewSchema } from "../network.ts"
 import { problemSchema } from "../node.ts"
+import { capturePartSchema } from "./capture.ts"
+import { pingResultSchema, pingTaskSchema } from "./ping.ts"
 import { traceEndSchema, traceTaskSchema, traceTokenSchema } from "./trace.ts"
 
 const idSchema = z.string().min(1).max(64)
-const roundSchema = z.string().regex(/^[0-9a-f]{16}$/)
 
 const countersSchema = z.object({ bytes: z.number(), packets: z.number(), drops: z.number() })
 const trafficSchema = z.object({
@@ -30,45 +33,67 @@ const activitySchema = z.object({
 })
 export type Activity = z.infer<typeof activitySchema>
 
-/** A query may be delivered twice. */
-export const QUERIES = {
+export interface RequestRules {
+  /** A node without this feature is not asked. Null: every release knows the request. */
+  since: Feature | null
+  /** Requests of this name that a node answers at the same time. */
+  atOnceMax: number
+  /** The time limit begins when a leader has the request. Otherwise it includes the search for one. */
+  awaitsElection?: boolean
+}
+
+/** A request may be delivered twice. */
+export const REQUESTS = {
+  /** The node sends probes to the requester, and answers which ones it has received from there. */
+  probe: {
+    since: null,
+    atOnceMax: 32,
+    awaitsElection: true,
+    params: z.null(),
+    answer: z.object({ small: z.boolean(), full: z.boolean() }),
+  },
+  /** Echo requests from the node's endpoints; the tasks are by node id. */
+  ping: {
+    since: null,
+    atOnceMax: PING_REQUESTS_PER_NODE_MAX,
+    awaitsElection: true,
+    params: z.record(idSchema, z.array(pingTaskSchema)),
+    answer: z.array(pingResultSchema).max(PING_PAIRS_MAX),
+  },
   /** Begins to watch for the packets of a trace. */
-  watchTrace: { params: traceTaskSchema, answer: z.null() },
+  watchTrace: { since: "capture", atOnceMax: 32, params: traceTaskSchema, answer: z.null() },
   /** Ends the watch. The source's node first sends the packets and waits for their answers. */
-  finishTrace: { params: traceTokenSchema, answer: z.array(traceEndSchema) },
+  finishTrace: { since: "capture", atOnceMax: 32, params: traceTokenSchema, answer: z.array(traceEndSchema) },
   /** The kernel objects of the network with this id. */
-  kernel: { params: idSchema, answer: networkViewSchema.shape.kernel },
+  kernel: { since: "capture", atOnceMax: 32, params: idSchema, answer: networkViewSchema.shape.kernel },
   activity: {
+    since: "capture",
+    atOnceMax: 32,
     /** By node id. `since`: the time of the oldest event that is wanted, in milliseconds since the epoch. */
     params: z.record(idSchema, z.object({ since: z.number(), traffic: z.boolean() })),
     answer: activitySchema,
   },
+} satisfies Record<string, RequestRules & { params: z.ZodType; answer: z.ZodType }>
+export type RequestName = keyof typeof REQUESTS
+export type RequestParams<N extends RequestName> = z.infer<(typeof REQUESTS)[N]["params"]>
+export type RequestAnswer<N extends RequestName> = z.infer<(typeof REQUESTS)[N]["answer"]>
+/** `failure` completes the sentence "The node has not answered: ". `atLeader`: the leader has not passed the request on. */
+export type RequestResult<N extends RequestName> = { answer: RequestAnswer<N> } | { failure: string; atLeader?: true }
+
+/** Nodes of one request; a ping may have more. */
+export const REQUEST_NODES_MAX = 64
+
+/** Requests that a node answers with a stream of bytes, until the requester ends it. */
+export const STREAMS = {
+  /** Pcapng of the node's part; the parts are by node id. */
+  capture: { since: "capture", atOnceMax: CAPTURES_MAX, params: z.record(idSchema, capturePartSchema) },
+} satisfies Record<string, RequestRules & { params: z.ZodType }>
+export type StreamName = keyof typeof STREAMS
+export type StreamParams<N extends StreamName> = z.infer<(typeof STREAMS)[N]["params"]>
+
+/** Any piece of one node's stream, in base64. */
+export interface StreamChunk {
+  nodeId: string
+  data: string
+  ended: boolean
 }
-export type QueryName = keyof typeof QUERIES
-export type QueryParams<N extends QueryName> = z.infer<(typeof QUERIES)[N]["params"]>
-export type QueryAnswer<N extends QueryName> = z.infer<(typeof QUERIES)[N]["answer"]>
-
-export const QUERY_NODES_MAX = 64
-const QUERY_TIMEOUT_MAX_MS = 10_000
-
-export const queryOrderSchema = z.object({
-  asker: idSchema,
-  round: roundSchema,
-  name: z.string().max(64),
-  params: z.unknown(),
-})
-export type QueryOrder = z.infer<typeof queryOrderSchema>
-
-export const queryRoundSchema = queryOrderSchema.extend({
-  nodeIds: z.array(idSchema).max(QUERY_NODES_MAX),
-  timeoutMs: z.number().min(0).max(QUERY_TIMEOUT_MAX_MS),
-})
-
-export const queryReportSchema = z.object({
-  nodeId: idSchema,
-  round: roundSchema,
-  answer: z.unknown(),
-  /** Why there is no answer. */
-  failure: z.string().nullable(),
-})
-export type QueryReport = z.infer<typeof queryReportSchema>

@@ -1,6 +1,5 @@
 /** Rates, events and problems of the nodes. Visible nodes are polled with each request, the others round-robin. */
-import type { QueryResult } from "../../agent/requests/node-requests.ts"
-import type { Activity, QueryParams, Traffic } from "../../model/diagnostics/requests.ts"
+import type { Activity, RequestParams, RequestResult, Traffic } from "../../model/diagnostics/requests.ts"
 import type { EventView } from "../../model/event.ts"
 import type { NodeView, Problem } from "../../model/node.ts"
 
@@ -55,7 +54,7 @@ export class ActivityTracker {
   #turn = 0
 
   /** The next request. `drawn` has the names of the nodes whose rates are shown. */
-  request(nodes: readonly NodeView[], own: string, drawn: readonly string[]): QueryParams<"activity"> {
+  request(nodes: readonly NodeView[], own: string, drawn: readonly string[]): RequestParams<"activity"> {
     const isAlways = ({ name }: NodeView) => name === own || drawn.includes(name)
     const others = nodes.filter((node) => !isAlways(node))
     const first = this.#turn < others.length ? this.#turn : 0
@@ -66,7 +65,7 @@ export class ActivityTracker {
     )
   }
 
-  apply(nodes: readonly NodeView[], own: string, results: Record<string, QueryResult<"activity">>): ClusterActivity {
+  apply(nodes: readonly NodeView[], own: string, results: Record<string, RequestResult<"activity">>): ClusterActivity {
     const hosts = new Map<string, HostActivity>()
     const events: EventView[] = []
     for (const { id, name } of nodes) {
@@ -81,7 +80,7 @@ export class ActivityTracker {
     return this.#activity
   }
 
-  #hostOf(id: string, result: QueryResult<"activity">): HostActivity {
+  #hostOf(id: string, result: RequestResult<"activity">): HostActivity {
     if ("failure" in result) return { rates: new Map(), problems: [], isRepaired: false, failure: result.failure }
     const { answer } = result
     const known = this.#states.get(id)

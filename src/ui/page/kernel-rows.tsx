@@ -2,7 +2,7 @@
 /** What a node's kernel has of a network, below the `ip` or `bridge` command that shows the same. */
 import { useEffect, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
-import type { QueryResult } from "../../agent/requests/node-requests.ts"
+import type { RequestResult } from "../../model/diagnostics/requests.ts"
 import type { KernelRow } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
@@ -47,13 +47,13 @@ export function KernelRows({ network, host, shows }: KernelRowsProps) {
 }
 
 /** Null until the first answer. */
-function useKernel(network: NetworkView, host: string): QueryResult<"kernel"> | null {
-  const [result, setResult] = useState<QueryResult<"kernel"> | null>(null)
+function useKernel(network: NetworkView, host: string): RequestResult<"kernel"> | null {
+  const [result, setResult] = useState<RequestResult<"kernel"> | null>(null)
   useEffect(() => {
     let isCurrent = true
     const load = async () => {
       if (document.hidden) return
-      const asked = request<QueryResult<"kernel">>("GET", `/ui/kernel/${encodeURIComponent(host)}/${network.id}`)
+      const asked = request<RequestResult<"kernel">>("GET", `/ui/kernel/${encodeURIComponent(host)}/${network.id}`)
       const loaded = await asked.catch((error) => ({ failure: failureOf(error).message }))
       if (isCurrent) setResult(loaded)
     }

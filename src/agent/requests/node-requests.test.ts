@@ -1,0 +1,96 @@
+import { beforeEach, expect, test } from "bun:test"
+import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { RequestRelay } from "../../cluster/requests/adapter.ts"
+import { Catalog, type Change } from "../../model/catalog.ts"
+import { nodeRecord } from "../../overlay/fixture.ts"
+import { NodeRequests } from "./node-requests.ts"
+
+const VERSIONS = { a: "0.3.0", b: "0.3.0", old: "0.1.0", down: "0.3.0" }
+const PART = { networkIds: ["red"], endpointIds: [], filter: null, outer: false, snaplen: 64 }
+const TOKEN = "0".repeat(16)
+
+let clock: ManualClock
+let relay: RequestRelay
+let a: NodeRequests
+let b: NodeRequests
+
+function start(nodeId: string, cluster = relay.calls): NodeRequests {
+  const changes = Object.entries(VERSIONS).flatMap(([id, version]): Change[] => [
+    { type: "node", id, value: nodeRecord(id, "192.168.1.51", { name: id, version }) },
+    { type: "alive", id, value: id === "down" ? null : true },
+  ])
+  const catalog = new Catalog()
+  catalog.apply({ revision: 1, snapshot: true, changes })
+  const random = { bytes: (length: number) => crypto.getRandomValues(new Uint8Array(length)) }
+  return new NodeRequests({ nodeId, catalog, cluster, clock, random, log: silentLog })
+}
+
+beforeEach(() => {
+  clock = new ManualClock()
+  relay = new RequestRelay(clock)
+  ;[a, b] = [start("a"), start("b")]
+  b.poll()
+})
+
+test("each node has its own result; one that is too old or down is not asked", async () => {
+  a.handle("finishTrace", async () => [])
+  b.handle("finishTrace", (token, { requester }) => Promise.reject(new Error(`no trace ${token} of ${requester}`)))
+  const results = a.call(["a", "b", "old", "down"], "finishTrace", TOKEN)
+  expect([relay.pendingFor("old").queries, relay.pendingFor("down").queries]).toEqual([[], []])
+  expect(Object.fromEntries(await results)).toEqual({
+    a: { answer: [] },
+    b: { failure: `no trace ${TOKEN} of a` },
+    old: { failure: "its version is 0.1.0" },
+    down: { failure: "it is down" },
+  })
+})
+
+test("a node without the handler says so", async () => {
+  expect((await a.call(["b"], "kernel", "red")).get("b")).toEqual({ failure: "its version has no query kernel" })
+})
+
+test("a query cannot start a stream", async () => {
+  b.handleStream("capture", () => expect.unreachable())
+  const query = { asker: "a", round: TOKEN, name: "capture", params: { b: PART }, nodeIds: ["b"], timeoutMs: 1_000 }
+  expect((await relay.calls.queryRound(query)).reports[0]?.failure).toBe("its version has no query capture")
+})
+
+test("a probe waits for the next heartbeat, and a node that fails reports nothing", async () => {
+  let asked = 0
+  b.handle("probe", () => Promise.reject(new Error(`deaf ${++asked}`)))
+  const results = a.call(["b"], "probe", null)
+  await Bun.sleep(0)
+  expect(asked).toBe(0)
+  b.receive(relay.pendingFor("b"))
+  await Bun.sleep(0)
+  clock.advance(4_000)
+  expect([asked, (await results).get("b")]).toEqual([1, { failure: "it does not answer" }])
+})
+
+test("without a leader a query ends in time, and a ping has the error of its call", async () => {
+  const election = Promise.withResolvers<never>()
+  const alone = start("a", { ...relay.calls, queryRound: () => election.promise, pingRound: () => election.promise })
+  const [query, ping] = [alone.call(["b"], "kernel", "red"), alone.call(["b"], "ping", { b: [] })]
+  clock.advance(4_500)
+  expect((await query).get("b")).toEqual({ failure: "the leader cannot be reached", atLeader: true })
+  election.reject(new Error("no leader"))
+  expect((await ping).get("b")).toEqual({ failure: "no leader", atLeader: true })
+})
+
+test("a stream has the bytes of the nodes that take part, and names the others", async () => {
+  const killed = Promise.withResolvers<void>()
+  b.handleStream("capture", (parts) => ({ output: new Blob(parts.b!.networkIds).stream(), kill: killed.resolve }))
+  const { absent, reader } = await a.stream(["b", "old"], "capture", { b: PART, old: PART })
+  expect([...absent]).toEqual([["old", "its version is 0.1.0"]])
+  const over = Promise.withResolvers<void>()
+  let text = ""
+  const ticking = setInterval(() => clock.advance(20), 0)
+  await reader!.pipe(async ({ data, ended }) => {
+    text += atob(data)
+    if (ended) over.resolve()
+  }, over.promise)
+  clearInterval(ticking)
+  await killed.promise
+  expect(text).toBe("red")
+})

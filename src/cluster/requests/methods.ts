@@ -1,0 +1,108 @@
+/**
+ * The ten calls that carry requests between nodes, as releases send them: `asker` is the requester, and `orders` are the
+ * pending requests of a node. Only `adapter.ts` makes and answers these calls.
+ */
+import * as z from "zod"
+import { PING_PAIRS_MAX, PING_ROUND_MAX_MS, PROBE_PEERS_AT_ONCE_MAX, PROBE_ROUND_MS } from "../../base/limits.ts"
+import { capturePartSchema } from "../../model/diagnostics/capture.ts"
+import { pingTaskSchema } from "../../model/diagnostics/ping.ts"
+import { REQUEST_NODES_MAX, REQUESTS } from "../../model/diagnostics/requests.ts"
+import { idSchema as id, method } from "../rpc/schemas.ts"
+
+/** The longest wait of a node for requests. */
+export const REQUESTS_WAIT_MS = 60_000
+/** The longest wait of one reading call. */
+export const STREAM_READ_WAIT_MS = 1_000
+const STREAM_NODES_MAX = 1_024
+const QUERY_TIMEOUT_MAX_MS = 10_000
+
+const round = z.string().regex(/^[0-9a-f]{16}$/)
+const header = { asker: id, round }
+const upTo = (maxMs: number) => z.number().min(0).max(maxMs)
+const query = z.object({ ...header, name: z.string().max(64), params: z.unknown() })
+const chunk = z.object({ nodeId: id, data: z.string(), ended: z.boolean() })
+const probeReport = z.strictObject({ nodeId: id, ...header, ...REQUESTS.probe.answer.shape })
+const pingReport = z.strictObject({ nodeId: id, round, results: REQUESTS.ping.answer })
+const queryReport = z.object({ nodeId: id, round, answer: z.unknown(), failure: z.string().nullable() })
+
+/** What other nodes ask of a node, until it has reported on it. Version 0.1 sends null for "nothing". */
+export const pendingRequestsSchema = z
+  .object({
+    probes: z.array(z.object(header)),
+    pings: z.array(z.strictObject({ ...header, tasks: z.array(pingTaskSchema).max(PING_PAIRS_MAX) })).default([]),
+    captures: z.array(z.object({ ...header, part: capturePartSchema })).default([]),
+    queries: z.array(query).default([]),
+  })
+  .nullable()
+  .transform((pending) => pending ?? { probes: [], pings: [], captures: [], queries: [] })
+export type PendingRequests = z.infer<typeof pendingRequestsSchema>
+
+const byRequester = { decidedBy: "leader", nodes: ({ asker }: { asker: string }) => [asker] } as const
+const byTarget = { decidedBy: "leader", nodes: ({ nodeId }: { nodeId: string }) => [nodeId] } as const
+const startsRound = { ...byRequester, durationMs: ({ timeoutMs }: { timeoutMs: number }) => timeoutMs }
+const reports = { ...byTarget, answer: z.null(), repeatable: true }
+
+/** A call that starts a round resolves with the reports that came within `timeoutMs`. */
+export const REQUEST_METHODS = {
+  /**
+   * Answers like a heartbeat, as soon as the node has a new request or after `waitMs`. `again` false: the node calls
+   * again after its next heartbeat. Servers of version 0.1 know neither this call nor those of queries and captures.
+   */
+  awaitOrders: method({
+    ...byTarget,
+    params: z.strictObject({ nodeId: id, waitMs: upTo(REQUESTS_WAIT_MS) }),
+    answer: z.object({ orders: pendingRequestsSchema, again: z.boolean() }),
+    durationMs: ({ waitMs }) => waitMs,
+  }),
+  /** Errors: probe_busy (conflict) while the node has a round under way, probe_too_many. */
+  probeRound: method({
+    ...startsRound,
+    params: z.strictObject({
+      ...header,
+      others: z.array(id).max(PROBE_PEERS_AT_ONCE_MAX),
+      timeoutMs: upTo(PROBE_ROUND_MS),
+    }),
+    answer: z.object({ reports: z.array(probeReport) }),
+  }),
+  reportProbe: method({ ...reports, params: probeReport }),
+  /** Errors: ping_busy (unavailable). */
+  pingRound: method({
+    ...startsRound,
+    params: z.strictObject({
+      ...header,
+      tasks: z.array(pingTaskSchema.extend({ nodeId: id })).max(PING_PAIRS_MAX),
+      timeoutMs: upTo(PING_ROUND_MAX_MS),
+    }),
+    answer: z.object({ reports: z.array(pingReport) }),
+  }),
+  reportPing: method({ ...reports, params: pingReport }),
+  /** Any other request; the leader reads neither parameters nor answers. Errors: trace_busy (unavailable). */
+  queryRound: method({
+    ...startsRound,
+    params: query.extend({ nodeIds: z.array(id).max(REQUEST_NODES_MAX), timeoutMs: upTo(QUERY_TIMEOUT_MAX_MS) }),
+    answer: z.object({ reports: z.array(queryReport) }),
+  }),
+  reportQuery: method({ ...reports, params: queryReport }),
+  /** Asks other nodes to capture frames. Errors: capture_busy (unavailable). */
+  openCapture: method({
+    ...byRequester,
+    params: z.strictObject({
+      ...header,
+      parts: z.array(z.strictObject({ nodeId: id, part: capturePartSchema })).max(STREAM_NODES_MAX),
+    }),
+    answer: z.null(),
+  }),
+  /** Frames that the other nodes have sent. `last` ends the capture. Errors: capture_lost (unavailable). */
+  readCapture: method({
+    ...byRequester,
+    params: z.strictObject({ ...header, waitMs: upTo(STREAM_READ_WAIT_MS), last: z.boolean() }),
+    answer: z.object({ chunks: z.array(chunk) }),
+    durationMs: ({ waitMs }) => waitMs,
+  }),
+  /** `wanted` false: the capture has ended. `taken` false: call again with the same frames. */
+  sendCapture: method({
+    ...byTarget,
+    params: chunk.extend({ round }),
+    answer: z.object({ wanted: z.boolean(), taken: z.boolean() }),
+  }),
+}
