@@ -4,6 +4,7 @@
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { becomesTrue, until } from "../support/wait.ts"
+import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
@@ -93,6 +94,37 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     const { networks, endpoints } = await allAgree()
     expect([networks.length, endpoints.length]).toEqual([5, 10])
   }, 180_000)
+
+  /** The directions of a probe while the target drops VXLAN from the requester: only the target's report tells them. */
+  const probeBlocked = async (requester: TestNode, target: TestNode) => {
+    const rule = `INPUT -s ${requester.address} -p udp --dport 4789 -j DROP`
+    target.machine.run(`iptables -I ${rule}`)
+    const unix = requester.machine.file("/run/ovl/ovl.sock")
+    const [headers, body] = [{ "Content-Type": "application/json" }, JSON.stringify({ node: target.name })]
+    const response = await fetch("http://localhost/api/v1/probe", { method: "POST", unix, headers, body })
+    target.machine.run(`iptables -D ${rule}`)
+    return ((await response.json()) as ProbeView[]).map(({ there, back }) => [there.small, back.small])
+  }
+
+  test("each build requests, relays and answers probes, pings, traces and captures", async () => {
+    const [old, current] = clients
+    for (const leader of [servers[0], servers[1]]) {
+      await lead(leader)
+      // Servers have no workloads, so the blocked paths carry nothing else.
+      const probes = await Promise.all([probeBlocked(old, servers[1]), probeBlocked(current, servers[2])])
+      expect(probes).toEqual([[[false, true]], [[false, true]]])
+      expect([old.try("ping -c 1 b a").status, current.try("ping -c 1 a b").status]).toEqual([0, 0])
+      const capture = (node: TestNode, workload: string) => node.try(`capture ${workload} icmp -c 2`)
+      if (release === "0.1.0") {
+        expect(current.try("trace a b").stderr).toMatch(/old-4.*its version is 0\.1\.0/s)
+        expect(capture(current, "a").stderr).toContain("node old-4 is not captured: its version is 0.1.0")
+        continue
+      }
+      expect([old.try("trace b a").status, current.try("trace a b").status]).toEqual([0, 0])
+      expect(capture(old, "b").stdout).toContain("b@new-5")
+      expect(capture(current, "a").stdout).toContain("a@old-4")
+    }
+  })
 
   test("nodes of this build show who runs what, and refuse what older ones do not know", () => {
     const node = clients[1]
