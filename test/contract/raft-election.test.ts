@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test"
 import type { MessageBody } from "../../src/raft/messages.ts"
-import { append, command, ledBy1, loneFollower, Network, voters } from "./raft-network.ts"
+import { append, command, voters } from "../support/raft-messages.ts"
+import { ledBy1, loneFollower, Network } from "./raft-network.ts"
 
 const vote = (index = 1, term = 1): MessageBody => ({
   type: "requestVote",

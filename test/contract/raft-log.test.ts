@@ -1,7 +1,8 @@
 import { describe, expect, test } from "bun:test"
 import * as limits from "../../src/raft/limits.ts"
 import type { MessageOf } from "../../src/raft/messages.ts"
-import { append, command, DATA, ledBy1, loneFollower, Network, voters } from "./raft-network.ts"
+import { append, command, DATA, voters } from "../support/raft-messages.ts"
+import { ledBy1, loneFollower, Network } from "./raft-network.ts"
 
 const MIB = 1024 * 1024
 const indexesSentTo = (net: Network, to: number) =>

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test"
-import { append, change, command, DATA, ledBy1, loneFollower, Network, voters } from "./raft-network.ts"
+import { append, change, command, DATA, voters } from "../support/raft-messages.ts"
+import { ledBy1, loneFollower, Network } from "./raft-network.ts"
 
 describe("member changes", () => {
   test("a new server joins by a snapshot, and is not counted as a learner", () => {

@@ -4,25 +4,7 @@ import { assert } from "../../src/base/assert.ts"
 import type { Message, MessageBody, MessageOf } from "../../src/raft/messages.ts"
 import { Raft } from "../../src/raft/raft.ts"
 import type { Configuration, Entry, EntryId, NodeId, Snapshot, StoredLog, Write } from "../../src/raft/types.ts"
-
-export const DATA = new Uint8Array([1])
-
-export function voters(...ids: NodeId[]): Configuration {
-  return { voters: ids, learners: [] }
-}
-
-export function command(index: number, term: number): Entry {
-  return { index, term, type: "command", data: DATA }
-}
-
-/** In these tests the data of a change is the configuration that it leads to. */
-export function change(index: number, term: number, next: Configuration): Entry {
-  return { index, term, type: "memberChange", data: Buffer.from(JSON.stringify(next)) }
-}
-
-export function append(previous: [index: number, term: number], entries: Entry[], leaderCommit = 1): MessageBody {
-  return { type: "appendEntries", previous: { index: previous[0], term: previous[1] }, entries, leaderCommit }
-}
+import { change, command, DATA, voters } from "../support/raft-messages.ts"
 
 class MemoryLog implements StoredLog {
   base: EntryId = { index: 0, term: 0 }

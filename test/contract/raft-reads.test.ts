@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test"
 import { RAFT_READS_MAX } from "../../src/raft/limits.ts"
-import { ledBy1, loneFollower, Network, voters } from "./raft-network.ts"
+import { ledBy1, loneFollower, Network } from "./raft-network.ts"
+import { voters } from "../support/raft-messages.ts"
 
 describe("reads", () => {
   test("reads that arrive together share one round, which goes to the voters at once", () => {

@@ -31,7 +31,7 @@ test("a follower confirms entries and votes only when they are on disk", async (
   expect(at.disk.held!.round.persistent).toMatchObject({ term: 5, votedFor: 2 })
   await at.disk.release()
   expect(at.sent()).toBe("voteResponse>2")
-  at.driver.receive(append({ from: 2, to: 1, term: 5 }, { index: 1, term: 1 }, [command(2, 5)], 1))
+  at.driver.receive({ from: 2, to: 1, term: 5, ...append([1, 1], [command(2, 5)]) })
   at.driver.process()
   expect(at.sent()).toBe("")
   await at.disk.release()
@@ -41,8 +41,7 @@ test("a follower confirms entries and votes only when they are on disk", async (
 test("an entry that is overwritten before it reaches the disk is not confirmed", async () => {
   const at = await bench([1, 2, 3])
   const receive = (from: number, term: number, index: number): void => {
-    const previous = { index: index - 1, term: index === 2 ? 1 : 5 }
-    at.driver.receive(append({ from, to: 1, term }, previous, [command(index, term)]))
+    at.driver.receive({ from, to: 1, term, ...append([index - 1, index === 2 ? 1 : 5], [command(index, term)], 0) })
     at.driver.process()
   }
   receive(2, 5, 2)

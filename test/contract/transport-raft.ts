@@ -41,8 +41,12 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
     const pair = async () => (await group(2)) as [RaftServer, RaftServer]
 
     const route = (from: RaftServer, to: RaftServer) => ({ from: from.raftId, to: to.raftId, term: 1 })
-    const append = (from: RaftServer, to: RaftServer, index: number, data = new Uint8Array([index & 255])): Message =>
-      raft.append(route(from, to), { index: index - 1, term: 0 }, [raft.command(index, 1, data)])
+    const append = (
+      from: RaftServer,
+      to: RaftServer,
+      index: number,
+      data = new Uint8Array([index & 255]),
+    ): Message => ({ ...route(from, to), ...raft.append([index - 1, 0], [raft.command(index, 1, data)], 0) })
     const heartbeat = (from: RaftServer, to: RaftServer, commit = 0) => raft.heartbeat(route(from, to), commit)
     const appended = ({ got }: RaftServer) =>
       got.flatMap((m) => (m.type === "appendEntries" ? m.entries[0]!.index : []))
