@@ -7,6 +7,7 @@ import { silentLog } from "../../src/base/log.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"
+import { until } from "../support/wait.ts"
 
 let all: ScriptedServers
 let follower: ScriptedServer
@@ -25,10 +26,6 @@ afterEach(async () => {
 const lead = (n: number | null) => all.cluster.lead(n === null ? null : all.servers[n]!.member.nodeId)
 const ask = (path: string, init?: RequestInit) => fetch(`${api.url}${path}`, init)
 const put = (path: string, body = "v") => ask(path, { method: "PUT", body })
-const until = async (isSo: () => boolean) => {
-  for (let n = 0; n < 500 && !isSo(); n++) await new Promise((resolve) => setTimeout(resolve, 2))
-  expect(isSo()).toBe(true)
-}
 
 /** The status and the freshness headers: `200 index 5 true 0`. */
 async function shown(response: Response | Promise<Response>): Promise<string> {

@@ -6,10 +6,7 @@ import { ManualClock } from "../../src/base/manual-clock.ts"
 import { createApp } from "../../src/api/app.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
-
-async function until(holds: () => boolean): Promise<void> {
-  while (!holds()) await Bun.sleep(2)
-}
+import { until } from "../support/wait.ts"
 
 const ending = (response: Response) =>
   response.bytes().then(

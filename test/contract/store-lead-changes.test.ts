@@ -5,6 +5,7 @@ import type { SessionSpec } from "../../src/store/store.ts"
 import type { ScriptedMember } from "./scripted-consensus.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"
 import { codeOf, put, remove } from "./store-fixture.ts"
+import { until } from "../support/wait.ts"
 
 let all: ScriptedServers
 let a: ScriptedServer
@@ -22,10 +23,6 @@ afterEach(() => all.close())
 
 const act = (server: ScriptedServer, key: string) => server.store.transact({ operations: [put(key)] })
 const keys = ({ engine }: ScriptedMember) => engine.range("").entries.map(({ key }) => key)
-const until = async (isSo: () => boolean) => {
-  for (let n = 0; n < 500 && !isSo(); n++) await soon(2)
-  expect(isSo()).toBe(true)
-}
 const soon = (ms = 10) => new Promise((resolve) => setTimeout(resolve, ms))
 const session = (id: string): SessionSpec => ({
   id,

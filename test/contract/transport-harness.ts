@@ -1,5 +1,4 @@
 /** The interface that the contract tests need of each transport, the identities in them, and a recording handler. */
-import { expect } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
 import type {
   ClusterIdentity,
@@ -92,11 +91,6 @@ export async function codeOf(promise: Promise<unknown>): Promise<unknown> {
 
 export function closed(connection: PeerConnection): Promise<string | undefined> {
   return new Promise((resolve) => connection.onClose((error) => resolve(error?.code)))
-}
-
-export async function until(condition: () => boolean): Promise<void> {
-  for (let turn = 0; turn < 2_000 && !condition(); turn++) await Bun.sleep(1)
-  expect(condition()).toBe(true)
 }
 
 /** Transport and handler, created for each test. */

@@ -3,15 +3,15 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
 import {
   CLIENT,
+  closed,
   CLUSTER,
+  codeOf,
   OTHER,
+  REFUSED_POST_KIND,
   Stage,
   type TransportHarness,
-  REFUSED_POST_KIND,
-  closed,
-  codeOf,
-  until,
 } from "./transport-harness.ts"
+import { until } from "../support/wait.ts"
 
 export function postsContract(transport: string, makeHarness: () => Promise<TransportHarness>): void {
   describe(`transport posts: ${transport}`, () => {

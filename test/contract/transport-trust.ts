@@ -4,16 +4,16 @@ import type { OvlError } from "../../src/base/errors.ts"
 import { lineLog } from "../../src/base/log.ts"
 import {
   CLIENT,
+  closed,
   CLUSTER,
+  codeOf,
   OTHER,
   SECOND_SERVER,
   SERVER,
   Stage,
   type TransportHarness,
-  closed,
-  codeOf,
-  until,
 } from "./transport-harness.ts"
+import { until } from "../support/wait.ts"
 
 export function trustContract(transport: string, makeHarness: () => Promise<TransportHarness>): void {
   describe(`transport trust: ${transport}`, () => {

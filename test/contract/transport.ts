@@ -4,17 +4,8 @@
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
-import {
-  CLIENT,
-  CLUSTER,
-  OTHER,
-  SERVER,
-  Stage,
-  type TransportHarness,
-  closed,
-  codeOf,
-  until,
-} from "./transport-harness.ts"
+import { CLIENT, closed, CLUSTER, codeOf, OTHER, SERVER, Stage, type TransportHarness } from "./transport-harness.ts"
+import { until } from "../support/wait.ts"
 
 export function transportContract(transport: string, makeHarness: () => Promise<TransportHarness>): void {
   describe(`transport contract: ${transport}`, () => {

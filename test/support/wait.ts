@@ -1,6 +1,6 @@
 /** Waits for conditions, so that no test asserts a time. */
 
-const POLL_MS = 10
+const POLL_MS = 2
 const POLL_MAX_MS = 300
 const ASYNC_POLL_MS = 50
 /** Generous, as several test files share the processors. */
@@ -11,7 +11,7 @@ export const RECOVERY_TIMEOUT_MS = 15_000
 /** Waits until `holds` returns true. Throws with `what` after the timeout. */
 export async function until(
   holds: () => boolean,
-  what: string | (() => string),
+  what: string | (() => string) = String(holds),
   timeoutMs = WAIT_TIMEOUT_MS,
 ): Promise<void> {
   const begun = performance.now()
