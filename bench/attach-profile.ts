@@ -6,7 +6,7 @@ import { readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import type { Client } from "../src/client/client.ts"
 import type { TestNode } from "../test/support/cluster.ts"
-import { timed } from "./statistics.ts"
+import { timed } from "../test/support/statistics.ts"
 
 const ATTACHES = 20
 const STRACE_READY_MS = 500

@@ -2,14 +2,14 @@
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { Client } from "../src/client/client.ts"
-import type { TestCluster } from "../test/support/cluster.ts"
+import { type TestCluster, withCluster } from "../test/support/cluster.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { ATTACH_SCRIPT, buildEgress, buildNetwork } from "./hand-built.ts"
-import { clientOf, withCluster } from "./nodes.ts"
+import { clientOf } from "./nodes.ts"
 import { profileAttach } from "./attach-profile.ts"
 import { type Pair, pairedRow } from "./rows.ts"
 import { Shell } from "./shell.ts"
-import { timed } from "./statistics.ts"
+import { timed } from "../test/support/statistics.ts"
 import { versioned } from "./versions.ts"
 
 const ROUNDS = 50

@@ -1,6 +1,6 @@
 /** Runs a benchmark with a released build and with this one in turn; the released build is the reference of every row. */
 import type { Benchmark, Context, Row } from "./benchmark.ts"
-import { median } from "./statistics.ts"
+import { median } from "../test/support/statistics.ts"
 
 export const ROUNDS = 3
 

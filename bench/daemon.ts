@@ -1,11 +1,11 @@
 /** The daemon alone, beside dockerd on an equal machine: time from start to first answer, and memory. */
 import { readdirSync, readFileSync, rmSync } from "node:fs"
-import { ovlCommand, type TestNode } from "../test/support/cluster.ts"
+import { ovlCommand, type TestNode, withCluster } from "../test/support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../test/support/docker-host.ts"
 import type { Background } from "../test/support/host.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { startEtcd } from "./kv/store.ts"
-import { clientOf, mebibytesOf, withCluster } from "./nodes.ts"
+import { clientOf, mebibytesOf } from "./nodes.ts"
 import { headline, type Pair, pairedRow } from "./rows.ts"
 import { versioned } from "./versions.ts"
 

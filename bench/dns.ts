@@ -3,9 +3,9 @@
  * program runs on the same machine.
  */
 import { join } from "node:path"
-import type { TestNode } from "../test/support/cluster.ts"
+import { type TestNode, withCluster } from "../test/support/cluster.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
-import { clientOf, processorMs, withCluster, workloadNamespace } from "./nodes.ts"
+import { clientOf, processorMs, workloadNamespace } from "./nodes.ts"
 import { withNamespace } from "../src/linux/namespaces.ts"
 
 const LOAD_PROGRAM = join(import.meta.dir, "dns-load.ts")

@@ -7,7 +7,7 @@ import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { workloadNamespace } from "./nodes.ts"
 import { isAnswered } from "./ping.ts"
 import { faultRow, type Pair, pairedRow, slowestRow } from "./rows.ts"
-import { timed } from "./statistics.ts"
+import { timed } from "../test/support/statistics.ts"
 import { versioned } from "./versions.ts"
 
 const PAIRS = 12

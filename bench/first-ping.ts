@@ -2,10 +2,10 @@
  * Time from the start of an attach on one host until the first ping from another host is answered. The ping is sent once, after
  * the attach has returned, to an address that was never used before. The two hosts alternate.
  */
-import type { TestNode } from "../test/support/cluster.ts"
+import { type TestNode, withCluster } from "../test/support/cluster.ts"
 import type { Client } from "../src/client/client.ts"
 import type { Benchmark, Reference, Row } from "./benchmark.ts"
-import { clientOf, withCluster, workloadNamespace } from "./nodes.ts"
+import { clientOf, workloadNamespace } from "./nodes.ts"
 import { Pinger } from "../test/support/pinger.ts"
 import { isAnswered } from "./ping.ts"
 import { faultRow, headline, medianRow } from "./rows.ts"

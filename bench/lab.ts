@@ -3,7 +3,7 @@ import { ovlCommand } from "../test/support/cluster.ts"
 import { TestHost, scratchDirectory } from "../test/support/host.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { medianRow } from "./rows.ts"
-import { timed } from "./statistics.ts"
+import { timed } from "../test/support/statistics.ts"
 
 const ROUNDS = 3
 const TIMEOUT_MS = 60_000

@@ -1,10 +1,9 @@
 /** How long a node behind NAT is unreachable after a change of its public address, of which it gets no notice. */
-import { OUTSIDE_UNDERLAY, type TestNode } from "../test/support/cluster.ts"
+import { OUTSIDE_UNDERLAY, type TestNode, withCluster } from "../test/support/cluster.ts"
 import { PingStream, putBehindNat, readdress, untilPath } from "../test/support/tunnel.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
-import { withCluster } from "./nodes.ts"
 import { slowestRow } from "./rows.ts"
-import { timed } from "./statistics.ts"
+import { timed } from "../test/support/statistics.ts"
 
 const MOVES = 3
 

@@ -1,20 +1,10 @@
-/** Temporary clusters for benchmarks, and cheap access to their nodes. */
+/** Cheap access to the nodes of a benchmark. */
 import { readFileSync } from "node:fs"
-import { type ClusterOptions, TestCluster, type TestNode } from "../test/support/cluster.ts"
+import type { TestNode } from "../test/support/cluster.ts"
 import { type Client, createClient } from "../src/client/client.ts"
 
 /** USER_HZ of every Linux that Bun runs on (sysconf(3)). */
 const MS_PER_TICK = 10
-
-/** Runs `use` on a cluster, and removes it in any case. */
-export async function withCluster<T>(options: ClusterOptions, use: (cluster: TestCluster) => Promise<T>): Promise<T> {
-  const cluster = await TestCluster.start(options)
-  try {
-    return await use(cluster)
-  } finally {
-    await cluster.close()
-  }
-}
 
 /** A client of the daemon's socket that runs outside of its machine. */
 export function clientOf(node: TestNode): Client {

@@ -6,7 +6,7 @@ import { run, scratchDirectory, TestHost } from "../test/support/host.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { grouped } from "./figures.ts"
 import { type Pair, pairedRow } from "./rows.ts"
-import { timed } from "./statistics.ts"
+import { timed } from "../test/support/statistics.ts"
 import { versioned } from "./versions.ts"
 
 const PEERS = 10_000

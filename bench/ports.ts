@@ -1,9 +1,9 @@
 /** One TCP stream from outside to a published port, through the rules of ovl and through a plain DNAT rule. */
-import type { TestNode } from "../test/support/cluster.ts"
+import { type TestNode, withCluster } from "../test/support/cluster.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { buildEgress } from "./hand-built.ts"
 import { IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
-import { clientOf, withCluster } from "./nodes.ts"
+import { clientOf } from "./nodes.ts"
 
 const HOST_PORT = 8201
 const WORKLOAD_IP = "172.18.0.2"

@@ -1,7 +1,7 @@
 /** Rows of a sample, whose titles end with its statistic and its size. */
 import type { Row, Unit } from "./benchmark.ts"
 import { grouped } from "./figures.ts"
-import { median } from "./statistics.ts"
+import { median } from "../test/support/statistics.ts"
 
 /** One round: the value of ovl and that of the reference. */
 export type Pair = readonly [ovl: number, reference: number]

@@ -1,11 +1,10 @@
 /** Whole processes, as a runtime or a user starts them: CNI's ADD beside the reference plugin, and `ovl version` beside docker. */
 import { writeFileSync } from "node:fs"
-import type { TestNode } from "../test/support/cluster.ts"
+import { type TestNode, withCluster } from "../test/support/cluster.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
-import { withCluster } from "./nodes.ts"
 import { type Pair, pairedRow } from "./rows.ts"
 import { Shell } from "./shell.ts"
-import { timed } from "./statistics.ts"
+import { timed } from "../test/support/statistics.ts"
 import { versioned } from "./versions.ts"
 
 const ROUNDS = 40

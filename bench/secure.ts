@@ -1,11 +1,10 @@
 /** A secure network beside a bare WireGuard tunnel between the same two hosts, and the loss during a key rotation. */
-import type { TestNode } from "../test/support/cluster.ts"
+import { type TestNode, withCluster } from "../test/support/cluster.ts"
 import { addressOf, PingStream } from "../test/support/tunnel.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
-import { withCluster } from "./nodes.ts"
 import { faultRow, type Pair, pairedRow } from "./rows.ts"
-import { median, timed } from "./statistics.ts"
+import { median, timed } from "../test/support/statistics.ts"
 import { versioned } from "./versions.ts"
 
 const LATENCY_ROUNDS = 15

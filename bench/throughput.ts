@@ -1,13 +1,13 @@
 /** One TCP stream between workloads of two hosts, through the overlay of ovl and through an equal hand-built VXLAN. */
 import { macOfIpv4 } from "../src/model/addresses/mac.ts"
 import { parseInterfaceAddress } from "../src/model/addresses/ipv4.ts"
-import type { TestCluster } from "../test/support/cluster.ts"
+import { type TestCluster, withCluster } from "../test/support/cluster.ts"
 import type { Background } from "../test/support/host.ts"
 import { until } from "../test/support/wait.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { addWorkload, buildNetwork } from "./hand-built.ts"
 import { gigabits, IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
-import { clientOf, withCluster } from "./nodes.ts"
+import { clientOf } from "./nodes.ts"
 import { headline, type Pair } from "./rows.ts"
 
 const JUMBO_ROUNDS = 3

@@ -2,11 +2,10 @@
 import { statfsSync } from "node:fs"
 import { loadavg } from "node:os"
 import { join, resolve } from "node:path"
-import type { TestNode } from "../../test/support/cluster.ts"
+import { type TestNode, withCluster } from "../../test/support/cluster.ts"
 import type { Background } from "../../test/support/host.ts"
 import { until } from "../../test/support/wait.ts"
 import type { Context, Row } from "../benchmark.ts"
-import { withCluster } from "../nodes.ts"
 
 export const OVL_PORT = 8500
 export const ETCD_PORT = 2379

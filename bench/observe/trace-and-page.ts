@@ -7,7 +7,7 @@ import type { Benchmark, Row } from "../benchmark.ts"
 import { grouped } from "../figures.ts"
 import { clientOf } from "../nodes.ts"
 import { medianRow } from "../rows.ts"
-import { timed, timeEach } from "../statistics.ts"
+import { timed, timeEach } from "../../test/support/statistics.ts"
 import { withTwoHosts } from "./two-hosts.ts"
 
 const ROUNDS = 5

@@ -1,6 +1,6 @@
 /** The cluster of the benchmarks of capture, trace and page: `web` on n1 and `db` on n2, both on `red`. */
-import type { TestNode } from "../../test/support/cluster.ts"
-import { clientOf, withCluster } from "../nodes.ts"
+import { type TestNode, withCluster } from "../../test/support/cluster.ts"
+import { clientOf } from "../nodes.ts"
 
 export const DB_IP = "10.65.10.3"
 export const DB_PORT = "veth3"

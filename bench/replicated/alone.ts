@@ -6,7 +6,7 @@ import type { StoreApi } from "../../test/chaos/store-api.ts"
 import type { Context, Row } from "../benchmark.ts"
 import { etcdName, VALUE_BYTES } from "../kv/wrk.ts"
 import { type Pair, pairedRow } from "../rows.ts"
-import { timed } from "../statistics.ts"
+import { timed } from "../../test/support/statistics.ts"
 import { type Leaders, SERVERS } from "./cluster.ts"
 
 const ROUNDS = { short: 6, long: 20 }

@@ -5,7 +5,7 @@ import { eventually } from "../../test/support/wait.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { grouped } from "../figures.ts"
 import { OVL_PORT, runProgramWithin } from "../kv/store.ts"
-import { quantile } from "../statistics.ts"
+import { quantile } from "../../test/support/statistics.ts"
 import { leaderOf, SERVERS, withServers } from "./cluster.ts"
 
 const WRITERS = 8

@@ -1,14 +1,14 @@
 /** One node with a thousand endpoints on twenty networks: attach, reconcile, restart, detach. */
 import type { Client } from "../../src/client/client.ts"
-import { ovlCommand, type TestNode } from "../../test/support/cluster.ts"
+import { ovlCommand, type TestNode, withCluster } from "../../test/support/cluster.ts"
 import { withTrace, tracedWrites } from "../../test/support/netlink-writes.ts"
 import { PingStream } from "../../test/support/tunnel.ts"
 import { inParallel } from "../../test/support/in-parallel.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { grouped } from "../figures.ts"
-import { clientOf, withCluster } from "../nodes.ts"
+import { clientOf } from "../nodes.ts"
 import { faultRow, type Pair, pairedRow } from "../rows.ts"
-import { quantile, timed } from "../statistics.ts"
+import { quantile, timed } from "../../test/support/statistics.ts"
 import { idleRows } from "./idle.ts"
 import { ENDPOINTS, makeNetworks, names, NETWORKS, networkOf } from "./load.ts"
 

@@ -1,11 +1,11 @@
 /** Time until a node's first endpoint is up on a network with 20,000 endpoints on 200 other nodes, all rows included. */
 import { resolve } from "node:path"
-import type { TestCluster, TestNode } from "../../test/support/cluster.ts"
+import { type TestCluster, type TestNode, withCluster } from "../../test/support/cluster.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
 import { grouped } from "../figures.ts"
-import { clientOf, withCluster } from "../nodes.ts"
+import { clientOf } from "../nodes.ts"
 import { type Pair, pairedRow } from "../rows.ts"
-import { timed } from "../statistics.ts"
+import { timed } from "../../test/support/statistics.ts"
 
 const NODES = 200
 const ENDPOINTS_PER_NODE = 100

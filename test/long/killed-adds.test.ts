@@ -1,6 +1,6 @@
 /** The full length of the last test of `e2e/cni-runtimes.test.ts`. */
 import { test } from "bun:test"
-import { withCluster } from "../../bench/nodes.ts"
+import { withCluster } from "../support/cluster.ts"
 import { expectNoLeaks } from "../support/killed-adds.ts"
 import { describeAsRoot } from "../support/needs.ts"
 

@@ -1,6 +1,6 @@
 /** Decides whether a measured figure grows, and draws it. Pure. */
 import { table } from "../../src/cli/render/text.ts"
-import { median, quantile } from "../../bench/statistics.ts"
+import { median, quantile } from "../support/statistics.ts"
 
 export interface Series {
   machine: string

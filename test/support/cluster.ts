@@ -240,3 +240,13 @@ export class TestCluster {
     this.#removeScratch()
   }
 }
+
+/** Runs `use` on a cluster, and removes it in any case. */
+export async function withCluster<T>(options: ClusterOptions, use: (cluster: TestCluster) => Promise<T>): Promise<T> {
+  const cluster = await TestCluster.start(options)
+  try {
+    return await use(cluster)
+  } finally {
+    await cluster.close()
+  }
+}

@@ -2,7 +2,7 @@
 import { copyFileSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { messageOf } from "../../src/base/errors.ts"
-import { run } from "../../scripts/packaging/platforms.ts"
+import { run } from "../support/host.ts"
 import type { Image } from "./image.ts"
 import type { Link } from "./link.ts"
 import { Qmp } from "./qmp.ts"
@@ -77,7 +77,7 @@ export class Guest {
   /** Boots with a new disk. */
   async create(): Promise<void> {
     await this.cutPower()
-    run("qemu-img", ["create", "-f", "qcow2", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
+    run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
     await this.boot()
   }
 
@@ -123,7 +123,7 @@ export class Guest {
     await this.cutPower()
     copyFileSync(join(directory, this.name), this.#file("qcow2"))
     // The saved disk names its image by an absolute path, and the checkout may have moved since.
-    run("qemu-img", ["rebase", "-u", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
+    run(["qemu-img", "rebase", "-u", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
     await this.#start(["-loadvm", SNAPSHOT])
     await this.sh(`date -s @${Date.now() / 1_000}`)
   }

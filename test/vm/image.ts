@@ -1,7 +1,7 @@
 /** The disk that all machines start from: Debian 12 with systemd, and without ovl. */
 import { existsSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import { run } from "../../scripts/packaging/platforms.ts"
+import { run } from "../support/host.ts"
 import { cachedDirectory, dropOutdated } from "./cache.ts"
 import { writeInitramfs } from "./initramfs.ts"
 import { guestKernel } from "./kernel.ts"
@@ -40,7 +40,7 @@ export function debianImage(): Image {
   const id = Bun.hash([kernel.release, PACKAGES, INIT, readFileSync(MAKE_DISK)].join()).toString(16)
   dropOutdated("image", id)
   const directory = cachedDirectory(`image-${id}`, (into) => {
-    run("sh", [MAKE_DISK, rootArchive(), kernel.root, into])
+    run(["sh", MAKE_DISK, rootArchive(), kernel.root, into])
     writeInitramfs(join(into, "initramfs"), kernel, { modules: ["virtio_pci", "virtio_blk", "ext4"], script: INIT })
   })
   return { id, kernel: kernel.image, initramfs: join(directory, "initramfs"), disk: join(directory, "disk.raw") }
@@ -53,7 +53,7 @@ function rootArchive(): string {
     const sources = APT_SOURCES.filter((path) => existsSync(path) && readFileSync(path, "utf8").includes("bookworm"))
     const options = ["--variant=minbase", `--include=${PACKAGES}`, "--dpkgopt=path-exclude=/usr/share/locale/*"]
     // In a mount namespace, so that an interrupted run leaves no mount.
-    run("unshare", ["--mount", "mmdebstrap", ...options, "bookworm", join(into, "root.tar"), ...sources])
+    run(["unshare", "--mount", "mmdebstrap", ...options, "bookworm", join(into, "root.tar"), ...sources])
   })
   return join(directory, "root.tar")
 }

@@ -1,7 +1,7 @@
 /** An initramfs of busybox, some kernel modules and a script. */
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { basename, join, resolve } from "node:path"
-import { run } from "../../scripts/packaging/platforms.ts"
+import { run } from "../support/host.ts"
 import { type GuestKernel, moduleFiles } from "./kernel.ts"
 
 export interface InitramfsContent {
@@ -30,7 +30,7 @@ export function writeInitramfs(path: string, kernel: GuestKernel, { modules, scr
     for (const file of files) copyFileSync(file, join(root, "modules", basename(file)))
     const loads = files.map((file) => `insmod /modules/${basename(file)}`)
     writeFileSync(join(root, "init"), `${[PROLOGUE, ...loads, script].join("\n")}\n`, { mode: 0o755 })
-    run("sh", ["-ec", 'cd "$0"; find . | busybox cpio -o -H newc > "$1"', resolve(root), resolve(path)])
+    run(["sh", "-ec", 'cd "$0"; find . | busybox cpio -o -H newc > "$1"', resolve(root), resolve(path)])
   } finally {
     rmSync(root, { recursive: true, force: true })
   }

@@ -1,7 +1,7 @@
 /** Debian's kernel for virtual machines, downloaded by apt and unpacked, never installed. */
 import { readdirSync } from "node:fs"
 import { join } from "node:path"
-import { run } from "../../scripts/packaging/platforms.ts"
+import { run } from "../support/host.ts"
 import { cachedDirectory } from "./cache.ts"
 
 export interface GuestKernel {
@@ -26,13 +26,13 @@ depmod -b . "$(ls lib/modules)"`
 
 /** The first call downloads 27 MB. */
 export function guestKernel(): GuestKernel {
-  const root = cachedDirectory("kernel", (directory) => run("sh", ["-ec", UNPACK, directory]))
+  const root = cachedDirectory("kernel", (directory) => run(["sh", "-ec", UNPACK, directory]))
   const release = readdirSync(join(root, "lib/modules"))[0]!
   return { root, release, image: join(root, `boot/vmlinuz-${release}`) }
 }
 
 /** The files of these modules and of their dependencies, in the order of loading. Built-in modules have none. */
 export function moduleFiles({ root, release }: GuestKernel, modules: readonly string[]): string[] {
-  const steps = run("modprobe", ["-C", "/dev/null", "-d", root, "-S", release, "--show-depends", "-a", ...modules])
+  const steps = run(["modprobe", "-C", "/dev/null", "-d", root, "-S", release, "--show-depends", "-a", ...modules])
   return [...new Set([...steps.matchAll(/^insmod (.+?) *$/gm)].map(([, path]) => path!))]
 }

@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { debianPackage } from "../../scripts/packaging/debian-package.ts"
-import { run } from "../../scripts/packaging/platforms.ts"
+import { run } from "../support/host.ts"
 import { cachedDirectory, dropOutdated } from "./cache.ts"
 
 /** Constant, because a saved machine does not notice another size. */
@@ -19,14 +19,14 @@ export function packageMedia(program: string): { id: string; disk: string } {
     const files = join(into, "files")
     addRelease(program, files)
     addRelease(released.path, join(files, "released"))
-    run("mkfs.ext4", ["-q", "-O", "^has_journal", "-d", files, join(into, "disk.raw"), DISK_SIZE])
+    run(["mkfs.ext4", "-q", "-O", "^has_journal", "-d", files, join(into, "disk.raw"), DISK_SIZE])
     rmSync(files, { recursive: true })
   })
   return { id, disk: join(directory, "disk.raw") }
 }
 
 function addRelease(program: string, directory: string): void {
-  const { version } = JSON.parse(run(program, ["version", "--json"]))
+  const { version } = JSON.parse(run([program, "version", "--json"]))
   mkdirSync(directory)
   // These packages never leave the test machines.
   debianPackage({ version, platform: "x64", program, epoch: Math.floor(Date.now() / 1_000), notices: [] }, directory)

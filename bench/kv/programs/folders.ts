@@ -1,6 +1,6 @@
 /** `bun folders.ts PORT`: lists the ten folders repeatedly; prints the duration of each listing in ms. */
 import { HttpConnection } from "../../../test/support/http-connection.ts"
-import { timeEach } from "../../statistics.ts"
+import { timeEach } from "../../../test/support/statistics.ts"
 import { FOLDERS } from "../filled-keys.ts"
 
 const LISTINGS = 21

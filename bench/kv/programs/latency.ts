@@ -4,7 +4,7 @@
  */
 import { open } from "lmdb"
 import { HttpConnection } from "../../../test/support/http-connection.ts"
-import { timeEach } from "../../statistics.ts"
+import { timeEach } from "../../../test/support/statistics.ts"
 
 const BLOCKS = 20
 const BLOCK = 100

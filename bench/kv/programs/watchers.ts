@@ -4,7 +4,7 @@
  */
 import { raiseOpenFilesLimit } from "../../../src/linux/process.ts"
 import { HttpConnection } from "../../../test/support/http-connection.ts"
-import { timeEach } from "../../statistics.ts"
+import { timeEach } from "../../../test/support/statistics.ts"
 
 const WRITES = 400
 /** The server's backlog of connections is bounded. */
