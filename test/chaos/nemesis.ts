@@ -23,17 +23,33 @@ export interface NemesisCounts {
   /** Transfers, replacements and floods that the cluster could not complete. */
   refused: number
   leaderChanges: number
+  /** In a mixed cluster, the versions that were not seen leading at the start of any round. */
+  neverLed: string[]
 }
 
 /** Resolves when every member runs and is connected. */
 export async function runNemesis(options: NemesisOptions): Promise<NemesisCounts> {
   const { cluster, rounds, say } = options
-  const counts: NemesisCounts = { rounds: 0, refused: 0, leaderChanges: 0 }
+  const counts = { rounds: 0, refused: 0, leaderChanges: 0 }
+  const versions = new Set(cluster.members.map(versionOf))
+  const neverLed = versions.size > 1 ? versions : new Set<string>()
   let leader = await cluster.leader()
-  for (const [number, round] of rounds.entries()) {
+  const observeLeader = async (): Promise<Member | null> => {
     const now = await cluster.leader()
     if (now !== null && now !== leader) counts.leaderChanges++
+    if (now !== null) neverLed.delete(versionOf(now))
     leader = now ?? leader
+    return now
+  }
+  for (const [number, round] of rounds.entries()) {
+    let now = await observeLeader()
+    // Faults may never depose the first leader. The second half of the plan is for the other version then.
+    const next = cluster.members.find((member) => neverLed.has(versionOf(member)))
+    if (next !== undefined && number >= Math.floor(rounds.length / 2)) {
+      say(`${versionOf(next)} has not led yet: transferring leadership to ${next.name}`)
+      await makeLeader(cluster, next).catch((error: Error) => say(`  not done: ${error.message}`))
+      now = await observeLeader()
+    }
     say(`${number + 1} of ${rounds.length}: ${roundText(round)} (${now?.name ?? "no member"} leads)`)
     const done = await Promise.allSettled(round.faults.map((fault) => applyFault(cluster, fault, round.holdMs, now)))
     for (const one of done) {
@@ -44,7 +60,15 @@ export async function runNemesis(options: NemesisOptions): Promise<NemesisCounts
     counts.rounds++
     await Bun.sleep(round.restMs)
   }
-  return counts
+  return { ...counts, neverLed: [...neverLed] }
+}
+
+const versionOf = (member: Member) => (member.isReleased ? "the release" : "this build")
+
+async function makeLeader(cluster: ClusterUnderTest, member: Member): Promise<void> {
+  await cluster.settled()
+  await cluster.transfer(member)
+  await cluster.settled()
 }
 
 /** Starts the fault, waits, and ends it, also after an error. */

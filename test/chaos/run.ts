@@ -62,6 +62,7 @@ export async function runChaos(options: RunOptions): Promise<RunResult> {
   say("judging")
   violations.push(...(locks?.violations ?? []), ...(leases?.violations ?? []), ...(watchers?.violations ?? []))
   violations.push(...judgeRecorded(recorder, held))
+  violations.push(...nemesis.neverLed.map((version) => `no server of ${version} led during a fault`))
   return {
     violations,
     recorder,
