@@ -31,7 +31,10 @@ const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism()
 const LONG = "test/long/"
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
 /** The longest first, so that no processor waits for the last one. */
-const ORDER = ["test/chaos/", "test/powercut/", "test/compat/", "test/e2e/", "test/netns/", "test/contract/"]
+const ORDER = [
+  ...["test/chaos/", "test/powercut/", "test/compat/", "test/e2e/", "test/chores/", "test/sim/", "test/packages"],
+  ...["test/netns/", "test/contract/store", "test/contract/"],
+]
 
 const isRoot = process.getuid?.() === 0
 

@@ -4,11 +4,10 @@
  */
 import { beforeAll, describe, expect, test } from "bun:test"
 import { join } from "node:path"
-import { hostsOfGroup, type TestHost } from "../support/host.ts"
+import { hostsOfGroup, scratchDirectory, type TestHost } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import type { HostRun } from "./crash-host.ts"
 
-const HOST = join(import.meta.dir, "crash-host.ts")
 /** Tests only every Nth operation, or all of them with OVL_TEST_ALL_STEPS. */
 const STRIDE = process.env.OVL_TEST_ALL_STEPS ? 1 : 9
 const STEPS_MAX = 400
@@ -41,10 +40,12 @@ interface Outcome {
 }
 
 let host: TestHost
+/** crash-host.ts as one file, which starts in half the time. */
+let program: string
 
 /** Null where it was killed. */
 function runHost(hostRun: HostRun): Outcome | null {
-  const { status, stdout, stderr } = host.try([process.execPath, HOST, JSON.stringify(hostRun)])
+  const { status, stdout, stderr } = host.try([process.execPath, program, JSON.stringify(hostRun)])
   if (status === KILLED) return null
   if (status !== 0) throw new Error(stderr)
   return JSON.parse(stdout) as Outcome
@@ -66,6 +67,8 @@ describeAsRoot("on the real kernel", () => {
   const startHost = hostsOfGroup()
 
   beforeAll(async () => {
+    const entrypoints = [join(import.meta.dir, "crash-host.ts")]
+    program = (await Bun.build({ entrypoints, target: "bun", outdir: scratchDirectory().path })).outputs[0]!.path
     host = await startHost("crashing")
     host.connect("up0", host, "up1")
     host.run("ip addr add 192.168.1.51/24 dev up0")
