@@ -1,8 +1,7 @@
 /** The pages of error codes and of event types. */
 import { CODE_SUBJECTS, type CodeRow } from "../../src/base/codes/codes.ts"
 import { type ErrorKind, statusesOf } from "../../src/base/error-kind.ts"
-import { EVENT_MEANINGS } from "../../src/base/event-meanings.ts"
-import { EVENT_TYPES } from "../../src/base/event-types.ts"
+import { EVENT_MEANINGS, EVENT_TYPES } from "../../src/base/event-types.ts"
 import { block, code, page, prose, table } from "./markdown.ts"
 
 const KINDS: readonly [ErrorKind, string][] = [

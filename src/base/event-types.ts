@@ -1,25 +1,27 @@
 /**
- * Types of events. Every node reports those of networks and nodes; endpoints, workloads, repairs and paths are reported
- * by their own node.
+ * Types of events, with the description for the reference pages. Every node reports those of networks and nodes;
+ * endpoints, workloads, repairs and paths are reported by their own node.
  */
-export const EVENT_TYPES = [
-  "network_created",
-  "network_removed",
-  "node_changed",
-  "node_removed",
-  "node_alive",
-  "node_failed",
-  "endpoint_up",
-  "endpoint_gone",
-  "endpoint_freed",
-  "endpoint_renamed",
-  "nodes_lagging",
-  "workload_started",
-  "workload_exited",
-  "repaired",
-  "path_blocked",
-  "path_mtu",
-  "path_open",
-  "probe_unanswered",
-] as const
-export type EventType = (typeof EVENT_TYPES)[number]
+export const EVENT_MEANINGS = {
+  network_created: "A network was created",
+  network_removed: "A network was removed",
+  node_changed: "A node joined, or its address or role changed",
+  node_removed: "A node left or was removed",
+  node_alive: "A node responds again",
+  node_failed: "A node has stopped responding",
+  endpoint_up: "An endpoint of this node is ready",
+  endpoint_gone: "An endpoint of this node was removed",
+  endpoint_freed: "An endpoint of this node was removed because its namespace or workload no longer exists",
+  endpoint_renamed: "The interface of an endpoint of this node was renamed",
+  nodes_lagging: "Other nodes have not applied a change in time",
+  workload_started: "A workload of this node was started",
+  workload_exited: "The command of a workload of this node exited",
+  repaired: "Kernel state of ovl on this node was missing or changed and was repaired",
+  path_blocked: "VXLAN packets between this node and another one are lost in the given direction",
+  path_mtu: "Full-size frames to or from another node are lost",
+  path_open: "A blocked path works again",
+  probe_unanswered: "A node does not answer probes",
+}
+
+export type EventType = keyof typeof EVENT_MEANINGS
+export const EVENT_TYPES = Object.keys(EVENT_MEANINGS) as EventType[]

@@ -2,7 +2,7 @@ import { resolve } from "node:path"
 import type { AttachSpec } from "../../model/endpoint.ts"
 import { checkTapName, CONTAINER_PATTERN } from "../../model/name-rule.ts"
 import { defineCommand } from "../command.ts"
-import type { OptionTable } from "../option.ts"
+import type { OptionTable, OptionValues } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
 import type { Context } from "../context.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
@@ -32,6 +32,39 @@ export function egressOption({ options, origins }: { options: { egress: boolean 
   return origins.egress === "default" ? undefined : options.egress
 }
 
+const OPTIONS = {
+  network: { kind: "text", value: "NET", description: "Network to connect to", format: "network" },
+  netns: { kind: "text", value: "PATH", description: "The namespace, by its path or its `ip netns` name" },
+  pid: {
+    kind: "integer",
+    value: "PID",
+    min: 1,
+    max: PID_MAX,
+    description: "The namespace, by the pid of a process in it",
+  },
+  container: {
+    kind: "text",
+    value: "NAME",
+    description: "A container of Docker, Podman, machinectl or LXC; it keeps the endpoint over its restarts",
+  },
+  tap: { kind: "text", value: "IFNAME", description: "Create a tap device of this name for a virtual machine" },
+  user: { kind: "text", value: "USER", description: "With --tap: a user besides root that may open the device" },
+  publish: {
+    kind: "list",
+    short: "p",
+    value: "HOST:PORT",
+    description: "Publish a port, as `ovl run` does",
+    format: "ports",
+  },
+  name: {
+    kind: "text",
+    value: "NAME",
+    description: "Name of the endpoint (default: the container's, the device's, or a generated one)",
+    format: "new workload",
+  },
+  ...INTERFACE_OPTIONS,
+} as const satisfies OptionTable
+
 export const attach = defineCommand({
   path: ["attach"],
   task: "Workloads on this node",
@@ -53,66 +86,12 @@ export const attach = defineCommand({
     },
   ],
   arguments: {},
-  options: {
-    network: { kind: "text", value: "NET", description: "Network to connect to", format: "network" },
-    netns: { kind: "text", value: "PATH", description: "The namespace, by its path or its `ip netns` name" },
-    pid: {
-      kind: "integer",
-      value: "PID",
-      min: 1,
-      max: PID_MAX,
-      description: "The namespace, by the pid of a process in it",
-    },
-    container: {
-      kind: "text",
-      value: "NAME",
-      description: "A container of Docker, Podman, machinectl or LXC; it keeps the endpoint over its restarts",
-    },
-    tap: { kind: "text", value: "IFNAME", description: "Create a tap device of this name for a virtual machine" },
-    user: { kind: "text", value: "USER", description: "With --tap: a user besides root that may open the device" },
-    publish: {
-      kind: "list",
-      short: "p",
-      value: "HOST:PORT",
-      description: "Publish a port, as `ovl run` does",
-      format: "ports",
-    },
-    name: {
-      kind: "text",
-      value: "NAME",
-      description: "Name of the endpoint (default: the container's, the device's, or a generated one)",
-      format: "new workload",
-    },
-    ...INTERFACE_OPTIONS,
-  },
+  options: OPTIONS,
   async run(context) {
     const { options } = context
     const { netns, pid, container, tap, network } = options
     if (network === undefined) throw optionMissing("attach", "--network", "name a network; `ovl network ls` lists them")
-    if (container !== undefined && !CONTAINER_PATTERN.test(container))
-      throw usageError(
-        "name_invalid",
-        `container ${JSON.stringify(container)}: invalid name`,
-        "such as web or podman:web",
-      )
-    const targets = Object.entries({ netns, pid, container, tap }).flatMap(([name, value]) =>
-      value === undefined ? [] : `--${name}`,
-    )
-    if (targets.length === 0)
-      throw optionMissing(
-        "attach",
-        "--netns, --pid, --container or --tap",
-        "choose the namespace with --netns /run/netns/h1, with --pid and a process in it, or with --container web",
-      )
-    if (targets.length > 1)
-      throw usageError(
-        "netns_and_pid",
-        `attach: ${targets.join(" and ")}: only one can be used`,
-        "leave one of them out",
-      )
-    if (tap !== undefined) checkTapName(tap)
-    else if (options.user !== undefined)
-      throw usageError("options_conflict", "attach: --user needs --tap", "leave out --user")
+    checkTarget(options)
     const spec: AttachSpec = {
       network,
       // Without a slash it is a name of `ip netns`, not a path.
@@ -140,6 +119,28 @@ export const attach = defineCommand({
     return 0
   },
 })
+
+function checkTarget({ netns, pid, container, tap, user }: OptionValues<typeof OPTIONS>): void {
+  if (container !== undefined && !CONTAINER_PATTERN.test(container))
+    throw usageError(
+      "name_invalid",
+      `container ${JSON.stringify(container)}: invalid name`,
+      "such as web or podman:web",
+    )
+  const targets = Object.entries({ netns, pid, container, tap }).flatMap(([name, value]) =>
+    value === undefined ? [] : `--${name}`,
+  )
+  if (targets.length === 0)
+    throw optionMissing(
+      "attach",
+      "--netns, --pid, --container or --tap",
+      "choose the namespace with --netns /run/netns/h1, with --pid and a process in it, or with --container web",
+    )
+  if (targets.length > 1)
+    throw usageError("netns_and_pid", `attach: ${targets.join(" and ")}: only one can be used`, "leave one of them out")
+  if (tap !== undefined) checkTapName(tap)
+  else if (user !== undefined) throw usageError("options_conflict", "attach: --user needs --tap", "leave out --user")
+}
 
 export function warnIfNoEgress(
   context: Pick<Context, "warnIgnored"> & { options: { egress: boolean } },

@@ -99,15 +99,8 @@ export const install = defineCommand({
 
 /** Checks the options and the host. Errors: of kind usage, not_root, lab_inside, install_record_corrupt. */
 async function installRequest(context: InstallContext): Promise<InstallOptions> {
-  const { options, settings, io, origins, sources, arguments: args } = context
-  checkDaemonOptions({ origins, sources }, options)
-  checkKvPrefix(options["kv-prefix"], sources)
-  if (!isAbsolute(options.prefix))
-    throw usageError(
-      "option_value_invalid",
-      `${sources.prefix ?? "--prefix"}: "${options.prefix}" is not an absolute path`,
-      "such as /usr/local",
-    )
+  const { options, settings, io, origins, arguments: args } = context
+  checkOptions(context)
   const root = rootOf(options.root, io.cwd())
   const dryRun = options["dry-run"]
   if (root === "" && !dryRun) {
@@ -154,6 +147,17 @@ async function installRequest(context: InstallContext): Promise<InstallOptions> 
     systemd,
     runningDaemon: () => runningDaemon(runDir),
   }
+}
+
+function checkOptions({ options, origins, sources }: InstallContext): void {
+  checkDaemonOptions({ origins, sources }, options)
+  checkKvPrefix(options["kv-prefix"], sources)
+  if (!isAbsolute(options.prefix))
+    throw usageError(
+      "option_value_invalid",
+      `${sources.prefix ?? "--prefix"}: "${options.prefix}" is not an absolute path`,
+      "such as /usr/local",
+    )
 }
 
 async function warnAboutKeptArguments(context: InstallContext, { words }: Start): Promise<void> {

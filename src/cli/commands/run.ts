@@ -1,16 +1,113 @@
 import { resolve } from "node:path"
 import { asOvlError } from "../../base/errors.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { inheritedVariables, PIDS_MAX, type WorkloadLimits } from "../../model/workload-options.ts"
+import {
+  inheritedVariables,
+  PIDS_MAX,
+  parseCpus,
+  parseMemory,
+  type WorkloadLimits,
+} from "../../model/workload-options.ts"
 import type { RunSpec } from "../../model/workload.ts"
 import { defineCommand, NOT_STARTED } from "../command.ts"
 import type { Context } from "../context.ts"
 import { withProgress } from "../render/progress.ts"
 import { requireRoot, requireTerminal } from "../preconditions.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
+import type { OptionTable, OptionValues } from "../option.ts"
 
 /** Exit status after SIGKILL. */
 const KILLED = 137
+
+const OPTIONS = {
+  network: {
+    kind: "list",
+    value: "NET",
+    description: "Network to connect to; the first one becomes eth0",
+    format: "network",
+  },
+  name: {
+    kind: "text",
+    value: "NAME",
+    description: "Name of the workload (default: a generated one)",
+    format: "new workload",
+  },
+  detach: { kind: "flag", short: "d", description: "Run in the background and print the name" },
+  interactive: { kind: "flag", short: "i", description: "Pass standard input to the command" },
+  tty: { kind: "flag", short: "t", description: "Require a terminal; the command uses the caller's" },
+  ip: {
+    kind: "text",
+    value: "ADDR",
+    description: "Address on the first network (default: the next free)",
+    format: "address",
+  },
+  ip6: {
+    kind: "text",
+    value: "ADDR",
+    description: "IPv6 address on the first network, in addition to an IPv4 address",
+    format: "ipv6",
+  },
+  mac: {
+    kind: "text",
+    value: "MAC",
+    description: "MAC address on the first network (default: 02:42 and the IPv4 address)",
+    format: "mac",
+  },
+  hostname: {
+    kind: "text",
+    value: "NAME",
+    description: "Host name in the workload (default: its name)",
+    format: "host",
+  },
+  alias: {
+    kind: "list",
+    value: "NAME",
+    description: "Additional DNS name on the workload's networks",
+    format: "host",
+  },
+  "add-host": {
+    kind: "list",
+    value: "NAME:ADDR",
+    description: "Add a line to the workload's own /etc/hosts",
+  },
+  env: {
+    kind: "pair",
+    short: "e",
+    value: "KEY=VALUE",
+    inherit: true,
+    description: "Environment variable; KEY alone takes the caller's value",
+  },
+  publish: {
+    kind: "list",
+    short: "p",
+    value: "HOST:PORT",
+    description: "Publish a port: [ADDR:]HOST:PORT[/udp|tcp], or two ranges of the same length",
+    format: "ports",
+  },
+  restart: {
+    kind: "text",
+    value: "POLICY",
+    description:
+      "With -d: start the command again when it ends, and after a reboot: no, on-failure[:N], always, unless-stopped",
+    suggests: ["no", "on-failure", "always", "unless-stopped"],
+    format: "restart policy",
+  },
+  memory: { kind: "text", short: "m", value: "SIZE", description: "Memory limit, such as 512m", format: "memory" },
+  cpus: {
+    kind: "text",
+    value: "N",
+    description: "Limit of processor time, in processors, such as 0.5",
+    format: "cpus",
+  },
+  "pids-limit": { kind: "integer", value: "N", min: 1, max: PIDS_MAX, description: "Limit of processes and threads" },
+  user: {
+    kind: "text",
+    short: "u",
+    value: "USER",
+    description: "User of this host that the command runs as: NAME or UID, and :GROUP",
+  },
+  workdir: { kind: "text", short: "w", value: "DIR", description: "Working directory (default: the caller's)" },
+} as const satisfies OptionTable
 
 export const run = defineCommand({
   path: ["run"],
@@ -42,152 +139,12 @@ export const run = defineCommand({
       bytes: true,
     },
   },
-  options: {
-    network: {
-      kind: "list",
-      value: "NET",
-      description: "Network to connect to; the first one becomes eth0",
-      format: "network",
-    },
-    name: {
-      kind: "text",
-      value: "NAME",
-      description: "Name of the workload (default: a generated one)",
-      format: "new workload",
-    },
-    detach: { kind: "flag", short: "d", description: "Run in the background and print the name" },
-    interactive: { kind: "flag", short: "i", description: "Pass standard input to the command" },
-    tty: { kind: "flag", short: "t", description: "Require a terminal; the command uses the caller's" },
-    ip: {
-      kind: "text",
-      value: "ADDR",
-      description: "Address on the first network (default: the next free)",
-      format: "address",
-    },
-    ip6: {
-      kind: "text",
-      value: "ADDR",
-      description: "IPv6 address on the first network, in addition to an IPv4 address",
-      format: "ipv6",
-    },
-    mac: {
-      kind: "text",
-      value: "MAC",
-      description: "MAC address on the first network (default: 02:42 and the IPv4 address)",
-      format: "mac",
-    },
-    hostname: {
-      kind: "text",
-      value: "NAME",
-      description: "Host name in the workload (default: its name)",
-      format: "host",
-    },
-    alias: {
-      kind: "list",
-      value: "NAME",
-      description: "Additional DNS name on the workload's networks",
-      format: "host",
-    },
-    "add-host": {
-      kind: "list",
-      value: "NAME:ADDR",
-      description: "Add a line to the workload's own /etc/hosts",
-    },
-    env: {
-      kind: "pair",
-      short: "e",
-      value: "KEY=VALUE",
-      inherit: true,
-      description: "Environment variable; KEY alone takes the caller's value",
-    },
-    publish: {
-      kind: "list",
-      short: "p",
-      value: "HOST:PORT",
-      description: "Publish a port: [ADDR:]HOST:PORT[/udp|tcp], or two ranges of the same length",
-      format: "ports",
-    },
-    restart: {
-      kind: "text",
-      value: "POLICY",
-      description:
-        "With -d: start the command again when it ends, and after a reboot: no, on-failure[:N], always, unless-stopped",
-      suggests: ["no", "on-failure", "always", "unless-stopped"],
-      format: "restart policy",
-    },
-    memory: { kind: "text", short: "m", value: "SIZE", description: "Memory limit, such as 512m", format: "memory" },
-    cpus: {
-      kind: "text",
-      value: "N",
-      description: "Limit of processor time, in processors, such as 0.5",
-      format: "cpus",
-    },
-    "pids-limit": { kind: "integer", value: "N", min: 1, max: PIDS_MAX, description: "Limit of processes and threads" },
-    user: {
-      kind: "text",
-      short: "u",
-      value: "USER",
-      description: "User of this host that the command runs as: NAME or UID, and :GROUP",
-    },
-    workdir: { kind: "text", short: "w", value: "DIR", description: "Working directory (default: the caller's)" },
-  },
+  options: OPTIONS,
   async run(context) {
     const { options, io } = context
     const { command } = context.arguments
-    if (options.network.length === 0)
-      throw optionMissing("run", "--network", "name a network: ovl run --network red ...; `ovl network ls` lists them")
-    if (!options.detach && command.length === 0)
-      throw usageError(
-        "command_missing",
-        "run: a command is required unless -d is given",
-        "add `-- CMD...`, or -d for a workload without a command",
-      )
-    if (options.detach && (options.interactive || options.tty))
-      throw usageError(
-        "detach_and_terminal",
-        "run: -d cannot be combined with -i or -t",
-        "start it with -d, then use `ovl exec -it`",
-      )
-    if (options.publish.length > PORT_MAPPINGS_PER_WORKLOAD_MAX)
-      throw usageError(
-        "ports_too_many",
-        `run: ${options.publish.length} ports to publish: the maximum is ${PORT_MAPPINGS_PER_WORKLOAD_MAX}`,
-        "publish ranges: -p 8000-8099:8000-8099",
-      )
-    // A policy from the configuration file or the environment is a default for detached workloads.
-    if (context.origins.restart === "line" && options.restart !== "no" && !options.detach)
-      throw usageError(
-        "options_conflict",
-        "run: --restart needs -d: a command in the foreground ends with its caller",
-        "add -d, or leave out --restart",
-      )
-    requireTerminal(io, "run", options.tty)
-    const { checkNetworks } = await import("../parse/check-values.ts")
-    const { parseCpus, parseMemory } = await import("../../model/workload-options.ts")
-    checkNetworks(options.network)
-    const spec: RunSpec = {
-      networks: options.network,
-      name: options.name,
-      hostname: options.hostname,
-      aliases: options.alias.length === 0 ? undefined : options.alias,
-      addHosts: options["add-host"].length === 0 ? undefined : options["add-host"],
-      ip: options.ip,
-      ip6: options.ip6,
-      mac: options.mac,
-      publish: options.publish.length === 0 ? undefined : options.publish,
-      env: options.env,
-      command,
-      detach: options.detach,
-      cwd: io.cwd(),
-      restart: options.detach ? options.restart : undefined,
-      limits: limitsOf({
-        memoryBytes: options.memory === undefined ? undefined : parseMemory(options.memory),
-        cpus: options.cpus === undefined ? undefined : parseCpus(options.cpus),
-        pids: options["pids-limit"],
-      }),
-      user: options.user,
-      workdir: options.workdir === undefined ? undefined : resolve(io.cwd(), options.workdir),
-    }
+    checkCombination(context)
+    const spec = await specOf(context)
     if (!options.detach) requireRoot(io, "run", "to enter a namespace")
     if (options.detach) {
       const { workload } = await withProgress(context, runDetached(context, spec), "creating the workload")
@@ -217,6 +174,70 @@ export const run = defineCommand({
     return exitStatus
   },
 })
+
+type RunContext = Pick<Context, "io" | "origins"> & {
+  options: OptionValues<typeof OPTIONS>
+  arguments: { command: string[] }
+}
+
+function checkCombination({ options, origins, io, arguments: { command } }: RunContext): void {
+  if (options.network.length === 0)
+    throw optionMissing("run", "--network", "name a network: ovl run --network red ...; `ovl network ls` lists them")
+  if (!options.detach && command.length === 0)
+    throw usageError(
+      "command_missing",
+      "run: a command is required unless -d is given",
+      "add `-- CMD...`, or -d for a workload without a command",
+    )
+  if (options.detach && (options.interactive || options.tty))
+    throw usageError(
+      "detach_and_terminal",
+      "run: -d cannot be combined with -i or -t",
+      "start it with -d, then use `ovl exec -it`",
+    )
+  if (options.publish.length > PORT_MAPPINGS_PER_WORKLOAD_MAX)
+    throw usageError(
+      "ports_too_many",
+      `run: ${options.publish.length} ports to publish: the maximum is ${PORT_MAPPINGS_PER_WORKLOAD_MAX}`,
+      "publish ranges: -p 8000-8099:8000-8099",
+    )
+  // A policy from the configuration file or the environment is a default for detached workloads.
+  if (origins.restart === "line" && options.restart !== "no" && !options.detach)
+    throw usageError(
+      "options_conflict",
+      "run: --restart needs -d: a command in the foreground ends with its caller",
+      "add -d, or leave out --restart",
+    )
+  requireTerminal(io, "run", options.tty)
+}
+
+async function specOf({ options, io, arguments: { command } }: RunContext): Promise<RunSpec> {
+  const { checkNetworks } = await import("../parse/check-values.ts")
+  checkNetworks(options.network)
+  return {
+    networks: options.network,
+    name: options.name,
+    hostname: options.hostname,
+    aliases: options.alias.length === 0 ? undefined : options.alias,
+    addHosts: options["add-host"].length === 0 ? undefined : options["add-host"],
+    ip: options.ip,
+    ip6: options.ip6,
+    mac: options.mac,
+    publish: options.publish.length === 0 ? undefined : options.publish,
+    env: options.env,
+    command,
+    detach: options.detach,
+    cwd: io.cwd(),
+    restart: options.detach ? options.restart : undefined,
+    limits: limitsOf({
+      memoryBytes: options.memory === undefined ? undefined : parseMemory(options.memory),
+      cpus: options.cpus === undefined ? undefined : parseCpus(options.cpus),
+      pids: options["pids-limit"],
+    }),
+    user: options.user,
+    workdir: options.workdir === undefined ? undefined : resolve(io.cwd(), options.workdir),
+  }
+}
 
 /** Passes the caller's PATH and the like to the command, if the daemon's version takes them. */
 async function runDetached(context: Pick<Context, "client" | "io" | "notice">, spec: RunSpec) {

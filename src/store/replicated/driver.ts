@@ -11,7 +11,7 @@ import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { raftIdOf } from "../../model/node.ts"
 import type { Message } from "../../raft/messages.ts"
 import { Raft } from "../../raft/raft.ts"
-import type { EntryId, NodeId, Snapshot } from "../../raft/types.ts"
+import type { EntryId, NodeId } from "../../raft/types.ts"
 import { COMMIT_BATCH_MAX_COMMANDS } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
@@ -32,10 +32,9 @@ import { encodeMemberChange, type MemberChange, memberChangeBusy, membersAfter }
 import { notLeader, outcomeUnknown, perhapsWritten } from "../errors.ts"
 import { ProposalTracker } from "./proposals.ts"
 import type { Members, RaftDisk } from "./raft-disk.ts"
-import { membersText } from "./raft-rows.ts"
 import { ReadIndexRequests } from "./read-index.ts"
 import { RoleTracker } from "./role-tracker.ts"
-import { type BatchInProgress, BatchPlanner, recoveryBatch } from "./write-batches.ts"
+import { type BatchInProgress, BatchPlanner } from "./write-batches.ts"
 
 /** How long a server that lost the lead waits for the results of its proposals. */
 const PROPOSAL_TIMEOUT_TICKS = 60
@@ -327,7 +326,9 @@ export class RaftDriver {
   /** Starts the next disk write, if there is one. Returns whether it is already done. */
   #writeNextBatch(): boolean {
     if (this.#batch || this.#failure || this.#replaced || this.#tick < this.#writeNotBefore) return false
-    const batch = this.#onRecovered ? this.#nextRecoveryBatch() : this.#nextBatch()
+    const batch = this.#onRecovered
+      ? this.#planner.nextForRecovery(this.self, this.#raft.term, (entries) => this.#reportApplied(entries))
+      : this.#nextBatch()
     if (batch === null) return false
     this.#batch = batch
     this.#disk.write(batch.batch, (error) => this.#batchEnded(batch, error))
@@ -392,16 +393,6 @@ export class RaftDriver {
     if (this.isOnlyMember) this.#raft.campaign()
   }
 
-  /** Applies the rest of the log, except its changes of the members, then writes the new configuration. */
-  #nextRecoveryBatch(): BatchInProgress {
-    const state = this.#state
-    while (!state.largeEntry && state.applied.index < this.#disk.lastIndex())
-      this.#reportApplied(state.apply(this.#disk.lastIndex(), "skip"))
-    if (state.isFlushing) return this.#planner.flush(null)
-    if (state.largeEntry) return this.#planner.flush(state.largeEntry)
-    return { batch: recoveryBatch(this.self, this.#raft.term, this.#disk, state), isRecovery: true }
-  }
-
   #recovered(): void {
     const settle = this.#onRecovered
     this.#onRecovered = null
@@ -442,15 +433,7 @@ export class RaftDriver {
       appliedIndex: this.applied.index,
       configuration: this.members,
       random: (below) => this.#environment.random(below),
-      snapshot: () => this.#pinSnapshot(),
+      snapshot: () => this.#snapshotPins.snapshotOf(this.#state, this.#tick),
     })
-  }
-
-  /** Pins the present state for a server that lags too far; null if too many states are pinned. */
-  #pinSnapshot(): Snapshot | null {
-    const { applied, members, memtables } = this.#state
-    if (!this.#snapshotPins.pin(applied.index, memtables, this.#tick)) return null
-    const { voters, learners } = members
-    return { ...applied, configuration: { voters, learners }, data: new TextEncoder().encode(membersText(members)) }
   }
 }

@@ -17,6 +17,7 @@ import {
   quorumWouldBeLost,
   transferFailed,
 } from "./member-changes.ts"
+import { isMember, isVoter } from "../../raft/configuration.ts"
 
 /** A leadership transfer fails after this time. */
 const RAFT_TRANSFER_TIMEOUT_TICKS = 60
@@ -52,7 +53,7 @@ export class Membership implements Replication {
       members: ids.map(
         (id): ReplicationMember => ({
           nodeId: name(id),
-          voter: this.#isVoter(id),
+          voter: isVoter(this.#driver.members, id),
           leader: id === lead,
           progress: this.#progress(id, self),
         }),
@@ -73,14 +74,14 @@ export class Membership implements Replication {
     const known = members.nodes.get(id)
     // Raft ids are prefixes of node ids. The join procedure never hands out two node ids with the same prefix.
     if (known !== undefined && known !== nodeId) throw memberRemoved(nodeId)
-    if (!this.#isMember(id)) await this.#change("addLearnerNode", nodeId)
+    if (!isMember(this.#driver.members, id)) await this.#change("addLearnerNode", nodeId)
   }
 
   async promote(nodeId: string): Promise<void> {
     this.#checkIsLeader()
     const id = raftIdOf(nodeId)
-    if (!this.#isMember(id)) throw memberUnknown(nodeId)
-    if (this.#isVoter(id)) return
+    if (!isMember(this.#driver.members, id)) throw memberUnknown(nodeId)
+    if (isVoter(this.#driver.members, id)) return
     const lag = this.#lag(id)
     if (lag > MEMBER_LAG_MAX_ENTRIES) throw memberLagging(nodeId, lag)
     await this.#change("addNode", nodeId)
@@ -90,8 +91,8 @@ export class Membership implements Replication {
     this.#checkIsLeader()
     const id = raftIdOf(nodeId)
     if (this.#driver.members.removed.has(id)) return
-    if (!this.#isMember(id)) throw memberUnknown(nodeId)
-    if (this.#isVoter(id)) this.#checkQuorumWithout(id, nodeId)
+    if (!isMember(this.#driver.members, id)) throw memberUnknown(nodeId)
+    if (isVoter(this.#driver.members, id)) this.#checkQuorumWithout(id, nodeId)
     if (id === this.#driver.self) {
       // The next leader must remove this server: the caller repeats the request there.
       await this.transfer(null)
@@ -105,7 +106,7 @@ export class Membership implements Replication {
     const to = nodeId === null ? this.#mostUpToDateVoter() : raftIdOf(nodeId)
     if (to === this.#driver.self) return
     if (to === null) throw transferFailed("no other voter answers")
-    if (!this.#isVoter(to)) throw transferFailed(`${nodeId} has no vote`)
+    if (!isVoter(this.#driver.members, to)) throw transferFailed(`${nodeId} has no vote`)
     this.#driver.transfer(to)
     this.#consensus.scheduleProcess()
     const taken = await this.#leaderOtherThan(this.#driver.self)
@@ -120,19 +121,11 @@ export class Membership implements Replication {
     })
   }
 
-  #isVoter(id: NodeId): boolean {
-    return this.#driver.members.voters.includes(id)
-  }
-
-  #isMember(id: NodeId): boolean {
-    return this.#isVoter(id) || this.#driver.members.learners.includes(id)
-  }
-
   #role(): ReplicationStatus["role"] {
     const { raft, self, role } = this.#driver
-    if (!this.#isMember(self)) return "outsider"
+    if (!isMember(this.#driver.members, self)) return "outsider"
     if (role.isLeader) return "leader"
-    if (!this.#isVoter(self)) return "learner"
+    if (!isVoter(this.#driver.members, self)) return "learner"
     return raft.role === "candidate" || raft.role === "preCandidate" ? "candidate" : "follower"
   }
 

@@ -1,9 +1,11 @@
 /** Whole states for servers that lag too far: those that this server offers, and the one that it fetches. */
 import { RAFT_SNAPSHOT_IDLE_TICKS, RAFT_SNAPSHOTS_MAX } from "../limits.ts"
-import type { NodeId } from "../../raft/types.ts"
+import type { NodeId, Snapshot } from "../../raft/types.ts"
 import type { PinnableTables, PinnedTables, Stage } from "../tables/backend.ts"
 import type { ReadTables } from "../tables/tables.ts"
 import type { MessageOf } from "../../raft/messages.ts"
+import type { AppliedState } from "./applied-state.ts"
+import { membersText } from "./raft-rows.ts"
 import type { SnapshotOffer } from "./driver-environment.ts"
 
 // States that are pinned while other servers fetch them. A pinned state keeps disk space from being reused, so few are
@@ -34,6 +36,13 @@ export class SnapshotPins {
     if (this.#states.size >= RAFT_SNAPSHOTS_MAX) return false
     this.#states.set(index, { ...tables.pin(), usedAt: tick, isFetched: false })
     return true
+  }
+
+  /** Pins the present state for a server that lags too far; null if too many states are pinned. */
+  snapshotOf({ applied, members, memtables }: AppliedState, tick: number): Snapshot | null {
+    if (!this.pin(applied.index, memtables, tick)) return null
+    const { voters, learners } = members
+    return { ...applied, configuration: { voters, learners }, data: new TextEncoder().encode(membersText(members)) }
   }
 
   offered(to: NodeId, index: number): void {

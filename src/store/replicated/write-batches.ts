@@ -4,7 +4,7 @@ import type { Raft } from "../../raft/raft.ts"
 import { type Entry, type NodeId, NONE } from "../../raft/types.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { Stage } from "../tables/backend.ts"
-import type { AppliedState } from "./applied-state.ts"
+import type { AppliedEntry, AppliedState } from "./applied-state.ts"
 import type { Members, RaftDisk, WriteBatch } from "./raft-disk.ts"
 import { membersOfText } from "./raft-rows.ts"
 import {
@@ -50,7 +50,7 @@ export function bootstrapBatch(self: NodeId, nodeId: string): WriteBatch {
 }
 
 /** Makes this server the only member, in a term above all that it knows, and commits every entry of its log. */
-export function recoveryBatch(self: NodeId, term: number, disk: RaftDisk, state: AppliedState): WriteBatch {
+function recoveryBatch(self: NodeId, term: number, disk: RaftDisk, state: AppliedState): WriteBatch {
   const { nodes, removed } = state.members
   const others = [...nodes.keys()].filter((id) => id !== self)
   const members = onlyMember(self, nodes.get(self)!, [...removed, ...others])
@@ -106,6 +106,16 @@ export class BatchPlanner {
     const isRepeated = this.#state.isFlushing
     if (!isRepeated) this.flushPolicy.started()
     return { ...this.flush(isRepeated ? null : largeEntry, batch), hasCoreWrite: true }
+  }
+
+  /** Applies the rest of the log, except its changes of the members, then writes the new configuration. */
+  nextForRecovery(self: NodeId, term: number, onApplied: (entries: AppliedEntry[]) => void): BatchInProgress {
+    const state = this.#state
+    while (!state.largeEntry && state.applied.index < this.#disk.lastIndex())
+      onApplied(state.apply(this.#disk.lastIndex(), "skip"))
+    if (state.isFlushing) return this.flush(null)
+    if (state.largeEntry) return this.flush(state.largeEntry)
+    return { batch: recoveryBatch(self, term, this.#disk, state), isRecovery: true }
   }
 
   /** Writes what is applied only in memory, then applies `largeEntry` on disk. */
