@@ -1,5 +1,6 @@
 /** A running shell on a test machine, so that only the script is measured and not the start of a process there. */
 import type { TestHost } from "../test/support/host.ts"
+import { linesOf } from "../test/support/lines.ts"
 
 const DONE = "--done--"
 
@@ -8,9 +9,9 @@ export class Shell {
   readonly #answers: AsyncIterator<string>
 
   constructor(machine: TestHost) {
-    const enter = ["nsenter", "-t", String(machine.pid), "-m", "-n", "-u", "-p", "--", "sh"]
+    const enter = machine.commandLine("sh")
     this.#child = Bun.spawn(enter, { env: machine.env, stdin: "pipe", stdout: "pipe", stderr: "inherit" })
-    this.#answers = lines(this.#child.stdout)
+    this.#answers = linesOf(this.#child.stdout)
   }
 
   /** Runs a command line to its end. Throws where its exit status is not 0. */
@@ -29,15 +30,5 @@ export class Shell {
   async close(): Promise<void> {
     this.#child.stdin.end()
     await this.#child.exited
-  }
-}
-
-async function* lines(stream: ReadableStream<Uint8Array>): AsyncGenerator<string> {
-  const decoder = new TextDecoder()
-  let rest = ""
-  for await (const chunk of stream) {
-    const parts = (rest + decoder.decode(chunk, { stream: true })).split("\n")
-    rest = parts.pop() ?? ""
-    yield* parts
   }
 }

@@ -20,7 +20,6 @@ import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { ROOT } from "./compile.ts"
 import { inParallel } from "../test/support/in-parallel.ts"
 import { addTally, emptyTally, runTestProcess, type Tally, totalsLine } from "./test-process.ts"
-import { guestKernel } from "../test/vm/kernel.ts"
 
 /** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
 const TEST_TIMEOUT_MS = 120_000
@@ -92,9 +91,9 @@ async function main(): Promise<Tally> {
   const spanning = testFiles("test", wanted).sort((a, b) => rank(a) - rank(b))
   const runsAlone = (file: string) => RUNS_ALONE.test(sourceOf(file))
   // Prepared here: they may need a package registry, which cannot be reached from the sandbox.
-  if (isRoot && spanning.some((file) => sourceOf(file).includes("releasedProgram")))
+  if (isRoot && spanning.some((file) => /releasedProgram|requireRelease/.test(sourceOf(file))))
     for (const release of RELEASES) releasedProgram(release)
-  if (isRoot && spanning.includes("test/e2e/everything.test.ts")) guestKernel()
+  if (isRoot && spanning.includes("test/e2e/everything.test.ts")) (await import("../test/vm/kernel.ts")).guestKernel()
   const task = (title: string, files: string[]) => async () =>
     addTally(total, await run(title, files, !isWhole, values.pattern))
 

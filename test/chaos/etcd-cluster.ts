@@ -49,7 +49,7 @@ export class EtcdCluster implements ClusterUnderTest {
     const initial = machines.nodes.map(({ name, address }) => `${name}=http://${address}:${PEER_PORT}`).join(",")
     this.members = machines.nodes.map(({ machine, name, address }) => {
       const data = join(machines.scratch, name, "etcd")
-      const httpAddress = { namespace: `/proc/${machine.pid}/ns/net`, port: CLIENT_PORT }
+      const httpAddress = { namespace: machine.netns, port: CLIENT_PORT }
       return new EtcdMember({
         machine,
         address,

@@ -40,7 +40,7 @@ export class OvlMember extends MachineMember {
   readonly isReleased: boolean
 
   constructor(node: TestNode, released?: string) {
-    const httpAddress = { namespace: `/proc/${node.machine.pid}/ns/net`, port: HTTP_PORT }
+    const httpAddress = { namespace: node.machine.netns, port: HTTP_PORT }
     super({ machine: node.machine, address: node.address, place: httpAddress, command: [] })
     this.node = node
     this.isReleased = released !== undefined

@@ -273,7 +273,7 @@ describeAsRoot("a host with a default route from router advertisements", () => {
     outside.sh(`ip -6 addr add ${OUTSIDE}/64 dev eth0 nodad; ip -6 addr add ${FAR}/128 dev lo nodad`)
     outside.run("ip -6 addr add fe80::aa/64 dev eth0 nodad")
     const advertise = (from: string) => {
-      using socket = PacketSocket.open({ namespace: `/proc/${outside.pid}/ns/net`, device: "eth0" })
+      using socket = PacketSocket.open({ namespace: outside.netns, device: "eth0" })
       const mac = outside.run("cat /sys/class/net/eth0/address").trim()
       const ends = { from: mac, to: "33:33:00:00:00:01" }
       socket.send(ethernet(ends, 0x86dd, routerAdvertisement(from, "ff02::1", 1800)))

@@ -6,12 +6,13 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import { version } from "../../package.json"
 import { ROOT } from "../support/environment.ts"
-import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
+import { LAST_RELEASE } from "../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { OWN_SYSTEM } from "../support/own-system.ts"
 import { replaceSystemctl } from "../support/systemctl.ts"
+import { requireRelease } from "../support/harness.ts"
 
 const PACK_TIMEOUT_MS = 300_000
 const OVERLAYS = `${OWN_SYSTEM}
@@ -37,12 +38,11 @@ describeAsRoot("the Debian package", () => {
   }
 
   beforeAll(async () => {
-    const released = releasedProgram(LAST_RELEASE)
-    if ("missing" in released) throw new Error(released.missing)
+    const released = requireRelease(LAST_RELEASE)
     cluster = await TestCluster.start({ nodes: ["n1", "n2"], start: false })
     server = cluster.node("n1")
     node = cluster.node("n2")
-    before = pack(released.path, LAST_RELEASE)
+    before = pack(released, LAST_RELEASE)
     now = pack(ovlCommand()[0]!, version)
     await server.serve()
     node.machine.sh(OVERLAYS)

@@ -65,7 +65,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
       mac: eth0(two),
       ip: two.address,
       asked: eth0(one),
-      open: () => PacketSocket.open({ namespace: `/proc/${two.machine.pid}/ns/net`, device: "eth0" }),
+      open: () => PacketSocket.open({ namespace: two.machine.netns, device: "eth0" }),
       // The nodes speak with each other all the time.
       answers: 127,
     }

@@ -197,7 +197,7 @@ describeAsRoot("a workload that means no good", () => {
     // To the outside with a spoofed source; whatever leaves the node is captured there.
     const leaves = async (from: string) => {
       using sender = at(one, "red-a", "eth1")
-      using wire = PacketSocket.open({ namespace: `/proc/${one.machine.pid}/ns/net`, device: "eth0" })
+      using wire = PacketSocket.open({ namespace: one.machine.netns, device: "eth0" })
       const text = `from ${from}`
       sender.send(ethernet({ from: ends.from, to: "02:42:ac:12:00:01" }, 0x0800, ipv4(from, OUTSIDE, 17, udp(9, text))))
       await Bun.sleep(WAIT_MS)
@@ -236,7 +236,7 @@ describeAsRoot("a workload that means no good", () => {
     expect(await arriving(at(one, "red-a", "eth1"), at(one, "red-b", "eth1"), rows())).toEqual([])
     const leaves = async (from: string) => {
       using sender = at(one, "red-a", "eth1")
-      using wire = PacketSocket.open({ namespace: `/proc/${one.machine.pid}/ns/net`, device: "eth0" })
+      using wire = PacketSocket.open({ namespace: one.machine.netns, device: "eth0" })
       const text = `from ${from}`
       sender.send(ethernet(host, 0x86dd, ipv6(from, "2001:db8:2::1", 17, udp(9, text))))
       await Bun.sleep(WAIT_MS)
@@ -270,7 +270,7 @@ describeAsRoot("a workload that means no good", () => {
     one.machine.run("ip6tables -F OVL-USER")
     // Without the guard of the ports a neighbour's name is taken: so the test would see.
     await one.stop()
-    expect(removeAntiSpoofTable(`/proc/${one.machine.pid}/ns/net`)).toBe(true)
+    expect(removeAntiSpoofTable(one.machine.netns)).toBe(true)
     expect(await leaves(b)).toBe(true)
     await one.resume()
     await until(() => one.status().kernel.inSync, "the node is in sync")

@@ -204,7 +204,7 @@ describeAsRoot("changes by others in the kernel", () => {
         { device: "veth2", mac, addresses: ["10.65.10.2"] },
         `/run/netns/${hidden}`,
       ],
-      [`/proc/${one.machine.pid}/ns/net`, { device: "foreign0", mac, addresses: ["10.9.9.9"] }, "the host"],
+      [one.machine.netns, { device: "foreign0", mac, addresses: ["10.9.9.9"] }, "the host"],
     ] as const
     for (const [path, own, where] of places) {
       const eventCount = events().length

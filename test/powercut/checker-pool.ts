@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { writeDataDirectory } from "./data-directory.ts"
 import type { CheckerAnswer, CheckerQuestion } from "./checker.ts"
+import { linesOf } from "../support/lines.ts"
 
 const CHECKERS = 2
 /** An image that takes longer hangs the store. */
@@ -85,14 +86,4 @@ async function ask({ process, lines }: Checker, question: CheckerQuestion): Prom
   await process.exited
   const stderr = (await new Response(process.stderr).text()).trim().split("\n")[0] ?? ""
   return { died: `${process.signalCode ?? `exit status ${process.exitCode}`} ${stderr}`.trim() }
-}
-
-async function* linesOf(stream: ReadableStream<Uint8Array>): AsyncGenerator<string, void, void> {
-  const decoder = new TextDecoder()
-  let rest = ""
-  for await (const chunk of stream) {
-    const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n")
-    rest = lines.pop()!
-    yield* lines
-  }
 }

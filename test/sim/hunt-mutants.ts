@@ -5,7 +5,7 @@
  * Exit status 1 unless each of them was caught.
  */
 import { inParallel } from "../support/in-parallel.ts"
-import { runWorker } from "./worker-process.ts"
+import { PLAIN, runWorker } from "./worker-process.ts"
 import { MUTANTS } from "./mutants.ts"
 import { count, runHarness, UsageError, type Values } from "../support/harness.ts"
 
@@ -20,7 +20,7 @@ async function hunt(name: string, count: number): Promise<boolean> {
   let steps = 0
   let verdict = `NOT CAUGHT in ${count} simulations`
   let isCaught = false
-  await runWorker({ first: 1, step: 1, count, untilFailure: true, events: null, off: [], mutant: name }, (line) => {
+  await runWorker({ ...PLAIN, count, untilFailure: true, mutant: name }, (line) => {
     if ("stale" in line) {
       verdict = `OUTDATED: ${line.stale}`
       return true

@@ -5,7 +5,7 @@
  */
 import { SituationCounts } from "./coverage.ts"
 import { inParallel } from "../support/in-parallel.ts"
-import { runWorker } from "./worker-process.ts"
+import { PLAIN, runWorker } from "./worker-process.ts"
 import type { Failure, SimulationResult } from "./simulation.ts"
 import { FAULTS } from "./plan.ts"
 import type { WorkerTask } from "./worker.ts"
@@ -27,8 +27,6 @@ const OPTIONS = {
 }
 
 type Settings = Values<typeof OPTIONS>
-
-const PLAIN: WorkerTask = { first: 1, step: 1, count: 1, untilFailure: false, events: null, off: [], mutant: null }
 
 /** The command that repeats a simulation. */
 function command({ seed, failure }: SimulationResult, off: readonly string[]): string {

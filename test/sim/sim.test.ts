@@ -7,7 +7,7 @@ import { EventQueue } from "./event-queue.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
 import { SituationCounts } from "./coverage.ts"
 import { inParallel } from "../support/in-parallel.ts"
-import { runWorker } from "./worker-process.ts"
+import { PLAIN, runWorker } from "./worker-process.ts"
 import type { SimulationResult } from "./simulation.ts"
 import { MUTANTS } from "./mutants.ts"
 import { patchedTexts, StalePatch } from "./patches.ts"
@@ -17,8 +17,6 @@ import type { WorkerOutput, WorkerTask } from "./worker.ts"
 /** So many meet every situation. */
 const SIMULATIONS = 300
 const JOBS = 2
-
-const PLAIN: WorkerTask = { first: 1, step: 1, count: 1, untilFailure: false, events: null, off: [], mutant: null }
 
 function endOf(line: WorkerOutput): SimulationResult {
   if ("stale" in line) throw new Error(line.stale)

@@ -254,7 +254,7 @@ export class TestHost {
     // The timeout runs on the host itself: killing `nsenter` would leave the program running.
     const watchdog = `timeout --foreground -s KILL ${(options.timeoutMs ?? COMMAND_TIMEOUT_MS) / 1000}`
     const started = performance.now()
-    const child = Bun.spawnSync(this.#nsenter([...words(watchdog), ...words(command)]), {
+    const child = Bun.spawnSync(this.commandLine([...words(watchdog), ...words(command)]), {
       env: { ...this.env, ...options.env },
       stdin: options.input === undefined ? "ignore" : Buffer.from(options.input),
     })
@@ -288,10 +288,11 @@ export class TestHost {
   }
 
   start(command: Words, options: Pick<CommandOptions, "env"> = {}): Background {
-    return new Background(this.#nsenter(command), { ...this.env, ...options.env })
+    return new Background(this.commandLine(command), { ...this.env, ...options.env })
   }
 
-  #nsenter(command: Words): string[] {
+  /** The arguments that run a program on the host, for a caller that needs the pipes itself. */
+  commandLine(command: Words): string[] {
     return ["nsenter", "-t", String(this.pid), "-m", "-n", "-i", "-u", "-p", "--", ...words(command)]
   }
 }

@@ -100,10 +100,10 @@ export const HOME_ADDRESS = "10.0.0.2"
 export async function putBehindNat(cluster: TestCluster, { name, machine }: TestNode): Promise<TestHost> {
   const { machine: router } = await cluster.addNode(`${name}-router`)
   machine.run("ip link del eth0")
-  await Bun.$`nsenter -t ${router.pid} -n ip link add lan type veth peer name eth0 netns ${machine.pid}`
-  router.sh(`set -e; ip addr add 10.0.0.1/24 dev lan; ip link set lan up; sysctl -qw net.ipv4.ip_forward=1
+  router.connect("lan", machine, "eth0")
+  router.sh(`set -e; ip addr add 10.0.0.1/24 dev lan; sysctl -qw net.ipv4.ip_forward=1
     iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE; iptables -A INPUT -i eth0 -j DROP`)
-  machine.sh(`set -e; ip addr add ${HOME_ADDRESS}/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.1`)
+  machine.sh(`set -e; ip addr add ${HOME_ADDRESS}/24 dev eth0; ip route add default via 10.0.0.1`)
   return router
 }
 

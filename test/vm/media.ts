@@ -1,10 +1,11 @@
 /** The disk with what a user would download: package and executable of this build, and of the last release. */
 import { copyFileSync, mkdirSync, readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
+import { LAST_RELEASE } from "../compat/released.ts"
 import { debianPackage } from "../../scripts/packaging/debian-package.ts"
 import { run } from "../support/host.ts"
 import { cachedDirectory, dropOutdated } from "./cache.ts"
+import { requireRelease } from "../support/harness.ts"
 
 /** Constant, because a saved machine does not notice another size. */
 const DISK_SIZE = "1G"
@@ -14,11 +15,10 @@ export function packageMedia(program: string): { id: string; disk: string } {
   const id = Bun.hash(readFileSync(program)).toString(16)
   dropOutdated("media", id)
   const directory = cachedDirectory(`media-${id}`, (into) => {
-    const released = releasedProgram(LAST_RELEASE)
-    if ("missing" in released) throw new Error(released.missing)
+    const released = requireRelease(LAST_RELEASE)
     const files = join(into, "files")
     addRelease(program, files)
-    addRelease(released.path, join(files, "released"))
+    addRelease(released, join(files, "released"))
     run(["mkfs.ext4", "-q", "-O", "^has_journal", "-d", files, join(into, "disk.raw"), DISK_SIZE])
     rmSync(files, { recursive: true })
   })

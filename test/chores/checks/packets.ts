@@ -1,7 +1,6 @@
 /** Real packets: between workloads, to 127.0.0.1, to the outside and to published ports. No secret is on the underlay. */
 import type { WorkloadView } from "../../../src/model/workload.ts"
 import { OUTSIDE } from "../../support/cluster.ts"
-import type { TestHost } from "../../support/host.ts"
 import { SECRET } from "../../support/tunnel.ts"
 import { hasEgress, hostOf, isCurrentOn, isRunning, liveWorkloads, type Model, named, type Workload } from "../model.ts"
 import { type Outcome, type Probe, PUBLIC, sendProbes, Tap } from "../probes.ts"
@@ -87,11 +86,10 @@ export const packets: Check = async (site, model) => {
     ...live.flatMap((from) => [...overlay(model, from), ...loopback(from), ...egress(model, from)]),
     ...publishedPorts(site, model),
   ]
-  const namespace = ({ pid }: TestHost) => `/proc/${pid}/ns/net`
   const places = new Map(live.map((each) => [each.name, namespaceOf(site, each)]))
-  places.set(OUTSIDE_PLACE, namespace(site.cluster.outside))
+  places.set(OUTSIDE_PLACE, site.cluster.outside.netns)
 
-  using tap = new Tap(namespace(site.cluster.underlay))
+  using tap = new Tap(site.cluster.underlay.netns)
   const probes = expectations.map((each) => ({ ...each, isAwaited: typeof each.receiver === "string" }))
   const outcomes = await sendProbes(places, probes)
   const problems = expectations.flatMap((each, at) => judge(each, outcomes[at]!))
