@@ -46,6 +46,12 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
   { matches: /^cac$/, only: ["cli/"], reason: "the command line parser stays in the command line" },
 ]
 
+/** What `agent` must not import: it reaches the kernel through `Kernel`, so that it also runs on the fake. */
+const BEHIND_KERNEL: { from: RegExp; target: RegExp }[] = [
+  { from: /^agent\//, target: /^(netlink\/|kernel\/(?!kernel\.ts$))/ },
+  { from: /^agent\/(dataplane|guests|trace|tunnel)\//, target: /^linux\/(?!(errno|process)\.ts$)/ },
+]
+
 /** Files outside `src` that are compiled in as text, and the folder that may import each. */
 const TEXTS: { target: string; folder: string }[] = [{ target: "../labs/red-green.yaml", folder: "lab" }]
 
@@ -123,6 +129,8 @@ function whyNotFile(file: string, specifier: string, isTest: boolean): string | 
   if (isTest && TEST_SUPPORT.includes(target)) return null
   if (target.startsWith("..")) return `imports ${specifier}: outside src`
   if (file === "main.ts") return null
+  if (!isTest && BEHIND_KERNEL.some((rule) => rule.from.test(file) && rule.target.test(target)))
+    return `imports ${target}: agent reaches the kernel only through kernel/kernel.ts`
   const from = folderOf(file)
   const to = folderOf(target)
   if (from === "") return `only main.ts may be directly in src: move ${file} into a folder`

@@ -40,6 +40,18 @@ describe("layers", () => {
     ])
   })
 
+  test("agent reaches the kernel only through its interface", () => {
+    const importing = (file: string, target: string) => verdict(`agent/${file}`, `import "../../${target}"`)
+    for (const target of ["netlink/index.ts", "kernel/tunnel/wireguard.ts", "kernel/linux-kernel.ts", "linux/libc.ts"])
+      expect(importing("tunnel/a.ts", target)).toEqual([
+        `src/agent/tunnel/a.ts:1: imports ${target}: agent reaches the kernel only through kernel/kernel.ts`,
+      ])
+    expect(importing("workload/a.ts", "netlink/index.ts")).toHaveLength(1)
+    expect(importing("workload/a.ts", "linux/libc.ts")).toEqual([])
+    expect(importing("tunnel/a.ts", "kernel/kernel.ts")).toEqual([])
+    expect(importing("tunnel/a.test.ts", "kernel/fake/fake-kernel.ts")).toEqual([])
+  })
+
   test("every form of import is recognised", () => {
     const forms = [
       `import "../agent/b.ts"`,

@@ -42,7 +42,6 @@ import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
-import { containSubnets } from "../kernel/tunnel/containment.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
@@ -183,7 +182,6 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
     ...common,
     ...callbacks,
     repairsOff: repairsAreOff(),
-    containSubnets: listenForNames ? containSubnets : undefined,
     onRepair: (repair) => emitRepairEvents(repair, events),
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })
@@ -222,7 +220,6 @@ function createEndpointParts(common: Common, { cache, withdrawals }: CatalogPart
     endpoints,
     restoredEndpoints,
     searchDomains,
-    containSubnets: listenForNames ? containSubnets : undefined,
     synced: common.replica.synced,
     saveCatalog: async () => cache?.flush(),
   })

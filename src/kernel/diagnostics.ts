@@ -1,22 +1,55 @@
-/** What a trace reads from this machine's kernel besides ovl's own objects. */
-import type { NamespacePath } from "../model/dataplane.ts"
+/** The `Diagnostics` of this machine. */
+import { existsSync, readFileSync } from "node:fs"
+import { LinuxError } from "../linux/errno.ts"
+import { listeningProcesses, readListeningSockets } from "../linux/listening-sockets.ts"
+import { withNamespace } from "../linux/namespaces.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
+import { link, NetlinkSocket, neigh, route } from "../netlink/index.ts"
 import { NftTrace } from "../netlink/nft-trace.ts"
 import { payload } from "./firewall/matches.ts"
 import { creationOf } from "./firewall/nft-table.ts"
 import { rule, TRACE } from "./firewall/rule.ts"
+import type { Diagnostics } from "./kernel.ts"
 
+const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
 /** Before defragmentation and the table `raw`. */
 const TRACE_PRIORITY = -500
 
-/** Bytes that a packet has at an offset from its transport header. */
-export interface TransportMark {
-  offset: number
-  value: Uint8Array
+export const linuxDiagnostics: Diagnostics = {
+  route(ns, to, from) {
+    using socket = open(ns)
+    const found = route.get(socket, to, from)
+    const device = found && link.get(socket, found.index)
+    return device && { device: device.name, via: found.via, source: found.source, mtu: found.mtu ?? device.mtu }
+  },
+
+  neighbourMacs(ns, ip) {
+    using socket = open(ns)
+    return neigh.list(socket).flatMap((row) => (row.ip === ip && row.mac !== null ? [row.mac] : []))
+  },
+
+  listeningPorts: (ns) => (ns === HOST_NAMESPACE ? readListeningSockets() : withNamespace(ns, readListeningSockets)),
+
+  listeningProcesses,
+
+  trackedConnections() {
+    const read = (name: string) => Number(readFileSync(`${CONNTRACK}_${name}`, "latin1"))
+    return existsSync(`${CONNTRACK}_max`) ? { count: read("count"), max: read("max") } : null
+  },
+
+  traceRules(ns, name, marks) {
+    const rules = marks.map(({ offset, value }) => rule([payload("transport", offset, value)], TRACE, "ovl trace"))
+    const hooks = ["prerouting", "output"] as const
+    const chains = hooks.map((hook) => ({ name: hook, hook, priority: TRACE_PRIORITY, rules }))
+    try {
+      return new NftTrace(ns, creationOf({ family: "inet", name, chains }, true))
+    } catch (error) {
+      if (error instanceof LinuxError) return null
+      throw error
+    }
+  },
 }
 
-export function traceRules(ns: NamespacePath, name: string, marks: readonly TransportMark[]): NftTrace {
-  const rules = marks.map(({ offset, value }) => rule([payload("transport", offset, value)], TRACE, "ovl trace"))
-  const hooks = ["prerouting", "output"] as const
-  const chains = hooks.map((hook) => ({ name: hook, hook, priority: TRACE_PRIORITY, rules }))
-  return new NftTrace(ns, creationOf({ family: "inet", name, chains }, true))
+function open(namespace: NamespacePath): NetlinkSocket {
+  return NetlinkSocket.open(namespace === HOST_NAMESPACE ? {} : { namespace })
 }

@@ -1,10 +1,14 @@
 /**
  * The node agent's interface to the host's kernel. `LinuxKernel` implements it over netlink, `FakeKernel` in memory;
- * `test/contract/kernel.ts` runs over both. All calls are synchronous: rtnetlink does its work inside send(2), so
- * nothing else in this process runs in between.
+ * `test/contract/kernel.ts` runs over both. Calls are synchronous unless they return a promise: rtnetlink does its
+ * work inside send(2), so nothing else in this process runs in between.
  */
+import type { UdpCaptureOptions } from "../linux/ip-sockets.ts"
+import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
+import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { NamespacePath } from "../model/dataplane.ts"
 import type { FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
+import type { GuestState } from "../model/guest.ts"
 import type {
   HostFacts,
   Ipv6Facts,
@@ -12,10 +16,14 @@ import type {
   ObservedInterface,
   ObservedNetwork,
   ObservedPort,
+  ObservedRoute,
   ObservedWorkload,
   PathMtu,
 } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
+import type { WireguardImplementation } from "../model/tunnel/schemas.ts"
+import type { DeviceChange, LinkSettings, ObservedDevice } from "../model/tunnel/wireguard.ts"
+import type { NftTrace } from "../netlink/nft-trace.ts"
 
 /** A network's hidden namespace that carries ovl's mark. */
 export interface HiddenNamespace {
@@ -72,7 +80,116 @@ export interface KernelWatch {
   close(): void
 }
 
+export interface WireguardDevice {
+  readonly name: string
+  readonly index: number
+  readonly implementation: WireguardImplementation
+  read(): Promise<ObservedDevice>
+  configure(change: DeviceChange): Promise<void>
+  /** Returns the names of the changed addresses and routes, or only the link's if that was down or had another MTU. */
+  ensureSettings(wanted: LinkSettings): string[]
+}
+
+/** WireGuard devices, and their containment: what keeps packets for the tunnel off every other interface. */
+export interface TunnelDriver {
+  /** What a new device would use; null if this host has no WireGuard. */
+  implementation(): WireguardImplementation | null
+  /** Call before `ensureDevice`. Returns the names of the objects that were missing or wrong. Errors: tunnel_failed. */
+  contain(): string[]
+  /** Keeps packets for these subnets off a workload's default route. Idempotent; ignores a namespace that is gone. */
+  containSubnets(ns: NamespacePath, subnets: readonly string[]): void
+  /** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */
+  ensureDevice(name: string): Promise<WireguardDevice>
+  /** Deletes ovl's device with its addresses and routes; false if it did not exist. */
+  removeDevice(name: string): boolean
+  /** Removes the devices and then their containment. Returns a line for each object. */
+  remove(): string[]
+}
+
+/** Tap devices, and everything between them and the endpoints' interfaces in their relays. */
+export interface GuestDriver {
+  /** Errors: tap_taken (conflict). */
+  requireFreeTap(tap: string): void
+  /**
+   * Creates or repairs a guest; the endpoint's interfaces must exist. Returns the names of the objects that it wrote.
+   * Errors: tap_taken, tap_failed, and those of the kernel.
+   */
+  ensure(state: GuestState): string[]
+  /** Removes the links and relays of the tap devices for which `isMeant` is true. Returns a line for each object. */
+  remove(isMeant: (tap: string) => boolean): string[]
+}
+
+/** Bytes that a packet has at an offset from its transport header. */
+export interface TransportMark {
+  offset: number
+  value: Uint8Array
+}
+
+export type RuleTrace = Pick<NftTrace, "read" | "close">
+export type RuleVerdict = ReturnType<RuleTrace["read"]>[number]
+
+/** What a trace reads besides ovl's own objects. */
+export interface Diagnostics {
+  /** As `ip route get`; null if there is no route. */
+  route(ns: NamespacePath, to: string, from: string | null): ObservedRoute | null
+  /** The MACs that the namespace's neighbour rows have for an address. */
+  neighbourMacs(ns: NamespacePath, ip: string): string[]
+  listeningPorts(ns: NamespacePath): ListeningPort[]
+  /** In the host's namespace, on any address; one for each socket. */
+  listeningProcesses(protocol: "tcp" | "udp", port: number): ListeningProcess[]
+  /** The use of the host's table of tracked connections; null if it has none. */
+  trackedConnections(): { count: number; max: number } | null
+  /** Follows packets with one of the marks through the rules, by a table `name`. Null where the kernel cannot. */
+  traceRules(ns: NamespacePath, name: string, marks: readonly TransportMark[]): RuleTrace | null
+}
+
+export interface OpenSocket {
+  close(): void
+}
+
+export type FrameCapture = Pick<PacketSocket, "drain" | "interfaceName" | "close">
+export type CapturedFrame = ReceivedFrame
+
+export interface FrameListenerOptions {
+  ns: NamespacePath
+  device: string
+  filter: Uint8Array
+  bufferBytes: number
+  /** The bytes are valid during the call only. */
+  onFrame: (frame: Uint8Array) => void
+  /** The socket receives nothing more, such as after its interface went down. */
+  onFailed: () => void
+}
+
+export interface FrameListener extends OpenSocket {
+  send(frame: Uint8Array): void
+  setFilter(filter: Uint8Array): void
+}
+
+/**
+ * Filters are classic BPF programs. A packet that the kernel refuses to send counts as lost, and none is fragmented.
+ * UDP uses the host's namespace. Opening a socket throws the kernel's error.
+ */
+export interface PacketSockets {
+  /** Keeps the frames of all devices until they are drained. Null if the namespace does not exist. */
+  captureFrames(ns: NamespacePath, filter: Uint8Array): FrameCapture | null
+  listenFrames(options: FrameListenerOptions): FrameListener
+  bindUdp(address: string, port: number, onPacket: (payload: Uint8Array, from: string) => void): Promise<OpenSocket>
+  /** Receives copies of packets to a port, whichever socket owns it. */
+  captureUdp(options: UdpCaptureOptions): OpenSocket
+  /** From a port of the kernel's choice. */
+  sendUdp(from: string, to: string, port: number, payload: Uint8Array): void
+  /** From a port that another socket owns. IPv4 only. */
+  sendUdpFromPort(sourcePort: number, to: string, port: number, payload: Uint8Array, ttl?: number): void
+  /** Sends packets that begin with the header of this IP protocol, up to the first that is refused. */
+  sendIp(ns: NamespacePath, to: string, protocol: number, packets: readonly Uint8Array[]): void
+}
+
 export interface Kernel {
+  readonly tunnel: TunnelDriver
+  readonly guests: GuestDriver
+  readonly diagnostics: Diagnostics
+  readonly sockets: PacketSockets
   /** A network's hidden namespace with its links and rows; null if it does not exist. */
   observeNetwork(netns: NamespacePath, scope?: BridgeScope): ObservedNetwork | null
   /** The egress bridge and its ports; null if it does not exist. */

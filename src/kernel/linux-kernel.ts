@@ -12,6 +12,8 @@ import type {
   ObservedWorkload,
   PathMtu,
 } from "../model/observed.ts"
+import { linuxDiagnostics } from "./diagnostics.ts"
+import { ensureGuest, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
 import { IDENTIFIED_NAMESPACES_MAX, readInterface, readWorkload } from "./observe/workload-interfaces.ts"
 import { isErrno } from "../linux/errno.ts"
@@ -44,8 +46,20 @@ import {
 import { usesOnlyNfTables } from "./firewall/iptables.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
-import type { ApplyMode, BridgeScope, HiddenNamespace, Inventory, Kernel, KernelWatch } from "./kernel.ts"
+import type {
+  ApplyMode,
+  BridgeScope,
+  GuestDriver,
+  HiddenNamespace,
+  Inventory,
+  Kernel,
+  KernelWatch,
+  TunnelDriver,
+} from "./kernel.ts"
+import { linuxSockets } from "./packet-sockets.ts"
 import { SavedHostState } from "./saved-host-state.ts"
+import { containSubnets, ensureContainment, removeTunnel } from "./tunnel/containment.ts"
+import { availableImplementation, ensureDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
 import { WorkloadInterfaces } from "./observe/workload-interfaces.ts"
 
@@ -55,7 +69,18 @@ export interface LinuxKernelOptions {
 }
 
 export class LinuxKernel implements Kernel {
-  private readonly sockets: NamespaceSockets
+  readonly tunnel: TunnelDriver = {
+    implementation: availableImplementation,
+    contain: ensureContainment,
+    containSubnets,
+    ensureDevice,
+    removeDevice,
+    remove: removeTunnel,
+  }
+  readonly guests: GuestDriver = { requireFreeTap, ensure: ensureGuest, remove: removeGuests }
+  readonly diagnostics = linuxDiagnostics
+  readonly sockets = linuxSockets
+  private readonly namespaces: NamespaceSockets
   private readonly workloads: WorkloadInterfaces
   /** Cached during `withCachedFacts`. */
   private facts: HostFacts | null = null
@@ -71,20 +96,20 @@ export class LinuxKernel implements Kernel {
 
   /** Uses the network namespace of this thread. Errors: `not_permitted` on the first change without root. */
   constructor(options: LinuxKernelOptions) {
-    this.sockets = new NamespaceSockets()
-    this.workloads = new WorkloadInterfaces(this.sockets)
+    this.namespaces = new NamespaceSockets()
+    this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
     this.hostRules = new HostRules(this.saved)
-    this.owned = new OwnedObjects(this.sockets, this.saved, this.hostRules)
+    this.owned = new OwnedObjects(this.namespaces, this.saved, this.hostRules)
   }
 
   observeNetwork(netns: NamespacePath, scope: BridgeScope = "whole"): ObservedNetwork | null {
-    return this.sockets.with(netns, ({ socket }) => readNetwork(socket, netns, scope))
+    return this.namespaces.with(netns, ({ socket }) => readNetwork(socket, netns, scope))
   }
 
   /** Errors: `egress_bridge_taken` if another program's bridge has the name. */
   observeEgress(scope: BridgeScope = "whole"): ObservedEgress | null {
-    const observed = readEgress(this.sockets.host, scope)
+    const observed = readEgress(this.namespaces.host, scope)
     if (observed === null || observed.bridge.alias === EGRESS_MARK) return observed
     throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: another program's bridge has this name`, {
       kind: "conflict",
@@ -93,7 +118,7 @@ export class LinuxKernel implements Kernel {
   }
 
   observePort(ns: NamespacePath, bridge: string, name: string, mac: string): ObservedPort | null {
-    return this.sockets.with(ns, ({ socket }) => readPort(socket, bridge, name, mac))
+    return this.namespaces.with(ns, ({ socket }) => readPort(socket, bridge, name, mac))
   }
 
   withCachedFacts<T>(run: () => T): T {
@@ -111,14 +136,14 @@ export class LinuxKernel implements Kernel {
   }
 
   observeMarked(netns: NamespacePath, alias: string, mac: string): ObservedInterface | null {
-    return this.sockets.with(netns, ({ socket }) => {
+    return this.namespaces.with(netns, ({ socket }) => {
       const found = link.list(socket).find((one) => one.alias === alias && one.mac === mac)
       return found ? readInterface(socket, found.name) : null
     })
   }
 
   observeWorkload(netns: NamespacePath): ObservedWorkload | null {
-    return this.sockets.with(netns, ({ socket }) => readWorkload(socket))
+    return this.namespaces.with(netns, ({ socket }) => readWorkload(socket))
   }
 
   identify(netns: NamespacePath): string | null {
@@ -139,17 +164,17 @@ export class LinuxKernel implements Kernel {
   }
 
   hostFacts(): HostFacts {
-    const facts = this.facts ?? readHostFacts(this.sockets.host, Object.keys(this.saved.read().sysctls))
+    const facts = this.facts ?? readHostFacts(this.namespaces.host, Object.keys(this.saved.read().sysctls))
     if (this.workloads.isCaching) this.facts = facts
     return facts
   }
 
   ipv6Facts(): Ipv6Facts {
-    return readIpv6Facts(this.sockets.host)
+    return readIpv6Facts(this.namespaces.host)
   }
 
   foreignIpv6Devices(): string[] {
-    return unguardedDevices(this.sockets.host, this.saved.read())
+    return unguardedDevices(this.namespaces.host, this.saved.read())
   }
 
   hasChangedSysctl(key: string): boolean {
@@ -157,17 +182,19 @@ export class LinuxKernel implements Kernel {
   }
 
   pathMtu(from: string, to: string): PathMtu | null {
-    return readPathMtu(this.sockets.host, from, to)
+    return readPathMtu(this.namespaces.host, from, to)
   }
 
   foreignVnis(): number[] {
-    return listForeignVnis(this.sockets.host, VXLAN_PORT, this.watching?.followedInodes() ?? new Map())
+    return listForeignVnis(this.namespaces.host, VXLAN_PORT, this.watching?.followedInodes() ?? new Map())
   }
 
   apply(operations: readonly Operation[], mode: ApplyMode): void {
     if (operations.length === 0) return
     const run = () =>
-      this.sockets.keepOpenDuring(() => new OperationRunner(this.sockets, this.saved, mode, this.spare).run(operations))
+      this.namespaces.keepOpenDuring(() =>
+        new OperationRunner(this.namespaces, this.saved, mode, this.spare).run(operations),
+      )
     this.watching?.willApply(operations)
     this.workloads.invalidate(operations)
     for (const { op, ns } of operations) if (op === "netns-del") this.antiSpoofCache.forget(ns)
@@ -195,7 +222,7 @@ export class LinuxKernel implements Kernel {
     // Rules of iptables-legacy have no generation.
     if (usesOnlyNfTables()) this.rulesetCache.matches(HOST_NAMESPACE, [state, this.saved.read().ipv6Rules], compare)
     else compare()
-    if (!replyRoutesMatch(this.sockets.host, state.egress))
+    if (!replyRoutesMatch(this.namespaces.host, state.egress))
       difference.push("ip rule: ovl's routing rules are missing or changed")
     return difference
   }
@@ -203,7 +230,7 @@ export class LinuxKernel implements Kernel {
   applyFirewall(state: FirewallState): boolean {
     const { wrote, sourceNatWasMissing } = this.hostRules.apply(state)
     const filtered = applySourceFilter(state.egress)
-    const routed = applyReplyRoutes(this.sockets.host, state.egress)
+    const routed = applyReplyRoutes(this.namespaces.host, state.egress)
     if (!wrote && !filtered) return routed
     this.watching?.rulesWritten()
     if (sourceNatWasMissing && state.egress !== null) this.deleteUntranslatedConnections(state.egress)
@@ -212,7 +239,7 @@ export class LinuxKernel implements Kernel {
 
   /** Without an egress bridge there are no workloads whose connections could need it. */
   private deleteUntranslatedConnections({ subnet, ipv6 }: NonNullable<FirewallState["egress"]>): void {
-    if (link.indexOf(this.sockets.host, EGRESS_BRIDGE_NAME) === null) return
+    if (link.indexOf(this.namespaces.host, EGRESS_BRIDGE_NAME) === null) return
     const own = this.hostFacts().addresses.map(({ address }) => bareIp(address))
     const subnets = [subnet, ...(ipv6 ? [ipv6.subnet] : [])]
     deleteConnections(allConnections(ipv6 ? [4, 6] : [4]), untranslatedConnections(subnets, own))
@@ -249,7 +276,7 @@ export class LinuxKernel implements Kernel {
 
   watch(): KernelWatch {
     this.watching?.close()
-    this.watching = new LinuxKernelWatch(this.sockets, () => Object.keys(this.saved.read().sysctls))
+    this.watching = new LinuxKernelWatch(this.namespaces, () => Object.keys(this.saved.read().sysctls))
     return this.watching
   }
 
@@ -260,7 +287,7 @@ export class LinuxKernel implements Kernel {
   close(): void {
     this.watching?.close()
     this.spare.close()
-    this.sockets.close()
+    this.namespaces.close()
   }
 }
 

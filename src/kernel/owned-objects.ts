@@ -63,7 +63,7 @@ export class OwnedObjects {
       this.removeHidden(netns)
       removed.push(`namespace ${netns}`)
     }
-    removed.push(...removeTunnel(this.sockets.host))
+    removed.push(...removeTunnel())
     const links = this.hostLinks().map((one) => one.name)
     apply(links.map((name) => ({ op: "link-del", ns: HOST_NAMESPACE, name })))
     removed.push(...links.map((name) => `link ${name}`), ...this.hostRules.remove())

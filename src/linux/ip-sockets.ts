@@ -47,8 +47,7 @@ export function sendUnfragmented({ from, to, port, payload, namespace, ttl }: Da
   const family = to.length === 4 ? AF_INET : AF_INET6
   return withSocket({ family, type: SOCK_DGRAM, namespace }, (fd) => {
     if (ttl !== undefined) setsockopt(fd, IPPROTO_IP, IP_TTL, ttl)
-    if (family === AF_INET) setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, PMTUDISC_PROBE)
-    else setsockopt(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_PROBE)
+    forbidFragments(fd, family)
     bind(fd, socketAddress(from, 0))
     sendto(fd, payload, socketAddress(to, port))
   })
@@ -65,13 +64,32 @@ export function sendFromPort(sourcePort: number, { to, port, payload, ttl }: Omi
   })
 }
 
+/** Sends packets of an IP protocol with DF set, up to the first refusal. The result is that of `sendUnfragmented`. */
+export function sendRaw(
+  namespace: NamespaceRef | undefined,
+  to: Uint8Array,
+  protocol: number,
+  packets: readonly Uint8Array[],
+) {
+  const family = to.length === 4 ? AF_INET : AF_INET6
+  return withSocket({ family, type: SOCK_RAW, protocol, namespace }, (fd) => {
+    forbidFragments(fd, family)
+    for (const packet of packets) sendto(fd, packet, socketAddress(to))
+  })
+}
+
+function forbidFragments(fd: number, family: number): void {
+  if (family === AF_INET) setsockopt(fd, IPPROTO_IP, IP_MTU_DISCOVER, PMTUDISC_PROBE)
+  else setsockopt(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_PROBE)
+}
+
 function withSocket(
-  { family, type, namespace }: { family: number; type: number; namespace?: NamespaceRef },
+  { family, type, protocol, namespace }: { family: number; type: number; protocol?: number; namespace?: NamespaceRef },
   use: (fd: number) => void,
 ): string | null {
   let fd: number | null = null
   try {
-    const create = () => socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP)
+    const create = () => socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol ?? IPPROTO_UDP)
     fd = namespace === undefined ? create() : withNamespace(namespace, create)
     use(fd)
     return null

@@ -2,7 +2,9 @@
  * Guests: virtual machines behind a tap device. For the data plane a guest is an attached namespace, its relay, which
  * passes frames between the endpoint's interface and the tap device (docs/integrations/virtual-machines.md).
  */
-import { type NamespacePath, NETNS_DIRECTORY } from "./dataplane.ts"
+import { OvlError } from "../base/errors.ts"
+import { hostVethMac } from "./addresses/mac.ts"
+import { mark, type NamespacePath, NETNS_DIRECTORY } from "./dataplane.ts"
 
 /** Namespaces of workloads begin with `ovl-`, so these names cannot collide with theirs. */
 export const RELAY_PREFIX = "ovl_tap-"
@@ -56,3 +58,20 @@ export function guestVethName(endpointId: string): string {
 
 /** The user names a tap device. It also has an alternative name with this prefix, by which systemd-networkd ignores it. */
 export const TAP_ALTNAME_PREFIX = "ovl-tap-"
+
+/** The alias of a guest's links; the name of its tap device follows. */
+export const GUEST_MARK = mark("tap/")
+/** The relay's interface towards the guest. It has the gateway's MAC. */
+export const GUEST_DEVICE = "guest0"
+
+/** The MAC of the host's end of a guest's veth pair. */
+export function guestVethMac(endpointId: string): string {
+  return hostVethMac(`tap/${endpointId}`)
+}
+
+export function tapTaken(tap: string): OvlError {
+  return new OvlError("tap_taken", `tap device ${tap}: this host already has an interface of that name`, {
+    kind: "conflict",
+    hint: "ovl creates the device: choose another name; `ovl endpoint ls` lists those of ovl",
+  })
+}

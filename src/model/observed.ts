@@ -105,6 +105,14 @@ export interface ObservedWorkload {
   defaultRoute6?: boolean
 }
 
+/** The route that a packet takes. */
+export interface ObservedRoute {
+  device: string
+  via: string | null
+  source: string | null
+  mtu: number
+}
+
 /** The MTU of the path from this host's VTEP to another, in bytes. */
 export interface PathMtu {
   /** By the routes and devices of this host: the underlay's MTU. */

@@ -7,6 +7,7 @@ import { expect, spyOn, test } from "bun:test"
 import type { LocalEnd } from "../../src/agent/trace/local-end.ts"
 import { RuleWatch } from "../../src/agent/trace/rule-watch.ts"
 import { writeAntiSpoofTable } from "../../src/kernel/anti-spoof/table.ts"
+import { linuxDiagnostics } from "../../src/kernel/diagnostics.ts"
 import { restoreText } from "../../src/kernel/firewall/installed-rules.ts"
 import { applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
 import { wantedTables } from "../../src/kernel/firewall/rules.ts"
@@ -78,7 +79,7 @@ function relay(hasEgress: boolean): void {
 
 function trace(to: string, ports: LocalEnd["task"]["ports"], tunnelPath: string | null): void {
   const task = { token: "ffffffff0123456789abcdef01234567", to, ports }
-  new RuleWatch({ task, role: "source", netns: null, tunnelPath } as LocalEnd).close()
+  new RuleWatch(linuxDiagnostics, { task, role: "source", netns: null, tunnelPath } as LocalEnd).close()
 }
 
 const NF_TABLES: Record<string, () => unknown> = {

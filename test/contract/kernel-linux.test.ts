@@ -3,6 +3,7 @@ import { beforeAll, describe, expect, test } from "bun:test"
 import { randomBytes } from "node:crypto"
 import { mkdirSync } from "node:fs"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
+import { availableImplementation } from "../../src/kernel/tunnel/wireguard.ts"
 import {
   createPinnedNamespace,
   deleteNamespace,
@@ -14,7 +15,7 @@ import { RED } from "../../src/overlay/fixture.ts"
 import { addNetwork } from "../../src/overlay/operations.ts"
 import { run } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { kernelContract } from "./kernel.ts"
+import { kernelContract, type KernelHarness } from "./kernel.ts"
 
 /** All observable state: names, rules, mounts and forwarding settings. */
 function snapshot(): string {
@@ -120,39 +121,41 @@ describeAsRoot("on the real kernel", () => {
       run(`ip ${undo} dev up0`)
   })
 
-  kernelContract("linux", () => {
-    // The run directory belongs to the daemon: it exists beforehand, and `Kernel` must not remove it.
-    const runDirectory = `/run/ovl-${randomBytes(4).toString("hex")}`
-    mkdirSync(runDirectory)
-    const kernel = new LinuxKernel({ stateFile: `${runDirectory}/kernel.json` })
-    const others = new LinuxKernel({ stateFile: "/run/others.json" })
-    const workloads = new Set<string>()
-    const vxlans = new Set<string>()
-    const removeWorkload = (path: string) => {
-      deleteNamespace(path)
-      workloads.delete(path)
-    }
-    return {
-      kernel,
-      addWorkload: (path) => {
-        createPinnedNamespace(path)
-        workloads.add(path)
-      },
-      removeWorkload,
-      addForeignVxlan: (name, vni) => {
-        run(`ip link add ${name} type vxlan id ${vni} dstport 4789 local 192.168.1.51`)
-        vxlans.add(name)
-      },
-      disturb: (operation) => others.apply([operation], "best-effort"),
-      flushRules: () => run("iptables -F OVL-INPUT"),
-      snapshot,
-      close: () => {
-        kernel.purge()
-        for (const path of [...workloads]) removeWorkload(path)
-        for (const name of vxlans) Bun.spawnSync(["ip", "link", "del", name])
-        kernel.close()
-        others.close()
-      },
-    }
-  })
+  kernelContract("linux", linuxHost, availableImplementation() ? null : "needs WireGuard")
 })
+
+function linuxHost(): KernelHarness {
+  // The run directory belongs to the daemon: it exists beforehand, and `Kernel` must not remove it.
+  const runDirectory = `/run/ovl-${randomBytes(4).toString("hex")}`
+  mkdirSync(runDirectory)
+  const kernel = new LinuxKernel({ stateFile: `${runDirectory}/kernel.json` })
+  const others = new LinuxKernel({ stateFile: "/run/others.json" })
+  const workloads = new Set<string>()
+  const vxlans = new Set<string>()
+  const removeWorkload = (path: string) => {
+    deleteNamespace(path)
+    workloads.delete(path)
+  }
+  return {
+    kernel,
+    addWorkload: (path) => {
+      createPinnedNamespace(path)
+      workloads.add(path)
+    },
+    removeWorkload,
+    addForeignVxlan: (name, vni) => {
+      run(`ip link add ${name} type vxlan id ${vni} dstport 4789 local 192.168.1.51`)
+      vxlans.add(name)
+    },
+    disturb: (operation) => others.apply([operation], "best-effort"),
+    flushRules: () => run("iptables -F OVL-INPUT"),
+    snapshot,
+    close: () => {
+      kernel.purge()
+      for (const path of [...workloads]) removeWorkload(path)
+      for (const name of vxlans) Bun.spawnSync(["ip", "link", "del", name])
+      kernel.close()
+      others.close()
+    },
+  }
+}

@@ -23,6 +23,8 @@ import { planEgress } from "../../src/overlay/plan-egress.ts"
 import type { ObservedInterfaces } from "../../src/overlay/plan-links.ts"
 import { planNetwork } from "../../src/overlay/plan-network.ts"
 import { addPort, changePeer } from "../../src/overlay/operations.ts"
+import type { Obstacle } from "../support/needs.ts"
+import { driversContract } from "./kernel-drivers.ts"
 import { familiesContract } from "./kernel-families.ts"
 
 /** A kernel with a host around it: one device `up0` that has a route. */
@@ -68,7 +70,7 @@ function codeOf(run: () => void): string {
   return "nothing was thrown"
 }
 
-export function kernelContract(name: string, make: () => KernelHarness): void {
+export function kernelContract(name: string, make: () => KernelHarness, noWireguard: Obstacle = null): void {
   describe(`kernel contract: ${name}`, () => {
     let harness: KernelHarness
     let kernel: Kernel
@@ -444,6 +446,7 @@ export function kernelContract(name: string, make: () => KernelHarness): void {
     })
 
     familiesContract(() => kernel)
+    driversContract(() => kernel, noWireguard)
 
     describe("the watch", () => {
       const W1 = "/run/netns/w1"

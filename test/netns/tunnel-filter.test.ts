@@ -19,7 +19,7 @@ describeAsRoot("the tunnel's filter", () => {
   let peer: TestHost
   let lan: TestHost
 
-  const contain = () => host.enter(() => ensureContainment(host.socket))
+  const contain = () => host.enter(ensureContainment)
 
   beforeAll(async () => {
     host = await startHost("host")

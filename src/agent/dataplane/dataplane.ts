@@ -50,8 +50,6 @@ export interface DataPlaneOptions {
   storedSubnets?: () => string[]
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
-  /** Keeps packets for secure subnets off the default route of a workload. Left out with a fake kernel. */
-  containSubnets?: (namespace: NamespacePath, subnets: readonly string[]) => void
   /** Called with each repaired difference. */
   onRepair: (repair: Repair) => void
   /** Called after each full reconcile, and after a partial check that repaired something. */
@@ -384,7 +382,7 @@ export class DataPlane {
    * guest is unknown, so every relay with egress contains the secure networks of all guests of this node.
    */
   #containGuests(): void {
-    const { catalog, nodeId, containSubnets } = this.#o
+    const { catalog, nodeId, kernel } = this.#o
     const guests = catalog.endpointsOfNode(nodeId).filter(isGuest)
     const secure = [...new Set(guests.map(({ networkId }) => networkId))].filter(
       (id) => catalog.networks.get(id)?.secure,
@@ -392,14 +390,15 @@ export class DataPlane {
     const subnets = secure.flatMap((id) => subnetsOf(catalog, id))
     if (subnets.length === 0) return
     for (const guest of guests)
-      if (guest.netns && guest.egress && this.presence.hasNamespace(guest)) containSubnets?.(guest.netns, subnets)
+      if (guest.netns && guest.egress && this.presence.hasNamespace(guest))
+        kernel.tunnel.containSubnets(guest.netns, subnets)
   }
 
   #contain(endpoint: EndpointRecord): void {
-    const { catalog, containSubnets } = this.#o
+    const { catalog, kernel } = this.#o
     const { networkId, netns } = endpoint
     if (netns && catalog.networks.get(networkId)?.secure && this.presence.hasNamespace(endpoint))
-      containSubnets?.(netns, subnetsOf(catalog, networkId))
+      kernel.tunnel.containSubnets(netns, subnetsOf(catalog, networkId))
   }
 
   get #additiveOnly(): boolean {

@@ -5,12 +5,11 @@
 import type { Clock } from "../../base/clock.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { ensureGuest, removeGuests, requireFreeTap, tapTaken } from "../../kernel/guests/guest-devices.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
 import { type EndpointOfKind, endpointsOfKind, TAP_PROGRAM } from "../../model/endpoint-kind.ts"
-import { relayNamespace } from "../../model/guest.ts"
+import { relayNamespace, tapTaken } from "../../model/guest.ts"
 import { checkTapName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
@@ -28,7 +27,7 @@ const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cl
 export interface GuestManagerOptions {
   nodeId: string
   catalog: Catalog
-  kernel: Pick<Kernel, "apply" | "identify">
+  kernel: Pick<Kernel, "apply" | "identify" | "guests" | "sockets">
   endpoints: Pick<EndpointManager, "attach" | "detach">
   restoredEndpoints: RestoredEndpoints
   searchDomains: () => readonly string[]
@@ -62,7 +61,7 @@ export class GuestManager {
     checkSpec(tap, spec)
     const user = spec.user === undefined ? {} : { uid: resolveUser(spec.user).uid }
     if (this.#isInUse(tap)) throw tapTaken(tap)
-    requireFreeTap(tap)
+    this.#o.kernel.guests.requireFreeTap(tap)
     this.#attaching.add(tap)
     try {
       const owner = { program: TAP_PROGRAM, id: tap, ifname: tap, ...user }
@@ -203,10 +202,10 @@ export class GuestManager {
   }
 
   #program(guest: Guest, endpoint: EndpointRecord): void {
-    const { catalog, searchDomains, events, clock } = this.#o
+    const { catalog, kernel, searchDomains, events, clock } = this.#o
     const state = desiredGuest(catalog, endpoint, searchDomains())
     if (state === null) return
-    const written = ensureGuest(state)
+    const written = kernel.guests.ensure(state)
     if (guest.server && Bun.deepEquals(guest.server.state, state)) {
       const findings = written.map((name) => ({
         object: `${name} of guest ${endpoint.name}`,
@@ -217,12 +216,12 @@ export class GuestManager {
       if (guest.server.isOpen && written.length === 0) return
     }
     guest.server?.close()
-    guest.server = new LeaseServer(state, clock)
+    guest.server = new LeaseServer(state, kernel.sockets, clock)
   }
 
   #remove(isMeant: (tap: string) => boolean): void {
     try {
-      removeGuests(isMeant)
+      this.#o.kernel.guests.remove(isMeant)
     } catch (error) {
       this.#o.log.error("cannot remove a tap device", { why: messageOf(error) })
     }

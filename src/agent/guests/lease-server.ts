@@ -1,12 +1,7 @@
 /** Answers one guest's DHCP requests and router solicitations. It listens in the guest's relay, which no other endpoint reaches. */
 import type { Clock } from "../../base/clock.ts"
-import { guestVethMac } from "../../kernel/guests/guest-devices.ts"
-import { GUEST_DEVICE } from "../../kernel/guests/relay-routing.ts"
-import { LinuxError } from "../../linux/errno.ts"
-import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../../linux/libc.ts"
-import { PacketSocket } from "../../linux/packet-socket.ts"
-import { type DatagramReader, readDatagrams } from "../../linux/readable.ts"
-import { type GuestState, relayNamespace } from "../../model/guest.ts"
+import type { FrameListener, PacketSockets } from "../../kernel/kernel.ts"
+import { GUEST_DEVICE, type GuestState, guestVethMac, relayNamespace } from "../../model/guest.ts"
 import { answerGuest, requestFilter, sourceMac } from "../../packets/dhcp/answer.ts"
 import { routerAdvertisement } from "../../packets/dhcp/router-advertisement.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
@@ -24,25 +19,22 @@ export class LeaseServer {
   /** False after `close`, and after the interface went down. */
   isOpen = true
   readonly #clock: Clock
-  readonly #socket: PacketSocket
-  readonly #reader: DatagramReader
+  readonly #socket: FrameListener
   #hasAnswered = false
   #requests = 0
   #cancelWindow = () => {}
   #cancelAdvertisement = () => {}
 
   /** Throws `LinuxError`. */
-  constructor(state: GuestState, clock: Clock) {
+  constructor(state: GuestState, sockets: PacketSockets, clock: Clock) {
     this.state = state
     this.#clock = clock
-    this.#socket = PacketSocket.open({
-      namespace: relayNamespace(state.tap),
+    this.#socket = sockets.listenFrames({
+      ns: relayNamespace(state.tap),
       device: GUEST_DEVICE,
       filter: requestFilter(),
-    })
-    setsockopt(this.#socket.fd, SOL_SOCKET, SO_RCVBUF, REQUEST_BUFFER_BYTES)
-    this.#reader = readDatagrams(this.#socket.fd, {
-      onDatagram: (frame) => this.#answer(frame),
+      bufferBytes: REQUEST_BUFFER_BYTES,
+      onFrame: (frame) => this.#answer(frame),
       onFailed: () => this.close(),
     })
     this.#advertise()
@@ -52,7 +44,7 @@ export class LeaseServer {
     this.isOpen = false
     this.#cancelWindow()
     this.#cancelAdvertisement()
-    this.#reader.close()
+    this.#socket.close()
   }
 
   #answer(frame: Uint8Array): void {
@@ -63,35 +55,25 @@ export class LeaseServer {
     const reply = answerGuest(frame, this.state)
     if (reply !== null) {
       this.#hasAnswered = true
-      this.#send(reply)
+      this.#socket.send(reply)
     }
     this.wrongMac = this.#hasAnswered || sender === this.state.mac ? null : sender
   }
 
   #admitsRequest(): boolean {
-    const { fd } = this.#socket
     this.#requests++
     if (this.#requests === 1)
       this.#cancelWindow = this.#clock.after(1_000, () => {
-        if (this.#requests >= REQUESTS_PER_SECOND_MAX) setSocketFilter(fd, requestFilter())
+        if (this.#requests >= REQUESTS_PER_SECOND_MAX) this.#socket.setFilter(requestFilter())
         this.#requests = 0
       })
-    if (this.#requests === REQUESTS_PER_SECOND_MAX) setSocketFilter(fd, compileFilter(null, 0))
+    if (this.#requests === REQUESTS_PER_SECOND_MAX) this.#socket.setFilter(compileFilter(null, 0))
     return this.#requests <= REQUESTS_PER_SECOND_MAX
   }
 
   #advertise(): void {
     if (this.state.ipv6 === null) return
-    this.#send(routerAdvertisement(this.state, this.state.ipv6))
+    this.#socket.send(routerAdvertisement(this.state, this.state.ipv6))
     this.#cancelAdvertisement = this.#clock.after(ADVERTISEMENT_INTERVAL_MS, () => this.#advertise())
-  }
-
-  #send(frame: Uint8Array): void {
-    try {
-      this.#socket.send(frame)
-    } catch (error) {
-      // Treat a failed send as packet loss: the guest retransmits.
-      if (!(error instanceof LinuxError)) throw error
-    }
   }
 }

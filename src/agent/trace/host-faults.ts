@@ -1,18 +1,13 @@
 /** Faults on the way of a trace that are not in ovl's own objects: routes, listening sockets, connection tracking. */
-import { existsSync, readFileSync } from "node:fs"
-import { listeningProcesses, readListeningSockets } from "../../linux/listening-sockets.ts"
-import { withNamespace } from "../../linux/namespaces.ts"
+import type { Diagnostics } from "../../kernel/kernel.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
-import { NetlinkSocket, neigh } from "../../netlink/index.ts"
-import { commandIn, type LocalEnd } from "./local-end.ts"
+import { commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
 
-const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
-
-export function hostFaults(catalog: Catalog, end: LocalEnd): TraceFault[] {
+export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end: LocalEnd): TraceFault[] {
   const { netns } = end
   const ofRoute = end.task.way === "overlay" ? overlayRouteFault : egressRouteFault
   // Routes and sockets of a virtual machine are not those of its relay's namespace.
@@ -20,8 +15,13 @@ export function hostFaults(catalog: Catalog, end: LocalEnd): TraceFault[] {
   const inWorkload =
     netns === null || isHidden
       ? []
-      : [ofRoute(end, netns, catalog), neighbourFault(end, netns), closedPortFault(end, netns)]
-  return [...inWorkload, hostRouteFault(end), conntrackFault(), heldPortFault(end)].filter((fault) => fault !== null)
+      : [
+          ofRoute(end, netns, catalog),
+          neighbourFault(diagnostics, end, netns),
+          closedPortFault(diagnostics, end, netns),
+        ]
+  const inHost = [hostRouteFault(end), conntrackFault(diagnostics), heldPortFault(diagnostics, end)]
+  return [...inWorkload, ...inHost].filter((fault) => fault !== null)
 }
 
 function routeFault(detail: string, hint: string): TraceFault {
@@ -63,20 +63,28 @@ function egressRouteFault({ route, endpoint, network, peerIp, ifname }: LocalEnd
   return routeFault(detail, commandIn(netns, `ip route replace ${peerIp} via ${gateway} dev ${ifname}`))
 }
 
-function neighbourFault({ endpoint, peer, peerIp }: LocalEnd, netns: string): TraceFault | null {
+function neighbourFault(
+  diagnostics: Diagnostics,
+  { endpoint, peer, peerIp }: LocalEnd,
+  netns: string,
+): TraceFault | null {
   if (peer === null) return null
-  using socket = NetlinkSocket.open({ namespace: netns })
-  const macs = neigh.list(socket).flatMap(({ ip, mac }) => (ip === peerIp && mac !== null ? [mac] : []))
+  const macs = diagnostics.neighbourMacs(netns, peerIp)
   if (macs.length === 0 || macs.includes(peer.mac)) return null
   const detail = `${endpoint.workload} has the neighbour ${peerIp} at ${macs[0]}, but ${peer.name} has ${peer.mac}`
   const hint = commandIn(netns, `ip neigh del ${peerIp} dev ${endpoint.ifname}`)
   return { place: "interface", stops: "outbound", code: "trace_neighbour", detail, hint }
 }
 
-function closedPortFault({ role, task, endpoint }: LocalEnd, netns: string): TraceFault | null {
+function closedPortFault(
+  diagnostics: Diagnostics,
+  { role, task, endpoint }: LocalEnd,
+  netns: string,
+): TraceFault | null {
   if (role !== "target" || task.ports === null) return null
   const { inner } = task.ports
-  const bound = withNamespace(netns, readListeningSockets)
+  const bound = diagnostics
+    .listeningPorts(netns)
     .filter(({ protocol, port }) => protocol === "tcp" && port === inner)
     .map(({ address }) => address)
   const called = task.way === "egress" && endpoint.egress ? addressesOf(endpoint.egress).map(bareIp) : [task.to]
@@ -98,21 +106,19 @@ function hostRouteFault({ nextHost, hostRoute, tunnelPath }: LocalEnd): TraceFau
 }
 
 /** A full table drops the first packet of each new connection. */
-function conntrackFault(): TraceFault | null {
-  if (!existsSync(`${CONNTRACK}_max`)) return null
-  const read = (name: string) => Number(readFileSync(`${CONNTRACK}_${name}`, "latin1"))
-  const max = read("max")
-  if (max === 0 || read("count") < max) return null
+function conntrackFault(diagnostics: Diagnostics): TraceFault | null {
+  const { count = 0, max = 0 } = diagnostics.trackedConnections() ?? {}
+  if (max === 0 || count < max) return null
   const detail = `the table of tracked connections is full: ${max} entries`
   const hint = `sysctl -w net.netfilter.nf_conntrack_max=${max * 2}`
   return { place: "firewall", stops: "all", code: "conntrack_full", detail, hint }
 }
 
 /** Reports a host process that listens on a published port: it receives connections that bypass the NAT rule. */
-function heldPortFault({ role, task, endpoint }: LocalEnd): TraceFault | null {
+function heldPortFault(diagnostics: Diagnostics, { role, task, endpoint }: LocalEnd): TraceFault | null {
   if (role !== "target" || task.way !== "egress" || task.ports === null) return null
   const { called } = task.ports
-  const holder = listeningProcesses("tcp", called).find(({ pid }) => pid !== process.pid)
+  const holder = diagnostics.listeningProcesses("tcp", called).find(({ pid }) => pid !== process.pid)
   if (!holder) return null
   const name = holder.pid === null ? "another program" : `${holder.program} (pid ${holder.pid})`
   const detail = `${name} listens on TCP port ${called} of the host, which ${endpoint.workload} has published`

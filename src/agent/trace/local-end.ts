@@ -2,7 +2,6 @@
 import type { Clock } from "../../base/clock.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { isNamespace } from "../../linux/namespaces.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import {
@@ -18,10 +17,9 @@ import {
 import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import type { ObservedNetwork } from "../../model/observed.ts"
+import type { ObservedNetwork, ObservedRoute } from "../../model/observed.ts"
 import { isInTunnelRange, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { pathText, vxlanPortOf } from "../../model/tunnel/usage.ts"
-import { link, NetlinkSocket, route } from "../../netlink/index.ts"
 import { portName } from "../../overlay/port-name.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
@@ -60,11 +58,7 @@ export interface LocalEnd {
   tunnelPath: string | null
 }
 
-export interface FoundRoute {
-  device: string
-  via: string | null
-  source: string | null
-  mtu: number
+export interface FoundRoute extends ObservedRoute {
   /** As `ip route get` prints it. */
   text: string
 }
@@ -85,7 +79,7 @@ function localEnd(
   const isOverlay = task.way === "overlay"
   const peer = (isOverlay && catalog.endpoints.get(peerId ?? "")) || null
   const peerIp = role === "source" ? task.to : task.from
-  const netns = endpoint.netns && isNamespace(endpoint.netns) ? endpoint.netns : null
+  const netns = endpoint.netns && kernel.identify(endpoint.netns) !== null ? endpoint.netns : null
   const hidden = hiddenNamespace(network.id)
   const observed = isOverlay ? kernel.observeNetwork(hidden) : null
   const subnets = network.subnets.map(({ subnet }) => subnet)
@@ -101,19 +95,18 @@ function localEnd(
       nextHost !== null && isInTunnelRange(nextHost)
         ? pathText(tunnel?.view()?.peers.find(({ address }) => address === nextHost) ?? { path: "down" })
         : null,
-    route: netns === null ? null : findRoute(netns, peerIp, null),
-    hostRoute: nextHost === null ? null : findRoute(HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null),
+    route: netns === null ? null : findRoute(kernel, netns, peerIp, null),
+    hostRoute: nextHost === null ? null : findRoute(kernel, HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null),
   }
 }
 
-function findRoute(namespace: NamespacePath, to: string, from: string | null): FoundRoute | null {
-  using socket = NetlinkSocket.open(namespace === HOST_NAMESPACE ? {} : { namespace })
-  const found = route.get(socket, to, from)
-  const device = found && link.get(socket, found.index)
-  if (!device) return null
-  const [source, mtu] = [from ?? found.source, found.mtu ?? device.mtu]
-  const words = [to, found.via && `via ${found.via}`, `dev ${device.name}`, source && `src ${source}`, `mtu ${mtu}`]
-  return { device: device.name, via: found.via, source, mtu, text: words.filter(Boolean).join(" ") }
+function findRoute(kernel: Kernel, ns: NamespacePath, to: string, from: string | null): FoundRoute | null {
+  const found = kernel.diagnostics.route(ns, to, from)
+  if (!found) return null
+  const { device, via, mtu } = found
+  const source = from ?? found.source
+  const words = [to, via && `via ${via}`, `dev ${device}`, source && `src ${source}`, `mtu ${mtu}`]
+  return { ...found, source, text: words.filter(Boolean).join(" ") }
 }
 
 /** The command line that runs `command` in a namespace, with the host's programs. */

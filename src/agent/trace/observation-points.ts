@@ -1,6 +1,5 @@
 /** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the way. */
-import { isNamespace } from "../../linux/namespaces.ts"
-import { type ReceivedFrame, PacketSocket } from "../../linux/packet-socket.ts"
+import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/kernel.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
 import { decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
@@ -15,14 +14,15 @@ const SNAPLEN_BYTES = 256
 const FRAMES_MAX = 2_048
 
 export class ObservationPoints {
-  readonly #sockets = new Map<NamespacePath, PacketSocket>()
+  readonly #captures = new Map<NamespacePath, FrameCapture>()
   /** For each end, by place, direction and kind. */
   readonly #sightings: Map<LocalEnd, Map<string, TraceSighting>>
 
-  constructor(ends: readonly LocalEnd[]) {
+  constructor(sockets: PacketSockets, ends: readonly LocalEnd[]) {
     this.#sightings = new Map(ends.map((end) => [end, new Map()]))
     try {
-      for (const end of ends) for (const netns of [end.netns, end.bridge.netns, HOST_NAMESPACE]) this.#open(netns, end)
+      for (const end of ends)
+        for (const netns of [end.netns, end.bridge.netns, HOST_NAMESPACE]) this.#open(sockets, netns, end)
     } catch (error) {
       this.close()
       throw error
@@ -30,7 +30,7 @@ export class ObservationPoints {
   }
 
   watched({ netns, bridge }: LocalEnd): TracePlace[] {
-    const atBridge: TracePlace[] = this.#sockets.has(bridge.netns) ? ["port", "vxlan"] : []
+    const atBridge: TracePlace[] = this.#captures.has(bridge.netns) ? ["port", "vxlan"] : []
     return [...(netns === null ? [] : ["interface" as const]), ...atBridge, "underlay"]
   }
 
@@ -40,26 +40,26 @@ export class ObservationPoints {
   }
 
   read(): void {
-    for (const [netns, socket] of this.#sockets)
+    for (const [netns, socket] of this.#captures)
       for (const frame of socket.drain(FRAMES_MAX))
         for (const end of this.#sightings.keys()) this.#record(end, netns, frame)
   }
 
   close(): void {
-    for (const socket of this.#sockets.values()) socket.close()
+    for (const socket of this.#captures.values()) socket.close()
   }
 
-  #open(netns: NamespacePath | null, end: LocalEnd): void {
-    if (netns === null || this.#sockets.has(netns) || (netns !== HOST_NAMESPACE && !isNamespace(netns))) return
-    const where = netns === HOST_NAMESPACE ? {} : { namespace: netns }
-    this.#sockets.set(netns, PacketSocket.open({ ...where, device: 0, filter: filterOf(end) }))
+  #open(sockets: PacketSockets, netns: NamespacePath | null, end: LocalEnd): void {
+    if (netns === null || this.#captures.has(netns)) return
+    const capture = sockets.captureFrames(netns, filterOf(end))
+    if (capture) this.#captures.set(netns, capture)
   }
 
-  #record(end: LocalEnd, netns: NamespacePath, { bytes, outgoing, interfaceIndex }: ReceivedFrame): void {
+  #record(end: LocalEnd, netns: NamespacePath, { bytes, outgoing, interfaceIndex }: CapturedFrame): void {
     const vxlan = decodeVxlan(bytes, end.vxlanPort)
     const mark = readMark(bytes.subarray(vxlan?.innerAt ?? 0), Buffer.from(end.task.token, "hex"))
     if (!mark) return
-    const device = this.#sockets.get(netns)!.interfaceName(interfaceIndex) ?? ""
+    const device = this.#captures.get(netns)!.interfaceName(interfaceIndex) ?? ""
     const place = vxlan ? "underlay" : placeOf(end, netns, device)
     if (place === null) return
     // A bridge sends to a port what the workload receives.

@@ -1,13 +1,11 @@
 /** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
 import { shellWord } from "../../base/shell-word.ts"
-import { traceRules, type TransportMark } from "../../kernel/diagnostics.ts"
-import { LinuxError } from "../../linux/errno.ts"
+import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../kernel/kernel.ts"
 import { familyOf, formatIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { CHAIN_PREFIX, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
-import type { NftTrace, RuleVerdict } from "../../netlink/nft-trace.ts"
 import { identifierOf } from "../../packets/trace-mark.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
 
@@ -27,17 +25,14 @@ interface Packet {
 
 export class RuleWatch {
   readonly #end: LocalEnd
-  readonly #traces = new Map<NamespacePath, NftTrace>()
+  readonly #traces = new Map<NamespacePath, RuleTrace>()
 
-  constructor(end: LocalEnd) {
+  constructor(diagnostics: Diagnostics, end: LocalEnd) {
     this.#end = end
     for (const netns of end.netns === null ? [HOST_NAMESPACE] : [HOST_NAMESPACE, end.netns]) {
-      try {
-        this.#traces.set(netns, traceRules(netns, `ovl-trace-${end.task.token}-${end.role}`, marksOf(end)))
-      } catch (error) {
-        // On an older kernel the hop is named without its rule.
-        if (!(error instanceof LinuxError)) throw error
-      }
+      const trace = diagnostics.traceRules(netns, `ovl-trace-${end.task.token}-${end.role}`, marksOf(end))
+      // On an older kernel the hop is named without its rule.
+      if (trace) this.#traces.set(netns, trace)
     }
   }
 

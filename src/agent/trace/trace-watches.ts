@@ -1,12 +1,15 @@
 /** This node's part of traces: watches the packets, and sends them if the source is here. */
 import { OvlError } from "../../base/errors.ts"
+import type { PacketSockets } from "../../kernel/kernel.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import type { TraceEnd, TraceFault, TraceTask } from "../../model/diagnostics/trace.ts"
+import { PROTOCOL } from "../../packets/dhcp/frames.ts"
+import { encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
 import { driftFaults } from "./drift-faults.ts"
 import { hostFaults } from "./host-faults.ts"
 import { type LocalEnd, localEnds, placeDetails, type TraceHost } from "./local-end.ts"
 import { ObservationPoints } from "./observation-points.ts"
 import { RuleWatch } from "./rule-watch.ts"
-import { sendMarks } from "./send-marks.ts"
 
 const WATCHES_MAX = 16
 /** A watch that is not finished ends after this time. */
@@ -52,9 +55,9 @@ class Watch {
     this.#host = host
     const ends = localEnds(host, task)
     // Collect faults before the first packet is sent, since the daemon may repair them at any moment.
-    this.#ends = ends.map((end) => ({ end, faults: [...driftFaults(host, end), ...hostFaults(host.catalog, end)] }))
-    this.#points = new ObservationPoints(ends)
-    this.#rules = new Map(task.withRules ? ends.map((end) => [end, new RuleWatch(end)]) : [])
+    this.#ends = ends.map((end) => ({ end, faults: [...driftFaults(host, end), ...hostFaults(host, end)] }))
+    this.#points = new ObservationPoints(host.kernel.sockets, ends)
+    this.#rules = new Map(task.withRules ? ends.map((end) => [end, new RuleWatch(host.kernel.diagnostics, end)]) : [])
     this.#closeAt = host.clock.monotonic() + WATCH_MAX_MS
     void this.#readUntilClosed().finally(onClosed)
   }
@@ -90,7 +93,7 @@ class Watch {
     const until = clock.monotonic() + task.waitMs
     for (let sendAt = 0; clock.monotonic() < until; await this.#pause()) {
       if (clock.monotonic() >= sendAt) {
-        sendMarks(netns, route.source ?? task.from, task)
+        sendMarks(this.#host.kernel.sockets, netns, route.source ?? task.from, task)
         sendAt = clock.monotonic() + SEND_MS
       }
       this.#points.read()
@@ -114,4 +117,16 @@ class Watch {
   #pause(): Promise<void> {
     return new Promise((resolve) => this.#host.clock.after(READ_MS, resolve))
   }
+}
+
+/**
+ * Sends each packet of the task once. `from` is the source address that the workload's routes choose. A refused packet,
+ * and each larger one, is not seen at the interface; routes, MTU or rules say why.
+ */
+function sendMarks(sockets: PacketSockets, netns: string, from: string, task: TraceTask): void {
+  const { to, ports, sizes } = task
+  const [token, family] = [Buffer.from(task.token, "hex"), familyOf(to)]
+  if (ports) return sockets.sendIp(netns, to, PROTOCOL.tcp, [encodeSynMark({ token, from, to, port: ports.called })])
+  const echoes = sizes.map((size) => encodeEchoMark(family, token, size))
+  sockets.sendIp(netns, to, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6, echoes)
 }

@@ -1,8 +1,7 @@
 /** Keeps one WireGuard device as desired, by difference. */
 import type { Clock } from "../../base/clock.ts"
-import { ensureDevice, ensureLinkSettings, removeDevice, type WireguardDevice } from "../../kernel/tunnel/wireguard.ts"
+import type { Kernel, WireguardDevice } from "../../kernel/kernel.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../../model/tunnel/wireguard.ts"
-import type { NetlinkSocket } from "../../netlink/index.ts"
 import { type DesiredPeer, planPeers } from "../../overlay/tunnel/desired.ts"
 import { HandshakeTurns } from "./handshake-turns.ts"
 import { explainPortInUse } from "./sockets.ts"
@@ -10,7 +9,7 @@ import { explainPortInUse } from "./sockets.ts"
 export interface DeviceSyncOptions {
   name: string
   port: number
-  host: NetlinkSocket
+  kernel: Pick<Kernel, "tunnel">
   clock: Clock
   /** Called with the names of objects that another program had changed. */
   onRepair: (objects: readonly string[]) => void
@@ -39,13 +38,13 @@ export class DeviceSync {
 
   /** Creates the device if it is missing. Reads the kernel only if the settings are new, or with `recheck`. */
   async syncLink(settings: LinkSettings, recheck: boolean): Promise<WireguardDevice> {
-    const { host, name, onRepair } = this.#o
+    const { kernel, name, onRepair } = this.#o
     const isSame = Bun.deepEquals(settings, this.#settings)
     if (this.device && isSame && !recheck) return this.device
-    const device = await ensureDevice(host, name)
+    const device = await kernel.tunnel.ensureDevice(name)
     if (device.index !== this.device?.index) this.peers = new Map()
     this.device = device
-    const changed = await explainPortInUse(this.#o, () => ensureLinkSettings(host, device, settings))
+    const changed = await explainPortInUse(this.#o, () => device.ensureSettings(settings))
     this.#settings = settings
     if (isSame && changed.length > 0) onRepair(changed)
     return device
@@ -74,14 +73,14 @@ export class DeviceSync {
   }
 
   remove(): void {
-    const { host, name } = this.#o
+    const { kernel, name } = this.#o
     // Remove the routes first: a device that is being deleted drops packets routed to it.
     if (this.device && this.#settings) {
       const [device, settings] = [this.device, { ...this.#settings, routes: [] }]
       this.device = this.#settings = null
       this.peers = new Map()
-      ensureLinkSettings(host, device, settings)
+      device.ensureSettings(settings)
     }
-    removeDevice(host, name)
+    kernel.tunnel.removeDevice(name)
   }
 }

@@ -1,9 +1,8 @@
 /** The sockets of hellos and of probes for direct paths. */
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { OpenSocket, PacketSockets } from "../../kernel/kernel.ts"
 import { isErrno } from "../../linux/errno.ts"
-import { openUdpCapture, sendFromPort, sendUnfragmented, type UdpCapture } from "../../linux/ip-sockets.ts"
-import { ipBytes } from "../../model/addresses/ip.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { formatEndpoint, splitEndpoint } from "../../model/tunnel/wireguard.ts"
@@ -14,13 +13,14 @@ const PROBE_BUFFER_BYTES = 131_072
 export interface TunnelSocketsOptions {
   onHello: (bytes: Uint8Array, address: string) => void
   onProbe: (bytes: Uint8Array, endpoint: string) => void
+  sockets: PacketSockets
   log: Log
 }
 
 export class TunnelSockets {
   readonly #o: TunnelSocketsOptions
-  #hellos: { address: string; socket: { close(): void } } | null = null
-  #probes: UdpCapture | null = null
+  #hellos: { address: string; socket: OpenSocket } | null = null
+  #probes: OpenSocket | null = null
 
   constructor(options: TunnelSocketsOptions) {
     this.#o = options
@@ -31,18 +31,14 @@ export class TunnelSockets {
     if (nat) this.#probes ??= this.#openProbes()
     if (!tunnel || tunnel.address === this.#hellos?.address) return
     const socket = await explainPortInUse({ name: TUNNEL_DEVICE, port: HELLO_PORT }, () =>
-      Bun.udpSocket({
-        hostname: tunnel.address,
-        port: HELLO_PORT,
-        socket: { data: (_socket, bytes, _port, address) => this.#o.onHello(bytes, address) },
-      }),
+      this.#o.sockets.bindUdp(tunnel.address, HELLO_PORT, this.#o.onHello),
     )
     this.#hellos?.socket.close()
     this.#hellos = { address: tunnel.address, socket }
   }
 
-  #openProbes(): UdpCapture {
-    return openUdpCapture({
+  #openProbes(): OpenSocket {
+    return this.#o.sockets.captureUdp({
       family: 4,
       port: TUNNEL_PORT,
       words: [{ offset: 0, value: PROBE_MAGIC }],
@@ -55,15 +51,13 @@ export class TunnelSockets {
     })
   }
 
-  /** A packet that the kernel refuses counts as lost. */
   sendHello(address: string, payload: Uint8Array): void {
-    if (!this.#hellos) return
-    sendUnfragmented({ from: ipBytes(this.#hellos.address), to: ipBytes(address), port: HELLO_PORT, payload })
+    if (this.#hellos) this.#o.sockets.sendUdp(this.#hellos.address, address, HELLO_PORT, payload)
   }
 
   sendProbe(endpoint: string, payload: Uint8Array, ttl?: number): void {
     const { address, port } = splitEndpoint(endpoint)
-    sendFromPort(TUNNEL_PORT, { to: ipBytes(address), port, payload, ttl })
+    this.#o.sockets.sendUdpFromPort(TUNNEL_PORT, address, port, payload, ttl)
   }
 
   close(): void {

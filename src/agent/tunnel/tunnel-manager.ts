@@ -8,13 +8,12 @@ import type { Log } from "../../base/log.ts"
 import type { Measure } from "../../base/measures.ts"
 import type { Random } from "../../base/random.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
-import { ensureContainment, removeTunnel } from "../../kernel/tunnel/containment.ts"
-import { availableImplementation, wireguardMissing } from "../../kernel/tunnel/wireguard.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import { clusterUsesTunnel } from "../../model/tunnel/usage.ts"
-import { NetlinkSocket } from "../../netlink/index.ts"
+import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import { emitRepairEvents, type EventBus } from "../events/event-bus.ts"
 import { type Identity, setIdentityFormat } from "../host/identity.ts"
@@ -35,6 +34,7 @@ export interface TunnelManagerOptions {
   catalog: Catalog
   identity: Identity
   dataDir: string
+  kernel: Pick<Kernel, "tunnel" | "sockets">
   cluster: Pick<Cluster, "updateTunnel">
   askDaemons: AskDaemons
   events: EventBus
@@ -107,7 +107,7 @@ export class TunnelManager {
 
   /** Errors: wireguard_missing. */
   requireWireguard(what: string): void {
-    if (this.#applied === null && availableImplementation() === null) throw wireguardMissing(what)
+    if (this.#applied === null && this.#o.kernel.tunnel.implementation() === null) throw wireguardMissing(what)
   }
 
   /** Resolves when this node can have endpoints on the networks. Errors: wireguard_missing, tunnel_failed. */
@@ -198,8 +198,7 @@ export class TunnelManager {
 
   #contain(): void {
     setIdentityFormat(this.#o.dataDir, this.#o.identity, 2)
-    using host = NetlinkSocket.open()
-    const written = ensureContainment(host)
+    const written = this.#o.kernel.tunnel.contain()
     if (this.#isContained) this.#repaired(written)
     this.#isContained = true
   }
@@ -212,8 +211,7 @@ export class TunnelManager {
     this.#tunnel?.close()
     this.#tunnel = this.#applied = this.#failure = null
     this.#isContained = false
-    using host = NetlinkSocket.open()
-    removeTunnel(host)
+    this.#o.kernel.tunnel.remove()
     if (isRecorded) this.#report(null)
     else setIdentityFormat(dataDir, identity, 1)
     return isRecorded ? this.#backOff() : null

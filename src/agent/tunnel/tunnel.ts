@@ -2,11 +2,11 @@
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
 import type { Random } from "../../base/random.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
 import { bootId } from "../../linux/process.ts"
 import { STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
-import { NetlinkSocket } from "../../netlink/index.ts"
 import { mainPeer, mainSettings } from "../../overlay/tunnel/desired.ts"
 import { standbyPeers, type Topology } from "../../overlay/tunnel/topology.ts"
 import { DeviceSync } from "./device-sync.ts"
@@ -25,6 +25,7 @@ const SESSION_MAX_MS = 180_000
 export interface TunnelOptions {
   nodeId: string
   dataDir: string
+  kernel: Pick<Kernel, "tunnel" | "sockets">
   onRepair: (objects: readonly string[]) => void
   /** Requests a pass. */
   wake: () => void
@@ -51,7 +52,6 @@ interface SessionHistory {
 export class Tunnel {
   readonly #o: TunnelOptions
   readonly #keys: KeyFile
-  readonly #host: NetlinkSocket
   readonly #main: DeviceSync
   readonly #rotation: KeyRotation
   readonly #traversal: NatTraversal
@@ -64,12 +64,12 @@ export class Tunnel {
   constructor(options: TunnelOptions) {
     this.#o = options
     this.#keys = new KeyFile(options.dataDir, options.log)
-    this.#host = NetlinkSocket.open()
-    const main = new DeviceSync({ ...options, host: this.#host, name: TUNNEL_DEVICE, port: TUNNEL_PORT })
-    const standby = new DeviceSync({ ...options, host: this.#host, name: STANDBY_DEVICE, port: STANDBY_PORT })
+    const main = new DeviceSync({ ...options, name: TUNNEL_DEVICE, port: TUNNEL_PORT })
+    const standby = new DeviceSync({ ...options, name: STANDBY_DEVICE, port: STANDBY_PORT })
     const sockets = new TunnelSockets({
       onHello: (bytes, address) => this.#hellos.receive(bytes, address),
       onProbe: (bytes, endpoint) => this.#traversal.receive(bytes, endpoint),
+      sockets: options.kernel.sockets,
       log: options.log,
     })
     const traversal = new NatTraversal({ ...options, send: sockets.sendProbe.bind(sockets), onFound: options.wake })
@@ -83,7 +83,6 @@ export class Tunnel {
   /** Leaves the devices as they are. */
   close(): void {
     this.#sockets.close()
-    this.#host.close()
   }
 
   /** Calls must not overlap. Returns the facts for the node's record; the device already uses the returned key. */

@@ -1,6 +1,7 @@
 /** Makes the endpoints, egress and published ports of workloads match their descriptions, and reports what is missing. */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
@@ -21,8 +22,7 @@ export interface WorkloadNetworksOptions {
   catalog: Catalog
   /** Resolves when the catalog has caught up with the cluster. Until then it may name networks that are gone. */
   synced: Promise<void>
-  /** Keeps packets for these subnets off a namespace's default route. Left out with a fake kernel. */
-  containSubnets?: (netns: string, subnets: readonly string[]) => void
+  kernel: Pick<Kernel, "tunnel">
   clock: Clock
 }
 
@@ -172,7 +172,7 @@ export class WorkloadNetworks {
 
   #contain(record: WorkloadRecord): void {
     const lost = lostSecureSubnets(record, this.#o.catalog)
-    if (lost.length > 0) this.#o.containSubnets?.(record.netns, lost)
+    if (lost.length > 0) this.#o.kernel.tunnel.containSubnets(record.netns, lost)
   }
 
   async #awaitCatalog(): Promise<void> {

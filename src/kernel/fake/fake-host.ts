@@ -45,6 +45,8 @@ export interface FakeNamespace {
   id: number
   links: Map<string, FakeLink>
   sysctls: Map<string, string>
+  /** Subnets with an `unreachable` route. */
+  unreachable: Set<string>
 }
 
 const IPV6_SWITCH = /^net\.ipv6\.conf\.(.+)\.disable_ipv6$/
@@ -63,7 +65,7 @@ export class FakeHost {
   /** As `ip netns add`: a namespace with `lo`, which is down. */
   addNamespace(ns: NamespacePath): FakeNamespace {
     if (this.namespaces.has(ns)) throw new LinuxError(`open ${ns}`, EEXIST)
-    const created: FakeNamespace = { id: ++this.made, links: new Map(), sysctls: new Map() }
+    const created: FakeNamespace = { id: ++this.made, links: new Map(), sysctls: new Map(), unreachable: new Set() }
     this.namespaces.set(ns, created)
     this.addLink(ns, { name: "lo", kind: null, mac: "00:00:00:00:00:00", mtu: 65_536 })
     return created
@@ -117,7 +119,7 @@ export class FakeHost {
     return found
   }
 
-  private link(ns: NamespacePath, name: string): FakeLink {
+  link(ns: NamespacePath, name: string): FakeLink {
     const found = this.namespaceAt(ns).links.get(name)
     if (!found) throw new LinuxError(`link ${name}`, ENODEV)
     return found

@@ -28,8 +28,10 @@ import type {
   PathMtu,
 } from "../../model/observed.ts"
 import { type Operation, undoOperation } from "../../model/operation.ts"
+import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { MISSING_BRIDGE, ROUTE_LOCALNET_KEY } from "../observe/bridges.ts"
+import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import { type FakeLink, type FakeNamespace, FakeHost } from "./fake-host.ts"
 import type { ApplyMode, BridgeScope, HiddenNamespace, Inventory, Kernel } from "../kernel.ts"
@@ -48,6 +50,10 @@ const NO_RULES: FirewallState = { vxlan: null, egress: null }
 
 export class FakeKernel implements Kernel {
   readonly host = new FakeHost()
+  readonly tunnel = fakeTunnel(this.host)
+  readonly guests = fakeGuests(this.host)
+  readonly diagnostics = fakeDiagnostics(this.host)
+  readonly sockets = fakeSockets(this.host)
   /** Path MTUs by VTEP. */
   readonly pathMtus = new Map<string, PathMtu>()
   vnisOfOthers: number[] = []
@@ -339,18 +345,19 @@ export class FakeKernel implements Kernel {
 
   private hostLinks(): FakeLink[] {
     return this.linksOf(HOST_NAMESPACE).filter((link) =>
-      link.name === EGRESS_BRIDGE_NAME ? link.alias === EGRESS_MARK : isEgressPort(link),
+      link.name === EGRESS_BRIDGE_NAME ? link.alias === EGRESS_MARK : isEgressPort(link) || link.alias === TUNNEL_MARK,
     )
   }
 
   purge(): string[] {
+    const ofDrivers = [...this.guests.remove(() => true), ...this.tunnel.remove()]
     const { namespaces, links, sysctls } = this.inventory()
     for (const { netns } of this.listHiddenNamespaces()) this.host.deleteNamespace(netns)
     for (const { name } of this.hostLinks()) this.host.deleteLink(HOST_NAMESPACE, name)
     this.host.restoreSysctls()
     this.rules = NO_RULES
     this.guards.clear()
-    return [...namespaces, ...links, ...sysctls]
+    return [...ofDrivers, ...namespaces, ...links, ...sysctls]
   }
 
   inventory(): Inventory {

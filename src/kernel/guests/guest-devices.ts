@@ -9,40 +9,35 @@ import { OvlError } from "../../base/errors.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { close } from "../../linux/libc.ts"
 import { deleteNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
-import { hostVethMac } from "../../model/addresses/mac.ts"
-import { HOST_NAMESPACE, mark, NETNS_DIRECTORY } from "../../model/dataplane.ts"
-import { type GuestState, guestVethName, RELAY_PREFIX, relayNamespace, TAP_ALTNAME_PREFIX } from "../../model/guest.ts"
+import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import {
+  GUEST_DEVICE,
+  GUEST_MARK,
+  type GuestState,
+  guestVethMac,
+  guestVethName,
+  RELAY_PREFIX,
+  relayNamespace,
+  TAP_ALTNAME_PREFIX,
+  tapTaken,
+} from "../../model/guest.ts"
 import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import type { IngressFilter } from "../../netlink/ingress.ts"
 import { deleteLinks } from "../apply/delete-links.ts"
 import { writeSysctl } from "../sysctl.ts"
 import { filtersFromGuest, filtersFromOverlay, redirectAll } from "./relay-filters.ts"
-import { GUEST_DEVICE, type GuestObject, routingObjects } from "./relay-routing.ts"
+import { type GuestObject, routingObjects } from "./relay-routing.ts"
 
-/** The alias of a guest's links; the name of its tap device follows. */
-const GUEST_MARK = mark("tap/")
 /** Differs from the index of the other end; see `PortState.index`. */
 const GUEST_INDEX = 2_000_000_000
 /** The name of a tap device until it has its alternative name, which the kernel does not accept at creation. */
 const NEW_TAP_NAME = `${TAP_ALTNAME_PREFIX}new`
 
-/** Errors: tap_taken (conflict). */
 export function requireFreeTap(tap: string): void {
   using host = NetlinkSocket.open()
   if (link.get(host, tap) !== null) throw tapTaken(tap)
 }
 
-export function tapTaken(tap: string): OvlError {
-  return new OvlError("tap_taken", `tap device ${tap}: this host already has an interface of that name`, {
-    kind: "conflict",
-    hint: "ovl creates the device: choose another name; `ovl endpoint ls` lists those of ovl",
-  })
-}
-
-/**
- * Creates or repairs everything between the tap device and the endpoint's interfaces, which must exist. Returns the names
- * of the objects that it wrote. Errors: tap_taken, and those of the kernel.
- */
 export function ensureGuest(state: GuestState): string[] {
   using host = NetlinkSocket.open()
   using relay = NetlinkSocket.open({ namespace: relayNamespace(state.tap) })
@@ -121,11 +116,6 @@ function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, 
   }
 }
 
-/** The MAC of the host's end of a guest's veth pair. */
-export function guestVethMac(endpointId: string): string {
-  return hostVethMac(`tap/${endpointId}`)
-}
-
 function prepareHostLink(host: NetlinkSocket, name: string, alias: string): void {
   disableIpv6(HOST_NAMESPACE, name)
   link.set(host, name, { alias })
@@ -156,7 +146,6 @@ function linkSettings(socket: NetlinkSocket, found: Link, { mtu }: GuestState): 
   }
 }
 
-/** Removes the links and relays of the tap devices for which `isMeant` is true. Returns a line for each object. */
 export function removeGuests(isMeant: (tap: string) => boolean): string[] {
   using socket = NetlinkSocket.open()
   const matches = (text: string, prefix: string) => text.startsWith(prefix) && isMeant(text.slice(prefix.length))

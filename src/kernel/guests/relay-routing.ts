@@ -4,7 +4,7 @@
  */
 import { withNamespace } from "../../linux/namespaces.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
-import { guestAddresses, type GuestState, relayNamespace } from "../../model/guest.ts"
+import { GUEST_DEVICE, guestAddresses, type GuestState, relayNamespace } from "../../model/guest.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
@@ -13,9 +13,6 @@ import { iif, l4proto, oif } from "../firewall/matches.ts"
 import { type Chain, hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
 import { dnat, DROP, MASQUERADE, rule } from "../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
-
-/** The relay's interface towards the guest. It has the gateway's MAC. */
-export const GUEST_DEVICE = "guest0"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100

@@ -34,8 +34,8 @@ const NAMES = {
   rule: `ip rule to ${TUNNEL_RANGE}`,
 }
 
-/** Returns the names of the objects that were missing or wrong. Errors: tunnel_failed, and the kernel's. */
-export function ensureContainment(host: NetlinkSocket): string[] {
+export function ensureContainment(): string[] {
+  using host = NetlinkSocket.open()
   const written: string[] = []
   if (!hasRoute(host)) {
     route.replace(host, UNREACHABLE)
@@ -55,9 +55,9 @@ export function ensureContainment(host: NetlinkSocket): string[] {
   return changed ? [...written, NAMES.filter] : written
 }
 
-/** Removes the devices and then their containment. Returns a line for each object. */
-export function removeTunnel(host: NetlinkSocket): string[] {
-  const removed = DEVICES.flatMap((name) => (removeDevice(host, name) ? [`link ${name}`] : []))
+export function removeTunnel(): string[] {
+  using host = NetlinkSocket.open()
+  const removed = DEVICES.flatMap((name) => (removeDevice(name) ? [`link ${name}`] : []))
   // A killed wireguard-go leaves its socket. Without device and route, a socket is that of another namespace's daemon.
   if (removed.length > 0 || hasRoute(host))
     for (const name of DEVICES) if (link.get(host, name) === null) removeSocket(name)
@@ -117,7 +117,6 @@ export function filterTable(): Table {
 /** Every other route to the same subnet wins. */
 const LAST_METRIC = 0x7fff_ffff
 
-/** Idempotent. */
 export function containSubnets(namespace: NamespacePath, subnets: readonly string[]): void {
   try {
     using socket = NetlinkSocket.open({ namespace })

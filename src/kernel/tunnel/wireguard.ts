@@ -3,32 +3,16 @@ import { OvlError } from "../../base/errors.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import type { WireguardImplementation } from "../../model/tunnel/schemas.ts"
-import type { DeviceChange, LinkSettings, ObservedDevice } from "../../model/tunnel/wireguard.ts"
-import { addr, type Link, link, type NetlinkSocket, route } from "../../netlink/index.ts"
+import { type LinkSettings, wireguardMissing } from "../../model/tunnel/wireguard.ts"
+import { addr, type Link, link, NetlinkSocket, route } from "../../netlink/index.ts"
 import { familyId, getDevice, openGenericSocket, setDevice } from "../../netlink/wireguard.ts"
+import type { WireguardDevice } from "../kernel.ts"
 import { writeSysctl } from "../sysctl.ts"
 import * as userspace from "./wireguard-go.ts"
 
-export interface WireguardDevice {
-  readonly name: string
-  readonly index: number
-  readonly implementation: WireguardImplementation
-  read(): Promise<ObservedDevice>
-  configure(change: DeviceChange): Promise<void>
-}
-
-const INSTALL_HINT =
-  "install the package wireguard-go (apt install wireguard-go), or use a kernel with the module wireguard"
-
-/** What a new device would use; null if this host has neither. */
 export function availableImplementation(): WireguardImplementation | null {
   if (kernelFamily() !== null) return "kernel"
   return userspace.findProgram() === null ? null : "wireguard-go"
-}
-
-export function wireguardMissing(what: string): OvlError {
-  const why = "this host has no WireGuard, neither in its kernel nor as wireguard-go"
-  return new OvlError("wireguard_missing", `${what}: ${why}`, { hint: INSTALL_HINT })
 }
 
 function kernelFamily(): number | null {
@@ -36,8 +20,8 @@ function kernelFamily(): number | null {
   return familyId(socket, "wireguard")
 }
 
-/** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */
-export async function ensureDevice(host: NetlinkSocket, name: string): Promise<WireguardDevice> {
+export async function ensureDevice(name: string): Promise<WireguardDevice> {
+  using host = NetlinkSocket.open()
   if (link.get(host, name) === null) await createLink(host, name)
   const found = link.get(host, name)
   if (found === null) throw new OvlError("tunnel_failed", `${name}: deleted while it was created`)
@@ -47,7 +31,8 @@ export async function ensureDevice(host: NetlinkSocket, name: string): Promise<W
     })
   if (found.alias === null) link.set(host, found.index, { alias: TUNNEL_MARK })
   const family = found.kind === "wireguard" ? kernelFamily() : null
-  return family === null ? userspaceDevice(found) : kernelDevice(found, family)
+  const ensureSettings = (wanted: LinkSettings) => ensureLinkSettings(found, wanted)
+  return { name, index: found.index, ensureSettings, ...(family === null ? inUserspace(name) : inKernel(name, family)) }
 }
 
 async function createLink(host: NetlinkSocket, name: string): Promise<void> {
@@ -67,27 +52,25 @@ export function findOwnLink(host: NetlinkSocket, name: string): Link | null {
   return found && isOwn(found) ? found : null
 }
 
-/** Deletes the device with its addresses and routes; false if it did not exist. */
-export function removeDevice(host: NetlinkSocket, name: string): boolean {
+export function removeDevice(name: string): boolean {
+  using host = NetlinkSocket.open()
   const found = findOwnLink(host, name)
   if (found) link.del(host, found.index)
   return found !== null
 }
 
-function userspaceDevice({ name, index }: Link): WireguardDevice {
+type Control = Pick<WireguardDevice, "implementation" | "read" | "configure">
+
+function inUserspace(name: string): Control {
   return {
-    name,
-    index,
     implementation: "wireguard-go",
     read: () => userspace.read(name),
     configure: (change) => userspace.configure(name, change),
   }
 }
 
-function kernelDevice({ name, index }: Link, family: number): WireguardDevice {
+function inKernel(name: string, family: number): Control {
   return {
-    name,
-    index,
     implementation: "kernel",
     read: async () => {
       using socket = openGenericSocket()
@@ -105,12 +88,8 @@ function kernelDevice({ name, index }: Link, family: number): WireguardDevice {
 /** During a key rotation, packets arrive on two devices. The kernel uses the higher of this value and that of `all`. */
 const RP_FILTER_LOOSE = "2"
 
-/** Returns the names of the changed addresses and routes, or only the link's if that was down or had another MTU. */
-export function ensureLinkSettings(
-  host: NetlinkSocket,
-  { name, index }: WireguardDevice,
-  wanted: LinkSettings,
-): string[] {
+function ensureLinkSettings({ name, index }: Link, wanted: LinkSettings): string[] {
+  using host = NetlinkSocket.open()
   writeSysctl(HOST_NAMESPACE, `net.ipv6.conf.${name}.disable_ipv6`, "1", null)
   writeSysctl(HOST_NAMESPACE, `net.ipv4.conf.${name}.rp_filter`, RP_FILTER_LOOSE, null)
   if (wanted.forwarding) writeSysctl(HOST_NAMESPACE, `net.ipv4.conf.${name}.forwarding`, "1", null)

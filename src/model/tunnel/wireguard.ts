@@ -1,4 +1,5 @@
 /** The state of a WireGuard device and changes to it. Keys are in base64 and endpoints `ADDR:PORT`, as in wg(8). */
+import { OvlError } from "../../base/errors.ts"
 
 export interface PeerConfig {
   publicKey: string
@@ -55,4 +56,11 @@ export interface LinkSettings {
   /** With prefix length. */
   addresses: readonly string[]
   routes: readonly { dst: string; source: string; metric: number }[]
+}
+
+export function wireguardMissing(what: string): OvlError {
+  const why = "this host has no WireGuard, neither in its kernel nor as wireguard-go"
+  return new OvlError("wireguard_missing", `${what}: ${why}`, {
+    hint: "install the package wireguard-go (apt install wireguard-go), or use a kernel with the module wireguard",
+  })
 }

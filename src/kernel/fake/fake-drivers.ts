@@ -1,0 +1,181 @@
+/**
+ * The parts of `FakeKernel` for tunnel, guests, diagnostics and sockets. They keep links and settings in the `FakeHost`
+ * and refuse what the real ones refuse. They have no IP stack, no cryptography, no BPF and no rules.
+ */
+import { OvlError } from "../../base/errors.ts"
+import { LinuxError } from "../../linux/errno.ts"
+import type { ReceivedFrame } from "../../linux/packet-socket.ts"
+import { bareIp, parseIp } from "../../model/addresses/ip.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import { GUEST_DEVICE, GUEST_MARK, guestVethName, relayNamespace, tapTaken } from "../../model/guest.ts"
+import { STANDBY_DEVICE, TUNNEL_DEVICE, TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
+import { type DeviceChange, newObservedPeer, type ObservedDevice } from "../../model/tunnel/wireguard.ts"
+import type { Diagnostics, GuestDriver, PacketSockets, TunnelDriver, WireguardDevice } from "../kernel.ts"
+import type { FakeHost, FakeLink } from "./fake-host.ts"
+
+const EADDRINUSE = 98
+
+export function fakeTunnel(host: FakeHost): TunnelDriver {
+  const { links } = host.namespaceAt(HOST_NAMESPACE)
+  const devices = new WeakMap<FakeLink, WireguardDevice>()
+  let [isContained, created] = [false, 0]
+  const removeDevice = (name: string) => links.get(name)?.alias === TUNNEL_MARK && links.delete(name)
+  const setContained = (wanted: boolean) => {
+    const changed = isContained === wanted ? [] : ["containment"]
+    isContained = wanted
+    return changed
+  }
+  return {
+    implementation: () => "kernel",
+    contain: () => setContained(true),
+    containSubnets(ns, subnets) {
+      for (const subnet of subnets) host.namespaces.get(ns)?.unreachable.add(subnet)
+    },
+    async ensureDevice(name) {
+      const link = links.get(name) ?? host.addLink(HOST_NAMESPACE, { name, kind: "wireguard", alias: TUNNEL_MARK })
+      if (link.alias !== TUNNEL_MARK) throw new OvlError("tunnel_failed", `${name}: not ovl's`)
+      if (!devices.has(link)) devices.set(link, fakeDevice(link, ++created))
+      return devices.get(link)!
+    },
+    removeDevice,
+    remove: () => [
+      ...[STANDBY_DEVICE, TUNNEL_DEVICE].filter(removeDevice).map((name) => `link ${name}`),
+      ...setContained(false),
+    ],
+  }
+}
+
+function fakeDevice(link: FakeLink, index: number): WireguardDevice {
+  const state: ObservedDevice = { privateKey: null, port: 0, peers: [] }
+  return {
+    name: link.name,
+    index,
+    implementation: "kernel",
+    read: async () => structuredClone(state),
+    configure: async (change) => configure(state, change),
+    ensureSettings({ mtu, addresses, routes }) {
+      const wanted = {
+        up: true,
+        mtu,
+        addresses: new Set(addresses),
+        routes: routes.map(({ dst }) => ({ dst, via: null })),
+      }
+      return assign(link, wanted)
+    },
+  }
+}
+
+function configure(state: ObservedDevice, { peers, ...own }: DeviceChange): void {
+  Object.assign(state, own)
+  for (const { remove, ...change } of peers) {
+    const before = state.peers.find(({ publicKey }) => publicKey === change.publicKey)
+    state.peers = state.peers.filter((peer) => peer !== before)
+    const endpoint = change.endpoint ?? before?.endpoint ?? null
+    if (!remove) state.peers.push({ ...(before ?? newObservedPeer(change.publicKey)), ...change, endpoint })
+  }
+}
+
+/** Returns the link's name if it differed. */
+function assign(link: FakeLink, wanted: Partial<FakeLink>): string[] {
+  const isSame = Bun.deepEquals(link, { ...link, ...wanted })
+  Object.assign(link, wanted)
+  return isSame ? [] : [`link ${link.name}`]
+}
+
+export function fakeGuests(host: FakeHost): GuestDriver {
+  const { links } = host.namespaceAt(HOST_NAMESPACE)
+  return {
+    requireFreeTap(tap) {
+      if (links.has(tap)) throw tapTaken(tap)
+    },
+    ensure({ tap, endpointId, overlayDevice, mtu }) {
+      const [relay, veth, alias] = [relayNamespace(tap), guestVethName(endpointId), GUEST_MARK + tap]
+      if (!host.namespaceAt(relay).links.has(overlayDevice))
+        throw new OvlError("tap_failed", `interface ${overlayDevice} is missing`)
+      if (links.get(tap)?.alias !== alias) {
+        this.requireFreeTap(tap)
+        host.addLink(HOST_NAMESPACE, { name: tap, kind: "tun", alias })
+      }
+      if (!links.has(veth)) {
+        host.addLink(HOST_NAMESPACE, { name: veth, alias, peer: { ns: relay, name: GUEST_DEVICE } })
+        host.addLink(relay, { name: GUEST_DEVICE, up: true, peer: { ns: HOST_NAMESPACE, name: veth } })
+      }
+      return [tap, veth].flatMap((name) => assign(links.get(name)!, { up: true, mtu }))
+    },
+    remove(isMeant) {
+      const matches = (text: string | null, prefix: string) =>
+        text?.startsWith(prefix) && isMeant(text.slice(prefix.length))
+      const names = [...links.values()].filter(({ alias }) => matches(alias, GUEST_MARK)).map(({ name }) => name)
+      const relays = [...host.namespaces.keys()].filter((ns) => matches(ns, relayNamespace("")))
+      for (const name of names) host.deleteLink(HOST_NAMESPACE, name)
+      for (const ns of relays) host.deleteNamespace(ns)
+      return [...names.map((name) => `link ${name}`), ...relays.map((ns) => `namespace ${ns}`)]
+    },
+  }
+}
+
+export function fakeDiagnostics(host: FakeHost): Diagnostics {
+  const linksOf = (ns: NamespacePath) => [...host.namespaceAt(ns).links.values()]
+  return {
+    /** On the link if an address's subnet has the destination, else by the default route. */
+    route(ns, to) {
+      const holds = (cidr: string) => {
+        const [own, other] = [parseIp(bareIp(cidr))!, parseIp(to)!]
+        const hostBits = BigInt((own.family === 4 ? 32 : 128) - Number(cidr.split("/")[1]))
+        return own.family === other.family && own.value >> hostBits === other.value >> hostBits
+      }
+      const routes = linksOf(ns).flatMap(({ name: device, up, mtu, addresses, routes }) => {
+        const own = [...addresses].filter((address) => up && address.includes(":") === to.includes(":"))
+        const onLink = own.find(holds)
+        const via = onLink ? null : routes.find(({ dst }) => dst === "default")?.via
+        return via === undefined || own.length === 0 ? [] : { device, via, source: bareIp(onLink ?? own[0]!), mtu }
+      })
+      const isUnreachable = [...host.namespaceAt(ns).unreachable].some(holds)
+      return routes.find(({ via }) => via === null) ?? (isUnreachable ? null : (routes[0] ?? null))
+    },
+    neighbourMacs: (ns, ip) => linksOf(ns).flatMap(({ neighbours }) => neighbours.get(ip)?.mac ?? []),
+    listeningPorts: () => [],
+    listeningProcesses: () => [],
+    trackedConnections: () => null,
+    traceRules: () => null,
+  }
+}
+
+/** UDP reaches this host's bound sockets, and a sent frame the captures at both ends of its veth pair. */
+export function fakeSockets(host: FakeHost): PacketSockets {
+  const bound = new Map<string, (payload: Uint8Array, from: string) => void>()
+  const captures = new Map<ReceivedFrame[], NamespacePath>()
+  const names: string[] = []
+  const pass = ({ ns, name }: { ns: NamespacePath; name: string }, bytes: Uint8Array, outgoing: boolean) => {
+    if (!names.includes(name)) names.push(name)
+    for (const [frames, place] of captures)
+      if (place === ns) frames.push({ bytes, outgoing, interfaceIndex: names.indexOf(name) })
+  }
+  return {
+    captureFrames(ns) {
+      if (!host.namespaces.has(ns)) return null
+      const frames: ReceivedFrame[] = []
+      captures.set(frames, ns)
+      const close = () => void captures.delete(frames)
+      return { drain: (limit) => frames.splice(0, limit), interfaceName: (index) => names[index] ?? null, close }
+    },
+    listenFrames({ ns, device }) {
+      const { peer } = host.link(ns, device)
+      const send = (frame: Uint8Array) => {
+        pass({ ns, name: device }, frame, true)
+        if (peer) pass(peer, frame, false)
+      }
+      return { send, setFilter() {}, close() {} }
+    },
+    async bindUdp(address, port, onPacket) {
+      const key = `${address} ${port}`
+      if (bound.has(key)) throw new LinuxError(`bind ${key}`, EADDRINUSE)
+      bound.set(key, onPacket)
+      return { close: () => void bound.delete(key) }
+    },
+    sendUdp: (from, to, port, payload) => bound.get(`${to} ${port}`)?.(payload, from),
+    captureUdp: () => ({ close() {} }),
+    sendUdpFromPort() {},
+    sendIp() {},
+  }
+}

@@ -1,0 +1,52 @@
+/** The `PacketSockets` of this machine. */
+import { LinuxError } from "../linux/errno.ts"
+import { openUdpCapture, sendFromPort, sendRaw, sendUnfragmented } from "../linux/ip-sockets.ts"
+import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../linux/libc.ts"
+import { isNamespace } from "../linux/namespaces.ts"
+import { PacketSocket } from "../linux/packet-socket.ts"
+import { readDatagrams } from "../linux/readable.ts"
+import { ipBytes } from "../model/addresses/ip.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
+import type { PacketSockets } from "./kernel.ts"
+
+export const linuxSockets: PacketSockets = {
+  captureFrames(ns, filter) {
+    if (ns !== HOST_NAMESPACE && !isNamespace(ns)) return null
+    return PacketSocket.open({ namespace: pathOf(ns), device: 0, filter })
+  },
+
+  listenFrames({ ns, device, filter, bufferBytes, onFrame, onFailed }) {
+    const socket = PacketSocket.open({ namespace: pathOf(ns), device, filter })
+    setsockopt(socket.fd, SOL_SOCKET, SO_RCVBUF, bufferBytes)
+    const { close } = readDatagrams(socket.fd, { onDatagram: onFrame, onFailed })
+    const send = (frame: Uint8Array) => {
+      try {
+        socket.send(frame)
+      } catch (error) {
+        if (!(error instanceof LinuxError)) throw error
+      }
+    }
+    return { send, setFilter: (program) => setSocketFilter(socket.fd, program), close }
+  },
+
+  bindUdp: async (hostname, port, onPacket) =>
+    Bun.udpSocket({ hostname, port, socket: { data: (_socket, bytes, _port, from) => onPacket(bytes, from) } }),
+
+  captureUdp: openUdpCapture,
+
+  sendUdp(from, to, port, payload) {
+    sendUnfragmented({ from: ipBytes(from), to: ipBytes(to), port, payload })
+  },
+
+  sendUdpFromPort(sourcePort, to, port, payload, ttl) {
+    sendFromPort(sourcePort, { to: ipBytes(to), port, payload, ttl })
+  },
+
+  sendIp(ns, to, protocol, packets) {
+    sendRaw(pathOf(ns), ipBytes(to), protocol, packets)
+  },
+}
+
+function pathOf(ns: NamespacePath): string | undefined {
+  return ns === HOST_NAMESPACE ? undefined : ns
+}
