@@ -48,8 +48,8 @@ export interface PageOptions {
   now: () => number
 }
 
-export function pageRoutes({ http, lab, requests, now }: PageOptions): Route[] {
-  const logins = new Logins(now)
+export function pageRoutes(options: PageOptions): Route[] {
+  const { lab, requests } = options
   return [
     ...PAGE_FILES.map(fileRoute),
     ...nodeRoutes(requests),
@@ -69,6 +69,26 @@ export function pageRoutes({ http, lab, requests, now }: PageOptions): Route[] {
       answer: { status: 200, type: "text/html" },
       handle: async () => new Response(null, { status: 308, headers: { Location: "/ui/" } }),
     }),
+    ...loginRoutes(options),
+    route({
+      method: "GET",
+      path: "/ui/changes",
+      summary: "Stream the revisions of the catalog",
+      requirement: "read",
+      answer: { status: 200, type: "text/event-stream" },
+      async handle({ node, signal, disableIdleTimeout }) {
+        disableIdleTimeout()
+        return new Response(changes(node, signal), {
+          headers: { "Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store" },
+        })
+      },
+    }),
+  ]
+}
+
+function loginRoutes({ http, lab, now }: PageOptions): Route[] {
+  const logins = new Logins(now)
+  return [
     route({
       method: "POST",
       path: "/ui/logins",
@@ -92,19 +112,6 @@ export function pageRoutes({ http, lab, requests, now }: PageOptions): Route[] {
       async handle({ node, body }) {
         logins.use(body.code)
         return node.cluster.createToken({ role: "server", ttlMs: SESSION_TTL_MS })
-      },
-    }),
-    route({
-      method: "GET",
-      path: "/ui/changes",
-      summary: "Stream the revisions of the catalog",
-      requirement: "read",
-      answer: { status: 200, type: "text/event-stream" },
-      async handle({ node, signal, disableIdleTimeout }) {
-        disableIdleTimeout()
-        return new Response(changes(node, signal), {
-          headers: { "Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store" },
-        })
       },
     }),
   ]

@@ -9,7 +9,7 @@ import type { Components } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { systemClock, systemRandom } from "../../linux/system-clock.ts"
+import { systemClock as clock, systemRandom as random } from "../../linux/system-clock.ts"
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { allRecords } from "../../cluster/records.ts"
 import { leaderCluster } from "../../cluster/rpc/leader-cluster.ts"
@@ -66,60 +66,20 @@ export interface Server {
  * address_not_local; `no_cluster` when it was stopped before.
  */
 export async function openServer(options: ServerOptions, components: Components): Promise<Server> {
-  const { identity, embedded, bind, log, dataDir } = options
+  const { identity, embedded, log, dataDir } = options
   const { replication } = embedded
-  const connect = (to: Omit<ConnectOptions, "expect">): Promise<PeerConnection> =>
-    connectTls({ ...to, expect: clusterIdentity(identity), credentials: credentialsOf(identity), clock: systemClock })
   components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
-  const peers = new RaftPeers({ ...options, connect })
-  components.add({ raftPeers: { close: () => peers.close() } })
-  const handlers: PeerHandlers = {
-    raft: peers.transport.inbound,
-    store: null,
-    cluster: null,
-    answer: null,
-    audit: null,
-  }
-  const listener = await listenForPeers({ bind, identity, handlers, log })
-  components.add({ peerListener: listener })
-  await peers.start(options.stopped)
-
-  const link = leaderLink({
-    replication,
-    addressOf: (nodeId) => serverAddress(embedded.store, nodeId),
-    connect: (address, timeoutMs) => connect({ address, timeoutMs }),
-    clock: systemClock,
-    log,
-  })
-  components.add({ leaderLink: link })
-  const store = forwardingStore({ local: embedded.store, replication, leader: link, clock: systemClock })
-  const local = openCluster({
-    store,
-    replication,
-    clock: systemClock,
-    random: systemRandom,
-    log,
-    self: identity.nodeId,
-  })
-  const cluster = leaderCluster({ local, store, replication, leader: link, clock: systemClock })
-  components.add({ cluster })
-  const membershipController = startMembershipController({
-    store: embedded.store,
-    replication,
-    clock: systemClock,
-    log,
-    removeNode: (params) => local.removeNode(params),
-  })
-  components.add({ membershipController })
+  const { peers, handlers, listener } = await joinRaft(options, components)
+  const { store, local, cluster } = openLeaderAccess(options, components)
   handlers.cluster = cluster
-  handlers.store = storeHandler({ local: embedded.store, isMember: (id) => cluster.isMember(id), clock: systemClock })
+  handlers.store = storeHandler({ local: embedded.store, isMember: (id) => cluster.isMember(id), clock })
   const localServer = openLocalServer({
     identity,
     dataDir,
     cluster: local,
     replication,
-    peers: () => peers.transport.peers(),
-    measures: () => [...storeMetrics(embedded.counters(), dataDir), ...peerMetrics(peers.transport.peers())],
+    peers,
+    measures: () => [...storeMetrics(embedded.counters(), dataDir), ...peerMetrics(peers())],
     replacedError: () => embedded.replacedError(),
     onEpoch: () => cutOffOthers(listener, store, identity.nodeId),
     log,
@@ -135,9 +95,9 @@ export async function openServer(options: ServerOptions, components: Components)
     checkMembership: () =>
       checkMembership({
         replication,
-        peers: () => peers.transport.peers(),
+        peers,
         isRecovering: () => isUnfinished({ identity, cluster: local }),
-        clock: systemClock,
+        clock,
       }),
     serve: (answer, audit) => {
       handlers.answer = answer
@@ -147,11 +107,53 @@ export async function openServer(options: ServerOptions, components: Components)
   }
 }
 
+function connector({ identity }: ServerOptions): (to: Omit<ConnectOptions, "expect">) => Promise<PeerConnection> {
+  return (to) => connectTls({ ...to, expect: clusterIdentity(identity), credentials: credentialsOf(identity), clock })
+}
+
+/** Listens for other nodes, with a handler for Raft only, and connects to the other servers. */
+async function joinRaft(options: ServerOptions, components: Components) {
+  const { identity, bind, log } = options
+  const raftPeers = new RaftPeers({ ...options, connect: connector(options) })
+  components.add({ raftPeers: { close: () => raftPeers.close() } })
+  const { transport } = raftPeers
+  const handlers: PeerHandlers = { raft: transport.inbound, store: null, cluster: null, answer: null, audit: null }
+  const listener = await listenForPeers({ bind, identity, handlers, log })
+  components.add({ peerListener: listener })
+  await raftPeers.start(options.stopped)
+  return { peers: () => transport.peers(), handlers, listener }
+}
+
+/** `store` and `cluster` forward to the leader; `local` decides on this server. */
+function openLeaderAccess(options: ServerOptions, components: Components) {
+  const { identity, embedded, log } = options
+  const { replication } = embedded
+  const common = { replication, clock, log }
+  const connect = connector(options)
+  const leader = leaderLink({
+    ...common,
+    addressOf: (nodeId) => serverAddress(embedded.store, nodeId),
+    connect: (address, timeoutMs) => connect({ address, timeoutMs }),
+  })
+  components.add({ leaderLink: leader })
+  const store = forwardingStore({ local: embedded.store, replication, leader, clock })
+  const local = openCluster({ ...common, store, random, self: identity.nodeId })
+  const cluster = leaderCluster({ local, store, replication, leader, clock })
+  components.add({ cluster })
+  const membershipController = startMembershipController({
+    ...common,
+    store: embedded.store,
+    removeNode: (params) => local.removeNode(params),
+  })
+  components.add({ membershipController })
+  return { store, local, cluster }
+}
+
 /** Transfers leadership before the server stops, so that the others need not wait for an election timeout. */
 async function handOver(replication: Replication, log: Log): Promise<void> {
   const { role, members } = replication.status()
   if (role !== "leader" || !members.some(({ voter, leader }) => voter && !leader)) return
-  const tooLong = new Promise<void>((resolve) => systemClock.after(SERVER_HANDOVER_MS, resolve))
+  const tooLong = new Promise<void>((resolve) => clock.after(SERVER_HANDOVER_MS, resolve))
   const transfer = replication.transfer(null)
   await Promise.race([transfer, tooLong]).catch((error) =>
     log.debug("leadership transfer failed", { why: messageOf(error) }),

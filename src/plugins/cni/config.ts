@@ -127,7 +127,7 @@ function byFamily(given: readonly string[] | null | undefined): { ip?: string; i
   const wanted: { ip?: string; ip6?: string } = {}
   for (const text of (given ?? []).filter((each) => each !== "")) {
     const address = canonicalIp(bareIp(text))
-    if (address === null) throw configInvalid(`ips: ${JSON.stringify(text)} is no address`)
+    if (address === null) throw configInvalid(`ips: ${JSON.stringify(text)} is not an IP address`)
     const field = familyOf(address) === 6 ? "ip6" : "ip"
     if (wanted[field] !== undefined) throw configInvalid(`ips: two addresses of IPv${familyOf(address)}`)
     wanted[field] = address

@@ -60,7 +60,7 @@ export function protocolOf(text: string | null | undefined): "tcp" | "udp" {
 export function hostAddress(text: string | null | undefined): string | null {
   if (!text || text === "0.0.0.0") return null
   const address = canonicalIp(text)
-  if (address === null) throw unsupported(`${JSON.stringify(text)} is no address`)
+  if (address === null) throw unsupported(`${JSON.stringify(text)} is not an IP address`)
   return address
 }
 

@@ -1,5 +1,6 @@
 /** Detects the installed Podman's version and network backend. */
-import { readdirSync, readFileSync } from "node:fs"
+import { readdirSync } from "node:fs"
+import { readTextIfExists } from "../../agent/host/atomic-files.ts"
 
 /** The first Podman whose netavark has plugins. */
 const FIRST_WITH_PLUGINS = [4, 5] as const
@@ -28,12 +29,11 @@ function hasPlugins(version: string): boolean {
 
 /** The value of `network_backend`; null if no file sets it. */
 export function networkBackend(): string | null {
-  const texts = [...CONFIG_FILES, ...configFragments()].map(readOrEmpty)
+  const texts = [...CONFIG_FILES, ...configFragments()].map((path) => readTextIfExists(path) ?? "")
   return texts.map(backendIn).findLast((each) => each !== null) ?? null
 }
 
-/** Exported for tests. */
-export function backendIn(text: string): string | null {
+function backendIn(text: string): string | null {
   return /^[ \t]*network_backend[ \t]*=[ \t]*["']([^"']*)["']/m.exec(text)?.[1] ?? null
 }
 
@@ -45,13 +45,5 @@ function configFragments(): string[] {
       .map((name) => `${CONFIG_DIRECTORY}/${name}`)
   } catch {
     return []
-  }
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, "utf8")
-  } catch {
-    return ""
   }
 }

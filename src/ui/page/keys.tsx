@@ -53,8 +53,8 @@ interface Conflict {
   stored: StoredKey | null
 }
 
-/** The state of the screen, and its actions. */
-function useKeys() {
+/** The state of the screen. */
+function useKeysState() {
   const [drafts, changeDrafts] = useDraft<KeyDrafts>("keys", { form: emptyDraft(""), unsaved: [] })
   const [listing, setListing] = useState<Listing>({ folder: "", keys: [], index: 0 })
   const [conflict, setConflict] = useState<Conflict | null>(null)
@@ -62,7 +62,6 @@ function useKeys() {
   /** The index at which the user last saw a key; that of the listing for the others. */
   const seen = useRef(new Map<string, number>()).current!
   const action = useAction()
-  const { form } = drafts
   const changeForm = (change: (current: KeyDraft) => Partial<KeyDraft>) =>
     changeDrafts((all) => ({ ...all, form: { ...all.form, ...change(all.form) } }))
   const run = (command: string, work: () => Promise<void>) =>
@@ -71,7 +70,14 @@ function useKeys() {
       setConflict(null)
       return work()
     })
+  return { drafts, changeDrafts, changeForm, listing, setListing, conflict, setConflict, line, seen, action, run }
+}
 
+/** The state, and the actions that list a folder. */
+function useKeys() {
+  const state = useKeysState()
+  const { drafts, changeDrafts, changeForm, setListing, run } = state
+  const { form } = drafts
   const list = (folder: string, change: (all: KeyDrafts) => KeyDrafts) =>
     run(kvLine("ls", folder), async () => {
       setListing(await listKeys(folder))
@@ -82,7 +88,14 @@ function useKeys() {
     if (!isUnsaved(form)) changeForm(() => emptyDraft(""))
     list(isUnsaved(form) ? form.folder : "", (all) => all)
   }, [])
+  const resume = (draft: KeyDraft) => list(draft.folder, (all) => withForm(all, draft))
+  return { ...state, ...keyActions(state), openFolder, resume }
+}
 
+/** The actions on one key. */
+function keyActions(state: ReturnType<typeof useKeysState>) {
+  const { drafts, changeDrafts, changeForm, listing, setListing, setConflict, seen, run } = state
+  const { form } = drafts
   const open = (key: string) =>
     run(kvLine("get", key), async () => {
       const stored = await readListedKey(listing, key)
@@ -127,8 +140,7 @@ function useKeys() {
     setConflict(null)
     changeForm(({ folder }) => emptyDraft(folder))
   }
-  const resume = (draft: KeyDraft) => list(draft.folder, (all) => withForm(all, draft))
-  return { drafts, listing, conflict, line, action, changeForm, openFolder, open, save, remove, discard, resume }
+  return { open, save, remove, discard }
 }
 
 type KeysState = ReturnType<typeof useKeys>
@@ -138,7 +150,6 @@ export function Keys() {
   const { drafts, listing, conflict, action, openFolder } = state
   const { folder } = listing
   const parent = folder.replace(/[^/]*\/$/, "")
-  const isFolder = (key: string) => key.endsWith("/") && key !== folder
   return (
     <div class="screen">
       <section class="panel">
@@ -162,30 +173,38 @@ export function Keys() {
             ← {shownName(parent) || "All keys"}
           </button>
         )}
-        <Rows
-          key={folder}
-          noun="keys"
-          items={[...new Set(listing.keys)]}
-          idOf={(key) => key}
-          nameOf={shownName}
-          row={(key) => (
-            <>
-              <button type="button" class="link once" onClick={() => (isFolder(key) ? openFolder : state.open)(key)}>
-                {shownName(key.slice(folder.length) || folder)}
-              </button>
-              {!isFolder(key) && (
-                <ConfirmButton
-                  verb="Remove"
-                  name={shownName(key)}
-                  disabled={action.busy}
-                  onConfirm={() => state.remove(key)}
-                />
-              )}
-            </>
-          )}
-        />
+        <KeyRows key={folder} state={state} />
       </section>
     </div>
+  )
+}
+
+function KeyRows({ state }: { state: KeysState }) {
+  const { listing, action, openFolder } = state
+  const { folder } = listing
+  const isFolder = (key: string) => key.endsWith("/") && key !== folder
+  return (
+    <Rows
+      noun="keys"
+      items={[...new Set(listing.keys)]}
+      idOf={(key) => key}
+      nameOf={shownName}
+      row={(key) => (
+        <>
+          <button type="button" class="link once" onClick={() => (isFolder(key) ? openFolder : state.open)(key)}>
+            {shownName(key.slice(folder.length) || folder)}
+          </button>
+          {!isFolder(key) && (
+            <ConfirmButton
+              verb="Remove"
+              name={shownName(key)}
+              disabled={action.busy}
+              onConfirm={() => state.remove(key)}
+            />
+          )}
+        </>
+      )}
+    />
   )
 }
 

@@ -2,13 +2,47 @@
 /** The screen Manage: networks, workloads and tokens. */
 import { useEffect, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
+import type { NetworkView } from "../../model/network.ts"
 import type { TokenCreated, TokenView } from "../../model/node.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
+import type { WorkloadView } from "../../model/workload.ts"
 import { removeById, request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
 import { ConfirmButton } from "./confirm.tsx"
-import { Field, Rows, TextArea, useAction, useDraft } from "./form.tsx"
+import { type Action, Field, Rows, TextArea, useAction, useDraft } from "./form.tsx"
 import { Command, countOf, ErrorNote } from "./parts.tsx"
+
+interface RemovableRowsProps<Item> {
+  noun: string
+  items: Item[]
+  /** What follows the name: a description and a remark. */
+  cells(item: Item): [string, string]
+  /** Precedes the name for screen readers. */
+  label?: string
+  action: Action
+  remove(item: Item): void
+}
+
+function RemovableRows<Item extends { id: string; name: string }>(props: RemovableRowsProps<Item>) {
+  const { noun, items, cells, label = "", action, remove } = props
+  const row = (item: Item) => {
+    const [description, remark] = cells(item)
+    return (
+      <>
+        <b>{item.name}</b>
+        <span>{description}</span>
+        <small>{remark}</small>
+        <ConfirmButton verb="Remove" name={label + item.name} disabled={action.busy} onConfirm={() => remove(item)} />
+      </>
+    )
+  }
+  return <Rows noun={noun} items={items} idOf={({ id }) => id} nameOf={({ name }) => name} row={row} />
+}
+
+function networkCells({ subnets, secure, endpoints }: NetworkView): [string, string] {
+  const description = subnets.map(({ subnet }) => subnet).join(", ") + (secure ? " · encrypted" : "")
+  return [description, countOf(endpoints.length, "endpoint")]
+}
 
 /** Creates and removes networks. */
 export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): void }) {
@@ -51,28 +85,7 @@ export function Networks({ cluster, refresh }: { cluster: Cluster; refresh(): vo
       </form>
       <Command line={last ?? line} />
       <ErrorNote failure={action.failure} />
-      <Rows
-        noun="networks"
-        items={cluster.networks}
-        idOf={({ id }) => id}
-        nameOf={({ name }) => name}
-        row={(network) => (
-          <>
-            <b>{network.name}</b>
-            <span>
-              {network.subnets.map((one) => one.subnet).join(", ")}
-              {network.secure && " · encrypted"}
-            </span>
-            <small>{countOf(network.endpoints.length, "endpoint")}</small>
-            <ConfirmButton
-              verb="Remove"
-              name={network.name}
-              disabled={action.busy}
-              onConfirm={() => void remove(network)}
-            />
-          </>
-        )}
-      />
+      <RemovableRows noun="networks" items={cluster.networks} cells={networkCells} action={action} remove={remove} />
     </section>
   )
 }
@@ -96,6 +109,11 @@ function runLine({ name, network, publish, command }: Spec): string {
   for (const mapping of mappingsOf(publish)) words.push("-p", shellWord(mapping))
   if (command !== "") words.push("-- sh -c", shellWord(command))
   return words.join(" ")
+}
+
+function workloadCells({ networks, ports, command, status, exitCode }: WorkloadView): [string, string] {
+  const parts = [...networks, ...ports.map(formatPortMapping), command.map(shellWord).join(" ")]
+  return [parts.filter(Boolean).join(" · "), status === "exited" ? `exited ${exitCode ?? ""}` : status]
 }
 
 function bodyOf({ name, network, publish, command }: Spec) {
@@ -144,33 +162,7 @@ export function Workloads({ cluster, refresh }: { cluster: Cluster; refresh(): v
       </form>
       <Command line={last ?? runLine(spec)} host={cluster.status.node.name} />
       <ErrorNote failure={action.failure} />
-      <Rows
-        noun="workloads"
-        items={cluster.workloads}
-        idOf={({ id }) => id}
-        nameOf={({ name }) => name}
-        row={(workload) => (
-          <>
-            <b>{workload.name}</b>
-            <span>
-              {[
-                ...workload.networks,
-                ...workload.ports.map(formatPortMapping),
-                workload.command.map(shellWord).join(" "),
-              ]
-                .filter(Boolean)
-                .join(" · ")}
-            </span>
-            <small>{workload.status === "exited" ? `exited ${workload.exitCode ?? ""}` : workload.status}</small>
-            <ConfirmButton
-              verb="Remove"
-              name={workload.name}
-              disabled={action.busy}
-              onConfirm={() => void remove(workload)}
-            />
-          </>
-        )}
-      />
+      <RemovableRows noun="workloads" items={cluster.workloads} cells={workloadCells} action={action} remove={remove} />
     </section>
   )
 }
@@ -192,7 +184,7 @@ export function Tokens() {
       await load()
     })
   }
-  const remove = (id: string) => {
+  const remove = ({ id }: TokenView) => {
     setLine(`ovl token rm ${id}`)
     void action.run(async () => {
       await request("DELETE", `/api/v1/tokens/${id}`)
@@ -213,24 +205,13 @@ export function Tokens() {
           <Command line={`ovl join ${servers.join(",")} --token ${created.token}`} host={null} />
         </div>
       )}
-      <Rows
+      <RemovableRows<TokenView & { name: string }>
         noun="tokens"
-        items={tokens}
-        idOf={({ id }) => id}
-        nameOf={({ id }) => id}
-        row={(token) => (
-          <>
-            <b>{token.id}</b>
-            <span>{token.role}</span>
-            <small>until {new Date(token.expires).toLocaleString()}</small>
-            <ConfirmButton
-              verb="Remove"
-              name={`token ${token.id}`}
-              disabled={action.busy}
-              onConfirm={() => remove(token.id)}
-            />
-          </>
-        )}
+        items={tokens.map((token) => ({ ...token, name: token.id }))}
+        cells={({ role, expires }) => [role, `until ${new Date(expires).toLocaleString()}`]}
+        label="token "
+        action={action}
+        remove={remove}
       />
     </section>
   )

@@ -54,15 +54,17 @@ export function ClusterMap({ view }: { view: View }) {
           </p>
         )}
       </section>
-      {view.selection ? (
-        <Details view={view} selection={view.selection} />
-      ) : (
-        <section class="side" aria-label="Latest events">
-          <h2>Latest events</h2>
-          <EventList events={view.activity.events.slice(0, LATEST_EVENTS)} />
-        </section>
-      )}
+      {view.selection ? <Details view={view} selection={view.selection} /> : <LatestEvents view={view} />}
     </div>
+  )
+}
+
+function LatestEvents({ view }: { view: View }) {
+  return (
+    <section class="side" aria-label="Latest events">
+      <h2>Latest events</h2>
+      <EventList events={view.activity.events.slice(0, LATEST_EVENTS)} />
+    </section>
   )
 }
 

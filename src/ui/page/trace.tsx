@@ -79,21 +79,7 @@ const KEYS: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1 }
 
 /** The hops of a trace: down through the sender's host, across the underlay, up through the other. One hop is shown in full. */
 function Journey({ trace: { hops, ok, from, to, warnings } }: { trace: TraceView }) {
-  const [at, setAt] = useState(ok ? 0 : hops.length - 1)
-  const [isPlaying, setPlaying] = useState(ok && !matchMedia("(prefers-reduced-motion: reduce)").matches)
-  const go = (index: number) => {
-    setPlaying(false)
-    setAt(Math.max(0, Math.min(hops.length - 1, index)))
-  }
-  useEffect(() => {
-    if (!isPlaying) return
-    const timer = setTimeout(() => (at < hops.length - 1 ? setAt(at + 1) : setPlaying(false)), HOP_MS)
-    return () => clearTimeout(timer)
-  }, [at, isPlaying])
-  const play = () => {
-    if (at === hops.length - 1) setAt(0)
-    setPlaying(!isPlaying)
-  }
+  const { at, isPlaying, go, play } = usePlayback(hops, ok)
   const hop = hops[at]!
   return (
     <section
@@ -128,6 +114,26 @@ function Journey({ trace: { hops, ok, from, to, warnings } }: { trace: TraceView
       ))}
     </section>
   )
+}
+
+/** The current hop. A packet that arrives moves by itself; a lost one starts where it was lost. */
+function usePlayback(hops: TraceHop[], ok: boolean) {
+  const [at, setAt] = useState(ok ? 0 : hops.length - 1)
+  const [isPlaying, setPlaying] = useState(ok && !matchMedia("(prefers-reduced-motion: reduce)").matches)
+  const go = (index: number) => {
+    setPlaying(false)
+    setAt(Math.max(0, Math.min(hops.length - 1, index)))
+  }
+  useEffect(() => {
+    if (!isPlaying) return
+    const timer = setTimeout(() => (at < hops.length - 1 ? setAt(at + 1) : setPlaying(false)), HOP_MS)
+    return () => clearTimeout(timer)
+  }, [at, isPlaying])
+  const play = () => {
+    if (at === hops.length - 1) setAt(0)
+    setPlaying(!isPlaying)
+  }
+  return { at, isPlaying, go, play }
 }
 
 /** The hops of the current direction. The source's host stays on the left. */
