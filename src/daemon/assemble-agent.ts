@@ -19,7 +19,7 @@ import { SecureContainers } from "../agent/endpoints/secure-containers.ts"
 import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/event-bus.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
-import { type Identity, saveIdentity } from "../agent/host/identity.ts"
+import type { Identity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
 import { PathMonitor } from "../agent/reachability/path-monitor.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
@@ -31,7 +31,7 @@ import { Pinger } from "../agent/reachability/pinger.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
 import { ProbeCalls } from "../agent/reachability/probe-calls.ts"
 import { Prober } from "../agent/reachability/prober.ts"
-import { newServerAddresses } from "../agent/servers/server-connector.ts"
+import { saveServerAddresses } from "../agent/servers/server-connector.ts"
 import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
@@ -134,32 +134,27 @@ export function assembleAgent(options: AgentOptions, components = new Components
 
 /** A batch of the catalog reaches them in this order: the kernel first, then DNS, then what builds on both. */
 function addComponents(common: Common, agent: Agent): void {
-  const { components, cache, dataplane, guests, workloads, paths, replica } = agent
-  const { catalog, nodeId, log } = common
+  const { components, cache, guests, replica } = agent
+  const { catalog, nodeId } = common
   components.add({
     cache: cache && {
       applyBatch: ({ snapshot, changes }) => (snapshot || changes.length > 0 ? cache.changed() : undefined),
       close: () => cache.close(),
     },
     tunnel: agent.tunnel,
-    dataplane: {
-      catalogSynced: () => dataplane.catalogSynced(),
-      applyBatch: (batch, source) => (source === "disk" ? dataplane.restoreFromCache() : dataplane.applyBatch(batch)),
-      close: () => dataplane.close(),
-    },
+    dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
     loopbackPorts: agent.loopbackPorts,
     names: agent.names,
     guests,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
-    workloads,
-    etcFiles: { applyBatch: (batch) => refreshEtcFiles(batch, workloads, log) },
+    workloads: agent.workloads,
     underlay: agent.underlay,
     prober: agent.prober,
     pinger: agent.pinger,
     capturer: agent.capturer,
-    paths: { catalogSynced: () => paths.start(), problems: () => paths.problems(), close: () => paths.close() },
+    paths: agent.paths,
     unusedTaps: common.listenForNames && { catalogSynced: () => guests.removeUnused() },
     traffic: { measures: () => trafficMeasures(readTraffic(catalog, nodeId)) },
     host: { problems: hostProblems(common.dataDir, common.identity.caPem, common.clock) },
@@ -260,26 +255,6 @@ function acknowledgeBatch(batch: ChangeBatch, common: Common, { dataplane, withd
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()
   if (batch.snapshot || batch.changes.some((change) => change.type === "node")) saveServerAddresses(common)
-}
-
-/** The next start connects to these addresses. */
-function saveServerAddresses({ identity, dataDir, catalog, log }: Common): void {
-  const servers = newServerAddresses(catalog, identity.servers, catalog.nodes.get(identity.nodeId)?.nat === true)
-  if (servers === null) return
-  identity.servers = servers
-  try {
-    saveIdentity(dataDir, identity)
-  } catch (error) {
-    log.warn("cannot save the addresses of the servers", { why: messageOf(error) })
-  }
-}
-
-function refreshEtcFiles({ snapshot, changes }: ChangeBatch, workloads: WorkloadManager, log: Log): void {
-  try {
-    if (snapshot || changes.some(({ type, value }) => type === "network" && !value)) workloads.refreshEtcFiles()
-  } catch (error) {
-    log.warn("cannot update /etc files of workloads", { why: messageOf(error) })
-  }
 }
 
 /** The node's copy of the catalog; on a client also its cache on disk. */

@@ -16,7 +16,6 @@ import { VERSION } from "../base/version.ts"
 import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { systemClock as clock } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
-import { hasSubnet } from "../overlay/egress-ipv4.ts"
 import { cniRoute } from "../plugins/cni/commands.ts"
 import { INTEGRATIONS } from "../plugins/containers/integrations.ts"
 import { startNetworkFilesSync } from "../plugins/containers/network-files.ts"
@@ -33,7 +32,7 @@ import { BackupScheduler, saveInChild } from "./backup/backup-schedule.ts"
 import type { Membership } from "./cluster-access.ts"
 import { clusterSync, secureDefault } from "./cluster-sync.ts"
 import { NodeFactsReporter } from "./node-facts-reporter.ts"
-import type { Host } from "./prepare-host.ts"
+import { type Host, warnAboutEgressSubnet } from "./prepare-host.ts"
 import { ServerMovedNotifier } from "./server/server-moved-notifier.ts"
 import type { Startup } from "./startup.ts"
 
@@ -76,7 +75,7 @@ function addComponents(parts: Parts): Services {
     clusterSync: clusterSync({ ...parts, facts, log }),
     facts,
     secureDefault: secureByDefault === undefined ? null : secureDefault(secureByDefault, node, clock, log),
-    egressSubnet: { start: () => warnAboutEgressSubnet(parts) },
+    egressSubnet: { start: () => warnAboutEgressSubnet(options, parts) },
     // The TCP listener first: once the socket accepts requests, the daemon is ready.
     tcpListener: http && listening(() => listenTcp(app, http, tls)),
     socketListener: listening(() => listenUnix(app, socket)),
@@ -193,15 +192,4 @@ function addressMonitors(parts: Parts, facts: NodeFactsReporter): Record<string,
   })
   agent.watch.onHostChange(() => vtep.check())
   return { movedNotifier, vtep }
-}
-
-/** An egress bridge keeps its subnet for as long as it exists. */
-function warnAboutEgressSubnet({ options: { egressSubnet, log }, kernel }: Parts): void {
-  if (egressSubnet === null) return
-  const current = kernel.observeEgress()?.bridge.addresses.find((each) => !each.includes(":"))
-  if (current === undefined || hasSubnet(current, egressSubnet)) return
-  log.warn("--egress-subnet has no effect while the egress bridge has another subnet", {
-    current,
-    hint: "it applies after `ovl down` or a reboot",
-  })
 }

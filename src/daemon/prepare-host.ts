@@ -11,6 +11,7 @@ import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import { networkFileSystem } from "../linux/mounts.ts"
 import { raiseOpenFilesLimit, requireCapabilities } from "../linux/process.ts"
 import { systemClock } from "../linux/system-clock.ts"
+import { hasSubnet } from "../overlay/egress-ipv4.ts"
 import { formatAddress, parseAddress } from "../transport/address.ts"
 import { openAuditOutputs } from "./audit/audit.ts"
 import { requireEmptyDataDir } from "./restore/restore-backup.ts"
@@ -54,6 +55,17 @@ export function warnAboutHost({ dataDir, log }: DaemonOptions, { openFiles }: Ho
   const type = networkFileSystem(dataDir)
   if (type !== null)
     log.warn("the data directory is on a network file system, where the store may be damaged", { dataDir, type })
+}
+
+/** An egress bridge keeps its subnet for as long as it exists. */
+export function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, { kernel }: Host): void {
+  if (egressSubnet === null) return
+  const current = kernel.observeEgress()?.bridge.addresses.find((each) => !each.includes(":"))
+  if (current === undefined || hasSubnet(current, egressSubnet)) return
+  log.warn("--egress-subnet has no effect while the egress bridge has another subnet", {
+    current,
+    hint: "it applies after `ovl down` or a reboot",
+  })
 }
 
 /** An address to listen on, and the option that sets it. */

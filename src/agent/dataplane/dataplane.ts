@@ -24,6 +24,7 @@ import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { desiredNetwork, localNetworkIds, type NodeView, subnetsOf } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
+import type { BatchSource } from "../catalog/catalog-replica.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
 import { Reconciler } from "./reconciler.ts"
@@ -175,7 +176,7 @@ export class DataPlane {
    * Reconciles with the catalog read from disk, before any server has answered. It may be outdated, so nothing is
    * removed from the kernel.
    */
-  restoreFromCache(): void {
+  #restoreFromCache(): void {
     this.#reconciler.additiveOnly = true
     this.reconcile()
   }
@@ -279,7 +280,8 @@ export class DataPlane {
   }
 
   /** Call with each batch after the catalog has applied it. */
-  applyBatch(batch: ChangeBatch): void {
+  applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
+    if (source === "disk") return this.#restoreFromCache()
     if (batch.snapshot && !this.#additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()

@@ -71,8 +71,8 @@ function emitChange({ type, id, value }: Change, catalog: Catalog, events: Event
 const REPAIR_EVENTS_MAX = 20
 
 /**
- * Events for repairs: one for each object, with what was expected and what was found. Emits at most REPAIR_EVENTS_MAX
- * events, and one with the number of further objects.
+ * Emits an event for each repaired object, with what was expected and what was found. Beyond REPAIR_EVENTS_MAX, one
+ * event has the number of further objects.
  */
 export function emitRepairEvents({ findings, plan }: Repair, events: EventBus): void {
   for (const { object, expected, found } of findings.slice(0, REPAIR_EVENTS_MAX))

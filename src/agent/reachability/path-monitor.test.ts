@@ -60,7 +60,7 @@ beforeEach(() => {
       }),
   }
   watch = new PathMonitor({ catalog, nodeId: NODE_1, prober, events, clock })
-  watch.start()
+  watch.catalogSynced()
 })
 
 const other = endpointRecord(2, RED, NODE_2, "10.65.10.3/24")

@@ -56,7 +56,11 @@ export class PathMonitor {
     this.#o = options
   }
 
-  start(): void {
+  catalogSynced(): void {
+    this.#scheduleTurn()
+  }
+
+  #scheduleTurn(): void {
     this.#cancelTimer = this.#o.clock.after(PATH_TURN_MS, () => void this.#turn())
   }
 
@@ -89,7 +93,7 @@ export class PathMonitor {
         ),
       ),
     )
-    if (!this.#closed) this.start()
+    if (!this.#closed) this.#scheduleTurn()
   }
 
   #dueNow(id: string, full: number): DuePath[] {

@@ -4,12 +4,13 @@
  * CONNECT_TIMEOUT_MS; between two failed rounds callers are refused at once.
  */
 import type { Clock } from "../../base/clock.ts"
-import { asOvlError, OvlError } from "../../base/errors.ts"
+import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { formatAddress, parseAddress } from "../../transport/address.ts"
 import type { ClusterIdentity, ConnectOptions, NodeCredentials, PeerConnection } from "../../transport/peer.ts"
 import { connectTls } from "../../transport/tls/connect-tls.ts"
+import { type Identity, saveIdentity } from "../host/identity.ts"
 
 /** The next server is tried in parallel when a connection takes longer than this. */
 const CONNECT_STAGGER_MS = 250
@@ -250,15 +251,23 @@ function publicAddresses(catalog: Pick<Catalog, "nodes">): string[] {
 }
 
 /**
- * Addresses of the cluster's servers. They come from the nodes' records and are saved in `node.json`, so that a client
- * finds its cluster again as long as one server has kept its address. The list that replaces `known`, or null if
- * nothing has changed. An empty catalog changes nothing.
+ * Saves the servers' addresses from their records in `node.json`, so that a client finds its cluster again as long as
+ * one server has kept its address. An empty catalog changes nothing.
  */
-export function newServerAddresses(
-  catalog: Pick<Catalog, "nodes">,
-  known: readonly string[],
-  isBehindNat = false,
-): string[] | null {
+export function saveServerAddresses(options: {
+  identity: Identity
+  dataDir: string
+  catalog: Catalog
+  log: Log
+}): void {
+  const { identity, dataDir, catalog, log } = options
+  const isBehindNat = catalog.nodes.get(identity.nodeId)?.nat
   const current = [...serverAddresses(catalog), ...(isBehindNat ? publicAddresses(catalog) : [])].sort()
-  return current.length === 0 || current.join() === [...known].sort().join() ? null : current
+  if (current.length === 0 || current.join() === identity.servers.toSorted().join()) return
+  identity.servers = current
+  try {
+    saveIdentity(dataDir, identity)
+  } catch (error) {
+    log.warn("cannot save the addresses of the servers", { why: messageOf(error) })
+  }
 }

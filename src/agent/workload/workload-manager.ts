@@ -1,5 +1,5 @@
 /** Validates requests about the workloads of `ovl run` and finds them by name. `WorkloadLifecycle` starts and ends them. */
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { nearest } from "../../base/nearest.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
@@ -69,6 +69,7 @@ export class WorkloadManager {
   /** Call with each batch after the catalog has applied it. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (snapshot || changes.some(({ type }) => type === "network")) this.#lifecycle.networksChanged()
+    if (snapshot || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
   }
 
   list(): WorkloadView[] {
@@ -199,8 +200,12 @@ export class WorkloadManager {
   }
 
   /** Call when a network was removed, and after a start: an older version may have written the files differently. */
-  refreshEtcFiles(): void {
-    for (const record of this.#records.values()) if (record.status === "running") this.#etcFiles.refresh(record)
+  #refreshEtcFiles(): void {
+    try {
+      for (const record of this.#records.values()) if (record.status === "running") this.#etcFiles.refresh(record)
+    } catch (error) {
+      this.#options.log.warn("cannot update /etc files of workloads", { why: messageOf(error) })
+    }
   }
 
   /** The log of `web` and the directory of `web.log` have the same path. */

@@ -130,8 +130,8 @@ const NAMED: Record<string, number> = {
 }
 
 /**
- * A hue for each network, which is the same on every page of the cluster and after every reload. Hues by network name.
- * A network that is named like a colour gets it; the others are coloured in the order of their VNI.
+ * Hues by network name, the same on every page of the cluster and after every reload. A network that is named like a
+ * colour gets it; the others are coloured in the order of their VNI.
  */
 export function networkHues(networks: readonly { name: string; vni: number }[]): Map<string, number> {
   const hues = new Map<string, number>()
