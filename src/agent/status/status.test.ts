@@ -1,9 +1,12 @@
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
+import { silentLog } from "../../base/log.ts"
+import { gauge } from "../../base/measures.ts"
 import { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { networkRecord } from "../../overlay/fixture.ts"
-import { statusView } from "./status.ts"
+import { Components } from "../components.ts"
+import { type HealthOptions, nodeHealth, statusView } from "./status.ts"
 import type { StatusFacts } from "./status-facts.ts"
 
 function node(name: string, role: "server" | "client"): NodeRecord {
@@ -69,6 +72,14 @@ test("problems have a fixed order, whatever the order of the components; errors 
   }
   const { problems } = statusView(facts({ components }))
   expect(problems.map(({ message }) => message)).toEqual(["error", "vtep", "tunnel", "host", "added"])
+})
+
+test("metrics have a fixed order; those of a further component follow", () => {
+  const components = new Components(silentLog)
+  for (const name of ["added", "tunnel", "traffic", "names"])
+    components.add({ [name]: { measures: () => [gauge(name, "", 1)] } })
+  const measures = nodeHealth({ components } as Partial<HealthOptions> as HealthOptions).measures()
+  expect(measures.map(({ name }) => name)).toEqual(["names", "tunnel", "traffic", "added"])
 })
 
 test("healthy: ok, no problems, the leader's name", () => {
