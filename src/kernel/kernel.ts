@@ -252,7 +252,8 @@ export interface Kernel {
   /** Replaces the anti-spoof rules in one transaction; null removes them. Errors: guard_refused. */
   applyAntiSpoof(ns: NamespacePath, state: AntiSpoofState | null): void
   /**
-   * Removes and adds ports in existing anti-spoof rules. Throws if there are none, or if a removed port is not in them.
+   * Removes and adds ports in existing anti-spoof rules. Throws `LinuxError` ENOENT if there are none, or if a removed
+   * port is not in them. Other errors: guard_refused.
    */
   changeAntiSpoofPorts(ns: NamespacePath, gone: readonly AntiSpoofPort[], added: readonly AntiSpoofPort[]): void
   /**

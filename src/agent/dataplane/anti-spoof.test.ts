@@ -7,6 +7,7 @@ import type { AntiSpoofState } from "../../model/firewall.ts"
 import { egressAntiSpoof } from "../../overlay/desired-rules.ts"
 import { catalogOf } from "../../overlay/fixture.ts"
 import { AntiSpoofRules, AntiSpoofSync } from "./anti-spoof.ts"
+import type { AttachPlan } from "./plan-attach.ts"
 import { RepairTracker } from "./repair-tracker.ts"
 
 test("a port is allowed, beside the others, although another program has just removed the rules", () => {
@@ -41,4 +42,26 @@ test("a failed removal of anti-spoofing rules is reported and retried, and does 
   guards.checkEgress(null)
   expect(repairs.problems).toEqual([])
   expect(rulesMatch()).toBe(false)
+})
+
+test("an attach counts a rewritten table as a repair, and fails on any other refusal", () => {
+  const kernel = new FakeKernel()
+  const repairs = new RepairTracker({ kernel, log: silentLog, onRepair: () => {} })
+  const catalog = catalogOf({ nodes: [], networks: [], endpoints: [] })
+  const sync = new AntiSpoofSync({ kernel, catalog, repairs, clock: new ManualClock() })
+  const attach = (device: string, guards: AttachPlan["guards"] = new Map()) => {
+    const port = { device, mac: "02:00:00:00:00:01", addresses: [] }
+    sync.applyAttach({ operations: [], guards, ports: [[HOST_NAMESPACE, port]], recordProgrammed() {} })
+  }
+  attach("port1", new Map([[HOST_NAMESPACE, { place: "egress", ports: [] }]]))
+  attach("port2")
+  expect(repairs.count).toBe(0)
+  kernel.applyAntiSpoof(HOST_NAMESPACE, null)
+  attach("port3")
+  expect(repairs.count).toBe(1)
+  kernel.changeAntiSpoofPorts = () => {
+    throw new Error("no memory")
+  }
+  expect(() => attach("port4")).toThrow("no memory")
+  expect(repairs.count).toBe(1)
 })

@@ -5,6 +5,7 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import { isErrno } from "../../linux/errno.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type EgressState, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
@@ -79,21 +80,24 @@ export class AntiSpoofRules {
     return this.#bridges.has(ns)
   }
 
-  allowPorts(ns: NamespacePath, ports: readonly AntiSpoofPort[]): void {
+  /** True if another program had removed the table or a part of it, which is then written again. */
+  allowPorts(ns: NamespacePath, ports: readonly AntiSpoofPort[]): boolean {
     const guarded = this.#bridges.get(ns)
-    if (!guarded) return
+    if (!guarded) return false
     const before = ports.flatMap(({ device }) => guarded.removed.get(device) ?? guarded.ports.get(device) ?? [])
     try {
       this.#o.kernel.changeAntiSpoofPorts(ns, before, ports)
-    } catch {
-      // Another program has removed or changed the rules, and the repair has not run yet. Other causes recur here.
+    } catch (error) {
+      if (!isErrno(error, "ENOENT")) throw error
       const all = new Map([...guarded.ports, ...ports.map((port) => [port.device, port] as const)])
-      return this.install(ns, { ...guarded.state, ports: [...all.values()] })
+      this.install(ns, { ...guarded.state, ports: [...all.values()] })
+      return true
     }
     for (const port of ports) {
       guarded.removed.delete(port.device)
       guarded.ports.set(port.device, port)
     }
+    return false
   }
 
   /** Marks the rules of a removed port for deletion. */
@@ -166,11 +170,10 @@ export class AntiSpoofSync {
   applyAttach({ operations, guards, ports }: AttachPlan): void {
     const added = ports.filter(([ns]) => !guards.has(ns))
     try {
-      for (const [ns, ofBridge] of Map.groupBy(added, ([place]) => place))
-        this.#rules.allowPorts(
-          ns,
-          ofBridge.map(([, port]) => port),
-        )
+      for (const [ns, ofBridge] of Map.groupBy(added, ([place]) => place)) {
+        const own = ofBridge.map(([, port]) => port)
+        if (this.#rules.allowPorts(ns, own)) this.#report(ns)
+      }
       this.#o.kernel.apply(operations, "all-or-nothing")
     } catch (error) {
       for (const [ns, { device }] of added) this.#rules.removePort(ns, device)

@@ -34,12 +34,16 @@ export function writeAntiSpoofTable(ns: NamespacePath, state: AntiSpoofState): v
   try {
     replaceTable(ns, tableOf(state), elementChanges(NEW_ELEMENT, state.ports))
   } catch (error) {
-    if (!(error instanceof LinuxError)) throw error
-    throw new OvlError("guard_refused", `table bridge ovl: ${error.message}`, {
-      hint: "the kernel needs nf_tables for bridges (CONFIG_NF_TABLES_BRIDGE, module nf_tables)",
-      cause: error,
-    })
+    throw refusal(error)
   }
+}
+
+function refusal(error: unknown): unknown {
+  if (!(error instanceof LinuxError)) return error
+  return new OvlError("guard_refused", `table bridge ovl: ${error.message}`, {
+    hint: "the kernel needs nf_tables for bridges (CONFIG_NF_TABLES_BRIDGE, module nf_tables)",
+    cause: error,
+  })
 }
 
 function tableOf(state: AntiSpoofState): Table {
@@ -54,7 +58,11 @@ export function changeAntiSpoofPorts(
 ): void {
   if (gone.length + added.length === 0) return
   const changes = [...elementChanges(DELETE_ELEMENT, gone), ...elementChanges(NEW_ELEMENT, added)]
-  NetfilterSocket.use(ns, (socket) => socket.commit(changes))
+  try {
+    NetfilterSocket.use(ns, (socket) => socket.commit(changes))
+  } catch (error) {
+    throw isErrno(error, "ENOENT") ? error : refusal(error)
+  }
 }
 
 /** True if the table is as `writeAntiSpoofTable` leaves it. */

@@ -2,7 +2,7 @@
  * The `Kernel` in memory, over a `FakeHost`: same refusals, same order, same undoing. Tests can make operations fail.
  */
 import { OvlError } from "../../base/errors.ts"
-import { isErrno } from "../../linux/errno.ts"
+import { isErrno, LinuxError } from "../../linux/errno.ts"
 import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
@@ -46,6 +46,7 @@ export interface FakeKernelOptions {
 }
 
 const IPV6_FORWARDING_KEY = "net.ipv6.conf.all.forwarding"
+const ENOENT = 2
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
 
 export class FakeKernel implements Kernel {
@@ -315,8 +316,7 @@ export class FakeKernel implements Kernel {
     if (gone.length + added.length === 0) return
     const state = this.guards.get(ns)
     const names = state?.ports.map(({ device }) => device) ?? []
-    if (!state || gone.some(({ device }) => !names.includes(device)))
-      throw new OvlError("guard_refused", "table bridge ovl: not there")
+    if (!state || gone.some(({ device }) => !names.includes(device))) throw new LinuxError("nf_tables", ENOENT)
     const kept = state.ports.filter(({ device }) => !gone.some((port) => port.device === device))
     this.guards.set(ns, sorted({ ...state, ports: [...kept, ...added] }))
   }
