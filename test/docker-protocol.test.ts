@@ -174,20 +174,19 @@ describe("the driver", () => {
     expect(refusal).toContain("network red: exists without encryption")
   })
 
-  test("writes the rule for a new VNI after a replacement, or before the network's first endpoint", async () => {
+  test("writes the rule for a new VNI after the network's creation has returned, or before the network's first endpoint", async () => {
     const attach = (network: string) => agent.endpoints.createPlaced({ program: "docker", network })
     const create = async (name: string) =>
       agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
     const writes = spyOn(kernel, "applyFirewall")
     const vnis = () => writes.mock.lastCall?.[0].vxlan?.vnis
     await attach("red")
-    await agent.dataplane.deferVniRules(async () => {
-      await create("green")
-      expect(vnis()).toEqual([256])
-      await attach("green")
-      await create("blue")
-      expect(vnis()).toEqual([256, 257])
-    })
+    await create("green")
+    expect(vnis()).toEqual([256])
+    await attach("green")
+    await create("blue")
+    expect(vnis()).toEqual([256, 257])
+    while (vnis()?.length === 2) await Bun.sleep(20)
     expect(vnis()).toEqual([256, 257, 258])
   })
 

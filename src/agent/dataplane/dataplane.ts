@@ -39,6 +39,9 @@ import type { KernelHealth } from "../status/status-facts.ts"
 import { ReconcileTimer } from "./reconcile-timer.ts"
 import { Scrubber, scrubComparisons } from "./scrubber.ts"
 
+/** The VNIs of networks without a device on this node reach the firewall this long after the last of them. */
+const VNI_WRITE_DELAY_MS = 500
+
 export interface DataPlaneOptions {
   kernel: Kernel
   catalog: Catalog
@@ -77,9 +80,8 @@ export class DataPlane {
   #conflicts: Problem[] = []
   /** The desired state of the last reconcile. The firewall covers all of it, even parts that could not be created. */
   #wanted = { networks: false, egress: false }
-  /** Calls of `deferVniRules` in progress. */
-  #deferrals = 0
-  #isClosed = false
+  /** Set while the firewall lacks the VNIs of new networks. */
+  #cancelVniWrite: (() => void) | null = null
 
   constructor(options: DataPlaneOptions) {
     this.#o = options
@@ -157,6 +159,7 @@ export class DataPlane {
 
   /** The changes that the host's firewall rules need, one line each. */
   firewallDifference(): string[] {
+    if (this.#cancelVniWrite) this.#writeVnis()
     return this.#firewall.difference(this.#hasNetworks, this.#hasEgress)
   }
 
@@ -167,7 +170,7 @@ export class DataPlane {
   }
 
   close(): void {
-    this.#isClosed = true
+    this.#cancelVniWrite?.()
     this.#timer.close()
     this.#antiSpoof.close()
   }
@@ -292,8 +295,9 @@ export class DataPlane {
       const operations = this.#programmed.operationsFor(batch.changes)
       if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
       this.#antiSpoof.operationsApplied(operations)
-      const isDeferred = this.#deferrals > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
-      if (!isDeferred) this.#firewall.ensure(this.#hasNetworks, this.#hasEgress)
+      const onlyVnis = batch.changes.length > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
+      if (onlyVnis) this.#scheduleVniWrite()
+      else this.#firewall.ensure(this.#hasNetworks, this.#hasEgress)
     } catch (error) {
       this.#o.log.error("cannot apply a change to the kernel", {
         revision: batch.revision,
@@ -304,17 +308,18 @@ export class DataPlane {
   }
 
   /**
-   * Adds the VNIs of new networks to the firewall after `urgent` instead of during it, as iptables blocks the daemon.
-   * Such a network has no VXLAN device here before its first attach, which writes the rules first.
+   * iptables blocks the daemon, and nothing waits for this write: such a network has no VXLAN device here before its
+   * first attach, which writes the rules first.
    */
-  async deferVniRules(urgent: () => Promise<void>): Promise<void> {
-    this.#deferrals++
-    try {
-      await urgent()
-    } finally {
-      if (--this.#deferrals === 0 && !this.#isClosed)
-        this.#attempt("firewall", () => this.#firewall.ensure(this.#hasNetworks, this.#hasEgress))
-    }
+  #scheduleVniWrite(): void {
+    this.#cancelVniWrite?.()
+    this.#cancelVniWrite = this.#o.clock.after(VNI_WRITE_DELAY_MS, () => this.#writeVnis())
+  }
+
+  #writeVnis(): void {
+    this.#cancelVniWrite?.()
+    this.#cancelVniWrite = null
+    this.#attempt("firewall", () => this.#firewall.ensure(this.#hasNetworks, this.#hasEgress))
   }
 
   #onlyAddsVni({ type, id, value }: Change): boolean {

@@ -14,7 +14,7 @@ export interface PluginHost {
   endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement" | "detach">
   events: Events
   tunnel?: Services["tunnel"]
-  dataplane: Pick<DataPlane, "presence" | "deferVniRules">
+  dataplane: Pick<DataPlane, "presence">
   secureContainers: Pick<SecureContainers, "of" | "forget">
   kernel: Pick<Kernel, "hostFacts">
   names: Pick<NameServers, "answerIfKnown">

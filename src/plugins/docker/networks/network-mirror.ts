@@ -90,9 +90,7 @@ export class NetworkMirror {
     // Compose starts containers when all its networks are created. In turn, only the last replacement races with that.
     const end = performance.now() + SHOWN_TIMEOUT_MS
     while (pool?.isOfDocker && this.#adopting.size > 0 && performance.now() < end) await this.adoptionsDone()
-    const adopted = this.#c.dataplane
-      .deferVniRules(() => this.#adoptWhenShown(network.dockerId))
-      .then(() => void this.#adopting.delete(adopted))
+    const adopted = this.#adoptWhenShown(network.dockerId).then(() => void this.#adopting.delete(adopted))
     this.#adopting.add(adopted)
   }
 
