@@ -34,7 +34,7 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   if (isReset) return refused(facts, there)
   const large = lossOf(steps, plan.sizes.at(-1)!)
   // A router that reports a smaller MTU is no fault: the workload adapts its packets.
-  if (!large || (plan.way === "egress" && !plan.hasSize && icmpError(facts))) return null
+  if (!large || (plan.path === "egress" && !plan.hasSize && icmpError(facts))) return null
   return faultAround(steps, large, true) ?? withIcmpError(tooLarge(facts, steps, large), facts)
 }
 
@@ -76,7 +76,7 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
   const { plan } = facts
   const { side, place, inbound, isBack } = steps[next]!
   const isGateway = plan.network.subnets.some(({ gateway }) => gateway === plan.to)
-  if (plan.way === "overlay" && plan.target === null && !isGateway) return otherNetwork(facts, steps)
+  if (plan.path === "overlay" && plan.target === null && !isGateway) return otherNetwork(facts, steps)
   const firewall = steps.findIndex((step, index) => step.place === "firewall" && index > last && index < next)
   if (firewall >= 0) return inFirewall(steps, firewall)
   if (facts.target === null && isBack && !steps[last]?.isBack) return unanswered(facts, steps)
@@ -101,7 +101,7 @@ function betweenHosts({ plan }: TraceFacts, { side, sighting }: Step, step: numb
     const detail = `the packet enters WireGuard on ${side.node} and does not come out: UDP port ${TUNNEL_PORT} is blocked between the hosts, or the handshake fails`
     return { step, code: "path_blocked", detail, hint: "ovl doctor", open: "rule" }
   }
-  const what = `${addressesIn(sighting)}${plan.way === "overlay" ? " (VXLAN over UDP)" : ""}`
+  const what = `${addressesIn(sighting)}${plan.path === "overlay" ? " (VXLAN over UDP)" : ""}`
   const detail = `${what} leaves ${side.node} and does not arrive: the network between the hosts drops it`
   return { step, code: "path_blocked", detail, hint: "ovl doctor" }
 }
@@ -124,7 +124,7 @@ function unanswered({ plan, source, silent }: TraceFacts, steps: readonly Step[]
     const detail = `no answer comes, and ${silent.node} takes no part in the trace: ${silent.why}`
     return { step, beyond: { node: silent.node, at: "underlay" }, code: "trace_silent", detail, hint: "ovl node ls" }
   }
-  if (plan.way === "overlay") {
+  if (plan.path === "overlay") {
     const detail = "the gateway does not answer; it serves only ping and DNS"
     return {
       step: step - 1,
@@ -190,7 +190,7 @@ function tooLarge({ plan, source, target }: TraceFacts, steps: readonly Step[], 
     return { ...cause, detail, hint: "ovl doctor", open: "size" }
   // ovl follows the MTU of the host's device.
   const outer = addressesIn(uplink)?.includes(":") ? VXLAN_OVERHEAD_V6_BYTES : VXLAN_OVERHEAD_V4_BYTES
-  const hint = `ip link set ${uplink.device} mtu ${passing + (plan.way === "overlay" ? outer : 0)}`
+  const hint = `ip link set ${uplink.device} mtu ${passing + (plan.path === "overlay" ? outer : 0)}`
   return { ...cause, detail, hint: target ? hint : `tracepath -n ${plan.to}` }
 }
 

@@ -67,7 +67,7 @@ const IN_TUNNEL: Sentences["underlay"] = [
 export function diagnose(facts: TraceFacts): Diagnosis {
   const steps = stepsOf(facts)
   const cause = findCause(facts, steps)
-  const sentences = facts.plan.way === "overlay" ? ON_OVERLAY : ON_EGRESS
+  const sentences = facts.plan.path === "overlay" ? ON_OVERLAY : ON_EGRESS
   const hops = steps.map((_, index) => hopAt(steps, index, sentences))
   if (!cause) return { hops, warnings: warningsOf(facts, null), open: undefined }
   const { step, code, detail, hint, beyond, open } = cause

@@ -1,4 +1,4 @@
-/** Faults on the way of a trace that are not in ovl's own objects: routes, listening sockets, connection tracking. */
+/** Faults on the path of a trace that are not in ovl's own objects: routes, listening sockets, connection tracking. */
 import type { Diagnostics } from "../../kernel/kernel.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"

@@ -1,4 +1,4 @@
-/** An end of a trace that is on this node: the devices on its way, and the route that its workload takes. */
+/** An end of a trace that is on this node: the devices on its path, and the route that its workload takes. */
 import type { Clock } from "../../base/clock.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { Kernel } from "../../kernel/kernel.ts"

@@ -1,4 +1,4 @@
-/** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the way. */
+/** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the path. */
 import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/kernel.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"

@@ -32,7 +32,7 @@ export function stepsOf(facts: TraceFacts): Step[] {
   const half = (side: Side | null, inbound: boolean, isBack: boolean): Step[] => {
     if (side === null) return []
     // Egress that ovl does not manage is not traced.
-    if (side === source && plan.way === "egress" && plan.source.egress === null)
+    if (side === source && plan.path === "egress" && plan.source.egress === null)
       return [stepAt(side, "interface", inbound, isBack)]
     // Two workloads of one node have the outermost place in common.
     const own = !inbound && places.length > 1 && source.node === target?.node ? places.slice(0, -1) : places
@@ -48,13 +48,14 @@ export function stepsOf(facts: TraceFacts): Step[] {
 
 /** From the workload outwards. */
 function placesOf({ plan, source: { sightings } }: TraceFacts): readonly TracePlace[] {
-  const { source, target, way, isOwnHost } = plan
+  const { source, target, path, isOwnHost } = plan
   // Answered by `lo`, or through an interface that is not ovl's.
   const isAside =
     sightings.some(({ inbound }) => inbound) &&
     sightings.every(({ place, kind }) => place === "interface" && kind !== "error")
   if (isAside && target === null) return ["interface"]
-  if (way === "egress") return TRACE_PLACES.filter((place) => place !== "vxlan" && !(isOwnHost && place === "underlay"))
+  if (path === "egress")
+    return TRACE_PLACES.filter((place) => place !== "vxlan" && !(isOwnHost && place === "underlay"))
   if (target?.id === source.id) return ["interface"]
   return target === null || target.nodeId === source.nodeId ? ["interface", "port", "bridge"] : TRACE_PLACES
 }

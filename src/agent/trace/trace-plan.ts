@@ -1,4 +1,4 @@
-/** Resolves the names of a trace to its two ends and the way between them. Pure. */
+/** Resolves the names of a trace to its two ends and the path between them. Pure. */
 import { OvlError } from "../../base/errors.ts"
 import { bareIp, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -10,7 +10,8 @@ import { networkMtu } from "../../model/views.ts"
 import { TRACE_SIZE_MIN_BYTES } from "../../packets/trace-mark.ts"
 import { type PingPair, pairOf } from "../reachability/ping-pairs.ts"
 
-export interface TracePlan extends Pick<TraceTask, "way" | "from" | "to" | "ports" | "sizes"> {
+export interface TracePlan extends Pick<TraceTask, "from" | "to" | "ports" | "sizes"> {
+  path: TraceTask["way"]
   source: EndpointRecord
   target: EndpointRecord | null
   network: NetworkRecord
@@ -38,7 +39,7 @@ export function planTrace(catalog: Catalog, request: TraceRequest): TracePlan {
     source,
     target: published?.endpoint ?? owner,
     network,
-    way: onLink ? "overlay" : "egress",
+    path: onLink ? "overlay" : "egress",
     from: onLink ? sides.from.ip : vtep,
     to,
     ports: request.port === undefined ? null : { called: request.port, inner: published?.port ?? request.port },

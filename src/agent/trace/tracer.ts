@@ -37,7 +37,7 @@ export async function trace(own: TracerOptions, request: TraceRequest): Promise<
   const plan = planTrace(options.catalog, request)
   const facts = await run(options, plan, { waitMs: plan.twin?.isNamed ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
   const { hops, warnings } = await refined(options, facts)
-  const named = plan.twin?.isNamed ? plan.twin.endpoint : plan.way === "overlay" ? plan.target : null
+  const named = plan.twin?.isNamed ? plan.twin.endpoint : plan.path === "overlay" ? plan.target : null
   return { from: plan.source.name, to: named?.name ?? plan.to, ok: hops.every(({ ok }) => ok), hops, warnings }
 }
 
@@ -76,11 +76,21 @@ function sizesBetween(small: number, large: number): number[] {
 async function run(
   { catalog, requests, random }: TracerOptions,
   plan: TracePlan,
-  manner: Pick<TraceTask, "waitMs" | "withRules">,
+  options: Pick<TraceTask, "waitMs" | "withRules">,
 ): Promise<TraceFacts> {
-  const { source, target, way, from, to, ports, sizes } = plan
+  const { source, target, path, from, to, ports, sizes } = plan
   const token = randomHex(random, 16)
-  const task = { token, sourceId: source.id, targetId: target?.id ?? null, way, from, to, ports, sizes, ...manner }
+  const task = {
+    token,
+    sourceId: source.id,
+    targetId: target?.id ?? null,
+    way: path,
+    from,
+    to,
+    ports,
+    sizes,
+    ...options,
+  }
   const nodeIds = [...new Set([source.nodeId, (target ?? source).nodeId])]
   const failures = new Map<string, string>()
   const ends: TraceEnd[] = []
