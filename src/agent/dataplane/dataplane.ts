@@ -17,12 +17,11 @@ import {
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { desiredNetwork, localNetworkIds, type NodeView, subnetsOf } from "../../overlay/desired-network.ts"
+import { desiredNetwork, localNetworkIds, type NodeView } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import type { BatchSource } from "../catalog/catalog-replica.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
@@ -38,6 +37,7 @@ import { isEndpointInSync } from "./endpoint-check.ts"
 import type { KernelHealth } from "../status/status-facts.ts"
 import { ReconcileTimer } from "./reconcile-timer.ts"
 import { Scrubber, scrubComparisons } from "./scrubber.ts"
+import { SecureSubnets } from "./secure-subnets.ts"
 
 /** The VNIs of networks without a device on this node reach the firewall this long after the last of them. */
 const VNI_WRITE_DELAY_MS = 500
@@ -75,6 +75,7 @@ export class DataPlane {
   readonly #reconciler: Reconciler
   readonly #firewall: HostFirewall
   readonly #antiSpoof: AntiSpoofSync
+  readonly #secure: SecureSubnets
   readonly #timer: ReconcileTimer
   readonly #watched = new WatchedNamespaces()
   #conflicts: Problem[] = []
@@ -98,6 +99,7 @@ export class DataPlane {
     })
     this.#repairs = new RepairTracker(options)
     this.#reconciler = new Reconciler({ ...options, programmed: this.#programmed, repairs: this.#repairs })
+    this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
     const { address: egressAddress, wantedIpv6: egressIpv6 } = this.egress
     const onPublished = (ports: readonly PublishedPort[]) => options.onPublished?.(ports)
@@ -206,9 +208,9 @@ export class DataPlane {
     const { catalog, kernel } = this.#o
     this.#repairs.clearProblems()
     const view = this.presence.viewpoint(() => true)
-    this.#containEach(catalog.endpointsOfNode(this.#o.nodeId))
+    this.#secure.containEach(catalog.endpointsOfNode(this.#o.nodeId))
     const wanted = localNetworkIds(catalog, view)
-    const egress = this.#attempt("egress", () => this.#desiredEgress(view))
+    const egress = this.#attempt("egress", () => this.egress.desired(view))
     const namespaces = this.#attempt("namespaces", () => kernel.listHiddenNamespaces()) ?? []
     const keepsEgress = this.#additiveOnly && this.#attempt("egress bridge", () => kernel.observeEgress()) != null
     this.#wanted = {
@@ -243,7 +245,7 @@ export class DataPlane {
     if (rules || hasOtherDevices) this.#repairFirewall(this.#hasNetworks, this.#hasEgress)
     const { byNamespace } = catalog.indexOfNode(nodeId)
     const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
-    this.#containEach(touched)
+    this.#secure.containEach(touched)
     const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces))
     if (!gone && this.#repairs.count === repairs) return
     this.#timer.requestReconcile()
@@ -271,7 +273,7 @@ export class DataPlane {
     )
     for (const id of networks) this.#reconcileNetwork(id, view, endpointIds)
     if (withEgress) {
-      const egress = this.#attempt("egress", () => this.#desiredEgress(view))
+      const egress = this.#attempt("egress", () => this.egress.desired(view))
       if (egress !== undefined) this.#reconcileEgress(egress, endpointIds)
     }
     return touched.some((each) => view.absent.has(each.id) && !this.presence.isAttaching(each))
@@ -290,7 +292,7 @@ export class DataPlane {
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
     // A container's interface has been placed, or has a new namespace.
     for (const { type, value } of batch.changes)
-      if (type === "endpoint" && value?.nodeId === this.#o.nodeId) this.#containEach([value])
+      if (type === "endpoint" && value?.nodeId === this.#o.nodeId) this.#secure.containEach([value])
     try {
       const operations = this.#programmed.operationsFor(batch.changes)
       if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
@@ -358,8 +360,7 @@ export class DataPlane {
       })
       this.#antiSpoof.applyAttach(plan)
       plan.recordProgrammed()
-      for (const endpoint of endpoints) this.#contain(endpoint)
-      if (endpoints.some(isGuest)) this.#containGuests()
+      this.#secure.containNew(endpoints)
       this.presence.attached(endpoints)
       this.#o.onAttached()
     } catch (error) {
@@ -377,43 +378,8 @@ export class DataPlane {
     return this.#attempt(`endpoint ${endpoint.name}`, check) ?? false
   }
 
-  #containEach(endpoints: readonly EndpointRecord[]): void {
-    for (const endpoint of endpoints)
-      if (!this.presence.isAttaching(endpoint))
-        this.#attempt(`endpoint ${endpoint.name}`, () => this.#contain(endpoint))
-    if (endpoints.some(isGuest)) this.#attempt("guests", () => this.#containGuests())
-  }
-
-  /**
-   * A guest with two tap devices sends by the other one while its secure interface is down. Which devices belong to one
-   * guest is unknown, so every relay with egress contains the secure networks of all guests of this node.
-   */
-  #containGuests(): void {
-    const { catalog, nodeId, kernel } = this.#o
-    const guests = catalog.endpointsOfNode(nodeId).filter(isGuest)
-    const secure = [...new Set(guests.map(({ networkId }) => networkId))].filter(
-      (id) => catalog.networks.get(id)?.secure,
-    )
-    const subnets = secure.flatMap((id) => subnetsOf(catalog, id))
-    if (subnets.length === 0) return
-    for (const guest of guests)
-      if (guest.netns && guest.egress && this.presence.hasNamespace(guest))
-        kernel.tunnel.containSubnets(guest.netns, subnets)
-  }
-
-  #contain(endpoint: EndpointRecord): void {
-    const { catalog, kernel } = this.#o
-    const { networkId, netns } = endpoint
-    if (netns && catalog.networks.get(networkId)?.secure && this.presence.hasNamespace(endpoint))
-      kernel.tunnel.containSubnets(netns, subnetsOf(catalog, networkId))
-  }
-
   get #additiveOnly(): boolean {
     return this.#reconciler.additiveOnly
-  }
-
-  #desiredEgress(view: NodeView): EgressState | null {
-    return this.egress.desired(view)
   }
 
   #reconcileNetwork(id: string, view: NodeView, workloads: "all" | ReadonlySet<string>): void {

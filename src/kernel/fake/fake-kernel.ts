@@ -4,37 +4,23 @@
 import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
 import {
-  BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
   HOST_NAMESPACE,
   isEgressPort,
   isHiddenPath,
-  markedId,
   type NamespacePath,
-  VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { FirewallState, AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
-import type {
-  HostFacts,
-  Ipv6Facts,
-  ObservedBridge,
-  ObservedEgress,
-  ObservedInterface,
-  ObservedLink,
-  ObservedNetwork,
-  ObservedPort,
-  ObservedWorkload,
-  PathMtu,
-} from "../../model/observed.ts"
+import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
 import { type Operation, undoOperation } from "../../model/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
-import { MISSING_BRIDGE, ROUTE_LOCALNET_KEY } from "../observe/bridges.ts"
 import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
-import { type FakeLink, type FakeNamespace, FakeHost } from "./fake-host.ts"
-import type { ApplyMode, BridgeScope, HiddenNamespace, Inventory, Kernel } from "../kernel.ts"
+import type { FakeLink } from "./fake-host.ts"
+import type { ApplyMode, Inventory, Kernel } from "../kernel.ts"
+import { FakeObserver } from "./fake-observer.ts"
 
 export interface FakeKernelOptions {
   /** Facts of the host. Forwarding, which ovl changes itself, is kept up to date. */
@@ -49,8 +35,7 @@ const IPV6_FORWARDING_KEY = "net.ipv6.conf.all.forwarding"
 const ENOENT = 2
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
 
-export class FakeKernel implements Kernel {
-  readonly host = new FakeHost()
+export class FakeKernel extends FakeObserver implements Kernel {
   readonly tunnel = fakeTunnel(this.host)
   readonly guests = fakeGuests(this.host)
   readonly diagnostics = fakeDiagnostics(this.host)
@@ -69,6 +54,7 @@ export class FakeKernel implements Kernel {
   watching: FakeKernelWatch | null = null
 
   constructor(private readonly options: FakeKernelOptions = {}) {
+    super()
     const { sysctls } = this.host.namespaceAt(HOST_NAMESPACE)
     sysctls.set("net.ipv4.ip_forward", options.facts?.forwarding ? "1" : "0")
   }
@@ -77,98 +63,8 @@ export class FakeKernel implements Kernel {
     return [...(this.host.namespaces.get(ns)?.links.values() ?? [])]
   }
 
-  observeNetwork(netns: NamespacePath, scope: BridgeScope = "whole"): ObservedNetwork | null {
-    const found = this.host.namespaces.get(netns)
-    if (!found) return null
-    const loopback = found.links.get("lo")
-    const bridge = found.links.get(BRIDGE_NAME)
-    const vxlan = found.links.get(VXLAN_NAME)
-    return {
-      netns,
-      networkId: markedId(loopback?.alias ?? null),
-      loopbackUp: loopback?.up ?? false,
-      ipv6Off: found.sysctls.get("net.ipv6.conf.default.disable_ipv6") === "1",
-      bridgeFilters: [...found.sysctls].flatMap(([key, value]) =>
-        key.startsWith("net.bridge.") && value === "1" ? [key] : [],
-      ),
-      bridge: bridge ? observedBridge(bridge, this.hasIpv6(netns, bridge)) : null,
-      vxlan: vxlan ? observedVxlan(vxlan, this.hasIpv6(netns, vxlan)) : null,
-      ports: scope === "whole" ? portsOf(found, [BRIDGE_NAME, VXLAN_NAME, "lo"]) : [],
-      fdb: [...(vxlan?.fdb.values() ?? [])],
-      neighbours: [...(vxlan?.neighbours ?? [])].map(([ip, row]) => ({ ip, ...row })),
-    }
-  }
-
-  private hasIpv6(netns: NamespacePath, { name }: FakeLink): boolean {
-    return this.host.sysctlOf(netns, `net.ipv6.conf.${name}.disable_ipv6`) === "0"
-  }
-
-  observeEgress(scope: BridgeScope = "whole"): ObservedEgress | null {
-    const host = this.host.namespaceAt(HOST_NAMESPACE)
-    const bridge = host.links.get(EGRESS_BRIDGE_NAME)
-    const links = scope === "whole" ? portsOf(host, []) : []
-    if (!bridge) {
-      const ports = links.filter(isEgressPort)
-      return ports.length === 0 ? null : { bridge: MISSING_BRIDGE, ipv6Off: true, loopback: false, ports }
-    }
-    if (bridge.alias !== EGRESS_MARK) {
-      throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: not ovl's`, { kind: "conflict" })
-    }
-    const ports = links.filter((port) => port.master === EGRESS_BRIDGE_NAME)
-    const ipv6 = `net.ipv6.conf.${EGRESS_BRIDGE_NAME}`
-    const ipv6Off = host.sysctls.get(`${ipv6}.disable_ipv6`) === "1"
-    const acceptsRouterAdvertisements = !ipv6Off && host.sysctls.get(`${ipv6}.accept_ra`) !== "0"
-    const loopback = host.sysctls.get(ROUTE_LOCALNET_KEY) === "1"
-    return { bridge: observedBridge(bridge, !ipv6Off), ipv6Off, acceptsRouterAdvertisements, loopback, ports }
-  }
-
-  observePort(ns: NamespacePath, bridge: string, name: string, mac: string): ObservedPort | null {
-    const found = this.host.namespaces.get(ns)
-    const port = found && portsOf(found, []).find((one) => one.name === name)
-    if (!port) return null
-    const master = port.master === bridge ? bridge : null
-    return { ...port, master, staticMacs: port.staticMacs.filter((each) => each === mac) }
-  }
-
   withCachedFacts<T>(run: () => T): T {
     return run()
-  }
-
-  observeInterface(netns: NamespacePath, ifname: string): ObservedInterface | null {
-    const found = this.host.namespaces.get(netns)?.links.get(ifname)
-    if (!found) return null
-    return { ...observedLink(found), addresses: [...found.addresses], routes: [...found.routes] }
-  }
-
-  observeMarked(netns: NamespacePath, alias: string, mac: string): ObservedInterface | null {
-    const links = [...(this.host.namespaces.get(netns)?.links.values() ?? [])]
-    const found = links.find((one) => one.alias === alias && one.mac === mac)
-    return found ? this.observeInterface(netns, found.name) : null
-  }
-
-  observeWorkload(netns: NamespacePath): ObservedWorkload | null {
-    const found = this.host.namespaces.get(netns)
-    if (!found) return null
-    const links = [...found.links.values()]
-    return {
-      interfaces: links.map(({ name }) => name),
-      defaultRoute: links.some(({ routes }) => routes.some(({ dst, via }) => dst === "default" && !via?.includes(":"))),
-      defaultRoute6: links.some(({ routes }) => routes.some(({ dst, via }) => dst === "default" && via?.includes(":"))),
-    }
-  }
-
-  identify(netns: NamespacePath): string | null {
-    const found = this.host.namespaces.get(netns)
-    return found ? `0:${found.id}` : null
-  }
-
-  listHiddenNamespaces(): HiddenNamespace[] {
-    return [...this.host.namespaces]
-      .filter(([ns]) => isHiddenPath(ns))
-      .map(([netns, { links }]) => ({ netns, networkId: markedId(links.get("lo")?.alias ?? null), count: links.size }))
-      .filter(({ networkId, count }) => networkId !== null || count === 1)
-      .map(({ netns, networkId }) => ({ netns, networkId }))
-      .sort((a, b) => (a.netns < b.netns ? -1 : 1))
   }
 
   hostFacts(): HostFacts {
@@ -381,32 +277,6 @@ export class FakeKernel implements Kernel {
 
 function namespacesOf(operation: Operation): NamespacePath[] {
   return operation.op === "veth-add" ? [operation.ns, operation.peer.ns] : [operation.ns]
-}
-
-function observedLink({ name, kind, mac, mtu, up, alias, master }: FakeLink): ObservedLink {
-  return { name, kind, mac, mtu, up, alias, master }
-}
-
-function observedBridge(link: FakeLink, ipv6: boolean): ObservedBridge {
-  return { ...observedLink(link), addresses: [...link.addresses], multicastSnooping: false, ipv6 }
-}
-
-function observedVxlan(link: FakeLink, ipv6: boolean): NonNullable<ObservedNetwork["vxlan"]> {
-  const { vni = 0, local = null, port = 0, proxy = false } = link.vxlan ?? {}
-  const flags = link.master === null ? null : link.flags
-  const staticMacs = [...link.staticMacs]
-  return { ...observedLink(link), vni, local, port, learning: false, proxy, flags, ipv6, staticMacs }
-}
-
-function portsOf(namespace: FakeNamespace, except: readonly string[]): ObservedPort[] {
-  return [...namespace.links.values()]
-    .filter(({ name }) => !except.includes(name))
-    .map((link) => ({
-      ...observedLink(link),
-      endpointId: markedId(link.alias),
-      flags: link.master === null ? null : link.flags,
-      staticMacs: [...link.staticMacs],
-    }))
 }
 
 function sorted(state: AntiSpoofState): AntiSpoofState {
