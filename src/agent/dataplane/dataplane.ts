@@ -8,32 +8,23 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
-import {
-  BRIDGE_NAME,
-  type EgressState,
-  HOST_NAMESPACE,
-  hiddenNamespace,
-  type NamespacePath,
-  VXLAN_NAME,
-} from "../../model/dataplane.ts"
+import { BRIDGE_NAME, hiddenNamespace, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
-import type { Problem } from "../../model/node.ts"
-import { desiredNetwork, localNetworkIds, type NodeView } from "../../overlay/desired-network.ts"
+import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import type { BatchSource } from "../catalog/catalog-replica.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
 import { Reconciler } from "./reconciler.ts"
 import { type Repair, RepairTracker } from "./repair-tracker.ts"
-import { HostFirewall, firewallRepair } from "./host-firewall.ts"
+import { HostFirewall } from "./host-firewall.ts"
 import { EgressBridge } from "./egress-bridge.ts"
 import { planAttach } from "./plan-attach.ts"
 import { EndpointPresence } from "./endpoint-presence.ts"
 import { ProgrammedState } from "./programmed-state.ts"
-import { isEndpointInSync } from "./endpoint-check.ts"
 import type { KernelHealth } from "../status/status-facts.ts"
 import { ReconcileTimer } from "./reconcile-timer.ts"
 import { Scrubber, scrubComparisons } from "./scrubber.ts"
@@ -78,9 +69,6 @@ export class DataPlane {
   readonly #secure: SecureSubnets
   readonly #timer: ReconcileTimer
   readonly #watched = new WatchedNamespaces()
-  #conflicts: Problem[] = []
-  /** The desired state of the last reconcile. The firewall covers all of it, even parts that could not be created. */
-  #wanted = { networks: false, egress: false }
   /** Set while the firewall lacks the VNIs of new networks. */
   #cancelVniWrite: (() => void) | null = null
 
@@ -98,31 +86,32 @@ export class DataPlane {
       storedSubnets: options.storedSubnets,
     })
     this.#repairs = new RepairTracker(options)
-    this.#reconciler = new Reconciler({ ...options, programmed: this.#programmed, repairs: this.#repairs })
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
     const { address: egressAddress, wantedIpv6: egressIpv6 } = this.egress
     const onPublished = (ports: readonly PublishedPort[]) => options.onPublished?.(ports)
     this.#firewall = new HostFirewall({ kernel, catalog, nodeId, egressAddress, egressIpv6, onPublished })
+    this.#reconciler = new Reconciler({ ...options, ...this.#parts(), firewall: this.#firewall, secure: this.#secure })
     this.#timer = this.#createTimer()
+  }
+
+  #parts() {
+    const { presence, egress } = this
+    return { presence, egress, programmed: this.#programmed, antiSpoof: this.#antiSpoof, repairs: this.#repairs }
   }
 
   #createTimer(): ReconcileTimer {
     const { clock, kernel } = this.#o
     const comparisons = scrubComparisons({
       ...this.#o,
-      programmed: this.#programmed,
-      presence: this.presence,
-      egress: this.egress,
-      antiSpoof: this.#antiSpoof,
-      repairs: this.#repairs,
-      repairHost: () => this.#repairFirewall(this.#hasNetworks, this.#hasEgress),
-      onEgress: (desired) => this.#findConflicts(desired),
+      ...this.#parts(),
+      repairHost: () => this.#reconciler.repairFirewall(this.#reconciler.hasNetworks, this.#reconciler.hasEgress),
+      onEgress: (desired) => this.#reconciler.findConflicts(desired),
     })
     return new ReconcileTimer({
       clock,
       scrubber: new Scrubber({ clock, ...comparisons }),
-      isScrubEnough: () => kernel.isWatched() && !this.#mayHoldMore,
+      isScrubEnough: () => kernel.isWatched() && !this.#reconciler.mayHoldMore,
       reconcile: () => {
         if (!this.#o.repairsOff) this.reconcile()
       },
@@ -137,7 +126,7 @@ export class DataPlane {
       reconcileCpuMs: this.#timer.last?.cpuMs ?? null,
       repairs: count,
       problems,
-      conflicts: this.#conflicts,
+      conflicts: this.#reconciler.conflicts,
     }
   }
 
@@ -162,7 +151,7 @@ export class DataPlane {
   /** The changes that the host's firewall rules need, one line each. */
   firewallDifference(): string[] {
     if (this.#cancelVniWrite) this.#writeVnis()
-    return this.#firewall.difference(this.#hasNetworks, this.#hasEgress)
+    return this.#firewall.difference(this.#reconciler.hasNetworks, this.#reconciler.hasEgress)
   }
 
   /** Hidden and workload namespaces. Returns the same set while nothing changes. */
@@ -188,7 +177,7 @@ export class DataPlane {
 
   /** Call when the catalog has caught up with the cluster. From now on a reconcile removes objects too. */
   catalogSynced(): void {
-    if (!this.#additiveOnly) return
+    if (!this.#reconciler.additiveOnly) return
     this.#reconciler.additiveOnly = false
     this.reconcile()
   }
@@ -198,37 +187,11 @@ export class DataPlane {
    */
   reconcile(): void {
     this.#timer.measure(() => {
-      this.#o.kernel.withCachedFacts(() => this.#reconcileAll())
+      // Again until endpoints without a namespace are withdrawn, or have it back.
+      if (this.#o.kernel.withCachedFacts(() => this.#reconciler.reconcileAll())) this.#timer.requestReconcile()
       return this.#repairs.problems.length === 0
     })
     this.#o.onReconciled()
-  }
-
-  #reconcileAll(): void {
-    const { catalog, kernel } = this.#o
-    this.#repairs.clearProblems()
-    const view = this.presence.viewpoint(() => true)
-    this.#secure.containEach(catalog.endpointsOfNode(this.#o.nodeId))
-    const wanted = localNetworkIds(catalog, view)
-    const egress = this.#attempt("egress", () => this.egress.desired(view))
-    const namespaces = this.#attempt("namespaces", () => kernel.listHiddenNamespaces()) ?? []
-    const keepsEgress = this.#additiveOnly && this.#attempt("egress bridge", () => kernel.observeEgress()) != null
-    this.#wanted = {
-      networks: wanted.size > 0 || (this.#additiveOnly && namespaces.length > 0),
-      egress: egress === undefined ? this.#hasEgress : egress !== null || keepsEgress,
-    }
-    this.#repairFirewall(this.#programmed.networks.size > 0 || this.#wanted.networks, this.#wanted.egress)
-    for (const { netns, networkId } of namespaces)
-      if (networkId === null || !wanted.has(networkId))
-        this.#attempt(netns, () => this.#reconciler.removeNetwork(netns))
-    this.#programmed.networks.clear()
-    for (const id of wanted) this.#reconcileNetwork(id, view, "all")
-    // If the desired state is unknown, keep what is there.
-    if (egress !== undefined) this.#reconcileEgress(egress, "all")
-    this.#programmed.recordNodes()
-    this.#attempt("firewall", () => this.#firewall.ensure(this.#wanted.networks, this.#wanted.egress))
-    // Until endpoints without a namespace are withdrawn, or have it back.
-    if (view.absent.size > 0) this.#timer.requestReconcile()
   }
 
   /**
@@ -238,45 +201,9 @@ export class DataPlane {
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): void {
     // Without a catalog there is no desired state to compare with.
     if (this.#timer.last === null) return
-    const { catalog, nodeId } = this.#o
-    const repairs = this.#repairs.count
-    const hasOtherDevices =
-      namespaces.has(HOST_NAMESPACE) && this.#attempt("firewall", () => this.#firewall.readForeignDevices())
-    if (rules || hasOtherDevices) this.#repairFirewall(this.#hasNetworks, this.#hasEgress)
-    const { byNamespace } = catalog.indexOfNode(nodeId)
-    const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
-    this.#secure.containEach(touched)
-    const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces))
-    if (!gone && this.#repairs.count === repairs) return
+    if (!this.#reconciler.checkNamespaces(namespaces, rules)) return
     this.#timer.requestReconcile()
     this.#o.onReconciled()
-  }
-
-  /**
-   * A touched workload namespace has only its own endpoints checked, a touched bridge all of its ports. An endpoint
-   * that differs has its whole network reconciled. Returns true if a touched workload has lost its namespace.
-   */
-  #checkTouched(touched: readonly EndpointRecord[], namespaces: ReadonlySet<NamespacePath>): boolean {
-    const networks = new Set<string>()
-    for (const [id, { netns }] of this.#programmed.networks) if (namespaces.has(netns)) networks.add(id)
-    let withEgress = namespaces.has(HOST_NAMESPACE)
-    for (const endpoint of touched) {
-      const isCovered = networks.has(endpoint.networkId) && (withEgress || endpoint.egress === null)
-      if (isCovered || this.presence.isAttaching(endpoint) || this.isInSync(endpoint)) continue
-      networks.add(endpoint.networkId)
-      withEgress ||= endpoint.egress !== null
-    }
-    if (networks.size === 0 && !withEgress) return false
-    const endpointIds = new Set(touched.map(({ id }) => id))
-    const view = this.presence.viewpoint(
-      ({ networkId, egress }) => networks.has(networkId) || (withEgress && egress !== null),
-    )
-    for (const id of networks) this.#reconcileNetwork(id, view, endpointIds)
-    if (withEgress) {
-      const egress = this.#attempt("egress", () => this.egress.desired(view))
-      if (egress !== undefined) this.#reconcileEgress(egress, endpointIds)
-    }
-    return touched.some((each) => view.absent.has(each.id) && !this.presence.isAttaching(each))
   }
 
   /** Call when it is unknown which namespaces changed. */
@@ -287,7 +214,7 @@ export class DataPlane {
   /** Call with each batch after the catalog has applied it. */
   applyBatch(batch: ChangeBatch, source: BatchSource = "cluster"): void {
     if (source === "disk") return this.#restoreFromCache()
-    if (batch.snapshot && !this.#additiveOnly) this.#followRemoteEndpoints()
+    if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
     // A container's interface has been placed, or has a new namespace.
@@ -299,7 +226,7 @@ export class DataPlane {
       this.#antiSpoof.operationsApplied(operations)
       const onlyVnis = batch.changes.length > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
       if (onlyVnis) this.#scheduleVniWrite()
-      else this.#firewall.ensure(this.#hasNetworks, this.#hasEgress)
+      else this.#ensureFirewall()
     } catch (error) {
       this.#o.log.error("cannot apply a change to the kernel", {
         revision: batch.revision,
@@ -321,7 +248,7 @@ export class DataPlane {
   #writeVnis(): void {
     this.#cancelVniWrite?.()
     this.#cancelVniWrite = null
-    this.#attempt("firewall", () => this.#firewall.ensure(this.#hasNetworks, this.#hasEgress))
+    this.#repairs.attempt("firewall", () => this.#ensureFirewall())
   }
 
   #onlyAddsVni({ type, id, value }: Change): boolean {
@@ -330,7 +257,9 @@ export class DataPlane {
 
   /** Remote endpoints that came or went before a snapshot are changes; a reconcile would report them as repairs. */
   #followRemoteEndpoints(): void {
-    this.#attempt("remote endpoints", () => this.#o.kernel.apply(this.#programmed.rowOperations(), "best-effort"))
+    this.#repairs.attempt("remote endpoints", () =>
+      this.#o.kernel.apply(this.#programmed.rowOperations(), "best-effort"),
+    )
   }
 
   /** True for a changed record of a local network or endpoint, for which `applyBatch` has no operations. */
@@ -345,7 +274,7 @@ export class DataPlane {
    */
   attach(endpoints: readonly EndpointRecord[]): void {
     const { kernel, catalog, nodeId } = this.#o
-    const egress = this.#hasEgress || endpoints.some((endpoint) => endpoint.egress !== null)
+    const egress = this.#reconciler.hasEgress || endpoints.some((endpoint) => endpoint.egress !== null)
     try {
       this.#firewall.ensure(true, egress)
       const plan = planAttach({
@@ -364,7 +293,7 @@ export class DataPlane {
       this.presence.attached(endpoints)
       this.#o.onAttached()
     } catch (error) {
-      this.#attempt("firewall", () => this.#firewall.ensure(this.#hasNetworks, this.#hasEgress))
+      this.#repairs.attempt("firewall", () => this.#ensureFirewall())
       this.#timer.requestReconcile()
       throw error
     }
@@ -372,52 +301,10 @@ export class DataPlane {
 
   /** True if the endpoint's ports and interfaces are in the kernel as desired. */
   isInSync(endpoint: EndpointRecord): boolean {
-    const { kernel, catalog, nodeId } = this.#o
-    if (!this.presence.hasNamespace(endpoint)) return false
-    const check = () => isEndpointInSync(endpoint, { kernel, catalog, nodeId, programmed: this.#programmed })
-    return this.#attempt(`endpoint ${endpoint.name}`, check) ?? false
+    return this.#reconciler.isInSync(endpoint)
   }
 
-  get #additiveOnly(): boolean {
-    return this.#reconciler.additiveOnly
-  }
-
-  #reconcileNetwork(id: string, view: NodeView, workloads: "all" | ReadonlySet<string>): void {
-    this.#attempt(`network ${id.slice(0, 10)}`, () => this.#reconciler.reconcileNetwork(id, view, workloads))
-    if (!this.#additiveOnly) this.#antiSpoof.checkNetwork(id, view)
-  }
-
-  #reconcileEgress(desired: EgressState | null, workloads: "all" | ReadonlySet<string>): void {
-    this.#attempt("egress bridge", () => this.#reconciler.reconcileEgress(desired, workloads))
-    if (!this.#additiveOnly) this.#antiSpoof.checkEgress(desired)
-    this.#findConflicts(desired)
-  }
-
-  #findConflicts(desired: EgressState | null): void {
-    this.#conflicts = desired === null ? [] : this.egress.conflicts(desired)
-  }
-
-  #repairFirewall(networks: boolean, egress: boolean): void {
-    this.#antiSpoof.recheck(HOST_NAMESPACE)
-    const lines = this.#attempt("firewall", () => this.#firewall.repair(networks, egress)) ?? []
-    if (lines.length === 0) return
-    this.#repairs.record(firewallRepair(lines))
-  }
-
-  get #hasNetworks(): boolean {
-    return this.#programmed.networks.size > 0 || (this.#mayHoldMore && this.#wanted.networks)
-  }
-
-  get #hasEgress(): boolean {
-    return this.#programmed.egressAddress !== null || (this.#mayHoldMore && this.#wanted.egress)
-  }
-
-  /** True while the kernel may contain objects that `programmed` does not. */
-  get #mayHoldMore(): boolean {
-    return this.#additiveOnly || this.#repairs.problems.length > 0
-  }
-
-  #attempt<T>(what: string, step: () => T): T | undefined {
-    return this.#repairs.attempt(what, step)
+  #ensureFirewall(): void {
+    this.#firewall.ensure(this.#reconciler.hasNetworks, this.#reconciler.hasEgress)
   }
 }

@@ -1,38 +1,49 @@
-/**
- * Repairs one network, or the egress bridge, by difference. A full reconcile consists of these steps, and so does the
- * check of a touched namespace.
- */
+/** Compares the kernel with the catalog and repairs it by difference: everything, or what is in some namespaces. */
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { rulesOf } from "../../model/endpoint-kind.ts"
 import {
   type EgressState,
-  HOST_NAMESPACE,
   hiddenNamespace,
+  HOST_NAMESPACE,
   mark,
   type NamespacePath,
   type PortState,
 } from "../../model/dataplane.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { Problem } from "../../model/node.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
-import { desiredNetwork, type NodeView } from "../../overlay/desired-network.ts"
+import { desiredNetwork, localNetworkIds, type NodeView } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
+import type { AntiSpoofSync } from "./anti-spoof.ts"
+import type { EgressBridge } from "./egress-bridge.ts"
+import { isEndpointInSync } from "./endpoint-check.ts"
+import type { EndpointPresence } from "./endpoint-presence.ts"
+import { type HostFirewall, firewallRepair } from "./host-firewall.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import type { ObservedState } from "./repair-findings.ts"
+import type { SecureSubnets } from "./secure-subnets.ts"
 
 export interface ReconcilerOptions {
   kernel: Kernel
   catalog: Catalog
   programmed: ProgrammedState
   repairs: RepairTracker
+  nodeId: string
+  presence: EndpointPresence
+  egress: EgressBridge
+  firewall: HostFirewall
+  antiSpoof: AntiSpoofSync
+  secure: SecureSubnets
   /** Called when the owner of a namespace has renamed an endpoint's interface. */
   onRenamed: (endpointId: string, before: string, after: string) => void
 }
 
 /** Ids of the endpoints whose workload interfaces are read. */
-export type ObservedWorkloads = "all" | ReadonlySet<string>
+type ObservedWorkloads = "all" | ReadonlySet<string>
 
 /** Workload interfaces that were read, by endpoint id. */
 type ObservedEnds = Map<string, ObservedInterface | null>
@@ -41,13 +52,129 @@ export class Reconciler {
   readonly #o: ReconcilerOptions
   /** The catalog may be older than the kernel's state: nothing is removed from the kernel. */
   additiveOnly = false
+  conflicts: Problem[] = []
+  /** The desired state of the last reconcile. The firewall covers all of it, even parts that could not be created. */
+  #wanted = { networks: false, egress: false }
 
   constructor(options: ReconcilerOptions) {
     this.#o = options
   }
 
+  /** Returns true if some endpoints were left out: they are being attached, or have no namespace. */
+  reconcileAll(): boolean {
+    const { catalog, kernel } = this.#o
+    this.#o.repairs.clearProblems()
+    const view = this.#o.presence.viewpoint(() => true)
+    this.#o.secure.containEach(catalog.endpointsOfNode(this.#o.nodeId))
+    const wanted = localNetworkIds(catalog, view)
+    const egress = this.#attempt("egress", () => this.#o.egress.desired(view))
+    const namespaces = this.#attempt("namespaces", () => kernel.listHiddenNamespaces()) ?? []
+    const keepsEgress = this.additiveOnly && this.#attempt("egress bridge", () => kernel.observeEgress()) != null
+    this.#wanted = {
+      networks: wanted.size > 0 || (this.additiveOnly && namespaces.length > 0),
+      egress: egress === undefined ? this.hasEgress : egress !== null || keepsEgress,
+    }
+    this.repairFirewall(this.#o.programmed.networks.size > 0 || this.#wanted.networks, this.#wanted.egress)
+    for (const { netns, networkId } of namespaces)
+      if (networkId === null || !wanted.has(networkId)) this.#attempt(netns, () => this.#removeNetwork(netns))
+    this.#o.programmed.networks.clear()
+    for (const id of wanted) this.#reconcileNetwork(id, view, "all")
+    // If the desired state is unknown, keep what is there.
+    if (egress !== undefined) this.#reconcileEgress(egress, "all")
+    this.#o.programmed.recordNodes()
+    this.#attempt("firewall", () => this.#o.firewall.ensure(this.#wanted.networks, this.#wanted.egress))
+    return view.absent.size > 0
+  }
+
+  /** Returns true if something was repaired, or a workload has lost its namespace. */
+  checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): boolean {
+    const { catalog, nodeId } = this.#o
+    const repairs = this.#o.repairs.count
+    const hasOtherDevices =
+      namespaces.has(HOST_NAMESPACE) && this.#attempt("firewall", () => this.#o.firewall.readForeignDevices())
+    if (rules || hasOtherDevices) this.repairFirewall(this.hasNetworks, this.hasEgress)
+    const { byNamespace } = catalog.indexOfNode(nodeId)
+    const touched = [...namespaces].flatMap((path) => [...byNamespace.get(path)])
+    this.#o.secure.containEach(touched)
+    const gone = this.#o.kernel.withCachedFacts(() => this.#checkTouched(touched, namespaces))
+    return gone || this.#o.repairs.count !== repairs
+  }
+
+  /**
+   * A touched workload namespace has only its own endpoints checked, a touched bridge all of its ports. An endpoint
+   * that differs has its whole network reconciled. Returns true if a touched workload has lost its namespace.
+   */
+  #checkTouched(touched: readonly EndpointRecord[], namespaces: ReadonlySet<NamespacePath>): boolean {
+    const networks = new Set<string>()
+    for (const [id, { netns }] of this.#o.programmed.networks) if (namespaces.has(netns)) networks.add(id)
+    let withEgress = namespaces.has(HOST_NAMESPACE)
+    for (const endpoint of touched) {
+      const isCovered = networks.has(endpoint.networkId) && (withEgress || endpoint.egress === null)
+      if (isCovered || this.#o.presence.isAttaching(endpoint) || this.isInSync(endpoint)) continue
+      networks.add(endpoint.networkId)
+      withEgress ||= endpoint.egress !== null
+    }
+    if (networks.size === 0 && !withEgress) return false
+    const endpointIds = new Set(touched.map(({ id }) => id))
+    const view = this.#o.presence.viewpoint(
+      ({ networkId, egress }) => networks.has(networkId) || (withEgress && egress !== null),
+    )
+    for (const id of networks) this.#reconcileNetwork(id, view, endpointIds)
+    if (withEgress) {
+      const egress = this.#attempt("egress", () => this.#o.egress.desired(view))
+      if (egress !== undefined) this.#reconcileEgress(egress, endpointIds)
+    }
+    return touched.some((each) => view.absent.has(each.id) && !this.#o.presence.isAttaching(each))
+  }
+
+  isInSync(endpoint: EndpointRecord): boolean {
+    const { kernel, catalog, nodeId } = this.#o
+    if (!this.#o.presence.hasNamespace(endpoint)) return false
+    const check = () => isEndpointInSync(endpoint, { kernel, catalog, nodeId, programmed: this.#o.programmed })
+    return this.#attempt(`endpoint ${endpoint.name}`, check) ?? false
+  }
+
+  #reconcileNetwork(id: string, view: NodeView, workloads: ObservedWorkloads): void {
+    this.#attempt(`network ${id.slice(0, 10)}`, () => this.#repairNetwork(id, view, workloads))
+    if (!this.additiveOnly) this.#o.antiSpoof.checkNetwork(id, view)
+  }
+
+  #reconcileEgress(desired: EgressState | null, workloads: ObservedWorkloads): void {
+    this.#attempt("egress bridge", () => this.#repairEgress(desired, workloads))
+    if (!this.additiveOnly) this.#o.antiSpoof.checkEgress(desired)
+    this.findConflicts(desired)
+  }
+
+  findConflicts(desired: EgressState | null): void {
+    this.conflicts = desired === null ? [] : this.#o.egress.conflicts(desired)
+  }
+
+  repairFirewall(networks: boolean, egress: boolean): void {
+    this.#o.antiSpoof.recheck(HOST_NAMESPACE)
+    const lines = this.#attempt("firewall", () => this.#o.firewall.repair(networks, egress)) ?? []
+    if (lines.length === 0) return
+    this.#o.repairs.record(firewallRepair(lines))
+  }
+
+  get hasNetworks(): boolean {
+    return this.#o.programmed.networks.size > 0 || (this.mayHoldMore && this.#wanted.networks)
+  }
+
+  get hasEgress(): boolean {
+    return this.#o.programmed.egressAddress !== null || (this.mayHoldMore && this.#wanted.egress)
+  }
+
+  /** True while the kernel may contain objects that `programmed` does not. */
+  get mayHoldMore(): boolean {
+    return this.additiveOnly || this.#o.repairs.problems.length > 0
+  }
+
+  #attempt<T>(what: string, step: () => T): T | undefined {
+    return this.#o.repairs.attempt(what, step)
+  }
+
   /** Repairs a network that has an endpoint here. Throws the first refusal, after everything possible was done. */
-  reconcileNetwork(id: string, view: NodeView, workloads: ObservedWorkloads): void {
+  #repairNetwork(id: string, view: NodeView, workloads: ObservedWorkloads): void {
     const { kernel, catalog, programmed: projection } = this.#o
     const desired = desiredNetwork(catalog, view, id)
     if (desired === null) return
@@ -60,13 +187,13 @@ export class Reconciler {
   }
 
   /** Removes a hidden namespace that no network needs. */
-  removeNetwork(netns: NamespacePath): void {
+  #removeNetwork(netns: NamespacePath): void {
     const observed = this.#o.kernel.observeNetwork(netns)
     this.#carryOut(planNetwork(null, observed), { network: observed }, netns, new Map())
   }
 
   /** `desired` is null where no egress bridge is needed. */
-  reconcileEgress(desired: EgressState | null, workloads: ObservedWorkloads): void {
+  #repairEgress(desired: EgressState | null, workloads: ObservedWorkloads): void {
     const { kernel, programmed: projection } = this.#o
     const ports = desired?.ports ?? new Map<string, PortState>()
     const observed = kernel.observeEgress()
