@@ -100,7 +100,7 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   })
   for (const message of warnings) context.warn(message)
   try {
-    return await command.run(context)
+    return (await command.run(context)) ?? 0
   } catch (thrown) {
     if (thrown instanceof BrokenPipe) return 0
     const { isOwnDaemonMissing, labsUnknown, withLabHint } = await import("./lab/no-daemon-hint.ts")

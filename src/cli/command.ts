@@ -33,16 +33,18 @@ export interface Command<O extends OptionTable = OptionTable, A extends Argument
   examples: readonly Example[]
   options: O
   arguments: A
-  /** Resolves to the exit status. */
-  run(context: Context<O, A>): Promise<number>
+  /** Resolves to the exit status, or to nothing if the command fails only by throwing. */
+  run(context: Context<O, A>): Promise<number> | Promise<void>
 }
 
-/** Infers the types of a command's options and arguments; returns the command unchanged. */
-export function defineCommand<const O extends OptionTable, const A extends ArgumentTable>(
-  command: Command<O, A>,
+type Empty = Record<never, never>
+
+/** Infers the types of a command's options and arguments. Both default to none. */
+export function defineCommand<const O extends OptionTable = Empty, const A extends ArgumentTable = Empty>(
+  command: Omit<Command<O, A>, "options" | "arguments"> & { options?: O; arguments?: A },
 ): Command {
   // The table erases these types. Safe, since `run` is only called with values made from the same declaration.
-  return command as unknown as Command
+  return { options: {}, arguments: {}, ...command } as unknown as Command
 }
 
 /** The command's name in error messages: `network create`. */

@@ -24,14 +24,13 @@ interface Listing<View> extends Declaration {
 export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, listing: Listing<ViewOf<P>>): Command {
   const { columns, word, options = {}, ...help } = listing
   return defineCommand({
-    ...{ path: [kind, "ls"], aliases: [[kind, "list"]], task, ...help, options, arguments: {} },
+    ...{ path: [kind, "ls"], aliases: [[kind, "list"]], task, ...help, options },
     async run(context) {
       const views = await (await context.client()).list(plural, context.options as Query)
       context.writeResult(views, () => {
         if (context.settings.quiet) return views.map((view) => `${word(view)}\n`).join("")
         return table(columns(views, context.now()), views)
       })
-      return 0
     },
   })
 }
@@ -43,7 +42,6 @@ export function inspectCommand<P extends Plural>(noun: Noun<P>, { options = {}, 
     ...{ path: [kind, "inspect"], task, ...help, options, arguments: { name: referenceTo(noun, "one") } },
     async run(context) {
       context.writeJson(await (await context.client()).get(plural, context.arguments.name, context.options as Query))
-      return 0
     },
   })
 }

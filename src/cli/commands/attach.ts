@@ -85,7 +85,6 @@ export const attach = defineCommand({
       line: "ovl attach --network red --tap vm1 --name db --mac 52:54:00:00:00:01",
     },
   ],
-  arguments: {},
   options: OPTIONS,
   async run(context) {
     const { options } = context
@@ -116,7 +115,6 @@ export const attach = defineCommand({
       context.notice(
         `for QEMU: -nic tap,ifname=${tap},script=no,downscript=no,model=virtio-net-pci,mac=${endpoint.mac}`,
       )
-    return 0
   },
 })
 

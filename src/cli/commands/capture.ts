@@ -69,6 +69,5 @@ export const capture = defineCommand({
     await untilInterrupted((signal) =>
       write === undefined ? printFrames(context, request, signal) : saveFrames(context, write, request, signal),
     )
-    return 0
   },
 })

@@ -16,9 +16,7 @@ export const completion = defineCommand({
   arguments: {
     shell: { name: "SHELL", description: "bash, zsh or fish", required: true, takes: "one", choices: SHELLS },
   },
-  options: {},
   async run(context) {
     context.write(SCRIPTS[context.arguments.shell as Shell])
-    return 0
   },
 })

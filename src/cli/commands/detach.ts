@@ -13,7 +13,6 @@ export const detach = defineCommand({
   arguments: {
     names: { name: "NAME", description: "An endpoint of this node", required: true, takes: "many", format: "endpoint" },
   },
-  options: {},
   async run(context) {
     const client = await context.client()
     return forEachName(context, context.arguments.names, (name) => client.detach(name), NAMES_AT_ONCE_MAX)

@@ -21,7 +21,6 @@ export const doctor = defineCommand({
     { what: "Also remove what a dead daemon left behind", line: "ovl doctor --fix" },
     { what: "The failed checks, for a script", line: "ovl doctor --json | jq '.checks[] | select(.ok | not)'" },
   ],
-  arguments: {},
   options: {
     fix: { kind: "flag", description: "Remove what a dead daemon left behind; only objects that carry ovl's mark" },
     "data-dir": DATA_DIR_OPTION,

@@ -17,7 +17,6 @@ export const down = defineCommand({
     { what: "Remove the data too", line: "ovl down --all" },
     { what: "Show what it would stop", line: "ovl down --dry-run" },
   ],
-  arguments: {},
   options: {
     all: { kind: "flag", description: "Remove the data directory too (default: that of the daemon that ran here)" },
     "data-dir": DATA_DIR_OPTION,
@@ -36,13 +35,12 @@ export const down = defineCommand({
     const ended = await objectsOfNode(runDir)
     if (all) ended.push(`data in ${dataDir}`)
     const restarts = all ? [] : await workloadsToRestore(dataDir)
-    if (!announceEnd(context, dryRun, ended, { restarts })) return 0
+    if (!announceEnd(context, dryRun, ended, { restarts })) return
     const { cleanUpHost } = await import("../../daemon/cleanup.ts")
     const progress = progressOf(context)
     await progress.track(
       cleanUpHost({ runDir, dataDir, all, progress: progress.step, warn: (text) => context.warn(text) }),
     )
-    return 0
   },
 })
 

@@ -28,7 +28,6 @@ export const events = defineCommand({
       line: "ovl events -f --type node_failed --json | jq -r .fields.node",
     },
   ],
-  arguments: {},
   options: {
     follow: { kind: "flag", short: "f", description: "Show new events until Ctrl-C" },
     since: {
@@ -53,11 +52,10 @@ export const events = defineCommand({
     const client = await context.client()
     if (follow) {
       await untilInterrupted((signal) => followEvents(context, client, { since, signal, wanted }))
-      return 0
+      return
     }
     const all = (await Array.fromAsync(client.events({ since: since ?? undefined, follow: false }))).filter(wanted)
     context.writeResult(all, () => all.map((event) => eventLine(event, context.style)).join(""))
-    return 0
   },
 })
 

@@ -19,16 +19,14 @@ export const explain = defineCommand({
       format: "code",
     },
   },
-  options: {},
   async run(context) {
     const { code } = context.arguments
     const { codeDocument, codeDocuments, codeListText, codeText, lookUp } = await import("../render/codes.ts")
     if (code === undefined) {
       context.writeResult(codeDocuments(), () => codeListText(context.style))
-      return 0
+      return
     }
     const row = lookUp(code)
     context.writeResult(codeDocument(code, row), () => codeText(code, row, context.style))
-    return 0
   },
 })

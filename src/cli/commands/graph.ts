@@ -11,7 +11,6 @@ export const graph = defineCommand({
     { what: "As a tree", line: "ovl graph" },
     { what: "One network as a picture", line: "ovl graph --format dot --network red | dot -Tsvg > red.svg" },
   ],
-  arguments: {},
   options: {
     format: {
       kind: "text",
@@ -44,7 +43,6 @@ export const graph = defineCommand({
       if (format === "dot") return dotGraph(drawn)
       return format === "mermaid" ? mermaidGraph(drawn) : asciiGraph(drawn, columns)
     })
-    return 0
   },
 })
 

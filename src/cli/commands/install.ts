@@ -93,7 +93,6 @@ export const install = defineCommand({
     const { files, service, notices: remarks } = done
     context.writeResult({ files, service, remarks, start, dryRun }, () => fileLines(done.files, dryRun))
     for (const notice of [...done.notices, ...serviceNotices(done, start, dryRun)]) context.notice(notice)
-    return 0
   },
 })
 

@@ -12,8 +12,6 @@ export const leave = defineCommand({
     { what: "Before a host is decommissioned", line: "ovl leave" },
     { what: "Remove its data too", line: "ovl leave && ovl down --all" },
   ],
-  arguments: {},
-  options: {},
   async run(context) {
     const { socketBehind } = await import("../daemon/chosen-node.ts")
     const runDir = dirname(socketBehind(context.settings.socket))
@@ -24,6 +22,5 @@ export const leave = defineCommand({
     await withProgress(context, cleaned, "cleaning up")
     context.writeResult({ left: true }, () => "")
     context.notice("this node has left its cluster")
-    return 0
   },
 })

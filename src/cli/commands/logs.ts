@@ -42,7 +42,6 @@ export const logs = defineCommand({
       else context.write(chunk)
     }
     if (json) context.writeJson({ name, text: text + decoder.decode() })
-    return 0
   },
 })
 

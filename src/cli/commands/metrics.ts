@@ -10,12 +10,9 @@ export const metrics = defineCommand({
     { what: "All metrics", line: "ovl metrics" },
     { what: "One value", line: "ovl metrics --json | jq '.[] | select(.name == \"ovl_endpoints\").values[0].value'" },
   ],
-  arguments: {},
-  options: {},
   async run(context) {
     const text = await (await context.client()).metrics()
     context.writeResult(context.settings.json ? parseMetrics(text) : null, () => text)
-    return 0
   },
 })
 

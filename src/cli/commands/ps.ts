@@ -15,7 +15,6 @@ export const ps = defineCommand({
   options: {
     all: { kind: "flag", short: "a", commandLineOnly: true, hidden: true, description: "No effect: all are listed" },
   },
-  arguments: {},
   async run(context) {
     const workloads = await (await context.client()).workloads()
     const { formatPortMapping: showPortMapping } = await import("../../model/port-mapping-text.ts")
@@ -23,7 +22,6 @@ export const ps = defineCommand({
       if (context.settings.quiet) return workloads.map((workload) => `${workload.name}\n`).join("")
       return workloadTable(workloads, context.now(), showPortMapping)
     })
-    return 0
   },
 })
 

@@ -23,7 +23,6 @@ export const serve = defineCommand({
       line: "ovl serve --restore cluster.age --passphrase-file passphrase",
     },
   ],
-  arguments: {},
   options: {
     ...DAEMON_OPTIONS,
     "kv-prefix": KV_PREFIX_OPTION,

@@ -14,8 +14,6 @@ export const status = defineCommand({
     { what: "Health, problems and facts", line: "ovl status" },
     { what: "In a script: run the checks if something is wrong", line: "ovl status >/dev/null || ovl doctor" },
   ],
-  options: {},
-  arguments: {},
   async run(context) {
     const view = await (await context.client()).status()
     context.writeResult(view, () => statusText(view, context.style, context.now()))

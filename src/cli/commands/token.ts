@@ -18,7 +18,6 @@ export const tokenCreate = defineCommand({
     { what: "Join a second host", line: 'ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create)"' },
     { what: "For one node, within ten minutes", line: "ovl token create --ttl 10m --uses 1" },
   ],
-  arguments: {},
   options: {
     role: {
       kind: "text",
@@ -46,7 +45,6 @@ export const tokenCreate = defineCommand({
       uses: uses ?? null,
     })
     context.writeResult(created, () => `${created.token}\n`)
-    return 0
   },
 })
 

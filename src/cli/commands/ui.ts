@@ -17,7 +17,6 @@ export const ui = defineCommand({
     { what: "Print the address and open the page", line: "ovl ui" },
     { what: "Only the address", line: "ovl ui --json | jq -r .url" },
   ],
-  arguments: {},
   options: {
     "no-open": { kind: "flag", description: "Do not open the desktop's browser" },
     name: { kind: "text", value: "LAB", config: NO_CONFIG_KEY, format: "lab", description: "The page of this lab" },
@@ -34,12 +33,11 @@ export const ui = defineCommand({
     const { host, port } = new URL(http)
     const tunnel = `ssh -L ${port}:${host} ${sshTarget(context.io)}`
     context.writeResult({ url, expires, ssh: tunnel }, () => `${url}\n`)
-    if (context.settings.json) return 0
+    if (context.settings.json) return
     if (!context.options["no-open"] && hasDesktop(context.io)) {
-      if ((await context.io.runProgram(["xdg-open", url], new Uint8Array(), {})) === 0) return 0
+      if ((await context.io.runProgram(["xdg-open", url], new Uint8Array(), {})) === 0) return
     }
     context.notice(`from another computer, first run there: ${tunnel}`)
-    return 0
   },
 })
 

@@ -82,7 +82,6 @@ export const uninstall = defineCommand({
     if (done.files.length === 0) context.notice("nothing is installed")
     if (dryRun) context.notice("nothing was changed")
     else if (done.data === "kept") context.notice(`the data directory ${done.dataDir} was kept; --purge removes it`)
-    return 0
   },
 })
 

@@ -32,7 +32,6 @@ export const version = defineCommand({
       description: "Also show the licences of ovl and of the software that it contains",
     },
   },
-  arguments: {},
   async run(context) {
     const commit = COMMIT === "" ? "" : ` (${COMMIT})`
     const document: Record<string, unknown> = {
@@ -57,6 +56,5 @@ export const version = defineCommand({
       texts.push(noticesText(notices))
     }
     context.writeResult(document, () => texts.join("\n"))
-    return 0
   },
 })

@@ -21,7 +21,6 @@ export const wait = defineCommand({
     { what: "Until the cluster is ready", line: "ovl wait --for leader --for nodes=3" },
     { what: "Until a job has ended", line: "ovl wait --for workload=job:exited --timeout 10m" },
   ],
-  arguments: {},
   options: {
     for: {
       kind: "list",
@@ -39,7 +38,6 @@ export const wait = defineCommand({
     const seen = await waitFor(context, await context.client(), conditions, timeout)
     if (context.settings.json) context.writeJson(seen.map((each, at) => ({ condition: conditions[at]!.text, ...each })))
     else for (const each of seen) print(context, each)
-    return 0
   },
 })
 

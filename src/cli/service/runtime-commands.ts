@@ -19,7 +19,7 @@ type RuntimeContext = Pick<Context, "io" | "settings" | "client" | "notice" | "w
 const CNI_BACKEND =
   'to use the networks, write network_backend = "cni" below [network] in /etc/containers/containers.conf, and create containers again that were made before'
 
-export async function installRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<number> {
+export async function installRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<void> {
   const { root, dryRun } = await placesOf(context, "install")
   const version = runtime === "podman" && root === "" ? podmanVersion() : null
   const isByCni = version !== null && needsCni(version)
@@ -34,14 +34,12 @@ export async function installRuntime(context: RuntimeContext, runtime: RuntimeNa
   if (isByCni && networkBackend() !== "cni")
     context.notice(`Podman ${version} has no network plugins, so it uses ovl by CNI: ${CNI_BACKEND}`)
   if (networks === null) context.notice("the daemon writes a file for each network when it runs")
-  return 0
 }
 
-export async function uninstallRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<number> {
+export async function uninstallRuntime(context: RuntimeContext, runtime: RuntimeName): Promise<void> {
   const { root, dryRun } = await placesOf(context, "uninstall")
   const changes = uninstallIntegration(integrationFor(runtime), { root, dryRun })
   report(context, changes, dryRun)
-  return 0
 }
 
 async function placesOf({ options, io }: RuntimeContext, command: string): Promise<{ root: string; dryRun: boolean }> {

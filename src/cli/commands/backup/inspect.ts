@@ -36,7 +36,7 @@ export const backupInspect = defineCommand({
           ["size", `${blob.size} bytes`],
         ]),
       )
-      return 0
+      return
     }
     const { backupDocument, inspectContents } = await import("../../../backup/contents.ts")
     const content = await openBackup(blob, await readSecret(context.io, secretFile))
@@ -55,6 +55,5 @@ export const backupInspect = defineCommand({
         ["checksum", context.style.good("right")],
       ]),
     )
-    return 0
   },
 })

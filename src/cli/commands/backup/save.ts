@@ -43,6 +43,5 @@ export const backupSave = defineCommand({
       context.notice(
         `saved ${plural(info.networks, "network")}, ${plural(info.endpoints, "endpoint")}, ${plural(info.nodes, "node")} and ${plural(info.keys, "key")} at revision ${info.revision}`,
       )
-    return 0
   },
 })

@@ -22,7 +22,6 @@ export const configShow = (loadCommands: () => Promise<readonly Command[]>): Com
       origin: { kind: "flag", description: "Show a table with the origin and the variable of each option" },
       all: { kind: "flag", short: "a", description: "Include options of all commands that are not set" },
     },
-    arguments: {},
     async run(context) {
       const { given, io, options, settings } = context
       const commands = await loadCommands()
@@ -35,7 +34,6 @@ export const configShow = (loadCommands: () => Promise<readonly Command[]>): Com
       if (settings.json) context.writeJson(shown)
       else if (options.origin) context.write(table(columnsFor(keys), shown))
       else context.write(await asFile(shown, keys))
-      return 0
     },
   })
 

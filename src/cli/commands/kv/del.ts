@@ -49,6 +49,5 @@ export const kvDel = defineCommand({
     if (!(await kv.delete(key, { recurse, cas }))) throw casFailed(`kv del ${key}`, key)
     if (context.settings.json) context.writeJson({ key, recurse, deleted: true })
     else context.notice(recurse ? `deleted all keys with the prefix ${key || "/"}` : `deleted ${key}`)
-    return 0
   },
 })

@@ -65,20 +65,19 @@ type GetContext = Pick<
   options: { raw: boolean; detailed: boolean; base64: boolean }
 }
 
-async function showKeys(context: GetContext, kv: KvClient, separator: string): Promise<number> {
+async function showKeys(context: GetContext, kv: KvClient, separator: string): Promise<void> {
   const names = await kv.keys(prefixOf(context.arguments.key), { separator })
   const shown = context.io.stdoutIsTerminal ? names.map(escapeControls) : names
   if (context.settings.json) context.writeJson(names)
   else context.write(bytesFromText(shown.map((name) => `${name}\n`).join("")))
-  return 0
 }
 
-async function showBelow(context: GetContext, kv: KvClient): Promise<number> {
+async function showBelow(context: GetContext, kv: KvClient): Promise<void> {
   const { detailed, base64: asBase64 } = context.options
   const entries = kv.entries(prefixOf(context.arguments.key))
   if (context.settings.json) {
     await context.writeJsonItems(documents(entries))
-    return 0
+    return
   }
   let separator = ""
   await context.writeTexts(entries, (entry) => {
@@ -87,7 +86,6 @@ async function showBelow(context: GetContext, kv: KvClient): Promise<number> {
     separator = "\n"
     return text
   })
-  return 0
 }
 
 async function* documents(entries: AsyncIterable<KvEntry>): AsyncGenerator<object> {
@@ -101,7 +99,7 @@ function entryLine({ key, value }: KvEntry, asBase64: boolean, onTerminal: boole
   return Buffer.concat([bytesFromText(`${key}:`), value, Buffer.from("\n")])
 }
 
-async function showOne(context: GetContext, kv: KvClient): Promise<number> {
+async function showOne(context: GetContext, kv: KvClient): Promise<void> {
   const { raw, detailed, base64: asBase64 } = context.options
   const key = keyOf(context.arguments.key)
   const { entry } = await kv.get(key)
@@ -117,5 +115,4 @@ async function showOne(context: GetContext, kv: KvClient): Promise<number> {
     context.write(entry.value)
     return ""
   })
-  return 0
 }

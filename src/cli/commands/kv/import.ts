@@ -55,7 +55,6 @@ export const kvImport = defineCommand({
         context.notice(`skipped ${plural(skipped.length, "read-only key")}: ${formatList(skipped)}`)
       context.notice(`imported ${plural(written, "key")}`)
     }
-    return 0
   },
 })
 

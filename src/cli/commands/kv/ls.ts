@@ -34,6 +34,5 @@ export const kvLs = defineCommand({
     const { kv } = await context.client()
     const names = await kv.keys(prefixOf(context.arguments.prefix), { separator: recurse ? "" : "/", limit, after })
     context.writeResult(names, () => names.map((name) => `${escapeControls(name)}\n`).join(""))
-    return 0
   },
 })

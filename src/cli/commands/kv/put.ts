@@ -68,7 +68,6 @@ export const kvPut = defineCommand({
     if (!(await kv.put(write, condition))) throw refusal(key, condition)
     if (context.settings.json) context.writeJson({ key, written: true })
     else context.notice(`wrote ${key} (${plural(value.length, "byte")})`)
-    return 0
   },
 })
 

@@ -51,7 +51,6 @@ export const kvWatch = defineCommand({
       else if (context.settings.json) context.writeLine(JSON.stringify(changeDocument(change)))
       else context.writeLine(changeLine(change, context.io.stdoutIsTerminal ? context.io.stdoutColumns : null))
     }
-    return 0
   },
 })
 

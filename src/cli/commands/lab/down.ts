@@ -14,7 +14,6 @@ export const labDown = defineCommand({
     { what: "All labs of this machine", line: "ovl lab down --all" },
     { what: "Show what it would remove", line: "ovl lab down --dry-run" },
   ],
-  arguments: {},
   options: { ...LAB_OPTIONS, all: { kind: "flag", description: "All labs" }, "dry-run": DRY_RUN_OPTION },
   async run(context) {
     const { name, all } = context.options
@@ -27,7 +26,7 @@ export const labDown = defineCommand({
     const ended = listLabs()
       .filter((lab) => names.includes(lab.name))
       .flatMap((lab) => objectsOfLab(lab, new LabPaths(lab.name).loadTopology()))
-    if (!announceEnd(context, context.options["dry-run"], ended)) return 0
+    if (!announceEnd(context, context.options["dry-run"], ended)) return
     const progress = progressOf(context)
     const [only, ...others] = names
     if (only !== undefined && others.length === 0) await progress.track(takeApart(only, progress.step))
@@ -35,7 +34,6 @@ export const labDown = defineCommand({
     if (context.settings.json) context.writeJson({ down: names })
     else if (names.length > 1) context.notice(`labs ${names.join(", ")} are down`)
     else context.notice(names.length === 0 ? "no lab is up" : `lab ${names[0]} is down`)
-    return 0
   },
 })
 

@@ -45,7 +45,6 @@ function linkCommand(state: "up" | "down", words: Pick<Command, "summary" | "det
       setLinkState(lab, a, b, state)
       if (context.settings.json) context.writeJson({ lab, between: [a, b], state })
       else context.notice(`lab ${lab}: ${a} and ${b}: ${state}`)
-      return 0
     },
   })
 }

@@ -12,8 +12,6 @@ export const labLs = defineCommand({
     { what: "Labs and their hosts", line: "ovl lab ls" },
     { what: "Names only", line: "ovl lab ls -q" },
   ],
-  arguments: {},
-  options: {},
   async run(context) {
     requireRootForLab(context.io, "ls")
     const { listLabs } = await import("../../../lab/list.ts")
@@ -22,7 +20,6 @@ export const labLs = defineCommand({
       if (context.settings.quiet) return labs.map((lab) => `${lab.name}\n`).join("")
       return labTable(labs)
     })
-    return 0
   },
 })
 

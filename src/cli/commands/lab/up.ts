@@ -44,7 +44,7 @@ export const labUp = defineCommand({
       context.writeResult({ lab: topology.name, changes: plan.changes, lines: plan.lines }, () =>
         plan.lines.map((line) => `${line}\n`).join(""),
       )
-      return 0
+      return
     }
     requireRootForLab(io, "up")
     const { labUp: bringUp } = await import("../../../lab/up.ts")
@@ -61,6 +61,5 @@ export const labUp = defineCommand({
     else if (isChanged) context.notice(await tryNext(topology, io.programName(), false))
     else context.notice(`lab ${topology.name} matches its file: nothing was changed`)
     await noticePage(context, topology.name)
-    return 0
   },
 })

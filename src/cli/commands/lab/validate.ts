@@ -15,7 +15,6 @@ export const labValidate = defineCommand({
   arguments: {
     file: { name: "FILE", description: "A lab as YAML, or - for standard input", required: true, takes: "one" },
   },
-  options: {},
   async run(context) {
     const { file } = context.arguments
     const topology = await labOfFile(context, file, undefined)
@@ -29,6 +28,5 @@ export const labValidate = defineCommand({
       ]
       return `${file}: lab ${name}: ${parts.join(", ")}\n`
     })
-    return 0
   },
 })

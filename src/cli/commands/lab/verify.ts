@@ -15,7 +15,6 @@ export const labVerify = defineCommand({
     { what: "With the evidence of each check", line: "ovl lab verify -v" },
     { what: "The failed checks, for a script", line: "ovl lab verify --json | jq '.checks[] | select(.ok | not)'" },
   ],
-  arguments: {},
   options: LAB_OPTIONS,
   async run(context) {
     const { name } = context.options

@@ -38,6 +38,5 @@ export const networkConnect = defineCommand({
     const endpoint = await withProgress(context, request, `connecting ${workload} to ${network}`)
     warnIfNoEgress(context, endpoint)
     context.writeResult(endpoint, () => `${endpoint.name}\n`)
-    return 0
   },
 })

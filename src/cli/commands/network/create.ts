@@ -104,7 +104,6 @@ export const networkCreate = defineCommand({
     context.writeResult(network, () => `${network.id}\n`)
     if (!context.settings.json)
       for (const { message, hint } of network.problems ?? []) context.notice(`warning: ${message}\nhint: ${hint}`)
-    return 0
   },
 })
 

@@ -27,11 +27,9 @@ export const networkDisconnect = defineCommand({
       format: "workload",
     },
   },
-  options: {},
   async run(context) {
     const { network, workload } = context.arguments
     const client = await context.client()
     await withProgress(context, client.disconnect(network, workload), `disconnecting ${workload} from ${network}`)
-    return 0
   },
 })

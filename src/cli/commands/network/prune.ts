@@ -17,7 +17,6 @@ export const networkPrune = defineCommand({
     { what: "List them, then ask", line: "ovl network prune" },
     { what: "Those with a label, without confirmation", line: "ovl network prune --yes --label project=shop" },
   ],
-  arguments: {},
   options: {
     yes: { kind: "flag", short: "y", config: NO_CONFIG_KEY, description: "Do not ask" },
     force: { kind: "flag", short: "f", config: NO_CONFIG_KEY, description: "Same as --yes (docker's name)" },

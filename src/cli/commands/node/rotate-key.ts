@@ -46,6 +46,5 @@ export const nodeRotateKey = defineCommand({
         context.notice(`warning: node ${failed} is down: it cannot reach ${view.node} until its daemon runs again`)
     }
     context.writeResult(done, () => "")
-    return 0
   },
 })

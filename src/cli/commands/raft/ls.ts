@@ -23,8 +23,6 @@ export const raftLs = defineCommand({
     { what: "All servers", line: "ovl raft ls" },
     { what: "The leader's name", line: "ovl raft ls --json | jq -r .leader" },
   ],
-  options: {},
-  arguments: {},
   async run(context) {
     const view = await (await context.client()).raft()
     context.writeResult(view, () => {
@@ -32,7 +30,6 @@ export const raftLs = defineCommand({
       return table(COLUMNS, view.servers)
     })
     if (view.leader === null) context.notice(`there is no leader; this is the view of ${view.source}`)
-    return 0
   },
 })
 

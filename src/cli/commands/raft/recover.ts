@@ -21,7 +21,6 @@ export const raftRecover = defineCommand({
     { what: "Show the last entry and what would be removed", line: "ovl raft recover" },
     { what: "Recover", line: "ovl raft recover --yes" },
   ],
-  arguments: {},
   options: {
     yes: {
       kind: "flag",
@@ -42,7 +41,6 @@ export const raftRecover = defineCommand({
         "compare the last entry of all remaining servers; then, on the one with the highest: ovl raft recover --yes",
       )
     context.notice(`${preview.node} is the only server now; add others with \`ovl join --server\``)
-    return 0
   },
 })
 

@@ -14,12 +14,10 @@ export const raftTransfer = defineCommand({
   arguments: {
     name: { name: "NODE", description: "A server's name or id", required: false, takes: "one", format: "node" },
   },
-  options: {},
   async run(context) {
     const client = await context.client()
     const transfer = client.transferLeader(context.arguments.name)
     const answer = await withProgress(context, transfer, "transferring leadership")
     context.writeResult(answer, () => `${answer.leader}\n`)
-    return 0
   },
 })

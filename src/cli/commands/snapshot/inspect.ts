@@ -14,7 +14,6 @@ export const snapshotInspect = defineCommand({
   arguments: {
     file: { name: "FILE", description: "A snapshot; - is standard input", required: true, takes: "one" },
   },
-  options: {},
   async run(context) {
     const { file } = context.arguments
     const source = snapshotSource(context.io, file)
@@ -30,6 +29,5 @@ export const snapshotInspect = defineCommand({
         ["checksum", context.style.good("right")],
       ])
     })
-    return 0
   },
 })

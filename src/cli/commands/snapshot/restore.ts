@@ -16,7 +16,6 @@ export const snapshotRestore = defineCommand({
   arguments: {
     file: { name: "FILE", description: "A snapshot; - is standard input", required: true, takes: "one" },
   },
-  options: {},
   async run(context) {
     const { file } = context.arguments
     const source = snapshotSource(context.io, file)
@@ -29,6 +28,5 @@ export const snapshotRestore = defineCommand({
       context.notice(
         info ? `restored ${plural(info.keys, "key")} and ${plural(info.sessions, "session")}` : "restored the snapshot",
       )
-    return 0
   },
 })

@@ -20,7 +20,6 @@ export const snapshotSave = defineCommand({
   arguments: {
     file: { name: "FILE", description: "Output file; - is standard output", required: true, takes: "one" },
   },
-  options: {},
   async run(context) {
     const { file } = context.arguments
     if (file === "-") requireFreeStdout(context, "snapshot")
@@ -32,7 +31,6 @@ export const snapshotSave = defineCommand({
       context.notice(
         `saved ${plural(info.keys, "key")} and ${plural(info.sessions, "session")} at index ${info.revision}`,
       )
-    return 0
   },
 })
 
