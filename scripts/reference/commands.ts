@@ -48,9 +48,9 @@ function section(command: Command): string {
 }
 
 function argumentTable({ arguments: all }: Command): string {
-  const rows = Object.values(all).map(({ name, required, description, choices }) => [
+  const rows = Object.values(all).map(({ name, optional, description, choices }) => [
     code(name),
-    `${prose(description)}${choices ? ` (${choices.join(", ")})` : ""}${required ? "" : "; optional"}`,
+    `${prose(description)}${choices ? ` (${choices.join(", ")})` : ""}${optional ? "; optional" : ""}`,
   ])
   return rows.length === 0 ? "" : table(["Argument", "Description"], rows)
 }

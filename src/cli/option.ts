@@ -86,9 +86,9 @@ export interface Argument {
   /** As help shows it: `NAME`. */
   name: string
   description: string
-  required: boolean
-  /** `one`, `many` (all that follow), or `command`: the rest of the line, options included, unparsed. */
-  takes: "one" | "many" | "command"
+  optional?: boolean
+  /** `one` (default), `many` (all that follow), or `command`: the rest of the line, options included, unparsed. */
+  takes?: "one" | "many" | "command"
   format?: ValueFormat
   /** Keeps bytes that are not UTF-8, as a key always does; `bytesFromText` restores them. */
   bytes?: boolean
@@ -112,9 +112,10 @@ type ValueOf<O extends Option> = O extends FlagOption
         : string | undefined
 export type OptionValues<O extends OptionTable> = { [K in keyof O]: ValueOf<O[K]> }
 
-export type ArgumentValues<A extends ArgumentTable> = {
-  [K in keyof A]: A[K]["takes"] extends "one" ? (A[K]["required"] extends true ? string : string | undefined) : string[]
-}
+type ArgumentValue<A extends Argument> = A extends { takes: "many" | "command" }
+  ? string[]
+  : string | (A extends { optional: true } ? undefined : never)
+export type ArgumentValues<A extends ArgumentTable> = { [K in keyof A]: ArgumentValue<A[K]> }
 
 /** Where an option's value came from, highest precedence first. */
 export type Origin = "line" | "variable" | "file" | "default"

@@ -66,5 +66,5 @@ export function removeCommand<P extends Plural>(
 /** The argument `NAME`, which refers to existing records. */
 export function referenceTo<const Takes extends "one" | "many">({ kind }: Pick<Noun<Plural>, "kind">, takes: Takes) {
   const description = `${/^[aeiou]/.test(kind) ? "An" : "A"} ${kind}'s name or id`
-  return { name: "NAME", description, required: true, takes, format: kind } as const
+  return { name: "NAME", description, takes, format: kind } as const
 }

@@ -23,7 +23,6 @@ export const capture = defineCommand({
     targets: {
       name: "NETWORK|WORKLOAD|NODE... [FILTER]",
       description: "What to capture, and which frames of it",
-      required: true,
       takes: "many",
       suggests: "network",
     },

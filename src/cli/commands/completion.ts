@@ -14,7 +14,7 @@ export const completion = defineCommand({
     { what: "fish", line: "ovl completion fish > ~/.config/fish/completions/ovl.fish" },
   ],
   arguments: {
-    shell: { name: "SHELL", description: "bash, zsh or fish", required: true, takes: "one", choices: SHELLS },
+    shell: { name: "SHELL", description: "bash, zsh or fish", choices: SHELLS },
   },
   async run(context) {
     context.write(SCRIPTS[context.arguments.shell as Shell])

@@ -11,7 +11,7 @@ export const detach = defineCommand({
     { what: "Only its interface on one network", line: "ovl detach h1.green" },
   ],
   arguments: {
-    names: { name: "NAME", description: "An endpoint of this node", required: true, takes: "many", format: "endpoint" },
+    names: { name: "NAME", description: "An endpoint of this node", takes: "many", format: "endpoint" },
   },
   async run(context) {
     const client = await context.client()

@@ -11,14 +11,8 @@ export const exec = defineCommand({
     { what: "An interactive shell", line: "ovl exec -it namespace_01 bash" },
   ],
   arguments: {
-    name: { name: "NAME", description: "A workload of this node", required: true, takes: "one", format: "workload" },
-    command: {
-      name: "CMD",
-      description: "The command and its arguments",
-      required: true,
-      takes: "command",
-      bytes: true,
-    },
+    name: { name: "NAME", description: "A workload of this node", format: "workload" },
+    command: { name: "CMD", description: "The command and its arguments", takes: "command", bytes: true },
   },
   options: {
     interactive: { kind: "flag", short: "i", description: "Pass standard input to the command" },

@@ -14,8 +14,7 @@ export const explain = defineCommand({
     code: {
       name: "CODE",
       description: "Code of an error, or of a problem in `ovl status`",
-      required: false,
-      takes: "one",
+      optional: true,
       format: "code",
     },
   },

@@ -72,7 +72,7 @@ export const install = defineCommand({
       name: "serve|join SERVER",
       description:
         "How the service starts: as the first server of a new cluster, or joining one. `cni` or `podman` instead installs no service, but lets container runtimes use the networks",
-      required: false,
+      optional: true,
       takes: "many",
       suggests: ["serve", "join", "cni", "podman"],
     },

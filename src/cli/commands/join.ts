@@ -27,8 +27,7 @@ export const join = defineCommand({
     servers: {
       name: "SERVER",
       description: "Address of a server, or several separated by commas; with :PORT if it is not 8300",
-      required: false,
-      takes: "one",
+      optional: true,
     },
   },
   options: {

@@ -14,7 +14,7 @@ export const logs = defineCommand({
     { what: "The last ten lines, then new ones until the workload ends", line: "ovl logs -f --tail 10 web" },
   ],
   arguments: {
-    name: { name: "NAME", description: "A workload of this node", required: true, takes: "one", format: "workload" },
+    name: { name: "NAME", description: "A workload of this node", format: "workload" },
   },
   options: {
     follow: { kind: "flag", short: "f", description: "Show new output until the workload ends" },

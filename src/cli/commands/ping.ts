@@ -34,15 +34,13 @@ export const ping = defineCommand({
     from: {
       name: "FROM",
       description: "Workload that sends; <workload>.<network> if it is on several networks",
-      required: false,
-      takes: "one",
+      optional: true,
       format: "endpoint",
     },
     to: {
       name: "TO",
       description: "A workload of the same network, or an address",
-      required: false,
-      takes: "one",
+      optional: true,
       suggests: "endpoint",
     },
   },

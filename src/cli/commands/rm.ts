@@ -12,7 +12,7 @@ export const rm = defineCommand({
     { what: "All workloads, running ones too", line: "ovl rm --force $(ovl ps -q)" },
   ],
   arguments: {
-    names: { name: "NAME", description: "A workload of this node", required: true, takes: "many", format: "workload" },
+    names: { name: "NAME", description: "A workload of this node", takes: "many", format: "workload" },
   },
   options: { force: { kind: "flag", short: "f", description: "Kill a running workload first" } },
   async run(context) {

@@ -134,7 +134,7 @@ export const run = defineCommand({
     command: {
       name: "CMD",
       description: "The command and its arguments",
-      required: false,
+      optional: true,
       takes: "command",
       bytes: true,
     },

@@ -11,7 +11,7 @@ export const stop = defineCommand({
     { what: "Two, with a grace period of a minute", line: "ovl stop --grace 1m web db" },
   ],
   arguments: {
-    names: { name: "NAME", description: "A workload of this node", required: true, takes: "many", format: "workload" },
+    names: { name: "NAME", description: "A workload of this node", takes: "many", format: "workload" },
   },
   options: {
     grace: {

@@ -21,14 +21,8 @@ export const trace = defineCommand({
     { what: "A port that is published on another host", line: "ovl trace web 192.168.1.52 --port 8080" },
   ],
   arguments: {
-    from: { name: "FROM", description: "Workload that sends", required: true, takes: "one", format: "endpoint" },
-    to: {
-      name: "TO",
-      description: "A workload of the same network, or an address",
-      required: true,
-      takes: "one",
-      suggests: "endpoint",
-    },
+    from: { name: "FROM", description: "Workload that sends", format: "endpoint" },
+    to: { name: "TO", description: "A workload of the same network, or an address", suggests: "endpoint" },
   },
   options: {
     port: {

@@ -21,8 +21,7 @@ export const uninstall = defineCommand({
     runtime: {
       name: "cni|podman",
       description: "Remove only what `ovl install` with this word has installed",
-      required: false,
-      takes: "one",
+      optional: true,
       choices: ["cni", "podman"],
     },
   },

@@ -125,10 +125,10 @@ export function usageLine(command: Command): string {
   ].join(" ")
 }
 
-function argumentText({ name, required, takes }: Argument): string {
-  if (takes === "command") return required ? `[--] ${name}...` : `[-- ${name}...]`
+function argumentText({ name, optional, takes }: Argument): string {
+  if (takes === "command") return optional ? `[-- ${name}...]` : `[--] ${name}...`
   const text = takes === "many" ? `${name}...` : name
-  return required ? text : `[${text}]`
+  return optional ? `[${text}]` : text
 }
 
 /** The options without hidden ones. Also for the reference pages. */

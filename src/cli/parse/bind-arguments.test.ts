@@ -22,7 +22,7 @@ async function bind(
   const entries = Object.entries(takes).map(([key, kind]) => {
     return [
       key,
-      { name: key.toUpperCase(), description: "The thing", required: !optional.includes(key), takes: kind },
+      { name: key.toUpperCase(), description: "The thing", optional: optional.includes(key), takes: kind },
     ] as const
   })
   const command = defineCommand({ ...it, arguments: Object.fromEntries(entries) })
@@ -54,7 +54,7 @@ test("arguments are bound; too few or too many are errors", async () => {
 test("the hint of a missing argument has an example of the same command", async () => {
   const lines = "ip netns add h1\n  ovl network create red --internal\n  ovl network create green"
   const command = { ...it, examples: [{ what: "", line: lines }] }
-  const named = { name: { name: "NAME", description: "Its name", required: true, takes: "one" } } as const
+  const named = { name: { name: "NAME", description: "Its name" } } as const
   let hint = ""
   try {
     await bindArguments({ ...command, arguments: named }, { options: new Map(), positionals: [], command: null })

@@ -76,9 +76,9 @@ function checkChoices(command: Command, values: BoundArguments): void {
   }
 }
 
-function pattern({ name, required, takes }: Argument): string {
+function pattern({ name, optional, takes }: Argument): string {
   const inside = takes === "many" ? `...${name}` : name
-  return required ? `<${inside}>` : `[${inside}]`
+  return optional ? `[${inside}]` : `<${inside}>`
 }
 
 function unmark(bound: string | string[] | undefined): string | string[] | undefined {
@@ -89,14 +89,14 @@ function unmark(bound: string | string[] | undefined): string | string[] | undef
 function withCommand(command: Command, values: BoundArguments, words: string[] | null): BoundArguments {
   for (const [key, argument] of Object.entries(command.arguments)) {
     if (argument.takes !== "command") continue
-    if (argument.required && !words?.length) throw missingArgumentError(command, argument)
+    if (!argument.optional && !words?.length) throw missingArgumentError(command, argument)
     values[key] = words ?? []
   }
   return values
 }
 
 function wrongCount(command: Command, wanted: Argument[], words: readonly string[]): Error {
-  const firstMissing = wanted.find((argument, index) => argument.required && index >= words.length)
+  const firstMissing = wanted.find((argument, index) => !argument.optional && index >= words.length)
   if (firstMissing) return missingArgumentError(command, firstMissing)
   const extra = words[wanted.length] ?? words.at(-1)
   return usageError(

@@ -12,7 +12,7 @@ export const backupInspect = defineCommand({
     { what: "Show how it is encrypted", line: "ovl backup inspect cluster.age" },
     { what: "Check everything", line: "ovl backup inspect cluster.age --passphrase-file passphrase" },
   ],
-  arguments: { file: { name: "FILE", description: "A backup", required: true, takes: "one" } },
+  arguments: { file: { name: "FILE", description: "A backup" } },
   options: { "passphrase-file": PASSPHRASE_FILE_OPTION },
   async run(context) {
     const { file } = context.arguments

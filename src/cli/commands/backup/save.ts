@@ -18,7 +18,7 @@ export const backupSave = defineCommand({
       line: "ovl backup save cluster.age --recipient age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p",
     },
   ],
-  arguments: { file: { name: "FILE", description: "Output file; - is standard output", required: true, takes: "one" } },
+  arguments: { file: { name: "FILE", description: "Output file; - is standard output" } },
   options: {
     "passphrase-file": PASSPHRASE_FILE_OPTION,
     recipient: { kind: "list", value: "KEY", description: "Encrypt to this age public key" },

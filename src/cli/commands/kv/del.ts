@@ -16,13 +16,7 @@ export const kvDel = defineCommand({
     { what: "All keys below config/", line: "ovl kv del --recurse config/" },
   ],
   arguments: {
-    key: {
-      name: "KEY",
-      description: "A key; with --recurse a prefix, / for all keys",
-      required: true,
-      takes: "one",
-      format: "key",
-    },
+    key: { name: "KEY", description: "A key; with --recurse a prefix, / for all keys", format: "key" },
   },
   options: {
     recurse: { kind: "flag", short: "r", config: NO_CONFIG_KEY, description: "Delete all keys with this prefix" },

@@ -19,13 +19,7 @@ export const kvExport = defineCommand({
     { what: "From one cluster to another", line: "ovl kv export config/ | ssh other ovl kv import" },
   ],
   arguments: {
-    prefix: {
-      name: "PREFIX",
-      description: "Prefix of the keys (default: all keys)",
-      required: false,
-      takes: "one",
-      format: "key",
-    },
+    prefix: { name: "PREFIX", description: "Prefix of the keys (default: all keys)", optional: true, format: "key" },
   },
   options: { exclude: EXCLUDE_OPTION },
   async run(context) {

@@ -20,13 +20,7 @@ export const kvGet = defineCommand({
     { what: "All keys below config/ with their values", line: "ovl kv get --recurse config/" },
   ],
   arguments: {
-    key: {
-      name: "KEY",
-      description: "A key; with --recurse or --keys a prefix, / for all keys",
-      required: true,
-      takes: "one",
-      format: "key",
-    },
+    key: { name: "KEY", description: "A key; with --recurse or --keys a prefix, / for all keys", format: "key" },
   },
   options: {
     raw: { kind: "flag", description: "Print the bytes unchanged, on a terminal too" },

@@ -27,8 +27,7 @@ export const kvImport = defineCommand({
     file: {
       name: "FILE",
       description: "A file, also as @FILE like in consul, or - for standard input (default)",
-      required: false,
-      takes: "one",
+      optional: true,
     },
   },
   options: {

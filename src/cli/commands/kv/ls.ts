@@ -19,8 +19,7 @@ export const kvLs = defineCommand({
     prefix: {
       name: "PREFIX",
       description: "Key prefix; end it with / to list a directory",
-      required: false,
-      takes: "one",
+      optional: true,
       format: "key",
     },
   },

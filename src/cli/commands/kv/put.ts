@@ -24,12 +24,11 @@ export const kvPut = defineCommand({
     { what: "Only if the key does not exist", line: "ovl kv put jobs/7/owner me --cas --modify-index 0" },
   ],
   arguments: {
-    key: { name: "KEY", description: "The key", required: true, takes: "one", format: "key" },
+    key: { name: "KEY", description: "The key", format: "key" },
     value: {
       name: "VALUE",
       description: "The value; - reads standard input, @FILE a file",
-      required: false,
-      takes: "one",
+      optional: true,
       bytes: true,
     },
   },

@@ -19,14 +19,8 @@ export const kvWatch = defineCommand({
     },
   ],
   arguments: {
-    key: {
-      name: "KEY",
-      description: "A key; with --recurse a prefix, / for all keys",
-      required: true,
-      takes: "one",
-      format: "key",
-    },
-    command: { name: "CMD", description: "Command to run for each change", required: false, takes: "command" },
+    key: { name: "KEY", description: "A key; with --recurse a prefix, / for all keys", format: "key" },
+    command: { name: "CMD", description: "Command to run for each change", optional: true, takes: "command" },
   },
   options: {
     recurse: { kind: "flag", short: "r", description: "Watch all keys with this prefix" },

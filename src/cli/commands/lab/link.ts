@@ -26,14 +26,8 @@ function linkCommand(state: "up" | "down", words: Pick<Command, "summary" | "det
     task: "Labs on this machine",
     ...words,
     arguments: {
-      a: {
-        name: "A",
-        description: "A node, or the host outside the cluster",
-        required: true,
-        takes: "one",
-        format: "host",
-      },
-      b: { name: "B", description: "Another node, or underlay", required: true, takes: "one", format: "host" },
+      a: { name: "A", description: "A node, or the host outside the cluster", format: "host" },
+      b: { name: "B", description: "Another node, or underlay", format: "host" },
     },
     options: LAB_OPTIONS,
     async run(context) {

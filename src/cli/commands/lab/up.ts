@@ -22,8 +22,7 @@ export const labUp = defineCommand({
     file: {
       name: "FILE",
       description: "A lab as YAML, or - for standard input (default: the red/green lab)",
-      required: false,
-      takes: "one",
+      optional: true,
     },
   },
   options: {

@@ -13,7 +13,7 @@ export const labValidate = defineCommand({
     { what: "Show the address of each workload", line: "ovl lab validate mine.yaml --json | jq .workloads" },
   ],
   arguments: {
-    file: { name: "FILE", description: "A lab as YAML, or - for standard input", required: true, takes: "one" },
+    file: { name: "FILE", description: "A lab as YAML, or - for standard input" },
   },
   async run(context) {
     const { file } = context.arguments

@@ -13,20 +13,8 @@ export const networkConnect = defineCommand({
     { what: "With a chosen address", line: "ovl network connect --ip 10.65.10.9 green web" },
   ],
   arguments: {
-    network: {
-      name: "NETWORK",
-      description: "A network's name or id",
-      required: true,
-      takes: "one",
-      format: "network",
-    },
-    workload: {
-      name: "WORKLOAD",
-      description: "A workload of this node",
-      required: true,
-      takes: "one",
-      format: "workload",
-    },
+    network: { name: "NETWORK", description: "A network's name or id", format: "network" },
+    workload: { name: "WORKLOAD", description: "A workload of this node", format: "workload" },
   },
   options: INTERFACE_OPTIONS,
   async run(context) {

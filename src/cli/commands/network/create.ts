@@ -29,7 +29,7 @@ export const networkCreate = defineCommand({
     },
   ],
   arguments: {
-    name: { name: "NAME", description: "The network's name", required: true, takes: "one", format: "new network" },
+    name: { name: "NAME", description: "The network's name", format: "new network" },
   },
   options: {
     subnet: {

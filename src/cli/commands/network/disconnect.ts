@@ -12,20 +12,8 @@ export const networkDisconnect = defineCommand({
     { what: "Move to another network", line: "ovl network connect blue web\n  ovl network disconnect green web" },
   ],
   arguments: {
-    network: {
-      name: "NETWORK",
-      description: "A network's name or id",
-      required: true,
-      takes: "one",
-      format: "network",
-    },
-    workload: {
-      name: "WORKLOAD",
-      description: "A workload of this node",
-      required: true,
-      takes: "one",
-      format: "workload",
-    },
+    network: { name: "NETWORK", description: "A network's name or id", format: "network" },
+    workload: { name: "WORKLOAD", description: "A workload of this node", format: "workload" },
   },
   async run(context) {
     const { network, workload } = context.arguments

@@ -15,13 +15,7 @@ export const nodeRotateKey = defineCommand({
     { what: "Every node, one after another", line: "ovl node rotate-key --all" },
   ],
   arguments: {
-    name: {
-      name: "NAME",
-      description: "A node's name or id (default: this node)",
-      required: false,
-      takes: "one",
-      format: "node",
-    },
+    name: { name: "NAME", description: "A node's name or id (default: this node)", optional: true, format: "node" },
   },
   options: { all: { kind: "flag", description: "Every node that has a key" } },
   async run(context) {

@@ -14,7 +14,7 @@ export const raftRm = defineCommand({
     { what: "Two of them", line: "ovl raft rm swarm-04 swarm-05" },
   ],
   arguments: {
-    names: { name: "NODE", description: "A server's name or id", required: true, takes: "many", format: "node" },
+    names: { name: "NODE", description: "A server's name or id", takes: "many", format: "node" },
   },
   options: { "dry-run": DRY_RUN_OPTION },
   run: (context) => removeNodes(context, "server", context.arguments.names, context.options["dry-run"]),

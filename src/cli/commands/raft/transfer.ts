@@ -12,7 +12,7 @@ export const raftTransfer = defineCommand({
     { what: "To a chosen server", line: "ovl raft transfer swarm-02" },
   ],
   arguments: {
-    name: { name: "NODE", description: "A server's name or id", required: false, takes: "one", format: "node" },
+    name: { name: "NODE", description: "A server's name or id", optional: true, format: "node" },
   },
   async run(context) {
     const client = await context.client()

@@ -12,7 +12,7 @@ export const snapshotInspect = defineCommand({
     { what: "Only the number of keys", line: "ovl snapshot inspect backup.snap --json | jq .keys" },
   ],
   arguments: {
-    file: { name: "FILE", description: "A snapshot; - is standard input", required: true, takes: "one" },
+    file: { name: "FILE", description: "A snapshot; - is standard input" },
   },
   async run(context) {
     const { file } = context.arguments

@@ -14,7 +14,7 @@ export const snapshotRestore = defineCommand({
     { what: "A compressed one", line: "zcat backup.snap.gz | ovl snapshot restore -" },
   ],
   arguments: {
-    file: { name: "FILE", description: "A snapshot; - is standard input", required: true, takes: "one" },
+    file: { name: "FILE", description: "A snapshot; - is standard input" },
   },
   async run(context) {
     const { file } = context.arguments

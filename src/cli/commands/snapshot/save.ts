@@ -18,7 +18,7 @@ export const snapshotSave = defineCommand({
     { what: "Compressed, on another host", line: "ovl snapshot save - | gzip | ssh other 'cat > backup.snap.gz'" },
   ],
   arguments: {
-    file: { name: "FILE", description: "Output file; - is standard output", required: true, takes: "one" },
+    file: { name: "FILE", description: "Output file; - is standard output" },
   },
   async run(context) {
     const { file } = context.arguments
