@@ -5,9 +5,9 @@
 import type { Warn } from "../base/byte-text.ts"
 import { asOvlError } from "../base/errors.ts"
 import { invocationOf, type Command, nameOf } from "./command.ts"
-import type { GivenOption, OptionTable } from "./option.ts"
+import type { GivenOption } from "./option.ts"
 import { type Configuration, loadConfiguration } from "./parse/config-file.ts"
-import { Context, type Settings, type Runtime } from "./context.ts"
+import { BaseContext, type Context, type Settings, type Runtime } from "./context.ts"
 import { GLOBAL_OPTIONS, type GlobalValues, socketOf } from "./global-options.ts"
 
 import { BrokenPipe } from "./io/io.ts"
@@ -86,17 +86,12 @@ async function runCommand(command: Command, line: SplitLine, runtime: Runtime): 
   const args = await bindArguments(command, line, warn)
   await checkFormats(command, own, args)
   const settings = settingsOf(globals.values as GlobalValues)
-  const context = new Context<OptionTable>({
+  const context = Object.assign(new BaseContext(runtime, settings, { ...globals.origins, ...own.origins }), {
     commandName: nameOf(command),
     options: own.values as Context["options"],
-    origins: { ...globals.origins, ...own.origins },
     sources: { ...globals.given, ...own.given },
     given: line.options,
     arguments: args as Context["arguments"],
-    settings,
-    runtime,
-    style: styleFor(runtime.io.stdoutIsTerminal, settings.noColor, env),
-    errorStyle: styleFor(runtime.io.stderrIsTerminal, settings.noColor, env),
   })
   for (const message of warnings) context.warn(message)
   try {

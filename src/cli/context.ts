@@ -1,13 +1,11 @@
 /** The context of a running command: its options and arguments, the daemon's client, and functions for output. */
 import type { Client } from "../client/client.ts"
 import type { LabView } from "../lab/list.ts"
-import type { ArgumentTable, ArgumentValues, OptionTable, OptionValues } from "./option.ts"
+import type { ArgumentTable, ArgumentValues, GivenOption, OptionTable, OptionValues, Origin } from "./option.ts"
 import type { Io } from "./io/io.ts"
-import type { Origin } from "./option.ts"
-import type { Style } from "./render/style.ts"
+import { type Style, styleFor } from "./render/style.ts"
 import { errorText } from "./render/error.ts"
 import { escapeLines } from "./render/text.ts"
-import type { GivenOption } from "./option.ts"
 
 /** The values of the global options. */
 export interface Settings {
@@ -31,25 +29,19 @@ export interface Runtime {
   labs(): Promise<readonly LabView[]>
 }
 
-export interface ContextParts<O extends OptionTable, A extends ArgumentTable> {
+export interface Context<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable>
+  extends BaseContext {
   /** The command's name in error messages: `network create`. */
-  commandName: string
-  options: OptionValues<O>
-  /** Where each option's value came from. */
-  origins: Readonly<Record<string, Origin>>
+  readonly commandName: string
+  readonly options: OptionValues<O>
   /**
    * Each option's source, for error messages: `--http`, `OVL_HTTP`, `/etc/ovl/config.yaml:3: http`. No entry for a
    * default.
    */
-  sources: Readonly<Record<string, string>>
+  readonly sources: Readonly<Record<string, string>>
   /** The options of the command line, unconverted. */
-  given: ReadonlyMap<string, GivenOption>
-  arguments: ArgumentValues<A>
-  settings: Settings
-  runtime: Runtime
-  /** Style of stdout; stderr has its own, since only one of them may be a terminal. */
-  style: Style
-  errorStyle: Style
+  readonly given: ReadonlyMap<string, GivenOption>
+  readonly arguments: ArgumentValues<A>
 }
 
 const WRITE_MIN_BYTES = 65_536
@@ -59,32 +51,26 @@ function jsonText(value: unknown): string {
   return JSON.stringify(value, null, 2).replace(/[\x7f-\x9f]/g, (c) => `\\u00${c.charCodeAt(0).toString(16)}`)
 }
 
-export class Context<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable> {
-  readonly commandName: string
-  readonly options: OptionValues<O>
+/** The part of a context that is the same for all commands. */
+export class BaseContext {
+  /** Where each option's value came from. */
   readonly origins: Readonly<Record<string, Origin>>
-  readonly sources: Readonly<Record<string, string>>
-  readonly given: ReadonlyMap<string, GivenOption>
-  readonly arguments: ArgumentValues<A>
   readonly settings: Settings
+  /** Style of stdout; stderr has its own, since only one of them may be a terminal. */
   readonly style: Style
   readonly errorStyle: Style
   readonly io: Io
   readonly #runtime: Runtime
   #client: Promise<Client> | undefined
 
-  constructor(parts: ContextParts<O, A>) {
-    this.commandName = parts.commandName
-    this.options = parts.options
-    this.origins = parts.origins
-    this.sources = parts.sources
-    this.given = parts.given
-    this.arguments = parts.arguments
-    this.settings = parts.settings
-    this.style = parts.style
-    this.errorStyle = parts.errorStyle
-    this.io = parts.runtime.io
-    this.#runtime = parts.runtime
+  constructor(runtime: Runtime, settings: Settings, origins: Readonly<Record<string, Origin>>) {
+    const { io } = runtime
+    this.origins = origins
+    this.settings = settings
+    this.style = styleFor(io.stdoutIsTerminal, settings.noColor, io.env)
+    this.errorStyle = styleFor(io.stderrIsTerminal, settings.noColor, io.env)
+    this.io = io
+    this.#runtime = runtime
   }
 
   /** The client of the daemon at `--socket`, created on first use. */
