@@ -1,4 +1,4 @@
-/** Reads request bodies with a size limit: checked before reading if Content-Length is given, else while reading. */
+/** HTTP bodies. The size limit of a request is checked before reading if Content-Length is given, else while reading. */
 import { OvlError } from "../base/errors.ts"
 
 /** Size limit of request bodies, except where Consul's limits apply. */
@@ -75,4 +75,21 @@ export async function readJson(request: Request, maxBytes: number): Promise<unkn
 function hasMember(value: unknown, name: string): boolean {
   if (typeof value !== "object" || value === null) return false
   return Object.hasOwn(value, name) || Object.values(value).some((item) => hasMember(item, name))
+}
+
+/** A response body that reads a chunk only when the client takes one, and ends `chunks` when the client disconnects. */
+export function bodyOnDemand(chunks: AsyncGenerator<Uint8Array, void>): ReadableStream<Uint8Array> {
+  return new ReadableStream<Uint8Array>(
+    {
+      async pull(stream) {
+        const { done, value } = await chunks.next()
+        if (done) stream.close()
+        else stream.enqueue(value)
+      },
+      async cancel() {
+        await chunks.return()
+      },
+    },
+    new CountQueuingStrategy({ highWaterMark: 0 }),
+  )
 }

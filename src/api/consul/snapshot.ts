@@ -3,6 +3,7 @@
  * file includes the protected network records, but a restore does not change them: they follow from the existing networks.
  */
 import { KV_PREFIX, kvKey, protectedPrefix } from "../../model/keys.ts"
+import { bodyOnDemand } from "../body.ts"
 import { consulText } from "../errors.ts"
 import type { ConsulCall, ConsulEndpoint } from "./endpoint.ts"
 import { beforeReading, freshness } from "./read-options.ts"
@@ -26,21 +27,7 @@ async function save(call: ConsulCall): Promise<Response> {
   const { revision, chunks: plain } = store.exportSnapshot({ areas: [KV_PREFIX] })
   const isGoClient = call.request.headers.get("user-agent")?.startsWith("Go-http-client/")
   const chunks = isGoClient ? packSnapshot(plain) : plain
-  const body = new ReadableStream<Uint8Array>(
-    {
-      async pull(stream) {
-        const { done, value } = await chunks.next()
-        if (done) stream.close()
-        else stream.enqueue(value)
-      },
-      async cancel() {
-        await chunks.return()
-      },
-    },
-    // Reads only on demand.
-    new CountQueuingStrategy({ highWaterMark: 0 }),
-  )
-  return new Response(body, {
+  return new Response(bodyOnDemand(chunks), {
     headers: { ...readHeaders(revision, freshness(call)), "Content-Type": "application/x-gzip" },
   })
 }

@@ -5,6 +5,7 @@
 import type { LocalMember } from "../../agent/services.ts"
 import { BACKUP_SCOPE } from "../../backup/contents.ts"
 import type { Store } from "../../store/store.ts"
+import { bodyOnDemand } from "../body.ts"
 import { forward } from "../forward.ts"
 import type { Route, RouteRequest } from "../route.ts"
 
@@ -34,19 +35,5 @@ function askServer(node: LocalMember, { request, bindings }: Pick<RouteRequest, 
 async function save(store: Store): Promise<Response> {
   await store.barrier()
   const { chunks } = store.exportSnapshot(BACKUP_SCOPE)
-  const body = new ReadableStream<Uint8Array>(
-    {
-      async pull(stream) {
-        const { done, value } = await chunks.next()
-        if (done) stream.close()
-        else stream.enqueue(value)
-      },
-      async cancel() {
-        await chunks.return()
-      },
-    },
-    // Reads only on demand.
-    new CountQueuingStrategy({ highWaterMark: 0 }),
-  )
-  return new Response(body, { headers: { "Content-Type": "application/octet-stream" } })
+  return new Response(bodyOnDemand(chunks), { headers: { "Content-Type": "application/octet-stream" } })
 }
