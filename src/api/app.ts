@@ -64,7 +64,7 @@ function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit:
   const { node } = services
   // The undecoded path: Hono would decode parts of it, and names must be decoded exactly once.
   const app = new Hono<AppEnv>({ getPath: (_request, options) => pathOf(options!.env!.target) })
-  for (const [path, routes] of byPath(served)) {
+  for (const [path, routes] of Map.groupBy(served, ({ path }) => path)) {
     app.all(path, async ({ req, env }) => {
       const method = req.raw.method === "HEAD" ? "GET" : req.raw.method
       const route = routes.find((one) => one.method === method)
@@ -80,7 +80,7 @@ function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit:
           route.handle({ services, log, request, params, bindings: env, audit: record }),
         )
       }
-      return audit && route?.change ? auditedRoute(audit, route.change, { node, env, record, answer }) : answer()
+      return audit && route?.change ? auditedRoute(audit, route.change, { node, env, record }, answer) : answer()
     })
   }
   app.notFound(async ({ req, env }) => {
@@ -97,17 +97,8 @@ function createHono(services: Services, tokenWatch: TokenWatch, log: Log, audit:
 async function auditedRoute(
   audit: Audit,
   what: string,
-  {
-    node,
-    env,
-    record,
-    answer,
-  }: {
-    node: LocalMember
-    env: Bindings
-    record: AuditRecord
-    answer: (accepted: (tokenId: string) => void) => Promise<Response>
-  },
+  { node, env, record }: { node: LocalMember; env: Bindings; record: AuditRecord },
+  answer: (accepted: (tokenId: string) => void) => Promise<Response>,
 ): Promise<Response> {
   const caller = callerOf(env)
   try {
@@ -141,10 +132,4 @@ async function checkAccess(
 
 function methodsOf(routes: Route[]): string[] {
   return routes.map((route) => route.method)
-}
-
-function byPath(routes: Route[]): Map<string, Route[]> {
-  const grouped = new Map<string, Route[]>()
-  for (const route of routes) grouped.set(route.path, [...(grouped.get(route.path) ?? []), route])
-  return grouped
 }
