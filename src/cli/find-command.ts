@@ -20,7 +20,7 @@ export function findCommand(argv: readonly string[]): Found {
   for (let i = 0; i < argv.length; i++) {
     const word = argv[i]!
     if (word !== "--" && isOption(word)) {
-      i += takeOption(before, word, argv[i + 1], [GLOBAL_OPTIONS], "ovl")
+      i += takeOption({ into: before, tables: [GLOBAL_OPTIONS], call: "ovl" }, word, argv[i + 1])
       continue
     }
     if (path.length === 0 && word === "help") return helpFor(argv.slice(i + 1))

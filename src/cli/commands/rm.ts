@@ -1,6 +1,5 @@
-import { NAMES_AT_ONCE_MAX } from "../for-each-name.ts"
 import { defineCommand } from "../command.ts"
-import { forEachName } from "../for-each-name.ts"
+import { forEachName, NAMES_AT_ONCE_MAX } from "../for-each-name.ts"
 
 export const rm = defineCommand({
   path: ["rm"],

@@ -45,7 +45,7 @@ function globalsIn(words: readonly string[]): Map<string, GivenOption> {
   for (let at = 0; at < words.length && words[at] !== "--"; at++) {
     if (!isOption(words[at]!)) continue
     try {
-      at += takeOption(globals, words[at]!, words[at + 1], [GLOBAL_OPTIONS], "ovl")
+      at += takeOption({ into: globals, tables: [GLOBAL_OPTIONS], call: "ovl" }, words[at]!, words[at + 1])
     } catch {
       // An option of the command, or one whose value is not typed yet.
     }

@@ -47,7 +47,7 @@ export function splitLine(
       line.positionals.push(word)
       continue
     }
-    i += takeOption(line.options, word, words[i + 1], tables, call)
+    i += takeOption({ into: line.options, tables, call }, word, words[i + 1])
   }
   return line
 }
@@ -61,24 +61,18 @@ function isNumber(word: string, tables: readonly OptionTable[]): boolean {
   return /^-\.?\d/.test(word) && !findShort(tables, word[1]!)
 }
 
-/** Reads an option from `word`. Returns 1 if its value was `next`, else 0. */
-export function takeOption(
-  into: Map<string, GivenOption>,
-  word: string,
-  next: string | undefined,
-  tables: readonly OptionTable[],
-  call: string,
-): number {
-  return word.startsWith("--") ? takeLong(into, word, next, tables, call) : takeShort(into, word, next, tables, call)
+interface OptionReader {
+  into: Map<string, GivenOption>
+  tables: readonly OptionTable[]
+  call: string
 }
 
-function takeLong(
-  into: Map<string, GivenOption>,
-  word: string,
-  next: string | undefined,
-  tables: readonly OptionTable[],
-  call: string,
-): number {
+/** Reads an option from `word`. Returns 1 if its value was `next`, else 0. */
+export function takeOption(reader: OptionReader, word: string, next: string | undefined): number {
+  return word.startsWith("--") ? takeLong(reader, word, next) : takeShort(reader, word, next)
+}
+
+function takeLong({ into, tables, call }: OptionReader, word: string, next: string | undefined): number {
   const equals = word.indexOf("=")
   const name = word.slice(2, equals < 0 ? undefined : equals)
   const value = equals < 0 ? undefined : word.slice(equals + 1)
@@ -97,13 +91,7 @@ function takeLong(
   return value === undefined ? 1 : 0
 }
 
-function takeShort(
-  into: Map<string, GivenOption>,
-  word: string,
-  next: string | undefined,
-  tables: readonly OptionTable[],
-  call: string,
-): number {
+function takeShort({ into, tables, call }: OptionReader, word: string, next: string | undefined): number {
   // Consul's long options have one dash, and `-detach` would be read as `-d -e tach`. `-ip` is `-i -p`.
   const name = word.slice(1).split("=")[0]!
   if (name.length > 2 && findLong(tables, name)) throw unknownOption(`-${name}`, word, tables, call)

@@ -1,9 +1,8 @@
 /** The arguments of the daemon in the unit: `serve` or `join`, and the options given to `ovl install`, without secrets. */
 import { resolve } from "node:path"
-import type { OptionTable } from "../option.ts"
+import type { OptionTable, Origin } from "../option.ts"
 import { DAEMON_OPTIONS, KV_PREFIX_OPTION, splitServers } from "../daemon/options.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
-import type { Origin } from "../option.ts"
 import { usageError } from "../usage-error.ts"
 import { durationText, isPath } from "../parse/convert.ts"
 import { JOIN_TOKEN_PATH } from "./unit-files.ts"
