@@ -1,5 +1,12 @@
 /** Fields of packets in network byte order. */
 
+export const ETHERTYPE = { arp: 0x0806, 4: 0x0800, 6: 0x86dd } as const
+export const PROTOCOL = { icmp: 1, tcp: 6, udp: 17, icmp6: 58 } as const
+export const ETHERNET_BYTES = 14
+export const UDP_HEADER_BYTES = 8
+/** Without options and extension headers. */
+export const IP_HEADER_BYTES = { 4: 20, 6: 40 } as const
+
 export type Bytes = Uint8Array | readonly number[]
 
 export function concat(...parts: Bytes[]): Uint8Array {

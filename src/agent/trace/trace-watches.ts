@@ -3,13 +3,13 @@ import { OvlError } from "../../base/errors.ts"
 import type { PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { TraceEnd, TraceFault, TraceTask } from "../../model/diagnostics/trace.ts"
-import { PROTOCOL } from "../../packets/dhcp/frames.ts"
 import { encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
 import { driftFaults } from "./drift-faults.ts"
 import { hostFaults } from "./host-faults.ts"
 import { type LocalEnd, localEnds, placeDetails, type TraceHost } from "./local-end.ts"
 import { ObservationPoints } from "./observation-points.ts"
 import { RuleWatch } from "./rule-watch.ts"
+import { PROTOCOL } from "../../packets/fields.ts"
 
 const WATCHES_MAX = 16
 /** A watch that is not finished ends after this time. */

@@ -6,7 +6,6 @@ import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
 import { BRIDGE_NAME, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import { deviceNameBytes, type Field, PRIORITY_FILTER_BRIDGED, type SetKey } from "../../netlink/nft-rules.ts"
-import { ETHERTYPE } from "../../packets/dhcp/frames.ts"
 import {
   ADDRESS_FIELDS,
   daddr,
@@ -23,6 +22,7 @@ import {
 } from "../firewall/matches.ts"
 import type { Chain } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, type Match, type Rule, rule } from "../firewall/rule.ts"
+import { ETHERTYPE } from "../../packets/fields.ts"
 
 export type SetName = "ports" | "macs" | "ipv4" | "ipv6"
 

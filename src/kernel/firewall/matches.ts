@@ -2,8 +2,7 @@
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
 import { deviceNameBytes, equals, type Field, inRange, inSet } from "../../netlink/nft-rules.ts"
-import { PROTOCOL } from "../../packets/dhcp/frames.ts"
-import { type Bytes, uint16 } from "../../packets/fields.ts"
+import { type Bytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { ETHER_TYPE, hex, type Match, type Network } from "./rule.ts"
 
 export const ADDRESS_FIELDS = {

@@ -6,8 +6,7 @@ import { assert } from "../../base/assert.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { type Attribute, FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
-import { ETHERTYPE } from "../../packets/dhcp/frames.ts"
-import { uint16 } from "../../packets/fields.ts"
+import { uint16, ETHERTYPE } from "../../packets/fields.ts"
 
 /** The families of nf_tables. */
 export type TableFamily = "inet" | "ip" | "ip6" | "bridge"

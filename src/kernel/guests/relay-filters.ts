@@ -2,9 +2,9 @@
 import { bareIp, type Family, familyOf, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
 import { type GuestAddress, guestAddresses, type GuestLease } from "../../model/guest.ts"
 import type { IngressFilter, U32Key } from "../../netlink/ingress.ts"
-import { DHCP_PORTS, ETHERTYPE, IP_HEADER_BYTES, PROTOCOL, routerAddress } from "../../packets/dhcp/frames.ts"
+import { DHCP_PORTS, routerAddress } from "../../packets/dhcp/frames.ts"
 import { ROUTER_SOLICITATION } from "../../packets/dhcp/router-advertisement.ts"
-import { type Bytes, macBytes, maskBytes, uint16 } from "../../packets/fields.ts"
+import { type Bytes, macBytes, maskBytes, uint16, ETHERTYPE, IP_HEADER_BYTES, PROTOCOL } from "../../packets/fields.ts"
 
 /** Offsets from the network header. */
 const ETHERNET = { destination: -14, source: -8, type: -2 } as const

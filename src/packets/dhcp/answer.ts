@@ -1,21 +1,12 @@
 /** The gateway's replies to a guest that asks for its configuration. */
 import type { GuestLease } from "../../model/guest.ts"
-import { readUint16 } from "../fields.ts"
+import { readUint16, ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, UDP_HEADER_BYTES } from "../fields.ts"
 import { compileFilter } from "../filter/compile.ts"
 import { type Condition, conditionOf } from "../filter/condition.ts"
 import { parseFilter } from "../filter/expression.ts"
 import { answerDhcp4 } from "./dhcp4.ts"
 import { answerDhcp6 } from "./dhcp6.ts"
-import {
-  DHCP_PORTS,
-  dhcpFrame,
-  ETHERNET_BYTES,
-  IP_HEADER_BYTES,
-  PROTOCOL,
-  readIpPacket,
-  routerAddress,
-  UDP_HEADER_BYTES,
-} from "./frames.ts"
+import { DHCP_PORTS, dhcpFrame, readIpPacket, routerAddress } from "./frames.ts"
 import { ROUTER_SOLICITATION, routerAdvertisement } from "./router-advertisement.ts"
 
 const REQUEST_MAX_BYTES = 1_514

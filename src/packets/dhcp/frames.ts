@@ -3,15 +3,21 @@ import { bareIp, type Family, ipBytes } from "../../model/addresses/ip.ts"
 import { linkLocalOf } from "../../model/addresses/mac.ts"
 import { checksum } from "../../model/diagnostics/icmp-echo.ts"
 import type { GuestLease } from "../../model/guest.ts"
-import { type Bytes, concat, macBytes, readUint16, uint16, uint32 } from "../fields.ts"
+import {
+  type Bytes,
+  concat,
+  macBytes,
+  readUint16,
+  uint16,
+  uint32,
+  ETHERNET_BYTES,
+  ETHERTYPE,
+  IP_HEADER_BYTES,
+  PROTOCOL,
+  UDP_HEADER_BYTES,
+} from "../fields.ts"
 
-export const ETHERTYPE = { arp: 0x0806, 4: 0x0800, 6: 0x86dd } as const
-export const PROTOCOL = { icmp: 1, tcp: 6, udp: 17, icmp6: 58 } as const
 export const DHCP_PORTS = { 4: { server: 67, client: 68 }, 6: { server: 547, client: 546 } } as const
-export const ETHERNET_BYTES = 14
-export const UDP_HEADER_BYTES = 8
-/** Without options and extension headers. */
-export const IP_HEADER_BYTES = { 4: 20, 6: 40 } as const
 /** Neighbour discovery accepts no other value (RFC 4861, 6.1.2). */
 const HOP_LIMIT = 255
 /** "More fragments" and the fragment offset. */
