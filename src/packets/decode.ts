@@ -1,6 +1,7 @@
 /** Decodes Ethernet frames for one line of text each: addresses, and what the packet is. Cut frames are no error. */
 import { formatIp } from "../model/addresses/ip.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../model/tunnel/addresses.ts"
+import { ETHERNET_BYTES, readMacText, readUint16 } from "./fields.ts"
 
 export interface DecodedFrame {
   /** Ethernet addresses. */
@@ -20,7 +21,6 @@ export interface VxlanFrame {
   innerAt: number
 }
 
-const ETHERNET_BYTES = 14
 const ETHERTYPES: Record<number, string> = { 35020: "LLDP", 34997: "experimental" }
 /** IEEE 802.1Q and 802.1ad. */
 const VLAN_TYPES = [0x8100, 0x88a8]
@@ -45,7 +45,7 @@ class Bytes {
     return this.#bytes[at] ?? 0
   }
   half(at: number): number {
-    return (this.byte(at) << 8) | this.byte(at + 1)
+    return readUint16(this.#bytes, at)
   }
   word(at: number): number {
     return this.half(at) * 65_536 + this.half(at + 2)
@@ -54,11 +54,7 @@ class Bytes {
     return this.#bytes.subarray(Math.min(from, this.length))
   }
   mac(at: number): string {
-    return Array.from({ length: 6 }, (_, i) =>
-      this.byte(at + i)
-        .toString(16)
-        .padStart(2, "0"),
-    ).join(":")
+    return readMacText(this.#bytes, at)
   }
   ip(at: number, family: 4 | 6): string {
     const count = family === 4 ? 4 : 16

@@ -1,4 +1,5 @@
 /** Fields of packets in network byte order. */
+import { checksum } from "../model/diagnostics/icmp-echo.ts"
 
 export const ETHERTYPE = { arp: 0x0806, 4: 0x0800, 6: 0x86dd } as const
 export const PROTOCOL = { icmp: 1, tcp: 6, udp: 17, icmp6: 58 } as const
@@ -32,6 +33,24 @@ export function sameBytes(a: Bytes, b: Bytes): boolean {
 
 export function macBytes(mac: string): number[] {
   return mac.split(":").map((byte) => Number.parseInt(byte, 16))
+}
+
+/** Bytes past the end count as zero. */
+export function readMacText(bytes: Uint8Array, at: number): string {
+  return Array.from({ length: 6 }, (_, i) => (bytes[at + i] ?? 0).toString(16).padStart(2, "0")).join(":")
+}
+
+/** Without options. `addresses`: source and destination. */
+export function ipv4Header(addresses: Bytes, protocol: number, ttl: number, payloadBytes: number): Uint8Array {
+  const length = uint16(IP_HEADER_BYTES[4] + payloadBytes)
+  const header = concat([0x45, 0], length, [0, 0, 0, 0, ttl, protocol, 0, 0], addresses)
+  header.set(uint16(checksum(header)), 10)
+  return header
+}
+
+/** The checksum is zero. */
+export function udpDatagram(fromPort: number, toPort: number, data: Bytes): Uint8Array {
+  return concat(uint16(fromPort), uint16(toPort), uint16(UDP_HEADER_BYTES + data.length), [0, 0], data)
 }
 
 /** The network mask of a prefix length, for addresses of `length` bytes. */

@@ -1,15 +1,13 @@
 /** The packets that a trace sends, and how they are recognised anywhere on their way, also behind NAT. */
 import { type Family, ipBytes } from "../model/addresses/ip.ts"
 import { checksum } from "../model/diagnostics/icmp-echo.ts"
+import { ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL } from "./fields.ts"
 
 export const TRACE_TOKEN_BYTES = 8
-const ETHERNET_BYTES = 14
-const IP_BYTES = { 4: 20, 6: 40 } as const
 const ICMP_HEADER_BYTES = 8
 const TCP_BYTES = 20
 const SYN = 2
 const RST = 4
-const IPPROTO_TCP = 6
 /** Smallest packet, IP header included. */
 export const TRACE_SIZE_MIN_BYTES = 84
 
@@ -18,7 +16,7 @@ export const TRACE_SIZE_MIN_BYTES = 84
  * checksum of ICMPv6.
  */
 export function encodeEchoMark(family: Family, token: Uint8Array, size: number): Uint8Array {
-  const packet = new Uint8Array(size - IP_BYTES[family])
+  const packet = new Uint8Array(size - IP_HEADER_BYTES[family])
   const view = new DataView(packet.buffer)
   packet[0] = family === 4 ? 8 : 128
   view.setUint16(4, identifierOf(token))
@@ -41,7 +39,7 @@ export function encodeSynMark(options: { token: Uint8Array; from: string; to: st
   segment[13] = SYN
   view.setUint16(14, 64_240)
   // RFC 9293, section 3.1: the checksum covers addresses, protocol and length too.
-  const length = [0, IPPROTO_TCP, 0, TCP_BYTES]
+  const length = [0, PROTOCOL.tcp, 0, TCP_BYTES]
   view.setUint16(16, checksum(new Uint8Array([...from, ...to, ...length, ...segment])))
   return segment
 }
@@ -67,7 +65,7 @@ const ICMP_KINDS: Record<number, Record<number, SeenMark["kind"]>> = {
 export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null {
   const { protocol, payload } = payloadOf(frame.subarray(ETHERNET_BYTES))
   if (payload.length < TCP_BYTES) return null
-  if (protocol === IPPROTO_TCP) return readSegment(payload, token)
+  if (protocol === PROTOCOL.tcp) return readSegment(payload, token)
   const kind = ICMP_KINDS[protocol]?.[payload[0]!]
   if (kind === undefined) return null
   if (kind === "error") return readQuoted(payload.subarray(ICMP_HEADER_BYTES), token)
@@ -86,14 +84,14 @@ function readSegment(segment: Uint8Array, token: Uint8Array): SeenMark | null {
 function readQuoted(quoted: Uint8Array, token: Uint8Array): SeenMark | null {
   const { protocol, payload } = payloadOf(quoted)
   if (payload.length < ICMP_HEADER_BYTES) return null
-  const [view, isTcp] = [viewOf(payload), protocol === IPPROTO_TCP]
+  const [view, isTcp] = [viewOf(payload), protocol === PROTOCOL.tcp]
   if (view.getUint16(isTcp ? 0 : 4) !== identifierOf(token)) return null
   return { kind: "error", size: isTcp ? TRACE_SIZE_MIN_BYTES : view.getUint16(6) }
 }
 
 function payloadOf(packet: Uint8Array): { protocol: number; payload: Uint8Array } {
   const first = packet[0] ?? 0
-  if (first >> 4 === 6) return { protocol: packet[6] ?? 0, payload: packet.subarray(IP_BYTES[6]) }
+  if (first >> 4 === 6) return { protocol: packet[6] ?? 0, payload: packet.subarray(IP_HEADER_BYTES[6]) }
   return { protocol: first >> 4 === 4 ? (packet[9] ?? 0) : 0, payload: packet.subarray((first & 0xf) * 4) }
 }
 

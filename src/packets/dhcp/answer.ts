@@ -1,6 +1,6 @@
 /** The gateway's replies to a guest that asks for its configuration. */
 import type { GuestLease } from "../../model/guest.ts"
-import { readUint16, ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, UDP_HEADER_BYTES } from "../fields.ts"
+import { readUint16, ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, UDP_HEADER_BYTES, readMacText } from "../fields.ts"
 import { compileFilter } from "../filter/compile.ts"
 import { type Condition, conditionOf } from "../filter/condition.ts"
 import { parseFilter } from "../filter/expression.ts"
@@ -27,7 +27,7 @@ export function requestFilter(): Uint8Array {
 }
 
 export function sourceMac(frame: Uint8Array): string {
-  return Array.from(frame.subarray(6, 12), (byte) => byte.toString(16).padStart(2, "0")).join(":")
+  return readMacText(frame, 6)
 }
 
 /** The frame to send, or null. Only the MAC of the lease is answered. Never throws. */

@@ -14,7 +14,8 @@ import {
   ETHERTYPE,
   IP_HEADER_BYTES,
   PROTOCOL,
-  UDP_HEADER_BYTES,
+  ipv4Header,
+  udpDatagram,
 } from "../fields.ts"
 
 export const DHCP_PORTS = { 4: { server: 67, client: 68 }, 6: { server: 547, client: 546 } } as const
@@ -56,8 +57,7 @@ export function routerAddress({ gatewayMac }: Pick<GuestLease, "gatewayMac">): s
 /** A frame from the gateway's DHCP server, of the family of `to`. */
 export function dhcpFrame(lease: GuestLease, from: string, to: Uint8Array, message: Bytes): Uint8Array {
   const { server, client } = DHCP_PORTS[to.length === 4 ? 4 : 6]
-  const datagram = concat(uint16(server), uint16(client), uint16(UDP_HEADER_BYTES + message.length), [0, 0], message)
-  return ipFrame(lease, concat(ipBytes(from), to), PROTOCOL.udp, datagram)
+  return ipFrame(lease, concat(ipBytes(from), to), PROTOCOL.udp, udpDatagram(server, client, message))
 }
 
 /** A frame from the router. The checksum of `message` is filled in. */
@@ -74,10 +74,7 @@ function ipFrame(lease: GuestLease, addresses: Uint8Array, protocol: number, pay
   const ethernet = concat(destinationMac(lease, addresses), macBytes(lease.gatewayMac), uint16(ETHERTYPE[family]))
   if (family === 6)
     return concat(ethernet, [0x60, 0, 0, 0], uint16(payload.length), [protocol, HOP_LIMIT], addresses, payload)
-  const length = uint16(IP_HEADER_BYTES[4] + payload.length)
-  const header = concat([0x45, 0], length, [0, 0, 0, 0, HOP_LIMIT, protocol, 0, 0], addresses)
-  header.set(uint16(checksum(header)), 10)
-  return concat(ethernet, header, payload)
+  return concat(ethernet, ipv4Header(addresses, protocol, HOP_LIMIT, payload.length), payload)
 }
 
 /** The IPv4 broadcast address and IPv6 multicast addresses (RFC 2464, 7) begin with 255. */

@@ -3,6 +3,7 @@
  * (Documentation/networking/filter.rst). A frame that is too short for a comparison is rejected.
  */
 import type { Condition, Match } from "./condition.ts"
+import { ETHERNET_BYTES } from "../fields.ts"
 
 /** `struct sock_filter` of include/uapi/linux/filter.h: code, jump if true, jump if false, value. */
 type Instruction = [code: number, jt: number, jf: number, k: number]
@@ -19,7 +20,6 @@ const RETURN = 0x06 // BPF_RET | BPF_K
 const SKF_NET_OFF = -0x100000
 const SKF_AD_PROTOCOL = -0x1000
 const ETHERTYPE_AT = 12
-const ETHERNET_BYTES = 14
 
 /**
  * Accepts the first `snaplen` bytes of the frames of which the condition is true; null: of all frames. With `link` "any"

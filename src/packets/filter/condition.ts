@@ -1,6 +1,7 @@
 /** Turns a filter into comparisons of bytes at fixed places of an Ethernet frame. */
 import type { Subnet } from "../../model/addresses/ip.ts"
 import type { Expression, Protocol, Side } from "./expression.ts"
+import { ETHERNET_BYTES } from "../fields.ts"
 
 export type Condition = { kind: "and" | "or"; parts: Condition[] } | { kind: "not"; part: Condition } | Match
 
@@ -15,7 +16,6 @@ export interface Match {
   afterIpv4At?: number
 }
 
-const ETHERNET_BYTES = 14
 const ETHERTYPES = { arp: 0x0806, ip: 0x0800, ip6: 0x86dd } as const
 const IP_PROTOCOLS = { icmp: [4, 1], icmp6: [6, 58], tcp: [null, 6], udp: [null, 17] } as const
 /** UDP and VXLAN headers. */
