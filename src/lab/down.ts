@@ -13,20 +13,16 @@ import type { Progress } from "./progress.ts"
 /** Errors: lab_not_found, lab_busy (conflict), lab_inside, lab_processes_left. */
 export async function labDown(lab: string, progress: Progress): Promise<void> {
   const paths = new LabPaths(resolveLabName(lab))
-  const lock = lockLab(paths)
-  try {
-    const hosts = listHosts(paths)
-    progress("nodes")
-    const outside = paths.loadTopology()?.outside.name
-    await Promise.all(hosts.filter((host) => host !== outside).map((host) => takeDownNode(paths, host)))
-    await killProcesses(paths, hosts)
-    progress("namespaces and links")
-    deleteCables(paths)
-    unmountNamespaceDir(paths)
-    paths.removeDirectories()
-  } finally {
-    lock.release()
-  }
+  using _lock = lockLab(paths)
+  const hosts = listHosts(paths)
+  progress("nodes")
+  const outside = paths.loadTopology()?.outside.name
+  await Promise.all(hosts.filter((host) => host !== outside).map((host) => takeDownNode(paths, host)))
+  await killProcesses(paths, hosts)
+  progress("namespaces and links")
+  deleteCables(paths)
+  unmountNamespaceDir(paths)
+  paths.removeDirectories()
 }
 
 /**

@@ -14,23 +14,19 @@ import { sortedPair } from "./underlay/desired.ts"
  */
 export function setLinkState(lab: string, a: string, b: string, state: "up" | "down"): void {
   const paths = new LabPaths(lab)
-  const lock = lockLab(paths)
-  try {
-    const observed = observeUnderlay(paths)
-    checkEnds(paths, observed, a, b)
-    if (a === SWITCH_NAMESPACE || b === SWITCH_NAMESPACE) {
-      const name = a === SWITCH_NAMESPACE ? b : a
-      applySteps(paths, [{ do: "link-set", ns: SWITCH_NAMESPACE, name, up: state === "up" }])
-      return
-    }
-    const pair = sortedPair([a, b])
-    const others = observed.blockedLinks.filter((each) => each.join(" ") !== pair.join(" "))
-    applySteps(paths, [
-      { do: "blocked-links-set", ns: SWITCH_NAMESPACE, links: state === "up" ? others : [...others, pair] },
-    ])
-  } finally {
-    lock.release()
+  using _lock = lockLab(paths)
+  const observed = observeUnderlay(paths)
+  checkEnds(paths, observed, a, b)
+  if (a === SWITCH_NAMESPACE || b === SWITCH_NAMESPACE) {
+    const name = a === SWITCH_NAMESPACE ? b : a
+    applySteps(paths, [{ do: "link-set", ns: SWITCH_NAMESPACE, name, up: state === "up" }])
+    return
   }
+  const pair = sortedPair([a, b])
+  const others = observed.blockedLinks.filter((each) => each.join(" ") !== pair.join(" "))
+  applySteps(paths, [
+    { do: "blocked-links-set", ns: SWITCH_NAMESPACE, links: state === "up" ? others : [...others, pair] },
+  ])
 }
 
 function checkEnds(paths: LabPaths, observed: ObservedUnderlay, a: string, b: string): void {

@@ -7,19 +7,15 @@ import { HOST_MARKER_FILE, type LabPaths } from "./paths.ts"
 /** Attempts to lock a run directory that is deleted at the same time. */
 const LOCK_ATTEMPTS_MAX = 8
 
-export interface LabLock {
-  release(): void
-}
-
 /** Errors: lab_busy (conflict), lab_inside (conflict) on a host of a lab. */
-export function lockLab(paths: LabPaths): LabLock {
+export function lockLab(paths: LabPaths): Disposable {
   refuseOnLabHost()
   for (let attempt = 0; attempt < LOCK_ATTEMPTS_MAX; attempt++) {
     paths.createRunDir()
     const fd = open(paths.runDir, O_RDONLY)
     const locked = tryLock(fd)
     // `lab down` may have deleted the directory between open and lock: then the lock is on a deleted one.
-    if (locked && isSameDirectory(fd, paths.runDir)) return { release: () => close(fd) }
+    if (locked && isSameDirectory(fd, paths.runDir)) return { [Symbol.dispose]: () => close(fd) }
     close(fd)
     if (!locked) break
   }

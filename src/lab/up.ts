@@ -29,29 +29,25 @@ export interface LabUp {
  */
 export async function labUp(topology: Topology, progress: Progress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
-  const lock = lockLab(paths)
-  try {
-    const { saved: before, cluster: live } = await readCurrentState(paths)
-    const nodes = planNodes(before, topology)
-    // Called for its errors only, before the first change.
-    planCluster(before, topology, live, nodes.removed)
-    paths.createDirectories()
-    mountNamespaceDir(paths)
-    progress("namespaces and links")
-    if (nodes.removed.length > 0) await removeNodes(paths, before!, topology, nodes, progress)
-    // Removed nodes are forgotten now; everything else stays in the saved state until the end, in case of an interruption.
-    const remaining = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
-    paths.saveState(stateOf(topology, remaining))
-    const hostsChanged = await makeHosts(paths, topology)
-    const changed = await makeCluster(paths, topology, nodes, remaining, progress)
-    // The links that the file cuts go down last: every node must be reachable while the cluster is changed.
-    const disconnects = planDisconnects(desiredUnderlay(topology), observeUnderlay(paths))
-    applySteps(paths, disconnects)
-    paths.saveState(stateOf(topology, null))
-    return { isChanged: nodes.removed.length > 0 || hostsChanged || changed || disconnects.length > 0 }
-  } finally {
-    lock.release()
-  }
+  using _lock = lockLab(paths)
+  const { saved: before, cluster: live } = await readCurrentState(paths)
+  const nodes = planNodes(before, topology)
+  // Called for its errors only, before the first change.
+  planCluster(before, topology, live, nodes.removed)
+  paths.createDirectories()
+  mountNamespaceDir(paths)
+  progress("namespaces and links")
+  if (nodes.removed.length > 0) await removeNodes(paths, before!, topology, nodes, progress)
+  // Removed nodes are forgotten now; everything else stays in the saved state until the end, in case of an interruption.
+  const remaining = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
+  paths.saveState(stateOf(topology, remaining))
+  const hostsChanged = await makeHosts(paths, topology)
+  const changed = await makeCluster(paths, topology, nodes, remaining, progress)
+  // The links that the file cuts go down last: every node must be reachable while the cluster is changed.
+  const disconnects = planDisconnects(desiredUnderlay(topology), observeUnderlay(paths))
+  applySteps(paths, disconnects)
+  paths.saveState(stateOf(topology, null))
+  return { isChanged: nodes.removed.length > 0 || hostsChanged || changed || disconnects.length > 0 }
 }
 
 /** The objects of the topology, and those created earlier that are not removed yet. */

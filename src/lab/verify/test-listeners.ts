@@ -16,27 +16,13 @@ export interface TestListener {
 
 /** Ports that are in use are left to their owner. If one listener fails, all are closed. */
 export async function openTestListeners(listeners: readonly TestListener[]): Promise<Disposable> {
-  const closers: (() => void)[] = []
-  const close = () => {
-    for (const closer of closers) closer()
-  }
-  try {
-    for (const listener of listeners) {
-      const closer = await openTestListener(listener)
-      if (closer) closers.push(closer)
-    }
-  } catch (error) {
-    close()
-    throw error
-  }
-  return { [Symbol.dispose]: close }
+  using opened = new DisposableStack()
+  for (const listener of listeners) opened.use(await openTestListener(listener))
+  return opened.move()
 }
 
-async function openTestListener({ netns, name, protocol, address, port }: TestListener): Promise<(() => void) | null> {
-  if (protocol === "udp") {
-    const responder = await startResponder(netns, name, address, port).catch(() => null)
-    return responder && (() => responder.close())
-  }
+async function openTestListener({ netns, name, protocol, address, port }: TestListener): Promise<Disposable | null> {
+  if (protocol === "udp") return startResponder(netns, name, address, port).catch(() => null)
   try {
     const socket = {
       open: (peer: Bun.Socket) => void peer.end(`${name}\n`),
@@ -44,7 +30,7 @@ async function openTestListener({ netns, name, protocol, address, port }: TestLi
       error: () => {},
     }
     const listener = withNamespace(netns, () => Bun.listen({ hostname: address, port, socket }))
-    return () => listener.stop(true)
+    return { [Symbol.dispose]: () => listener.stop(true) }
   } catch (error) {
     if (isErrno(error, "EADDRINUSE") || (error as NodeJS.ErrnoException).code === "EADDRINUSE") return null
     throw new OvlError("probe_failed", `cannot listen on TCP port ${port} in ${name}: ${String(error)}`)
@@ -89,10 +75,6 @@ export const ECHO_PORT = 27_946
 /** Number of pending ICMP errors that a send may have to clear first. */
 const SEND_ATTEMPTS = 8
 
-export interface Responder {
-  close(): void
-}
-
 /**
  * Replies to every datagram with `<name> <source address> <datagram>`. `address` is also the source of the replies: give
  * the address that is tested on a host with several. Errors: probe_failed.
@@ -102,13 +84,14 @@ export async function startResponder(
   name: string,
   address = "0.0.0.0",
   port = ECHO_PORT,
-): Promise<Responder> {
+): Promise<Disposable> {
   const answer = (socket: Socket, question: Buffer, from: number, source: string) =>
     trySend(socket, `${name} ${source} ${question.toString()}`, source, from)
   // ICMP errors from closed sockets of earlier requests are ignored.
   const socket = { data: answer, error: () => {} }
   try {
-    return await withNamespace(netns, () => Bun.udpSocket({ hostname: address, port, socket }))
+    const responder = await withNamespace(netns, () => Bun.udpSocket({ hostname: address, port, socket }))
+    return { [Symbol.dispose]: () => responder.close() }
   } catch (error) {
     throw new OvlError("probe_failed", `cannot listen on UDP port ${port} in ${name}: ${String(error)}`)
   }

@@ -11,7 +11,7 @@ import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
 import { recordChecks } from "./checks/store.ts"
 import { wireChecks } from "./checks/wire.ts"
-import { openTestListeners, type Responder, startResponder } from "./test-listeners.ts"
+import { openTestListeners, startResponder } from "./test-listeners.ts"
 import { testListenersFor, expectationChecks } from "./checks/expectations.ts"
 import { loadVerifyContext, type VerifyContext } from "./context.ts"
 
@@ -21,18 +21,13 @@ import { loadVerifyContext, type VerifyContext } from "./context.ts"
  */
 export async function labVerify(lab: string | undefined, progress: CheckProgress): Promise<LabVerify> {
   const paths = new LabPaths(resolveLabName(lab))
-  const lock = lockLab(paths)
-  try {
-    const checks = await allChecks(paths, progress)
-    const failed = checks.filter((check) => !check.ok).length
-    return { lab: paths.lab, passed: checks.length - failed, failed, checks }
-  } finally {
-    lock.release()
-  }
+  using _lock = lockLab(paths)
+  const checks = await allChecks(paths, progress)
+  const failed = checks.filter((check) => !check.ok).length
+  return { lab: paths.lab, passed: checks.length - failed, failed, checks }
 }
 
 async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabCheck[]> {
-  let responders: Responder[] = []
   const run = async (step: string, checks: readonly Check[]) => {
     progress.step(step)
     const results = await runChecks(checks)
@@ -42,7 +37,7 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
   try {
     progress.step("reading the state of the nodes")
     const context = await loadVerifyContext(paths, topologyOf(paths))
-    responders = await openResponders(context)
+    using _responders = await openResponders(context)
     // First and alone, so that the recording has no traffic of other checks.
     const wire = await run("reachability and VXLAN", wireChecks(context))
     const kernel = await run("isolation, kernel state and egress", [
@@ -58,8 +53,6 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
   } catch (error) {
     progress.failed()
     return [{ name: "the lab is complete", ok: false, detail: asOvlError(error).message }]
-  } finally {
-    for (const responder of responders) responder.close()
   }
 }
 
@@ -70,7 +63,7 @@ function topologyOf(paths: LabPaths) {
 }
 
 /** Starts all responders, or none if one fails. */
-async function openResponders(context: VerifyContext): Promise<Responder[]> {
+async function openResponders(context: VerifyContext): Promise<Disposable> {
   const { outside } = context
   const opened = await Promise.allSettled([
     ...[...context.workloads, ...context.hosts].map(({ netns, name }) => startResponder(netns, name)),
@@ -81,9 +74,8 @@ async function openResponders(context: VerifyContext): Promise<Responder[]> {
     ),
     startResponder(outside.netns, outside.name, outside.address),
   ])
-  const responders = opened.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []))
-  const failure = opened.find((each) => each.status === "rejected")
-  if (!failure) return responders
-  for (const responder of responders) responder.close()
-  throw failure.reason
+  using responders = new DisposableStack()
+  for (const each of opened) if (each.status === "fulfilled") responders.use(each.value)
+  for (const each of opened) if (each.status === "rejected") throw each.reason
+  return responders.move()
 }
