@@ -1,16 +1,16 @@
 /** Applies the planned steps for networks and workloads and waits until every node lists the result. */
 import { OvlError } from "../../base/errors.ts"
-import { POLL_MS, READY_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
+import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import type { Client } from "../../client/client.ts"
 import { endpointName } from "../../model/names.ts"
 import type { Progress } from "../progress.ts"
 import type { LabWorkload, Topology } from "../topology.ts"
 import { runLimited } from "../run-limited.ts"
 import type { Clients } from "./observe.ts"
-import { STARTS_AT_ONCE_MAX } from "./start-nodes.ts"
+import { STARTS_AT_ONCE_MAX, answerOrWhy, waitUntilReady } from "./start-nodes.ts"
 import type { ClusterStep } from "./steps.ts"
 import { rmSync } from "node:fs"
-import { clientOf, daemonPid, findDaemon, stopDaemon } from "../host/daemon.ts"
+import { clientOf, findDaemon, stopDaemon, waitForExit } from "../host/daemon.ts"
 import { killProcesses } from "../host/processes.ts"
 import type { LabPaths } from "../paths.ts"
 import { removeHost } from "../underlay/apply.ts"
@@ -121,32 +121,17 @@ async function everyNodeSees(
   names: readonly string[],
   list: (client: Client) => Promise<string[]>,
 ): Promise<void> {
-  const until = performance.now() + READY_TIMEOUT_MS
-  for (const [host, client] of clients) {
-    for (;;) {
-      const seen = await listOrWhy(client, list)
-      const missing = typeof seen === "string" ? [] : names.filter((name) => !seen.includes(name))
-      if (typeof seen !== "string" && missing.length === 0) break
-      if (performance.now() > until) {
-        const why = typeof seen === "string" ? seen : `it does not list ${missing.join(", ")}`
-        throw new OvlError("lab_not_ready", `lab ${topology.name}: node ${host} is not ready: ${why}`, {
-          kind: "unavailable",
-          hint: `run \`ovl lab exec --name ${topology.name} ${host} -- ovl status\``,
-        })
-      }
-      await Bun.sleep(POLL_MS)
+  const pending = new Map(clients)
+  await waitUntilReady(topology.name, {}, async () => {
+    for (const [host, client] of pending) {
+      const seen = await answerOrWhy(list(client))
+      if (typeof seen === "string") return { host, why: seen }
+      const missing = names.filter((name) => !seen.includes(name))
+      if (missing.length > 0) return { host, why: `it does not list ${missing.join(", ")}` }
+      pending.delete(host)
     }
-  }
-}
-
-/** Returns the list, or the error message if the node is unavailable. */
-async function listOrWhy(client: Client, list: (client: Client) => Promise<string[]>): Promise<string[] | string> {
-  try {
-    return await list(client)
-  } catch (error) {
-    if (error instanceof OvlError && error.kind === "unavailable") return error.message
-    throw error
-  }
+    return undefined
+  })
 }
 
 // Removes a node from the cluster of a lab, and its host from the lab.
@@ -171,6 +156,5 @@ async function leave(paths: LabPaths, host: string): Promise<void> {
     if (error instanceof OvlError) return
     throw error
   }
-  const until = performance.now() + STOP_TIMEOUT_MS
-  while (daemonPid(paths, host) !== null && performance.now() < until) await Bun.sleep(POLL_MS)
+  await waitForExit(paths, host)
 }

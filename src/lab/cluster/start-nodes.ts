@@ -162,28 +162,31 @@ function isMember(members: readonly NodeView[], { name }: LabHost): boolean {
  * Before that, a restarted server still lists the networks of its old state. All nodes must be connected. Errors:
  * lab_not_ready.
  */
-export async function waitForNodes(
-  lab: string,
-  clients: Clients,
-  { timeoutMs = READY_TIMEOUT_MS, pollMs = POLL_MS } = {},
-): Promise<void> {
-  const until = performance.now() + timeoutMs
+export function waitForNodes(lab: string, clients: Clients, timing: Timing = {}): Promise<void> {
   let wanted: number | null = null
-  for (;;) {
+  return waitUntilReady(lab, timing, async () => {
     const seen = await Promise.all(
-      [...clients].map(async ([host, client]) => ({ host, view: await statusOrWhy(client) })),
+      [...clients].map(async ([host, client]) => ({ host, view: await answerOrWhy(client.status()) })),
     )
     wanted ??= indexOfLeader(seen.map(({ view }) => view))
-    const late = seen.flatMap(({ host, view }) => {
-      const why = whyBehind(view, wanted)
-      return why === null ? [] : [{ host, why }]
-    })
-    const [first] = late
-    if (!first) return
+    return seen.map(({ host, view }) => ({ host, why: whyBehind(view, wanted) })).find(({ why }) => why !== null)
+  })
+}
+
+type Timing = { timeoutMs?: number; pollMs?: number }
+
+/** Polls until `findLate` finds no node that is not ready. Errors: lab_not_ready. */
+export async function waitUntilReady(
+  lab: string,
+  { timeoutMs = READY_TIMEOUT_MS, pollMs = POLL_MS }: Timing,
+  findLate: () => Promise<{ host: string; why: string | null } | undefined>,
+): Promise<void> {
+  const until = performance.now() + timeoutMs
+  for (let late = await findLate(); late; late = await findLate()) {
     if (performance.now() > until)
-      throw new OvlError("lab_not_ready", `lab ${lab}: node ${first.host} is not ready: ${first.why}`, {
+      throw new OvlError("lab_not_ready", `lab ${lab}: node ${late.host} is not ready: ${late.why}`, {
         kind: "unavailable",
-        hint: `run \`ovl lab exec --name ${lab} ${first.host} -- ovl status\``,
+        hint: `run \`ovl lab exec --name ${lab} ${late.host} -- ovl status\``,
       })
     await Bun.sleep(pollMs)
   }
@@ -201,9 +204,10 @@ function whyBehind(view: StatusView | string, wanted: number | null): string | n
   return view.cluster.index >= wanted ? null : `at index ${view.cluster.index} of ${wanted}`
 }
 
-async function statusOrWhy(client: Client): Promise<StatusView | string> {
+/** Returns the answer, or the error message if the node is unavailable. */
+export async function answerOrWhy<T>(answer: Promise<T>): Promise<T | string> {
   try {
-    return await client.status()
+    return await answer
   } catch (error) {
     if (error instanceof OvlError && error.kind === "unavailable") return error.message
     throw error

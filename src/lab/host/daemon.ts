@@ -177,13 +177,18 @@ export async function waitForDaemon(paths: LabPaths, host: string): Promise<Clie
   })
 }
 
+/** Resolves when the daemon has exited, at the latest after STOP_TIMEOUT_MS. */
+export async function waitForExit(paths: LabPaths, host: string): Promise<void> {
+  const until = performance.now() + STOP_TIMEOUT_MS
+  while (daemonPid(paths, host) !== null && performance.now() < until) await Bun.sleep(POLL_MS)
+}
+
 /** Stops a daemon with SIGTERM, then with SIGKILL after STOP_TIMEOUT_MS. */
 export async function stopDaemon(paths: LabPaths, host: string): Promise<void> {
   const pid = findDaemon(paths, host)
   if (pid !== null) {
     kill(pid, SIGTERM)
-    const until = performance.now() + STOP_TIMEOUT_MS
-    while (daemonPid(paths, host) !== null && performance.now() < until) await Bun.sleep(POLL_MS)
+    await waitForExit(paths, host)
     if (daemonPid(paths, host) !== null) kill(pid, SIGKILL)
   }
   rmSync(paths.pidFile(host), { force: true })
