@@ -101,8 +101,4 @@ export class UniqueValues {
     this.#owners.set(foldName(value), owner)
     return null
   }
-
-  has(value: string): boolean {
-    return this.#owners.has(foldName(value))
-  }
 }

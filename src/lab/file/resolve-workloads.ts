@@ -192,8 +192,7 @@ function assignAddress(workload: LabWorkload, space: AddressSpace | undefined, r
   for (const pool of space.pools) {
     for (let value = firstHostIp(pool); value <= lastHostIp(pool); value++) {
       const address = formatIp({ family: pool.family, value })
-      if (space.taken.has(address)) continue
-      space.taken.claim(address, workload.name)
+      if (space.taken.claim(address, workload.name) !== null) continue
       workload.address = address
       return
     }

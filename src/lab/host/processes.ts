@@ -1,11 +1,12 @@
 /** Processes of a lab, identified by their namespaces. No other process is signalled. */
-import { readdirSync, statSync } from "node:fs"
+import { statSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import { POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import { kill } from "../../linux/libc.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { networkNamespacesInside } from "./namespaces.ts"
 import type { LabPaths, NamespaceKind } from "../paths.ts"
+import { listPids } from "../../linux/descriptors.ts"
 
 const SIGKILL = 9
 /**
@@ -52,14 +53,13 @@ function addPin(inodes: Inodes, paths: LabPaths, host: string, kind: NamespaceKi
 }
 
 function processesIn(inodes: Inodes): number[] {
-  return readdirSync("/proc")
-    .filter((name) => /^\d+$/.test(name) && Number(name) !== process.pid)
-    .filter((pid) => KINDS.some((kind) => inodes[kind].has(namespaceInode(pid, kind))))
-    .map(Number)
+  return listPids().filter(
+    (pid) => pid !== process.pid && KINDS.some((kind) => inodes[kind].has(namespaceInode(pid, kind))),
+  )
 }
 
 /** 0 if the process has exited. */
-function namespaceInode(pid: string, kind: NamespaceKind): number {
+function namespaceInode(pid: number, kind: NamespaceKind): number {
   try {
     return statSync(`/proc/${pid}/ns/${kind}`).ino
   } catch {

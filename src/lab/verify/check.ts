@@ -1,19 +1,20 @@
 /** A check of `ovl lab verify`. It records facts; it fails if one of them is wrong, if there are none, or if it throws. */
 import { asOvlError } from "../../base/errors.ts"
-import * as z from "zod"
 
 // What `ovl lab verify` reports.
 
-const labCheckSchema = z.object({ name: z.string(), ok: z.boolean(), detail: z.string() })
-export type LabCheck = z.infer<typeof labCheckSchema>
+export interface LabCheck {
+  name: string
+  ok: boolean
+  detail: string
+}
 
-const labVerifySchema = z.object({
-  lab: z.string(),
-  passed: z.int(),
-  failed: z.int(),
-  checks: z.array(labCheckSchema),
-})
-export type LabVerify = z.infer<typeof labVerifySchema>
+export interface LabVerify {
+  lab: string
+  passed: number
+  failed: number
+  checks: LabCheck[]
+}
 
 export interface Check {
   name: string

@@ -52,13 +52,13 @@ export function isAddress(text: string): boolean {
   return parseIpv4(text) !== null || isIpv6(text)
 }
 
-/** Errors: `code` (usage) for malformed text, or where host bits are set: then the hint has the correct subnet. */
-export function parseCidr(text: string, code: "subnet_invalid" = "subnet_invalid"): Cidr {
-  const parsed = splitCidr(text, code)
+/** Errors: `subnet_invalid` (usage) for malformed text, or where host bits are set: then the hint has the correct subnet. */
+export function parseCidr(text: string): Cidr {
+  const parsed = splitCidr(text, "subnet_invalid")
   const address = networkOf(parsed.address, parsed.prefix)
   if (address !== parsed.address) {
     const suggestion = formatCidr({ address, prefix: parsed.prefix })
-    throw new OvlError(code, `subnet ${text}: host bits are set`, {
+    throw new OvlError("subnet_invalid", `subnet ${text}: host bits are set`, {
       kind: "usage",
       hint: `did you mean ${suggestion}?`,
     })

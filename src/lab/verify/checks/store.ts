@@ -118,8 +118,6 @@ const RESPONSE_MAX_BYTES = 1_048_576
 
 interface HttpAnswer {
   status: number
-  /** Names in lower case. */
-  headers: Map<string, string>
   body: string
 }
 
@@ -154,14 +152,7 @@ async function httpGet(netns: string, port: number, target: string): Promise<Htt
 
 function parseAnswer(text: string, target: string): HttpAnswer {
   const end = text.indexOf("\r\n\r\n")
-  const [statusLine = "", ...lines] = text.slice(0, Math.max(end, 0)).split("\r\n")
-  const status = /^HTTP\/1\.[01] (\d{3})/.exec(statusLine)?.[1]
+  const status = /^HTTP\/1\.[01] (\d{3})/.exec(text)?.[1]
   if (end < 0 || !status) throw new OvlError("http_failed", `GET ${target}: invalid HTTP response`)
-  const headers = new Map(
-    lines.map((line) => {
-      const colon = line.indexOf(":")
-      return [line.slice(0, colon).toLowerCase(), line.slice(colon + 1).trim()] as const
-    }),
-  )
-  return { status: Number(status), headers, body: text.slice(end + 4) }
+  return { status: Number(status), body: text.slice(end + 4) }
 }
