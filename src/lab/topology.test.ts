@@ -1,16 +1,17 @@
 import { expect, test } from "bun:test"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import { BUILT_IN_LAB, builtInLab } from "./file/read.ts"
-import { areConnected, withoutPrefix, suggestedCommands, topologySchema } from "./topology.ts"
+import { areConnected, suggestedCommands, topologySchema } from "./topology.ts"
+import { bareIp } from "../model/addresses/ip.ts"
 
 const RED_GREEN = builtInLab()
 
 test("the built-in lab has the documented hosts, networks and workloads", () => {
   expect(topologySchema.parse(RED_GREEN)).toEqual(RED_GREEN)
   expect(RED_GREEN.name).toBe(BUILT_IN_LAB)
-  const hosts = RED_GREEN.hosts.map((host) => `${host.name} ${withoutPrefix(host.address)} ${host.role}`)
+  const hosts = RED_GREEN.hosts.map((host) => `${host.name} ${bareIp(host.address)} ${host.role}`)
   expect(hosts).toEqual(["swarm-01 192.168.1.51 server", "swarm-02 192.168.1.52 client"])
-  expect(`${RED_GREEN.outside.name} ${withoutPrefix(RED_GREEN.outside.address)}`).toBe("outside 203.0.113.1")
+  expect(`${RED_GREEN.outside.name} ${bareIp(RED_GREEN.outside.address)}`).toBe("outside 203.0.113.1")
   expect(RED_GREEN.kvPrefix).toBe("swarm")
   expect(RED_GREEN.networks).toEqual([
     { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] },

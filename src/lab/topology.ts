@@ -57,11 +57,6 @@ export const topologySchema = z.strictObject({
 })
 export type Topology = z.infer<typeof topologySchema>
 
-/** Strips the prefix length: `10.0.0.1/24` becomes `10.0.0.1`. */
-export function withoutPrefix(address: string): string {
-  return address.split("/")[0] ?? address
-}
-
 /** The host whose daemon creates the cluster (`ovl serve`). */
 export function firstServer(topology: Topology): LabHost {
   return topology.hosts.find((host) => host.role === "server")!

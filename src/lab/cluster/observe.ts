@@ -1,7 +1,7 @@
 /** Reads networks, endpoints and workloads from the daemons of a lab. */
 import type { Client } from "../../client/client.ts"
-import { withoutPrefix } from "../topology.ts"
 import type { ObservedCluster } from "./plan.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 
 /** API clients by host name. */
 export type Clients = ReadonlyMap<string, Client>
@@ -22,7 +22,7 @@ export async function observeCluster(clients: Clients, server: string): Promise<
         name,
         network,
         node,
-        addresses: [ip, ip6].flatMap((each) => (each === null ? [] : [withoutPrefix(each)])),
+        addresses: [ip, ip6].flatMap((each) => (each === null ? [] : [bareIp(each)])),
       }
     }),
     workloads: new Map(

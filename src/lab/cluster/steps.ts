@@ -5,7 +5,8 @@
 import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/network.ts"
-import { withoutPrefix, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
+import type { LabHost, LabWorkload, Topology } from "../topology.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 
 export type ClusterStep =
   | { do: "node-serve"; host: LabHost }
@@ -19,10 +20,10 @@ export type ClusterStep =
 
 /** Arguments of a node's daemon, without --run-dir and --data-dir. */
 export function nodeArguments(topology: Topology, host: LabHost, server: LabHost): string[] {
-  const identity = ["--name", host.name, "--advertise", withoutPrefix(host.address)]
+  const identity = ["--name", host.name, "--advertise", bareIp(host.address)]
   if (host.name === server.name) return ["serve", "--kv-prefix", topology.kvPrefix, ...identity]
   const role = host.role === "server" ? ["--server"] : []
-  return ["join", `${withoutPrefix(server.address)}:8300`, ...role, ...identity]
+  return ["join", `${bareIp(server.address)}:8300`, ...role, ...identity]
 }
 
 /** `server`: the node on which the commands for networks run. */

@@ -6,7 +6,7 @@
 import { VNI_FIRST } from "../../base/limits.ts"
 import { restoreText } from "../../kernel/firewall/installed-rules.ts"
 import { wantedTables } from "../../kernel/firewall/rules.ts"
-import { type Family, familyOf, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
+import { type Family, familyOf, subnetContains, parseIp, parseSubnet, bareIp } from "../../model/addresses/ip.ts"
 import { Catalog } from "../../model/catalog.ts"
 import { formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
@@ -36,7 +36,7 @@ import { desiredNetwork, localNetworkIds } from "../../overlay/desired-network.t
 import { nextEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
-import { withoutPrefix, type LabHost, type Topology } from "../topology.ts"
+import type { LabHost, Topology } from "../topology.ts"
 import { HOST_LINK } from "../underlay/desired.ts"
 import { tunnelAddress } from "../../model/tunnel/addresses.ts"
 
@@ -79,7 +79,7 @@ function nodeRecord(topology: Topology, { name, address, role, mtu }: LabHost): 
   return {
     id: idOf("node", `${topology.name} ${name}`),
     name,
-    address: withoutPrefix(address),
+    address: bareIp(address),
     peerAddress: null,
     role,
     voter: role === "server",
@@ -96,7 +96,7 @@ function networkRecords(topology: Topology): NetworkRecord[] {
   const vnis = new Set(topology.networks.map((spec) => spec.vni))
   const requested = topology.networks.flatMap((spec) => validateSubnets(spec)?.subnets ?? [])
   const used = requested.filter(({ subnet }) => !subnet.includes(":")).map(({ subnet }) => parseCidr(subnet))
-  const underlay = topology.hosts.map(({ address }) => parseIpv4(withoutPrefix(address))!)
+  const underlay = topology.hosts.map(({ address }) => parseIpv4(bareIp(address))!)
   let vni = VNI_FIRST
   let last: number | null = null
   return topology.networks.map((spec): NetworkRecord => {
@@ -152,7 +152,7 @@ function endpointRecords(topology: Topology, networks: NetworkRecord[]): Endpoin
         egress:
           egressIp === null
             ? null
-            : { ifname: `eth${own.length}`, ip: egressIp, gateway: withoutPrefix(EGRESS_BRIDGE_ADDRESS) },
+            : { ifname: `eth${own.length}`, ip: egressIp, gateway: bareIp(EGRESS_BRIDGE_ADDRESS) },
         ports: isExit ? workload.publish.map(parsePortMapping) : [],
         state: "up",
         created: CREATED,
@@ -232,7 +232,7 @@ function linesOf(topology: Topology, catalog: Catalog, host: LabHost): string[] 
 }
 
 function factsOf(topology: Topology, { address, mtu }: LabHost): HostFacts {
-  const via = withoutPrefix(topology.outside.underlay)
+  const via = bareIp(topology.outside.underlay)
   return {
     links: [{ name: HOST_LINK, mtu, up: true }],
     addresses: [{ device: HOST_LINK, address }],

@@ -1,6 +1,6 @@
 /** Parses the text of a lab file into a complete topology, or throws an error that lists all mistakes. Pure. */
 import { checkName } from "../../model/names.ts"
-import { type Topology, withoutPrefix } from "../topology.ts"
+import type { Topology } from "../topology.ts"
 import { checkShape } from "./check-shape.ts"
 import { LabFileError, MistakeReport, UniqueValues } from "./file-error.ts"
 import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
@@ -8,7 +8,7 @@ import { type ForeignAddress, resolveWorkloads } from "./resolve-workloads.ts"
 import type { LabFile } from "./schema.ts"
 import { type Path, YamlSource } from "./yaml-source.ts"
 import type { NetworkSpec } from "../../model/network.ts"
-import { parseIp } from "../../model/addresses/ip.ts"
+import { parseIp, bareIp } from "../../model/addresses/ip.ts"
 import { validateSubnets, assignGateways } from "../../model/addresses/network-subnets.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { EXPECTATION_FORMS, type Expectation, parseExpectation } from "../expectation.ts"
@@ -156,7 +156,7 @@ function checkTarget(
 ): void {
   if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", sources, report)
   const own = [...hosts.map(({ address }) => address), outside.address, outside.underlay]
-  const known = [...own.map(withoutPrefix), ...workloads.flatMap(({ address, address6 }) => [address, address6])]
+  const known = [...own.map(bareIp), ...workloads.flatMap(({ address, address6 }) => [address, address6])]
   if (holds && !known.includes(to)) report.add(path, `no host or workload of this lab has the address ${to}`)
 }
 

@@ -13,11 +13,12 @@ import {
   parseIpv4,
 } from "../../model/addresses/ipv4.ts"
 import { SWITCH_NAMESPACE } from "../paths.ts"
-import { withoutPrefix, type LabHost, type Topology } from "../topology.ts"
+import type { LabHost, Topology } from "../topology.ts"
 import { SWITCH_BRIDGE } from "../underlay/desired.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
 import type { LabFile } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 
 /** Rate limit of a cable, bits per second. */
 const RATE_MIN_BITS = 64_000
@@ -137,7 +138,7 @@ function resolveHosts(
   }
   // Nodes without an address in the file keep their current one; only then are free addresses assigned.
   for (const host of before?.hosts ?? []) {
-    const known = parseIpv4(withoutPrefix(host.address))
+    const known = parseIpv4(bareIp(host.address))
     const asksForNone = file.nodes[host.name] && file.nodes[host.name]!.address === undefined
     if (known === null || !asksForNone || !containsAddress(subnet, known)) continue
     if (addresses.claim(formatIpv4(known), `node ${host.name}`) === null) assigned.set(host.name, known)

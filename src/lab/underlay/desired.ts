@@ -2,7 +2,8 @@
  * The desired underlay of a lab: a bridge in a network namespace of its own (the switch), a veth pair (cable) to each host
  * and to the outside host, and the blocked links. Pure.
  */
-import { withoutPrefix, type BlockedLink, type Topology } from "../topology.ts"
+import type { BlockedLink, Topology } from "../topology.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 
 /** Longest time that a packet waits in the queue of a rate-limited cable. */
 const RATE_LATENCY_MS = 50
@@ -42,7 +43,7 @@ export interface DesiredUnderlay {
 
 export function desiredUnderlay(topology: Topology): DesiredUnderlay {
   const { hosts, outside, underlay, cuts } = topology
-  const gateway = withoutPrefix(outside.underlay)
+  const gateway = bareIp(outside.underlay)
   const nodes = hosts.map(({ name, address, mtu, rateBits, cable }): UnderlayHost => {
     return { name, address, loopback: null, gateway, mtu, rateBits, plugged: cable === "up" }
   })

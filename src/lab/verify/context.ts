@@ -8,7 +8,8 @@ import type { NetworkView } from "../../model/network.ts"
 import type { StatusView } from "../../model/node.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import type { LabPaths } from "../paths.ts"
-import { areConnected, withoutPrefix, type LabWorkload, hostsWithLeader, type Topology } from "../topology.ts"
+import { areConnected, type LabWorkload, hostsWithLeader, type Topology } from "../topology.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 
 export interface VerifiedWorkload {
   name: string
@@ -59,7 +60,7 @@ export async function loadVerifyContext(paths: LabPaths, topology: Topology): Pr
     topology,
     hosts,
     workloads,
-    outside: { name, netns: paths.namespaceFile(name, "net"), address: withoutPrefix(address) },
+    outside: { name, netns: paths.namespaceFile(name, "net"), address: bareIp(address) },
   }
 }
 
@@ -83,7 +84,7 @@ function workloadOf({ name, host: hostName, networks }: LabWorkload, hosts: Veri
     endpoint,
     endpoints,
     egress,
-    ip: withoutPrefix(endpoint.ip),
+    ip: bareIp(endpoint.ip),
     mac: endpoint.mac,
     netns,
   }
@@ -115,7 +116,7 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
       return {
         name,
         netns: paths.namespaceFile(name, "net"),
-        vtep: withoutPrefix(address),
+        vtep: bareIp(address),
         client,
         status,
         ...clusterObjects,

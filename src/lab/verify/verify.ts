@@ -3,7 +3,6 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type Check, type LabCheck, type LabVerify, runChecks } from "./check.ts"
 import { lockLab } from "../lock.ts"
 import { LabPaths } from "../paths.ts"
-import { withoutPrefix } from "../topology.ts"
 import { resolveLabName } from "../list.ts"
 import type { CheckProgress } from "../progress.ts"
 import { egressChecks } from "./checks/egress.ts"
@@ -14,6 +13,7 @@ import { wireChecks } from "./checks/wire.ts"
 import { openTestListeners, startResponder } from "./test-listeners.ts"
 import { testListenersFor, expectationChecks } from "./checks/expectations.ts"
 import { loadVerifyContext, type VerifyContext } from "./context.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 
 /**
  * `lab` may be undefined if only one lab is up. Errors: lab_not_found, lab_ambiguous, lab_busy (conflict), lab_inside.
@@ -68,9 +68,7 @@ async function openResponders(context: VerifyContext): Promise<Disposable> {
   const opened = await Promise.allSettled([
     ...[...context.workloads, ...context.hosts].map(({ netns, name }) => startResponder(netns, name)),
     ...context.workloads.flatMap(({ netns, name, endpoints }) =>
-      endpoints.flatMap(({ endpoint }) =>
-        endpoint.ip6 ? [startResponder(netns, name, withoutPrefix(endpoint.ip6))] : [],
-      ),
+      endpoints.flatMap(({ endpoint }) => (endpoint.ip6 ? [startResponder(netns, name, bareIp(endpoint.ip6))] : [])),
     ),
     startResponder(outside.netns, outside.name, outside.address),
   ])

@@ -8,13 +8,14 @@ import { runLimited } from "../../run-limited.ts"
 import { EGRESS_BRIDGE_NAME } from "../../../model/dataplane.ts"
 import type { Egress } from "../../../model/endpoint.ts"
 import { link, NetlinkSocket } from "../../../netlink/index.ts"
-import { areConnected, withoutPrefix } from "../../topology.ts"
+import { areConnected } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { udpFrame } from "../frames.ts"
 import { askByUdp, ECHO_PORT, sendDatagrams } from "../test-listeners.ts"
 import { withEgressWorkloads, type VerifyContext, type VerifiedWorkload, networkPeers } from "../context.ts"
 import { newMarkers, type Capture, CaptureSet } from "../capture.ts"
+import { bareIp } from "../../../model/addresses/ip.ts"
 
 /** Range for the destination ports of unsolicited datagrams: nothing listens there. */
 const FIRST_UNUSED_PORT = 40_000
@@ -48,7 +49,7 @@ function egressEndpoints(context: VerifyContext, captures: CaptureSet): EgressEn
     const mac = macOf(workload.netns, egress.ifname)
     const gatewayMac = macOf(workload.host.netns, EGRESS_BRIDGE_NAME)
     const capture = captures.open(workload.netns, egress.ifname)
-    return { workload, egress, ip: withoutPrefix(egress.ip), mac, gatewayMac, capture }
+    return { workload, egress, ip: bareIp(egress.ip), mac, gatewayMac, capture }
   })
 }
 

@@ -3,12 +3,11 @@
  * workload does not count.
  */
 import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SETTLE_MS, SILENCE_MS } from "../../limits.ts"
-import { familyOf } from "../../../model/addresses/ip.ts"
+import { familyOf, bareIp } from "../../../model/addresses/ip.ts"
 import { parsePortMapping } from "../../../model/port-mapping.ts"
 import { link, NetlinkSocket } from "../../../netlink/index.ts"
 import type { Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
 import { runLimited } from "../../run-limited.ts"
-import { withoutPrefix } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { askByUdp, ECHO_PORT, readGreeting, type TestListener } from "../test-listeners.ts"
@@ -87,7 +86,7 @@ function addressFor(workload: VerifiedWorkload, source: VerifiedWorkload | undef
   const shared = workload.endpoints.find(({ network }) =>
     source?.endpoints.some((each) => each.network.id === network.id),
   )
-  return withoutPrefix((shared ?? workload.endpoints[0]!).endpoint.ip)
+  return bareIp((shared ?? workload.endpoints[0]!).endpoint.ip)
 }
 
 /** Several workloads may have the address on different networks: this picks the one on a network of `source`. */
@@ -95,12 +94,11 @@ function ownerOf(context: VerifyContext, address: string, source: VerifiedWorklo
   const { hosts, outside, workloads, topology } = context
   const host = hosts.find((each) => each.vtep === address)
   if (host) return participant(context, host.name)
-  if ([outside.address, withoutPrefix(topology.outside.underlay)].includes(address))
-    return participant(context, outside.name)
+  if ([outside.address, bareIp(topology.outside.underlay)].includes(address)) return participant(context, outside.name)
   const hasAddress = (each: VerifiedWorkload, network: string) =>
     each.endpoints.some(
       ({ network: own, endpoint }) =>
-        own.id === network && [endpoint.ip, endpoint.ip6].some((ip) => ip && withoutPrefix(ip) === address),
+        own.id === network && [endpoint.ip, endpoint.ip6].some((ip) => ip && bareIp(ip) === address),
     )
   for (const { network } of source?.endpoints ?? []) {
     const owner = workloads.find((each) => hasAddress(each, network.id))
@@ -193,7 +191,7 @@ async function checkHear(
   const senderCapture = captures.open(sender.netns, own.ifname)
   const receiverCapture = captures.open(receiver.netns, destination.ifname)
   const marker = newMarkers("hear")(`${to}>${from}`)
-  const addresses = { mac: groupMac(group), sourceMac: own.mac, source: withoutPrefix(own.ip), destination: group }
+  const addresses = { mac: groupMac(group), sourceMac: own.mac, source: bareIp(own.ip), destination: group }
   senderCapture.send(udpFrame({ ...addresses, port: ECHO_PORT, text: marker }))
   if (!holds) await Bun.sleep(SILENCE_MS - SETTLE_MS)
   await captures.waitUntil(() => !holds || receiverCapture.received(marker))
@@ -206,7 +204,7 @@ async function checkAllPairs(context: VerifyContext, network: string, findings: 
   const members = context.workloads.flatMap((workload) =>
     workload.endpoints
       .filter((each) => each.network.name === network)
-      .map(({ endpoint }) => ({ workload, ip: withoutPrefix(endpoint.ip) })),
+      .map(({ endpoint }) => ({ workload, ip: bareIp(endpoint.ip) })),
   )
   const marker = newMarkers("all")
   const pairs = members.flatMap((from) => members.filter((to) => to !== from).map((to) => ({ from, to })))

@@ -6,12 +6,12 @@ import { addressesOf, type EndpointView } from "../../../model/endpoint.ts"
 import { macOfIpv4 } from "../../../model/addresses/mac.ts"
 import type { NetworkView } from "../../../model/network.ts"
 import { type Address, addr, fdb, type Link, link, NetlinkSocket, neigh, route } from "../../../netlink/index.ts"
-import { withoutPrefix } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { type VerifyContext, type VerifiedHost, type VerifiedWorkload, vtepOn } from "../context.ts"
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
+import { bareIp } from "../../../model/addresses/ip.ts"
 
 /** RT_TABLE_MAIN, include/uapi/linux/rtnetlink.h. */
 const MAIN_TABLE = 254
@@ -157,9 +157,7 @@ function rows({ hosts }: VerifyContext, host: VerifiedHost, name: string, findin
       .filter((row) => row.state !== "noarp")
       .map((row) => `${row.ip} lladdr ${row.mac} ${row.state}`),
     // On an IPv6-only network, `ip` and `ip6` of an endpoint are equal.
-    remote.flatMap((each) =>
-      [...new Set(addressesOf(each))].map((ip) => `${withoutPrefix(ip)} lladdr ${each.mac} permanent`),
-    ),
+    remote.flatMap((each) => [...new Set(addressesOf(each))].map((ip) => `${bareIp(ip)} lladdr ${each.mac} permanent`)),
   )
   const learned = fdb.list(socket).filter((row) => row.state === "dynamic").length
   findings.expect(learned === 0, "no learned entries", `${learned} learned entries`)

@@ -7,6 +7,7 @@ import type { VerifyContext, VerifiedHost } from "../context.ts"
 import { OvlError } from "../../../base/errors.ts"
 import { REPLY_TIMEOUT_MS } from "../../limits.ts"
 import { withNamespace } from "../../../linux/namespaces.ts"
+import { bareIp } from "../../../model/addresses/ip.ts"
 
 /** Default port of `--http`. */
 const HTTP_PORT = 8500
@@ -62,9 +63,7 @@ async function nodes(lab: VerifyContext, context: VerifyContext, findings: Findi
     const all = await client.list("nodes")
     const connected = all.filter((node) => context.hosts.some((host) => host.name === node.name))
     const known = connected.map((node) => `${node.name} ${node.address} ${node.role} ${node.state}`)
-    const expected = context.topology.hosts.map(
-      (host) => `${host.name} ${host.address.split("/")[0]} ${host.role} alive`,
-    )
+    const expected = context.topology.hosts.map((host) => `${host.name} ${bareIp(host.address)} ${host.role} alive`)
     findings.expectRows(`${name} lists`, known, expected)
   }
 }
