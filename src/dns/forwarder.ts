@@ -2,7 +2,7 @@
  * Forwards queries to the host's resolvers, one after the other, each with a new id and source port, until one gives a
  * usable answer. The client always gets an answer in time, and sooner if no resolver answered recently.
  */
-import type { Clock } from "../base/clock.ts"
+import { type Clock, RecentKeys } from "../base/clock.ts"
 import type { Random } from "../base/random.ts"
 import { replyLimit, replyTo, type DnsTransport } from "./answer.ts"
 import { responseCode, relayAnswer, type Query, RCODE, writeUpstreamQuery } from "./message.ts"
@@ -53,11 +53,12 @@ export class Forwarder {
   readonly #silent = new Set<string>()
   /** When each resolver last answered. */
   readonly #answeredAt = new Map<string, number>()
-  /** Queries that fail at once until the given time, as no resolver answered: the C library repeats them. */
-  readonly #failures = new Map<string, number>()
+  /** Queries that fail at once for a while, as no resolver answered: the C library repeats them. */
+  readonly #failures: RecentKeys
 
   constructor(options: ForwarderOptions) {
     this.#o = options
+    this.#failures = new RecentKeys(options.clock, DNS_FAILURE_KEPT_MS, DNS_FAILURES_MAX)
   }
 
   /** Calls `reply` once, possibly before this returns. `client` identifies the sender for limits. */
@@ -67,7 +68,7 @@ export class Forwarder {
     const servers = this.#inOrder()
     const key = `${client} ${transport} ${Buffer.from(query.question).toString("latin1")}`
     const isBusy = this.#open.size >= DNS_FORWARDS_MAX || pending >= DNS_FORWARDS_PER_CLIENT_MAX
-    if (isBusy || servers.length === 0 || (this.#failures.get(key) ?? 0) > clock.monotonic())
+    if (isBusy || servers.length === 0 || this.#failures.has(key))
       return reply(replyTo(query, transport, RCODE.serverFailure))
     this.#perClient.set(client, pending + 1)
     const exchange = new Exchange({
@@ -85,7 +86,7 @@ export class Forwarder {
       onTimeout: (silent) => {
         for (const [server, since] of silent)
           if ((this.#answeredAt.get(server) ?? Number.NEGATIVE_INFINITY) < since) this.#silent.add(server)
-        this.#noteFailure(key)
+        this.#failures.add(key)
       },
       onEnd: () => {
         this.#open.delete(exchange)
@@ -106,15 +107,6 @@ export class Forwarder {
   /** Cancels all pending queries without an answer. */
   close(): void {
     for (const exchange of [...this.#open]) exchange.end()
-  }
-
-  #noteFailure(key: string): void {
-    this.#failures.delete(key)
-    for (const oldest of this.#failures.keys()) {
-      if (this.#failures.size < DNS_FAILURES_MAX) break
-      this.#failures.delete(oldest)
-    }
-    this.#failures.set(key, this.#o.clock.monotonic() + DNS_FAILURE_KEPT_MS)
   }
 
   /** Resolvers that answered recently come first. */

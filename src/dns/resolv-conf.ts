@@ -1,6 +1,6 @@
 /** Parses the host's resolv.conf(5), and writes that of a workload. */
 import { isAddress } from "../model/addresses/ipv4.ts"
-import type { Clock } from "../base/clock.ts"
+import { type Clock, RecentKeys } from "../base/clock.ts"
 
 /** Nameservers that the C library uses (MAXNS, resolv.h). */
 const DNS_RESOLVERS_MAX = 3
@@ -59,35 +59,26 @@ const EMPTY_ANSWERS_MAX = 4_096
  * an unrelated address.
  */
 export class SearchListQueries {
-  readonly #clock: Clock
   readonly #domains: () => readonly string[]
-  /** `<client> <type> <name>`, with the end of FOLLOW_UP_MS, oldest first. */
-  readonly #emptyAnswers = new Map<string, number>()
+  /** `<client> <type> <name>`. */
+  readonly #emptyAnswers: RecentKeys
 
   /** `domains`: the search domains of the host's resolv.conf, which workloads have too. */
   constructor(clock: Clock, domains: () => readonly string[]) {
-    this.#clock = clock
+    this.#emptyAnswers = new RecentKeys(clock, FOLLOW_UP_MS, EMPTY_ANSWERS_MAX)
     this.#domains = domains
   }
 
   /** Call when a workload's name was answered without a record of this type. */
   noteEmptyAnswer(client: string, name: string, type: number): void {
-    const key = `${client} ${type} ${name}`
-    this.#emptyAnswers.delete(key)
-    for (const oldest of this.#emptyAnswers.keys()) {
-      if (this.#emptyAnswers.size < EMPTY_ANSWERS_MAX) break
-      this.#emptyAnswers.delete(oldest)
-    }
-    this.#emptyAnswers.set(key, this.#clock.monotonic() + FOLLOW_UP_MS)
+    this.#emptyAnswers.add(`${client} ${type} ${name}`)
   }
 
   /** Whether the name is that of a recent empty answer to the same client, with a search domain appended. */
   isFollowUp(client: string, name: string, type: number): boolean {
     return this.#domains().some((domain) => {
       const suffix = `.${domain.toLowerCase().replace(/\.$/, "")}`
-      if (!name.endsWith(suffix)) return false
-      const key = `${client} ${type} ${name.slice(0, -suffix.length)}`
-      return (this.#emptyAnswers.get(key) ?? 0) > this.#clock.monotonic()
+      return name.endsWith(suffix) && this.#emptyAnswers.has(`${client} ${type} ${name.slice(0, -suffix.length)}`)
     })
   }
 }

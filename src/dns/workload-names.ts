@@ -2,7 +2,7 @@
  * The names that a workload can resolve: the workloads on its own networks. Lookups read the catalog, so that a name
  * changes together with the kernel. Only an index of addresses is kept beside it.
  */
-import type { Clock } from "../base/clock.ts"
+import { type Clock, RecentKeys } from "../base/clock.ts"
 import { bareIp, canonicalIp, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
@@ -32,18 +32,17 @@ type AddressIndex = Map<string, EndpointRecord>
 export class WorkloadNames {
   readonly #catalog: Catalog
   readonly #nodeId: string
-  readonly #clock: Clock
   /** By network; null until the first query, as some networks are very large. */
   readonly #indexes = new Map<string, AddressIndex | null>()
   /** The endpoints of all served networks as they were before the next batch. */
   readonly #endpoints = new Map<string, EndpointRecord>()
-  /** `<network id>/<name>`, with the end of ENDED_NAME_KEPT_MS, oldest first. */
-  readonly #ended = new Map<string, number>()
+  /** `<network id>/<name>`. */
+  readonly #ended: RecentKeys
 
   constructor(catalog: Catalog, nodeId: string, clock: Clock) {
     this.#catalog = catalog
     this.#nodeId = nodeId
-    this.#clock = clock
+    this.#ended = new RecentKeys(clock, ENDED_NAME_KEPT_MS, ENDED_NAMES_MAX)
   }
 
   /** Call before queries from the network are answered. */
@@ -131,8 +130,7 @@ export class WorkloadNames {
   }
 
   #hasEnded(workload: string, networks: readonly NetworkRecord[]): boolean {
-    const now = this.#clock.monotonic()
-    return networks.some(({ id }) => (this.#ended.get(`${id}/${foldName(workload)}`) ?? 0) > now)
+    return networks.some(({ id }) => this.#ended.has(`${id}/${foldName(workload)}`))
   }
 
   /** Undefined where the network is not served. */
@@ -172,15 +170,7 @@ export class WorkloadNames {
   }
 
   #rememberEnded({ networkId, workload, aliases }: EndpointRecord): void {
-    for (const name of [workload, ...(aliases ?? [])]) {
-      const key = `${networkId}/${foldName(name)}`
-      this.#ended.delete(key)
-      for (const oldest of this.#ended.keys()) {
-        if (this.#ended.size < ENDED_NAMES_MAX) break
-        this.#ended.delete(oldest)
-      }
-      this.#ended.set(key, this.#clock.monotonic() + ENDED_NAME_KEPT_MS)
-    }
+    for (const name of [workload, ...(aliases ?? [])]) this.#ended.add(`${networkId}/${foldName(name)}`)
   }
 }
 
