@@ -1,5 +1,5 @@
 /** Counts DNS queries by their result, for `/metrics`. */
-import type { Measure } from "../base/measures.ts"
+import { counter, type Measure } from "../base/measures.ts"
 import type { DnsTransport } from "./answer.ts"
 import { HEADER_BYTES, RCODE } from "./message.ts"
 
@@ -45,18 +45,16 @@ export class DnsMetrics {
           ),
         ),
       },
-      {
-        name: "ovl_dns_forwarded_total",
-        type: "counter",
-        help: "DNS queries from workloads that were forwarded to the host's resolvers and are finished",
-        values: [[{}, this.#forwarded]],
-      },
-      {
-        name: "ovl_dns_forward_failures_total",
-        type: "counter",
-        help: "Forwarded DNS queries that no resolver answered in time",
-        values: [[{}, this.#failed]],
-      },
+      counter(
+        "ovl_dns_forwarded_total",
+        "DNS queries from workloads that were forwarded to the host's resolvers and are finished",
+        this.#forwarded,
+      ),
+      counter(
+        "ovl_dns_forward_failures_total",
+        "Forwarded DNS queries that no resolver answered in time",
+        this.#failed,
+      ),
     ]
   }
 

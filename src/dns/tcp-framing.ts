@@ -20,7 +20,7 @@ export class TcpMessageReader {
 
   /** Returns the messages that are complete now. Null: a message is too long; close the connection. */
   take(piece: Uint8Array): Uint8Array[] | null {
-    const bytes = this.#pending.length === 0 ? piece : concat(this.#pending, piece)
+    const bytes = this.#pending.length === 0 ? piece : Buffer.concat([this.#pending, piece])
     const messages: Uint8Array[] = []
     let at = 0
     while (at + 2 <= bytes.length) {
@@ -33,11 +33,4 @@ export class TcpMessageReader {
     this.#pending = new Uint8Array(bytes.subarray(at))
     return messages
   }
-}
-
-function concat(a: Uint8Array, b: Uint8Array): Uint8Array<ArrayBuffer> {
-  const bytes = new Uint8Array(a.length + b.length)
-  bytes.set(a)
-  bytes.set(b, a.length)
-  return bytes
 }

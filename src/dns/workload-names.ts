@@ -3,7 +3,7 @@
  * changes together with the kernel. Only an index of addresses is kept beside it.
  */
 import { type Clock, RecentKeys } from "../base/clock.ts"
-import { bareIp, canonicalIp, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
+import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { foldName } from "../model/names.ts"
@@ -195,11 +195,7 @@ const NIBBLES = 32
 
 /** 4 or 16 bytes; null for anything but an address. */
 export function addressBytes(text: string): Uint8Array | null {
-  const ip = parseIp(text)
-  if (ip === null) return null
-  if (ip.family === 6) return Uint8Array.from(Buffer.from(ip.value.toString(16).padStart(NIBBLES, "0"), "hex"))
-  const value = Number(ip.value)
-  return Uint8Array.of(value >>> 24, value >>> 16, value >>> 8, value)
+  return parseIp(text) && ipBytes(text)
 }
 
 /** The canonical text of a socket's peer address, as a key. */

@@ -3,7 +3,6 @@ import { type Family, ipBytes } from "../model/addresses/ip.ts"
 import { checksum } from "../model/diagnostics/icmp-echo.ts"
 import { ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL } from "./fields.ts"
 
-export const TRACE_TOKEN_BYTES = 8
 const ICMP_HEADER_BYTES = 8
 const TCP_BYTES = 20
 const SYN = 2
