@@ -1,6 +1,6 @@
 /** `ovl lab down`: removes a lab completely, including one that is only partly created. */
 import { isMountPoint } from "../linux/mounts.ts"
-import { runOnHost, stopDaemon } from "./host/daemon.ts"
+import { runOnHost, stopDaemon, clientOf } from "./host/daemon.ts"
 import { HOST_NAMESPACES } from "./host/enter.ts"
 import { listHosts, unmountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
@@ -9,6 +9,21 @@ import { killProcesses } from "./host/processes.ts"
 import { resolveLabName } from "./list.ts"
 import { deleteCables } from "./underlay/apply.ts"
 import type { Progress } from "./progress.ts"
+import { LIST_TIMEOUT_MS } from "./limits.ts"
+
+/**
+ * Names of the workloads in the lab's file, then of those that were started by hand. A host whose daemon does not answer
+ * adds none: a broken lab must be removable.
+ */
+export async function workloadsOfLab(lab: string): Promise<string[]> {
+  const paths = new LabPaths(lab)
+  const timeout = Bun.sleep(LIST_TIMEOUT_MS).then(() => [])
+  const ask = async (host: string) => clientOf(paths, host).workloads()
+  const listed = await Promise.all(listHosts(paths).map((host) => Promise.race([ask(host).catch(() => []), timeout])))
+  // A lab whose `up` was interrupted may have no topology yet.
+  const inFile = paths.loadTopology()?.workloads ?? []
+  return [...new Set([...inFile, ...listed.flat()].map(({ name }) => name))]
+}
 
 /** Errors: lab_not_found, lab_busy (conflict), lab_inside, lab_processes_left. */
 export async function labDown(lab: string, progress: Progress): Promise<void> {

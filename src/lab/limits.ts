@@ -6,6 +6,8 @@ export const READY_TIMEOUT_MS = 60_000
 export const STOP_TIMEOUT_MS = 10_000
 /** Interval of these checks. */
 export const POLL_MS = 10
+/** How long `lab down` waits for a daemon to list its workloads. */
+export const LIST_TIMEOUT_MS = 3_000
 
 // Limits of a lab file.
 

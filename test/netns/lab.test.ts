@@ -302,7 +302,9 @@ describeAsRoot("no trace", () => {
     ]
     expect(done(await machine.on("swarm-01", strays.join("\n")))).toBe("done")
     expect(await machine.inventory()).not.toEqual(before)
-    expect(done(await machine.ovl("lab", "down"))).toBe("done")
+    const down = await machine.ovl("lab", "down")
+    expect(done(down)).toBe("done")
+    expect(down.stderr).toMatch(/^lab down ends: .*, workload namespace_04, workload extra$/m)
     expect(await machine.inventory()).toEqual(before)
   })
 

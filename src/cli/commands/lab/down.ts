@@ -1,5 +1,4 @@
 import type { LabView } from "../../../lab/list.ts"
-import type { Topology } from "../../../lab/topology.ts"
 import { defineCommand } from "../../command.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../../ended-objects.ts"
 import { LAB_OPTIONS, requireRootForLab } from "../../lab/options.ts"
@@ -19,13 +18,11 @@ export const labDown = defineCommand({
     const { name, all } = context.options
     requireRootForLab(context.io, "down")
     if (all) context.warnIgnored(["name"], "--all removes every lab")
-    const { labDown: takeApart, labsDown } = await import("../../../lab/down.ts")
+    const { labDown: takeApart, labsDown, workloadsOfLab } = await import("../../../lab/down.ts")
     const { resolveLabName, listLabs } = await import("../../../lab/list.ts")
     const names = all ? listLabs().map((lab) => lab.name) : [resolveLabName(name)]
-    const { LabPaths } = await import("../../../lab/paths.ts")
-    const ended = listLabs()
-      .filter((lab) => names.includes(lab.name))
-      .flatMap((lab) => objectsOfLab(lab, new LabPaths(lab.name).loadTopology()))
+    const labs = listLabs().filter((lab) => names.includes(lab.name))
+    const ended = (await Promise.all(labs.map(async (lab) => objectsOfLab(lab, await workloadsOfLab(lab.name))))).flat()
     if (!announceEnd(context, context.options["dry-run"], ended)) return
     const progress = progressOf(context)
     const [only, ...others] = names
@@ -37,8 +34,6 @@ export const labDown = defineCommand({
   },
 })
 
-/** A lab whose `up` was interrupted may have no topology yet. */
-function objectsOfLab({ name, hosts }: LabView, topology: Topology | null): string[] {
-  const workloads = (topology?.workloads ?? []).map((workload) => `workload ${workload.name}`)
-  return [`lab ${name}`, ...hosts.map((host) => `host ${host.name}`), ...workloads]
+function objectsOfLab({ name, hosts }: LabView, workloads: readonly string[]): string[] {
+  return [`lab ${name}`, ...hosts.map((host) => `host ${host.name}`), ...workloads.map((each) => `workload ${each}`)]
 }
