@@ -5,6 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { becomesTrue, until } from "../support/wait.ts"
 import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
+import type { WorkloadView } from "../../src/model/workload.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
@@ -163,7 +164,21 @@ function mixedCluster(release: Release, before: readonly string[]): void {
   }
 
   test("every node is upgraded in place, servers first", async () => {
+    const [node] = clients
+    const run = (name: string, script: string) =>
+      node.ovl(["run", "-d", "--network", "shared", "--name", name, "--", "sh", "-c", script])
+    // The release gives this workload the folder that is the path of the log of `app`.
+    run("app.log", "trap 'echo last; exit 7' TERM; echo first; sleep 1000 & wait")
     await replace(now, cluster.nodes)
+    run("app", "echo own; exec sleep 1000")
+    await until(() => node.ovl("logs app") === "own", "app has a log")
+    node.ovl("stop app.log")
+    expect(node.json<WorkloadView[]>("ps").find(({ name }) => name === "app.log")?.exitCode).toBe(7)
+    await until(() => node.ovl("logs app.log") === "first\nlast", "app.log has its whole log")
+    node.ovl("rm app.log")
+    expect(node.ovl("logs app")).toBe("own")
+    node.ovl("rm --force app")
+    expect(node.machine.run("ls /run/ovl/workloads")).not.toContain("app")
     expect(clients[1].status().problems.map(({ code }) => code)).not.toContain("versions_differ")
   }, 180_000)
 

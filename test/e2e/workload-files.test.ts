@@ -41,8 +41,11 @@ describeAsRoot("files of workloads", () => {
     expect(withGroups(...node.program, ..."run --network red --user 1234:5 -- id -G".split(" "))).toBe("5")
   })
 
-  test("a workload cannot take the path of another's log", () => {
-    expect(node.try(runWords("--name web.log", "true")).status).toBe(4)
+  test("a workload may be named like the log of another", async () => {
+    node.ovl(runWords("--name web.log", "echo own"))
+    await logs("web.log", "own")
+    expect(node.machine.read("/run/ovl/workloads/web.log.log")).toBe("own\n")
+    node.ovl("rm --force web.log")
     expect(node.ovl("logs web")).toContain("three")
   })
 

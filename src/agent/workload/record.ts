@@ -7,9 +7,11 @@
  *     <run-dir>/workloads/<name>/command.json    written by the supervisor: the running command and its restarts
  *     <run-dir>/workloads/<name>/exit.json       written by the supervisor: the command's exit status
  *     <run-dir>/workloads/<name>.log             output of the command, bounded
+ *
+ * Only logs end in `.log`: the folder of such a name ends in `.log+`, and no name has a `+`.
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs"
-import { join } from "node:path"
+import { basename, join } from "node:path"
 import * as z from "zod"
 import { parseJsonOrNull } from "../../base/json.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
@@ -91,16 +93,24 @@ export type CommandExit = z.infer<typeof exitSchema>
 const commandStateSchema = z.object({ process: processSchema, restartCount: z.int(), last: exitSchema.nullable() })
 export type CommandState = z.infer<typeof commandStateSchema>
 
-/** Paths of one workload. */
+/**
+ * Paths of one workload. Versions before 0.3 named every folder like its workload, and their supervisors write there:
+ * such a folder `web.log` stays in use, and the log of a `web` beside it is in the folder of `web`.
+ */
 export class WorkloadPaths {
   readonly dir: string
-  readonly log: string
+  readonly #plain: string
 
   constructor(runDir: string, name: string) {
-    this.dir = join(runDir, "workloads", name)
-    this.log = join(runDir, "workloads", `${name}.log`)
+    this.#plain = join(runDir, "workloads", name)
+    this.dir = name.endsWith(".log") && !isDirectory(this.#plain) ? `${this.#plain}+` : this.#plain
   }
 
+  get log(): string {
+    const usual = `${this.#plain}.log`
+    const inside = join(this.dir, basename(usual))
+    return isDirectory(usual) || existsSync(inside) ? inside : usual
+  }
   get record(): string {
     return join(this.dir, "workload.json")
   }
@@ -118,19 +128,27 @@ export class WorkloadPaths {
   }
 }
 
+function isDirectory(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false
+}
+
 export function saveRecord(runDir: string, record: WorkloadRecord): void {
   const paths = new WorkloadPaths(runDir, record.name)
   mkdirSync(paths.dir, { recursive: true, mode: 0o700 })
   writeFileAtomic(paths.record, JSON.stringify(record), 0o600)
 }
 
+/** The workloads that have a folder below `runDir`. */
+export function workloadNames(runDir: string): string[] {
+  const root = join(runDir, "workloads")
+  const folders = existsSync(root) ? readdirSync(root).filter((entry) => isDirectory(join(root, entry))) : []
+  return [...new Set(folders.map((folder) => folder.replace(/\+$/, "")))]
+}
+
 /** Reads all records below `runDir`. Unreadable ones, left by a crash, are deleted. */
 export function loadRecords(runDir: string): WorkloadRecord[] {
-  const root = join(runDir, "workloads")
-  if (!existsSync(root)) return []
   const records: WorkloadRecord[] = []
-  for (const name of readdirSync(root)) {
-    if (!statSync(join(root, name)).isDirectory()) continue
+  for (const name of workloadNames(runDir)) {
     const parsed = recordSchema.safeParse(parseJsonOrNull(readTextIfExists(new WorkloadPaths(runDir, name).record)))
     if (parsed.success) records.push(parsed.data)
     else deleteRecord(runDir, name)
@@ -139,9 +157,9 @@ export function loadRecords(runDir: string): WorkloadRecord[] {
 }
 
 export function deleteRecord(runDir: string, name: string): void {
-  const paths = new WorkloadPaths(runDir, name)
-  rmSync(paths.dir, { recursive: true, force: true })
-  rmSync(paths.log, { force: true })
+  const { dir, log } = new WorkloadPaths(runDir, name)
+  rmSync(dir, { recursive: true, force: true })
+  rmSync(log, { force: true })
 }
 
 /** Written by the supervisor; null if there is none yet. */

@@ -90,7 +90,6 @@ export class WorkloadManager {
         kind: "conflict",
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
-    this.#requireOwnFiles(record.name)
     await this.#lifecycle.start(record)
     return { workload: workloadView(record, this.#options), enter: enterSpec(record, this.#options.runDir) }
   }
@@ -206,17 +205,6 @@ export class WorkloadManager {
     } catch (error) {
       this.#options.log.warn("cannot update /etc files of workloads", { why: messageOf(error) })
     }
-  }
-
-  /** The log of `web` and the directory of `web.log` have the same path. */
-  #requireOwnFiles(name: string): void {
-    const folded = foldName(name)
-    const other = this.#records.get(`${folded}.log`) ?? this.#records.get(folded.replace(/\.log$/, ""))
-    if (!other) return
-    throw new OvlError("name_taken", `cannot run ${name}: its files would replace those of workload ${other.name}`, {
-      kind: "conflict",
-      hint: "choose a --name that differs by more than .log",
-    })
   }
 
   #find(name: string): WorkloadRecord {

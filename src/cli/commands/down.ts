@@ -1,5 +1,3 @@
-import { existsSync, readdirSync } from "node:fs"
-import { join } from "node:path"
 import { defineCommand } from "../command.ts"
 import { DATA_DIR_OPTION } from "../daemon/options.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../ended-objects.ts"
@@ -56,12 +54,8 @@ async function workloadsToRestore(dataDir: string): Promise<string[]> {
 /** The daemon and the workloads on this run directory, whether or not the daemon runs. Changes nothing. */
 async function objectsOfNode(runDir: string): Promise<string[]> {
   const { runningDaemon } = await import("../../agent/host/run-dir.ts")
+  const { workloadNames } = await import("../../agent/workload/record.ts")
   const pid = runningDaemon(runDir)
-  const workloads = subdirectories(join(runDir, "workloads")).map((name) => `workload ${name}`)
+  const workloads = workloadNames(runDir).map((name) => `workload ${name}`)
   return [...(pid === null ? [] : [`daemon ${pid}`]), ...workloads]
-}
-
-function subdirectories(path: string): string[] {
-  if (!existsSync(path)) return []
-  return readdirSync(path, { withFileTypes: true }).flatMap((entry) => (entry.isDirectory() ? [entry.name] : []))
 }
