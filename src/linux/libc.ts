@@ -181,11 +181,6 @@ export function pipe(): { reader: number; writer: number } {
   return { reader: ends[0]!, writer: ends[1]! }
 }
 
-/** Duplicates `fd` onto `target`, which is closed first if open. Programs started by `execve` inherit it. */
-export function dup2(fd: number, target: number): void {
-  check(libc().calls.dup2(fd, target), `dup2 descriptor ${fd}`)
-}
-
 /** Throws for an invalid descriptor, which is a bug in this program. */
 export function close(fd: number): void {
   check(libc().calls.close(fd), `close descriptor ${fd}`)
@@ -384,12 +379,15 @@ export function gettid(): number {
   return libc().calls.gettid()
 }
 
-/** Replaces this program. Returns the error number if that fails. */
-export function execve(file: string, argv: string[], env: string[]): number {
+/** Returns a function that replaces this program without allocating, and returns the error number if that fails. */
+export function prepareExecve(file: string, argv: readonly string[], env: readonly string[]): () => number {
   const strings = [file, ...argv, ...env].map(cstring)
   const pointer = (index: number): bigint => BigInt(ptr(strings[index]!))
   const argvPointers = new BigUint64Array([...argv.map((_, i) => pointer(1 + i)), 0n])
   const envPointers = new BigUint64Array([...env.map((_, i) => pointer(1 + argv.length + i)), 0n])
-  libc().calls.execve(strings[0]!, argvPointers, envPointers)
-  return lastErrno()
+  const { execve } = libc().calls
+  return () => {
+    execve(strings[0]!, argvPointers, envPointers)
+    return lastErrno()
+  }
 }

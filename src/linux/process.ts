@@ -2,7 +2,7 @@
  * Identifies processes, watches for their end, enters their namespaces, and replaces this program. Pids are reused, so
  * a process is identified by pid, start time and boot id.
  */
-import { accessSync, constants, existsSync, readFileSync, statSync } from "node:fs"
+import { accessSync, constants, existsSync, readFileSync, statSync, writeSync } from "node:fs"
 import { OvlError, type OvlErrorOptions } from "../base/errors.ts"
 import { errnoName, errnoText, isErrno } from "./errno.ts"
 import {
@@ -11,10 +11,9 @@ import {
   CLONE_NEWUTS,
   close,
   closeOnExecFrom,
-  dup2,
-  execve,
   openFilesLimit,
   pidfdOpen,
+  prepareExecve,
   setns,
   signalDefault,
   trySetOpenFilesLimit,
@@ -24,9 +23,6 @@ import {
 import { closeWhenReadable } from "./readable.ts"
 import { setPropagation } from "./mounts.ts"
 import { type NamespaceRef, openNamespace } from "./namespaces.ts"
-
-/** The first descriptor that `execProgram` passes on beside the standard ones. */
-export const INHERITED_FD = 4
 
 const SIGPIPE = 13
 const SIGXFSZ = 25
@@ -151,26 +147,26 @@ export function resetSignals(): void {
 
 /**
  * Replaces this program by another one, searched for as a shell does. Only descriptors 0, 1 and 2 stay open. Throws
- * `ExecError` on failure. `inherited` are further descriptors that the program gets as INHERITED_FD and following ones.
+ * `ExecError` on failure. The program starts in the control groups whose `cgroup.procs` are open as `cgroups`.
  */
 export function execProgram(
   argv: readonly [string, ...string[]],
   env: Readonly<Record<string, string>>,
-  inherited: readonly number[] = [],
+  cgroups: readonly number[] = [],
 ): never {
   const [program] = argv
   const environment = Object.entries(env).map(([name, value]) => `${name}=${value}`)
-  const files = candidates(program, env.PATH)
+  const files = cgroups.length > 0 ? [findProgram(program, env.PATH)] : candidates(program, env.PATH)
   resetSignals()
   closeOnExecFrom(3)
   let denied: number | null = null
-  for (const [index, fd] of inherited.entries()) dup2(fd, INHERITED_FD + index)
   for (const file of files) {
-    let errno = execve(file, [...argv], environment)
-    if (errnoName(errno) === "ENOEXEC") {
-      // A script without an interpreter line runs in a shell, as with execvp(3).
-      errno = execve("/bin/sh", ["/bin/sh", file, ...argv.slice(1)], environment)
-    }
+    const asProgram = prepareExecve(file, argv, environment)
+    // A script without an interpreter line runs in a shell, as with execvp(3).
+    const asScript = prepareExecve("/bin/sh", ["/bin/sh", file, ...argv.slice(1)], environment)
+    if (cgroups.length > 0) joinCgroups(cgroups)
+    let errno = asProgram()
+    if (errnoName(errno) === "ENOEXEC") errno = asScript()
     const name = errnoName(errno)
     if (name === "EACCES") denied = errno
     else if (name !== "ENOENT" && name !== "ENOTDIR") denied ??= errno
@@ -182,12 +178,24 @@ export function execProgram(
   throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
 }
 
-/** Throws the `ExecError` that `execProgram` would, if the program cannot be executed. */
-export function checkProgram(program: string, path: string | undefined): void {
+/**
+ * Call as the last step before execve: the runtime aborts when a limit of processes refuses it a thread, and it starts
+ * threads to collect garbage and to compile. After a full collection none is running or due.
+ */
+function joinCgroups(cgroups: readonly number[]): void {
+  const self = Buffer.from("0")
+  Bun.gc(true)
+  for (const fd of cgroups) writeSync(fd, self)
+}
+
+/** The file that `execProgram` executes. Throws its `ExecError` if there is none. */
+function findProgram(program: string, path: string | undefined): string {
   const isFile = (file: string) => statSync(file, { throwIfNoEntry: false })?.isFile() ?? false
   const found = candidates(program, path).filter((file) => existsSync(file) && isFile(file))
   if (found.length === 0) throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
-  if (!found.some(isExecutable)) throw new ExecError(program, 126, errnoText(13))
+  const file = found.find(isExecutable)
+  if (file === undefined) throw new ExecError(program, 126, errnoText(13))
+  return file
 }
 
 function isExecutable(file: string): boolean {

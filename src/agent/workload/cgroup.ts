@@ -8,7 +8,6 @@ import { basename, dirname, join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { kill } from "../../linux/libc.ts"
-import { INHERITED_FD } from "../../linux/process.ts"
 import type { WorkloadLimits } from "../../model/workload-options.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
 import { groupOfProcess, type Scope, startScope } from "./cgroup-scope.ts"
@@ -164,26 +163,9 @@ function unavailable(workload: string, why: string, cause?: unknown): OvlError {
   })
 }
 
-/**
- * Opened before a program enters namespaces in which /sys/fs/cgroup is hidden; for `joinCgroups`. The descriptors are above
- * those that `execProgram` replaces.
- */
+/** For `execProgram`. Call before entering namespaces in which /sys/fs/cgroup is hidden. */
 export function openCgroups(groups: readonly string[]): number[] {
-  return groups.map((group) => {
-    for (;;) {
-      const file = openSync(join(group, "cgroup.procs"), "w")
-      if (file >= INHERITED_FD + groups.length) return file
-    }
-  })
-}
-
-/**
- * The command line of a shell that joins the groups and becomes the command. This program cannot join them itself: its
- * runtime aborts when the limit of processes refuses it a thread.
- */
-export function joinCgroups(opened: readonly number[], command: readonly string[]): [string, ...string[]] {
-  const joins = opened.map((_, index) => `echo 0 >&${INHERITED_FD + index} && exec ${INHERITED_FD + index}>&-`)
-  return ["/bin/sh", "-c", `${joins.join(" && ")} && exec "$@"`, "sh", ...command]
+  return groups.map((group) => openSync(join(group, "cgroup.procs"), "w"))
 }
 
 /** Processes of the groups that were killed because their memory limit was reached. */

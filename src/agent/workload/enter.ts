@@ -9,7 +9,6 @@ import { shellWord } from "../../base/shell-word.ts"
 import { becomeUser, close, ioctl, mount, O_RDONLY, open, sethostname } from "../../linux/libc.ts"
 import { mountTmpfs, unmount } from "../../linux/mounts.ts"
 import {
-  checkProgram,
   ExecError,
   enterNetwork,
   enterProcess,
@@ -21,9 +20,8 @@ import { selfCommand } from "../../linux/self-command.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { inheritedVariables } from "../../model/workload-options.ts"
 import type { EnterSpec } from "../../model/workload.ts"
-import { joinCgroups, openCgroups } from "./cgroup.ts"
+import { openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, type EtcSources, openEtcMounts } from "./etc-mounts.ts"
-import { protectFromShell } from "./shell-environment.ts"
 
 /** Input of `ovl __enter`, passed in the environment variables of `taskVariables`. */
 export interface EnterTask {
@@ -40,8 +38,8 @@ export interface EnterTask {
 const FIONCLEX = 0x5450
 const TASK_VARIABLE = "OVL_ENTER_TASK"
 
-/** Command line and environment of a process that enters the workload and becomes the command. */
-export function enterCommand(task: EnterTask): { argv: string[]; env: Record<string, string> } {
+/** Command line and environment of a process that carries out the task; a process of its own, because it changes namespaces. */
+export function enterCommand(task: EnterTask | RestoreTask): { argv: string[]; env: Record<string, string> } {
   return { argv: selfCommand(["__enter"]), env: { ...inheritedVariables(process.env), ...taskVariables(task) } }
 }
 
@@ -84,11 +82,6 @@ function startFailureOf(error: unknown): StartFailure {
 /** Restores the mounts over files in /etc in the mount namespaces of these processes. */
 export interface RestoreTask {
   restore: (EtcSources & { pid: number })[]
-}
-
-/** Command line and environment of a process that carries out the task; a process of its own, because it changes namespaces. */
-export function restoreCommand(task: RestoreTask): { argv: string[]; env: Record<string, string> } {
-  return { argv: selfCommand(["__enter"]), env: { ...inheritedVariables(process.env), ...taskVariables(task) } }
 }
 
 function restoreEtcMounts({ restore }: RestoreTask): number {
@@ -159,10 +152,7 @@ function enterAndExec({ enter, command, cwd, isRestart = false }: EnterTask): ne
   changeDirectory(enter.workdir, cwd, isRestart)
   const env = insideEnvironment(enter)
   if (enter.user) becomeUser(enter.user)
-  if (cgroups.length === 0) return execProgram([program, ...args], env)
-  checkProgram(program, env.PATH)
-  const wrapped = protectFromShell(command, env)
-  return execProgram(joinCgroups(cgroups, wrapped.command), wrapped.env, cgroups)
+  return execProgram([program, ...args], env, cgroups)
 }
 
 /** Errors: `workdir_not_found`, for a directory that was asked for. */

@@ -8,7 +8,7 @@ import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import { listMounts } from "../../linux/mounts.ts"
-import { restoreCommand, type RestoreTask } from "./enter.ts"
+import { enterCommand, type RestoreTask } from "./enter.ts"
 import { COVERED_FILES, type EtcSources } from "./etc-mounts.ts"
 
 /** Time from a change in a directory to the check, and between two checks where directories cannot be watched. */
@@ -71,7 +71,7 @@ export class EtcMountKeeper {
     try {
       const tasks = findMountNamespaces(this.#o.workloads(), this.#o.hidden)
       for (let at = 0; at < tasks.length; at += NAMESPACES_PER_PROCESS) {
-        const { argv, env } = restoreCommand({ restore: tasks.slice(at, at + NAMESPACES_PER_PROCESS) })
+        const { argv, env } = enterCommand({ restore: tasks.slice(at, at + NAMESPACES_PER_PROCESS) })
         await Bun.spawn(argv, { env, cwd: "/", stdin: "ignore", stdout: "ignore", stderr: "ignore" }).exited
       }
     } catch (error) {
