@@ -1,7 +1,7 @@
 /** Errors of writes and reads that need the leader. `action` says what failed: `write to the store`. */
 import { OvlError } from "../base/errors.ts"
 
-const WRITE = "write to the store"
+export const WRITE = "write to the store"
 
 /** This server is not the leader. Nothing was written. */
 export function notLeader(action = WRITE): OvlError {

@@ -10,31 +10,21 @@ import type { PeerConnection } from "../../transport/peer.ts"
 import { grantCommand, kvCommand, openCommand, transactionCommand } from "../state/commands.ts"
 import { decodeKvResult, decodeTransactionResult, encodeKv, encodeTransaction } from "./codec.ts"
 import { type ResultAtRevision, type SmallMethod, STORE_METHODS } from "./methods.ts"
-import { storeBusy } from "../errors.ts"
+import { storeBusy, WRITE } from "../errors.ts"
 import { type LeaderLink, LeaderRoute } from "./leader-route.ts"
 import { sendSnapshot } from "./restore.ts"
 import type {
-  Entry,
-  KeyNames,
   KvOptions,
   KvResult,
   KvVerb,
   Lease,
-  Range,
   Session,
   SessionSpec,
-  SnapshotExport,
   SnapshotInfo,
   SnapshotScope,
   Store,
-  StoreStatus,
   Transaction,
   TransactionResult,
-  View,
-  Wait,
-  WaitTarget,
-  Watch,
-  WatchBatch,
 } from "../store.ts"
 import { refusedResult, emptyKeyProblems } from "../state/queries.ts"
 import type { Replication } from "../replication.ts"
@@ -42,6 +32,26 @@ import { onlyReads } from "../state/verbs.ts"
 
 /** Longest duration of a request on the leader, such as the deletion of millions of keys. */
 const FORWARD_TIMEOUT_MS = 30_000
+
+/** The methods that need no leader: they are those of the local store. */
+const SERVED_LOCALLY = [
+  "get",
+  "range",
+  "keys",
+  "lastChange",
+  "session",
+  "sessions",
+  "lastSessionChange",
+  "read",
+  "status",
+  "barrier",
+  "reached",
+  "view",
+  "watch",
+  "waitFor",
+  "leases",
+  "exportSnapshot",
+] as const
 
 export interface ForwardingStoreOptions {
   /** The local store, which rejects writes with `not_leader` while another server is the leader. */
@@ -56,12 +66,12 @@ export interface ForwardingStoreOptions {
  * `outcome_unknown` if the leader was lost during the request.
  */
 export function forwardingStore(options: ForwardingStoreOptions): Store {
-  return new ForwardingStore(options)
+  const { local } = options
+  const reads = Object.fromEntries(SERVED_LOCALLY.map((name) => [name, local[name].bind(local)]))
+  return Object.assign(new ForwardedWrites(options), reads as Pick<Store, (typeof SERVED_LOCALLY)[number]>)
 }
 
-const WRITE = "write to the store"
-
-class ForwardingStore implements Store {
+class ForwardedWrites {
   readonly #local: Store
   readonly #route: LeaderRoute
 
@@ -76,75 +86,6 @@ class ForwardingStore implements Store {
 
   get revision(): number {
     return this.#local.revision
-  }
-
-  get(key: string): Entry | undefined {
-    return this.#local.get(key)
-  }
-
-  range(prefix: string, options?: { after?: string; limit?: number }): Range {
-    return this.#local.range(prefix, options)
-  }
-
-  keys(prefix: string, separator: string, options?: { after?: string; limit?: number }): KeyNames {
-    return this.#local.keys(prefix, separator, options)
-  }
-
-  lastChange(prefix: string): number {
-    return this.#local.lastChange(prefix)
-  }
-
-  session(id: string): Session | undefined {
-    return this.#local.session(id)
-  }
-
-  sessions(): Session[] {
-    return this.#local.sessions()
-  }
-
-  lastSessionChange(): number {
-    return this.#local.lastSessionChange()
-  }
-
-  read(verbs: KvVerb[], options?: KvOptions): KvResult {
-    return this.#local.read(verbs, options)
-  }
-
-  status(): StoreStatus {
-    return this.#local.status()
-  }
-
-  barrier(): Promise<void> {
-    return this.#local.barrier()
-  }
-
-  reached(revision: number, timeoutMs: number): Promise<boolean> {
-    return this.#local.reached(revision, timeoutMs)
-  }
-
-  view(): View {
-    return this.#local.view()
-  }
-
-  watch(
-    prefix: string,
-    fromRevision: number,
-    onBatch: (batch: WatchBatch) => void,
-    onEnd: (error: OvlError) => void,
-  ): Watch {
-    return this.#local.watch(prefix, fromRevision, onBatch, onEnd)
-  }
-
-  waitFor(target: WaitTarget, wake: () => void): Wait {
-    return this.#local.waitFor(target, wake)
-  }
-
-  leases(): Lease[] {
-    return this.#local.leases()
-  }
-
-  exportSnapshot(scope: SnapshotScope): SnapshotExport {
-    return this.#local.exportSnapshot(scope)
   }
 
   async transact(transaction: Transaction): Promise<TransactionResult> {
