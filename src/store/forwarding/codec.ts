@@ -1,6 +1,6 @@
 /**
- * Binary format of forwarded transactions and verbs and of their results. JSON would be unsuitable: flags are 64-bit
- * numbers, and base64 inflates values. A request has the same format as the command in the log.
+ * The calls `store/...` between servers. Small parameters are JSON; transactions, verbs and their results have a binary
+ * format, because flags are 64-bit numbers and base64 inflates values. A request has the format of the command in the log.
  */
 import { OvlError } from "../../base/errors.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
@@ -16,6 +16,28 @@ import type {
 } from "../store.ts"
 import { ByteReader, ByteWriter } from "../../base/bytes.ts"
 import { decodeCommand, encodeCommand } from "../state/command-codec.ts"
+
+export const STORE_METHODS = {
+  transact: "store/transact",
+  kv: "store/kv",
+  grantLease: "store/grantLease",
+  renewLease: "store/renewLease",
+  revokeLease: "store/revokeLease",
+  createSession: "store/createSession",
+  destroySession: "store/destroySession",
+  renewSession: "store/renewSession",
+  invalidateNode: "store/invalidateNode",
+  restoreBegin: "store/restore/begin",
+  restorePiece: "store/restore/piece",
+  restoreEnd: "store/restore/end",
+  restoreAbort: "store/restore/abort",
+} as const
+
+/** A result, and the revision at which reads of the caller's server show it. */
+export interface ResultAtRevision<T> {
+  value: T
+  revision: number
+}
 
 /** Version of the results; commands have their own. */
 const VERSION = 1

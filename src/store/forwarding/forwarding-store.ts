@@ -8,8 +8,14 @@ import { OvlError } from "../../base/errors.ts"
 import { FORWARD_READ_BACK_MS } from "../../base/limits.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { grantCommand, kvCommand, openCommand, transactionCommand } from "../state/commands.ts"
-import { decodeKvResult, decodeTransactionResult, encodeKv, encodeTransaction } from "./codec.ts"
-import { type ResultAtRevision, type SmallMethod, STORE_METHODS } from "./methods.ts"
+import {
+  decodeKvResult,
+  decodeTransactionResult,
+  encodeKv,
+  encodeTransaction,
+  type ResultAtRevision,
+  STORE_METHODS,
+} from "./codec.ts"
 import { storeBusy, WRITE } from "../errors.ts"
 import { type LeaderLink, LeaderRoute } from "./leader-route.ts"
 import { sendSnapshot } from "./restore.ts"
@@ -181,7 +187,7 @@ class ForwardedWrites {
    * A request about one lease or session that can safely be repeated. `findResult` finds the result of an earlier attempt.
    */
   async #callForId<T>(
-    method: SmallMethod,
+    method: keyof typeof STORE_METHODS,
     params: unknown,
     runLocally: () => Promise<T>,
     findResult: (error: OvlError) => Promise<T | undefined> = async () => undefined,

@@ -2,14 +2,21 @@
  * Answers the calls `store/...` of other servers on the leader. Only servers may make them, because they can change
  * every key.
  */
+import * as z from "zod"
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { CallContext } from "../../transport/peer.ts"
-import { decodeKv, decodeTransaction, encodeKvResult, encodeTransactionResult, malformed } from "./codec.ts"
-import { PARAMS, STORE_METHODS } from "./methods.ts"
+import {
+  decodeKv,
+  decodeTransaction,
+  encodeKvResult,
+  encodeTransactionResult,
+  malformed,
+  STORE_METHODS,
+} from "./codec.ts"
 import { notLeader } from "../errors.ts"
 import { Restores } from "./restore.ts"
-import type { SessionSpec, SnapshotScope, Store } from "../store.ts"
+import type { Store } from "../store.ts"
 
 export interface StoreHandlerOptions {
   /** The local store. Not a forwarding one: a request is forwarded only once. */
@@ -45,12 +52,29 @@ export function storeHandler({ local, isMember, clock }: StoreHandlerOptions): S
   }
 }
 
+// The schemas check the structure only; the engine validates the values.
+const byId = z.strictObject({ id: z.string() })
+const sessionSpec = byId.extend({
+  name: z.string(),
+  node: z.string(),
+  behavior: z.enum(["release", "delete"]),
+  lockDelayMs: z.number(),
+  ttl: z.string(),
+  ttlMs: z.number(),
+  checks: z.array(z.string()),
+})
+const restoreStart = z.strictObject({
+  id: z.string().max(64),
+  scope: z.strictObject({ areas: z.array(z.string()), except: z.array(z.string()).optional() }),
+})
+const restorePiece = byId.extend({ bytes: z.instanceof(Uint8Array) })
+
 function handlersOf(local: Store, restores: Restores): Map<string, Handle> {
-  const small = <T>(method: keyof typeof PARAMS, act: (params: T, peerId: string) => Promise<unknown> | unknown) => {
+  const small = <T>(method: string, schema: z.ZodType<T>, act: (params: T, peerId: string) => unknown) => {
     const handle: Handle = async (params, peerId) => {
-      const parsed = PARAMS[method].safeParse(params)
+      const parsed = schema.safeParse(params)
       if (!parsed.success) throw malformed(parsed.error.issues[0]?.message ?? "invalid parameters")
-      const value = (await act(parsed.data as T, peerId)) ?? null
+      const value = (await act(parsed.data, peerId)) ?? null
       return { value, revision: local.revision }
     }
     return [method, handle] as const
@@ -66,21 +90,17 @@ function handlersOf(local: Store, restores: Restores): Map<string, Handle> {
         return encodeKvResult(await local.kv(verbs, options))
       },
     ],
-    small<{ id: string; ttlMs: number }>(m.grantLease, ({ id, ttlMs }) => local.grantLease(id, ttlMs)),
-    small<{ id: string }>(m.renewLease, ({ id }) => local.renewLease(id)),
-    small<{ id: string }>(m.revokeLease, ({ id }) => local.revokeLease(id)),
-    small<SessionSpec>(m.createSession, (spec) => local.createSession(spec)),
-    small<{ id: string }>(m.destroySession, ({ id }) => local.destroySession(id)),
-    small<{ id: string }>(m.renewSession, ({ id }) => local.renewSession(id)),
-    small<{ node: string }>(m.invalidateNode, ({ node }) => local.invalidateNode(node)),
-    small<{ id: string; scope: SnapshotScope }>(m.restoreBegin, ({ id, scope }, peerId) =>
-      restores.begin(key(peerId, id), scope),
-    ),
-    small<{ id: string; bytes: Uint8Array }>(m.restorePiece, ({ id, bytes }, peerId) =>
-      restores.piece(key(peerId, id), bytes),
-    ),
-    small<{ id: string }>(m.restoreEnd, ({ id }, peerId) => restores.end(key(peerId, id))),
-    small<{ id: string }>(m.restoreAbort, ({ id }, peerId) => restores.abort(key(peerId, id))),
+    small(m.grantLease, byId.extend({ ttlMs: z.number() }), ({ id, ttlMs }) => local.grantLease(id, ttlMs)),
+    small(m.renewLease, byId, ({ id }) => local.renewLease(id)),
+    small(m.revokeLease, byId, ({ id }) => local.revokeLease(id)),
+    small(m.createSession, sessionSpec, (spec) => local.createSession(spec)),
+    small(m.destroySession, byId, ({ id }) => local.destroySession(id)),
+    small(m.renewSession, byId, ({ id }) => local.renewSession(id)),
+    small(m.invalidateNode, z.strictObject({ node: z.string() }), ({ node }) => local.invalidateNode(node)),
+    small(m.restoreBegin, restoreStart, ({ id, scope }, peerId) => restores.begin(key(peerId, id), scope)),
+    small(m.restorePiece, restorePiece, ({ id, bytes }, peerId) => restores.piece(key(peerId, id), bytes)),
+    small(m.restoreEnd, byId, ({ id }, peerId) => restores.end(key(peerId, id))),
+    small(m.restoreAbort, byId, ({ id }, peerId) => restores.abort(key(peerId, id))),
   ])
 }
 

@@ -6,7 +6,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
-import { type ResultAtRevision, STORE_METHODS } from "./methods.ts"
+import { type ResultAtRevision, STORE_METHODS } from "./codec.ts"
 import { leaderChanged, outcomeUnknown, storeBusy } from "../errors.ts"
 import type { LeaderRoute } from "./leader-route.ts"
 import type { SnapshotInfo, SnapshotScope, Store } from "../store.ts"
