@@ -66,7 +66,6 @@ export interface EngineOptions {
 
 export class StoreEngine extends StateQueries implements Store {
   readonly #backend: Backend
-  readonly #reader: StateReader
   readonly #consensus: Consensus
   readonly #clock: Clock
   readonly #log: Log
@@ -74,34 +73,17 @@ export class StoreEngine extends StateQueries implements Store {
   readonly #waits = new Waits()
   readonly #views: Views
   readonly #leaseManager: LeaseManager
-  readonly #state: { revision: number; closing: Promise<void> | null; restoring: boolean }
   readonly #revisionWaiter: RevisionWaiter
+  #closing: Promise<void> | null = null
+  #isRestoring = false
 
   constructor({ backend, consensus, clock, log }: EngineOptions) {
-    const reader = new StateReader(consensus.state.tables)
-    const reached = new RevisionWaiter(reader.header().revision, clock)
-    const state = {
-      get revision() {
-        return reached.revision
-      },
-      set revision(revision: number) {
-        reached.set(revision)
-      },
-      closing: null,
-      restoring: false,
-    }
-    super(
-      reader,
-      () => state.revision,
-      () => checkOpen(state),
-    )
-    this.#state = state
-    this.#revisionWaiter = reached
+    super(new StateReader(consensus.state.tables))
+    this.#revisionWaiter = new RevisionWaiter(this.reader.header().revision, clock)
     this.#backend = backend
-    this.#reader = reader
     this.#clock = clock
     this.#log = log
-    this.#watches = new Watches(state.revision)
+    this.#watches = new Watches(this.revision)
     this.#views = new Views(consensus.state, clock)
     this.#leaseManager = new LeaseManager(clock, (expired) => void this.#expire(expired))
     this.#consensus = consensus
@@ -111,6 +93,14 @@ export class StoreEngine extends StateQueries implements Store {
       onInstalled: () => this.#handleInstalled(),
       onLeadershipChange: (leads) => this.#leaseManager.setLeading(leads),
     })
+  }
+
+  get revision(): number {
+    return this.#revisionWaiter.revision
+  }
+
+  protected checkOpen(): void {
+    if (this.#closing) throw storeClosed()
   }
 
   status(): StoreStatus {
@@ -126,7 +116,7 @@ export class StoreEngine extends StateQueries implements Store {
   }
 
   view(): View {
-    checkOpen(this.#state)
+    this.checkOpen()
     return this.#views.open(this.revision)
   }
 
@@ -175,12 +165,12 @@ export class StoreEngine extends StateQueries implements Store {
     onBatch: (batch: WatchBatch) => void,
     onEnd: (error: OvlError) => void,
   ): Watch {
-    checkOpen(this.#state)
+    this.checkOpen()
     return this.#watches.add(prefix, fromRevision, onBatch, onEnd)
   }
 
   waitFor(target: WaitTarget, wake: () => void): Wait {
-    checkOpen(this.#state)
+    this.checkOpen()
     return this.#waits.add(target, wake)
   }
 
@@ -194,7 +184,7 @@ export class StoreEngine extends StateQueries implements Store {
   }
 
   async renewLease(id: string): Promise<Lease> {
-    checkOpen(this.#state)
+    this.checkOpen()
     await this.#confirmLeadership()
     const lease = this.#leaseManager.renewLease(id)
     if (!lease) throw leaseUnknown(id)
@@ -233,15 +223,15 @@ export class StoreEngine extends StateQueries implements Store {
   }
 
   exportSnapshot(scope: SnapshotScope): SnapshotExport {
-    checkOpen(this.#state)
+    this.checkOpen()
     const state = this.#views.open(this.revision)
     return { revision: state.revision, chunks: exportChunks(state, scope, this.#now()) }
   }
 
   async importSnapshot(chunks: AsyncIterable<Uint8Array>, scope: SnapshotScope): Promise<SnapshotInfo> {
-    checkOpen(this.#state)
-    if (this.#state.restoring) throw storeBusy("another restore is running")
-    this.#state.restoring = true
+    this.checkOpen()
+    if (this.#isRestoring) throw storeBusy("another restore is running")
+    this.#isRestoring = true
     const scratch = this.#backend.scratch()
     try {
       const info = await checkSnapshot(chunks, scope, scratch)
@@ -251,13 +241,13 @@ export class StoreEngine extends StateQueries implements Store {
       return info
     } finally {
       scratch.discard()
-      this.#state.restoring = false
+      this.#isRestoring = false
     }
   }
 
   close(): Promise<void> {
-    this.#state.closing ??= this.#close()
-    return this.#state.closing
+    this.#closing ??= this.#close()
+    return this.#closing
   }
 
   async #close(): Promise<void> {
@@ -278,7 +268,7 @@ export class StoreEngine extends StateQueries implements Store {
   /** Handles the results of committed commands. */
   #handleApplied(batch: AppliedCommand[]): void {
     const last = batch.at(-1)
-    if (last) this.#state.revision = last.revision
+    if (last) this.#revisionWaiter.set(last.revision)
     for (const applied of batch) {
       if (!applied.changed) continue
       this.#leaseManager.applied(applied)
@@ -296,8 +286,8 @@ export class StoreEngine extends StateQueries implements Store {
 
   /** A snapshot has replaced the state: watches and blocking queries must read again. */
   #handleInstalled(): void {
-    const { revision } = this.#reader.header()
-    this.#state.revision = revision
+    const { revision } = this.reader.header()
+    this.#revisionWaiter.set(revision)
     this.#loadLeases()
     this.#watches.endAllCompacted(revision)
     this.#waits.wakeAll()
@@ -305,9 +295,9 @@ export class StoreEngine extends StateQueries implements Store {
 
   #loadLeases(): void {
     this.#leaseManager.clear()
-    for (const { id, ttlMs, grantRevision } of this.#reader.leases())
+    for (const { id, ttlMs, grantRevision } of this.reader.leases())
       this.#leaseManager.add(id, { ttlMs, grantRevision }, false)
-    for (const { id, ttlMs, createRevision } of this.#reader.sessions())
+    for (const { id, ttlMs, createRevision } of this.reader.sessions())
       this.#leaseManager.add(id, { ttlMs, grantRevision: createRevision }, true)
   }
 
@@ -333,22 +323,18 @@ export class StoreEngine extends StateQueries implements Store {
   }
 
   async #expire(expired: ExpiredLeases): Promise<void> {
-    if (this.#state.closing) return
+    if (this.#closing) return
     const proposal = expireCommand(expired, this.#now())
     const logFields = { count: expired.length, first: expired[0]?.id }
     try {
       await this.#proposeSessionEnd(proposal)
       this.#log.info("leases expired", logFields)
     } catch (thrown) {
-      if (this.#state.closing) return
+      if (this.#closing) return
       this.#log.warn("cannot write the expiry of leases, will retry", { ...logFields, error: String(thrown) })
       this.#leaseManager.retry(expired)
     }
   }
-}
-
-function checkOpen({ closing }: { closing: Promise<void> | null }): void {
-  if (closing) throw storeClosed()
 }
 
 function leaseUnknown(id: string): OvlError {

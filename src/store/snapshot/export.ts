@@ -15,6 +15,7 @@ export async function* exportChunks(
 ): AsyncGenerator<Uint8Array, void, void> {
   const digest = createHash("sha256")
   try {
+    state.checkOpen()
     let buffered: Uint8Array[] = []
     let bytes = 0
     for (const row of rows(state.reader, scope, time)) {

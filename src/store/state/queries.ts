@@ -4,31 +4,27 @@ import type { Entry, KeyNames, KvOptions, KvProblem, KvResult, KvVerb, Range, Se
 import { nameAfter, type StateReader } from "./state-reader.ts"
 import { evaluate, type Problem } from "./verbs.ts"
 
-export class StateQueries implements StoreReads {
-  readonly #reader: StateReader
-  readonly #revision: () => number
-  readonly #check: () => void
+export abstract class StateQueries implements StoreReads {
+  protected readonly reader: StateReader
 
-  /** `check` throws if reads are no longer possible. */
-  constructor(reader: StateReader, revision: () => number, check: () => void) {
-    this.#reader = reader
-    this.#revision = revision
-    this.#check = check
+  constructor(reader: StateReader) {
+    this.reader = reader
   }
 
-  get revision(): number {
-    return this.#revision()
-  }
+  abstract readonly revision: number
+
+  /** Throws if reads are no longer possible. */
+  protected abstract checkOpen(): void
 
   get(key: string): Entry | undefined {
-    this.#check()
-    return this.#reader.entry(key)
+    this.checkOpen()
+    return this.reader.entry(key)
   }
 
   range(prefix: string, { after, limit = Number.POSITIVE_INFINITY }: { after?: string; limit?: number } = {}): Range {
-    this.#check()
+    this.checkOpen()
     const entries: Entry[] = []
-    for (const entry of this.#reader.entries(prefix, after === undefined ? prefix : `${after}\0`)) {
+    for (const entry of this.reader.entries(prefix, after === undefined ? prefix : `${after}\0`)) {
       if (entries.length >= limit) return { entries, more: true, revision: this.revision }
       entries.push(entry)
     }
@@ -40,11 +36,11 @@ export class StateQueries implements StoreReads {
     separator: string,
     { after, limit = Number.POSITIVE_INFINITY }: { after?: string; limit?: number } = {},
   ): KeyNames {
-    this.#check()
+    this.checkOpen()
     const names: string[] = []
     const from = after === undefined ? prefix : nameAfter(prefix, separator, after)
     if (from === null) return { names, more: false, revision: this.revision }
-    for (const name of this.#reader.names(prefix, separator, from)) {
+    for (const name of this.reader.names(prefix, separator, from)) {
       if (names.length >= limit) return { names, more: true, revision: this.revision }
       names.push(name)
     }
@@ -52,32 +48,32 @@ export class StateQueries implements StoreReads {
   }
 
   lastChange(prefix: string): number {
-    this.#check()
-    return this.#reader.lastChange(prefix)
+    this.checkOpen()
+    return this.reader.lastChange(prefix)
   }
 
   session(id: string): Session | undefined {
-    this.#check()
-    return this.#reader.session(id)
+    this.checkOpen()
+    return this.reader.session(id)
   }
 
   sessions(): Session[] {
-    this.#check()
-    return [...this.#reader.sessions()]
+    this.checkOpen()
+    return [...this.reader.sessions()]
   }
 
   lastSessionChange(): number {
-    this.#check()
-    return this.#reader.lastSessionChange()
+    this.checkOpen()
+    return this.reader.lastSessionChange()
   }
 
   read(verbs: KvVerb[], { root = "" }: KvOptions = {}): KvResult {
-    this.#check()
+    this.checkOpen()
     const { revision } = this
     const empty = emptyKeyProblems(verbs, root)
     if (empty.length > 0) return refusedResult(empty, revision, root)
     checkReading(verbs)
-    const { results, problems } = evaluate(this.#reader, verbs, revision)
+    const { results, problems } = evaluate(this.reader, verbs, revision)
     return problems.length > 0 ? refusedResult(problems, revision, root) : { ok: true, revision, results }
   }
 }

@@ -47,55 +47,37 @@ export class Views {
 }
 
 export class PinnedView extends StateQueries implements View {
-  readonly #reader: StateReader
+  /** For long iterations; call `checkOpen` between them. */
+  declare readonly reader: StateReader
+  readonly revision: number
   readonly #release: () => void
-  readonly #status: ViewStatus
+  #isClosed = false
+  #isUsed = true
 
   constructor(reader: StateReader, revision: number, release: () => void) {
-    const status = { closed: false, used: true }
-    super(
-      reader,
-      () => revision,
-      () => markUsed(status),
-    )
-    this.#reader = reader
+    super(reader)
+    this.revision = revision
     this.#release = release
-    this.#status = status
-  }
-
-  /** For long iterations; call `checkOpen` between them. */
-  get reader(): StateReader {
-    this.checkOpen()
-    return this.#reader
   }
 
   /** Throws `view_expired`. */
   checkOpen(): void {
-    markUsed(this.#status)
+    if (this.#isClosed) throw viewExpired()
+    this.#isUsed = true
   }
 
   /** Whether it was read since the last call. */
   wasUsed(): boolean {
-    const { used } = this.#status
-    this.#status.used = false
-    return used
+    const wasUsed = this.#isUsed
+    this.#isUsed = false
+    return wasUsed
   }
 
   close(): void {
-    if (this.#status.closed) return
-    this.#status.closed = true
+    if (this.#isClosed) return
+    this.#isClosed = true
     this.#release()
   }
-}
-
-interface ViewStatus {
-  closed: boolean
-  used: boolean
-}
-
-function markUsed(status: ViewStatus): void {
-  if (status.closed) throw viewExpired()
-  status.used = true
 }
 
 function viewExpired(): OvlError {
