@@ -3,35 +3,52 @@ import { assert } from "../../base/assert.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { Raft } from "../../raft/raft.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
-import { outcomeUnknown } from "../errors.ts"
+import { outcomeUnknown, storeBusy } from "../errors.ts"
 import { type EntryResult, PendingProposals } from "./pending-proposals.ts"
 import type { ProposalResult } from "./driver-environment.ts"
-import { ProposalQueue, type QueuedProposal } from "./proposal-queue.ts"
+import { encodeCommand } from "../state/command-codec.ts"
 
 /** Size of the proposals that are appended together; more only if a single entry is larger. */
 const RAFT_ROUND_MAX_BYTES = 1_048_576
+/** More waiting proposals are refused with `store_busy`. */
+const COMMIT_QUEUE_MAX_COMMANDS = 8_192
+const COMMIT_QUEUE_MAX_BYTES = 67_108_864
+
+interface QueuedProposal {
+  readonly data: Uint8Array
+  readonly growing: boolean
+  readonly settle: (result: ProposalResult) => void
+}
 
 export class ProposalTracker {
   /** Proposals that are in the log. */
   readonly pending = new PendingProposals()
-  readonly #queue = new ProposalQueue()
+  /** Proposals that are not in the log yet, and their size. */
+  #waiting: QueuedProposal[] = []
+  #bytes = 0
 
   /** Number of proposals that are not in the log yet. */
   get queued(): number {
-    return this.#queue.length
+    return this.#waiting.length
   }
 
-  /** Returns `store_busy` if too many are waiting. */
-  add(proposal: ValidatedCommand, settle: (result: ProposalResult) => void): OvlError | null {
-    return this.#queue.add(proposal, settle)
+  /** Returns `store_busy` if the queue is full. */
+  add(
+    { command, bytes, needsSpace: growing }: ValidatedCommand,
+    settle: (result: ProposalResult) => void,
+  ): OvlError | null {
+    if (this.#waiting.length >= COMMIT_QUEUE_MAX_COMMANDS || this.#bytes + bytes > COMMIT_QUEUE_MAX_BYTES)
+      return storeBusy("too many writes are waiting for the disk")
+    this.#enqueue({ data: encodeCommand(command, bytes), growing, settle })
+    return null
   }
 
   /** Appends at most `count` proposals to the log. Returns their number. */
   appendQueued(raft: Raft, count: number, tick: number): number {
-    const batch = this.#queue.take(count, RAFT_ROUND_MAX_BYTES)
+    const batch = this.#take(count, RAFT_ROUND_MAX_BYTES)
     if (!raft.propose(batch.map(({ data }) => data))) {
       // A leader transfer is under way, or too much is uncommitted: tried again later.
-      this.#queue.putBack(batch)
+      this.#setWaiting([...batch, ...this.#waiting])
       return 0
     }
     const { log, term } = raft
@@ -45,7 +62,9 @@ export class ProposalTracker {
 
   /** Refuses the proposals that are not in the log. */
   refuseQueued(error: OvlError): void {
-    this.#queue.failAll(error)
+    const refused = this.#waiting
+    this.#setWaiting([])
+    for (const { settle } of refused) settle({ error })
   }
 
   /**
@@ -53,7 +72,7 @@ export class ProposalTracker {
    * certain to say what became of them.
    */
   failAll(error: OvlError, isAlone: boolean): void {
-    this.#queue.failAll(error)
+    this.refuseQueued(error)
     this.pending.failAll(isAlone ? error : outcomeUnknown())
   }
 
@@ -62,13 +81,41 @@ export class ProposalTracker {
    */
   withdrawAbove(lastIndex: number, error: OvlError): void {
     for (const settle of this.pending.removeAbove(lastIndex)) settle({ error })
-    this.#queue.refuseGrowing(error)
+    const refused = this.#waiting.filter(({ growing }) => growing)
+    this.#setWaiting(this.#waiting.filter(({ growing }) => !growing))
+    for (const { settle } of refused) settle({ error })
+  }
+
+  /** Takes the first proposals, up to both limits, but at least one. */
+  #take(count: number, bytes: number): QueuedProposal[] {
+    let taken = 0
+    let sum = 0
+    while (taken < this.#waiting.length && taken < count) {
+      sum += this.#waiting[taken]!.data.length
+      if (sum > bytes && taken > 0) break
+      taken++
+    }
+    const batch = taken === this.#waiting.length ? this.#waiting : this.#waiting.slice(0, taken)
+    this.#waiting = taken === this.#waiting.length ? [] : this.#waiting.slice(taken)
+    for (const { data } of batch) this.#bytes -= data.length
+    return batch
+  }
+
+  #setWaiting(waiting: QueuedProposal[]): void {
+    this.#waiting = waiting
+    this.#bytes = waiting.reduce((sum, { data }) => sum + data.length, 0)
+  }
+
+  /** The proposal goes last: the order among pending proposals is not promised. */
+  #enqueue(proposal: QueuedProposal): void {
+    this.#waiting.push(proposal)
+    this.#bytes += proposal.data.length
   }
 
   /** A deletion may have failed only because other commands in its batch needed space: it is tried again. */
   #settle(waiting: QueuedProposal, result: EntryResult): void {
     if ("error" in result) {
-      if (result.error.code === "store_full" && !waiting.growing) this.#queue.requeue(waiting)
+      if (result.error.code === "store_full" && !waiting.growing) this.#enqueue(waiting)
       else waiting.settle(result)
       return
     }
