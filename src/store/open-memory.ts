@@ -5,7 +5,7 @@ import { StoreEngine } from "./engine.ts"
 import type { StateMachineOptions } from "./state/state-machine.ts"
 import { memoryBackend } from "./tables/memory-backend.ts"
 import type { Store } from "./store.ts"
-import { openStandalone } from "./replicated/open.ts"
+import { openMember, STANDALONE_NODE_ID } from "./replicated/open.ts"
 
 export interface MemoryStoreOptions extends StateMachineOptions {
   clock: Clock
@@ -14,5 +14,6 @@ export interface MemoryStoreOptions extends StateMachineOptions {
 
 export function openMemoryStore({ clock, log = silentLog, ...machine }: MemoryStoreOptions): Store {
   const backend = memoryBackend()
-  return new StoreEngine({ backend, consensus: openStandalone({ backend, clock, log, machine }), clock, log })
+  const consensus = openMember({ backend, clock, log, machine, nodeId: STANDALONE_NODE_ID, random: () => 0 }, false)
+  return new StoreEngine({ backend, consensus, clock, log })
 }

@@ -6,16 +6,14 @@ import type { Clock } from "../base/clock.ts"
 import type { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Random } from "../base/random.ts"
-import type { Backend } from "./tables/backend.ts"
 import { StoreEngine } from "./engine.ts"
 import type { StateMachineOptions } from "./state/state-machine.ts"
 import { openLmdbBackend } from "./tables/lmdb-backend.ts"
 import type { Store } from "./store.ts"
-import type { RaftConsensus } from "./replicated/raft-consensus.ts"
 import type { StoreCounters } from "./replicated/driver-environment.ts"
-import { DriverTransport, type ReplicationTransport } from "./replicated/driver-transport.ts"
+import { DriverTransport } from "./replicated/driver-transport.ts"
 import { Membership } from "./replicated/membership.ts"
-import { openStandalone, openMember } from "./replicated/open.ts"
+import { openMember, STANDALONE_NODE_ID } from "./replicated/open.ts"
 import type { Replication } from "./replication.ts"
 
 export interface StandaloneStoreOptions extends StateMachineOptions {
@@ -39,7 +37,7 @@ export interface EmbeddedStoreOptions extends StandaloneStoreOptions {
 export interface EmbeddedStore {
   store: Store
   replication: Replication
-  transport: ReplicationTransport
+  transport: DriverTransport
   /** Counters since the start. */
   counters(): StoreCounters
   /** `store_replaced` while the files of the store are not in their place. */
@@ -56,27 +54,8 @@ export async function openEmbeddedStore(
 ): Promise<EmbeddedStore> {
   const { dir: _, clock, log, self, joined, random, ...machine } = options
   const below = (bound: number): number => randomBelow(random, bound)
-  return openOnBackend(backend, clock, log, () =>
-    openMember({ backend, clock, log, random: below, nodeId: self, machine }, joined),
-  )
-}
-
-/** Opens the store of a server without others, for tests and for tools that read a data directory. */
-export async function openStandaloneStore({ dir, clock, log, ...machine }: StandaloneStoreOptions): Promise<Store> {
-  const { store } = await openOnBackend(openLmdbBackend(dir, log), clock, log, (backend) =>
-    openStandalone({ backend, clock, log, machine }),
-  )
-  return store
-}
-
-async function openOnBackend(
-  backend: Backend,
-  clock: Clock,
-  log: Log,
-  open: (backend: Backend) => RaftConsensus,
-): Promise<EmbeddedStore> {
   try {
-    const consensus = open(backend)
+    const consensus = openMember({ backend, clock, log, random: below, nodeId: self, machine }, joined)
     const transport = new DriverTransport(consensus, backend, log)
     const store = new StoreEngine({ backend, consensus, clock, log })
     await consensus.ready()
@@ -92,6 +71,12 @@ async function openOnBackend(
     await backend.close()
     throw thrown
   }
+}
+
+/** Opens the store of a server without others, for tests. */
+export async function openStandaloneStore(options: StandaloneStoreOptions): Promise<Store> {
+  const random: Random = { bytes: (length) => new Uint8Array(length) }
+  return (await openEmbeddedStore({ ...options, self: STANDALONE_NODE_ID, joined: false, random })).store
 }
 
 /** A random integer below `bound`. Its bias is negligible for bounds far below 2^48. */

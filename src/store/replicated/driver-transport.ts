@@ -8,43 +8,18 @@ import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { Backend, Stage } from "../tables/backend.ts"
 import type { ReadTables } from "../tables/tables.ts"
-import { exportStateChunkSteps, importStateChunk } from "./state-chunks.ts"
+import { exportStateChunkSteps, importStateChunk, type StateChunk } from "./state-chunks.ts"
 import type { RaftConsensus } from "./raft-consensus.ts"
 import type { RaftDriver } from "./driver.ts"
 import type { SnapshotOffer } from "./driver-environment.ts"
 
-// What the daemon connects to its peer connections: Raft messages, and the transfer of whole states.
-
-/** A part of a server's state, sent to a server that lags too far for the log. */
-interface SnapshotChunk {
-  readonly bytes: Uint8Array
-  /** Cursor of the next chunk; null after the last one. */
-  readonly next: string | null
-}
-
-/** Ids in messages are Raft ids (`raftIdOf`). Every method may be called at any time, also after the store was closed. */
-export interface ReplicationTransport {
-  readonly self: NodeId
-  /** Takes a message of another server. The caller has checked the sender's certificate against `message.from`. */
-  receive(message: Message): void
-  /** Sets the function that sends messages. Messages before that are lost, which Raft allows. */
-  setSend(send: (messages: readonly Message[]) => void): void
-  /** Sets the function that requests a chunk of another server's state. `cursor` is "" for the first. */
-  setFetch(fetch: (from: NodeId, index: number, cursor: string) => Promise<SnapshotChunk>): void
-  /** Answers another server's `fetch`. Throws `snapshot_expired` (not_found) if the state is no longer pinned. */
-  snapshotChunk(index: number, cursor: string): Promise<SnapshotChunk>
-  /** Messages to this server were lost. */
-  unreachable(id: NodeId): void
-  /** The leader's host reset its connection: a new election need not wait for the election timeout. */
-  leaderReset(): void
-}
-
 /** Attempts to fetch a chunk before the whole fetch fails. */
 const RAFT_SNAPSHOT_PIECE_ATTEMPTS_MAX = 20
 
-type Fetch = (from: NodeId, index: number, cursor: string) => Promise<SnapshotChunk>
+type Fetch = (from: NodeId, index: number, cursor: string) => Promise<StateChunk>
 
-export class DriverTransport implements ReplicationTransport {
+/** Ids in messages are Raft ids (`raftIdOf`). Every method may be called at any time, also after the store was closed. */
+export class DriverTransport {
   readonly #consensus: RaftConsensus
   readonly #driver: RaftDriver
   readonly #backend: Backend
@@ -63,21 +38,27 @@ export class DriverTransport implements ReplicationTransport {
     return this.#driver.self
   }
 
+  /** Takes a message of another server. The caller has checked the sender's certificate against `message.from`. */
   receive(message: Message): void {
     this.#driver.receive(message)
     this.#consensus.scheduleMessages()
   }
 
+  /** Sets the function that sends messages. Messages before that are lost, which Raft allows. */
   setSend(send: (messages: readonly Message[]) => void): void {
     this.#consensus.send = send
   }
 
+  /** Sets the function that requests a chunk of another server's state. `cursor` is "" for the first. */
   setFetch(fetch: Fetch): void {
     this.#fetch = fetch
   }
 
-  /** Pauses between pages of rows, so that the leader's clients wait for one page at most. */
-  async snapshotChunk(index: number, cursor: string): Promise<SnapshotChunk> {
+  /**
+   * Answers another server's `fetch`. Pauses between pages of rows, so that the leader's clients wait for one page at most.
+   * Throws `snapshot_expired` (not_found) if the state is no longer pinned.
+   */
+  async snapshotChunk(index: number, cursor: string): Promise<StateChunk> {
     const steps = exportStateChunkSteps(() => this.#pinned(index), cursor)
     for (;;) {
       const step = steps.next()
@@ -95,11 +76,13 @@ export class DriverTransport implements ReplicationTransport {
     return tables
   }
 
+  /** Messages to this server were lost. */
   unreachable(id: NodeId): void {
     this.#driver.unreachable(id)
     this.#consensus.scheduleProcess()
   }
 
+  /** The leader's host reset its connection: a new election need not wait for the election timeout. */
   leaderReset(): void {
     this.#driver.leaderConnectionReset()
     this.#consensus.scheduleProcess()
@@ -121,14 +104,14 @@ export class DriverTransport implements ReplicationTransport {
 
   async #loadState({ from, index }: SnapshotOffer, stage: Stage): Promise<void> {
     for (let cursor: string | null = ""; cursor !== null; ) {
-      const chunk: SnapshotChunk = await this.#fetchChunk(from, index, cursor)
+      const chunk: StateChunk = await this.#fetchChunk(from, index, cursor)
       await stage.load((tables) => importStateChunk(tables, chunk.bytes))
       cursor = chunk.next
     }
   }
 
   /** Retries a chunk several times, because connections break, before the whole fetch fails. */
-  async #fetchChunk(from: NodeId, index: number, cursor: string): Promise<SnapshotChunk> {
+  async #fetchChunk(from: NodeId, index: number, cursor: string): Promise<StateChunk> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.#fetch(from, index, cursor)

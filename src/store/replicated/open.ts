@@ -8,7 +8,7 @@ import type { Members } from "./raft-disk.ts"
 import { bootstrapBatch } from "./write-batches.ts"
 
 /** Node id of a server that never has others. */
-const STANDALONE_NODE_ID = `1${"0".repeat(63)}`
+export const STANDALONE_NODE_ID = `1${"0".repeat(63)}`
 
 /**
  * Opens the store of a cluster's server. A new store begins a cluster, unless the server is `joining`: then it stays
@@ -30,11 +30,6 @@ export function openMember(options: RaftConsensusOptions, joining: boolean): Raf
 function onlyMemberOf({ nodes }: Members, fallback: string): string {
   const [first, ...others] = nodes.values()
   return first !== undefined && others.length === 0 ? first : fallback
-}
-
-/** Opens the store of a server that never has others. */
-export function openStandalone(options: Omit<RaftConsensusOptions, "nodeId" | "random">): RaftConsensus {
-  return openMember({ ...options, nodeId: STANDALONE_NODE_ID, random: () => 0 }, false)
 }
 
 /** Throws `store_full` and `store_failed`. */

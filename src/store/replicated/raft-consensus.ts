@@ -3,7 +3,6 @@
  * processed together at its end, so that they share messages and disk writes.
  */
 import type { Clock } from "../../base/clock.ts"
-import type { OvlError } from "../../base/errors.ts"
 import { RAFT_TICK_MS } from "../limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { Message } from "../../raft/messages.ts"
@@ -34,8 +33,6 @@ export interface RaftConsensusOptions {
   machine?: StateMachineOptions
 }
 
-type Settle<T> = (value: T) => void
-
 export class RaftConsensus implements Consensus {
   readonly driver: RaftDriver
   readonly nodeId: string
@@ -44,7 +41,6 @@ export class RaftConsensus implements Consensus {
   readonly #clock: Clock
   readonly #commitAppends: CommitAppends
   readonly #listeners = new Set<() => void>()
-  readonly #onFatal = new Set<(error: OvlError) => void>()
   #listener: StateListener | null = null
   #leads = false
   #pendingProposals = 0
@@ -73,7 +69,7 @@ export class RaftConsensus implements Consensus {
         onInstalled: () => this.#listener?.onInstalled(),
         onRole: (role) => this.#onRole(role),
         onMembers: () => this.#changed(),
-        onFatal: (error) => this.#failed(error),
+        onFatal: () => this.#changed(),
         random,
         monotonic: () => clock.monotonic(),
         log,
@@ -181,10 +177,6 @@ export class RaftConsensus implements Consensus {
     return () => this.#listeners.delete(listener)
   }
 
-  onFatal(listener: (error: OvlError) => void): void {
-    this.#onFatal.add(listener)
-  }
-
   async close(): Promise<void> {
     this.#closed = true
     if (this.#pendingProposals > 0) await this.#proposalsSettled()
@@ -200,7 +192,7 @@ export class RaftConsensus implements Consensus {
   /** Resolves when all proposals are answered; with several servers, after a timeout at the latest. */
   async #proposalsSettled(): Promise<void> {
     let cancel = (): void => {}
-    await new Promise<void>((resolve: Settle<void>) => {
+    await new Promise<void>((resolve) => {
       this.#onAllSettled = resolve
       if (!this.driver.isOnlyMember) cancel = this.#clock.after(RAFT_CLOSE_TICKS * RAFT_TICK_MS, resolve)
     })
@@ -228,10 +220,5 @@ export class RaftConsensus implements Consensus {
 
   #changed(): void {
     for (const listener of [...this.#listeners]) listener()
-  }
-
-  #failed(error: OvlError): void {
-    for (const listener of this.#onFatal) listener(error)
-    this.#changed()
   }
 }
