@@ -61,7 +61,7 @@ class LmdbBackend implements Backend {
   /** The last requested transaction, and the number of unfinished ones. */
   #lastTransaction: Promise<unknown> = Promise.resolve()
   #unfinished = 0
-  #stage: LmdbStage | null = null
+  #stage: Stage | null = null
   #hasLeftovers: boolean
   #isClosed = false
 
@@ -167,15 +167,12 @@ class LmdbBackend implements Backend {
   async stage(): Promise<Stage> {
     while (this.#hasLeftovers) await this.commit(() => {})
     assert(!this.#stage, "another stage is open")
-    const stage = new LmdbStage(
-      (work) => this.#load(stage, work),
-      () => this.#discardStage(stage),
-    )
+    const stage: Stage = { load: (work) => this.#load(stage, work), discard: () => this.#discardStage(stage) }
     this.#stage = stage
     return stage
   }
 
-  #load(stage: LmdbStage, work: (tables: Tables) => void): Promise<void> {
+  #load(stage: Stage, work: (tables: Tables) => void): Promise<void> {
     return this.#enqueue(async () => {
       assert(stage === this.#stage, "the stage was installed or discarded")
       await this.#transact(() => work(this.#generations.tables[this.#other]!))
@@ -183,7 +180,7 @@ class LmdbBackend implements Backend {
     })
   }
 
-  #discardStage(stage: LmdbStage): void {
+  #discardStage(stage: Stage): void {
     if (stage !== this.#stage) return
     this.#stage = null
     this.#hasLeftovers = true
@@ -277,16 +274,6 @@ class LmdbBackend implements Backend {
     const pinned = this.#root.useReadTransaction()
     this.#root.resetReadTxn()
     return pinned
-  }
-}
-
-class LmdbStage implements Stage {
-  readonly load: Stage["load"]
-  readonly discard: Stage["discard"]
-
-  constructor(load: Stage["load"], discard: Stage["discard"]) {
-    this.load = load
-    this.discard = discard
   }
 }
 

@@ -1,12 +1,13 @@
 /** A backend in memory, for tests. */
 import { assert } from "../../base/assert.ts"
 import type { Backend, Scratch, Stage } from "./backend.ts"
-import { type MemberTableName, MemoryTable, type MemoryTables, memoryTables, TABLE_NAMES } from "./tables.ts"
+import { MemoryTable, memoryTables, TABLE_NAMES } from "./tables.ts"
 
 /** A failed commit is not undone: users of this backend throw only before they change anything. */
 export function memoryBackend(): Backend {
-  const tables = { ...memoryTables(), ...memberTables() }
-  let stage: MemoryStage | null = null
+  const tables = { ...memoryTables(), raft: new MemoryTable(), log: new MemoryTable() }
+  let stage: Stage | null = null
+  let staged = memoryTables()
   return {
     tables,
     async commit(work, install) {
@@ -14,7 +15,6 @@ export function memoryBackend(): Backend {
       const pause = (): Promise<void> => Promise.resolve()
       if (!install) return work(tables, pause)
       assert(install === stage, "only the open stage can be installed")
-      const { staged } = stage as MemoryStage
       const result = await work({ ...tables, ...staged }, pause)
       for (const name of TABLE_NAMES) tables[name].become(staged[name])
       stage = null
@@ -26,9 +26,14 @@ export function memoryBackend(): Backend {
     scratch: memoryScratch,
     async stage() {
       assert(stage === null, "another stage is open")
-      const opened = new MemoryStage(() => {
-        if (stage === opened) stage = null
-      })
+      const own = memoryTables()
+      const opened: Stage = {
+        load: async (work) => work(own),
+        discard() {
+          if (stage === opened) stage = null
+        },
+      }
+      staged = own
       stage = opened
       return opened
     },
@@ -38,23 +43,6 @@ export function memoryBackend(): Backend {
     replacedError: () => null,
     close: () => Promise.resolve(),
   }
-}
-
-class MemoryStage implements Stage {
-  readonly staged: MemoryTables = memoryTables()
-  readonly discard: () => void
-
-  constructor(discard: () => void) {
-    this.discard = discard
-  }
-
-  async load(work: (tables: MemoryTables) => void): Promise<void> {
-    work(this.staged)
-  }
-}
-
-function memberTables(): Record<MemberTableName, MemoryTable> {
-  return { raft: new MemoryTable(), log: new MemoryTable() }
 }
 
 function memoryScratch(): Scratch {
