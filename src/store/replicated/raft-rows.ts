@@ -7,6 +7,7 @@ import { ByteReader, ByteWriter, setUint32, setUint48 } from "../../base/bytes.t
 import { OvlError } from "../../base/errors.ts"
 import type { Entry, EntryId, NodeId, PersistentState } from "../../raft/types.ts"
 import { dataCorrupt } from "../tables/backend.ts"
+import { counterKey } from "../tables/keys.ts"
 import type { Members } from "./raft-disk.ts"
 
 export const NUMBERS_KEY = "numbers"
@@ -25,11 +26,7 @@ const ENTRY_TYPES = ["command", undefined, "memberChange"] as const
 const ENTRY_HEAD_BYTES = CHECKSUM_BYTES + 8
 
 /** Six bytes, big-endian, so that entries are in log order. */
-export function logKey(index: number): string {
-  const high = Math.floor(index / 2 ** 24)
-  const low = index % 2 ** 24
-  return String.fromCharCode(high >>> 16, (high >>> 8) & 255, high & 255, low >>> 16, (low >>> 8) & 255, low & 255)
-}
+export const logKey = counterKey
 
 export function encodeLogRow(entry: Entry): Uint8Array {
   const { data, term, index } = entry

@@ -3,6 +3,7 @@
  * before anything is restored from it. The rows are then read from the stored file.
  */
 import { getUint32 } from "../../base/bytes.ts"
+import { OvlError } from "../../base/errors.ts"
 import { createHash } from "node:crypto"
 import { STORE_KEY_MAX_BYTES, STORE_VALUE_MAX_BYTES } from "../../base/limits.ts"
 import { SESSIONS_MAX, SNAPSHOT_CHUNK_BYTES } from "../limits.ts"
@@ -40,15 +41,24 @@ export async function checkSnapshot(
   return check.finish(scope)
 }
 
-/** Validates a stored file again, like `checkSnapshot`; yields between chunks. Throws `snapshot_invalid`. */
-export function* checkStoredSnapshot(file: Iterable<Uint8Array>, scope: SnapshotScope): Generator<void, SnapshotInfo> {
+/** Validates a stored file again; yields between chunks. Returns why it is invalid, null if it is valid. */
+export function* storedSnapshotProblem(
+  file: Iterable<Uint8Array>,
+  announced: SnapshotInfo,
+  scope: SnapshotScope,
+): Generator<void, string | null> {
   const check = new SnapshotCheck()
-  for (const piece of file)
-    for (let at = 0; at < piece.length; at += SNAPSHOT_CHUNK_BYTES) {
-      check.push(piece.subarray(at, at + SNAPSHOT_CHUNK_BYTES))
-      yield
-    }
-  return check.finish(scope)
+  try {
+    for (const piece of file)
+      for (let at = 0; at < piece.length; at += SNAPSHOT_CHUNK_BYTES) {
+        check.push(piece.subarray(at, at + SNAPSHOT_CHUNK_BYTES))
+        yield
+      }
+    return check.finish(scope).revision === announced.revision ? null : "its revision is not the announced one"
+  } catch (thrown) {
+    if (thrown instanceof OvlError) return thrown.message
+    throw thrown
+  }
 }
 
 /** Reads the rows of a validated file. `file` must start from the beginning at each call. */

@@ -34,7 +34,7 @@ export function inScope({ areas, except }: SnapshotScope, key: string): boolean 
 
 /** The areas in byte order, without those inside another one. */
 function sortedAreas({ areas }: SnapshotScope): string[] {
-  const sorted = [...areas].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0))
+  const sorted = [...areas].sort()
   return sorted.filter((area, i) => !sorted.slice(0, i).some((outer) => area.startsWith(outer)))
 }
 

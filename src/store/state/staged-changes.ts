@@ -53,7 +53,7 @@ export class StagedChanges {
 
   /** Entries with the prefix, in byte order. */
   *entries(prefix: string): Generator<Entry> {
-    const staged = [...this.#entries.keys()].filter((key) => key.startsWith(prefix)).sort(byBytes)
+    const staged = [...this.#entries.keys()].filter((key) => key.startsWith(prefix)).sort()
     let next = 0
     for (const entry of this.#reader.entries(prefix)) {
       while (next < staged.length && staged[next]! < entry.key) yield* present(this.#entries.get(staged[next++]!))
@@ -83,8 +83,4 @@ function covers({ prefix, except }: PrefixDeletion, key: string): boolean {
 
 function present(entry: Entry | null | undefined): Entry[] {
   return entry ? [entry] : []
-}
-
-function byBytes(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0
 }

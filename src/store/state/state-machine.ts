@@ -4,28 +4,16 @@
  * that changes something creates one revision, which all changed keys get. Applying a validated command never fails; a
  * condition that does not hold or a missing lease is an outcome.
  */
-import { OvlError } from "../../base/errors.ts"
 import { DELETE_SLICE_KEYS, WATCH_HISTORY_MAX_EVENTS } from "../limits.ts"
 import type { AppliedCommand, LeaseChange, Outcome } from "./applied-command.ts"
 import { encodeEntry, encodeHeader, encodeLease, encodeRevision, encodeSession, type Header } from "./rows.ts"
 import type { Command } from "./commands.ts"
-import { successor } from "../tables/keys.ts"
 import { LongKeyTable } from "../tables/long-keys.ts"
-import type {
-  Compare,
-  Entry,
-  KvVerb,
-  Operation,
-  Session,
-  SessionSpec,
-  SnapshotInfo,
-  SnapshotScope,
-  WatchEvent,
-} from "../store.ts"
+import type { Compare, Entry, KvVerb, Operation, Session, SessionSpec, WatchEvent } from "../store.ts"
 import { HEADER_KEY, heldPrefix, StateReader, SESSIONS_KEY } from "./state-reader.ts"
-import { restoreSteps } from "../snapshot/restore.ts"
+import { entriesIn, restoreSteps } from "../snapshot/restore.ts"
 import { RestoreChunks } from "../snapshot/restore-chunks.ts"
-import { checkStoredSnapshot, sourceOf } from "../snapshot/check.ts"
+import { sourceOf, storedSnapshotProblem } from "../snapshot/check.ts"
 import type { Tables } from "../tables/tables.ts"
 import { Tombstones } from "./tombstones.ts"
 import { evaluate, type Evaluated, sameBytes } from "./verbs.ts"
@@ -277,16 +265,9 @@ export class StateMachine extends StateReader {
 
   *#removePrefix(prefix: string, except: string[], revision: number): Generator<void, number> {
     let count = 0
-    let from: string | null = prefix
-    while (from !== null) {
-      let excluded: string | undefined
-      for (const entry of this.entries(prefix, from)) {
-        excluded = except.find((kept) => entry.key.startsWith(kept))
-        if (excluded !== undefined) break
-        this.#remove(entry, revision)
-        if (++count % DELETE_SLICE_KEYS === 0) yield
-      }
-      from = excluded === undefined ? null : successor(excluded)
+    for (const entry of entriesIn(this, { areas: [prefix], except })) {
+      this.#remove(entry, revision)
+      if (++count % DELETE_SLICE_KEYS === 0) yield
     }
     return count
   }
@@ -359,7 +340,7 @@ export class StateMachine extends StateReader {
   /** Replaces the scope and all sessions by those of the snapshot. */
   *#restore({ id, info, scope }: Command & { type: "restore" }, revision: number): Generator<void, Outcome> {
     if (this.#restoreChunks.bytesOf(id) !== info.bytes) return { type: "pieces_lost" }
-    const why = yield* this.#snapshotProblem(info, scope)
+    const why = yield* storedSnapshotProblem(this.#restoreChunks.read(), info, scope)
     if (why === null) {
       // Watches must read again, and a revision is created even if nothing differs.
       this.#isBulk = true
@@ -377,16 +358,5 @@ export class StateMachine extends StateReader {
     }
     yield* this.#restoreChunks.drop()
     return why === null ? DONE : { type: "snapshot_invalid", why }
-  }
-
-  /** Why the snapshot in the pieces is invalid; null if it is valid. */
-  *#snapshotProblem(info: SnapshotInfo, scope: SnapshotScope): Generator<void, string | null> {
-    try {
-      const found = yield* checkStoredSnapshot(this.#restoreChunks.read(), scope)
-      return found.revision === info.revision ? null : "its revision is not the announced one"
-    } catch (thrown) {
-      if (thrown instanceof OvlError) return thrown.message
-      throw thrown
-    }
   }
 }

@@ -26,6 +26,18 @@ export function successor(prefix: string): string | null {
   return null
 }
 
+/** The position of `key` among sorted keys, or where to insert it. */
+export function lowerBound(keys: readonly string[], key: string): number {
+  let low = 0
+  let high = keys.length
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (keys[middle]! < key) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
 /** The folders of a key from the outermost on, each with its `/`; at most FOLDER_DEPTH_MAX. */
 export function foldersOf(key: string): string[] {
   const folders: string[] = []

@@ -1,6 +1,7 @@
 /**
  * A table whose changes are in memory: a layer of new changes, a layer that is being flushed, and the table on disk.
  */
+import { lowerBound } from "./keys.ts"
 import { copyOf, type ReadTable, type Row, type Table } from "./tables.ts"
 
 // Changes of one table in memory, by key and in byte order.
@@ -55,18 +56,6 @@ class MemtableLayer {
 
 /** Up to so many new keys are inserted one by one; for more, sorting all keys is faster. */
 const FEW_ADDED = 16
-
-/** The position of `key` among sorted keys, or where to insert it. */
-function lowerBound(keys: readonly string[], key: string): number {
-  let low = 0
-  let high = keys.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (keys[middle]! < key) low = middle + 1
-    else high = middle
-  }
-  return low
-}
 
 /** Keys that an iteration reads at once while it meets only deleted ones. */
 const OVERLAY_SKIP_KEYS = 256

@@ -2,6 +2,7 @@
  * Tables: maps from byte strings to bytes in byte order, with synchronous calls. They are databases in an LMDB
  * transaction, or arrays in memory.
  */
+import { lowerBound } from "./keys.ts"
 
 export interface Row {
   key: string
@@ -80,7 +81,7 @@ export class MemoryTable implements Table {
 
   pageKeys(from: string, to: string | null, limit: number): string[] {
     const keys: string[] = []
-    for (let i = this.#lowerBound(from); i < this.#keys.length && keys.length < limit; i++) {
+    for (let i = lowerBound(this.#keys, from); i < this.#keys.length && keys.length < limit; i++) {
       const key = this.#keys[i]!
       if (to !== null && key >= to) break
       keys.push(key)
@@ -107,24 +108,12 @@ export class MemoryTable implements Table {
   put(key: string, value: Uint8Array): void {
     const last = this.#keys.at(-1)
     if (last === undefined || key > last) this.#keys.push(key)
-    else if (!this.#rows.has(key)) this.#keys.splice(this.#lowerBound(key), 0, key)
+    else if (!this.#rows.has(key)) this.#keys.splice(lowerBound(this.#keys, key), 0, key)
     this.#rows.set(key, copyOf(value))
   }
 
   delete(key: string): void {
-    if (this.#rows.delete(key)) this.#keys.splice(this.#lowerBound(key), 1)
-  }
-
-  /** The position of `key`, or where to insert it. */
-  #lowerBound(key: string): number {
-    let low = 0
-    let high = this.#keys.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (this.#keys[middle]! < key) low = middle + 1
-      else high = middle
-    }
-    return low
+    if (this.#rows.delete(key)) this.#keys.splice(lowerBound(this.#keys, key), 1)
   }
 }
 
