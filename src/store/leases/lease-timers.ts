@@ -83,12 +83,6 @@ export class LeaseTimers {
     this.#scheduleCheck(deadline)
   }
 
-  /** Leases without sessions. */
-  list(): Lease[] {
-    const leases = [...this.#leases.values()].filter(({ isSession: session }) => !session)
-    return leases.map(({ id, ttlMs }) => ({ id, ttlMs }))
-  }
-
   close(): void {
     this.#cancel?.()
     this.#cancel = null

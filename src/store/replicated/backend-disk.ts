@@ -43,7 +43,7 @@ const NEVER_STARTED: Numbers = {
 export class BackendDisk implements RaftDisk {
   readonly #backend: Backend
   readonly #clock: Clock
-  readonly #tail = new LogTail(RAFT_TAIL_MAX_BYTES, RAFT_TAIL_MAX_ENTRIES)
+  readonly #tail = new LogTail()
   #numbers: Numbers
   #members = NO_MEMBERS
   /** Moving average of synchronous commits, and how many batches since the last one could have been synchronous. */
@@ -258,13 +258,6 @@ class LogTail {
   #dropped = 0
   /** Size of the entries that are not dropped. */
   #bytes = 0
-  readonly #maxBytes: number
-  readonly #maxEntries: number
-
-  constructor(maxBytes: number, maxEntries: number) {
-    this.#maxBytes = maxBytes
-    this.#maxEntries = maxEntries
-  }
 
   get(index: number): Entry | undefined {
     const first = this.#entries[0]
@@ -296,7 +289,7 @@ class LogTail {
   /** Keeps at least one entry, however large. */
   #isFull(): boolean {
     const count = this.#entries.length - this.#dropped
-    return count > 1 && (count > this.#maxEntries || this.#bytes > this.#maxBytes)
+    return count > 1 && (count > RAFT_TAIL_MAX_ENTRIES || this.#bytes > RAFT_TAIL_MAX_BYTES)
   }
 
   /** Removes entries from `index` on; all of them if `index` does not continue the cache. */

@@ -23,10 +23,6 @@ export class Waits {
   readonly #prefixes = new PrefixTrie<Waiter>()
   #size = 0
 
-  get size(): number {
-    return this.#size
-  }
-
   /** Throws `store_busy`. */
   add(target: WaitTarget, wake: () => void): Wait {
     if (this.#size >= WATCHERS_MAX) throw storeBusy(`there are already ${WATCHERS_MAX} blocking queries`)

@@ -34,10 +34,6 @@ export class Watches {
     this.#history = new HistoryRing(revision)
   }
 
-  get size(): number {
-    return this.#trie.size
-  }
-
   /** Throws `store_busy` if there are WATCHERS_MAX. Calls nothing before it has returned. */
   add(
     prefix: string,

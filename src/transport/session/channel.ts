@@ -48,7 +48,6 @@ export class Channel {
   #silentTicks = 0
   #closed = false
   #gone = false
-  readonly #onGone: (() => void)[] = []
   #keepAliveMs: number
   #onDrain: () => void = () => {}
   #cancelTick: () => void = () => {}
@@ -118,12 +117,6 @@ export class Channel {
       this.#cancelEnd = clock.after(limits.closeTimeoutMs, () => this.#wire.destroy())
     }
     this.#finish(error)
-  }
-
-  /** Called once the byte stream is closed too, immediately if it already is. */
-  onGone(callback: () => void): void {
-    if (this.#gone) callback()
-    else this.#onGone.push(callback)
   }
 
   /** Writes queued frames now instead of at the end of the event-loop turn. */
@@ -201,7 +194,6 @@ export class Channel {
     this.#gone = true
     this.#cancelEnd()
     this.#finish(error ?? peerClosed(this.address))
-    for (const callback of this.#onGone.splice(0)) callback()
   }
 
   #finish(error?: OvlError): void {

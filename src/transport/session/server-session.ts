@@ -54,10 +54,6 @@ export class ServerSession {
     this.#channel.close(error)
   }
 
-  onGone(callback: () => void): void {
-    this.#channel.onGone(callback)
-  }
-
   #frame(frame: Frame): void {
     if (!this.#open) this.#receiveGreeting(frame)
     else if (frame.type === FrameType.post) this.#receivePost(frame)
