@@ -7,11 +7,10 @@ import type { PeerHandler, PeerIdentity, PeerListener } from "../../src/transpor
 import {
   type PieceRequest,
   type RaftPeer,
-  type RaftTransport,
   type SnapshotPiece,
   withRaft,
 } from "../../src/transport/raft/raft-transport.ts"
-import { openRaftTransport } from "../../src/transport/raft/open-raft-transport.ts"
+import { RaftTransport } from "../../src/transport/raft/open-raft-transport.ts"
 import { CLUSTER, type TransportHarness } from "./transport-harness.ts"
 
 export function serverNamed(number: number): PeerIdentity {
@@ -46,7 +45,7 @@ export class RaftServer {
   private constructor(harness: TransportHarness, identity: PeerIdentity) {
     this.identity = identity
     this.raftId = raftIdOf(identity.nodeId)
-    this.transport = openRaftTransport({
+    this.transport = new RaftTransport({
       self: { raftId: this.raftId, nodeId: identity.nodeId },
       cluster: CLUSTER,
       connect: async (options) => {

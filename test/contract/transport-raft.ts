@@ -119,7 +119,7 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
       await b.listen(harness)
       a.knows([a, b])
       await until(() => a.reached === 1)
-      a.transport.disconnect(b.identity.nodeId)
+      a.knows([a])
       expect(a.transport.peers()).toEqual([])
       await until(() => b.connections === 0)
       a.knows([b])

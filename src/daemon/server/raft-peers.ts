@@ -19,8 +19,8 @@ import type { NodeId } from "../../raft/types.ts"
 import type { EmbeddedStore } from "../../store/open.ts"
 import type { Store } from "../../store/store.ts"
 import type { ConnectOptions, PeerConnection } from "../../transport/peer.ts"
-import { openRaftTransport } from "../../transport/raft/open-raft-transport.ts"
-import { RAFT_PIECE_METHOD, type RaftPeer, type RaftTransport } from "../../transport/raft/raft-transport.ts"
+import { RaftTransport } from "../../transport/raft/open-raft-transport.ts"
+import { RAFT_PIECE_METHOD, type RaftPeer } from "../../transport/raft/raft-transport.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -48,7 +48,7 @@ export class RaftPeers {
     const { replication, transport } = embedded
     this.#options = options
     this.#oldServers = new OldServerFilter(embedded.store)
-    this.transport = openRaftTransport({
+    this.transport = new RaftTransport({
       self: { raftId: transport.self, nodeId: identity.nodeId },
       cluster: clusterIdentity(identity),
       connect: async (to) => this.#oldServers.admit(await connect(to)),

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
-import { openRaftTransport } from "./open-raft-transport.ts"
+import { RaftTransport } from "./open-raft-transport.ts"
 
 test("a snapshot for a non-member is reported as lost asynchronously, other messages are not", async () => {
   const reported: number[] = []
-  const transport = openRaftTransport({
+  const transport = new RaftTransport({
     self: { raftId: 1, nodeId: "one" },
     cluster: { clusterId: "c", recoveryEpoch: 0 },
     connect: () => Promise.reject(new Error("nobody is dialled")),

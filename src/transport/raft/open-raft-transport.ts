@@ -1,5 +1,5 @@
 /**
- * `RaftTransport` over peer connections: a `RaftLink` per server for outgoing messages, and a check that the sender of
+ * Raft over peer connections: a `RaftLink` per server for outgoing messages, and a check that the sender of
  * each incoming message is the node of the peer's certificate.
  */
 import { OvlError } from "../../base/errors.ts"
@@ -16,7 +16,6 @@ import {
   type RaftInbound,
   type RaftPeer,
   type RaftPeerState,
-  type RaftTransport,
   type RaftTransportOptions,
   type SnapshotPiece,
 } from "./raft-transport.ts"
@@ -25,11 +24,8 @@ import { protocolViolation } from "../session/session-errors.ts"
 /** Timeout of the call for one piece of a snapshot. */
 const RAFT_PIECE_TIMEOUT_MS = 10_000
 
-export function openRaftTransport(options: RaftTransportOptions): RaftTransport {
-  return new ConnectedRaftTransport(options)
-}
-
-class ConnectedRaftTransport implements RaftTransport {
+export class RaftTransport {
+  /** Handles incoming posts and calls; `withRaft` adds it to the listener's handler. */
   readonly inbound: RaftInbound
   readonly #options: RaftTransportOptions
   readonly #links = new Map<NodeId, RaftLink>()
@@ -43,6 +39,10 @@ class ConnectedRaftTransport implements RaftTransport {
     }
   }
 
+  /**
+   * Queues this server's messages for their receivers. Never throws or blocks. Silently drops messages for unknown
+   * peers (but calls `onUnreachable` for a snapshot).
+   */
   send(messages: readonly Message[]): void {
     for (const message of messages) {
       const link = this.#links.get(message.to)
@@ -58,6 +58,10 @@ class ConnectedRaftTransport implements RaftTransport {
     })
   }
 
+  /**
+   * Sets the other servers by Raft id: connects to new ones and closes connections to removed ones. This node is
+   * ignored.
+   */
   setPeers(peers: ReadonlyMap<NodeId, RaftPeer>): void {
     if (this.#closed) return
     for (const [raftId, link] of this.#links) {
@@ -70,12 +74,10 @@ class ConnectedRaftTransport implements RaftTransport {
     }
   }
 
-  disconnect(nodeId: string): void {
-    for (const link of this.#links.values()) {
-      if (link.peer.nodeId === nodeId) this.#drop(link)
-    }
-  }
-
+  /**
+   * Fetches one piece of a snapshot from a peer. Rejects with the peer's error, or as `PeerConnection.call` does;
+   * `peer_unknown` (not_found) for an unknown server, `raft_piece_malformed` (invalid) for a malformed response.
+   */
   async fetchPiece(from: NodeId, request: PieceRequest): Promise<SnapshotPiece> {
     const link = this.#links.get(from)
     if (link === undefined) {

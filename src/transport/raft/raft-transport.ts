@@ -72,33 +72,6 @@ export interface RaftTransportOptions {
   log: Log
 }
 
-export interface RaftTransport {
-  /**
-   * Queues this server's messages for their receivers. Never throws or blocks. Silently drops messages for unknown
-   * peers (but calls `onUnreachable` for a snapshot).
-   */
-  send(messages: readonly Message[]): void
-  /**
-   * Sets the other servers by Raft id: connects to new ones and closes connections to removed ones. This node is
-   * ignored.
-   */
-  setPeers(peers: ReadonlyMap<NodeId, RaftPeer>): void
-  /**
-   * Closes the connections to a node until `setPeers` includes it again. Its connections to this server are closed by
-   * the listener.
-   */
-  disconnect(nodeId: string): void
-  /**
-   * Fetches one piece of a snapshot from a peer. Rejects with the peer's error, or as `PeerConnection.call` does;
-   * `peer_unknown` (not_found) for an unknown server, `raft_piece_malformed` (invalid) for a malformed response.
-   */
-  fetchPiece(from: NodeId, request: PieceRequest): Promise<SnapshotPiece>
-  peers(): RaftPeerState[]
-  /** Handles incoming posts and calls; `withRaft` adds it to the listener's handler. */
-  readonly inbound: RaftInbound
-  close(): void
-}
-
 export interface RaftInbound {
   /** For `PeerHandler.posted`. Throws, which closes the connection, for any post that is not a valid Raft message. */
   posted(kind: number, bytes: Uint8Array, context: CallContext): void

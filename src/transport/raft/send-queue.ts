@@ -36,12 +36,6 @@ export interface RaftSendQueueOptions {
   random: Random
 }
 
-interface ConnectionWaiter {
-  promise: Promise<PeerConnection>
-  resolve: (connection: PeerConnection) => void
-  reject: (error: OvlError) => void
-}
-
 export class RaftSendQueue {
   readonly #options: RaftSendQueueOptions
   #connection: PeerConnection | null = null
@@ -50,7 +44,7 @@ export class RaftSendQueue {
   #queuedBytes = 0
   /** Connection attempts since the last connection that lasted for a while. */
   #tries = 0
-  #waiting: ConnectionWaiter | null = null
+  #waiting: PromiseWithResolvers<PeerConnection> | null = null
   #closed = false
   #cancelRedial: () => void = () => {}
 
@@ -99,9 +93,7 @@ export class RaftSendQueue {
     connection?.close()
     this.#queue = []
     this.#queuedBytes = 0
-    this.#settleWaiting((waiting) =>
-      waiting.reject(peerClosed(this.#options.address, "that server is no longer a peer")),
-    )
+    this.#takeWaiting()?.reject(peerClosed(this.#options.address, "that server is no longer a peer"))
   }
 
   async #dial(): Promise<void> {
@@ -119,7 +111,7 @@ export class RaftSendQueue {
     this.#options.onUp()
     connection.onDrain(() => this.#sendQueued())
     connection.onClose((error) => this.#ended(connection, error))
-    this.#settleWaiting((waiting) => waiting.resolve(connection))
+    this.#takeWaiting()?.resolve(connection)
     this.#sendQueued()
   }
 
@@ -136,7 +128,7 @@ export class RaftSendQueue {
     this.#queuedBytes = 0
     this.#cancelRedial = this.#options.clock.after(this.#redialMs(), () => void this.#dial())
     this.#tries++
-    this.#settleWaiting((waiting) => waiting.reject(error))
+    this.#takeWaiting()?.reject(error)
     // Messages already sent may be lost too, so this is reported even without queued ones.
     this.#options.onDropped(lost)
     this.#options.onDown(error, wasConnected)
@@ -177,9 +169,9 @@ export class RaftSendQueue {
     if (givenUp > 0) this.#options.onDropped(givenUp)
   }
 
-  #settleWaiting(settle: (waiting: ConnectionWaiter) => void): void {
+  #takeWaiting(): PromiseWithResolvers<PeerConnection> | null {
     const waiting = this.#waiting
     this.#waiting = null
-    if (waiting) settle(waiting)
+    return waiting
   }
 }
