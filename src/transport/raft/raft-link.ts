@@ -15,7 +15,7 @@ import type { RaftPeer, RaftPeerState, RaftTransportOptions } from "./raft-trans
 /** Timeout of one attempt: short, so that a server that was unreachable is connected soon after its return. */
 const RAFT_CONNECT_TIMEOUT_MS = 1_000
 /**
- * Keep-alives between servers, more frequent than PEER_KEEPALIVE_MS: TCP retransmits too rarely after a long outage.
+ * Keep-alives between servers, more frequent than the default: TCP retransmits too rarely after a long outage.
  */
 const RAFT_KEEPALIVE_MS = 500
 

@@ -4,7 +4,6 @@
  */
 import { type ConnectionOptions, connect, type TLSSocket } from "node:tls"
 import type { Clock } from "../../base/clock.ts"
-import { OvlError } from "../../base/errors.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { parseAddress } from "../address.ts"
 import { openSession } from "../session/client-session.ts"
@@ -43,7 +42,7 @@ async function connectWithCredentials(
   const { address, clock = systemClock, timeoutMs = PEER_CONNECT_TIMEOUT_MS } = options
   return await dial({ address, timeoutMs, clock, tls: { ...credentials, rejectUnauthorized: true } }, (socket) => {
     const peer = identityOf(socket.getPeerCertificate())
-    if (peer?.role !== "server") throw notServer(address)
+    if (peer?.role !== "server") throw connectError(address, { code: "INVALID_PURPOSE" })
     if (options.nodeId !== undefined && options.nodeId !== peer.nodeId) throw wrongNode(address, peer.name)
     const limits = peerLimits(options.limits)
     return openSession({ wire: tlsWire(socket, address), identity: peer, expect, limits, clock })
@@ -87,12 +86,5 @@ export function dial<T>(options: DialOptions, then: (socket: TLSSocket) => T | P
         fail(thrown)
       }
     })
-  })
-}
-
-function notServer(address: string): OvlError {
-  return new OvlError("peer_not_server", `connecting to ${address}: that node is not a server`, {
-    kind: "forbidden",
-    hint: "give the address of a server",
   })
 }
