@@ -41,14 +41,13 @@ export async function removeRecord(
   { resource, id }: Params<"removeRecord">,
 ): Promise<Answer<"removeRecord">> {
   const plural = plainPlural(resource)
-  const { revision } = await transactions.run([NODES_LOCK], () => {
+  return transactions.change([NODES_LOCK], () => {
     const { value: record, modRevision } = versionedRecord(store, plural, id)
     if (!record) throw notFound(resourceOf(plural).kind, id)
     const count = changeCount(store, plural, -1)
     const operations = [...deleteRecord(plural, record), count.operation]
     return { compare: [{ key: recordKey(plural, id), modRevision }, count.compare], operations, result: null }
   })
-  return { revision }
 }
 
 /** The number of records has a key of its own, so that checking the limit does not read them all. */

@@ -33,6 +33,8 @@ export interface Decision<T> {
   result: T
 }
 
+export const NO_CHANGE: Decision<null> = { compare: [], operations: [], result: null }
+
 export class OptimisticTransactions {
   readonly #store: Store
   readonly #clock: Pick<Clock, "monotonic">
@@ -56,6 +58,11 @@ export class OptimisticTransactions {
       if (this.#clock.monotonic() > deadline) throw busy("earlier changes took too long")
       return this.#commit(decide)
     })
+  }
+
+  /** As `run`, for a call that answers with the revision alone. */
+  async change(locks: string[], decide: () => Decision<null>): Promise<{ revision: number }> {
+    return { revision: (await this.run(locks, decide)).revision }
   }
 
   /** Runs a task that is not a transaction under a lock. Errors: `cluster_busy`. */

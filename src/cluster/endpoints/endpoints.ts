@@ -82,8 +82,7 @@ export async function updateEndpoints(
   if (updates.length === 0) return { revision: catalogRevision(context.store) }
   checkCount(updates.length)
   const locks = [...new Set(updates.map((update) => endpointLock(update.id)))]
-  const { revision } = await context.transactions.run(locks, () => decideUpdates(context.store, updates))
-  return { revision }
+  return context.transactions.change(locks, () => decideUpdates(context.store, updates))
 }
 
 function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> {

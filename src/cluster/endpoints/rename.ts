@@ -8,7 +8,7 @@ import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { type Decision, endpointLock, networkLock } from "../transactions.ts"
+import { type Decision, endpointLock, networkLock, NO_CHANGE } from "../transactions.ts"
 import { put, readRecord, readVersioned, remove, versionedRecord } from "../records.ts"
 import { nameTaken } from "./errors.ts"
 import { endpointRecord, type WorkloadName } from "./removal.ts"
@@ -30,8 +30,7 @@ export async function renameEndpoint(context: ClusterContext, names: EndpointNam
   for (const alias of names.aliases) checkName(alias, "alias")
   const endpoint = readRecord(context.store, "endpoints", names.id)
   const locks = [endpointLock(names.id), ...(endpoint ? [networkLock(endpoint.networkId)] : [])]
-  const { revision } = await context.transactions.run(locks, () => decideRename(context.store, names))
-  return { revision }
+  return context.transactions.change(locks, () => decideRename(context.store, names))
 }
 
 function decideRename(store: Store, { id, workload, aliases, owner }: EndpointNames): Decision<null> {
@@ -48,7 +47,7 @@ function decideRename(store: Store, { id, workload, aliases, owner }: EndpointNa
   const { aliases: former = [], ...unnamed } = endpoint
   const isSameOwner = owner === undefined || owner.id === endpoint.owner?.id
   if (isSameOwner && endpoint.workload === workload && endpoint.name === name && former.join() === aliases.join())
-    return { compare: [], operations: [], result: null }
+    return NO_CHANGE
   const renamed: EndpointRecord = { ...unnamed, workload, name, ...(aliases.length > 0 ? { aliases } : {}) }
   if (owner) renamed.owner = owner
   const decision: Decision<null> = {

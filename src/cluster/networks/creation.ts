@@ -18,7 +18,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { type Decision, NETWORKS_LOCK, NODES_LOCK } from "../transactions.ts"
+import { type Decision, NETWORKS_LOCK, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { absent, allRecords, put, readRecord, readVersioned, writeRecord } from "../records.ts"
 import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./errors.ts"
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
@@ -157,14 +157,11 @@ export async function restoreNetwork(
 ): Promise<{ revision: number }> {
   const { name, vni, mtu, subnets, ipRange, labels } = network
   checkNetworkSpec({ name, vni, mtu: mtu || undefined, subnets, ipRange: ipRange ?? undefined, labels })
-  const { revision } = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
-    decideRestoring(context.store, network),
-  )
-  return { revision }
+  return context.transactions.change([NETWORKS_LOCK, NODES_LOCK], () => decideRestoring(context.store, network))
 }
 
 function decideRestoring(store: Store, network: NetworkRecord): Decision<null> {
-  if (readRecord(store, "networks", network.id)) return { compare: [], operations: [], result: null }
+  if (readRecord(store, "networks", network.id)) return NO_CHANGE
   if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
   if (store.get(keys.networkNameKey(network.tenant, network.name))) throw networkNameTaken(network.name)
   if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni)

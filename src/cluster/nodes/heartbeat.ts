@@ -4,7 +4,7 @@ import { NODE_LEASE_TTL_MS } from "../limits.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { type Decision, livenessLock } from "../transactions.ts"
+import { type Decision, livenessLock, NO_CHANGE } from "../transactions.ts"
 import { put } from "../records.ts"
 import { memberNode, memberRecord } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
@@ -59,7 +59,7 @@ async function markAlive({ store, transactions }: ClusterContext, nodeId: string
 function decideAlive(store: Store, nodeId: string, lease: string): Decision<null> {
   const { modRevision } = memberNode(store, nodeId)
   const present = store.get(keys.aliveKey(nodeId))
-  if (present?.lease === lease) return { compare: [], operations: [], result: null }
+  if (present?.lease === lease) return NO_CHANGE
   return {
     compare: [
       { key: recordKey("nodes", nodeId), modRevision },

@@ -6,7 +6,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { type Decision, NODES_LOCK } from "../transactions.ts"
+import { type Decision, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { read, versionedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { notMember } from "./errors.ts"
@@ -48,15 +48,14 @@ export async function updateNode(
 ): Promise<{ revision: number }> {
   if (facts.address !== undefined) checkNodeAddress(facts.address)
   if (facts.egressSubnet) parseCidr(facts.egressSubnet)
-  const { revision } = await context.transactions.run([NODES_LOCK], () => decideUpdate(context.store, id, facts))
-  return { revision }
+  return context.transactions.change([NODES_LOCK], () => decideUpdate(context.store, id, facts))
 }
 
 function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["facts"]): Decision<null> {
   const { node, modRevision } = memberNode(store, id)
   const defined = Object.fromEntries(Object.entries(facts).filter(([, value]) => value !== undefined))
   const changed: NodeRecord = { ...node, ...defined }
-  if (JSON.stringify(changed) === JSON.stringify(node)) return { compare: [], operations: [], result: null }
+  if (JSON.stringify(changed) === JSON.stringify(node)) return NO_CHANGE
   const compare: Compare[] = [{ key: recordKey("nodes", id), modRevision }]
   if (keys.addressKeyOfNode(changed) !== keys.addressKeyOfNode(node)) {
     checkAddressUsable(store, changed)

@@ -6,7 +6,7 @@ import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { endpointRecord, removal } from "../endpoints/removal.ts"
 import * as keys from "../../model/keys.ts"
-import { catalogRevision, type Decision, networkLock, NODES_LOCK } from "../transactions.ts"
+import { catalogRevision, type Decision, networkLock, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { decode, read, readRecord, remove, versionedRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { removeFromRaft } from "../servers/raft-removal.ts"
@@ -86,7 +86,7 @@ export async function withdrawEndpoints({ store, transactions }: ClusterContext,
 
 function decideDeletion(store: Store, id: string): Decision<null> {
   const { value: node, modRevision } = versionedRecord(store, "nodes", id)
-  if (!node) return { compare: [], operations: [], result: null }
+  if (!node) return NO_CHANGE
   const operations = [remove(recordKey("nodes", id))]
   if (read<string>(store, keys.nodeNameKey(node.name)) === id) operations.push(remove(keys.nodeNameKey(node.name)))
   return { compare: [{ key: recordKey("nodes", id), modRevision }], operations, result: null }

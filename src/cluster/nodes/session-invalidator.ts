@@ -9,7 +9,7 @@ import type { Log } from "../../base/log.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
-import { read, readRecord } from "../records.ts"
+import { recordByIndex } from "../records.ts"
 import { aliveKey, nodeNameKey } from "../../model/keys.ts"
 
 export interface SessionInvalidatorOptions {
@@ -87,19 +87,12 @@ export class SessionInvalidator {
   }
 
   /** Names of nodes that have sessions but are not alive, or are no longer members. */
-  #absentSessionNodes(): Set<string> {
+  #absentSessionNodes(): string[] {
     const { store } = this.#options
-    const absent = new Set<string>()
-    const present = new Set<string>()
-    for (const { node } of store.sessions()) {
-      if (absent.has(node) || present.has(node)) continue
-      const id = read<string>(store, nodeNameKey(node))
-      const isMember = id !== undefined && readRecord(store, "nodes", id)?.state === "member"
-      const known = isMember && store.get(aliveKey(id)) !== undefined
-      if (known) present.add(node)
-      else absent.add(node)
-    }
-    return absent
+    return [...new Set(store.sessions().map(({ node }) => node))].filter((name) => {
+      const node = recordByIndex(store, "nodes", nodeNameKey(name))
+      return node?.state !== "member" || !store.get(aliveKey(node.id))
+    })
   }
 
   #invalidate(name: string): void {

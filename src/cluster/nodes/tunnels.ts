@@ -9,14 +9,12 @@ import { isMemberBehindNat } from "../../model/tunnel/usage.ts"
 import type { Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import * as keys from "../../model/keys.ts"
-import { type Decision, NODES_LOCK } from "../transactions.ts"
+import { type Decision, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { allRecords, put, readVersioned } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { memberNode } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
-
-const NO_CHANGE: Decision<null> = { compare: [], operations: [], result: null }
 
 export function storedMembers(store: Store): NodeRecord[] {
   return [...nodeRecords(store).values()].filter(({ state }) => state === "member")
@@ -59,13 +57,8 @@ function tunnelMissing(what: string, { name }: NodeRecord): OvlError {
   })
 }
 
-async function commit({ transactions }: ClusterContext, decide: () => Decision<null>): Promise<{ revision: number }> {
-  const { revision } = await transactions.run([NODES_LOCK], decide)
-  return { revision }
-}
-
 export function updateTunnel(context: ClusterContext, { id, facts }: Params<"updateTunnel">) {
-  return commit(context, () => decideTunnel(context.store, id, facts))
+  return context.transactions.change([NODES_LOCK], () => decideTunnel(context.store, id, facts))
 }
 
 function decideTunnel(store: Store, id: string, facts: TunnelFacts | null): Decision<null> {
@@ -114,7 +107,7 @@ function nextNumber(last: number, others: readonly NodeRecord[]): number {
 }
 
 export function requestKeyRotation(context: ClusterContext, { id }: Params<"requestKeyRotation">) {
-  return commit(context, () => decideRotation(context.store, id))
+  return context.transactions.change([NODES_LOCK], () => decideRotation(context.store, id))
 }
 
 /** One node at a time: each node has one standby device. */
@@ -138,7 +131,7 @@ function rotationRefused(message: string, { name }: NodeRecord): OvlError {
 
 export function setSecureByDefault(context: ClusterContext, { enabled }: Params<"setSecureByDefault">) {
   const { store } = context
-  return commit(context, () => {
+  return context.transactions.change([NODES_LOCK], () => {
     const record = clusterRecord(store)
     if ((record.secureByDefault ?? false) === enabled) return NO_CHANGE
     if (enabled) requireTunnelFeature(store, "--secure-by-default")

@@ -3,18 +3,17 @@
  * return with their old logs: the cluster's recovery epoch, which nodes compare when they connect, is raised, and their
  * memberships end. They join again as new nodes.
  */
-import type { NodeRecord } from "../../model/node.ts"
 import type { RecoveryPreview } from "../../model/raft.ts"
 import { put, readRecord, readVersioned } from "../records.ts"
 import { type ClusterRecord, clusterRecord, type ClusterContext } from "../context.ts"
-import { type Decision, RECOVERY_LOCK } from "../transactions.ts"
+import { type Decision, RECOVERY_LOCK, NO_CHANGE } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
 import { removeNode } from "../nodes/removal.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
+import { serverRecords } from "../nodes/node-records.ts"
 
 export function recoveryPreview({ store, replication }: ClusterContext): RecoveryPreview {
   const { self, lastTerm, lastIndex, commit, lastContactMs } = replication.status()
-  const servers = [...nodeRecords(store).values()].filter(isServer)
+  const servers = serverRecords(store)
   return {
     node: readRecord(store, "nodes", self)?.name ?? self,
     lastTerm,
@@ -39,8 +38,8 @@ export async function completeRecovery(context: ClusterContext, epoch: number): 
   const { store, transactions, replication, log } = context
   const { self, members } = replication.status()
   await transactions.run([RECOVERY_LOCK], () => decideEpoch(context, epoch))
-  const others = [...nodeRecords(store).values()].filter(
-    (node) => isServer(node) && node.id !== self && !members.some(({ nodeId }) => nodeId === node.id),
+  const others = serverRecords(store).filter(
+    (node) => node.id !== self && !members.some(({ nodeId }) => nodeId === node.id),
   )
   for (const node of others) await removeNode(context, { id: node.id, leave: false })
   log.warn("this server is now the only one; the others must join again", { epoch, removed: others.length })
@@ -48,15 +47,11 @@ export async function completeRecovery(context: ClusterContext, epoch: number): 
 
 function decideEpoch({ store }: ClusterContext, epoch: number): Decision<null> {
   const { value, modRevision } = readVersioned<ClusterRecord>(store, keys.CLUSTER_KEY)
-  if (!value || value.recoveryEpoch >= epoch) return { compare: [], operations: [], result: null }
+  if (!value || value.recoveryEpoch >= epoch) return NO_CHANGE
   const raised: ClusterRecord = { ...value, recoveryEpoch: epoch }
   return {
     compare: [{ key: keys.CLUSTER_KEY, modRevision }],
     operations: [put(keys.CLUSTER_KEY, raised)],
     result: null,
   }
-}
-
-function isServer({ role, state }: NodeRecord): boolean {
-  return role === "server" && state === "member"
 }
