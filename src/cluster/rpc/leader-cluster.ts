@@ -31,7 +31,7 @@ export interface LeaderClusterOptions {
 export function leaderCluster(options: LeaderClusterOptions): LocalCluster {
   const { local, store, replication, leader, clock } = options
   const route = new LeaderRoute({ isLeader: local.isLeader, replication, leader, clock })
-  const reports = new ReportForwarder({ local, replication, leader, clock })
+  const reports = new ReportForwarder(options)
   const forward = callForwarder(options, route)
   const names = (Object.keys(METHODS) as MethodName[]).filter((name) => METHODS[name].decidedBy !== "any")
   const calls = Object.fromEntries(
@@ -115,20 +115,13 @@ function revisionOf(answer: unknown): number {
   return typeof revision === "number" ? revision : 0
 }
 
-interface ReportForwarderOptions {
-  local: LocalCluster
-  replication: Replication
-  leader: LeaderLink
-  clock: Clock
-}
-
 /**
  * Forwards the `reportProgrammed` calls that this server receives to the leader, which answers `awaitProgrammed`.
  * Several reports travel in one call. The last report of each node is kept until a leader has received it, and a new
  * leader receives all of them.
  */
 class ReportForwarder {
-  readonly #options: ReportForwarderOptions
+  readonly #options: LeaderClusterOptions
   readonly #unsent = new Map<string, number>()
   readonly #unlisten: () => void
   #leader: string | null
@@ -136,7 +129,7 @@ class ReportForwarder {
   #closed = false
   #cancel: (() => void) | null = null
 
-  constructor(options: ReportForwarderOptions) {
+  constructor(options: LeaderClusterOptions) {
     this.#options = options
     this.#leader = options.replication.status().leader
     this.#unlisten = options.replication.onChange(() => this.#leaderChanged())

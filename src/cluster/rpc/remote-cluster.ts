@@ -88,20 +88,12 @@ async function call<N extends MethodName>(
 function connect({ connection, clock }: RemoteClusterOptions, timeoutMs: number): Promise<PeerConnection> {
   return new Promise((resolve, reject) => {
     const cancel = clock.after(timeoutMs, () => reject(noServer("none was reached in time")))
-    const settled = <T>(then: (value: T) => void) => {
-      return (value: T) => {
-        cancel()
-        then(value)
-      }
+    const fail = (thrown: unknown) => {
+      const error = asOvlError(thrown)
+      const isFinal = error.code === "no_server" || error.kind === "forbidden"
+      reject(isFinal ? error : noServer(error.message, thrown))
     }
-    Promise.try(connection).then(
-      settled(resolve),
-      settled((thrown: unknown) => {
-        const error = asOvlError(thrown)
-        const isFinal = error.code === "no_server" || error.kind === "forbidden"
-        reject(isFinal ? error : noServer(error.message, thrown))
-      }),
-    )
+    Promise.try(connection).then(resolve, fail).finally(cancel)
   })
 }
 

@@ -5,7 +5,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Store } from "../../store/store.ts"
 import { put, readRecord, remove } from "../records.ts"
-import { startMembershipController } from "./membership.ts"
+import { MembershipController } from "./membership.ts"
 import { FakeReplication } from "./replication-fake.ts"
 import { recordKey } from "../../model/resources.ts"
 
@@ -66,7 +66,7 @@ function start() {
     finished.push(id)
     await store.transact({ operations: [remove(recordKey("nodes", id))] })
   }
-  return startMembershipController({ store, replication, clock, log, removeNode })
+  return new MembershipController({ store, replication, clock, log, removeNode })
 }
 
 beforeEach(async () => {

@@ -33,16 +33,8 @@ export interface MembershipControllerOptions {
   removeNode(params: { id: string; leave: boolean }): Promise<unknown>
 }
 
-export interface MembershipController {
-  close(): void
-}
-
 /** Runs on every server; acts only while that server is the leader. */
-export function startMembershipController(options: MembershipControllerOptions): MembershipController {
-  return new Controller(options)
-}
-
-class Controller implements MembershipController {
+export class MembershipController {
   readonly #options: MembershipControllerOptions
   readonly #unlisten: () => void
   /** Since when each learner has kept up without interruption, as observed by this leader. */

@@ -14,7 +14,7 @@ import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { allRecords } from "../../cluster/records.ts"
 import { leaderCluster } from "../../cluster/rpc/leader-cluster.ts"
 import { leaderLink, serverAddress } from "../../cluster/rpc/leader-connection.ts"
-import { startMembershipController } from "../../cluster/servers/membership.ts"
+import { MembershipController } from "../../cluster/servers/membership.ts"
 import type { EmbeddedStore } from "../../store/open.ts"
 import { forwardingStore } from "../../store/forwarding/forwarding-store.ts"
 import { storeHandler } from "../../store/forwarding/handler.ts"
@@ -140,7 +140,7 @@ function openLeaderAccess(options: ServerOptions, components: Components) {
   const local = openCluster({ ...common, store, random, self: identity.nodeId })
   const cluster = leaderCluster({ local, store, replication, leader, clock })
   components.add({ cluster })
-  const membershipController = startMembershipController({
+  const membershipController = new MembershipController({
     ...common,
     store: embedded.store,
     removeNode: (params) => local.removeNode(params),
