@@ -122,16 +122,11 @@ export class StoreEngine extends StateQueries implements Store {
 
   async transact(transaction: Transaction): Promise<TransactionResult> {
     const { revision, outcome } = await this.#consensus.propose(transactionCommand(transaction, this.#now()))
-    switch (outcome.type) {
-      case "done":
-        return { succeeded: true, revision, failed: -1, changed: outcome.changed }
-      case "compare_failed":
-        return { succeeded: false, revision, failed: outcome.failed, changed: transaction.operations.map(() => 0) }
-      case "lease_unknown":
-        throw leaseUnknown(outcome.lease)
-      default:
-        throw unexpectedOutcome(outcome)
-    }
+    if (outcome.type === "lease_unknown") throw leaseUnknown(outcome.lease)
+    if (outcome.type === "compare_failed")
+      return { succeeded: false, revision, failed: outcome.failed, changed: transaction.operations.map(() => 0) }
+    assert(outcome.type === "done", "unexpected outcome of a transaction", outcome.type)
+    return { succeeded: true, revision, failed: -1, changed: outcome.changed }
   }
 
   async kv(verbs: KvVerb[], { root = "" }: KvOptions = {}): Promise<KvResult> {
@@ -154,7 +149,7 @@ export class StoreEngine extends StateQueries implements Store {
       }
     }
     const { revision, outcome } = await this.#consensus.propose(proposal)
-    if (outcome.type !== "kv") throw unexpectedOutcome(outcome)
+    assert(outcome.type === "kv", "unexpected outcome of verbs", outcome.type)
     if (outcome.problems.length > 0) return refusedResult(outcome.problems, revision, root)
     return { ok: true, revision, results: outcome.results }
   }
@@ -339,10 +334,4 @@ export class StoreEngine extends StateQueries implements Store {
 
 function leaseUnknown(id: string): OvlError {
   return new OvlError("lease_unknown", `lease ${id} does not exist or has expired`, { kind: "not_found" })
-}
-
-/** Each type of command has its own types of outcome. */
-function unexpectedOutcome(outcome: AppliedCommand["outcome"]): Error {
-  assert(false, `unexpected outcome of a command: ${outcome.type}`)
-  return new Error(outcome.type)
 }

@@ -237,7 +237,7 @@ export class RaftDriver {
 
   /** Writes applied changes that are only in memory with the next batch. */
   requestFlush(): void {
-    this.#planner.flushPolicy.request()
+    this.#planner.isFlushWanted = true
   }
 
   /** Ends all pending calls, and stops. */
@@ -316,7 +316,7 @@ export class RaftDriver {
   #reportApplied(entries: readonly AppliedEntry[]): void {
     if (entries.length === 0) return
     if (!this.#onRecovered) this.#raft.applied(this.applied.index, this.members)
-    this.#planner.flushPolicy.applied(this.#tick)
+    this.#planner.lastAppliedAt = this.#tick
     const results: AppliedCommand[] = []
     for (const { result } of entries) if (result) results.push(result)
     if (results.length > 0) this.#environment.onApplied(results)

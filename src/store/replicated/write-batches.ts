@@ -17,6 +17,10 @@ import {
   RAFT_LOG_MAX_ENTRIES,
 } from "../limits.ts"
 
+/** Unflushed log entries, and size of unflushed rows, that cause a flush. */
+const MEMTABLE_MAX_ENTRIES = 4_096
+const MEMTABLE_MAX_BYTES = 1_048_576
+
 /** A batch that writes only what `fields` names. */
 export function writeBatch(fields: Partial<WriteBatch>): WriteBatch {
   return {
@@ -82,7 +86,10 @@ interface LargeCommand {
 export class BatchPlanner {
   readonly #disk: RaftDisk
   readonly #state: AppliedState
-  readonly flushPolicy = new FlushPolicy()
+  /** Set to flush with the next batch. */
+  isFlushWanted = false
+  /** Tick at which a command was last applied. */
+  lastAppliedAt = 0
 
   constructor(disk: RaftDisk, state: AppliedState) {
     this.#disk = disk
@@ -93,7 +100,7 @@ export class BatchPlanner {
   next(raft: Raft, stage: Stage | null, tick: number): BatchInProgress | null {
     if (stage) return this.#state.hasUnflushed ? this.flush(null) : this.#install(raft, stage)
     const { largeEntry } = this.#state
-    const flushes = largeEntry !== null || this.flushPolicy.isDue(this.#state, tick)
+    const flushes = largeEntry !== null || this.#isFlushDue(tick)
     const compactTo = compactionIndex(this.#disk, this.#state.flushedEntry.index)
     if (!raft.needsWrite && !flushes && compactTo === 0 && !this.#disk.hasStaleRows) return null
     const { entries, state: persistent } = raft.beginWrite()
@@ -104,7 +111,7 @@ export class BatchPlanner {
     if (!flushes) return { batch, hasCoreWrite: true }
     // A flush that failed is repeated unchanged, before anything else is applied on disk.
     const isRepeated = this.#state.isFlushing
-    if (!isRepeated) this.flushPolicy.started()
+    if (!isRepeated) this.isFlushWanted = false
     return { ...this.flush(isRepeated ? null : largeEntry, batch), hasCoreWrite: true }
   }
 
@@ -128,6 +135,20 @@ export class BatchPlanner {
     })
     const applied = { index: largeEntry.index, term: largeEntry.term }
     return { batch: { ...flushed, largeCommand, applied }, largeCommand: large }
+  }
+
+  /**
+   * Changes that are only in memtables are written when they have become many, or when no command was applied for a
+   * while. Too many unflushed entries would delay a restart after a crash, and keep the log from being compacted.
+   */
+  #isFlushDue(tick: number): boolean {
+    const { memtables, hasUnflushed, applied, flushedEntry } = this.#state
+    if (!hasUnflushed) return false
+    const large =
+      memtables.rows >= MEMTABLE_MAX_ROWS ||
+      memtables.bytes >= MEMTABLE_MAX_BYTES ||
+      applied.index - flushedEntry.index >= MEMTABLE_MAX_ENTRIES
+    return large || this.isFlushWanted || tick - this.lastAppliedAt >= MEMTABLE_FLUSH_TICKS
   }
 
   /** Replaces state and log by the fetched state. */
@@ -156,40 +177,4 @@ function compactionIndex(disk: RaftDisk, flushedIndex: number): number {
   const kept = full ? 0 : Math.min(RAFT_LOG_KEPT_ENTRIES, Math.floor((RAFT_LOG_KEPT_BYTES / logBytes) * logEntries))
   const to = Math.min(flushedIndex, disk.lastIndex() - kept, before + RAFT_COMPACT_SLICE_ENTRIES)
   return to > before ? to : 0
-}
-
-/** Unflushed log entries, and size of unflushed rows, that cause a flush. */
-const MEMTABLE_MAX_ENTRIES = 4_096
-const MEMTABLE_MAX_BYTES = 1_048_576
-
-/**
- * Decides when changes that are only in memtables are written to disk: when they have become many, or when no command
- * was applied for a while.
- */
-class FlushPolicy {
-  #appliedAt = 0
-  #isWanted = false
-
-  /** Flushes with the next batch. */
-  request(): void {
-    this.#isWanted = true
-  }
-
-  applied(tick: number): void {
-    this.#appliedAt = tick
-  }
-
-  started(): void {
-    this.#isWanted = false
-  }
-
-  /** Too many unflushed entries would delay a restart after a crash, and keep the log from being compacted. */
-  isDue({ memtables, hasUnflushed: isAhead, applied, flushedEntry: durable }: AppliedState, tick: number): boolean {
-    if (!isAhead) return false
-    const large =
-      memtables.rows >= MEMTABLE_MAX_ROWS ||
-      memtables.bytes >= MEMTABLE_MAX_BYTES ||
-      applied.index - durable.index >= MEMTABLE_MAX_ENTRIES
-    return large || this.#isWanted || tick - this.#appliedAt >= MEMTABLE_FLUSH_TICKS
-  }
 }

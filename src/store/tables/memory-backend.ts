@@ -1,7 +1,7 @@
 /** A backend in memory, for tests. */
 import { assert } from "../../base/assert.ts"
 import type { Backend, Scratch, Stage } from "./backend.ts"
-import { MemoryTable, memoryTables, TABLE_NAMES } from "./tables.ts"
+import { copyOf, MemoryTable, memoryTables, TABLE_NAMES } from "./tables.ts"
 
 /** A failed commit is not undone: users of this backend throw only before they change anything. */
 export function memoryBackend(): Backend {
@@ -46,22 +46,13 @@ export function memoryBackend(): Backend {
 }
 
 function memoryScratch(): Scratch {
-  let held = new Uint8Array(4_096)
-  let length = 0
+  let parts: Uint8Array[] = []
   return {
-    append(bytes) {
-      if (length + bytes.length > held.length) {
-        const larger = new Uint8Array(2 * (length + bytes.length))
-        larger.set(held.subarray(0, length))
-        held = larger
-      }
-      held.set(bytes, length)
-      length += bytes.length
+    append: (bytes) => void parts.push(copyOf(bytes)),
+    read(offset, length) {
+      if (parts.length !== 1) parts = [Buffer.concat(parts)]
+      return new Uint8Array(parts[0]!.subarray(offset, offset + length))
     },
-    read: (offset, count) => held.slice(offset, Math.min(offset + count, length)),
-    discard() {
-      held = new Uint8Array()
-      length = 0
-    },
+    discard: () => void parts.splice(0),
   }
 }
