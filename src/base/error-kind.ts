@@ -29,6 +29,10 @@ const STATUSES: Readonly<Record<ErrorKind, Statuses>> = {
   unavailable: { http: 503, exit: 6 },
 }
 
+export function isErrorKind(value: unknown): value is ErrorKind {
+  return typeof value === "string" && Object.hasOwn(STATUSES, value)
+}
+
 export function statusesOf(kind: ErrorKind): Statuses {
   return STATUSES[kind]
 }

@@ -29,9 +29,8 @@ export class ConnectionManager {
   readonly #limits: PeerLimits
   readonly #clock: Clock
   readonly #handshakes: HandshakeLimiter
-  readonly #sessions = new Map<symbol, { session: ServerSession; peer: PeerIdentity }>()
-  /** All open connections, each with the function that closes it. */
-  readonly #connections = new Map<symbol, (error: OvlError) => void>()
+  /** All open connections, each with the function that closes it, and its node once the session has started. */
+  readonly #connections = new Set<{ end: (error: OvlError) => void; peer: PeerIdentity | null }>()
   /** Refused nodes and the error code: repeated attempts with the same result are logged once. */
   readonly #refusals = new Map<string, string | undefined>()
   #closing = false
@@ -51,19 +50,19 @@ export class ConnectionManager {
   /** Registers a new connection; `destroy` closes it before its session has started. Null at the connection limit. */
   accept(destroy: () => void): IncomingConnection | null {
     if (this.#closing || this.#connections.size >= this.#limits.connectionsMax) return null
-    const key = Symbol("connection")
-    let end: (error: OvlError) => void = destroy
-    this.#connections.set(key, (error) => end(error))
-    const known = this.#handshakes.add((why) => end(evictionError(why)))
+    const connection = { end: (_: OvlError) => destroy(), peer: null as PeerIdentity | null }
+    this.#connections.add(connection)
+    const known = this.#handshakes.add((why) => connection.end(evictionError(why)))
     return {
       start: (wire, peer) => {
         const session = this.#serve(wire, peer, known)
-        end = (error) => session.close(error)
+        connection.end = (error) => session.close(error)
+        connection.peer = peer
       },
       refuse: (wire, error) => this.#refuse(wire, error),
       closed: () => {
         known()
-        this.#connections.delete(key)
+        this.#connections.delete(connection)
         if (this.#connections.size === 0) for (const resolve of this.#onEmpty.splice(0)) resolve()
       },
     }
@@ -71,9 +70,7 @@ export class ConnectionManager {
 
   /** Closes all connections of a node. */
   disconnect(nodeId: string): void {
-    for (const { session, peer } of [...this.#sessions.values()]) {
-      if (peer.nodeId === nodeId) session.close(notMember(peer))
-    }
+    for (const { end, peer } of [...this.#connections]) if (peer?.nodeId === nodeId) end(notMember(peer))
   }
 
   /** Closes all connections and accepts no more. */
@@ -83,7 +80,7 @@ export class ConnectionManager {
       kind: "unavailable",
       hint: "try another server, or wait until the daemon is running again",
     })
-    for (const end of [...this.#connections.values()]) end(why)
+    for (const { end } of [...this.#connections]) end(why)
   }
 
   /** Resolves when all connections are closed. */
@@ -94,10 +91,8 @@ export class ConnectionManager {
 
   #serve(wire: Wire, peer: PeerIdentity | null, known: () => void): ServerSession {
     const { handler, log } = this.#listen
-    const key = Symbol("session")
-    let finished = false
     let connected = false
-    const session = new ServerSession({
+    return new ServerSession({
       wire,
       peer,
       listen: this.#listen,
@@ -111,8 +106,6 @@ export class ConnectionManager {
         handler.connected?.(peer)
       },
       onClosed: (error) => {
-        finished = true
-        this.#sessions.delete(key)
         if (peer === null) return
         if (connected) handler.disconnected?.(peer)
         else if (this.#isNewRefusal(peer, error)) {
@@ -120,9 +113,6 @@ export class ConnectionManager {
         }
       },
     })
-    // A byte stream that is broken already ends the session in its constructor.
-    if (!finished && peer !== null) this.#sessions.set(key, { session, peer })
-    return session
   }
 
   /** Whether the error code differs from the node's last refusal. */

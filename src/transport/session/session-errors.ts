@@ -1,5 +1,5 @@
 /** Errors of sessions: their encoding in frames, and constructors that several files share. */
-import type { ErrorKind } from "../../base/error-kind.ts"
+import { type ErrorKind, isErrorKind } from "../../base/error-kind.ts"
 import { OvlError } from "../../base/errors.ts"
 
 /** Length of code, message and hint in an error sent to another node; longer texts are truncated. */
@@ -10,18 +10,6 @@ interface WireError {
   message: string
   kind: ErrorKind
   hint: string
-}
-
-const KINDS: Record<ErrorKind, true> = {
-  failed: true,
-  usage: true,
-  unauthorized: true,
-  forbidden: true,
-  not_found: true,
-  conflict: true,
-  too_large: true,
-  invalid: true,
-  unavailable: true,
 }
 
 /** The fields of an error that are sent to the peer; the cause is not. */
@@ -36,12 +24,10 @@ export function decodeError(value: unknown): OvlError {
     Record<keyof WireError, unknown>
   >
   const text = (field: unknown, fallback: string) => (typeof field === "string" ? field : fallback)
-  const kind =
-    typeof received.kind === "string" && Object.hasOwn(KINDS, received.kind) ? (received.kind as ErrorKind) : "failed"
   return OvlError.received({
     code: text(received.code, "internal"),
     message: text(received.message, "the other node failed without a message"),
-    kind,
+    kind: isErrorKind(received.kind) ? received.kind : "failed",
     hint: text(received.hint, ""),
   })
 }
