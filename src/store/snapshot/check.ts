@@ -16,7 +16,6 @@ import { inScope, type RestoreSource } from "./restore.ts"
 import {
   decodeJson,
   DIGEST_BYTES,
-  MAGIC,
   RowSplitter,
   type SnapshotHeader,
   type SnapshotRow,
@@ -106,7 +105,6 @@ class SnapshotCheck {
   readonly #sessions = new Set<string>()
   #header: SnapshotHeader | null = null
   #held: Uint8Array = new Uint8Array()
-  #started = false
   #ended = false
   #lastKey = ""
   #keys = 0
@@ -121,13 +119,6 @@ class SnapshotCheck {
     this.#bytes += bytes.length
     this.#hash(bytes)
     this.#splitter.push(bytes)
-    if (!this.#started) {
-      const magic = this.#splitter.take(MAGIC.length)
-      if (!magic) return
-      if (Buffer.compare(magic, MAGIC) !== 0)
-        throw snapshotInvalid("it is not a snapshot of ovl, or of another version")
-      this.#started = true
-    }
     while (!this.#ended) {
       const row = this.#splitter.row()
       if (!row) return
@@ -232,11 +223,8 @@ function entryOf(body: Uint8Array): Entry {
 /** Reads the rows of one kind of a validated file. */
 function* rowsIn(file: Iterable<Uint8Array>, kind: string): Generator<SnapshotRow> {
   const splitter = new RowSplitter()
-  let started = false
   for (const piece of file) {
     splitter.push(piece)
-    started ||= splitter.take(MAGIC.length) !== undefined
-    if (!started) continue
     for (let row = splitter.row(); row; row = splitter.row()) {
       if (row.kind === kind) yield row
       else if (row.kind === "z" || (kind === "s" && row.kind === "e")) return

@@ -70,9 +70,10 @@ export function encodeEntryBody(entry: Entry): Uint8Array {
   return body
 }
 
-/** Splits input that comes in chunks of any size into rows. */
+/** Splits a file that comes in chunks of any size into rows, and checks how it begins. */
 export class RowSplitter {
   #rest: Uint8Array = new Uint8Array()
+  #magic: Uint8Array | undefined
 
   push(bytes: Uint8Array): void {
     if (this.#rest.length === 0) {
@@ -95,6 +96,12 @@ export class RowSplitter {
 
   /** The next complete row; undefined if there is none yet. Throws `snapshot_invalid`. */
   row(): SnapshotRow | undefined {
+    if (!this.#magic) {
+      this.#magic = this.take(MAGIC.length)
+      if (!this.#magic) return undefined
+      if (Buffer.compare(this.#magic, MAGIC) !== 0)
+        throw snapshotInvalid("it is not a snapshot of ovl, or of another version")
+    }
     if (this.#rest.length < ROW_HEADER_BYTES) return undefined
     const length = getUint32(this.#rest, 1)
     if (length > SNAPSHOT_ROW_MAX_BYTES) throw snapshotInvalid(`a row of ${length} bytes is too long`)

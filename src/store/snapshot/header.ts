@@ -73,9 +73,6 @@ async function* prependChunks(read: Uint8Array[], source: AsyncIterator<Uint8Arr
 function headerIn(start: Uint8Array): { value: SnapshotHeader; end: number } | undefined {
   const splitter = new RowSplitter()
   splitter.push(start)
-  const magic = splitter.take(MAGIC.length)
-  if (!magic) return undefined
-  if (Buffer.compare(magic, MAGIC) !== 0) throw snapshotInvalid("it is not a snapshot of ovl, or of another version")
   const row = splitter.row()
   if (!row) return undefined
   if (row.kind !== "h") throw snapshotInvalid("the rows are in the wrong order")
