@@ -5,7 +5,7 @@
 import type { Clock } from "../../src/base/clock.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
-import { leaderLink } from "../../src/cluster/rpc/leader-connection.ts"
+import { LeaderConnection } from "../../src/cluster/rpc/leader-connection.ts"
 import { forwardingStore } from "../../src/store/forwarding/forwarding-store.ts"
 import { storeHandler } from "../../src/store/forwarding/handler.ts"
 import type { LeaderLink } from "../../src/store/forwarding/leader-route.ts"
@@ -57,7 +57,7 @@ export class ScriptedServers {
     const member = this.cluster.add(nodeId, clock)
     const credentials = this.credentials(nodeId, `swarm-0${n + 1}`, "server")
     const address = `192.168.1.5${n + 1}:8300`
-    const link = leaderLink({
+    const link = new LeaderConnection({
       replication: member.replication,
       addressOf: (id) => this.servers.find((server) => server.member.nodeId === id)?.address ?? null,
       connect: (to, timeoutMs) => this.network.connect({ address: to, expect: this.expect, credentials, timeoutMs }),

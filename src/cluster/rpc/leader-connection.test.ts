@@ -4,7 +4,7 @@ import { silentLog } from "../../base/log.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import type { LeaderLink } from "../../store/forwarding/leader-route.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
-import { leaderLink } from "./leader-connection.ts"
+import { LeaderConnection } from "./leader-connection.ts"
 import { FakeReplication } from "../servers/replication-fake.ts"
 
 const [SELF, B, C] = ["a", "b", "c"].map((digit) => digit.repeat(64)) as [string, string, string]
@@ -53,7 +53,7 @@ beforeEach(() => {
   connections = []
   answers = {}
   replication = new FakeReplication(SELF)
-  link = leaderLink({
+  link = new LeaderConnection({
     replication,
     addressOf: (nodeId) => (nodeId === "d".repeat(64) ? null : `${nodeId[0]}:1`),
     connect: async (address) => {

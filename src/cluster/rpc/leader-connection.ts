@@ -26,16 +26,12 @@ export interface LeaderLinkOptions {
   log: Log
 }
 
-export function leaderLink(options: LeaderLinkOptions): LeaderLink {
-  return new LeaderConnection(options)
-}
-
 /** `ADDR:PORT` on which a server listens for other nodes, from its record; null where it is not known. */
 export function serverAddress(store: Store, nodeId: string): string | null {
   return readRecord(store, "nodes", nodeId)?.peerAddress ?? null
 }
 
-class LeaderConnection implements LeaderLink {
+export class LeaderConnection implements LeaderLink {
   readonly #options: LeaderLinkOptions
   readonly #unlisten: () => void
   #open: { nodeId: string; connection: PeerConnection } | null = null

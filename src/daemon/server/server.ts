@@ -13,7 +13,7 @@ import { systemClock as clock, systemRandom as random } from "../../linux/system
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { allRecords } from "../../cluster/records.ts"
 import { leaderCluster } from "../../cluster/rpc/leader-cluster.ts"
-import { leaderLink, serverAddress } from "../../cluster/rpc/leader-connection.ts"
+import { LeaderConnection, serverAddress } from "../../cluster/rpc/leader-connection.ts"
 import { MembershipController } from "../../cluster/servers/membership.ts"
 import type { EmbeddedStore } from "../../store/open.ts"
 import { forwardingStore } from "../../store/forwarding/forwarding-store.ts"
@@ -130,7 +130,7 @@ function openLeaderAccess(options: ServerOptions, components: Components) {
   const { replication } = embedded
   const common = { replication, clock, log }
   const connect = connector(options)
-  const leader = leaderLink({
+  const leader = new LeaderConnection({
     ...common,
     addressOf: (nodeId) => serverAddress(embedded.store, nodeId),
     connect: (address, timeoutMs) => connect({ address, timeoutMs }),

@@ -107,8 +107,7 @@ class ForwardedWrites {
         return decodeTransactionResult(await call(connection, STORE_METHODS.transact, bytes))
       },
     })
-    if (result.revision > this.revision) await this.#waitForRevision(result.revision)
-    return result
+    return result.revision > this.revision ? this.#readBack({ value: result, revision: result.revision }) : result
   }
 
   async kv(verbs: KvVerb[], options: KvOptions = {}): Promise<KvResult> {
@@ -125,8 +124,7 @@ class ForwardedWrites {
         return decodeKvResult(await call(connection, STORE_METHODS.kv, bytes))
       },
     })
-    if (result.revision > this.revision) await this.#waitForRevision(result.revision)
-    return result
+    return result.revision > this.revision ? this.#readBack({ value: result, revision: result.revision }) : result
   }
 
   async grantLease(id: string, ttlMs: number): Promise<Lease> {
@@ -172,10 +170,7 @@ class ForwardedWrites {
 
   importSnapshot(chunks: AsyncIterable<Uint8Array>, scope: SnapshotScope): Promise<SnapshotInfo> {
     if (this.#isLeader) return this.#local.importSnapshot(chunks, scope)
-    return sendSnapshot(this.#route, chunks, scope).then(async ({ value, revision }) => {
-      if (revision > this.revision) await this.#waitForRevision(revision)
-      return value
-    })
+    return sendSnapshot(this.#route, chunks, scope).then((result) => this.#readBack(result))
   }
 
   async close(): Promise<void> {
@@ -204,7 +199,7 @@ class ForwardedWrites {
         return { value, revision: this.revision }
       }
     }
-    const { value, revision } = await this.#route.run<ResultAtRevision<T>>({
+    const result = await this.#route.run<ResultAtRevision<T>>({
       action: WRITE,
       isRetrySafe: true,
       local: (mayBeDone) =>
@@ -215,13 +210,13 @@ class ForwardedWrites {
       remote: (connection, mayBeDone) =>
         orEarlierResult(mayBeDone, call(connection, STORE_METHODS[method], params) as Promise<ResultAtRevision<T>>),
     })
-    if (revision > this.revision) await this.#waitForRevision(revision)
-    return value
+    return this.#readBack(result)
   }
 
   /** Waits until local reads show the write. If this takes too long, the write was done all the same. */
-  async #waitForRevision(revision: number): Promise<void> {
-    await this.#local.reached(revision, FORWARD_READ_BACK_MS)
+  async #readBack<T>({ value, revision }: ResultAtRevision<T>): Promise<T> {
+    if (revision > this.revision) await this.#local.reached(revision, FORWARD_READ_BACK_MS)
+    return value
   }
 }
 
