@@ -3,12 +3,12 @@
  * some space: when the disk is full, the file is emptied, commands that need space are refused, and deletions use its
  * space. When there is enough space again, the reserve is refilled and writes continue.
  */
-import { closeSync, fsyncSync, openSync, statfsSync, statSync, truncateSync, unlinkSync, writeSync } from "node:fs"
+import { statfsSync, statSync, truncateSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
 import { isDiskFull, type OvlError } from "../../base/errors.ts"
 import { STORE_RESERVE_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
-import { storeFull } from "./store-directory.ts"
+import { storeFull, writeZeros } from "./store-directory.ts"
 
 /** A commit that fails with less free space than this failed for lack of space. */
 const STORE_FREE_MIN_BYTES = 2_097_152
@@ -93,17 +93,5 @@ export class DiskSpace {
   #freeBytes(): number {
     const { bavail, bsize } = statfsSync(this.#directory)
     return bavail * bsize
-  }
-}
-
-/** Writes a file of zeros and syncs it. After an error, a part of it may exist. */
-function writeZeros(path: string, bytes: number): void {
-  const fd = openSync(path, "w", 0o600)
-  try {
-    const zeros = new Uint8Array(bytes)
-    for (let written = 0; written < bytes; ) written += writeSync(fd, zeros, written, bytes - written)
-    fsyncSync(fd)
-  } finally {
-    closeSync(fd)
   }
 }

@@ -3,8 +3,17 @@
  * a lock (flock) on the file `owner`, which contains its pid. The kernel releases the lock when the daemon ends for any
  * reason.
  */
-import { chmodSync, fsyncSync, ftruncateSync, mkdirSync, openSync, readFileSync, writeSync } from "node:fs"
-import { closeSync, existsSync } from "node:fs"
+import {
+  chmodSync,
+  closeSync,
+  existsSync,
+  fsyncSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  writeFileSync,
+  writeSync,
+} from "node:fs"
 import { join } from "node:path"
 import { isDiskFull, OvlError } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
@@ -33,12 +42,12 @@ export function lockStoreDirectory(dataDir: string): StoreDirectory {
     chmodSync(path, 0o700)
     lock = open(owner, O_RDWR | O_CREAT, 0o600)
     if (!tryLock(lock)) throw inUse(dataDir, owner)
-    writeOwner(owner)
+    writeFileSync(owner, `${process.pid}\n`)
     const dataFile = join(path, "data.mdb")
     createFile(join(path, "lock.mdb"), LOCK_FILE_BYTES)
     createFile(dataFile, 0)
-    syncDirectory(path)
-    syncDirectory(dataDir)
+    withFile(path, "r", fsyncSync)
+    withFile(dataDir, "r", fsyncSync)
     const held = lock
     return { path, dataFile, release: () => close(held) }
   } catch (thrown) {
@@ -47,32 +56,25 @@ export function lockStoreDirectory(dataDir: string): StoreDirectory {
   }
 }
 
-function writeOwner(owner: string): void {
-  const fd = openSync(owner, "r+")
-  try {
-    ftruncateSync(fd, 0)
-    writeSync(fd, `${process.pid}\n`, 0)
-  } finally {
-    closeSync(fd)
-  }
-}
-
 /** Creates a file of zeros. An existing file keeps its content. */
 function createFile(path: string, bytes: number): void {
-  if (existsSync(path)) return chmodSync(path, 0o600)
-  const fd = openSync(path, "wx", 0o600)
-  try {
-    if (bytes > 0) writeSync(fd, new Uint8Array(bytes))
-    fsyncSync(fd)
-  } finally {
-    closeSync(fd)
-  }
+  if (existsSync(path)) chmodSync(path, 0o600)
+  else writeZeros(path, bytes, "wx")
 }
 
-function syncDirectory(path: string): void {
-  const fd = openSync(path, "r")
-  try {
+/** Writes a file of zeros and syncs it. After an error, a part of it may exist. */
+export function writeZeros(path: string, bytes: number, flags = "w"): void {
+  withFile(path, flags, (fd) => {
+    const zeros = new Uint8Array(bytes)
+    for (let written = 0; written < bytes; ) written += writeSync(fd, zeros, written, bytes - written)
     fsyncSync(fd)
+  })
+}
+
+function withFile(path: string, flags: string, use: (fd: number) => void): void {
+  const fd = openSync(path, flags, 0o600)
+  try {
+    use(fd)
   } finally {
     closeSync(fd)
   }
