@@ -12,7 +12,7 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
 import type { PortReservations } from "./port-reservations.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
-import { endpointsOnNode } from "./endpoints-on-node.ts"
+import { endpointsOnNode } from "./endpoint-records.ts"
 
 export interface EgressMoverOptions {
   cluster: Cluster

@@ -26,14 +26,18 @@ import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { BridgeCapacity } from "./bridge-capacity.ts"
-import type { AttachTarget } from "./attach-target.ts"
-import type { EndpointRecords } from "./endpoint-records.ts"
+import {
+  type AttachTarget,
+  nextFreeIfname,
+  requireFreeIfname,
+  resolveNamespace,
+  type TargetNamespace,
+} from "./target-namespace.ts"
+import { type EndpointRecords, endpointsOnNode } from "./endpoint-records.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
-import { type TargetNamespace, requireFreeIfname, nextFreeIfname, resolveNamespace } from "./target-namespace.ts"
 import type { PortReservations } from "./port-reservations.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
-import { endpointsOnNode } from "./endpoints-on-node.ts"
 import { notFound } from "../../model/lookup.ts"
 
 export interface EndpointCreatorOptions {

@@ -10,11 +10,10 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import type { AttachTarget } from "./attach-target.ts"
-import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
+import type { AttachTarget } from "./target-namespace.ts"
+import { EndpointRecords, type EndpointRecordsOptions, endpointsOnNode } from "./endpoint-records.ts"
 import { EgressAddresses } from "./egress-addresses.ts"
 import { PortReservations } from "./port-reservations.ts"
-import { endpointsOnNode } from "./endpoints-on-node.ts"
 import {
   type ContainerAttach,
   EndpointCreator,

@@ -11,9 +11,9 @@ import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EventBus } from "../events/event-bus.ts"
-import { CallBatcher } from "./call-batcher.ts"
+import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
-import { RemovalQueue } from "./removal-queue.ts"
+import type { Catalog } from "../../model/catalog.ts"
 
 /** How long an attach waits for the other nodes to program the endpoint before it reports them as lagging. */
 const PROGRAMMED_WAIT_MS = 2_000
@@ -197,4 +197,9 @@ function isTaken(error: unknown): boolean {
 /** True if the cluster may have carried out the call, or may still do so. */
 function mayHaveSucceeded(error: unknown): boolean {
   return ["peer_timeout", "peer_closed", "outcome_unknown"].includes(asOvlError(error).code)
+}
+
+/** A workload of the same name on another node is another workload. */
+export function endpointsOnNode(catalog: Catalog, workload: string, nodeId: string): EndpointRecord[] {
+  return [...catalog.endpointsOfWorkload(workload)].filter((each) => each.nodeId === nodeId)
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { RemovalQueue } from "./removal-queue.ts"
+import { RemovalQueue } from "./call-batcher.ts"
 
 const NETWORKS = ["red", "green", "blue", "grey"]
 const CLOCK = {

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
-import type { AttachSpec } from "../../model/endpoint.ts"
+import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
 import { checkIfname } from "../../model/name-rule.ts"
 
 const INTERFACES_PER_NAMESPACE_MAX = 1_024
@@ -78,4 +78,11 @@ export function nextFreeIfname(taken: readonly string[]): string {
     kind: "conflict",
     hint: "set one with --ifname",
   })
+}
+
+/** A workload of this node that gets an interface: its name, namespace path, and whether `run` or `attach` made it. */
+export interface AttachTarget {
+  workload: string
+  netns: string
+  origin: EndpointRecord["origin"]
 }

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "bun:test"
 import type { Clock } from "../../base/clock.ts"
-import { AnswerRateLimit, PROBE_ANSWERS_PER_SECOND_MAX, ReceivedProbes } from "./probe-responder.ts"
+import { AnswerRateLimit, PROBE_ANSWERS_PER_SECOND_MAX, ReceivedProbes } from "./probe-attempt.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { Catalog } from "../../model/catalog.ts"

@@ -22,8 +22,7 @@ import {
 } from "../../model/diagnostics/probe-packet.ts"
 import { overlayMtu } from "../../model/views.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
-import { AnswerRateLimit, ReceivedProbes, type ReceivedSizes } from "./probe-responder.ts"
-import { attemptKey, ProbeAttempt } from "./probe-attempt.ts"
+import { AnswerRateLimit, attemptKey, ProbeAttempt, ReceivedProbes, type ReceivedSizes } from "./probe-attempt.ts"
 import type { OnProbePacket, ProbeSocket } from "./probe-socket.ts"
 
 /** Time between two probes of a node, and how many are sent before it counts as silent. */

@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test"
-import { findHierarchy } from "./cgroup.ts"
-import { groupOfProcess, sliceOfService } from "./cgroup-scope.ts"
+import { findHierarchy, groupOfProcess, sliceOfService } from "./cgroup.ts"
 
 const V1 = `30 20 0:25 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755
 31 30 0:26 / /sys/fs/cgroup/cpu,cpuacct rw,relatime shared:9 - cgroup cgroup rw,cpu,cpuacct

@@ -4,9 +4,11 @@ import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { EtcMountKeeper } from "./etc-mount-keeper.ts"
-import { hostsText, resolvConfText } from "./etc-texts.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
-import { writeEtcFiles } from "./write-etc-files.ts"
+import { workloadResolvConf } from "../../dns/resolv-conf.ts"
+import { bareIp, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
+import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
+import { readTextIfExists, rewriteInPlace } from "../host/atomic-files.ts"
 
 export interface EtcFilesOptions {
   runDir: string
@@ -59,4 +61,91 @@ export class EtcFiles {
     const { hosts, hostnameFile, resolvConf } = new WorkloadPaths(this.#o.runDir, name)
     return { netns, hosts, hostnameFile, resolvConf }
   }
+}
+
+/**
+ * Contents of a workload's /etc/hosts and /etc/resolv.conf. The hosts file has only the workload's own names; all
+ * others are resolved by the DNS listeners on the gateways of its networks.
+ */
+const LOCALHOST = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
+
+type EtcWorkload = Pick<WorkloadRecord, "name" | "hostname" | "networks" | "netns"> &
+  Partial<Pick<WorkloadRecord, "aliases" | "addedHosts">>
+
+/** Localhost, and a line for each address of the workload: its names. The lines of `--add-host` follow. */
+export function hostsText(catalog: Catalog, workload: EtcWorkload): string {
+  let own = ""
+  for (const network of workload.networks) {
+    const endpoint = endpointOn(catalog, workload, network.id)
+    if (!endpoint) continue
+    const qualified = `${endpoint.workload}.${network.name}`
+    const names = new Set([workload.hostname, endpoint.workload, qualified, ...(workload.aliases ?? [])])
+    for (const address of addressesOf(endpoint)) own += `${bareIp(address)}\t${[...names].join(" ")}\n`
+  }
+  const added = (workload.addedHosts ?? []).map(({ name, address }) => `${address}\t${name}\n`)
+  return LOCALHOST + own + added.join("")
+}
+
+/**
+ * Names the gateways of the workload's networks, in order, and the host's search domains. A network with several
+ * subnets counts with the gateway of the workload's own subnet, which is reachable directly. Null if no gateway is
+ * known; then keep the existing file.
+ */
+export function resolvConfText(catalog: Catalog, workload: EtcWorkload, search: readonly string[]): string | null {
+  const gateways: string[] = []
+  for (const { id } of workload.networks) {
+    const own = parseIp(bareIp(endpointOn(catalog, workload, id)?.ip ?? ""))
+    const near = catalog.networks.get(id)?.subnets.find(({ subnet }) => own && subnetContains(parseSubnet(subnet), own))
+    if (near) gateways.push(near.gateway)
+  }
+  return gateways.length === 0 ? null : workloadResolvConf(gateways, search)
+}
+
+function endpointOn(catalog: Catalog, { name, netns }: EtcWorkload, networkId: string): EndpointRecord | undefined {
+  for (const endpoint of catalog.endpointsOfWorkload(name))
+    if (endpoint.networkId === networkId && endpoint.netns === netns) return endpoint
+  return undefined
+}
+
+/**
+ * Writes the files that a workload sees as its own in /etc, and keeps what people have changed in them. For comparison,
+ * the text that was written last is stored beside each file.
+ */
+const MODE = 0o644
+
+export interface EtcTexts {
+  hosts: string
+  hostname: string
+  resolvConf: string
+}
+
+export function writeEtcFiles(paths: WorkloadPaths, texts: EtcTexts): void {
+  update(paths.hosts, texts.hosts, mergeHosts)
+  update(paths.resolvConf, texts.resolvConf, keepEdited)
+  rewriteInPlace(paths.hostnameFile, `${texts.hostname}\n`, MODE)
+}
+
+/** `merge` combines the user's version of the `written` text with the new text. */
+type Merge = (current: string, written: string, next: string) => string
+
+function update(path: string, next: string, merge: Merge): void {
+  const copy = `${path}.written`
+  const [current, written] = [readTextIfExists(path), readTextIfExists(copy)]
+  rewriteInPlace(path, current === null || written === null ? next : merge(current, written, next), MODE)
+  // Not visible in the workload.
+  rewriteInPlace(copy, next, 0o600)
+}
+
+/** The new text, and after it the lines that were added or edited. */
+const mergeHosts: Merge = (current, written, next) => {
+  const own = new Set([...linesOf(written), ...linesOf(next)])
+  const added = linesOf(current).filter((line) => !own.has(line))
+  return next + added.map((line) => `${line}\n`).join("")
+}
+
+/** An edited resolv.conf is left alone, as Docker does. */
+const keepEdited: Merge = (current, written, next) => (current === written ? next : current)
+
+function linesOf(text: string): string[] {
+  return text.split("\n").filter((line) => line.trim() !== "")
 }

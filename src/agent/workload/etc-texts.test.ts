@@ -9,8 +9,8 @@ import {
   nodeRecord,
   RED,
 } from "../../overlay/fixture.ts"
-import { parseAddedHost } from "./added-host.ts"
-import { hostsText, resolvConfText } from "./etc-texts.ts"
+import { parseAddedHost } from "./create-record.ts"
+import { hostsText, resolvConfText } from "./etc-files.ts"
 
 const netns = "/run/netns/ovl-a"
 const red = { id: RED, name: "red" }

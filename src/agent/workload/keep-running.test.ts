@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { parseRestartPolicy } from "../../model/workload-options.ts"
-import { keepRunning } from "./keep-running.ts"
+import { keepRunning } from "./supervise.ts"
 
 /** A command that runs for `ranMs` each time and then ends with the next of these exit statuses. */
 function command(policy: string, exits: readonly number[], ranMs = 0, restartCount = 0) {

@@ -4,8 +4,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { silentLog } from "../../base/log.ts"
 import { recordSchema, type WorkloadRecord } from "./record.ts"
-import { restorable } from "./restorable.ts"
-import { SavedWorkloads } from "./saved-workloads.ts"
+import { restorable, SavedWorkloads } from "./saved-workloads.ts"
 
 let dir: string
 let saved: SavedWorkloads

@@ -8,7 +8,7 @@ import * as z from "zod"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { foldName } from "../../model/names.ts"
-import type { WorkloadEnd } from "../../model/workload-options.ts"
+import { isRestoredAtStart, parseRestartPolicy, type WorkloadEnd } from "../../model/workload-options.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 import { dataDirError } from "../host/identity.ts"
 import { recordSchema, type WorkloadRecord } from "./record.ts"
@@ -93,3 +93,24 @@ function namesIn(dir: string): string[] {
     return []
   }
 }
+
+/**
+ * The records that change at the start of a node. `known` is the record in the run directory, which is gone after a
+ * reboot and after `ovl down`. Workloads to restore have the status `running` and no process yet; the others are listed
+ * as `exited`.
+ */
+export function restorable(
+  saved: readonly SavedWorkload[],
+  known: (name: string) => WorkloadRecord | undefined,
+): WorkloadRecord[] {
+  return saved.flatMap(({ record, end }): WorkloadRecord[] => {
+    const present = known(record.name)
+    if (present?.status === "running") return []
+    const isBack = isRestoredAtStart(parseRestartPolicy(record.restart), end)
+    if (isBack) return [{ ...record, ...NOT_STARTED, status: "running", exitCode: null }]
+    return present ? [] : [{ ...record, ...NOT_STARTED, status: "exited" }]
+  })
+}
+
+/** Processes and control groups do not survive. */
+const NOT_STARTED = { process: null, supervisor: null, cgroups: [], restartCount: 0, reason: null }

@@ -3,20 +3,29 @@
  * log, starts the command again as its restart policy says, writes its exit status to a file, and notifies the daemon.
  * It works without a daemon too. SIGTERM ends the command without a restart.
  */
-import { closeSync, fchownSync, readFileSync } from "node:fs"
+import {
+  closeSync,
+  fchownSync,
+  fstatSync,
+  ftruncateSync,
+  openSync,
+  readFileSync,
+  readSync,
+  statSync,
+  writeSync,
+} from "node:fs"
 import { join } from "node:path"
 import { send } from "../../client/http.ts"
 import { kill, pipe } from "../../linux/libc.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import { processStartTime } from "../../linux/process.ts"
 import { systemClock } from "../../linux/system-clock.ts"
-import { parseRestartPolicy } from "../../model/workload-options.ts"
-import { BoundedLog } from "./bounded-log.ts"
+import { nextRestart, parseRestartPolicy, type RestartPolicy, type Restarts } from "../../model/workload-options.ts"
 import { countOomKills } from "./cgroup.ts"
 import { enterCommand, exitStatusOf, type StartFailure } from "./enter.ts"
-import { keepRunning } from "./keep-running.ts"
 import { type CommandExit, writeCommandState, writeExit } from "./record.ts"
 import type { SupervisorStart, SupervisorTask } from "./start-supervisor.ts"
+import type { Clock } from "../../base/clock.ts"
 
 /** Size of a workload's log file; the older half is dropped when it is full. */
 const WORKLOAD_LOG_MAX_BYTES = 10_485_760
@@ -152,5 +161,97 @@ async function notifyDaemon(task: SupervisorTask, exitCode: number): Promise<voi
     await send({ socket: task.socket }, { method: "POST", target, body: { exitCode } })
   } catch {
     // The daemon's next start reads the exit file.
+  }
+}
+
+/** Runs a command and restarts it according to its restart policy. */
+export interface KeepRunningOptions<Exit extends { exitCode: number }> {
+  policy: RestartPolicy
+  /** Restarts by an earlier supervisor of the same command. */
+  restartCount: number
+  clock: Clock
+  /** Starts the command and resolves when it has ended. */
+  run: (restartCount: number) => Promise<Exit>
+  /** Called before the pause that precedes a restart. */
+  onPause: (exit: Exit, next: Restarts) => void
+  /** Abort it to end the command without a restart. */
+  stop: AbortSignal
+}
+
+/** Resolves with the command's final exit. */
+export async function keepRunning<Exit extends { exitCode: number }>(options: KeepRunningOptions<Exit>): Promise<Exit> {
+  const { policy, clock, stop } = options
+  let restarts: Restarts = { count: options.restartCount, delayMs: 0 }
+  for (;;) {
+    const started = clock.monotonic()
+    const exit = await options.run(restarts.count)
+    const ranMs = clock.monotonic() - started
+    const next = stop.aborted ? null : nextRestart(policy, restarts, { exitCode: exit.exitCode, ranMs })
+    if (next === null) return exit
+    restarts = next
+    options.onPause(exit, next)
+    await pause(next.delayMs, clock, stop)
+    if (stop.aborted) return exit
+  }
+}
+
+/** Ends early when `stop` is aborted. */
+function pause(ms: number, clock: Clock, stop: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = () => {
+      cancel()
+      stop.removeEventListener("abort", end)
+      resolve()
+    }
+    const cancel = clock.after(ms, end)
+    stop.addEventListener("abort", end)
+  })
+}
+
+/** A log file of bounded size: when it is full, the older half is dropped. Others may truncate, rename or delete it. */
+export class BoundedLog {
+  /** False: a file that was renamed or deleted is not replaced. */
+  reopens = true
+  readonly #path: string
+  readonly #maxBytes: number
+  #fd: number
+
+  constructor(path: string, maxBytes: number) {
+    this.#path = path
+    this.#maxBytes = maxBytes
+    this.#fd = openSync(path, "a+", 0o600)
+  }
+
+  /** Drops output that the file system has no space for, so that the command continues. */
+  append(chunk: Uint8Array): void {
+    const kept = chunk.length > this.#maxBytes / 2 ? chunk.subarray(chunk.length - this.#maxBytes / 2) : chunk
+    try {
+      if (this.reopens && statSync(this.#path, { throwIfNoEntry: false })?.ino !== fstatSync(this.#fd).ino)
+        this.#reopen()
+      const { size } = fstatSync(this.#fd)
+      if (size + kept.length > this.#maxBytes) this.#dropOlderHalf(size)
+      writeSync(this.#fd, kept)
+    } catch {
+      // The next chunk is tried again.
+    }
+  }
+
+  close(): void {
+    closeSync(this.#fd)
+  }
+
+  #reopen(): void {
+    const fd = openSync(this.#path, "a+", 0o600)
+    closeSync(this.#fd)
+    this.#fd = fd
+  }
+
+  /** Keeps the newest half, starting at a line. */
+  #dropOlderHalf(size: number): void {
+    const buffer = Buffer.alloc(Math.min(Math.floor(this.#maxBytes / 2), size))
+    const tail = buffer.subarray(0, readSync(this.#fd, buffer, 0, buffer.length, size - buffer.length))
+    // The file is open for appending, so writes continue at the new end.
+    ftruncateSync(this.#fd, 0)
+    writeSync(this.#fd, tail.subarray(tail.indexOf(0x0a) + 1))
   }
 }

@@ -3,7 +3,7 @@ import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFile
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { WorkloadPaths } from "./record.ts"
-import { writeEtcFiles } from "./write-etc-files.ts"
+import { writeEtcFiles } from "./etc-files.ts"
 
 let dir: string
 let paths: WorkloadPaths

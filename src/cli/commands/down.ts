@@ -45,7 +45,7 @@ export const down = defineCommand({
 /** Names of the workloads that the next start of this node starts again. */
 async function workloadsToRestore(dataDir: string): Promise<string[]> {
   const { SavedWorkloads } = await import("../../agent/workload/saved-workloads.ts")
-  const { restorable } = await import("../../agent/workload/restorable.ts")
+  const { restorable } = await import("../../agent/workload/saved-workloads.ts")
   const { silentLog } = await import("../../base/log.ts")
   const restored = restorable(new SavedWorkloads(dataDir, silentLog).load(), () => undefined)
   return restored.flatMap(({ name, status }) => (status === "running" ? [name] : [])).sort()

@@ -2,10 +2,11 @@
 import { writeSync } from "node:fs"
 import { connectUnix, receiveDescriptor } from "../../../linux/descriptor-passing.ts"
 import { isErrno } from "../../../linux/errno.ts"
-import { MSG_DONTWAIT, recv } from "../../../linux/libc.ts"
-import type { HandoverOutcome } from "../../../model/diagnostics/capture-handover.ts"
-import { PcapngOutput } from "./pcapng-output.ts"
+import { MSG_DONTWAIT, poll, POLLOUT, recv } from "../../../linux/libc.ts"
+import { type HandoverOutcome, OUTPUT_FULL } from "../../../model/diagnostics/capture-handover.ts"
 import type { CaptureTask } from "./task.ts"
+import { enlargePipe } from "../../../linux/descriptors.ts"
+import { interfaceBlock, statisticsBlock } from "../../../packets/pcapng/blocks.ts"
 
 const STDOUT = 1
 
@@ -48,5 +49,100 @@ export class CaptureOutput {
     } catch (error) {
       if (!isErrno(error, "EPIPE", "ECONNRESET")) throw error
     }
+  }
+}
+
+/** Writes pcapng to a file or pipe in large pieces that end with a whole block. */
+const BUFFER_BYTES = 1_048_576
+/** A piece of this size is not worth copying. */
+const DIRECT_BYTES = 131_072
+const WRITE_WAIT_MS = 1_000
+
+/** Nothing more can be written. The message is `stoppedBy` of `HandoverOutcome`. */
+export class OutputEnded extends Error {}
+
+export class PcapngOutput {
+  readonly #fd: number
+  readonly #buffer = new Uint8Array(BUFFER_BYTES)
+  #used = 0
+  #leftBytes: number
+
+  constructor(fd: number, maxBytes: number | null) {
+    enlargePipe(fd, BUFFER_BYTES)
+    this.#leftBytes = maxBytes ?? Number.POSITIVE_INFINITY
+    this.#fd = fd
+  }
+
+  block(bytes: Uint8Array): void {
+    this.#leftBytes -= bytes.length
+    if (this.#leftBytes < 0 || bytes.length >= DIRECT_BYTES || this.#used + bytes.length > BUFFER_BYTES) this.flush()
+    if (this.#leftBytes < 0) throw new OutputEnded(OUTPUT_FULL)
+    if (bytes.length >= DIRECT_BYTES) return this.#write(bytes)
+    this.#buffer.set(bytes, this.#used)
+    this.#used += bytes.length
+  }
+
+  /** Waits for a slow reader; meanwhile the kernel counts the frames that find no space. Throws `OutputEnded`. */
+  flush(): void {
+    this.#write(this.#buffer.subarray(0, this.#used))
+    this.#used = 0
+  }
+
+  #write(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.length; ) {
+      try {
+        at += writeSync(this.#fd, bytes, at, bytes.length - at)
+      } catch (error) {
+        const { code } = error as NodeJS.ErrnoException
+        if (code !== "EAGAIN") throw new OutputEnded(code === "ECONNRESET" ? "EPIPE" : code)
+        poll(this.#fd, POLLOUT, WRITE_WAIT_MS)
+      }
+    }
+  }
+}
+
+/** The interfaces of a pcapng file: a point of capture is declared when its first frame is written. */
+
+/** Frames since the capture began. */
+export interface FrameCounts {
+  received: number
+  dropped: number
+}
+
+export class InterfaceTable {
+  readonly #output: Pick<PcapngOutput, "block">
+  readonly #snaplen: number
+  readonly #indexes = new Map<string, number>()
+  readonly #counts = new Map<number, FrameCounts>()
+  readonly #changed = new Set<number>()
+
+  constructor(output: Pick<PcapngOutput, "block">, snaplen: number) {
+    this.#output = output
+    this.#snaplen = snaplen
+  }
+
+  /** A workload that is on two networks has a point of the same name on each. */
+  indexOf(name: string, description: string | null): number {
+    const key = `${name} ${description}`
+    const known = this.#indexes.get(key)
+    if (known !== undefined) return known
+    const index = this.#indexes.size
+    this.#indexes.set(key, index)
+    this.#output.block(interfaceBlock(name, description, this.#snaplen))
+    return index
+  }
+
+  count(index: number, { received, dropped }: FrameCounts): void {
+    if (this.#counts.get(index)?.received !== received) this.#changed.add(index)
+    this.#counts.set(index, { received, dropped })
+  }
+
+  /** Writes the counts that have changed, or else one, so that the reader learns that all frames up to `time` are written. */
+  writeStatistics(time: bigint): void {
+    for (const index of this.#changed.size > 0 ? this.#changed : this.#counts.keys().take(1)) {
+      const { received, dropped } = this.#counts.get(index)!
+      this.#output.block(statisticsBlock(index, time, received, dropped))
+    }
+    this.#changed.clear()
   }
 }

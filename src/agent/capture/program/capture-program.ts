@@ -7,13 +7,11 @@ import { pollReadable } from "../../../linux/libc.ts"
 import { PacketRing, RING_DELAY_MS } from "../../../linux/packet-ring.ts"
 import { VXLAN_NAME } from "../../../model/dataplane.ts"
 import { MISSING_POINT_PREFIX, sectionBlock } from "../../../packets/pcapng/blocks.ts"
-import { InputLines } from "./input-lines.ts"
 import { FrameMerger } from "./frame-merger.ts"
-import { InterfaceTable } from "./interface-table.ts"
-import { CaptureOutput } from "./capture-output.ts"
-import { OutputEnded } from "./pcapng-output.ts"
+import { CaptureOutput, InterfaceTable, OutputEnded } from "./capture-output.ts"
 import { RemoteFrames } from "./remote-frames.ts"
 import type { CaptureInput, CaptureSource, CaptureTask } from "./task.ts"
+import { readSync } from "node:fs"
 
 /** Memory of all ring buffers together, and of one at least, in MiB. */
 const RINGS_MIB = 64
@@ -173,4 +171,43 @@ function openSource(source: CaptureSource, blocks: number): OpenSource {
   const index = watched && ring.interfaceIndex(watched)
   const isGone = () => watched !== null && ring.interfaceIndex(watched) !== index
   return { ...source, ring, isGone, points: new Map(), received: 0, dropped: 0 }
+}
+
+/** JSON lines on a descriptor that the caller polls. */
+const READ_BYTES = 1_048_576
+
+export class InputLines {
+  readonly fd: number
+  readonly #buffer = Buffer.alloc(READ_BYTES)
+  readonly #decoder = new TextDecoder()
+  #rest = ""
+
+  constructor(fd: number) {
+    this.fd = fd
+  }
+
+  /** Waits for the first line, and returns it with those that came with it; none at the end of the input. */
+  first(): unknown[] {
+    const lines: unknown[] = []
+    do pollReadable([this.fd], -1)
+    while (this.read((line) => lines.push(line)) && lines.length === 0)
+    return lines
+  }
+
+  /** Passes on the lines that have arrived. Returns false at the end of the input. */
+  read(onLine: (line: unknown) => void): boolean {
+    let length: number
+    try {
+      length = readSync(this.fd, this.#buffer, 0, READ_BYTES, null)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "EAGAIN") return true
+      return false
+    }
+    if (length === 0) return false
+    const lines = this.#decoder.decode(this.#buffer.subarray(0, length), { stream: true }).split("\n")
+    lines[0] = this.#rest + lines[0]
+    this.#rest = lines.pop()!
+    for (const line of lines) onLine(JSON.parse(line))
+    return true
+  }
 }

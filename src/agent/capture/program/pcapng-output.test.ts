@@ -3,7 +3,7 @@ import { closeSync, fstatSync, openSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { OUTPUT_FULL } from "../../../model/diagnostics/capture-handover.ts"
-import { PcapngOutput } from "./pcapng-output.ts"
+import { PcapngOutput } from "./capture-output.ts"
 
 test("a file ends with the last whole block within its limit", () => {
   const path = join(tmpdir(), `ovl-test-${crypto.randomUUID()}`)

@@ -1,7 +1,7 @@
 /** The pcapng streams of other nodes, which become interfaces and frames of this one. */
 import { BlockSplitter, MISSING_POINT_PREFIX, parseBlocks } from "../../../packets/pcapng/blocks.ts"
 import type { FrameMerger } from "./frame-merger.ts"
-import type { InterfaceTable } from "./interface-table.ts"
+import type { InterfaceTable } from "./capture-output.ts"
 
 const NOT_STARTED = "did not start to capture: it is down, or its log has the reason"
 const STOPPED = "stopped sending: frames of it may be missing"
