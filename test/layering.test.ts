@@ -1,6 +1,6 @@
 /** The sources obey the rules of scripts/layering.ts, and small samples that break one are reported. */
 import { describe, expect, test } from "bun:test"
-import { readFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { checkLayering, checkTree, importCycles, LAYERS, describe as line } from "../scripts/layering.ts"
 import { codeOnly, importsOf } from "../scripts/source-text.ts"
@@ -10,10 +10,30 @@ function verdict(file: string, text: string): string[] {
   return checkLayering(new Map([[file, text]]), ["lmdb", "hono", "cac", "netlink", "zod"]).map(line)
 }
 
-test("docs/ARCHITECTURE.md lists every folder with its layer", () => {
-  const page = readFileSync(resolve(import.meta.dir, "../docs/ARCHITECTURE.md"), "utf8")
-  const listed = [...page.matchAll(/^\| (\d+) \| `(\w+)` \|/gm)].map(([, layer, folder]) => `${layer} ${folder}`)
-  expect(listed.sort()).toEqual(LAYERS.flatMap((layer, at) => layer.map((folder) => `${at + 1} ${folder}`)).sort())
+describe("docs/ARCHITECTURE.md", () => {
+  const root = resolve(import.meta.dir, "..")
+  const page = readFileSync(resolve(root, "docs/ARCHITECTURE.md"), "utf8")
+
+  test("lists every folder with its layer", () => {
+    const listed = [...page.matchAll(/^\| (\d+) \| `(\w+)` \|/gm)].map(([, layer, folder]) => `${layer} ${folder}`)
+    expect(listed.sort()).toEqual(LAYERS.flatMap((layer, at) => layer.map((folder) => `${at + 1} ${folder}`)).sort())
+  })
+
+  const rows = [...page.slice(page.indexOf("## How to add")).matchAll(/^\| (an? [^|]+) \| (.+) \|$/gm)]
+
+  test("says how to add each of the main things", () => {
+    const main = ["a resource", "a component", "a request between nodes", "a firewall rule", "a command", "a route"]
+    expect(rows.map(([, thing]) => thing)).toEqual(expect.arrayContaining(main))
+  })
+
+  test.each(rows.map(([, thing, steps]) => [thing!, steps!]))("the steps for %s go up the layers", (_, steps) => {
+    const paths = [...steps.matchAll(/`src\/((\w+)\/[^`]*)`/g)]
+    expect(paths.filter(([, path]) => !existsSync(resolve(root, "src", path!)))).toEqual([])
+    const layers = paths.map(([, , folder]) => LAYERS.findIndex((layer) => layer.includes(folder!)))
+    expect(layers.length).toBeGreaterThan(0)
+    expect(layers).not.toContain(-1)
+    expect(layers).toEqual(layers.toSorted((a, b) => a - b))
+  })
 })
 
 test("the sources obey all rules", () => {
@@ -103,7 +123,7 @@ describe("layers", () => {
 
 describe("pure layers", () => {
   const impure = [
-    `import { readFileSync } from "node:fs"`,
+    `import { existsSync, readFileSync } from "node:fs"`,
     `import { Database } from "bun:sqlite"`,
     `const a = Date.now()`,
     `const a = new Date(0)`,

@@ -2,10 +2,11 @@
  * Forwards queries to the host's resolvers, one after the other, each with a new id and source port, until one gives a
  * usable answer. The client always gets an answer in time, and sooner if no resolver answered recently.
  */
-import { type Clock, RecentKeys } from "../base/clock.ts"
+import type { Clock } from "../base/clock.ts"
 import type { Random } from "../base/random.ts"
 import { replyLimit, replyTo, type DnsTransport } from "./answer.ts"
 import { responseCode, relayAnswer, type Query, RCODE, writeUpstreamQuery } from "./message.ts"
+import { RecentKeys } from "./recent-keys.ts"
 
 /** Timeout for the host's resolvers, and the shorter one used if none of them answered last time. */
 export const DNS_FORWARD_TIMEOUT_MS = 1_500

@@ -2,12 +2,13 @@
  * The names that a workload can resolve: the workloads on its own networks. Lookups read the catalog, so that a name
  * changes together with the kernel. Only an index of addresses is kept beside it.
  */
-import { type Clock, RecentKeys } from "../base/clock.ts"
+import type { Clock } from "../base/clock.ts"
 import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { foldName } from "../model/names.ts"
 import type { NetworkRecord } from "../model/network.ts"
+import { RecentKeys } from "./recent-keys.ts"
 
 /** How long queries for an ended workload's name are not forwarded, and how many such names are kept. */
 export const ENDED_NAME_KEPT_MS = 3_600_000

@@ -16,7 +16,7 @@ export function whenReadable(fds: readonly number[], wake: () => void): () => vo
   return closeWhenReadable(epoll, wake)
 }
 
-/** As `whenReadable`, for a descriptor that is no socket. It is closed when it becomes readable or the wait is cancelled. */
+/** As `whenReadable`, for a descriptor that is not a socket. It is closed when it becomes readable or the wait is cancelled. */
 export function closeWhenReadable(fd: number, wake: () => void): () => void {
   let waiting = true
   const end = () => {

@@ -105,7 +105,7 @@ export function isLocalPort(endpoint: EndpointRecord, view: NodeView): boolean {
   return endpoint.nodeId === view.nodeId && endpoint.netns !== null && !(view.absent ?? NONE).has(endpoint.id)
 }
 
-/** The rows that represent an endpoint on this node; null for a local endpoint, and if its node is no member or has no VTEP. */
+/** The rows that represent an endpoint on this node; null for a local endpoint, and if its node is not a member or has no VTEP. */
 export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecord): PeerState | null {
   if (endpoint.nodeId === nodeId) return null
   const node = catalog.nodes.get(endpoint.nodeId)

@@ -60,7 +60,7 @@ const ICMP_KINDS: Record<number, Record<number, SeenMark["kind"]>> = {
   58: { 128: "request", 129: "reply", 1: "error", 2: "error", 3: "error" },
 }
 
-/** Null if the Ethernet frame is no packet of this trace. */
+/** Null if the Ethernet frame is not a packet of this trace. */
 export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null {
   const { protocol, payload } = payloadOf(frame.subarray(ETHERNET_BYTES))
   if (payload.length < TCP_BYTES) return null

@@ -25,7 +25,7 @@ export interface EgressMoverOptions {
 export interface WantedEgress {
   ifname: string | null
   ports: PortMapping[]
-  /** A listener of this host on the ports is no conflict: the workload had them a moment ago. */
+  /** A listener of this host on the ports is not a conflict: the workload had them a moment ago. */
   areBound?: boolean
 }
 

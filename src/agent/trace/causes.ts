@@ -33,7 +33,7 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   if (small) return faultAround(steps, small, false) ?? withIcmpError(lostAt(facts, steps, small), facts)
   if (isReset) return refused(facts, there)
   const large = lossOf(steps, plan.sizes.at(-1)!)
-  // A router that reports a smaller MTU is no fault: the workload adapts its packets.
+  // A router that reports a smaller MTU is not a fault: the workload adapts its packets.
   if (!large || (plan.path === "egress" && !plan.hasSize && icmpError(facts))) return null
   return faultAround(steps, large, true) ?? withIcmpError(tooLarge(facts, steps, large), facts)
 }

@@ -163,7 +163,7 @@ export function placeDetails(end: LocalEnd): Places {
 }
 
 function bridgeRow({ observed, peerIp }: LocalEnd, mac: string | undefined): string {
-  if (mac === undefined) return `${peerIp} is no endpoint`
+  if (mac === undefined) return `${peerIp} is not an endpoint`
   const port = observed?.ports.find(({ staticMacs }) => staticMacs.includes(mac))
   return port ? `fdb ${mac} dev ${port.name} static` : `${mac} is on no local port: to ${VXLAN_NAME}`
 }

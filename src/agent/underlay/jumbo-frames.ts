@@ -19,7 +19,7 @@ export interface JumboAdvice {
 }
 
 /**
- * `address` is this node's, `paths` are its probes of the other nodes. Null where a larger MTU is no option: no other
+ * `address` is this node's, `paths` are its probes of the other nodes. Null where a larger MTU is not an option: no other
  * node answers, a path loses frames of the present size, or the device does not support it.
  */
 export function jumboAdvice(facts: HostFacts, address: string, paths: readonly ProbeView[]): JumboAdvice | null {

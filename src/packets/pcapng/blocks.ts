@@ -140,7 +140,7 @@ function block(type: number, body: Uint8Array, options: Options): Uint8Array {
 export class BlockSplitter {
   #rest: Uint8Array = new Uint8Array(0)
 
-  /** The whole blocks that are there with this chunk. Throws an `Error` if it is no pcapng of this module. */
+  /** The whole blocks that are there with this chunk. Throws an `Error` if it is not pcapng of this module. */
   add(chunk: Uint8Array): Uint8Array {
     const data = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
     const view = new DataView(data.buffer, data.byteOffset, data.byteLength)
