@@ -4,15 +4,11 @@ import {
   AF_INET6,
   AF_UNSPEC,
   IFA_ADDRESS,
-  IFA_BROADCAST,
   IFA_F_NODAD,
-  IFA_F_PERMANENT,
-  IFA_FLAGS,
-  IFA_LABEL,
   IFA_LOCAL,
   NLM_F_CREATE,
-  NLM_F_EXCL,
   NLM_F_REPLACE,
+  RT_SCOPE_UNIVERSE,
   RTM_DELADDR,
   RTM_GETADDR,
   RTM_NEWADDR,
@@ -23,8 +19,6 @@ import { addressBytes, splitPrefix } from "./address-bytes.ts"
 
 /** `struct ifaddrmsg`. */
 const IFADDRMSG_BYTES = 8
-const IFA_F_DADFAILED = 0x08
-const IFA_F_TENTATIVE = 0x40
 
 export type Family = 4 | 6
 
@@ -33,10 +27,6 @@ export interface AddressSpec {
   index: number
   /** With its prefix: `10.65.10.1/24`. */
   address: string
-  /** IPv4 only; none if left out, as with `ip`. */
-  broadcast?: string
-  /** 0 universe, 253 link, 254 host. */
-  scope?: number
   /** IPv6: usable at once, no duplicate address detection. */
   nodad?: boolean
 }
@@ -46,13 +36,6 @@ export interface Address {
   family: Family
   address: string
   prefixLength: number
-  broadcast: string | null
-  scope: number
-  label: string | null
-  permanent: boolean
-  /** IPv6: duplicate address detection is still running, or has failed. */
-  tentative: boolean
-  dadFailed: boolean
 }
 
 function put(target: RequestTarget, type: number, flags: number, spec: AddressSpec): void {
@@ -61,20 +44,14 @@ function put(target: RequestTarget, type: number, flags: number, spec: AddressSp
   writer.u8(addressBytes(address) === 4 ? AF_INET : AF_INET6)
   writer.u8(length)
   writer.u8(spec.nodad === true ? IFA_F_NODAD : 0)
-  writer.u8(spec.scope ?? 0)
+  writer.u8(RT_SCOPE_UNIVERSE)
   writer.u32(spec.index)
   writer.attributeAddress(IFA_LOCAL, address)
   writer.attributeAddress(IFA_ADDRESS, address)
-  if (spec.broadcast !== undefined) writer.attributeAddress(IFA_BROADCAST, spec.broadcast)
   target.end()
 }
 
-/** Adds an address and the route of its subnet. EEXIST if the interface has it. */
-export function add(target: RequestTarget, spec: AddressSpec): void {
-  put(target, RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, spec)
-}
-
-/** Adds an address, or keeps it if the interface has it. */
+/** Adds an address and the route of its subnet, or keeps it if the interface has it. */
 export function replace(target: RequestTarget, spec: AddressSpec): void {
   put(target, RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, spec)
 }
@@ -109,31 +86,18 @@ export function decodeAddress(message: ReceivedMessage): Address | null {
   const { view, start } = message
   const family = view.getUint8(start)
   if (family !== AF_INET && family !== AF_INET6) return null
-  let flags = view.getUint8(start + 2)
   const found: Address = {
     index: view.getUint32(start + 4, true),
     family: family === AF_INET ? 4 : 6,
     address: "",
     prefixLength: view.getUint8(start + 1),
-    broadcast: null,
-    scope: view.getUint8(start + 3),
-    label: null,
-    permanent: false,
-    tentative: false,
-    dadFailed: false,
   }
   let local: string | null = null
   while (attributes.next()) {
     if (attributes.type === IFA_LOCAL) local = attributes.address()
     else if (attributes.type === IFA_ADDRESS) found.address = attributes.address() ?? ""
-    else if (attributes.type === IFA_BROADCAST) found.broadcast = attributes.address()
-    else if (attributes.type === IFA_LABEL) found.label = attributes.string()
-    else if (attributes.type === IFA_FLAGS) flags = attributes.u32()
   }
   // On a point-to-point link IFA_ADDRESS is the peer's address, IFA_LOCAL the local one.
   found.address = local ?? found.address
-  found.permanent = (flags & IFA_F_PERMANENT) !== 0
-  found.tentative = (flags & IFA_F_TENTATIVE) !== 0
-  found.dadFailed = (flags & IFA_F_DADFAILED) !== 0
   return found
 }

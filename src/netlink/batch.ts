@@ -1,9 +1,8 @@
 /** Sends many requests in as few system calls as possible: ten thousand peers take milliseconds. */
 import { assert } from "../base/assert.ts"
-import { NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
 import { writeInParallel } from "../linux/parallel-write.ts"
 import { NLM_F_REQUEST } from "./constants.ts"
-import { MessageWriter } from "./message.ts"
+import { MessageWriter, NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
 import type { NetlinkError, RequestTarget } from "./request.ts"
 
 /** Requests in one send, so that their refusals (1.3 KiB of kernel memory each) fit any receive buffer. */
@@ -40,14 +39,6 @@ export interface BatchResult {
   readonly failures: readonly NetlinkError[]
 }
 
-/**
- * Sends batches of different sockets in parallel, for requests that mostly wait in the kernel. Returns the refusals of
- * each batch. The order is undefined. Each batch must fit one send.
- */
-export function sendBatchesInParallel(batches: readonly Batch[]): (readonly NetlinkError[])[] {
-  return Batch.sendInParallel(batches)
-}
-
 /** Collects requests for one socket. Not a transaction: the requests after a refused one are still carried out. */
 export class Batch implements RequestTarget {
   private readonly writer = new MessageWriter(NETLINK_REQUEST_MAX_BYTES)
@@ -80,7 +71,10 @@ export class Batch implements RequestTarget {
     }
   }
 
-  /** As `sendBatchesInParallel`. */
+  /**
+   * Sends batches of different sockets in parallel, for requests that mostly wait in the kernel. Returns the refusals of
+   * each batch. The order is undefined. Each batch must fit one send.
+   */
   static sendInParallel(batches: readonly Batch[]): (readonly NetlinkError[])[] {
     const chunks = batches.map((batch) => {
       const chunk = batch.socket.nextChunk(batch.writer, WRITER_START)

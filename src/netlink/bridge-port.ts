@@ -1,13 +1,9 @@
 /** Reads and sets the flags of a bridge port, like `bridge link`. */
 import {
   AF_BRIDGE,
-  IFLA_BRPORT_BCAST_FLOOD,
   IFLA_BRPORT_ISOLATED,
   IFLA_BRPORT_LEARNING,
-  IFLA_BRPORT_LOCKED,
-  IFLA_BRPORT_MCAST_FLOOD,
   IFLA_BRPORT_MODE,
-  IFLA_BRPORT_NEIGH_SUPPRESS,
   IFLA_BRPORT_UNICAST_FLOOD,
   IFLA_PROTINFO,
   RTM_SETLINK,
@@ -19,13 +15,8 @@ export interface BridgePort {
   /** Isolated ports can only communicate with ports that are not isolated. */
   isolated: boolean
   learning: boolean
-  /** Drops frames whose source MAC has no row on this port. */
-  locked: boolean
-  /** Frames to unknown unicast, multicast and broadcast addresses leave by this port. */
+  /** Frames to unknown unicast addresses leave by this port. */
   flood: boolean
-  mcastFlood: boolean
-  bcastFlood: boolean
-  neighSuppress: boolean
   /** Frames may leave by the port that they came in by. */
   hairpin: boolean
 }
@@ -33,11 +24,7 @@ export interface BridgePort {
 const ATTRIBUTES: Record<keyof BridgePort, number> = {
   isolated: IFLA_BRPORT_ISOLATED,
   learning: IFLA_BRPORT_LEARNING,
-  locked: IFLA_BRPORT_LOCKED,
   flood: IFLA_BRPORT_UNICAST_FLOOD,
-  mcastFlood: IFLA_BRPORT_MCAST_FLOOD,
-  bcastFlood: IFLA_BRPORT_BCAST_FLOOD,
-  neighSuppress: IFLA_BRPORT_NEIGH_SUPPRESS,
   hairpin: IFLA_BRPORT_MODE,
 }
 const FLAGS = Object.keys(ATTRIBUTES) as (keyof BridgePort)[]
@@ -62,16 +49,7 @@ export function setPort(target: RequestTarget, index: number, flags: Partial<Bri
 
 /** Reads the IFLA_BRPORT_* attributes. */
 export function decodePort(attributes: AttributeReader): BridgePort {
-  const port: BridgePort = {
-    isolated: false,
-    learning: false,
-    locked: false,
-    flood: false,
-    mcastFlood: false,
-    bcastFlood: false,
-    neighSuppress: false,
-    hairpin: false,
-  }
+  const port: BridgePort = { isolated: false, learning: false, flood: false, hairpin: false }
   while (attributes.next()) {
     const flag = FLAG_OF.get(attributes.type)
     if (flag !== undefined) port[flag] = attributes.u8() === 1

@@ -44,7 +44,6 @@ export const RTM_NEWNSID = 88
 export const RTM_DELNSID = 89
 export const RTM_GETNSID = 90
 export const RTM_NEWLINKPROP = 108
-export const RTM_DELLINKPROP = 109
 export const RTNLGRP_LINK = 1
 export const RTNLGRP_NEIGH = 3
 export const RTNLGRP_IPV4_IFADDR = 5
@@ -86,7 +85,6 @@ export const AF_INET6 = 10
 
 // if.h
 export const IFF_UP = 0x1
-export const IFF_LOWER_UP = 0x10000
 
 // if_link.h
 export const IFLA_ADDRESS = 1
@@ -95,7 +93,6 @@ export const IFLA_MTU = 4
 export const IFLA_LINK = 5
 export const IFLA_MASTER = 10
 export const IFLA_PROTINFO = 12
-export const IFLA_OPERSTATE = 16
 export const IFLA_LINKINFO = 18
 export const IFLA_IFALIAS = 20
 export const IFLA_AF_SPEC = 26
@@ -116,53 +113,31 @@ export const VETH_INFO_PEER = 1
 export const IFLA_INET6_ADDR_GEN_MODE = 8
 export const IN6_ADDR_GEN_MODE_NONE = 1
 export const IFLA_BR_FORWARD_DELAY = 1
-export const IFLA_BR_AGEING_TIME = 4
-export const IFLA_BR_VLAN_FILTERING = 7
 export const IFLA_BR_MCAST_SNOOPING = 23
 export const IFLA_BR_VLAN_DEFAULT_PVID = 39
 export const IFLA_BRPORT_LEARNING = 8
 export const IFLA_BRPORT_UNICAST_FLOOD = 9
 export const IFLA_BRPORT_MODE = 4
 export const IFLA_BRPORT_ISOLATED = 33
-export const IFLA_BRPORT_LOCKED = 39
-export const IFLA_BRPORT_MCAST_FLOOD = 27
-export const IFLA_BRPORT_BCAST_FLOOD = 30
-export const IFLA_BRPORT_NEIGH_SUPPRESS = 32
 export const IFLA_VXLAN_ID = 1
-export const IFLA_VXLAN_LINK = 3
 export const IFLA_VXLAN_LOCAL = 4
-export const IFLA_VXLAN_TTL = 5
 export const IFLA_VXLAN_LEARNING = 7
 export const IFLA_VXLAN_PROXY = 11
-export const IFLA_VXLAN_L2MISS = 13
-export const IFLA_VXLAN_L3MISS = 14
 export const IFLA_VXLAN_PORT = 15
 export const IFLA_VXLAN_LOCAL6 = 17
-export const IFLA_VXLAN_UDP_CSUM = 18
 
 // if_addr.h
 export const IFA_ADDRESS = 1
 export const IFA_LOCAL = 2
-export const IFA_LABEL = 3
-export const IFA_BROADCAST = 4
-export const IFA_FLAGS = 8
-export const IFA_F_PERMANENT = 0x80
 export const IFA_F_NODAD = 0x02
 
 // neighbour.h
 export const NDA_DST = 1
 export const NDA_LLADDR = 2
-export const NDA_VLAN = 5
-export const NDA_PORT = 6
-export const NDA_VNI = 7
 export const NDA_IFINDEX = 8
 export const NDA_MASTER = 9
 export const NTF_SELF = 0x2
 export const NTF_MASTER = 0x4
-export const NTF_PROXY = 0x8
-export const NTF_EXT_LEARNED = 0x10
-export const NTF_STICKY = 0x40
-export const NTF_ROUTER = 0x80
 export const NUD_INCOMPLETE = 0x01
 export const NUD_REACHABLE = 0x02
 export const NUD_STALE = 0x04

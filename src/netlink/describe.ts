@@ -8,12 +8,10 @@ import {
   IFF_UP,
   IFLA_ALT_IFNAME,
   IFLA_IFNAME,
-  IFLA_PROP_LIST,
   IFLA_PROTINFO,
   NLM_F_CREATE,
   RTM_DELADDR,
   RTM_DELLINK,
-  RTM_DELLINKPROP,
   RTM_DELNEIGH,
   RTM_DELROUTE,
   RTM_GETADDR,
@@ -60,8 +58,6 @@ function describe(message: ReceivedMessage): string {
       return describeLink(message)
     case RTM_NEWLINKPROP:
       return `link property add ${altname(message)}`
-    case RTM_DELLINKPROP:
-      return `link property del ${altname(message)}`
     case RTM_NEWADDR:
     case RTM_DELADDR:
       return describeAddress(message)
@@ -129,16 +125,8 @@ function firstName(message: ReceivedMessage): string {
 }
 
 function altname(message: ReceivedMessage): string {
-  const attributes = attributesAfter(message, 16)
-  let [device, name] = [`if${message.view.getInt32(message.start + 4, true)}`, ""]
-  while (attributes.next()) {
-    if (attributes.type === IFLA_IFNAME) device = attributes.string()
-    else if (attributes.type === IFLA_PROP_LIST) {
-      const properties = attributes.nested()
-      while (properties.next()) name = properties.string()
-    }
-  }
-  return `dev ${device} altname ${name}`
+  const { name, index, altnames } = decodeLink(message)
+  return `dev ${name || `if${index}`} altname ${altnames.at(-1)}`
 }
 
 function describeAddress(message: ReceivedMessage): string {
@@ -150,7 +138,7 @@ function describeNeighbour(message: ReceivedMessage): string {
   const row = decodeNeighbour(message)!
   const mac = row.mac === null ? "" : ` lladdr ${row.mac}`
   const action = message.type === RTM_DELNEIGH ? "del" : "replace"
-  return `neigh ${action}${row.proxy ? " proxy" : ""} ${row.ip}${mac} dev if${row.index}`
+  return `neigh ${action} ${row.ip}${mac} dev if${row.index}`
 }
 
 function describeFdb(message: ReceivedMessage): string {

@@ -23,7 +23,6 @@ const OURS: Record<string, (target: RequestTarget) => void> = {
       up: true,
       vlanDefaultPvid: 0,
       mcastSnooping: false,
-      ageingSeconds: 300,
     }),
   vxlan: (target) =>
     link.add(target, {
@@ -35,8 +34,6 @@ const OURS: Record<string, (target: RequestTarget) => void> = {
       port: 4789,
       learning: false,
       proxy: true,
-      udpCsum: true,
-      ttl: 64,
     }),
   "vxlan over IPv6, in another namespace": (target) =>
     link.add(target, {
@@ -48,8 +45,6 @@ const OURS: Record<string, (target: RequestTarget) => void> = {
       port: 4789,
       learning: false,
       proxy: true,
-      l2miss: true,
-      l3miss: true,
     }),
   veth: (target) =>
     link.add(target, {
@@ -74,14 +69,11 @@ const OURS: Record<string, (target: RequestTarget) => void> = {
   "link moved and renamed": (target) => link.set(target, 3, { name: "eth7", namespace: 4 }),
   alias: (target) => link.set(target, 2, { alias: "made-by-somebody" }),
   altname: (target) => link.addAltname(target, 2, ALTNAME),
-  "altname del": (target) => link.delAltname(target, 2, ALTNAME),
   "link del": (target) => link.del(target, 2),
-  "port flags": (target) => link.setPort(target, 4, { isolated: true, learning: false, locked: true, flood: false }),
-  "addr add": (target) => addr.add(target, { index: 1, address: "10.65.10.1/24" }),
-  "addr add broadcast": (target) => addr.add(target, { index: 1, address: "10.65.10.1/24", broadcast: "10.65.10.255" }),
+  "port flags": (target) => link.setPort(target, 4, { isolated: true, learning: false, flood: false }),
   "addr replace": (target) => addr.replace(target, { index: 1, address: "10.65.10.1/24" }),
   "addr del": (target) => addr.del(target, { index: 1, address: "10.65.10.1/24" }),
-  "addr add IPv6": (target) => addr.add(target, { index: 1, address: "fd00:65::1/64", nodad: true }),
+  "addr replace IPv6": (target) => addr.replace(target, { index: 1, address: "fd00:65::1/64", nodad: true }),
   "route add": (target) =>
     route.add(target, { dst: "10.9.0.0/16", via: "10.0.0.2", index: 1, metric: 7, source: "10.0.0.1" }),
   "route add default": (target) => route.add(target, { dst: "default", via: "10.0.0.2" }),
@@ -93,8 +85,6 @@ const OURS: Record<string, (target: RequestTarget) => void> = {
   "neigh del 10.65.10.3": (target) => neigh.del(target, { index: 2, ip: "10.65.10.3" }),
   "neigh replace fd00:65::3": (target) => neigh.replace(target, { index: 2, ip: "fd00:65::3", mac: MAC3 }),
   "neigh del fd00:65::3": (target) => neigh.del(target, { index: 2, ip: "fd00:65::3" }),
-  "neigh proxy": (target) => neigh.replaceProxy(target, { index: 2, ip: "10.65.10.9" }),
-  "neigh proxy del": (target) => neigh.del(target, { index: 2, ip: "10.65.10.9", proxy: true }),
   "fdb replace self": (target) => fdb.replace(target, { index: 2, mac: MAC3, dst: "192.168.1.52" }),
   "fdb del self": (target) => fdb.del(target, { index: 2, mac: MAC3, dst: "192.168.1.52" }),
   "fdb replace master": (target) => fdb.replace(target, { index: 4, mac: "02:42:0a:41:0a:02", on: "master" }),

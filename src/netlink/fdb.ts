@@ -8,16 +8,11 @@ import {
   NDA_IFINDEX,
   NDA_LLADDR,
   NDA_MASTER,
-  NDA_PORT,
-  NDA_VLAN,
-  NDA_VNI,
   NLM_F_APPEND,
   NLM_F_CREATE,
   NLM_F_REPLACE,
-  NTF_EXT_LEARNED,
   NTF_MASTER,
   NTF_SELF,
-  NTF_STICKY,
   NUD_NOARP,
   NUD_PERMANENT,
   NUD_REACHABLE,
@@ -44,10 +39,8 @@ export interface FdbSpec {
   mac: string
   /** The VTEP, in a vxlan's own table. */
   dst?: string
-  /** `self` if left out. */
+  /** `self` if left out. Rows are `permanent` on `self`, `static` on `master`. */
   on?: FdbTable
-  /** Default: `permanent` on `self`, `static` on `master`. */
-  state?: FdbState
 }
 
 export interface FdbEntry {
@@ -55,22 +48,13 @@ export interface FdbEntry {
   mac: string
   on: FdbTable
   dst: string | null
-  /** UDP port; null for the device's default. */
-  port: number | null
-  vni: number | null
-  vlan: number | null
-  /** Index of the bridge, for rows of its table. */
-  master: number | null
   state: FdbState
-  externLearned: boolean
-  sticky: boolean
 }
 
 /** The NUD_* bits that `bridge fdb` sends for each state. */
-const STATES: Record<FdbState, number> = {
+const STATES: Record<"permanent" | "static", number> = {
   permanent: NUD_NOARP | NUD_PERMANENT,
   static: NUD_NOARP | NUD_REACHABLE,
-  dynamic: NUD_REACHABLE,
 }
 
 /**
@@ -80,7 +64,7 @@ const STATES: Record<FdbState, number> = {
 export function replace(target: RequestTarget, row: FdbSpec): void {
   const writer = target.begin(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE)
   const onMaster = row.on === "master"
-  const state = STATES[row.state ?? (onMaster ? "static" : "permanent")]
+  const state = STATES[onMaster ? "static" : "permanent"]
   putNdmsg(writer, AF_BRIDGE, row.index, state, onMaster ? NTF_MASTER : NTF_SELF)
   writer.attributeMac(NDA_LLADDR, row.mac)
   if (row.dst !== undefined) writer.attributeAddress(NDA_DST, row.dst)
@@ -152,17 +136,9 @@ export function decodeFdb(message: ReceivedMessage): FdbEntry | null {
   const flags = view.getUint8(start + 10)
   let mac: string | null = null
   let dst: string | null = null
-  let port: number | null = null
-  let vni: number | null = null
-  let vlan: number | null = null
-  let master: number | null = null
   while (attributes.next()) {
     if (attributes.type === NDA_LLADDR) mac = attributes.mac()
     else if (attributes.type === NDA_DST) dst = attributes.address()
-    else if (attributes.type === NDA_PORT) port = attributes.u16be()
-    else if (attributes.type === NDA_VNI) vni = attributes.u32()
-    else if (attributes.type === NDA_VLAN) vlan = attributes.u16()
-    else if (attributes.type === NDA_MASTER) master = attributes.u32()
   }
   if (mac === null) return null
   return {
@@ -171,13 +147,7 @@ export function decodeFdb(message: ReceivedMessage): FdbEntry | null {
     // The bridge sets no flag or NTF_MASTER for its rows, a vxlan device always NTF_SELF.
     on: (flags & NTF_SELF) !== 0 ? "self" : "master",
     dst,
-    port,
-    vni,
-    vlan,
-    master,
     state: stateName(state),
-    externLearned: (flags & NTF_EXT_LEARNED) !== 0,
-    sticky: (flags & NTF_STICKY) !== 0,
   }
 }
 

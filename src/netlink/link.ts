@@ -11,11 +11,9 @@ import {
   IFLA_ADDRESS,
   IFLA_AF_SPEC,
   IFLA_ALT_IFNAME,
-  IFLA_BR_AGEING_TIME,
   IFLA_BR_FORWARD_DELAY,
   IFLA_BR_MCAST_SNOOPING,
   IFLA_BR_VLAN_DEFAULT_PVID,
-  IFLA_BR_VLAN_FILTERING,
   IFLA_EXT_MASK,
   IFLA_GROUP,
   IFLA_IFALIAS,
@@ -31,23 +29,17 @@ import {
   IFLA_NUM_TX_QUEUES,
   IFLA_PROP_LIST,
   IFLA_VXLAN_ID,
-  IFLA_VXLAN_L2MISS,
-  IFLA_VXLAN_L3MISS,
   IFLA_VXLAN_LEARNING,
-  IFLA_VXLAN_LINK,
   IFLA_VXLAN_LOCAL,
   IFLA_VXLAN_LOCAL6,
   IFLA_VXLAN_PORT,
   IFLA_VXLAN_PROXY,
-  IFLA_VXLAN_TTL,
-  IFLA_VXLAN_UDP_CSUM,
   IN6_ADDR_GEN_MODE_NONE,
   NLM_F_APPEND,
   NLM_F_CREATE,
   NLM_F_EXCL,
   RTEXT_FILTER_SKIP_STATS,
   RTM_DELLINK,
-  RTM_DELLINKPROP,
   RTM_GETLINK,
   RTM_NEWLINK,
   RTM_NEWLINKPROP,
@@ -80,10 +72,7 @@ export interface NewBridge extends NewLink {
   kind: "bridge"
   /** 0 leaves ports out of any VLAN, so that no `vlan 1` rows appear in the FDB. */
   vlanDefaultPvid?: number
-  vlanFiltering?: boolean
   mcastSnooping?: boolean
-  /** How long learned rows live. */
-  ageingSeconds?: number
   /**
    * How long a port listens before it forwards, with a spanning tree. Without one it forwards at once, but the kernel
    * reports the port again after this time (br_make_forwarding in net/bridge/br_stp.c). Default 15 s; 0 avoids the
@@ -101,13 +90,6 @@ export interface NewVxlan extends NewLink {
   port?: number
   learning?: boolean
   proxy?: boolean
-  l2miss?: boolean
-  l3miss?: boolean
-  udpCsum?: boolean
-  /** Of the outer packet; 0 inherits. */
-  ttl?: number
-  /** Index of the underlay device to bind to. The vxlan device is deleted with it; without one it stays. */
-  device?: number
 }
 
 /**
@@ -176,11 +158,9 @@ function putFlag(writer: MessageWriter, type: number, value: boolean | undefined
 }
 
 function putBridge(writer: MessageWriter, spec: NewBridge): void {
-  putFlag(writer, IFLA_BR_VLAN_FILTERING, spec.vlanFiltering)
   if (spec.vlanDefaultPvid !== undefined) writer.attributeU16(IFLA_BR_VLAN_DEFAULT_PVID, spec.vlanDefaultPvid)
   putFlag(writer, IFLA_BR_MCAST_SNOOPING, spec.mcastSnooping)
   // In hundredths of a second (USER_HZ).
-  if (spec.ageingSeconds !== undefined) writer.attributeU32(IFLA_BR_AGEING_TIME, spec.ageingSeconds * 100)
   if (spec.forwardDelaySeconds !== undefined) {
     writer.attributeU32(IFLA_BR_FORWARD_DELAY, spec.forwardDelaySeconds * 100)
   }
@@ -192,14 +172,9 @@ function putVxlan(writer: MessageWriter, spec: NewVxlan): void {
     const type = addressBytes(spec.local) === 4 ? IFLA_VXLAN_LOCAL : IFLA_VXLAN_LOCAL6
     writer.attributeAddress(type, spec.local)
   }
-  if (spec.device !== undefined) writer.attributeU32(IFLA_VXLAN_LINK, spec.device)
-  if (spec.ttl !== undefined) writer.attributeU8(IFLA_VXLAN_TTL, spec.ttl)
   putFlag(writer, IFLA_VXLAN_LEARNING, spec.learning)
   putFlag(writer, IFLA_VXLAN_PROXY, spec.proxy)
-  putFlag(writer, IFLA_VXLAN_L2MISS, spec.l2miss)
-  putFlag(writer, IFLA_VXLAN_L3MISS, spec.l3miss)
   if (spec.port !== undefined) writer.attributeU16be(IFLA_VXLAN_PORT, spec.port)
-  putFlag(writer, IFLA_VXLAN_UDP_CSUM, spec.udpCsum)
 }
 
 function putQueues(writer: MessageWriter, queues: number | undefined): void {
@@ -279,15 +254,7 @@ export function disableAddressGeneration(target: RequestTarget, device: Device):
 
 /** Adds an alternative name of up to 127 characters. */
 export function addAltname(target: RequestTarget, device: Device, altname: string): void {
-  putAltname(target, RTM_NEWLINKPROP, NLM_F_CREATE | NLM_F_EXCL | NLM_F_APPEND, device, altname)
-}
-
-export function delAltname(target: RequestTarget, device: Device, altname: string): void {
-  putAltname(target, RTM_DELLINKPROP, 0, device, altname)
-}
-
-function putAltname(target: RequestTarget, type: number, flags: number, device: Device, altname: string): void {
-  const writer = target.begin(type, flags)
+  const writer = target.begin(RTM_NEWLINKPROP, NLM_F_CREATE | NLM_F_EXCL | NLM_F_APPEND)
   putDevice(writer, device)
   const nest = writer.nest(IFLA_PROP_LIST)
   writer.attributeString(IFLA_ALT_IFNAME, altname)

@@ -215,11 +215,6 @@ export class AttributeReader {
     return this.view.getUint16(this.start, true)
   }
 
-  u16be(): number {
-    this.need(2)
-    return this.view.getUint16(this.start, false)
-  }
-
   u32(): number {
     this.need(4)
     return this.view.getUint32(this.start, true)

@@ -8,8 +8,6 @@ import {
   NDA_LLADDR,
   NLM_F_CREATE,
   NLM_F_REPLACE,
-  NTF_PROXY,
-  NTF_ROUTER,
   NUD_DELAY,
   NUD_FAILED,
   NUD_INCOMPLETE,
@@ -48,20 +46,14 @@ export interface NeighbourSpec {
   index: number
   ip: string
   mac: string
-  /** `permanent` if left out. */
-  state?: NeighbourState
 }
 
 export interface Neighbour {
   index: number
-  family: Family
   ip: string
-  /** Null while unresolved, and for proxy rows. */
+  /** Null while unresolved. */
   mac: string | null
   state: NeighbourState
-  /** Makes this host answer for the address. */
-  proxy: boolean
-  router: boolean
 }
 
 /** `struct ndmsg`: family, padding, index, state, flags, type. */
@@ -77,28 +69,19 @@ function familyOf(ip: string): number {
   return addressBytes(ip) === 4 ? AF_INET : AF_INET6
 }
 
-/** Writes a row and replaces an existing one. */
+/** Writes a permanent row and replaces an existing one. */
 export function replace(target: RequestTarget, row: NeighbourSpec): void {
   const writer = target.begin(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE)
-  const state = row.state === undefined ? NUD_PERMANENT : STATES[row.state]
-  putNdmsg(writer, familyOf(row.ip), row.index, state, 0)
+  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, 0)
   writer.attributeAddress(NDA_DST, row.ip)
   writer.attributeMac(NDA_LLADDR, row.mac)
   target.end()
 }
 
-/** Makes this host answer for an address on an interface (`ip neigh add proxy`). */
-export function replaceProxy(target: RequestTarget, row: { index: number; ip: string }): void {
-  const writer = target.begin(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE)
-  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, NTF_PROXY)
-  writer.attributeAddress(NDA_DST, row.ip)
-  target.end()
-}
-
-/** Deletes a row, or with `proxy` a proxy row. ENOENT if there is none. */
-export function del(target: RequestTarget, row: { index: number; ip: string; proxy?: boolean }): void {
+/** Deletes a row. ENOENT if there is none. */
+export function del(target: RequestTarget, row: { index: number; ip: string }): void {
   const writer = target.begin(RTM_DELNEIGH, 0)
-  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, row.proxy === true ? NTF_PROXY : 0)
+  putNdmsg(writer, familyOf(row.ip), row.index, NUD_PERMANENT, 0)
   writer.attributeAddress(NDA_DST, row.ip)
   target.end()
 }
@@ -106,14 +89,12 @@ export function del(target: RequestTarget, row: { index: number; ip: string; pro
 export interface NeighbourFilter {
   index?: number
   family?: Family
-  /** Lists the proxy rows, which are a separate table. */
-  proxy?: boolean
 }
 
 /** The neighbour rows of a namespace, or of one interface. */
 export function list(socket: QuerySocket, filter: NeighbourFilter = {}): Neighbour[] {
   const build = (writer: MessageWriter) => {
-    putNdmsg(writer, familyNumber(filter.family), 0, 0, filter.proxy === true ? NTF_PROXY : 0)
+    putNdmsg(writer, familyNumber(filter.family), 0, 0, 0)
     if (filter.index !== undefined) writer.attributeU32(NDA_IFINDEX, filter.index)
   }
   const { index } = filter
@@ -130,7 +111,6 @@ export function decodeNeighbour(message: ReceivedMessage): Neighbour | null {
   const { view, start } = message
   const family = view.getUint8(start)
   if (family !== AF_INET && family !== AF_INET6) return null
-  const flags = view.getUint8(start + 10)
   let ip = ""
   let mac: string | null = null
   while (attributes.next()) {
@@ -139,11 +119,8 @@ export function decodeNeighbour(message: ReceivedMessage): Neighbour | null {
   }
   return {
     index: view.getInt32(start + 4, true),
-    family: family === AF_INET ? 4 : 6,
     ip,
     mac,
     state: STATE_NAMES.get(view.getUint16(start + 8, true)) ?? "none",
-    proxy: (flags & NTF_PROXY) !== 0,
-    router: (flags & NTF_ROUTER) !== 0,
   }
 }

@@ -26,11 +26,6 @@ export function add(target: RequestTarget, namespace: number): void {
   target.end()
 }
 
-/** All numbers in use in the socket's namespace. */
-export function list(socket: QuerySocket): number[] {
-  return socket.dump(RTM_GETNSID, RTM_NEWNSID, (writer) => writer.u32(AF_UNSPEC), decodeNsid)
-}
-
 /** Decodes an RTM_NEWNSID or RTM_DELNSID message; null for "not assigned" (-1). */
 export function decodeNsid(message: ReceivedMessage): number | null {
   const attributes = attributesAfter(message, RTGENMSG_BYTES)

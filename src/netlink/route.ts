@@ -54,12 +54,6 @@ export interface RouteSpec {
   source?: string
   metric?: number
   table?: number
-  /** 0 universe, 253 link, 254 host; default as with `ip`. */
-  scope?: number
-  /** RTPROT_*; default 3 (boot), as with `ip`. */
-  protocol?: number
-  /** Only needed for an IPv6 `default` without `via`. */
-  family?: Family
 }
 
 export interface Route {
@@ -71,7 +65,6 @@ export interface Route {
   source: string | null
   metric: number
   table: number
-  scope: number
   protocol: number
   type: RouteType
   /** The paths of a multipath route, whose `via` and `index` are null; empty for others. */
@@ -81,7 +74,7 @@ export interface Route {
 function routeFamily(spec: RouteSpec): number {
   if (spec.dst !== "default") return addressBytes(splitPrefix(spec.dst).address) === 4 ? AF_INET : AF_INET6
   if (spec.via !== undefined) return addressBytes(spec.via) === 4 ? AF_INET : AF_INET6
-  return familyNumber(spec.family ?? 4)
+  return AF_INET
 }
 
 function put(target: RequestTarget, type: number, flags: number, spec: RouteSpec): void {
@@ -98,8 +91,8 @@ function put(target: RequestTarget, type: number, flags: number, spec: RouteSpec
   writer.u8(0)
   writer.u8(0)
   writer.u8(table < 256 ? table : 0)
-  writer.u8(deleting ? (spec.protocol ?? 0) : (spec.protocol ?? RTPROT_BOOT))
-  writer.u8(spec.scope ?? (deleting ? RT_SCOPE_NOWHERE : natural))
+  writer.u8(deleting ? 0 : RTPROT_BOOT)
+  writer.u8(deleting ? RT_SCOPE_NOWHERE : natural)
   writer.u8(spec.type ? TYPES.indexOf(spec.type) : deleting ? 0 : RTN_UNICAST)
   writer.u32(0)
   if (dst !== null && dst.length > 0) writer.attributeAddress(RTA_DST, dst.address)
@@ -177,7 +170,6 @@ export function decodeRoute(message: ReceivedMessage): Route | null {
     source: null,
     metric: 0,
     table: view.getUint8(start + 4),
-    scope: view.getUint8(start + 6),
     protocol: view.getUint8(start + 5),
     type: TYPES[view.getUint8(start + 7)] ?? "other",
     paths: [],

@@ -182,7 +182,7 @@ describeAsRoot("raw frames", () => {
     })
     expect(receiver.receive()).toBeNull()
     // Until the kernel has seen the carrier, a moment after `up`, it drops what is sent.
-    while ([left, right].some((one) => link.get(one.socket, "eth0")!.operState !== "up")) await Bun.sleep(1)
+    while ([left, right].some((one) => !one.run("ip link show eth0").includes("state UP"))) await Bun.sleep(1)
     const frame = new Uint8Array(60)
     frame.set([2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1, 0x88, 0xb5, 0xca, 0xfe])
     sender.send(frame)

@@ -26,18 +26,15 @@ interface Capture extends Case {
 const CASES: Case[] = [
   {
     name: "bridge",
-    command:
-      "ip link add br0 address 02:42:0a:41:0a:01 mtu 1450 up type bridge vlan_default_pvid 0 mcast_snooping 0 ageing_time 30000",
+    command: "ip link add br0 address 02:42:0a:41:0a:01 mtu 1450 up type bridge vlan_default_pvid 0 mcast_snooping 0",
   },
   {
     name: "vxlan",
-    command:
-      "ip link add vxlan1 mtu 1450 type vxlan id 256 local 192.168.1.51 dstport 4789 nolearning proxy udpcsum ttl 64",
+    command: "ip link add vxlan1 mtu 1450 type vxlan id 256 local 192.168.1.51 dstport 4789 nolearning proxy",
   },
   {
     name: "vxlan over IPv6, in another namespace",
-    command:
-      "ip link add name vxlan1 netns PEER type vxlan id 16777215 local fd00::51 dstport 4789 nolearning proxy l2miss l3miss",
+    command: "ip link add name vxlan1 netns PEER type vxlan id 16777215 local fd00::51 dstport 4789 nolearning proxy",
   },
   {
     name: "veth",
@@ -71,26 +68,19 @@ const CASES: Case[] = [
     before: ["ip link add br0 type bridge"],
     command: "ip link property add dev br0 altname a-name-longer-than-fifteen",
   },
-  {
-    name: "altname del",
-    before: ["ip link add br0 type bridge", "ip link property add dev br0 altname a-name-longer-than-fifteen"],
-    command: "ip link property del dev br0 altname a-name-longer-than-fifteen",
-  },
   { name: "link del", before: ["ip link add br0 type bridge"], command: "ip link del dev br0" },
   {
     name: "port flags",
     before: ["ip link add br0 type bridge", "ip link add veth0 master br0 type veth peer name veth1"],
-    command: "bridge link set dev veth0 isolated on learning off locked on flood off",
+    command: "bridge link set dev veth0 isolated on learning off flood off",
   },
-  { name: "addr add", command: "ip address add 10.65.10.1/24 dev lo" },
-  { name: "addr add broadcast", command: "ip address add 10.65.10.1/24 broadcast 10.65.10.255 dev lo" },
   { name: "addr replace", command: "ip address replace 10.65.10.1/24 dev lo" },
   {
     name: "addr del",
     before: ["ip address add 10.65.10.1/24 dev lo"],
     command: "ip address del 10.65.10.1/24 dev lo",
   },
-  { name: "addr add IPv6", command: "ip address add fd00:65::1/64 dev lo nodad" },
+  { name: "addr replace IPv6", command: "ip address replace fd00:65::1/64 dev lo nodad" },
   {
     name: "route add",
     before: ["ip link set lo up", "ip address add 10.0.0.1/24 dev lo"],
@@ -132,16 +122,6 @@ const CASES: Case[] = [
       },
     ]
   }),
-  {
-    name: "neigh proxy",
-    before: ["ip link add br0 up type bridge"],
-    command: "ip neighbour replace proxy 10.65.10.9 dev br0",
-  },
-  {
-    name: "neigh proxy del",
-    before: ["ip link add br0 up type bridge", "ip neighbour add proxy 10.65.10.9 dev br0"],
-    command: "ip neighbour del proxy 10.65.10.9 dev br0",
-  },
   {
     name: "fdb replace self",
     before: ["ip link add vxlan1 type vxlan id 256 dstport 4789"],

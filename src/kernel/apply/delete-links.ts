@@ -3,7 +3,7 @@
  * group waits once, and groups in several namespaces wait in parallel.
  */
 import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
-import { link, type NetlinkError, type NetlinkSocket, sendBatchesInParallel } from "../../netlink/index.ts"
+import { link, type NetlinkError, type NetlinkSocket, Batch } from "../../netlink/index.ts"
 
 /** `ovl` and a zero in ASCII, a group number that no other program uses. */
 const DELETION_GROUP = 0x6f_76_6c_00
@@ -28,7 +28,7 @@ export function deleteLinks(deletions: readonly LinkDeletions[]): (NetlinkError 
       socket: deletions[index]!.socket,
       names: deletions[index]!.names.slice(start, start + NAMES_PER_SEND_MAX),
     })
-    const sent = sendBatchesInParallel(indexes.map((index) => batchOf(chunkAt(index))))
+    const sent = Batch.sendInParallel(indexes.map((index) => batchOf(chunkAt(index))))
     for (const [at, failures] of sent.entries()) {
       const refusal = failures.find((one) => one.errnoName !== "ENODEV")
       if (refusal === undefined) continue
