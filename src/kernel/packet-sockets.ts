@@ -1,7 +1,7 @@
 /** The `PacketSockets` of this machine. */
 import { LinuxError } from "../linux/errno.ts"
 import { openUdpCapture, sendFromPort, sendRaw, sendUnfragmented } from "../linux/ip-sockets.ts"
-import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../linux/libc.ts"
+import { SO_RCVBUF, SOL_SOCKET, setSocketFilter, setsockopt } from "../linux/sockets.ts"
 import { isNamespace } from "../linux/namespaces.ts"
 import { PacketSocket } from "../linux/packet-socket.ts"
 import { readDatagrams } from "../linux/readable.ts"

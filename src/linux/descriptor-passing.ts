@@ -1,6 +1,7 @@
 /** Passes an open file to another process over a Unix socket (SCM_RIGHTS in unix(7)), which Bun cannot do. */
 import { addressOf, check, cstring, libc } from "./ffi.ts"
-import { AF_UNIX, close, SOCK_CLOEXEC, SOL_SOCKET, socket } from "./libc.ts"
+import { close } from "./libc.ts"
+import { AF_UNIX, SOCK_CLOEXEC, SOL_SOCKET, socket } from "./sockets.ts"
 
 const SOCK_STREAM = 1
 const SCM_RIGHTS = 1

@@ -1,6 +1,6 @@
 /**
  * Loads the C library and converts values for it; the only module that imports `bun:ffi`. The library is opened at
- * first use, so commands without system calls do not pay for it. The typed wrappers are in `libc.ts`.
+ * first use, so commands without system calls do not pay for it. The typed wrappers are beside it.
  */
 import { dlopen, type Pointer, ptr, read, toArrayBuffer } from "bun:ffi"
 import { bytesFromText } from "../base/byte-text.ts"
@@ -41,12 +41,9 @@ const SYMBOLS = {
   setgid: { args: ["u32"], returns: "i32" },
   setuid: { args: ["u32"], returns: "i32" },
   prlimit: { args: ["i32", "i32", "ptr", "ptr"], returns: "i32" },
-  prctl: { args: ["i32", "u64", "u64", "u64", "u64"], returns: "i32" },
   signal: { args: ["i32", "ptr"], returns: "ptr" },
   sigemptyset: { args: ["ptr"], returns: "i32" },
   sigprocmask: { args: ["i32", "ptr", "ptr"], returns: "i32" },
-  getpid: { args: [], returns: "i32" },
-  gettid: { args: [], returns: "i32" },
   flock: { args: ["i32", "i32"], returns: "i32" },
   poll: { args: ["ptr", "u64", "i32"], returns: "i32" },
   epoll_create1: { args: ["i32"], returns: "i32" },

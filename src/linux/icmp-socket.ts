@@ -4,9 +4,9 @@
  */
 import { errnoName, errnoText, LinuxError } from "./errno.ts"
 import { AF_INET, AF_INET6, socketAddress } from "./ip-sockets.ts"
+import { close } from "./libc.ts"
 import {
   bind,
-  close,
   SO_RCVBUF,
   SOCK_CLOEXEC,
   SOCK_NONBLOCK,
@@ -15,7 +15,7 @@ import {
   sendto,
   setsockopt,
   socket,
-} from "./libc.ts"
+} from "./sockets.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
 
 const IPPROTO_ICMP = 1

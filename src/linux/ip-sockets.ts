@@ -1,8 +1,8 @@
 /** IP sockets that Bun does not offer. Packets are never fragmented: they are sent whole or not at all. */
 import { errnoName, LinuxError } from "./errno.ts"
+import { close } from "./libc.ts"
 import {
   bind,
-  close,
   sendto,
   setSocketFilter,
   setsockopt,
@@ -13,7 +13,7 @@ import {
   SOCK_RAW,
   socket,
   SOL_SOCKET,
-} from "./libc.ts"
+} from "./sockets.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
 import { readDatagrams } from "./readable.ts"
 

@@ -2,10 +2,10 @@
 import { describe, expect, test } from "bun:test"
 import { join } from "node:path"
 import { isErrno, LinuxError } from "./errno.ts"
-import { close, O_RDONLY, open, pidfdOpen, tryLock } from "./libc.ts"
+import { close, O_RDONLY, open, tryLock } from "./libc.ts"
+import { bootId, pidAlive, pidfdOpen, processStartTime, watchExit } from "./process.ts"
 import { isMountPoint, isNoexec, parseMountinfo } from "./mounts.ts"
 import { isNamespace, namespaceId, openNamespace, sameNamespace } from "./namespaces.ts"
-import { bootId, pidAlive, processStartTime, watchExit } from "./process.ts"
 
 const OWN = "/proc/self/ns/net"
 const SIGPIPE = 13
@@ -112,7 +112,7 @@ describe("execProgram", () => {
   /** Runs `execProgram(argv, env)` in another Bun process. */
   function runExec(argv: string[], env: Record<string, string> = { PATH: "/usr/bin:/bin" }) {
     const script = `
-      import { execProgram } from ${JSON.stringify(join(import.meta.dir, "process.ts"))}
+      import { execProgram } from ${JSON.stringify(join(import.meta.dir, "exec.ts"))}
       try { execProgram(${JSON.stringify(argv)}, ${JSON.stringify(env)}) }
       catch (error) { process.stderr.write(error.message); process.exit(error.exitStatus) }`
     const done = Bun.spawnSync([process.execPath, "-e", script])

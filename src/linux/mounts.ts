@@ -2,30 +2,56 @@
 import { closeSync, existsSync, openSync, readFileSync } from "node:fs"
 import { dirname } from "node:path"
 import { isErrno } from "./errno.ts"
-import {
-  close,
-  MNT_DETACH,
-  mount,
-  MS_BIND,
-  MS_NODEV,
-  MS_NOEXEC,
-  MS_NOSUID,
-  MS_PRIVATE,
-  MS_RDONLY,
-  MS_REC,
-  MS_REMOUNT,
-  MS_SHARED,
-  MS_SLAVE,
-  O_CLOEXEC,
-  O_PATH,
-  open,
-  poll,
-  POLLERR,
-  POLLPRI,
-  statfs,
-  umount2,
-  UMOUNT_NOFOLLOW,
-} from "./libc.ts"
+import { close, O_CLOEXEC, O_PATH, open, poll, POLLERR, POLLPRI, statfs } from "./libc.ts"
+import { addressOf, check, cstring, libc } from "./ffi.ts"
+
+export const MS_RDONLY = 1
+export const MS_NOSUID = 2
+export const MS_NODEV = 4
+export const MS_NOEXEC = 8
+export const MS_REMOUNT = 32
+export const MS_BIND = 4096
+export const MS_REC = 16384
+export const MS_PRIVATE = 1 << 18
+export const MS_SLAVE = 1 << 19
+export const MS_SHARED = 1 << 20
+export const MNT_DETACH = 2
+export const UMOUNT_NOFOLLOW = 8
+
+export function mount(source: string, target: string, type: string, flags: number, data = ""): void {
+  const dataText = data === "" ? null : cstring(data)
+  const result = libc().calls.mount(cstring(source), cstring(target), cstring(type), flags, dataText)
+  check(result, `mount ${target}`)
+}
+
+export function umount2(target: string, flags: number): void {
+  check(libc().calls.umount2(cstring(target), flags), `umount ${target}`)
+}
+
+/** Older C libraries have no wrapper for these calls. */
+const SYS_OPEN_TREE = 428
+const SYS_MOVE_MOUNT = 429
+const AT_FDCWD = -100
+const OPEN_TREE_CLONE = 1
+const MOVE_MOUNT_F_EMPTY_PATH = 0x4
+const MOVE_MOUNT_T_EMPTY_PATH = 0x40
+
+/**
+ * A detached bind mount of `path`. Unlike a path, it can be carried into another mount namespace and
+ * attached there with `moveMount` (open_tree(2)).
+ */
+export function openTree(path: string): number {
+  const flags = OPEN_TREE_CLONE | O_CLOEXEC
+  const at = addressOf(cstring(path))
+  return check(Number(libc().calls.syscall(SYS_OPEN_TREE, AT_FDCWD, at, flags, 0, 0)), `open_tree ${path}`)
+}
+
+/** Attaches a detached mount at the file or directory that `target` refers to (move_mount(2)). */
+export function moveMount(tree: number, target: number): void {
+  const empty = addressOf(cstring(""))
+  const flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
+  check(Number(libc().calls.syscall(SYS_MOVE_MOUNT, tree, empty, target, empty, flags)), "move_mount")
+}
 
 /** `ST_NOEXEC` of statvfs(3). */
 const ST_NOEXEC = 8

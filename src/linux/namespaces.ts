@@ -6,25 +6,37 @@
 import { existsSync, fstatSync, mkdirSync, readdirSync, readlinkSync, rmdirSync, statSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
 import { isErrno, LinuxError } from "./errno.ts"
-import {
-  CLONE_NEWNET,
-  close,
-  ioctl,
-  MNT_DETACH,
-  mount,
-  MS_BIND,
-  MS_REC,
-  MS_SHARED,
-  O_CREAT,
-  O_EXCL,
-  O_RDONLY,
-  open,
-  setns,
-  statfs,
-  umount2,
-  UMOUNT_NOFOLLOW,
-  unshare,
-} from "./libc.ts"
+import { close, ioctl, O_CREAT, O_EXCL, O_RDONLY, open, statfs } from "./libc.ts"
+import { MNT_DETACH, mount, MS_BIND, MS_REC, MS_SHARED, umount2, UMOUNT_NOFOLLOW } from "./mounts.ts"
+import { check, libc } from "./ffi.ts"
+
+const CLONE_FS = 0x200
+export const CLONE_NEWNS = 0x20000
+export const CLONE_NEWUTS = 0x4000000
+export const CLONE_NEWNET = 0x40000000
+const MOUNT_SETNS_ATTEMPTS_MAX = 8
+
+/**
+ * A thread that shares its root and working directory with others cannot enter a mount namespace (setns(2)), so they are
+ * unshared first. The runtime may start a compiler or collector thread between the two calls, which shares them again.
+ */
+export function setns(fd: number, types: number, what = `descriptor ${fd}`): void {
+  const { calls } = libc()
+  for (let attempt = 0; types & CLONE_NEWNS && attempt < MOUNT_SETNS_ATTEMPTS_MAX; attempt++) {
+    unshare(CLONE_FS)
+    if (calls.setns(fd, types) === 0) return
+  }
+  check(calls.setns(fd, types), `setns ${what}`)
+}
+
+export function unshare(flags: number): void {
+  check(libc().calls.unshare(flags), `unshare 0x${flags.toString(16)}`)
+}
+
+export function sethostname(name: string): void {
+  const bytes = Buffer.from(name, "utf8")
+  check(libc().calls.sethostname(bytes, bytes.length), `sethostname ${name}`)
+}
 
 /** `/proc/self/ns/net` may be another thread's. */
 const OWN_NETWORK = "/proc/thread-self/ns/net"

@@ -4,12 +4,11 @@
  */
 import { LinuxError } from "./errno.ts"
 import { interfaceIndex, interfaceName } from "./interfaces.ts"
+import { close } from "./libc.ts"
 import {
   AF_PACKET,
   bind,
-  close,
   getsockopt,
-  mapMemory,
   SOCK_CLOEXEC,
   SOCK_RAW,
   SOL_SOCKET,
@@ -17,10 +16,10 @@ import {
   setsockopt,
   socket,
   trySetsockopt,
-  unmapMemory,
-} from "./libc.ts"
+} from "./sockets.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
 import { ETHERNET_BYTES, hasEthernetHeader } from "./packet-socket.ts"
+import { check, lastErrno, libc, ptr, toArrayBuffer } from "./ffi.ts"
 
 const ETH_P_ALL = 3
 const SOL_PACKET = 263
@@ -198,4 +197,21 @@ function ringRequest(blocks: number): Uint8Array {
   const frameBytes = 2_048
   const frames = (blocks * BLOCK_BYTES) / frameBytes
   return new Uint8Array(new Uint32Array([BLOCK_BYTES, blocks, frameBytes, frames, RING_DELAY_MS, 0, 0]).buffer)
+}
+
+const PROT_READ_WRITE = 3
+const MAP_SHARED = 1
+/** MAP_FAILED, (void *)-1, as `bun:ffi` returns it. */
+const MAP_FAILED = 2 ** 64
+
+/** Memory that is shared with the kernel or a file. The caller unmaps it, and does not use it afterwards. */
+function mapMemory(fd: number, length: number): Uint8Array {
+  const at = libc().calls.mmap(null, length, PROT_READ_WRITE, MAP_SHARED, fd, 0)
+  if (at === null || Number(at) >= MAP_FAILED || Number(at) < 0)
+    throw new LinuxError(`mmap descriptor ${fd}`, lastErrno())
+  return new Uint8Array(toArrayBuffer(at, 0, length))
+}
+
+function unmapMemory(memory: Uint8Array): void {
+  check(libc().calls.munmap(ptr(memory), memory.byteLength), "munmap")
 }

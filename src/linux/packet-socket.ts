@@ -3,10 +3,10 @@ import { close as closeInThread } from "node:fs"
 import { MTU_MAX_BYTES } from "../base/limits.ts"
 import { LinuxError } from "./errno.ts"
 import { interfaceIndex, interfaceName } from "./interfaces.ts"
+import { close } from "./libc.ts"
 import {
   AF_PACKET,
   bind,
-  close,
   MSG_DONTWAIT,
   MSG_TRUNC,
   recvfrom,
@@ -21,7 +21,7 @@ import {
   setsockopt,
   socket,
   trySetsockopt,
-} from "./libc.ts"
+} from "./sockets.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
 
 /** Frames waiting to be received: some 5,000 of full size. */

@@ -2,7 +2,8 @@ import { expect, test } from "bun:test"
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { AF_NETLINK, close, SOCK_CLOEXEC, SOCK_RAW, socket } from "./libc.ts"
+import { close } from "./libc.ts"
+import { AF_NETLINK, SOCK_CLOEXEC, SOCK_RAW, socket } from "./sockets.ts"
 import { writeInParallel } from "./parallel-write.ts"
 
 const bytesOf = (text: string) => new TextEncoder().encode(text)

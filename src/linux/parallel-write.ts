@@ -4,7 +4,7 @@
  */
 import { LinuxError } from "./errno.ts"
 import { addressOf, aioCalls } from "./ffi.ts"
-import { send } from "./libc.ts"
+import { send } from "./sockets.ts"
 
 export interface PendingWrite {
   readonly fd: number

@@ -1,33 +1,39 @@
 /**
- * Identifies processes, watches for their end, enters their namespaces, and replaces this program. Pids are reused, so
- * a process is identified by pid, start time and boot id.
+ * Identifies and signals processes, watches for their end, and enters their namespaces. Pids are reused, so a process
+ * is identified by pid, start time and boot id.
  */
-import { accessSync, constants, existsSync, readFileSync, statSync, writeSync } from "node:fs"
-import { OvlError, type OvlErrorOptions } from "../base/errors.ts"
-import { errnoName, errnoText, isErrno } from "./errno.ts"
+import { readFileSync } from "node:fs"
+import { OvlError } from "../base/errors.ts"
+import { errnoName, isErrno, LinuxError } from "./errno.ts"
+import { close } from "./libc.ts"
 import {
   CLONE_NEWNET,
   CLONE_NEWNS,
   CLONE_NEWUTS,
-  close,
-  closeOnExecFrom,
-  openFilesLimit,
-  pidfdOpen,
-  prepareExecve,
+  type NamespaceRef,
+  openNamespace,
   setns,
-  signalDefault,
-  trySetOpenFilesLimit,
-  unblockSignals,
   unshare,
-} from "./libc.ts"
+} from "./namespaces.ts"
 import { closeWhenReadable } from "./readable.ts"
 import { setPropagation } from "./mounts.ts"
-import { type NamespaceRef, openNamespace } from "./namespaces.ts"
+import { check, lastErrno, libc } from "./ffi.ts"
 
-const SIGPIPE = 13
-const SIGXFSZ = 25
-/** Used without PATH in the environment; includes sbin directories for root. */
-const DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+/** Older C libraries have no wrapper for this call. */
+const SYS_PIDFD_OPEN = 434
+
+/** A descriptor that refers to the process itself, so that a reused pid cannot be confused with it. */
+export function pidfdOpen(pid: number): number {
+  return check(Number(libc().calls.syscall(SYS_PIDFD_OPEN, pid, 0, 0, 0, 0)), `pidfd_open ${pid}`)
+}
+
+/** Signal 0 only checks whether a signal could be sent. Returns false if there is no such process. */
+export function kill(pid: number, signal: number): boolean {
+  if (libc().calls.kill(pid, signal) === 0) return true
+  const errno = lastErrno()
+  if (errnoName(errno) === "ESRCH") return false
+  throw new LinuxError(`kill ${pid}`, errno)
+}
 
 /** State letter and start time of /proc/<pid>/stat (proc_pid_stat(5)); null if there is no such process. */
 function readStat(pid: number): { state: string; startTime: number } | null {
@@ -120,102 +126,6 @@ export function newNamespaces(kinds: readonly NamespaceKind[]): void {
   if (kinds.includes("mount")) setPropagation("/", "slave")
 }
 
-/** The program could not be executed. `status` is a shell's exit status: 127 not found, 126 not executable. */
-export class ExecError extends OvlError {
-  readonly status: 126 | 127
-
-  constructor(program: string, status: 126 | 127, why: string, options: OvlErrorOptions = {}) {
-    super(status === 127 ? "command_not_found" : "command_not_executable", `${program}: ${why}`, {
-      kind: "failed",
-      ...options,
-    })
-    this.name = "ExecError"
-    this.status = status
-  }
-
-  override get exitStatus(): number {
-    return this.status
-  }
-}
-
-/** Restores ignored signals and the signal mask, which Bun changed and execve keeps. */
-export function resetSignals(): void {
-  signalDefault(SIGPIPE)
-  signalDefault(SIGXFSZ)
-  unblockSignals()
-}
-
-/**
- * Replaces this program by another one, searched for as a shell does. Only descriptors 0, 1 and 2 stay open. Throws
- * `ExecError` on failure. The program starts in the control groups whose `cgroup.procs` are open as `cgroups`.
- */
-export function execProgram(
-  argv: readonly [string, ...string[]],
-  env: Readonly<Record<string, string>>,
-  cgroups: readonly number[] = [],
-): never {
-  const [program] = argv
-  const environment = Object.entries(env).map(([name, value]) => `${name}=${value}`)
-  const files = cgroups.length > 0 ? [findProgram(program, env.PATH)] : candidates(program, env.PATH)
-  resetSignals()
-  closeOnExecFrom(3)
-  let denied: number | null = null
-  for (const file of files) {
-    const asProgram = prepareExecve(file, argv, environment)
-    // A script without an interpreter line runs in a shell, as with execvp(3).
-    const asScript = prepareExecve("/bin/sh", ["/bin/sh", file, ...argv.slice(1)], environment)
-    if (cgroups.length > 0) joinCgroups(cgroups)
-    let errno = asProgram()
-    if (errnoName(errno) === "ENOEXEC") errno = asScript()
-    const name = errnoName(errno)
-    if (name === "EACCES") denied = errno
-    else if (name !== "ENOENT" && name !== "ENOTDIR") denied ??= errno
-  }
-  if (denied !== null) throw new ExecError(program, 126, errnoText(denied) || errnoName(denied))
-  // execve(2) reports a missing interpreter or dynamic loader as ENOENT too.
-  if (files.some((file) => existsSync(file)))
-    throw new ExecError(program, 127, "its interpreter does not exist, or its #! line ends with CRLF")
-  throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
-}
-
-/**
- * Call as the last step before execve: the runtime aborts when a limit of processes refuses it a thread, and it starts
- * threads to collect garbage and to compile. After a full collection none is running or due.
- */
-function joinCgroups(cgroups: readonly number[]): void {
-  const self = Buffer.from("0")
-  Bun.gc(true)
-  for (const fd of cgroups) writeSync(fd, self)
-}
-
-/** The file that `execProgram` executes. Throws its `ExecError` if there is none. */
-function findProgram(program: string, path: string | undefined): string {
-  const isFile = (file: string) => statSync(file, { throwIfNoEntry: false })?.isFile() ?? false
-  const found = candidates(program, path).filter((file) => existsSync(file) && isFile(file))
-  if (found.length === 0) throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
-  const file = found.find(isExecutable)
-  if (file === undefined) throw new ExecError(program, 126, errnoText(13))
-  return file
-}
-
-function isExecutable(file: string): boolean {
-  try {
-    accessSync(file, constants.X_OK)
-    return true
-  } catch {
-    return false
-  }
-}
-
-/** The paths to try, in order. */
-function candidates(program: string, path: string | undefined): string[] {
-  if (program === "") return []
-  if (program.includes("/")) return [program]
-  return (path === undefined || path === "" ? DEFAULT_PATH : path)
-    .split(":")
-    .map((directory) => (directory === "" ? `./${program}` : `${directory}/${program}`))
-}
-
 // Raises this process's limit of open files: each waiting request has a connection, which needs a descriptor.
 
 /** Descriptors that a daemon asks the kernel for: one for each waiting HTTP request, and some more. */
@@ -274,4 +184,19 @@ export function requireCapabilities(): void {
       hint: "run the daemon as root with all capabilities; in a container, a privileged one",
     },
   )
+}
+
+const RLIMIT_NOFILE = 7
+
+/** This process's RLIMIT_NOFILE. */
+export function openFilesLimit(): { soft: number; hard: number } {
+  const limit = new BigUint64Array(2)
+  check(libc().calls.prlimit(0, RLIMIT_NOFILE, null, limit), "prlimit RLIMIT_NOFILE")
+  return { soft: Number(limit[0]), hard: Number(limit[1]) }
+}
+
+/** False if the kernel refuses: `hard` is raised without CAP_SYS_RESOURCE, or beyond fs.nr_open. */
+export function trySetOpenFilesLimit({ soft, hard }: { soft: number; hard: number }): boolean {
+  const limit = new BigUint64Array([BigInt(soft), BigInt(hard)])
+  return libc().calls.prlimit(0, RLIMIT_NOFILE, limit, null) === 0
 }

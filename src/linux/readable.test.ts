@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test"
 import { readdirSync } from "node:fs"
-import { AF_UNIX, bind, close, MSG_DONTWAIT, recv, SOCK_DGRAM, sendto, socket } from "./libc.ts"
+import { close } from "./libc.ts"
+import { AF_UNIX, bind, MSG_DONTWAIT, recv, SOCK_DGRAM, sendto, socket } from "./sockets.ts"
 import { whenReadable } from "./readable.ts"
 
 /** A socket with an abstract address, which sends to itself. */

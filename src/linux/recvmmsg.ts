@@ -1,6 +1,6 @@
 /** recvmmsg(2): receives many datagrams with one system call, into buffers that are allocated once. */
 import { addressOf, lastErrno, libc } from "./ffi.ts"
-import { MSG_TRUNC } from "./libc.ts"
+import { MSG_TRUNC } from "./sockets.ts"
 
 /**
  * Receives up to `count` datagrams in one call; longer ones are cut to the slot. Returns their number, or a negative

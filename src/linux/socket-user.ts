@@ -1,7 +1,7 @@
 /** The user that is connected to a Unix socket of this process. Bun does not expose the connection of a request. */
 import { readFileSync } from "node:fs"
 import { descriptorsOfEpoll, epollInstances } from "./descriptors.ts"
-import { getsockname, peerCredentials } from "./libc.ts"
+import { getsockname, peerCredentials } from "./sockets.ts"
 
 /** Beyond this number of descriptors the search would delay requests. */
 const DESCRIPTORS_MAX = 1_024

@@ -2,7 +2,8 @@
  * Reads all links, addresses and routes of a namespace at once, through a socket that is closed afterwards. Equal
  * states give equal bytes, so a caller that checks a thousand namespaces decodes only those that changed.
  */
-import { AF_NETLINK, close, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_RAW, send, socket } from "../linux/libc.ts"
+import { close } from "../linux/libc.ts"
+import { AF_NETLINK, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_RAW, send, socket } from "../linux/sockets.ts"
 import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { type Address, decodeAddress } from "./addr.ts"

@@ -5,16 +5,8 @@
  */
 import { close as closeInThread } from "node:fs"
 import { isErrno, LinuxError } from "../linux/errno.ts"
-import {
-  close,
-  MSG_DONTWAIT,
-  recv,
-  SO_SNDBUFFORCE,
-  SOL_SOCKET,
-  send,
-  setsockopt,
-  trySetsockopt,
-} from "../linux/libc.ts"
+import { close } from "../linux/libc.ts"
+import { MSG_DONTWAIT, recv, SO_SNDBUFFORCE, SOL_SOCKET, send, setsockopt, trySetsockopt } from "../linux/sockets.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
   NETLINK_ADD_MEMBERSHIP,

@@ -4,10 +4,10 @@
  * and keeps none of them alive.
  */
 import { LinuxError } from "../linux/errno.ts"
+import { close } from "../linux/libc.ts"
 import {
   AF_NETLINK,
   bind,
-  close,
   MSG_DONTWAIT,
   SO_RCVBUF,
   SO_RCVBUFFORCE,
@@ -17,7 +17,7 @@ import {
   setsockopt,
   socket,
   trySetsockopt,
-} from "../linux/libc.ts"
+} from "../linux/sockets.ts"
 import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
 import {
   AF_BRIDGE,

@@ -4,13 +4,20 @@
  * collects them.
  */
 import { assert } from "../base/assert.ts"
-import { malformed, NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
-import { NETLINK_SEND_MAX_REQUESTS } from "./batch.ts"
+import {
+  AttributeReader,
+  forEachMessage,
+  malformed,
+  MessageWriter,
+  NETLINK_REQUEST_MAX_BYTES,
+  type ReceivedMessage,
+} from "./message.ts"
+import { Batch, type BatchSocket, NETLINK_SEND_MAX_REQUESTS, type SendChunk, WRITER_START } from "./batch.ts"
 import { LinuxError } from "../linux/errno.ts"
+import { close } from "../linux/libc.ts"
 import {
   AF_NETLINK,
   bind,
-  close,
   getsockname,
   MSG_DONTWAIT,
   MSG_TRUNC,
@@ -24,10 +31,9 @@ import {
   socket,
   SOL_SOCKET,
   trySetsockopt,
-} from "../linux/libc.ts"
+} from "../linux/sockets.ts"
 import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
 import { type NamespaceRef, withNamespace } from "../linux/namespaces.ts"
-import { Batch, type BatchSocket, type SendChunk, WRITER_START } from "./batch.ts"
 import {
   NETLINK_CAP_ACK,
   NETLINK_EXT_ACK,
@@ -46,7 +52,6 @@ import {
   SOL_NETLINK,
 } from "./constants.ts"
 import { describeRequest } from "./describe.ts"
-import { AttributeReader, forEachMessage, MessageWriter, type ReceivedMessage } from "./message.ts"
 import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
 
 /** Requests in one send(2): the kernel's default send buffer takes 200 KiB. */

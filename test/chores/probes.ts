@@ -4,7 +4,8 @@
  */
 import { LinuxError } from "../../src/linux/errno.ts"
 import { AF_INET6, socketAddress } from "../../src/linux/ip-sockets.ts"
-import * as libc from "../../src/linux/libc.ts"
+import { close } from "../../src/linux/libc.ts"
+import * as libc from "../../src/linux/sockets.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { address4, address6 } from "../support/frames.ts"
 import { SECRET } from "../support/tunnel.ts"
@@ -76,7 +77,7 @@ class Round {
   }
 
   #listen(place: string): void {
-    const open = () => this.#resources.adopt(libc.socket(AF_INET6, SOCK_DGRAM | FLAGS, 0), libc.close)
+    const open = () => this.#resources.adopt(libc.socket(AF_INET6, SOCK_DGRAM | FLAGS, 0), close)
     const [listener, sender] = [open(), open()]
     libc.bind(listener, socketAddress(address6("::"), SERVICE_PORT))
     this.#sockets.set(place, { listener, sender })
@@ -157,6 +158,6 @@ export class Tap {
   }
 
   [Symbol.dispose](): void {
-    libc.close(this.#fd)
+    close(this.#fd)
   }
 }

@@ -121,9 +121,10 @@ describeAsRoot("entering a workload", () => {
   /** Runs a script in a separate Bun process, because entering a namespace is permanent. */
   function script(body: string): Bun.Subprocess<"ignore", "pipe", "pipe"> {
     const imports = `
-      import { enterNetwork, enterProcess, execProgram, newNamespaces } from ${source("process.ts")}
+      import { enterNetwork, enterProcess, newNamespaces } from ${source("process.ts")}
+      import { execProgram } from ${source("exec.ts")}
       import { bindMount } from ${source("mounts.ts")}
-      import { sethostname } from ${source("libc.ts")}
+      import { sethostname } from ${source("namespaces.ts")}
       const env = { PATH: "/usr/sbin:/usr/bin:/sbin:/bin" }\n`
     const child = Bun.spawn([process.execPath, "-e", imports + body], {
       stdin: "ignore",

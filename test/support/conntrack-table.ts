@@ -10,7 +10,7 @@ import {
   number,
   SUBSYSTEM_CONNTRACK,
 } from "../../src/netlink/nfnetlink.ts"
-import { MSG_DONTWAIT, recv, send } from "../../src/linux/libc.ts"
+import { MSG_DONTWAIT, recv, send } from "../../src/linux/sockets.ts"
 import { NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_REQUEST } from "../../src/netlink/constants.ts"
 import { openNetlink } from "../../src/netlink/socket.ts"
 

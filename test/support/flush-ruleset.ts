@@ -1,5 +1,6 @@
 /** `bun flush-ruleset.ts [TABLE]`: `nft flush ruleset`, or `nft delete table ip TABLE`, for machines without nft. */
-import { AF_NETLINK, bind, close, recv, SOCK_RAW, send, socket } from "../../src/linux/libc.ts"
+import { close } from "../../src/linux/libc.ts"
+import { AF_NETLINK, bind, recv, SOCK_RAW, send, socket } from "../../src/linux/sockets.ts"
 
 /** include/uapi/linux/netlink.h, netfilter/nfnetlink.h and netfilter/nf_tables.h */
 const NETLINK_NETFILTER = 12

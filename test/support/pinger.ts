@@ -1,6 +1,6 @@
 /** Sends single pings from a namespace without a process for each, and records the answers. */
+import { close } from "../../src/linux/libc.ts"
 import {
-  close,
   MSG_DONTWAIT,
   recv,
   SO_RCVBUFFORCE,
@@ -10,7 +10,7 @@ import {
   sendto,
   setsockopt,
   socket,
-} from "../../src/linux/libc.ts"
+} from "../../src/linux/sockets.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { echoRequest } from "./frames.ts"
 

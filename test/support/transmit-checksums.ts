@@ -3,7 +3,8 @@
  * machines without ethtool.
  */
 import { ptr } from "bun:ffi"
-import { AF_PACKET, close, ioctl, SOCK_DGRAM, socket } from "../../src/linux/libc.ts"
+import { close, ioctl } from "../../src/linux/libc.ts"
+import { AF_PACKET, SOCK_DGRAM, socket } from "../../src/linux/sockets.ts"
 
 /** include/uapi/linux/sockios.h and ethtool.h */
 const SIOCETHTOOL = 0x8946

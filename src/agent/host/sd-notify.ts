@@ -3,7 +3,8 @@
  * (sd_notify(3), sd_watchdog_enabled(3)).
  */
 import type { Clock } from "../../base/clock.ts"
-import { AF_UNIX, close, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_DGRAM, sendto, socket } from "../../linux/libc.ts"
+import { close } from "../../linux/libc.ts"
+import { AF_UNIX, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_DGRAM, sendto, socket } from "../../linux/sockets.ts"
 
 const US_PER_MS = 1_000
 

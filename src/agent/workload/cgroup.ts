@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, openSync, readFileSync, rmdirSync, writeFileSync
 import { basename, dirname, join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { kill } from "../../linux/libc.ts"
+import { kill } from "../../linux/process.ts"
 import type { WorkloadLimits } from "../../model/workload-options.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
 import { randomBytes } from "node:crypto"

@@ -3,8 +3,7 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
-import { kill } from "../../linux/libc.ts"
-import { pidAlive } from "../../linux/process.ts"
+import { kill, pidAlive } from "../../linux/process.ts"
 import { type CommandExit, readCommandState, readExit, type WorkloadRecord } from "./record.ts"
 
 const SIGTERM = 15

@@ -6,16 +6,11 @@ import { existsSync, writeSync } from "node:fs"
 import { constants as system } from "node:os"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import { becomeUser, close, ioctl, mount, O_RDONLY, open, sethostname } from "../../linux/libc.ts"
-import { mountTmpfs, unmount } from "../../linux/mounts.ts"
-import {
-  ExecError,
-  enterNetwork,
-  enterProcess,
-  execProgram,
-  ignoresHangup,
-  newNamespaces,
-} from "../../linux/process.ts"
+import { close, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
+import { becomeUser, ExecError, execProgram } from "../../linux/exec.ts"
+import { mount, mountTmpfs, unmount } from "../../linux/mounts.ts"
+import { sethostname } from "../../linux/namespaces.ts"
+import { enterNetwork, enterProcess, ignoresHangup, newNamespaces } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { inheritedVariables } from "../../model/workload-options.ts"

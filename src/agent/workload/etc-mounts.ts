@@ -5,7 +5,8 @@
  * daemon in running workloads, and by each `ovl exec`.
  */
 import { constants, existsSync, fstatSync, lstatSync, statSync } from "node:fs"
-import { close, moveMount, O_CLOEXEC, O_PATH, open, openTree } from "../../linux/libc.ts"
+import { close, O_CLOEXEC, O_PATH, open } from "../../linux/libc.ts"
+import { moveMount, openTree } from "../../linux/mounts.ts"
 import type { EnterSpec } from "../../model/workload.ts"
 
 export type EtcSources = Pick<EnterSpec, "hosts" | "hostnameFile" | "resolvConf">

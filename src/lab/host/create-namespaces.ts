@@ -1,19 +1,9 @@
 /** Creates the mount and UTS namespaces of a lab host: its own /run, /sys and host name. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs"
 import { isErrno } from "../../linux/errno.ts"
-import {
-  CLONE_NEWNS,
-  CLONE_NEWUTS,
-  close,
-  ioctl,
-  mount,
-  O_RDONLY,
-  open,
-  sethostname,
-  unshare,
-} from "../../linux/libc.ts"
-import { mountTmpfs, setPropagation, unmount } from "../../linux/mounts.ts"
-import { ensureNamespaceDirectory } from "../../linux/namespaces.ts"
+import { close, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
+import { mount, mountTmpfs, setPropagation, unmount } from "../../linux/mounts.ts"
+import { CLONE_NEWNS, CLONE_NEWUTS, ensureNamespaceDirectory, sethostname, unshare } from "../../linux/namespaces.ts"
 import { enterNetwork } from "../../linux/process.ts"
 import { HOST_MARKER_FILE, HOST_RUN_DIR, hostMarker, LabPaths, listLabNames } from "../paths.ts"
 import { runAndReturn } from "./enter.ts"

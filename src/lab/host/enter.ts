@@ -2,7 +2,8 @@
  * Enters the namespaces of a lab host with this thread. The other threads of the process stay outside, but none of them
  * runs JavaScript.
  */
-import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, close, O_RDONLY, open, setns } from "../../linux/libc.ts"
+import { close, O_RDONLY, open } from "../../linux/libc.ts"
+import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, setns } from "../../linux/namespaces.ts"
 import { HOST_RUN_DIR, type LabPaths, type NamespaceKind } from "../paths.ts"
 import { delimiter, dirname } from "node:path"
 

@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
-import { execProgram } from "../../linux/process.ts"
+import { execProgram } from "../../linux/exec.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { refuseOnLabHost } from "../lock.ts"
 import { LabPaths, listLabNames } from "../paths.ts"

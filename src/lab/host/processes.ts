@@ -2,7 +2,7 @@
 import { statSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import { POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
-import { kill } from "../../linux/libc.ts"
+import { kill } from "../../linux/process.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { networkNamespacesInside } from "./namespaces.ts"
 import type { LabPaths, NamespaceKind } from "../paths.ts"

@@ -3,17 +3,8 @@
  * filter on the frame's fields.
  */
 import { afterAll, expect, test } from "bun:test"
-import {
-  AF_UNIX,
-  bind,
-  close,
-  MSG_DONTWAIT,
-  recv,
-  sendto,
-  setSocketFilter,
-  SOCK_DGRAM,
-  socket,
-} from "../../linux/libc.ts"
+import { close } from "../../linux/libc.ts"
+import { AF_UNIX, bind, MSG_DONTWAIT, recv, sendto, setSocketFilter, SOCK_DGRAM, socket } from "../../linux/sockets.ts"
 import { type Ip, ipBytes, parseIp, subnetContains } from "../../model/addresses/ip.ts"
 import { compileFilter } from "./compile.ts"
 import { conditionOf, vxlanCondition } from "./condition.ts"

@@ -1,0 +1,150 @@
+/** Replaces this program by another one (execve(2)), as a shell would start it. */
+import { accessSync, constants, existsSync, statSync, writeSync } from "node:fs"
+import { OvlError, type OvlErrorOptions } from "../base/errors.ts"
+import { errnoName, errnoText } from "./errno.ts"
+import { check, cstring, lastErrno, libc, ptr } from "./ffi.ts"
+
+/** Older C libraries have no wrapper for this call. */
+const SYS_CLOSE_RANGE = 436
+const CLOSE_RANGE_CLOEXEC = 4
+const SIG_SETMASK = 2
+
+const SIGPIPE = 13
+const SIGXFSZ = 25
+/** Used without PATH in the environment; includes sbin directories for root. */
+const DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+/** The program could not be executed. `status` is a shell's exit status: 127 not found, 126 not executable. */
+export class ExecError extends OvlError {
+  readonly status: 126 | 127
+
+  constructor(program: string, status: 126 | 127, why: string, options: OvlErrorOptions = {}) {
+    super(status === 127 ? "command_not_found" : "command_not_executable", `${program}: ${why}`, {
+      kind: "failed",
+      ...options,
+    })
+    this.name = "ExecError"
+    this.status = status
+  }
+
+  override get exitStatus(): number {
+    return this.status
+  }
+}
+
+/** Restores ignored signals and the signal mask, which Bun changed and execve keeps. */
+export function resetSignals(): void {
+  signalDefault(SIGPIPE)
+  signalDefault(SIGXFSZ)
+  unblockSignals()
+}
+
+/**
+ * Replaces this program by another one, searched for as a shell does. Only descriptors 0, 1 and 2 stay open. Throws
+ * `ExecError` on failure. The program starts in the control groups whose `cgroup.procs` are open as `cgroups`.
+ */
+export function execProgram(
+  argv: readonly [string, ...string[]],
+  env: Readonly<Record<string, string>>,
+  cgroups: readonly number[] = [],
+): never {
+  const [program] = argv
+  const environment = Object.entries(env).map(([name, value]) => `${name}=${value}`)
+  const files = cgroups.length > 0 ? [findProgram(program, env.PATH)] : candidates(program, env.PATH)
+  resetSignals()
+  closeOnExecFrom(3)
+  let denied: number | null = null
+  for (const file of files) {
+    const asProgram = prepareExecve(file, argv, environment)
+    // A script without an interpreter line runs in a shell, as with execvp(3).
+    const asScript = prepareExecve("/bin/sh", ["/bin/sh", file, ...argv.slice(1)], environment)
+    if (cgroups.length > 0) joinCgroups(cgroups)
+    let errno = asProgram()
+    if (errnoName(errno) === "ENOEXEC") errno = asScript()
+    const name = errnoName(errno)
+    if (name === "EACCES") denied = errno
+    else if (name !== "ENOENT" && name !== "ENOTDIR") denied ??= errno
+  }
+  if (denied !== null) throw new ExecError(program, 126, errnoText(denied) || errnoName(denied))
+  // execve(2) reports a missing interpreter or dynamic loader as ENOENT too.
+  if (files.some((file) => existsSync(file)))
+    throw new ExecError(program, 127, "its interpreter does not exist, or its #! line ends with CRLF")
+  throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
+}
+
+/**
+ * Call as the last step before execve: the runtime aborts when a limit of processes refuses it a thread, and it starts
+ * threads to collect garbage and to compile. After a full collection none is running or due.
+ */
+function joinCgroups(cgroups: readonly number[]): void {
+  const self = Buffer.from("0")
+  Bun.gc(true)
+  for (const fd of cgroups) writeSync(fd, self)
+}
+
+/** The file that `execProgram` executes. Throws its `ExecError` if there is none. */
+function findProgram(program: string, path: string | undefined): string {
+  const isFile = (file: string) => statSync(file, { throwIfNoEntry: false })?.isFile() ?? false
+  const found = candidates(program, path).filter((file) => existsSync(file) && isFile(file))
+  if (found.length === 0) throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
+  const file = found.find(isExecutable)
+  if (file === undefined) throw new ExecError(program, 126, errnoText(13))
+  return file
+}
+
+function isExecutable(file: string): boolean {
+  try {
+    accessSync(file, constants.X_OK)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** The paths to try, in order. */
+function candidates(program: string, path: string | undefined): string[] {
+  if (program === "") return []
+  if (program.includes("/")) return [program]
+  return (path === undefined || path === "" ? DEFAULT_PATH : path)
+    .split(":")
+    .map((directory) => (directory === "" ? `./${program}` : `${directory}/${program}`))
+}
+
+/** Marks every descriptor from `first` up to be closed by `execve`. */
+export function closeOnExecFrom(first: number): void {
+  check(Number(libc().calls.syscall(SYS_CLOSE_RANGE, first, 0xffffffff, CLOSE_RANGE_CLOEXEC, 0, 0)), "close_range")
+}
+
+/** Sets a signal's action to the default one. */
+export function signalDefault(signal: number): void {
+  libc().calls.signal(signal, null)
+}
+
+/** Unblocks all signals, since execve keeps the mask. */
+export function unblockSignals(): void {
+  const set = new Uint8Array(128)
+  libc().calls.sigemptyset(set)
+  check(libc().calls.sigprocmask(SIG_SETMASK, set, null), "sigprocmask")
+}
+
+/** Returns a function that replaces this program without allocating, and returns the error number if that fails. */
+export function prepareExecve(file: string, argv: readonly string[], env: readonly string[]): () => number {
+  const strings = [file, ...argv, ...env].map(cstring)
+  const pointer = (index: number): bigint => BigInt(ptr(strings[index]!))
+  const argvPointers = new BigUint64Array([...argv.map((_, i) => pointer(1 + i)), 0n])
+  const envPointers = new BigUint64Array([...env.map((_, i) => pointer(1 + argv.length + i)), 0n])
+  const { execve } = libc().calls
+  return () => {
+    execve(strings[0]!, argvPointers, envPointers)
+    return lastErrno()
+  }
+}
+
+/** Drops root permanently: switches all threads of this process to the user and groups. */
+export function becomeUser({ uid, gid, groups }: { uid: number; gid: number; groups: readonly number[] }): void {
+  const { calls } = libc()
+  const list = new Uint32Array(groups.length > 0 ? groups : [gid])
+  check(calls.setgroups(list.length, list), "setgroups")
+  check(calls.setgid(gid), `setgid ${gid}`)
+  check(calls.setuid(uid), `setuid ${uid}`)
+}

@@ -1,0 +1,98 @@
+/** The system calls for sockets of any family, as in `libc.ts`. */
+import { check, lastErrno, libc, ptr } from "./ffi.ts"
+
+export const AF_UNIX = 1
+export const AF_NETLINK = 16
+export const AF_PACKET = 17
+export const SOCK_DGRAM = 2
+export const SOCK_RAW = 3
+export const SOCK_CLOEXEC = 0o2000000
+export const SOCK_NONBLOCK = 0o4000
+export const SOL_SOCKET = 1
+export const SO_RCVBUF = 8
+export const SO_SNDBUFFORCE = 32
+export const SO_RCVBUFFORCE = 33
+export const MSG_DONTWAIT = 0x40
+export const MSG_TRUNC = 0x20
+
+export function socket(family: number, type: number, protocol: number): number {
+  return check(libc().calls.socket(family, type, protocol), `socket family ${family}`)
+}
+
+export function bind(fd: number, address: Uint8Array): void {
+  check(libc().calls.bind(fd, address, address.length), `bind descriptor ${fd}`)
+}
+
+/** Sends the first `length` bytes of `bytes`; returns how many the kernel took. */
+export function send(fd: number, bytes: Uint8Array, length: number, flags = 0): number {
+  return check(libc().calls.send(fd, bytes, length, flags), `send descriptor ${fd}`)
+}
+
+/**
+ * Receives one datagram, or available stream data. Returns a negative error number instead of throwing, since EAGAIN is
+ * common.
+ */
+export function recv(fd: number, into: Uint8Array, flags = 0): number {
+  const count = libc().calls.recv(fd, into, into.length, flags)
+  return count < 0 ? -lastErrno() : count
+}
+
+export function sendto(fd: number, bytes: Uint8Array, address: Uint8Array, flags = 0): number {
+  const count = libc().calls.sendto(fd, bytes, bytes.length, flags, address, address.length)
+  return check(count, `sendto descriptor ${fd}`)
+}
+
+/** As `recv`; writes the sender's address into `address`. */
+export function recvfrom(fd: number, into: Uint8Array, address: Uint8Array, flags = 0): number {
+  const addressLength = new Uint32Array([address.length])
+  const count = libc().calls.recvfrom(fd, into, into.length, flags, address, addressLength)
+  return count < 0 ? -lastErrno() : count
+}
+
+/** Sets an `int` option; returns false if the kernel refused. */
+export function trySetsockopt(fd: number, level: number, option: number, value: number): boolean {
+  return libc().calls.setsockopt(fd, level, option, new Int32Array([value]), 4) === 0
+}
+
+export function setsockopt(fd: number, level: number, option: number, value: number | Uint8Array): void {
+  const bytes = typeof value === "number" ? new Int32Array([value]) : value
+  check(libc().calls.setsockopt(fd, level, option, bytes, bytes.byteLength), `setsockopt ${level}/${option}`)
+}
+
+/**
+ * SO_ATTACH_FILTER: receives only packets that pass a classic BPF program (socket(7)), eight bytes for each
+ * instruction.
+ */
+const SO_ATTACH_FILTER = 26
+
+export function setSocketFilter(fd: number, program: Uint8Array): void {
+  // `struct sock_fprog`: the number of instructions, padding, the pointer to them.
+  const described = new BigUint64Array([BigInt(program.length / 8), BigInt(ptr(program))])
+  check(libc().calls.setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, described, 16), "attach a filter to a socket")
+}
+
+/** `struct ucred` and its length; reused, as a caller may try a thousand descriptors. */
+const credentials = new Int32Array(3)
+const credentialsBytes = new Uint32Array([credentials.byteLength])
+
+/** SO_PEERCRED (socket(7)) of a Unix socket; null for other descriptors. The pid is 0 outside this pid namespace. */
+export function peerCredentials(fd: number): { pid: number; uid: number } | null {
+  const SO_PEERCRED = 17
+  if (libc().calls.getsockopt(fd, SOL_SOCKET, SO_PEERCRED, credentials, credentialsBytes) !== 0) return null
+  const [pid, uid] = credentials
+  return uid === -1 ? null : { pid: pid!, uid: uid! >>> 0 }
+}
+
+/** The first `length` bytes of the address that the kernel assigned to the socket. */
+export function getsockname(fd: number, length: number): Uint8Array {
+  const address = new Uint8Array(length)
+  check(libc().calls.getsockname(fd, address, new Uint32Array([length])), `getsockname descriptor ${fd}`)
+  return address
+}
+
+export function getsockopt(fd: number, level: number, option: number, length: number): Uint8Array {
+  const value = new Uint8Array(length)
+  const bytes = new Uint32Array([length])
+  check(libc().calls.getsockopt(fd, level, option, value, bytes), `getsockopt ${level}/${option}`)
+  return value
+}
