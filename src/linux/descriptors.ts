@@ -9,7 +9,7 @@ export function listPids(): number[] {
 }
 
 /** Empty for another user's process and for one that has ended. */
-export function descriptorsOf(pid: number): { fd: string; target: string }[] {
+export function descriptorsOf(pid: number | "self"): { fd: string; target: string }[] {
   try {
     return readdirSync(`/proc/${pid}/fd`).map((fd) => ({ fd, target: targetOf(pid, fd) }))
   } catch {
@@ -18,7 +18,7 @@ export function descriptorsOf(pid: number): { fd: string; target: string }[] {
 }
 
 /** A path, or a text such as `socket:[INODE]`; empty if the descriptor is closed. */
-export function targetOf(pid: number, fd: string): string {
+export function targetOf(pid: number | "self", fd: string): string {
   try {
     return readlinkSync(`/proc/${pid}/fd/${fd}`)
   } catch {
@@ -38,7 +38,7 @@ export function programOf(pid: number): string | null {
 // The descriptors that this process's event loops wait for, from /proc (proc_pid_fdinfo(5)).
 
 export function epollInstances(): number[] {
-  return readdirSync("/proc/self/fd").map(Number).filter(isEpoll)
+  return descriptorsOf("self").flatMap(({ fd, target }) => (target === "anon_inode:[eventpoll]" ? Number(fd) : []))
 }
 
 /** None if the instance was closed. */
@@ -48,15 +48,6 @@ export function descriptorsOfEpoll(epoll: number): number[] {
     return Array.from(info.matchAll(/\ntfd: +(\d+)/g), ([, fd]) => Number(fd))
   } catch {
     return []
-  }
-}
-
-function isEpoll(fd: number): boolean {
-  try {
-    return readlinkSync(`/proc/self/fd/${fd}`) === "anon_inode:[eventpoll]"
-  } catch {
-    // The descriptor of the directory listing is closed by now.
-    return false
   }
 }
 

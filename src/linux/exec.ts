@@ -33,10 +33,12 @@ export class ExecError extends OvlError {
 }
 
 /** Restores ignored signals and the signal mask, which Bun changed and execve keeps. */
-export function resetSignals(): void {
-  signalDefault(SIGPIPE)
-  signalDefault(SIGXFSZ)
-  unblockSignals()
+function resetSignals(): void {
+  const { calls } = libc()
+  for (const signal of [SIGPIPE, SIGXFSZ]) calls.signal(signal, null)
+  const none = new Uint8Array(128)
+  calls.sigemptyset(none)
+  check(calls.sigprocmask(SIG_SETMASK, none, null), "sigprocmask")
 }
 
 /**
@@ -52,7 +54,7 @@ export function execProgram(
   const environment = Object.entries(env).map(([name, value]) => `${name}=${value}`)
   const files = cgroups.length > 0 ? [findProgram(program, env.PATH)] : candidates(program, env.PATH)
   resetSignals()
-  closeOnExecFrom(3)
+  check(Number(libc().calls.syscall(SYS_CLOSE_RANGE, 3, 0xffffffff, CLOSE_RANGE_CLOEXEC, 0, 0)), "close_range")
   let denied: number | null = null
   for (const file of files) {
     const asProgram = prepareExecve(file, argv, environment)
@@ -110,25 +112,8 @@ function candidates(program: string, path: string | undefined): string[] {
     .map((directory) => (directory === "" ? `./${program}` : `${directory}/${program}`))
 }
 
-/** Marks every descriptor from `first` up to be closed by `execve`. */
-export function closeOnExecFrom(first: number): void {
-  check(Number(libc().calls.syscall(SYS_CLOSE_RANGE, first, 0xffffffff, CLOSE_RANGE_CLOEXEC, 0, 0)), "close_range")
-}
-
-/** Sets a signal's action to the default one. */
-export function signalDefault(signal: number): void {
-  libc().calls.signal(signal, null)
-}
-
-/** Unblocks all signals, since execve keeps the mask. */
-export function unblockSignals(): void {
-  const set = new Uint8Array(128)
-  libc().calls.sigemptyset(set)
-  check(libc().calls.sigprocmask(SIG_SETMASK, set, null), "sigprocmask")
-}
-
 /** Returns a function that replaces this program without allocating, and returns the error number if that fails. */
-export function prepareExecve(file: string, argv: readonly string[], env: readonly string[]): () => number {
+function prepareExecve(file: string, argv: readonly string[], env: readonly string[]): () => number {
   const strings = [file, ...argv, ...env].map(cstring)
   const pointer = (index: number): bigint => BigInt(ptr(strings[index]!))
   const argvPointers = new BigUint64Array([...argv.map((_, i) => pointer(1 + i)), 0n])

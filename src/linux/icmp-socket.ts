@@ -4,19 +4,9 @@
  */
 import { errnoName, errnoText, LinuxError } from "./errno.ts"
 import { AF_INET, AF_INET6, socketAddress } from "./ip-sockets.ts"
-import { close } from "./libc.ts"
-import {
-  bind,
-  SO_RCVBUF,
-  SOCK_CLOEXEC,
-  SOCK_NONBLOCK,
-  SOCK_RAW,
-  SOL_SOCKET,
-  sendto,
-  setsockopt,
-  socket,
-} from "./sockets.ts"
+import { bind, openSocket, sendto, setsockopt, SO_RCVBUF, SOCK_NONBLOCK, SOCK_RAW, SOL_SOCKET } from "./sockets.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
+import { readDatagrams } from "./readable.ts"
 
 const IPPROTO_ICMP = 1
 const IPPROTO_ICMPV6 = 58
@@ -51,17 +41,11 @@ export interface IcmpSocket {
 export async function openIcmp(options: IcmpOptions): Promise<IcmpSocket> {
   const fd = withNamespace(options.namespace, () => openInside(options))
   let closed = false
-  const handlers = {
-    data: (_socket: unknown, bytes: Uint8Array) => {
-      if (!closed) options.onPacket(bytes)
-    },
-    // Replies that arrive after this count as lost.
-    close: () => {
-      closed = true
-    },
-    error: () => {},
+  const markClosed = () => {
+    closed = true
   }
-  const receiver = await Bun.connect({ fd, socket: handlers } as unknown as Parameters<typeof Bun.connect>[0])
+  // Replies that arrive after a failure count as lost.
+  const reader = readDatagrams(fd, { onDatagram: options.onPacket, onFailed: markClosed })
   return {
     send: (to, packet) => {
       if (closed) return "the socket was closed"
@@ -74,28 +58,23 @@ export async function openIcmp(options: IcmpOptions): Promise<IcmpSocket> {
       }
     },
     close: () => {
-      if (closed) return
-      closed = true
-      receiver.terminate()
+      if (!closed) reader.close()
+      markClosed()
     },
   }
 }
 
 function openInside({ family, from, device, bufferBytes }: IcmpOptions): number {
   const v4 = family === 4
-  const flags = SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK
-  const fd = v4 ? socket(AF_INET, flags, IPPROTO_ICMP) : socket(AF_INET6, flags, IPPROTO_ICMPV6)
-  try {
+  const spec = v4 ? { family: AF_INET, protocol: IPPROTO_ICMP } : { family: AF_INET6, protocol: IPPROTO_ICMPV6 }
+  return openSocket({ ...spec, type: SOCK_RAW | SOCK_NONBLOCK }, (fd) => {
     if (v4) setsockopt(fd, SOL_RAW, ICMP_FILTER, filterOf(ACCEPTED_TYPES_V4, 1))
     else setsockopt(fd, IPPROTO_ICMPV6, ICMP6_FILTER, filterOf(ACCEPTED_TYPES_V6, 8))
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, bufferBytes)
     if (device !== null) setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, new TextEncoder().encode(`${device}\0`))
     if (from !== null) bind(fd, socketAddress(from))
     return fd
-  } catch (error) {
-    close(fd)
-    throw error
-  }
+  })
 }
 
 /** A bitmap with a bit set for each type except these. Words are in host byte order. */

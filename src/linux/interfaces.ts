@@ -1,6 +1,6 @@
 /** What needs no netlink of network interfaces: indexes by name and names by index, counters, tap devices. */
 import { readFileSync } from "node:fs"
-import { close, ioctl, O_RDWR, open, tryIoctl } from "./libc.ts"
+import { closeAfter, ioctl, O_RDWR, open, tryIoctl } from "./libc.ts"
 import { isNamespace, withNamespace } from "./namespaces.ts"
 
 /** SIOCGIFINDEX of include/uapi/linux/sockios.h. */
@@ -82,8 +82,7 @@ const IFREQ_BYTES = 40
  * disappears again unless `prepare` returns. Throws `LinuxError`: EBUSY if the name is taken.
  */
 export function createTap(name: string, uid: number, prepare: () => void): void {
-  const fd = open("/dev/net/tun", O_RDWR)
-  try {
+  closeAfter(open("/dev/net/tun", O_RDWR), (fd) => {
     const request = Buffer.alloc(IFREQ_BYTES)
     request.write(name, 0, NAME_BYTES - 1)
     request.writeUInt16LE(IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | IFF_TUN_EXCL, NAME_BYTES)
@@ -91,7 +90,5 @@ export function createTap(name: string, uid: number, prepare: () => void): void 
     ioctl(fd, TUNSETOWNER, uid, "TUNSETOWNER")
     prepare()
     ioctl(fd, TUNSETPERSIST, 1, "TUNSETPERSIST")
-  } finally {
-    close(fd)
-  }
+  })
 }

@@ -3,19 +3,18 @@ import { errnoName, LinuxError } from "./errno.ts"
 import { close } from "./libc.ts"
 import {
   bind,
+  openSocket,
   sendto,
   setSocketFilter,
   setsockopt,
   SO_RCVBUF,
-  SOCK_CLOEXEC,
   SOCK_DGRAM,
   SOCK_NONBLOCK,
   SOCK_RAW,
-  socket,
   SOL_SOCKET,
 } from "./sockets.ts"
-import { type NamespaceRef, withNamespace } from "./namespaces.ts"
-import { readDatagrams } from "./readable.ts"
+import type { NamespaceRef } from "./namespaces.ts"
+import { type DatagramReader, readDatagrams } from "./readable.ts"
 
 const IPPROTO_IP = 0
 const IPPROTO_UDP = 17
@@ -87,17 +86,16 @@ function withSocket(
   { family, type, protocol, namespace }: { family: number; type: number; protocol?: number; namespace?: NamespaceRef },
   use: (fd: number) => void,
 ): string | null {
-  let fd: number | null = null
   try {
-    const create = () => socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol ?? IPPROTO_UDP)
-    fd = namespace === undefined ? create() : withNamespace(namespace, create)
-    use(fd)
+    const spec = { family, type: type | SOCK_NONBLOCK, protocol: protocol ?? IPPROTO_UDP, namespace }
+    openSocket(spec, (fd) => {
+      use(fd)
+      close(fd)
+    })
     return null
   } catch (error) {
     if (error instanceof LinuxError) return errnoName(error.errno)
     throw error
-  } finally {
-    if (fd !== null) close(fd)
   }
 }
 
@@ -119,22 +117,14 @@ export interface UdpCaptureOptions {
   onFailed: (error: unknown) => void
 }
 
-export interface UdpCapture {
-  /** Closing twice is allowed. */
-  close(): void
-}
-
 /** Uses this thread's network namespace. Throws `LinuxError`: EPERM without CAP_NET_RAW, EAFNOSUPPORT without IPv6. */
-export function openUdpCapture(options: UdpCaptureOptions): UdpCapture {
-  const fd = socket(options.family === 4 ? AF_INET : AF_INET6, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP)
-  try {
+export function openUdpCapture(options: UdpCaptureOptions): DatagramReader {
+  const family = options.family === 4 ? AF_INET : AF_INET6
+  return openSocket({ family, type: SOCK_RAW | SOCK_NONBLOCK, protocol: IPPROTO_UDP }, (fd) => {
     setSocketFilter(fd, filterProgram(options))
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, options.bufferBytes)
-  } catch (error) {
-    close(fd)
-    throw error
-  }
-  return readDatagrams(fd, { onDatagram: (bytes) => deliver(options, bytes), onFailed: options.onFailed })
+    return readDatagrams(fd, { onDatagram: (bytes) => deliver(options, bytes), onFailed: options.onFailed })
+  })
 }
 
 function deliver({ family, onPacket }: UdpCaptureOptions, bytes: Uint8Array): void {

@@ -69,6 +69,15 @@ export function close(fd: number): void {
   check(libc().calls.close(fd), `close descriptor ${fd}`)
 }
 
+/** Passes `fd` to `use`, and closes it afterwards. */
+export function closeAfter<T>(fd: number, use: (fd: number) => T): T {
+  try {
+    return use(fd)
+  } finally {
+    close(fd)
+  }
+}
+
 /** An `ioctl` with a structure; returns false if the kernel refuses it. */
 export function tryIoctl(fd: number, request: number, argument: Uint8Array): boolean {
   return libc().calls.ioctl(fd, request, ptr(argument)) >= 0

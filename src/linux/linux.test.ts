@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { isErrno, LinuxError } from "./errno.ts"
 import { close, O_RDONLY, open, tryLock } from "./libc.ts"
 import { bootId, pidAlive, pidfdOpen, processStartTime, watchExit } from "./process.ts"
-import { isMountPoint, isNoexec, parseMountinfo } from "./mounts.ts"
+import { isMountPoint, parseMountinfo } from "./mounts.ts"
 import { isNamespace, namespaceId, openNamespace, sameNamespace } from "./namespaces.ts"
 
 const OWN = "/proc/self/ns/net"
@@ -64,10 +64,9 @@ describe("mounts", () => {
     ])
   })
 
-  test("mount points and noexec", () => {
+  test("mount points", () => {
     expect(isMountPoint("/proc")).toBe(true)
     expect(isMountPoint("/proc/self")).toBe(false)
-    expect(isNoexec(import.meta.dir)).toBe(false)
   })
 })
 

@@ -5,15 +5,12 @@ import { isErrno } from "./errno.ts"
 import { close, O_CLOEXEC, O_PATH, open, poll, POLLERR, POLLPRI, statfs } from "./libc.ts"
 import { addressOf, check, cstring, libc } from "./ffi.ts"
 
-export const MS_RDONLY = 1
 export const MS_NOSUID = 2
 export const MS_NODEV = 4
-export const MS_NOEXEC = 8
-export const MS_REMOUNT = 32
 export const MS_BIND = 4096
 export const MS_REC = 16384
-export const MS_PRIVATE = 1 << 18
-export const MS_SLAVE = 1 << 19
+const MS_PRIVATE = 1 << 18
+const MS_SLAVE = 1 << 19
 export const MS_SHARED = 1 << 20
 export const MNT_DETACH = 2
 export const UMOUNT_NOFOLLOW = 8
@@ -53,35 +50,17 @@ export function moveMount(tree: number, target: number): void {
   check(Number(libc().calls.syscall(SYS_MOVE_MOUNT, tree, empty, target, empty, flags)), "move_mount")
 }
 
-/** `ST_NOEXEC` of statvfs(3). */
-const ST_NOEXEC = 8
-
-/** Makes `source` appear at `target`. Both must exist, and both be files or directories. */
-export function bindMount(source: string, target: string, options: { readOnly?: boolean; recursive?: boolean } = {}) {
-  mount(source, target, "none", MS_BIND | (options.recursive === true ? MS_REC : 0))
-  // The kernel ignores MS_RDONLY on a new bind mount, so a remount follows; if it fails, the mount is undone.
-  if (options.readOnly !== true) return
-  try {
-    mount("none", target, "none", MS_BIND | MS_REMOUNT | MS_RDONLY)
-  } catch (error) {
-    unmount(target, { detach: true })
-    throw error
-  }
-}
-
 export interface TmpfsOptions {
   /** Permissions of the root directory; default 0o755. */
   mode?: number
   /** Default: half of the memory. */
   sizeBytes?: number
-  noexec?: boolean
 }
 
 /** Mounts an empty tmpfs on a directory; set-user-id bits and devices have no effect in it. */
 export function mountTmpfs(target: string, options: TmpfsOptions = {}): void {
   const size = options.sizeBytes === undefined ? "" : `,size=${options.sizeBytes}`
-  const flags = MS_NOSUID | MS_NODEV | (options.noexec === true ? MS_NOEXEC : 0)
-  mount("tmpfs", target, "tmpfs", flags, `mode=${(options.mode ?? 0o755).toString(8)}${size}`)
+  mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, `mode=${(options.mode ?? 0o755).toString(8)}${size}`)
 }
 
 /** `private`: mounts do not propagate. `slave`: they propagate in only. `shared`: both ways. */
@@ -89,9 +68,9 @@ export type Propagation = "private" | "slave" | "shared"
 
 const PROPAGATION: Record<Propagation, number> = { private: MS_PRIVATE, slave: MS_SLAVE, shared: MS_SHARED }
 
-/** Sets the propagation of a mount point; with `recursive` also of the mounts below it. */
-export function setPropagation(target: string, propagation: Propagation, recursive = true): void {
-  mount("none", target, "none", PROPAGATION[propagation] | (recursive ? MS_REC : 0))
+/** Sets the propagation of a mount point and of the mounts below it. */
+export function setPropagation(target: string, propagation: Propagation): void {
+  mount("none", target, "none", PROPAGATION[propagation] | MS_REC)
 }
 
 /** Returns false if nothing was mounted there. `detach` unmounts even while in use. */
@@ -167,11 +146,6 @@ export function isMountPoint(path: string): boolean {
   } finally {
     close(fd)
   }
-}
-
-/** True if the directory is on a `noexec` mount. */
-export function isNoexec(directory: string): boolean {
-  return (statfs(directory).flags & ST_NOEXEC) !== 0
 }
 
 // Detects mounts and unmounts in this mount namespace with one system call: an open mountinfo reports them to poll(2)

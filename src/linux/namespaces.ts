@@ -6,9 +6,10 @@
 import { existsSync, fstatSync, mkdirSync, readdirSync, readlinkSync, rmdirSync, statSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
 import { isErrno, LinuxError } from "./errno.ts"
-import { close, ioctl, O_CREAT, O_EXCL, O_RDONLY, open, statfs } from "./libc.ts"
+import { close, closeAfter, ioctl, O_CREAT, O_EXCL, O_RDONLY, open, statfs } from "./libc.ts"
 import { MNT_DETACH, mount, MS_BIND, MS_REC, MS_SHARED, umount2, UMOUNT_NOFOLLOW } from "./mounts.ts"
 import { check, libc } from "./ffi.ts"
+import { listPids } from "./descriptors.ts"
 
 const CLONE_FS = 0x200
 export const CLONE_NEWNS = 0x20000
@@ -39,7 +40,7 @@ export function sethostname(name: string): void {
 }
 
 /** `/proc/self/ns/net` may be another thread's. */
-const OWN_NETWORK = "/proc/thread-self/ns/net"
+export const OWN_NETWORK = "/proc/thread-self/ns/net"
 /** NSFS_MAGIC, include/uapi/linux/magic.h. */
 const NSFS_MAGIC = 0x6e736673
 /** NS_GET_NSTYPE, include/uapi/linux/nsfs.h. */
@@ -70,7 +71,7 @@ export function openNamespace(path: string): number {
 }
 
 /** The CLONE_NEW* flag of the namespace behind a descriptor; 0 for other files. */
-export function namespaceType(fd: number): number {
+function namespaceType(fd: number): number {
   try {
     return ioctl(fd, NS_GET_NSTYPE, 0, "NS_GET_NSTYPE")
   } catch (error) {
@@ -108,37 +109,30 @@ export function sameNamespace(a: NamespaceRef, b: NamespaceRef): boolean {
  * because it would continue in the wrong namespace.
  */
 export function withNamespace<T>(namespace: NamespaceRef, inside: () => T): T {
-  const home = open(OWN_NETWORK, O_RDONLY)
-  try {
-    const fd = typeof namespace === "number" ? namespace : openNamespace(namespace)
-    try {
-      setns(fd, CLONE_NEWNET, String(namespace))
-    } finally {
-      if (typeof namespace === "string") close(fd)
-    }
-    try {
-      return inside()
-    } finally {
-      returnHome(home)
-    }
-  } finally {
-    close(home)
-  }
+  return visit(() => enterNetwork(namespace), inside)
+}
+
+/** Enters a network namespace permanently. */
+export function enterNetwork(namespace: NamespaceRef): void {
+  const enter = (fd: number) => setns(fd, CLONE_NEWNET, String(namespace))
+  if (typeof namespace === "number") enter(namespace)
+  else closeAfter(openNamespace(namespace), enter)
 }
 
 /** Runs `inside` in a new network namespace, which ends afterwards; see `withNamespace`. */
 export function withNewNamespace<T>(inside: () => T): T {
-  const home = open(OWN_NETWORK, O_RDONLY)
-  try {
-    unshare(CLONE_NEWNET)
+  return visit(() => unshare(CLONE_NEWNET), inside)
+}
+
+function visit<T>(enter: () => void, inside: () => T): T {
+  return closeAfter(open(OWN_NETWORK, O_RDONLY), (home) => {
+    enter()
     try {
       return inside()
     } finally {
       returnHome(home)
     }
-  } finally {
-    close(home)
-  }
+  })
 }
 
 function returnHome(home: number): void {
@@ -191,37 +185,14 @@ export function releaseNamespaceDirectory(directory: string): boolean {
  * Throws `conflict` (EEXIST) if the file exists. A failure leaves nothing behind.
  */
 export function createPinnedNamespace(path: string): void {
-  close(open(path, O_RDONLY | O_CREAT | O_EXCL, 0o444))
-  try {
-    const home = open(OWN_NETWORK, O_RDONLY)
-    try {
-      unshare(CLONE_NEWNET)
-      try {
-        mount(OWN_NETWORK, path, "none", MS_BIND)
-      } finally {
-        returnHome(home)
-      }
-    } finally {
-      close(home)
-    }
-  } catch (error) {
-    unlinkSync(path)
-    throw error
-  }
+  pinTo(path, () => withNewNamespace(() => mount(OWN_NETWORK, path, "none", MS_BIND)))
 }
 
-/**
- * Creates a network namespace that lives as long as the returned descriptor; the caller closes it. Loopback is down.
- */
-export function openNewNamespace(): number {
-  return withNewNamespace(() => open(OWN_NETWORK, O_RDONLY))
-}
-
-/** Pins the namespace behind a descriptor to `path`, a new file. Throws `conflict` (EEXIST) if the file exists. */
-export function pinNamespace(path: string, fd: number): void {
+/** Creates the file that `bind` mounts a namespace on, and removes it if that fails. */
+function pinTo(path: string, bind: () => void): void {
   close(open(path, O_RDONLY | O_CREAT | O_EXCL, 0o444))
   try {
-    mount(`/proc/self/fd/${fd}`, path, "none", MS_BIND)
+    bind()
   } catch (error) {
     unlinkSync(path)
     throw error
@@ -273,10 +244,7 @@ export function listNamespaces(directory: string, matches: (name: string) => boo
 export function processesIn(netns: string): number[] {
   const wanted = namespaceLink(netns)
   if (wanted === null) return []
-  return readdirSync("/proc")
-    .filter((name) => /^\d+$/.test(name))
-    .map(Number)
-    .filter((pid) => isIn(pid, wanted))
+  return listPids().filter((pid) => isIn(pid, wanted))
 }
 
 /** True if the process is in the network namespace that is mounted at `netns`. */
@@ -312,7 +280,7 @@ export class SpareNamespace {
 
   /** Creates a namespace unless one is ready. Errors: `not_permitted` without root. */
   prepare(): void {
-    if (!this.#closed) this.#fd ??= openNewNamespace()
+    if (!this.#closed) this.#fd ??= withNewNamespace(() => open(OWN_NETWORK, O_RDONLY))
   }
 
   /**
@@ -320,7 +288,7 @@ export class SpareNamespace {
    */
   pin(path: string): boolean {
     if (this.#fd === null) return false
-    pinNamespace(path, this.#fd)
+    pinTo(path, () => mount(`/proc/self/fd/${this.#fd}`, path, "none", MS_BIND))
     this.#drop()
     return true
   }

@@ -7,28 +7,30 @@ import { interfaceIndex, interfaceName } from "./interfaces.ts"
 import { close } from "./libc.ts"
 import {
   AF_PACKET,
-  bind,
   getsockopt,
-  SOCK_CLOEXEC,
-  SOCK_RAW,
-  SOL_SOCKET,
+  openSocket,
   setSocketFilter,
   setsockopt,
-  socket,
+  SO_RCVBUFFORCE,
+  SOCK_RAW,
+  SOL_SOCKET,
   trySetsockopt,
 } from "./sockets.ts"
-import { type NamespaceRef, withNamespace } from "./namespaces.ts"
-import { ETHERNET_BYTES, hasEthernetHeader } from "./packet-socket.ts"
+import type { NamespaceRef } from "./namespaces.ts"
+import {
+  bindToDevice,
+  deviceIndex,
+  ETHERNET_BYTES,
+  hasEthernetHeader,
+  PACKET_OUTGOING,
+  SOL_PACKET,
+} from "./packet-socket.ts"
 import { check, lastErrno, libc, ptr, toArrayBuffer } from "./ffi.ts"
 
-const ETH_P_ALL = 3
-const SOL_PACKET = 263
 const PACKET_RX_RING = 5
 const PACKET_STATISTICS = 6
 const PACKET_VERSION = 10
 const TPACKET_V3 = 2
-const ENODEV = 19
-const SO_RCVBUFFORCE = 33
 /** Block header: status at 8, number of frames at 12, offset of the first one at 16. */
 const BLOCK_STATUS = 8
 const TP_STATUS_USER = 1
@@ -37,7 +39,6 @@ const TP_STATUS_VLAN_VALID = 0x10
 const VLAN_TAG_BYTES = 4
 /** `struct tpacket3_hdr`, aligned; `struct sockaddr_ll` follows. */
 const FRAME_HEADER_BYTES = 48
-const PACKET_OUTGOING = 4
 
 const BLOCK_BYTES = 1_048_576
 /** The kernel hands over a block that is not full after this time. */
@@ -85,27 +86,16 @@ export class PacketRing {
   /** Throws `not_found` (ENODEV) if there is no such interface. */
   static open({ namespace, device, blocks, filter }: RingOptions): PacketRing {
     // Protocol 0 receives nothing until the socket is bound, so no frame passes without the filter.
-    const create = () => socket(AF_PACKET, SOCK_RAW | SOCK_CLOEXEC, 0)
-    const fd = namespace === undefined ? create() : withNamespace(namespace, create)
-    try {
-      const index = device === null ? 0 : interfaceIndex(fd, device)
-      if (index === null) throw new LinuxError(`interface ${device}`, ENODEV)
+    return openSocket({ family: AF_PACKET, type: SOCK_RAW, protocol: 0, namespace }, (fd) => {
+      const index = device === null ? 0 : deviceIndex(fd, device)
       setSocketFilter(fd, filter)
       trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, BLOCK_BYTES)
       setsockopt(fd, SOL_PACKET, PACKET_VERSION, TPACKET_V3)
       setsockopt(fd, SOL_PACKET, PACKET_RX_RING, ringRequest(blocks))
       const memory = mapMemory(fd, blocks * BLOCK_BYTES)
-      const address = new Uint8Array(20)
-      const view = new DataView(address.buffer)
-      view.setUint16(0, AF_PACKET, true)
-      view.setUint16(2, ETH_P_ALL, false)
-      view.setInt32(4, index, true)
-      bind(fd, address)
+      bindToDevice(fd, index)
       return new PacketRing(fd, memory, blocks)
-    } catch (error) {
-      close(fd)
-      throw error
-    }
+    })
   }
 
   /** Passes on the frames of up to `blocks` blocks. Returns how many blocks there were. */
@@ -187,7 +177,7 @@ export class PacketRing {
   close(): void {
     if (!this.#open) return
     this.#open = false
-    unmapMemory(this.#memory)
+    check(libc().calls.munmap(ptr(this.#memory), this.#memory.byteLength), "munmap")
     close(this.fd)
   }
 }
@@ -210,8 +200,4 @@ function mapMemory(fd: number, length: number): Uint8Array {
   if (at === null || Number(at) >= MAP_FAILED || Number(at) < 0)
     throw new LinuxError(`mmap descriptor ${fd}`, lastErrno())
   return new Uint8Array(toArrayBuffer(at, 0, length))
-}
-
-function unmapMemory(memory: Uint8Array): void {
-  check(libc().calls.munmap(ptr(memory), memory.byteLength), "munmap")
 }

@@ -3,26 +3,21 @@ import { close as closeInThread } from "node:fs"
 import { MTU_MAX_BYTES } from "../base/limits.ts"
 import { LinuxError } from "./errno.ts"
 import { interfaceIndex, interfaceName } from "./interfaces.ts"
-import { close } from "./libc.ts"
 import {
   AF_PACKET,
   bind,
+  forceReceiveBuffer,
   MSG_DONTWAIT,
   MSG_TRUNC,
+  openSocket,
   recvfrom,
-  SO_RCVBUF,
-  SO_RCVBUFFORCE,
-  SOCK_CLOEXEC,
-  SOCK_NONBLOCK,
-  SOCK_RAW,
-  SOL_SOCKET,
   sendto,
   setSocketFilter,
   setsockopt,
-  socket,
-  trySetsockopt,
+  SOCK_NONBLOCK,
+  SOCK_RAW,
 } from "./sockets.ts"
-import { type NamespaceRef, withNamespace } from "./namespaces.ts"
+import type { NamespaceRef } from "./namespaces.ts"
 
 /** Frames waiting to be received: some 5,000 of full size. */
 const PACKET_BUFFER_BYTES = 8_388_608
@@ -31,10 +26,10 @@ const ETH_P_ALL = 3
 const ENODEV = 19
 /** `struct sockaddr_ll` of packet(7). */
 const SOCKADDR_LL_BYTES = 20
-const SOL_PACKET = 263
+export const SOL_PACKET = 263
 const PACKET_ADD_MEMBERSHIP = 1
 const PACKET_MR_PROMISC = 1
-const PACKET_OUTGOING = 4
+export const PACKET_OUTGOING = 4
 /** Merged frames (GRO) have up to 64 KiB, plus Ethernet header and tags. */
 const FRAME_BYTES = MTU_MAX_BYTES + 64
 
@@ -82,13 +77,10 @@ export class PacketSocket {
   /** Throws `not_found` (ENODEV) if there is no such interface. */
   static open(options: PacketOptions): PacketSocket {
     // Protocol 0 receives nothing until the socket is bound to its interface.
-    const create = () => socket(AF_PACKET, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)
-    const fd = options.namespace === undefined ? create() : withNamespace(options.namespace, create)
-    try {
+    const spec = { family: AF_PACKET, type: SOCK_RAW | SOCK_NONBLOCK, protocol: 0, namespace: options.namespace }
+    return openSocket(spec, (fd) => {
       const index = typeof options.device === "number" ? options.device : deviceIndex(fd, options.device)
-      if (!trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, PACKET_BUFFER_BYTES)) {
-        setsockopt(fd, SOL_SOCKET, SO_RCVBUF, PACKET_BUFFER_BYTES)
-      }
+      forceReceiveBuffer(fd, PACKET_BUFFER_BYTES)
       if (options.filter) setSocketFilter(fd, options.filter)
       if (options.promiscuous === true) {
         const request = new Uint8Array(16)
@@ -97,17 +89,8 @@ export class PacketSocket {
         view.setUint16(4, PACKET_MR_PROMISC, true)
         setsockopt(fd, SOL_PACKET, PACKET_ADD_MEMBERSHIP, request)
       }
-      const address = new Uint8Array(SOCKADDR_LL_BYTES)
-      const view = new DataView(address.buffer)
-      view.setUint16(0, AF_PACKET, true)
-      view.setUint16(2, options.protocol ?? ETH_P_ALL, false)
-      view.setInt32(4, index, true)
-      bind(fd, address)
-      return new PacketSocket(fd, address)
-    } catch (error) {
-      close(fd)
-      throw error
-    }
+      return new PacketSocket(fd, bindToDevice(fd, index, options.protocol))
+    })
   }
 
   /** The next waiting frame, or null. Throws ENETDOWN once after the interface went down. */
@@ -157,8 +140,20 @@ export class PacketSocket {
   }
 }
 
-function deviceIndex(fd: number, name: string): number {
+/** Throws `not_found` (ENODEV) if there is no such interface. */
+export function deviceIndex(fd: number, name: string): number {
   const index = interfaceIndex(fd, name)
   if (index === null) throw new LinuxError(`interface ${name}`, ENODEV)
   return index
+}
+
+/** Starts the reception. Returns the address, which is also the one to send to. */
+export function bindToDevice(fd: number, index: number, protocol = ETH_P_ALL): Uint8Array {
+  const address = new Uint8Array(SOCKADDR_LL_BYTES)
+  const view = new DataView(address.buffer)
+  view.setUint16(0, AF_PACKET, true)
+  view.setUint16(2, protocol, false)
+  view.setInt32(4, index, true)
+  bind(fd, address)
+  return address
 }

@@ -5,16 +5,8 @@
 import { readFileSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
 import { errnoName, isErrno, LinuxError } from "./errno.ts"
-import { close } from "./libc.ts"
-import {
-  CLONE_NEWNET,
-  CLONE_NEWNS,
-  CLONE_NEWUTS,
-  type NamespaceRef,
-  openNamespace,
-  setns,
-  unshare,
-} from "./namespaces.ts"
+import { closeAfter } from "./libc.ts"
+import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, setns, unshare } from "./namespaces.ts"
 import { closeWhenReadable } from "./readable.ts"
 import { setPropagation } from "./mounts.ts"
 import { check, lastErrno, libc } from "./ffi.ts"
@@ -99,22 +91,7 @@ function flagsOf(kinds: readonly NamespaceKind[]): number {
  * root becomes the root and working directory. Throws `not_found` (ESRCH) if it is gone.
  */
 export function enterProcess(pid: number, kinds: readonly NamespaceKind[]): void {
-  const fd = pidfdOpen(pid)
-  try {
-    setns(fd, flagsOf(kinds), `process ${pid}`)
-  } finally {
-    close(fd)
-  }
-}
-
-/** Enters a network namespace permanently. */
-export function enterNetwork(namespace: NamespaceRef): void {
-  const fd = typeof namespace === "number" ? namespace : openNamespace(namespace)
-  try {
-    setns(fd, CLONE_NEWNET, String(namespace))
-  } finally {
-    if (typeof namespace === "string") close(fd)
-  }
+  closeAfter(pidfdOpen(pid), (fd) => setns(fd, flagsOf(kinds), `process ${pid}`))
 }
 
 /**
@@ -189,14 +166,14 @@ export function requireCapabilities(): void {
 const RLIMIT_NOFILE = 7
 
 /** This process's RLIMIT_NOFILE. */
-export function openFilesLimit(): { soft: number; hard: number } {
+function openFilesLimit(): { soft: number; hard: number } {
   const limit = new BigUint64Array(2)
   check(libc().calls.prlimit(0, RLIMIT_NOFILE, null, limit), "prlimit RLIMIT_NOFILE")
   return { soft: Number(limit[0]), hard: Number(limit[1]) }
 }
 
 /** False if the kernel refuses: `hard` is raised without CAP_SYS_RESOURCE, or beyond fs.nr_open. */
-export function trySetOpenFilesLimit({ soft, hard }: { soft: number; hard: number }): boolean {
+function trySetOpenFilesLimit({ soft, hard }: { soft: number; hard: number }): boolean {
   const limit = new BigUint64Array([BigInt(soft), BigInt(hard)])
   return libc().calls.prlimit(0, RLIMIT_NOFILE, limit, null) === 0
 }

@@ -18,23 +18,8 @@ export function whenReadable(fds: readonly number[], wake: () => void): () => vo
 
 /** As `whenReadable`, for a descriptor that is not a socket. It is closed when it becomes readable or the wait is cancelled. */
 export function closeWhenReadable(fd: number, wake: () => void): () => void {
-  let waiting = true
-  const end = () => {
-    if (!waiting) return
-    waiting = false
-    wake()
-  }
   // Bun tries to receive from the descriptor, which fails with ENOTSOCK, and closes the "socket": that is the event.
-  const handlers = { data: end, close: end, error: end }
-  const connecting = Bun.connect({ fd, socket: handlers } as unknown as Parameters<typeof Bun.connect>[0])
-  connecting.catch(end)
-  return () => {
-    waiting = false
-    connecting.then(
-      (socket) => socket.terminate(),
-      () => {},
-    )
-  }
+  return readDatagrams(fd, { onDatagram: () => {}, onFailed: () => wake() }).close
 }
 
 // Reads a socket of any family on the event loop.

@@ -1,5 +1,7 @@
 /** The system calls for sockets of any family, as in `libc.ts`. */
 import { check, lastErrno, libc, ptr } from "./ffi.ts"
+import { type NamespaceRef, withNamespace } from "./namespaces.ts"
+import { close } from "./libc.ts"
 
 export const AF_UNIX = 1
 export const AF_NETLINK = 16
@@ -17,6 +19,27 @@ export const MSG_TRUNC = 0x20
 
 export function socket(family: number, type: number, protocol: number): number {
   return check(libc().calls.socket(family, type, protocol), `socket family ${family}`)
+}
+
+export interface SocketSpec {
+  family: number
+  /** SOCK_CLOEXEC is added. */
+  type: number
+  protocol: number
+  /** This thread's own if left out. */
+  namespace?: NamespaceRef
+}
+
+/** Opens a socket and returns what `setUp` makes of it. If that throws, the socket is closed. */
+export function openSocket<T>({ family, type, protocol, namespace }: SocketSpec, setUp: (fd: number) => T): T {
+  const create = () => socket(family, type | SOCK_CLOEXEC, protocol)
+  const fd = namespace === undefined ? create() : withNamespace(namespace, create)
+  try {
+    return setUp(fd)
+  } catch (error) {
+    close(fd)
+    throw error
+  }
 }
 
 export function bind(fd: number, address: Uint8Array): void {
@@ -95,4 +118,9 @@ export function getsockopt(fd: number, level: number, option: number, length: nu
   const bytes = new Uint32Array([length])
   check(libc().calls.getsockopt(fd, level, option, value, bytes), `getsockopt ${level}/${option}`)
   return value
+}
+
+/** Goes beyond net.core.rmem_max where this process may. */
+export function forceReceiveBuffer(fd: number, bytes: number): void {
+  if (!trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, bytes)) setsockopt(fd, SOL_SOCKET, SO_RCVBUF, bytes)
 }

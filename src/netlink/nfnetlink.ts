@@ -24,6 +24,7 @@ import {
   SOL_NETLINK,
 } from "./constants.ts"
 import { openNetlink } from "./socket.ts"
+import { forEachMessage } from "./message.ts"
 
 const NFNL_MSG_BATCH_BEGIN = 0x10
 const NFNL_MSG_BATCH_END = 0x11
@@ -147,7 +148,7 @@ export class NetfilterSocket {
 
   /** As `use`; the caller closes it. */
   static open(namespace: NamespaceRef): NetfilterSocket {
-    return new NetfilterSocket(openNetlink(NETLINK_NETFILTER, namespace === "" ? undefined : namespace))
+    return openNetlink(NETLINK_NETFILTER, namespace === "" ? undefined : namespace, (fd) => new NetfilterSocket(fd))
   }
 
   close(): void {
@@ -255,11 +256,9 @@ export class NetfilterSocket {
     if (length < NLMSG_HEADER_BYTES) return null
     const datagram = Buffer.from(received.subarray(0, length))
     const found: { type: number; body: Buffer }[] = []
-    for (let at = 0; at + NLMSG_HEADER_BYTES <= length; ) {
-      const size = datagram.readUInt32LE(at)
-      found.push({ type: datagram.readUInt16LE(at + 4), body: datagram.subarray(at + NLMSG_HEADER_BYTES, at + size) })
-      at += (size + 3) & ~3
-    }
+    forEachMessage(datagram, length, ({ type, start, end }) =>
+      found.push({ type, body: datagram.subarray(start, end) }),
+    )
     return found
   }
 }

@@ -5,20 +5,8 @@
  */
 import { LinuxError } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import {
-  AF_NETLINK,
-  bind,
-  MSG_DONTWAIT,
-  SO_RCVBUF,
-  SO_RCVBUFFORCE,
-  SOCK_CLOEXEC,
-  SOCK_RAW,
-  SOL_SOCKET,
-  setsockopt,
-  socket,
-  trySetsockopt,
-} from "../linux/sockets.ts"
-import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
+import { forceReceiveBuffer, MSG_DONTWAIT, setsockopt, trySetsockopt } from "../linux/sockets.ts"
+import { mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
 import {
   AF_BRIDGE,
   NETLINK_ADD_MEMBERSHIP,
@@ -40,6 +28,7 @@ import {
   RTNLGRP_NEXTHOP,
   SOL_NETLINK,
 } from "./constants.ts"
+import { openNetlink } from "./socket.ts"
 
 /** Notifications waiting to be read: some 40,000 (the kernel doubles the number). Later ones are lost. */
 const NETLINK_MONITOR_BUFFER_BYTES = 16_777_216
@@ -100,8 +89,6 @@ export interface ElementsTable {
 }
 const TABLE_ATTRIBUTE = 1
 
-/** `struct sockaddr_nl` */
-const SOCKADDR_NL_BYTES = 12
 /**
  * Offset in `ifinfomsg`, `ifaddrmsg` and `ndmsg`. After `netconfmsg` the index is the first attribute,
  * NETCONFA_IFINDEX.
@@ -118,7 +105,7 @@ const ENOBUFS = 105
 const EAGAIN = 11
 
 export class NotificationSocket {
-  private readonly headers: MmsgHeaders = mmsgHeaders(SLOTS, SLOT_BYTES, true)
+  private readonly headers = mmsgHeaders(SLOTS, SLOT_BYTES, true)
   private readonly view = new DataView(this.headers.arena.buffer)
   private open = true
 
@@ -149,23 +136,15 @@ export class NotificationSocket {
     groups: readonly number[],
     elementsOf: ElementsTable | null,
   ): NotificationSocket {
-    const fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, family)
-    try {
-      const address = new Uint8Array(SOCKADDR_NL_BYTES)
-      address[0] = AF_NETLINK
-      bind(fd, address)
-      if (!trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, NETLINK_MONITOR_BUFFER_BYTES))
-        setsockopt(fd, SOL_SOCKET, SO_RCVBUF, NETLINK_MONITOR_BUFFER_BYTES)
+    return openNetlink(family, undefined, (fd) => {
+      forceReceiveBuffer(fd, NETLINK_MONITOR_BUFFER_BYTES)
       // Without CAP_NET_BROADCAST only the own namespace is covered.
       const allNamespaces = trySetsockopt(fd, SOL_NETLINK, NETLINK_LISTEN_ALL_NSID, 1)
       for (const group of groups) setsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
       // Linux before 5.3 has no nexthop objects.
       if (family === NETLINK_ROUTE) trySetsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, RTNLGRP_NEXTHOP)
       return new NotificationSocket(fd, family, elementsOf, allNamespaces)
-    } catch (error) {
-      close(fd)
-      throw error
-    }
+    })
   }
 
   /**

@@ -18,22 +18,18 @@ import { close } from "../linux/libc.ts"
 import {
   AF_NETLINK,
   bind,
+  forceReceiveBuffer,
   getsockname,
   MSG_DONTWAIT,
   MSG_TRUNC,
+  openSocket,
   recv,
   send,
   setsockopt,
-  SO_RCVBUF,
-  SO_RCVBUFFORCE,
-  SOCK_CLOEXEC,
   SOCK_RAW,
-  socket,
-  SOL_SOCKET,
-  trySetsockopt,
 } from "../linux/sockets.ts"
 import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
-import { type NamespaceRef, withNamespace } from "../linux/namespaces.ts"
+import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
   NETLINK_CAP_ACK,
   NETLINK_EXT_ACK,
@@ -93,17 +89,14 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
 
   /** Throws `LinuxError` if the namespace does not exist or cannot be entered. */
   static open(options: NetlinkSocketOptions = {}): NetlinkSocket {
-    const fd = openNetlink(options.family ?? NETLINK_ROUTE, options.namespace, NETLINK_RECEIVE_BUFFER_BYTES)
-    try {
+    return openNetlink(options.family ?? NETLINK_ROUTE, options.namespace, (fd) => {
+      forceReceiveBuffer(fd, NETLINK_RECEIVE_BUFFER_BYTES)
       for (const option of [NETLINK_EXT_ACK, NETLINK_CAP_ACK, NETLINK_GET_STRICT_CHK]) {
         setsockopt(fd, SOL_NETLINK, option, 1)
       }
       const port = new DataView(getsockname(fd, SOCKADDR_NL_BYTES).buffer).getUint32(4, true)
       return new NetlinkSocket(fd, port, options.describe ?? describeRequest)
-    } catch (error) {
-      close(fd)
-      throw error
-    }
+    })
   }
 
   /** Closing twice is allowed. */
@@ -321,22 +314,14 @@ function nthMessage(bytes: Uint8Array, index: number): Uint8Array {
 const SOCKADDR_NL_BYTES = 12
 
 /**
- * A bound socket of a NETLINK_* family in `namespace` (undefined: this thread's own), with a receive buffer of
- * `receiveBytes`; the caller closes it. Throws `LinuxError`: EPROTONOSUPPORT if the kernel lacks the family.
+ * As `openSocket`, for a bound socket of a NETLINK_* family. Throws `LinuxError`: EPROTONOSUPPORT if the kernel lacks
+ * the family.
  */
-export function openNetlink(family: number, namespace?: NamespaceRef, receiveBytes?: number): number {
-  const create = () => socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, family)
-  const fd = namespace === undefined ? create() : withNamespace(namespace, create)
-  try {
+export function openNetlink<T>(family: number, namespace: NamespaceRef | undefined, setUp: (fd: number) => T): T {
+  return openSocket({ family: AF_NETLINK, type: SOCK_RAW, protocol: family, namespace }, (fd) => {
     const address = new Uint8Array(SOCKADDR_NL_BYTES)
     address[0] = AF_NETLINK
     bind(fd, address)
-    if (receiveBytes !== undefined && !trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, receiveBytes)) {
-      setsockopt(fd, SOL_SOCKET, SO_RCVBUF, receiveBytes)
-    }
-    return fd
-  } catch (error) {
-    close(fd)
-    throw error
-  }
+    return setUp(fd)
+  })
 }

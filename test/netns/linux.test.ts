@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { bindMount, isNoexec, listMounts, mountTmpfs, setPropagation, unmount } from "../../src/linux/mounts.ts"
+import { listMounts, mount, mountTmpfs, MS_BIND, setPropagation, unmount } from "../../src/linux/mounts.ts"
 import {
   createPinnedNamespace,
   deleteNamespace,
@@ -94,16 +94,14 @@ describeAsRoot("mounts", () => {
     mkdirSync(target)
     cleanup.defer(() => void unmount(target, { detach: true }))
     writeFileSync(join(source, "file"), "seen")
-    bindMount(source, target, { readOnly: true })
+    mount(source, target, "none", MS_BIND)
     expect(readFileSync(join(target, "file"), "utf8")).toBe("seen")
-    expect(() => writeFileSync(join(target, "file"), "changed")).toThrow("EROFS")
     expect(unmount(target)).toBe(true)
     expect(unmount(target)).toBe(false)
     expect(unmount(join(scratch, "nowhere"))).toBe(false)
-    mountTmpfs(target, { mode: 0o700, sizeBytes: 65_536, noexec: true })
+    mountTmpfs(target, { mode: 0o700, sizeBytes: 65_536 })
     setPropagation(target, "private")
     expect(listMounts().find((one) => one.target === target)).toMatchObject({ type: "tmpfs", tags: [] })
-    expect(isNoexec(target)).toBe(true)
     setPropagation(target, "shared")
     expect(
       listMounts()
@@ -121,10 +119,10 @@ describeAsRoot("entering a workload", () => {
   /** Runs a script in a separate Bun process, because entering a namespace is permanent. */
   function script(body: string): Bun.Subprocess<"ignore", "pipe", "pipe"> {
     const imports = `
-      import { enterNetwork, enterProcess, newNamespaces } from ${source("process.ts")}
+      import { enterProcess, newNamespaces } from ${source("process.ts")}
       import { execProgram } from ${source("exec.ts")}
-      import { bindMount } from ${source("mounts.ts")}
-      import { sethostname } from ${source("namespaces.ts")}
+      import { MS_BIND, mount } from ${source("mounts.ts")}
+      import { enterNetwork, sethostname } from ${source("namespaces.ts")}
       const env = { PATH: "/usr/sbin:/usr/bin:/sbin:/bin" }\n`
     const child = Bun.spawn([process.execPath, "-e", imports + body], {
       stdin: "ignore",
@@ -142,7 +140,7 @@ describeAsRoot("entering a workload", () => {
     const first = script(`
       enterNetwork(${JSON.stringify(here.netns)})
       newNamespaces(["mount", "uts"])
-      bindMount(${JSON.stringify(hosts)}, "/etc/hosts")
+      mount(${JSON.stringify(hosts)}, "/etc/hosts", "none", MS_BIND)
       sethostname("namespace-01")
       execProgram(["sh", "-c", "echo $$ > ${ready}.new; mv ${ready}.new ${ready}; exec sleep 60"], env)`)
     while (!existsSync(ready)) {

@@ -9,7 +9,7 @@ import { describeAsRoot } from "../support/needs.ts"
 function inMountNamespace(script: string): string {
   const dir = mkdtempSync(join(tmpdir(), "ovl-mounts-"))
   try {
-    const source = `import { isMountPoint, mountTmpfs, bindMount } from ${JSON.stringify(join(import.meta.dir, "../../src/linux/mounts.ts"))}
+    const source = `import { isMountPoint, mountTmpfs, mount, MS_BIND } from ${JSON.stringify(join(import.meta.dir, "../../src/linux/mounts.ts"))}
 import { mkdirSync, writeFileSync } from "node:fs"
 const dir = ${JSON.stringify(dir)}
 ${script}`
@@ -25,7 +25,7 @@ describeAsRoot("mount points", () => {
   test("finds directories and files that are mount points", () => {
     const output = inMountNamespace(`
 mkdirSync(dir + "/a"); mkdirSync(dir + "/b"); writeFileSync(dir + "/f", ""); writeFileSync(dir + "/g", "")
-mountTmpfs(dir + "/a"); bindMount(dir + "/g", dir + "/f")
+mountTmpfs(dir + "/a"); mount(dir + "/g", dir + "/f", "none", MS_BIND)
 console.log(isMountPoint(dir + "/a"), isMountPoint(dir + "/b"), isMountPoint(dir + "/f"), isMountPoint(dir + "/g"), isMountPoint(dir + "/none"))`)
     expect(output).toBe("true false true false false")
   })

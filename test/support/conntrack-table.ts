@@ -10,7 +10,7 @@ import {
   number,
   SUBSYSTEM_CONNTRACK,
 } from "../../src/netlink/nfnetlink.ts"
-import { MSG_DONTWAIT, recv, send } from "../../src/linux/sockets.ts"
+import { forceReceiveBuffer, MSG_DONTWAIT, recv, send } from "../../src/linux/sockets.ts"
 import { NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_REQUEST } from "../../src/netlink/constants.ts"
 import { openNetlink } from "../../src/netlink/socket.ts"
 
@@ -44,7 +44,8 @@ function template(): { request: Buffer; places: number[] } {
 
 /** Until the kernel refuses an entry. */
 function fill(): void {
-  const fd = openNetlink(NETLINK_NETFILTER, undefined, 4_194_304)
+  const fd = openNetlink(NETLINK_NETFILTER, undefined, (opened) => opened)
+  forceReceiveBuffer(fd, 4_194_304)
   const { request, places } = template()
   const batch = Buffer.alloc(request.length * ENTRIES_PER_SEND, request)
   for (let client = FIRST_CLIENT; recv(fd, Buffer.alloc(64), MSG_DONTWAIT) < 0; send(fd, batch, batch.length))

@@ -1,12 +1,13 @@
 /** Sends and receives probes by raw sockets; an interface, so that tests can replace it. */
 import { asOvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { openUdpCapture, sendUnfragmented, type UdpCapture } from "../../linux/ip-sockets.ts"
+import { openUdpCapture, sendUnfragmented } from "../../linux/ip-sockets.ts"
 import { PROBE_BUFFER_BYTES } from "./limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { formatIpv4 } from "../../model/addresses/ipv4.ts"
 import { PROBE_WORDS } from "../../model/diagnostics/probe-packet.ts"
+import type { DatagramReader } from "../../linux/readable.ts"
 
 export interface ProbeSocket {
   /** Null if sent, else the kernel's error. Never throws. */
@@ -22,7 +23,7 @@ export type OnProbePacket = (payload: Uint8Array, source: string | null) => void
 /** Never throws: without IPv6 or raw sockets, probes of that family are not received, and the log says so. */
 export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket {
   const unavailable = new Set<Family>()
-  const captures = ([4, 6] as const).flatMap((family): UdpCapture[] => {
+  const captures = ([4, 6] as const).flatMap((family): DatagramReader[] => {
     const failed = (error: unknown) => {
       unavailable.add(family)
       log.info("cannot receive probes from other nodes", { family, why: asOvlError(error).message })

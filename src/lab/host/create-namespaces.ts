@@ -3,8 +3,14 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs"
 import { isErrno } from "../../linux/errno.ts"
 import { close, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
 import { mount, mountTmpfs, setPropagation, unmount } from "../../linux/mounts.ts"
-import { CLONE_NEWNS, CLONE_NEWUTS, ensureNamespaceDirectory, sethostname, unshare } from "../../linux/namespaces.ts"
-import { enterNetwork } from "../../linux/process.ts"
+import {
+  CLONE_NEWNS,
+  CLONE_NEWUTS,
+  ensureNamespaceDirectory,
+  enterNetwork,
+  sethostname,
+  unshare,
+} from "../../linux/namespaces.ts"
 import { HOST_MARKER_FILE, HOST_RUN_DIR, hostMarker, LabPaths, listLabNames } from "../paths.ts"
 import { runAndReturn } from "./enter.ts"
 
