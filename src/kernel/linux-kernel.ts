@@ -15,8 +15,13 @@ import type {
 import { linuxDiagnostics } from "./diagnostics.ts"
 import { ensureGuest, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
-import { IDENTIFIED_NAMESPACES_MAX, readInterface, readWorkload } from "./observe/workload-interfaces.ts"
-import { isErrno } from "../linux/errno.ts"
+import {
+  IDENTIFIED_NAMESPACES_MAX,
+  readInterface,
+  readWorkload,
+  WorkloadInterfaces,
+} from "./observe/workload-interfaces.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 import { isNamespace, type NamespaceId, namespaceId, SpareNamespace } from "../linux/namespaces.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, EGRESS_MARK, HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
@@ -61,7 +66,6 @@ import { SavedHostState } from "./saved-host-state.ts"
 import { containSubnets, ensureContainment, removeTunnel } from "./tunnel/containment.ts"
 import { availableImplementation, ensureDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
-import { WorkloadInterfaces } from "./observe/workload-interfaces.ts"
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
@@ -149,7 +153,7 @@ export class LinuxKernel implements Kernel {
   identify(netns: NamespacePath): string | null {
     if (netns === HOST_NAMESPACE) return idText(namespaceId())
     const known = this.identified.get(netns)
-    const id = tryIdText(netns)
+    const id = nullOnErrno(["ENOENT", "ENOTDIR", "ESRCH", "EACCES"], () => idText(namespaceId(netns)))
     // The same inode is still the same namespace.
     if (id !== null && id === known) return id
     this.identified.delete(netns)
@@ -293,13 +297,4 @@ export class LinuxKernel implements Kernel {
 
 function idText({ dev, ino }: NamespaceId): string {
   return `${dev}:${ino}`
-}
-
-function tryIdText(path: NamespacePath): string | null {
-  try {
-    return idText(namespaceId(path))
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ENOTDIR", "ESRCH", "EACCES")) return null
-    throw error
-  }
 }

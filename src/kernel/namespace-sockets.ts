@@ -3,19 +3,16 @@
  * one. Those into workloads are closed after use, since an open socket keeps a deleted namespace alive. A socket is
  * reused only while its path still leads to the same namespace.
  */
-import { isErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import { namespaceId, openNamespace } from "../linux/namespaces.ts"
-import { HOST_NAMESPACE, isHiddenPath, markedId, type NamespacePath } from "../model/dataplane.ts"
-import { link, NetlinkSocket } from "../netlink/index.ts"
-import { deleteLinks } from "./apply/delete-links.ts"
+import { namespaceInode, openNamespace, OWN_NETWORK, tryOpenNamespace } from "../linux/namespaces.ts"
+import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../model/dataplane.ts"
+import { NetlinkSocket } from "../netlink/index.ts"
+import { deleteMarkedLinks } from "./apply/delete-links.ts"
 
 /** Netlink sockets kept open, one for each hidden namespace; the least recently used one is closed. */
 const HIDDEN_SOCKETS_MAX = 256
 /** Namespaces of workloads kept open while one plan is applied. */
 const HELD_NAMESPACES_MAX = 64
-
-const OWN_NAMESPACE = "/proc/thread-self/ns/net"
 
 /** An open namespace: a descriptor to place links in it, and a netlink socket that is opened at first use. */
 export class OpenNamespace {
@@ -57,7 +54,7 @@ export class NamespaceSockets {
   /** Opens the host's socket in this thread's network namespace. */
   constructor() {
     this.host = NetlinkSocket.open()
-    this.hostFd = openNamespace(OWN_NAMESPACE)
+    this.hostFd = openNamespace(OWN_NETWORK)
   }
 
   close(): void {
@@ -109,7 +106,7 @@ export class NamespaceSockets {
   }
 
   private keep(ns: NamespacePath): OpenNamespace | null {
-    const inode = inodeOf(ns)
+    const inode = namespaceInode(ns)
     const kept = this.kept.get(ns)
     if (kept) {
       if (kept.inode === inode) {
@@ -136,28 +133,12 @@ export class NamespaceSockets {
    * it.
    */
   private abandon(ns: NamespacePath, kept: KeptSocket): void {
-    const ours = link.list(kept.open.socket).filter((one) => one.name !== "lo" && markedId(one.alias) !== null)
-    deleteLinks([{ socket: kept.open.socket, names: ours.map((one) => one.name) }])
+    deleteMarkedLinks(kept.open.socket)
     this.forget(ns)
   }
 }
 
-/** Null if no namespace is pinned at the path. */
-function inodeOf(ns: NamespacePath): number | null {
-  try {
-    return namespaceId(ns).ino
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ENOTDIR")) return null
-    throw error
-  }
-}
-
 function tryOpen(ns: NamespacePath): OpenNamespace | null {
-  try {
-    return new OpenNamespace(openNamespace(ns))
-  } catch (error) {
-    // ENOTTY, EINVAL: a plain file, no namespace.
-    if (isErrno(error, "ENOENT", "ENOTDIR", "ESRCH", "EINVAL", "ENOTTY")) return null
-    throw error
-  }
+  const fd = tryOpenNamespace(ns)
+  return fd === null ? null : new OpenNamespace(fd)
 }

@@ -16,7 +16,7 @@ import { type HostRules, listRules } from "./firewall/host-rules.ts"
 import { applyReplyRoutes } from "./firewall/reply-routes.ts"
 import { applySourceFilter } from "./firewall/source-filter.ts"
 import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
-import { deleteLinks } from "./apply/delete-links.ts"
+import { deleteMarkedLinks } from "./apply/delete-links.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
 import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
@@ -79,10 +79,7 @@ export class OwnedObjects {
 
   /** Deletes the links first: another process may hold the namespace, which would keep the VNI in use. */
   private removeHidden(netns: NamespacePath): void {
-    this.sockets.with(netns, ({ socket }) => {
-      const ours = link.list(socket).filter((one) => one.name !== "lo" && markedId(one.alias) !== null)
-      deleteLinks([{ socket, names: ours.map((one) => one.name) }])
-    })
+    this.sockets.with(netns, ({ socket }) => deleteMarkedLinks(socket))
     this.sockets.forget(netns)
     deleteNamespace(netns)
   }

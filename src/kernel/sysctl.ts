@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, readdirSync, readSync, writeFileSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
-import { isErrno } from "../linux/errno.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
 import type { NetlinkSocket } from "../netlink/index.ts"
@@ -26,17 +26,14 @@ export function readSysctlValue(fd: number): string {
 
 /** Null if the kernel has no such key: the device is gone, or IPv6 is compiled out. */
 export function readSysctl(key: string): string | null {
-  try {
+  return nullOnErrno(["ENOENT"], () => {
     const fd = openSync(sysctlPath(key), "r")
     try {
       return readSysctlValue(fd)
     } finally {
       closeSync(fd)
     }
-  } catch (error) {
-    if (isErrno(error, "ENOENT")) return null
-    throw error
-  }
+  })
 }
 
 /**

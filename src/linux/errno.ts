@@ -73,3 +73,13 @@ export function isErrno(thrown: unknown, ...names: string[]): boolean {
   if (thrown instanceof LinuxError) return names.includes(thrown.errnoName)
   return thrown instanceof Error && "code" in thrown && names.includes(String(thrown.code))
 }
+
+/** The result of `run`; null if it throws an error with one of these names. */
+export function nullOnErrno<T>(names: readonly string[], run: () => T): T | null {
+  try {
+    return run()
+  } catch (error) {
+    if (isErrno(error, ...names)) return null
+    throw error
+  }
+}

@@ -1,7 +1,7 @@
 /** The listening sockets of this host and their processes: what `ss -lntup` shows, from /proc (proc_net(5)). */
 import { readFileSync } from "node:fs"
 import { descriptorsOf, listPids, programOf } from "./descriptors.ts"
-import { isErrno } from "./errno.ts"
+import { nullOnErrno } from "./errno.ts"
 
 export interface ListeningPort {
   protocol: "tcp" | "udp"
@@ -48,12 +48,7 @@ function readProtocol(protocol: ListeningSocket["protocol"]): ListeningSocket[] 
 
 /** Empty for the IPv6 tables on a kernel without IPv6. */
 function readTable(file: string): string {
-  try {
-    return readFileSync(`/proc/thread-self/net/${file}`, "latin1")
-  } catch (error) {
-    if (isErrno(error, "ENOENT")) return ""
-    throw error
-  }
+  return nullOnErrno(["ENOENT"], () => readFileSync(`/proc/thread-self/net/${file}`, "latin1")) ?? ""
 }
 
 /** Parses /proc/net/{tcp,udp}{,6}. `::` counts as all addresses: such a socket receives IPv4 too unless it opts out. */

@@ -1,8 +1,8 @@
 /** Bind mounts, tmpfs, mount propagation, and the list of mounts (mount(2)). */
 import { closeSync, existsSync, openSync, readFileSync } from "node:fs"
 import { dirname } from "node:path"
-import { isErrno } from "./errno.ts"
-import { close, O_CLOEXEC, O_PATH, open, poll, POLLERR, POLLPRI, statfs } from "./libc.ts"
+import { isErrno, nullOnErrno } from "./errno.ts"
+import { closeAfter, O_CLOEXEC, O_PATH, open, poll, POLLERR, POLLPRI, statfs } from "./libc.ts"
 import { addressOf, check, cstring, libc } from "./ffi.ts"
 
 export const MS_NOSUID = 2
@@ -133,19 +133,12 @@ export function listMounts(pid?: number): Mount[] {
  * mount of the opened path decides (proc_pid_fdinfo(5)).
  */
 export function isMountPoint(path: string): boolean {
-  let fd: number
-  try {
-    fd = open(path, O_PATH | O_CLOEXEC)
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ENOTDIR")) return false
-    throw error
-  }
-  try {
+  const fd = nullOnErrno(["ENOENT", "ENOTDIR"], () => open(path, O_PATH))
+  if (fd === null) return false
+  return closeAfter(fd, () => {
     const id = /^mnt_id:\s*(\d+)$/m.exec(readFileSync(`/proc/thread-self/fdinfo/${fd}`, "utf8"))?.[1]
     return listMounts().some((one) => one.id === Number(id) && one.target === path)
-  } finally {
-    close(fd)
-  }
+  })
 }
 
 // Detects mounts and unmounts in this mount namespace with one system call: an open mountinfo reports them to poll(2)

@@ -5,7 +5,7 @@
  */
 import { existsSync, fstatSync, mkdirSync, readdirSync, readlinkSync, rmdirSync, statSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
-import { isErrno, LinuxError } from "./errno.ts"
+import { isErrno, LinuxError, nullOnErrno } from "./errno.ts"
 import { close, closeAfter, ioctl, O_CREAT, O_EXCL, O_RDONLY, open, statfs } from "./libc.ts"
 import { MNT_DETACH, mount, MS_BIND, MS_REC, MS_SHARED, umount2, UMOUNT_NOFOLLOW } from "./mounts.ts"
 import { check, libc } from "./ffi.ts"
@@ -70,14 +70,17 @@ export function openNamespace(path: string): number {
   return fd
 }
 
+/** The errors of a path that leads to no network namespace. ENOTTY, EINVAL: a plain file. */
+export const NO_NAMESPACE: readonly string[] = ["ENOENT", "ENOTDIR", "ESRCH", "EINVAL", "ENOTTY"]
+
+/** As `openNamespace`; null if there is none at the path. */
+export function tryOpenNamespace(path: string): number | null {
+  return nullOnErrno(NO_NAMESPACE, () => openNamespace(path))
+}
+
 /** The CLONE_NEW* flag of the namespace behind a descriptor; 0 for other files. */
 function namespaceType(fd: number): number {
-  try {
-    return ioctl(fd, NS_GET_NSTYPE, 0, "NS_GET_NSTYPE")
-  } catch (error) {
-    if (isErrno(error, "ENOTTY", "EINVAL", "ENOSYS", "EBADF")) return 0
-    throw error
-  }
+  return nullOnErrno(["ENOTTY", "EINVAL", "ENOSYS", "EBADF"], () => ioctl(fd, NS_GET_NSTYPE, 0, "NS_GET_NSTYPE")) ?? 0
 }
 
 /** False for plain files and missing paths. */
@@ -96,6 +99,11 @@ export function isNamespace(path: string): boolean {
 export function namespaceId(namespace: NamespaceRef = OWN_NETWORK): NamespaceId {
   const stat = typeof namespace === "number" ? fstatSync(namespace) : statSync(namespace)
   return { dev: stat.dev, ino: stat.ino }
+}
+
+/** Null if the path does not exist. */
+export function namespaceInode(path: string): number | null {
+  return nullOnErrno(["ENOENT", "ENOTDIR", "ESRCH"], () => statSync(path).ino)
 }
 
 export function sameNamespace(a: NamespaceRef, b: NamespaceRef): boolean {
@@ -211,11 +219,7 @@ export function deleteNamespace(path: string): boolean {
     if (isErrno(error, "ENOENT")) return false
     if (!isErrno(error, "EINVAL")) throw error // EINVAL: a plain file, left by an interrupted creation
   }
-  try {
-    unlinkSync(path)
-  } catch (error) {
-    if (!isErrno(error, "ENOENT")) throw error
-  }
+  nullOnErrno(["ENOENT"], () => unlinkSync(path))
   return true
 }
 

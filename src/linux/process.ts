@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
-import { errnoName, isErrno, LinuxError } from "./errno.ts"
+import { errnoName, isErrno, LinuxError, nullOnErrno } from "./errno.ts"
 import { closeAfter } from "./libc.ts"
 import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, setns, unshare } from "./namespaces.ts"
 import { closeWhenReadable } from "./readable.ts"
@@ -29,13 +29,8 @@ export function kill(pid: number, signal: number): boolean {
 
 /** State letter and start time of /proc/<pid>/stat (proc_pid_stat(5)); null if there is no such process. */
 function readStat(pid: number): { state: string; startTime: number } | null {
-  let text: string
-  try {
-    text = readFileSync(`/proc/${pid}/stat`, "latin1")
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ESRCH")) return null
-    throw error
-  }
+  const text = nullOnErrno(["ENOENT", "ESRCH"], () => readFileSync(`/proc/${pid}/stat`, "latin1"))
+  if (text === null) return null
   // The command name in parentheses may contain spaces and parentheses.
   const fields = text.slice(text.lastIndexOf(")") + 2).split(" ")
   return { state: fields[0]!, startTime: Number(fields[19]) }

@@ -23,7 +23,8 @@ import {
 } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import { NDMSG_BYTES, putNdmsg } from "./neigh.ts"
-import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 
 /** The table that a row is in. */
 export type FdbTable = "self" | "master"
@@ -98,13 +99,8 @@ export function get(socket: QuerySocket, row: { index: number; mac: string }): F
     putNdmsg(writer, AF_BRIDGE, row.index, 0, NTF_MASTER)
     writer.attributeMac(NDA_LLADDR, row.mac)
   }
-  try {
-    return socket.get(RTM_GETNEIGH, build, decodeFdb)
-  } catch (error) {
-    // EINVAL: the device is no longer a bridge port.
-    if (error instanceof NetlinkError && ["ENOENT", "ENODEV", "EINVAL"].includes(error.errnoName)) return null
-    throw error
-  }
+  // EINVAL: the device is no longer a bridge port.
+  return nullOnErrno(["ENOENT", "ENODEV", "EINVAL"], () => socket.get(RTM_GETNEIGH, build, decodeFdb))
 }
 
 export interface FdbFilter {

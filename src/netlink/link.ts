@@ -47,8 +47,9 @@ import {
 } from "./constants.ts"
 import { decodeLink, type Link } from "./link-decode.ts"
 import type { MessageWriter } from "./message.ts"
-import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
 import { addressBytes } from "./address-bytes.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 
 /** An interface by index, name or alternative name. */
 export type Device = number | string
@@ -296,12 +297,7 @@ export function get(socket: QuerySocket, device: Device): Link | null {
     if (typeof device === "string") writer.attributeString(IFLA_ALT_IFNAME, device)
     writer.attributeU32(IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS)
   }
-  try {
-    return socket.get(RTM_GETLINK, build, decodeLink)
-  } catch (error) {
-    if (error instanceof NetlinkError && error.errnoName === "ENODEV") return null
-    throw error
-  }
+  return nullOnErrno(["ENODEV"], () => socket.get(RTM_GETLINK, build, decodeLink))
 }
 
 /** The index of a link by its name or an alternative name; null if there is none. */

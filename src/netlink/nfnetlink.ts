@@ -4,7 +4,7 @@
  * costs ten milliseconds. Numbers in attributes are big-endian.
  */
 import { close as closeInThread } from "node:fs"
-import { isErrno, LinuxError } from "../linux/errno.ts"
+import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
 import { MSG_DONTWAIT, recv, SO_SNDBUFFORCE, SOL_SOCKET, send, setsockopt, trySetsockopt } from "../linux/sockets.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
@@ -146,6 +146,11 @@ export class NetfilterSocket {
     }
   }
 
+  /** As `use`; null if the kernel lacks what `run` needs. */
+  static useIfSupported<T>(namespace: NamespaceRef, run: (socket: NetfilterSocket) => T): T | null {
+    return nullOnErrno(UNSUPPORTED, () => NetfilterSocket.use(namespace, run))
+  }
+
   /** As `use`; the caller closes it. */
   static open(namespace: NamespaceRef): NetfilterSocket {
     return openNetlink(NETLINK_NETFILTER, namespace === "" ? undefined : namespace, (fd) => new NetfilterSocket(fd))
@@ -263,10 +268,8 @@ export class NetfilterSocket {
   }
 }
 
-/** Whether the error means that the kernel lacks nf_tables, or a part of it. */
-export function isUnsupported(thrown: unknown): boolean {
-  return isErrno(thrown, "EPROTONOSUPPORT", "EOPNOTSUPP", "EAFNOSUPPORT")
-}
+/** The errors which mean that the kernel lacks nf_tables, or a part of it. */
+export const UNSUPPORTED: readonly string[] = ["EPROTONOSUPPORT", "EOPNOTSUPP", "EAFNOSUPPORT"]
 
 /** `struct nlmsghdr` and `struct nfgenmsg`, then the attributes. */
 function message(type: number, flags: number, family: number, resource: number, attributes: readonly Attribute[]) {

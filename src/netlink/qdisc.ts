@@ -1,7 +1,8 @@
 /** The token bucket filter at the root of an interface (`tc qdisc ... tbf`), which limits what the interface sends. */
 import { AF_UNSPEC, NLM_F_CREATE, NLM_F_REPLACE } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
-import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 
 // include/uapi/linux/rtnetlink.h and pkt_sched.h
 const RTM_NEWQDISC = 36
@@ -75,21 +76,13 @@ export function replace(target: RequestTarget, spec: TokenBucketSpec): void {
 /** Deletes the root qdisc; succeeds if only the kernel's default is there. */
 export function del(target: RequestTarget, index: number): void {
   putHeader(target.begin(RTM_DELQDISC, 0), index)
-  try {
-    target.end()
-  } catch (error) {
-    if (!(error instanceof NetlinkError) || error.errnoName !== "ENOENT") throw error
-  }
+  nullOnErrno(["ENOENT"], () => target.end())
 }
 
 /** The token bucket filters at the roots of all interfaces; empty on a kernel without traffic control. */
 export function list(socket: QuerySocket): TokenBucket[] {
-  try {
-    return socket.dump(RTM_GETQDISC, RTM_NEWQDISC, (writer) => putHeader(writer, 0), decode)
-  } catch (error) {
-    if (error instanceof NetlinkError && error.errnoName === "EOPNOTSUPP") return []
-    throw error
-  }
+  const build = (writer: MessageWriter) => putHeader(writer, 0)
+  return nullOnErrno(["EOPNOTSUPP"], () => socket.dump(RTM_GETQDISC, RTM_NEWQDISC, build, decode)) ?? []
 }
 
 function decode(message: ReceivedMessage): TokenBucket | null {

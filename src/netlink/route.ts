@@ -30,8 +30,9 @@ import {
   RTPROT_BOOT,
 } from "./constants.ts"
 import { AttributeReader, attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
-import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
 import { addressBytes, splitPrefix } from "./address-bytes.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 
 /** `struct rtmsg`. */
 const RTMSG_BYTES = 12
@@ -139,7 +140,7 @@ export function list(socket: QuerySocket, filter: RouteFilter = {}): Route[] {
   const table = filter.table ?? RT_TABLE_MAIN
   const families: Family[] = filter.family === undefined ? [4, 6] : [filter.family]
   const found = families.flatMap((family) =>
-    socket.dump(RTM_GETROUTE, RTM_NEWROUTE, (writer) => putFilter(writer, family), decodeRoute),
+    socket.dump(RTM_GETROUTE, RTM_NEWROUTE, (writer) => putFamilyFilter(writer, family), decodeRoute),
   )
   return found.filter(
     (route) =>
@@ -147,8 +148,8 @@ export function list(socket: QuerySocket, filter: RouteFilter = {}): Route[] {
   )
 }
 
-/** Not filtered by table: the kernel answers ENOENT for a table that was never used. */
-function putFilter(writer: MessageWriter, family: Family): void {
+/** For routes and rules. Not filtered by table: the kernel answers ENOENT for a table that was never used. */
+export function putFamilyFilter(writer: MessageWriter, family: Family): void {
   writer.u32(familyNumber(family))
   writer.u32(0)
   writer.u32(0)
@@ -233,12 +234,7 @@ export function get(socket: QuerySocket, to: string, from: string | null): Route
     writer.attributeAddress(RTA_DST, to)
     if (from !== null) writer.attributeAddress(RTA_SRC, from)
   }
-  try {
-    return socket.get(RTM_GETROUTE, build, decodeLookup)
-  } catch (error) {
-    if (error instanceof NetlinkError && UNREACHABLE_ERRORS.includes(error.errnoName)) return null
-    throw error
-  }
+  return nullOnErrno(UNREACHABLE_ERRORS, () => socket.get(RTM_GETROUTE, build, decodeLookup))
 }
 
 function decodeLookup(message: ReceivedMessage): RouteLookup | null {

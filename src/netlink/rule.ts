@@ -4,8 +4,10 @@
 import { type Family, familyNumber } from "./addr.ts"
 import { NLM_F_CREATE, NLM_F_EXCL } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
-import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
 import { splitPrefix } from "./address-bytes.ts"
+import { nullOnErrno } from "../linux/errno.ts"
+import { putFamilyFilter } from "./route.ts"
 
 const RTM_NEWRULE = 32
 const RTM_DELRULE = 33
@@ -99,18 +101,8 @@ export function del(target: RequestTarget, spec: RuleSpec): void {
 
 /** The rules that lead to a table, by priority. Empty on a kernel without CONFIG_IP_MULTIPLE_TABLES. */
 export function list(socket: QuerySocket, family: Family): Rule[] {
-  try {
-    return socket.dump(RTM_GETRULE, RTM_NEWRULE, (writer) => putFilter(writer, family), decode)
-  } catch (error) {
-    if (error instanceof NetlinkError && ["EOPNOTSUPP", "EAFNOSUPPORT"].includes(error.errnoName)) return []
-    throw error
-  }
-}
-
-function putFilter(writer: MessageWriter, family: Family): void {
-  writer.u32(familyNumber(family))
-  writer.u32(0)
-  writer.u32(0)
+  const build = (writer: MessageWriter) => putFamilyFilter(writer, family)
+  return nullOnErrno(["EOPNOTSUPP", "EAFNOSUPPORT"], () => socket.dump(RTM_GETRULE, RTM_NEWRULE, build, decode)) ?? []
 }
 
 function decode(message: ReceivedMessage): Rule | null {

@@ -19,8 +19,9 @@ import {
   type MessageWriter,
   type ReceivedMessage,
 } from "./message.ts"
-import { NetlinkError, type QuerySocket, type RequestTarget } from "./request.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
 import { NetlinkSocket } from "./socket.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 
 /** include/uapi/linux/genetlink.h. */
 const NETLINK_GENERIC = 16
@@ -47,16 +48,12 @@ export function familyId(socket: QuerySocket, name: string): number | null {
     putHeader(writer, CTRL_CMD_GETFAMILY)
     writer.attributeString(CTRL_ATTR.familyName, name)
   }
-  try {
-    return socket.get(GENL_ID_CTRL, build, (message) => {
-      const attributes = attributesAfter(message, GENL_HEADER_BYTES)
-      while (attributes.next()) if (attributes.type === CTRL_ATTR.familyId) return attributes.u16()
-      throw malformed("a family without its id")
-    })
-  } catch (error) {
-    if (error instanceof NetlinkError && error.errnoName === "ENOENT") return null
-    throw error
+  const decode = (message: ReceivedMessage) => {
+    const attributes = attributesAfter(message, GENL_HEADER_BYTES)
+    while (attributes.next()) if (attributes.type === CTRL_ATTR.familyId) return attributes.u16()
+    throw malformed("a family without its id")
   }
+  return nullOnErrno(["ENOENT"], () => socket.get(GENL_ID_CTRL, build, decode))
 }
 
 function putHeader(writer: MessageWriter, command: number): void {

@@ -12,12 +12,12 @@ import {
   DELETE_TABLE,
   FAMILY_BRIDGE,
   GET_ELEMENT,
-  isUnsupported,
-  NEW_ELEMENT,
-  NetfilterSocket,
-  type NftChange,
   nested,
+  NetfilterSocket,
+  NEW_ELEMENT,
+  type NftChange,
   text,
+  UNSUPPORTED,
 } from "../../netlink/nfnetlink.ts"
 import { LIST_ELEMENT } from "../../netlink/nft-rules.ts"
 import { hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
@@ -86,7 +86,7 @@ export function removeAntiSpoofTable(ns: NamespacePath): boolean {
     NetfilterSocket.use(ns, (socket) => socket.commit([{ type: DELETE_TABLE, attributes: [text(1, TABLE)] }]))
     return true
   } catch (error) {
-    if (isErrno(error, "ENOENT") || isUnsupported(error)) return false
+    if (isErrno(error, "ENOENT", ...UNSUPPORTED)) return false
     throw error
   }
 }

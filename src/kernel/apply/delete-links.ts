@@ -4,6 +4,7 @@
  */
 import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
 import { link, type NetlinkError, type NetlinkSocket, Batch } from "../../netlink/index.ts"
+import { markedId } from "../../model/dataplane.ts"
 
 /** `ovl` and a zero in ASCII, a group number that no other program uses. */
 const DELETION_GROUP = 0x6f_76_6c_00
@@ -52,4 +53,10 @@ function batchOf({ socket, names }: LinkDeletions) {
   for (const name of names) link.set(batch, name, { group: DELETION_GROUP })
   link.delGroup(batch, DELETION_GROUP)
   return batch
+}
+
+/** Deletes ovl's links in a hidden namespace. */
+export function deleteMarkedLinks(socket: NetlinkSocket): void {
+  const ours = link.list(socket).filter((one) => one.name !== "lo" && markedId(one.alias) !== null)
+  deleteLinks([{ socket, names: ours.map((one) => one.name) }])
 }

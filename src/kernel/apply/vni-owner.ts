@@ -2,12 +2,13 @@
  * Finds the device that has a VNI. The kernel refuses a second vxlan device with the same VNI and port over one host
  * namespace, in whatever namespace the first one is, and does not say where.
  */
-import { readdirSync, readlinkSync } from "node:fs"
-import { isErrno } from "../../linux/errno.ts"
-import { listNamespaces, namespaceId, openNamespace } from "../../linux/namespaces.ts"
-import { close } from "../../linux/libc.ts"
+import { readlinkSync } from "node:fs"
+import { nullOnErrno } from "../../linux/errno.ts"
+import { listNamespaces, namespaceId, openNamespace, OWN_NETWORK, tryOpenNamespace } from "../../linux/namespaces.ts"
+import { closeAfter } from "../../linux/libc.ts"
 import { isHiddenName, markedId, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { type Link, link, NetlinkSocket, nsid } from "../../netlink/index.ts"
+import { listPids } from "../../linux/descriptors.ts"
 
 /** Namespaces searched for the device that has a VNI. */
 const NAMESPACE_SEARCH_MAX = 4_096
@@ -78,7 +79,7 @@ function* candidates(
       yield { path, hidden: directory === NETNS_DIRECTORY && isHiddenName(name), pinned: true }
     }
   }
-  for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+  for (const pid of listPids()) {
     if (seen.size > NAMESPACE_SEARCH_MAX) return
     const path = `/proc/${pid}/ns/net`
     const inode = inodeOfLink(path)
@@ -90,40 +91,20 @@ function* candidates(
 
 /** Parses `net:[4026531840]`; null for a process that has ended. */
 function inodeOfLink(path: string): number | null {
-  try {
-    return Number(/\[(\d+)\]/.exec(readlinkSync(path))?.[1] ?? Number.NaN)
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ESRCH", "EACCES", "EINVAL")) return null
-    throw error
-  }
+  const target = nullOnErrno(["ENOENT", "ESRCH", "EACCES", "EINVAL"], () => readlinkSync(path))
+  return target === null ? null : Number(/\[(\d+)\]/.exec(target)?.[1] ?? Number.NaN)
 }
 
 /** Matching devices in a namespace whose UDP socket is in this host's namespace. */
 function devicesOfHost(path: string, matches: (one: Link) => boolean): Link[] {
-  let fd: number
-  try {
-    fd = openNamespace(path)
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ESRCH", "EINVAL")) return []
-    throw error
-  }
-  try {
+  const fd = tryOpenNamespace(path)
+  if (fd === null) return []
+  return closeAfter(fd, () => {
     using socket = NetlinkSocket.open({ namespace: fd })
     const found = link.list(socket, { kind: "vxlan" }).filter(matches)
     if (found.length === 0) return []
-    const home = homeNsid(socket)
+    // The nsid of this thread's namespace, as seen from there.
+    const home = closeAfter(openNamespace(OWN_NETWORK), (own) => nsid.get(socket, own))
     return found.filter((one) => home !== null && one.linkNetnsid === home)
-  } finally {
-    close(fd)
-  }
-}
-
-/** The nsid of this thread's namespace, as seen from the namespace of `socket`. */
-function homeNsid(socket: NetlinkSocket): number | null {
-  const home = openNamespace("/proc/thread-self/ns/net")
-  try {
-    return nsid.get(socket, home)
-  } finally {
-    close(home)
-  }
+  })
 }

@@ -12,7 +12,6 @@ import {
   bytes,
   FAMILY_IPV4,
   FAMILY_IPV6,
-  isUnsupported,
   NetfilterSocket,
   nested,
   number,
@@ -60,7 +59,7 @@ export function allConnections(families: readonly (4 | 6)[]): ConnectionFilter[]
 export function connectionFilters(ports: readonly PublishedPort[]): ConnectionFilter[] {
   if (ports.length <= FILTERED_LISTS_MAX && ports.every(({ count }) => count === 1))
     return ports.map(({ protocol, hostPort: port, to }) => ({ family: familyOf(to), only: { protocol, port } }))
-  return [...new Set(ports.map(({ to }) => familyOf(to)))].map((family) => ({ family, only: null }))
+  return allConnections([...new Set(ports.map(({ to }) => familyOf(to)))])
 }
 
 /**
@@ -72,18 +71,13 @@ export function deleteConnections(
   isStale: (connection: TrackedConnection) => boolean,
   namespace = HOST_NAMESPACE,
 ): number {
-  try {
-    return NetfilterSocket.use(namespace, (socket) => {
-      let deleted = 0
-      // Listed completely first: a deletion during a dump may make the kernel skip entries.
-      for (const filter of filters)
-        for (const { family, key } of list(socket, filter, isStale)) if (socket.request(DELETE, family, key)) deleted++
-      return deleted
-    })
-  } catch (error) {
-    if (isUnsupported(error)) return 0
-    throw error
-  }
+  let deleted = 0
+  NetfilterSocket.useIfSupported(namespace, (socket) => {
+    // Listed completely first: a deletion during a dump may make the kernel skip entries.
+    for (const filter of filters)
+      for (const { family, key } of list(socket, filter, isStale)) if (socket.request(DELETE, family, key)) deleted++
+  })
+  return deleted
 }
 
 interface Entry {
@@ -189,27 +183,19 @@ export function staleConnections(
   const targets = new Set(changed.map(({ to }) => addressHex(to)))
   return (connection) => {
     if (!changed.some((each) => cameInBy(each, connection))) return false
-    const {
-      originalAddress: askedAddress,
-      originalPort: askedPort,
-      replyAddress: answerAddress,
-      replyPort: answerPort,
-    } = connection
-    const isLocal = ours.has(askedAddress) || /^7f.{6}$/.test(askedAddress)
+    const { originalAddress, originalPort, replyAddress, replyPort } = connection
+    const isLocal = ours.has(originalAddress) || /^7f.{6}$/.test(originalAddress)
     const now = published.find((each) => isLocal && cameInBy(each, connection))
-    if (now === undefined) return askedAddress !== answerAddress && targets.has(answerAddress)
-    const reachesTarget = answerAddress === addressHex(now.to) && answerPort === now.port + (askedPort - now.hostPort)
+    if (now === undefined) return originalAddress !== replyAddress && targets.has(replyAddress)
+    const reachesTarget = replyAddress === addressHex(now.to) && replyPort === now.port + (originalPort - now.hostPort)
     return !reachesTarget
   }
 }
 
-function cameInBy(
-  port: PublishedPort,
-  { protocol, originalAddress: askedAddress, originalPort: askedPort }: TrackedConnection,
-): boolean {
+function cameInBy(port: PublishedPort, { protocol, originalAddress, originalPort }: TrackedConnection): boolean {
   const { hostPort, count, address, to } = port
-  if (port.protocol !== protocol || askedPort < hostPort || askedPort >= hostPort + count) return false
-  return address === null ? addressHex(to).length === askedAddress.length : addressHex(address) === askedAddress
+  if (port.protocol !== protocol || originalPort < hostPort || originalPort >= hostPort + count) return false
+  return address === null ? addressHex(to).length === originalAddress.length : addressHex(address) === originalAddress
 }
 
 /**

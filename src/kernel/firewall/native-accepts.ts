@@ -6,7 +6,6 @@ import {
   GET_CHAIN,
   GET_RULE,
   GET_TABLE,
-  isUnsupported,
   NetfilterSocket,
   textOf,
 } from "../../netlink/nfnetlink.ts"
@@ -32,16 +31,13 @@ interface Device {
 /** Those that an accepting rule names by `iif`, `oif`, `iifname` or `oifname`. Sets and maps are not searched. */
 export function nativelyAccepted<T extends Device>(devices: readonly T[]): T[] {
   if (devices.length === 0) return []
-  try {
-    const accepting = NetfilterSocket.use("", (socket) =>
-      [FAMILY_INET, FAMILY_IPV6].flatMap((family) => forwardRules(socket, family)),
-    ).filter((rule) => rule.some((each) => verdictOf(each).get(VERDICT_CODE)?.readInt32BE(0) === NF_ACCEPT))
-    const forIpv6 = accepting.filter((rule) => valuesOf(rule, [META_KEYS.nfproto]).every(([to]) => to === FAMILY_IPV6))
-    return devices.filter((device) => device.name !== "lo" && forIpv6.some((rule) => namesDevice(rule, device)))
-  } catch (error) {
-    if (isUnsupported(error)) return []
-    throw error
-  }
+  const rules = NetfilterSocket.useIfSupported("", (socket) =>
+    [FAMILY_INET, FAMILY_IPV6].flatMap((family) => forwardRules(socket, family)),
+  )
+  const accepts = (expression: Expression) => verdictOf(expression).get(VERDICT_CODE)?.readInt32BE(0) === NF_ACCEPT
+  const accepting = (rules ?? []).filter((rule) => rule.some(accepts))
+  const forIpv6 = accepting.filter((rule) => valuesOf(rule, [META_KEYS.nfproto]).every(([to]) => to === FAMILY_IPV6))
+  return devices.filter((device) => device.name !== "lo" && forIpv6.some((rule) => namesDevice(rule, device)))
 }
 
 /** The rules of the forward chains, except that of ip6tables, and of the chains that they jump to. */

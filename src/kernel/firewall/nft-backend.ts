@@ -2,7 +2,7 @@
  * Rules of iptables-nft, read and deleted over netlink. Unlike iptables-save this works for every table, whatever rules
  * other programs have put into it.
  */
-import { isErrno } from "../../linux/errno.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { CHAIN_PREFIX, TABLES, type TableName } from "../../model/firewall.ts"
 import {
@@ -16,7 +16,6 @@ import {
   FAMILY_IPV6,
   GET_CHAIN,
   GET_RULE,
-  isUnsupported,
   NetfilterSocket,
   type NftChange,
   text,
@@ -57,9 +56,9 @@ export const nftBackend: RulesBackend = {
   },
 }
 
-/** Deletes an empty chain with the policy ACCEPT. Returns whether it did. */
-export function deleteUnusedChain(family: Family, table: string, chain: string): boolean {
-  return deleteUnused(family, (socket, nfFamily) => {
+/** Deletes an empty chain with the policy ACCEPT. */
+export function deleteUnusedChain(family: Family, table: string, chain: string): void {
+  deleteUnused(family, (socket, nfFamily) => {
     const found = socket.dump(GET_CHAIN, [], nfFamily).map(attributesOf)
     const own = found.find((each) => textOf(each.get(CHAIN.table)) === table && textOf(each.get(CHAIN.name)) === chain)
     // Another policy was set, which counts as a rule.
@@ -68,39 +67,24 @@ export function deleteUnusedChain(family: Family, table: string, chain: string):
   })
 }
 
-/** Deletes a table without chains. Returns whether it did. */
-export function deleteUnusedTable(family: Family, table: string): boolean {
-  return deleteUnused(family, () => ({ type: DELETE_TABLE, attributes: [text(1, table)] }))
+/** Deletes a table without chains. */
+export function deleteUnusedTable(family: Family, table: string): void {
+  deleteUnused(family, () => ({ type: DELETE_TABLE, attributes: [text(1, table)] }))
 }
 
-function deleteUnused(
-  family: Family,
-  deletion: (socket: NetfilterSocket, nfFamily: number) => NftChange | null,
-): boolean {
-  try {
-    return (
-      withNfTables(family, (socket, nfFamily) => {
-        const change = deletion(socket, nfFamily)
-        if (change === null) return false
-        socket.commit([{ ...change, onlyUnused: true }], nfFamily)
-        return true
-      }) ?? false
-    )
-  } catch (error) {
-    // EBUSY: it is in use.
-    if (isErrno(error, "EBUSY", "ENOENT", "EINVAL")) return false
-    throw error
-  }
+function deleteUnused(family: Family, deletion: (socket: NetfilterSocket, nfFamily: number) => NftChange | null): void {
+  // EBUSY: it is in use.
+  nullOnErrno(["EBUSY", "ENOENT", "EINVAL"], () =>
+    withNfTables(family, (socket, nfFamily) => {
+      const change = deletion(socket, nfFamily)
+      if (change !== null) socket.commit([{ ...change, onlyUnused: true }], nfFamily)
+    }),
+  )
 }
 
 /** Null on a kernel without nf_tables. */
 function withNfTables<T>(family: Family, run: (socket: NetfilterSocket, nfFamily: number) => T): T | null {
-  try {
-    return NetfilterSocket.use("", (socket) => run(socket, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6))
-  } catch (error) {
-    if (isUnsupported(error)) return null
-    throw error
-  }
+  return NetfilterSocket.useIfSupported("", (socket) => run(socket, family === 4 ? FAMILY_IPV4 : FAMILY_IPV6))
 }
 
 function readTables(socket: NetfilterSocket, nfFamily: number): InstalledTables {

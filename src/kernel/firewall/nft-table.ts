@@ -9,7 +9,6 @@ import {
   FAMILY_IPV6,
   GET_CHAIN,
   GET_RULE,
-  isUnsupported,
   NetfilterSocket,
   type NftChange,
   text,
@@ -65,7 +64,7 @@ export function hasRules(socket: NetfilterSocket, { family, name, chains }: Tabl
 
 /** Replaces a table of the host if it differs. Returns whether it did; null if the kernel lacks the family. */
 export function applyHostTable(table: Table): boolean | null {
-  return onHost((socket) => {
+  return NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => {
     if (hasRules(socket, table) && exists(socket, table) === table.chains.length > 0) return false
     replaceTable(HOST_NAMESPACE, table)
     return true
@@ -74,7 +73,7 @@ export function applyHostTable(table: Table): boolean | null {
 
 /** Null if the kernel lacks the family. */
 export function hostTableMatches(table: Table): boolean | null {
-  return onHost((socket) => hasRules(socket, table))
+  return NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => hasRules(socket, table))
 }
 
 function commentOf(rule: Rule): string {
@@ -83,13 +82,4 @@ function commentOf(rule: Rule): string {
 
 function exists(socket: NetfilterSocket, { family, name }: Table): boolean {
   return socket.dump(GET_CHAIN, [], FAMILIES[family]).some((chain) => textOf(attributesOf(chain).get(1)) === name)
-}
-
-function onHost(run: (socket: NetfilterSocket) => boolean): boolean | null {
-  try {
-    return NetfilterSocket.use(HOST_NAMESPACE, run)
-  } catch (error) {
-    if (isUnsupported(error)) return null
-    throw error
-  }
 }

@@ -3,10 +3,10 @@
  * namespace (the generation in `nft monitor`). Reading that number takes microseconds; comparing the anti-spoof rules of
  * a thousand ports, or running iptables-save, takes milliseconds.
  */
-import { isErrno } from "../../linux/errno.ts"
-import { namespaceId } from "../../linux/namespaces.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
+import { namespaceId, NO_NAMESPACE } from "../../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
-import { attributesOf, GET_GENERATION, isUnsupported, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { attributesOf, GET_GENERATION, NetfilterSocket, UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 
 /** NFTA_GEN_ID (include/uapi/linux/netfilter/nf_tables.h). */
 const GENERATION_ID = 1
@@ -39,13 +39,10 @@ export class RulesetCache {
 
 /** The generation with the namespace's identity; null if the kernel has no nf_tables or the namespace is gone. */
 function generationOf(ns: NamespacePath): string | null {
-  try {
+  return nullOnErrno([...UNSUPPORTED, ...NO_NAMESPACE], () => {
     const { dev, ino } = ns === HOST_NAMESPACE ? namespaceId() : namespaceId(ns)
     const answer = NetfilterSocket.use(ns, (socket) => socket.get(GET_GENERATION))
     const id = answer && attributesOf(answer).get(GENERATION_ID)
     return id ? `${dev}:${ino} ${id.readUInt32BE(0)}` : null
-  } catch (error) {
-    if (isUnsupported(error) || isErrno(error, "ENOENT", "ENOTDIR", "ESRCH", "EINVAL", "ENOTTY")) return null
-    throw error
-  }
+  })
 }

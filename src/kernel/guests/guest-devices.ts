@@ -7,7 +7,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { createTap } from "../../linux/interfaces.ts"
-import { close } from "../../linux/libc.ts"
+import { closeAfter } from "../../linux/libc.ts"
 import { deleteNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
 import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import {
@@ -103,13 +103,10 @@ function vethPair(host: NetlinkSocket, relay: NetlinkSocket, { tap, endpointId, 
         { socket: host, names: [name] },
         { socket: relay, names: [GUEST_DEVICE] },
       ])
-      const namespace = openNamespace(relayNamespace(tap))
-      try {
+      closeAfter(openNamespace(relayNamespace(tap)), (namespace) => {
         const peer = { name, mac: guestVethMac(endpointId) }
         link.add(host, { kind: "veth", name: GUEST_DEVICE, index: GUEST_INDEX, mac: gatewayMac, namespace, peer })
-      } finally {
-        close(namespace)
-      }
+      })
       disableIpv6(relayNamespace(tap), GUEST_DEVICE)
       prepareHostLink(host, name, alias)
     },

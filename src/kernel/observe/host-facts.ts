@@ -1,6 +1,6 @@
 /** Reads the routes, forwarding settings and path MTUs of the host's own namespace. */
 import { readdirSync } from "node:fs"
-import { isErrno } from "../../linux/errno.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 import { parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
@@ -150,13 +150,8 @@ function whyNone(): string | null {
 }
 
 function devices(): string[] {
-  try {
-    const names = readdirSync("/proc/sys/net/ipv6/conf")
-    return names.filter((name) => !NOT_DEVICES.includes(name) && !EGRESS_PORT.test(name)).sort()
-  } catch (error) {
-    if (isErrno(error, "ENOENT")) return []
-    throw error
-  }
+  const names = nullOnErrno(["ENOENT"], () => readdirSync("/proc/sys/net/ipv6/conf")) ?? []
+  return names.filter((name) => !NOT_DEVICES.includes(name) && !EGRESS_PORT.test(name)).sort()
 }
 
 /**

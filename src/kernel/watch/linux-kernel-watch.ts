@@ -3,10 +3,10 @@
  * have a number (nsid) in the host's; unlike sockets inside them, they keep none alive. A notification that follows an
  * own write to the same namespace counts as caused by it.
  */
-import { isErrno } from "../../linux/errno.ts"
-import { close } from "../../linux/libc.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
+import { closeAfter } from "../../linux/libc.ts"
 import { MountChanges } from "../../linux/mounts.ts"
-import { openNamespace } from "../../linux/namespaces.ts"
+import { namespaceInode, OWN_NETWORK, tryOpenNamespace } from "../../linux/namespaces.ts"
 import { whenReadable } from "../../linux/readable.ts"
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
@@ -15,7 +15,7 @@ import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
 import { usesOnlyNfTables } from "../firewall/iptables.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import type { KernelWatch, KernelChanges } from "../kernel.ts"
-import { inodeOf, isPinnedByMount, readRulesText, SysctlPoller } from "./polled-state.ts"
+import { isPinnedByMount, readRulesText, SysctlPoller } from "./polled-state.ts"
 import { type IsEcho, portEchoes } from "./port-echoes.ts"
 
 const isNoEcho = () => false
@@ -189,13 +189,13 @@ export class LinuxKernelWatch implements KernelWatch {
       this.drop(path)
       this.add(path)
     }
-    this.hostNsid ??= this.nsidOf("/proc/thread-self/ns/net", false)
+    this.hostNsid ??= this.nsidOf(OWN_NETWORK, false)
     return { byOthers, byUs: new Set(), rules: this.rulesDiffer() ? "others" : null, eventsLost: false }
   }
 
   private replacedNamespaces(): Set<NamespacePath> {
     const candidates = this.mounts.hasChanged() ? this.followed.keys() : this.unpinned
-    const replaced = new Set([...candidates].filter((path) => inodeOf(path) !== this.followed.get(path)!.inode))
+    const replaced = new Set([...candidates].filter((path) => namespaceInode(path) !== this.followed.get(path)!.inode))
     for (const path of this.rebuilt) if (this.nsidOf(path, false) !== this.followed.get(path)!.nsid) replaced.add(path)
     this.rebuilt.clear()
     return replaced
@@ -240,7 +240,7 @@ export class LinuxKernelWatch implements KernelWatch {
   }
 
   private add(path: NamespacePath): void {
-    const inode = inodeOf(path)
+    const inode = namespaceInode(path)
     const number = inode === null ? null : this.nsidOf(path, true)
     if (inode !== null && isHiddenPath(path)) this.sysctls.add(path)
     this.followed.set(path, { nsid: number, inode, vxlan: undefined, version: ++this.versions })
@@ -285,21 +285,14 @@ export class LinuxKernelWatch implements KernelWatch {
 
   /** Null if there is no namespace, or if it has no number and `give` is false. */
   private nsidOf(path: NamespacePath, give: boolean): number | null {
-    let fd: number
-    try {
-      fd = openNamespace(path)
-    } catch (error) {
-      if (isErrno(error, "ENOENT", "ENOTDIR", "ESRCH", "EINVAL", "ENOTTY")) return null
-      throw error
-    }
-    try {
+    const fd = tryOpenNamespace(path)
+    if (fd === null) return null
+    return closeAfter(fd, () => {
       const known = nsid.get(this.sockets.host, fd)
       if (known !== null || !give) return known
       nsid.add(this.sockets.host, fd)
       return nsid.get(this.sockets.host, fd)
-    } finally {
-      close(fd)
-    }
+    })
   }
 
   private rulesDiffer(): boolean {
@@ -320,10 +313,5 @@ function noChanges(): PendingChanges {
 }
 
 function openRules(): NotificationSocket | null {
-  try {
-    return NotificationSocket.openRules(ANTI_SPOOF_TABLE)
-  } catch (error) {
-    if (isErrno(error, "EPROTONOSUPPORT", "ENOENT", "EINVAL")) return null
-    throw error
-  }
+  return nullOnErrno(["EPROTONOSUPPORT", "ENOENT", "EINVAL"], () => NotificationSocket.openRules(ANTI_SPOOF_TABLE))
 }

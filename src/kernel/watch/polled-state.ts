@@ -1,7 +1,7 @@
 /** Finds changes of the sysctls that ovl depends on, most of which the kernel does not report. */
 import { closeSync, existsSync, lstatSync, openSync } from "node:fs"
-import { isErrno } from "../../linux/errno.ts"
-import { namespaceId, withNamespace } from "../../linux/namespaces.ts"
+import { isErrno, nullOnErrno } from "../../linux/errno.ts"
+import { NO_NAMESPACE, withNamespace } from "../../linux/namespaces.ts"
 import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
@@ -118,7 +118,7 @@ class OpenSysctls {
       else withNamespace(ns, openAll)
     } catch (error) {
       this.close()
-      if (!isErrno(error, "ENOENT", "ENOTDIR", "ESRCH", "EINVAL", "ENOTTY")) throw error
+      if (!isErrno(error, ...NO_NAMESPACE)) throw error
     }
   }
 
@@ -154,13 +154,8 @@ class OpenSysctls {
 
 /** Empty if there is no value. */
 function readOpenSysctl(fd: number): string {
-  try {
-    return readSysctlValue(fd)
-  } catch (error) {
-    // The device or the namespace is gone.
-    if (isErrno(error, "ENOENT", "EINVAL", "EIO")) return ""
-    throw error
-  }
+  // The device or the namespace is gone.
+  return nullOnErrno(["ENOENT", "EINVAL", "EIO"], () => readSysctlValue(fd)) ?? ""
 }
 
 // State whose changes the kernel does not report: pinned namespaces and the rules of iptables-legacy.
@@ -175,16 +170,6 @@ export function readRulesText(): string {
       .replace(/\[\d+:\d+\]/g, "")
   } catch {
     return ""
-  }
-}
-
-/** Null if no namespace is pinned there. */
-export function inodeOf(path: NamespacePath): number | null {
-  try {
-    return namespaceId(path).ino
-  } catch (error) {
-    if (isErrno(error, "ENOENT", "ENOTDIR", "ESRCH")) return null
-    throw error
   }
 }
 

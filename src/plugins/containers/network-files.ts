@@ -10,6 +10,7 @@ import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { DEFAULT_SOCKET } from "./plugin-program.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 
 const FILE_MODE = 0o644
 
@@ -83,12 +84,8 @@ function actionFor(
 }
 
 function namesIn(directory: string): string[] {
-  try {
-    return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => (entry.isFile() ? entry.name : []))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return []
-    throw error
-  }
+  const entries = nullOnErrno(["ENOENT"], () => readdirSync(directory, { withFileTypes: true })) ?? []
+  return entries.flatMap((entry) => (entry.isFile() ? entry.name : []))
 }
 
 /** Also notices an integration that was installed meanwhile, and files that others have changed. */
