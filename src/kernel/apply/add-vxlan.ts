@@ -7,7 +7,7 @@ import { OvlError } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Operation } from "../../model/operation.ts"
 import { link } from "../../netlink/index.ts"
-import { vniTakenError } from "./errors.ts"
+import { namespaceNotFound, vniTakenError } from "./errors.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
 import { findVniOwner, removeStaleVxlan } from "./vni-owner.ts"
 
@@ -29,9 +29,7 @@ export function addVxlan(sockets: NamespaceSockets, operation: VxlanAdd): void {
     }
     return true
   })
-  if (created === null) {
-    throw new OvlError("netns_not_found", `${operation.ns}: no such namespace`, { kind: "not_found" })
-  }
+  if (created === null) throw namespaceNotFound(operation.ns)
 }
 
 function create(sockets: NamespaceSockets, hidden: OpenNamespace, operation: VxlanAdd): void {

@@ -97,3 +97,7 @@ export function vniTakenError(
       : "try again, or create the network again without --vni, which avoids VNIs in use",
   })
 }
+
+export function namespaceNotFound(ns: string): OvlError {
+  return new OvlError("netns_not_found", `${ns}: no such namespace`, { kind: "not_found" })
+}

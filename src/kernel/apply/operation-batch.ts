@@ -4,6 +4,8 @@ import type { Operation } from "../../model/operation.ts"
 import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
 import { type Batch, link, type NetlinkError, type NetlinkSocket } from "../../netlink/index.ts"
 import { ABSENT_ERRORS, needsIndexOf, type NetlinkOperation, request } from "./operation-requests.ts"
+import { namespaceNotFound } from "./errors.ts"
+import type { OpenNamespace } from "../namespace-sockets.ts"
 
 /** Collects the requests of operations in one namespace, and resolves the interface indexes that they need. */
 export class OperationBatch {
@@ -16,7 +18,7 @@ export class OperationBatch {
 
   constructor(
     private readonly socket: NetlinkSocket,
-    private readonly fds: ReadonlyMap<string, number>,
+    private readonly peers: ReadonlyMap<string, OpenNamespace>,
   ) {
     this.batch = socket.batch()
   }
@@ -29,7 +31,7 @@ export class OperationBatch {
     return name === null || !this.pending.has(name)
   }
 
-  private readonly descriptorOf = (ns: string): number => this.fds.get(ns) ?? -1
+  private readonly descriptorOf = (ns: string): number => this.peers.get(ns)?.fd ?? -1
 
   private indexOf(name: string): number | null {
     let index = this.indexes.get(name)
@@ -47,10 +49,7 @@ export class OperationBatch {
 
   /** Adds an operation's requests; returns an error if a device or namespace that it names does not exist. */
   push(operation: NetlinkOperation): OvlError | null {
-    if (operation.op === "veth-add" && this.fds.get(operation.peer.ns) === -1) {
-      const why = `${operation.peer.ns}: no such namespace`
-      return new OvlError("netns_not_found", why, { kind: "not_found" })
-    }
+    if (operation.op === "veth-add" && !this.peers.has(operation.peer.ns)) return namespaceNotFound(operation.peer.ns)
     const name = needsIndexOf(operation)
     const index = name === null ? 0 : this.indexOf(name)
     if (index === null) return new OvlError("device_not_found", `${name}: no such device`, { kind: "not_found" })
@@ -135,8 +134,7 @@ export function endOfRun(operations: readonly Operation[], start: number): numbe
 /** The link deletions that begin at `start`, if they concern more than one namespace. */
 export function deletionsOfSeveral(operations: readonly Operation[], start: number): readonly LinkDeletion[] {
   if (operations[start]!.op !== "link-del" || operations[start - 1]?.op === "link-del") return NONE
-  const run: LinkDeletion[] = []
-  for (let i = start; operations[i]?.op === "link-del"; i++) run.push(operations[i] as LinkDeletion)
+  const run = runOfDeletions(operations, start)
   return run.some(({ ns }) => ns !== run[0]!.ns) ? run : NONE
 }
 
@@ -144,7 +142,7 @@ export type LinkDeletion = Extract<Operation, { op: "link-del" }>
 export const NONE: readonly LinkDeletion[] = []
 
 /** The consecutive link deletions from `start` on. */
-export function runOfDeletions(operations: readonly NetlinkOperation[], start: number): LinkDeletion[] {
+export function runOfDeletions(operations: readonly Operation[], start: number): LinkDeletion[] {
   const run: LinkDeletion[] = []
   for (let i = start; operations[i]?.op === "link-del"; i++) run.push(operations[i] as LinkDeletion)
   return run

@@ -40,29 +40,9 @@ export function needsIndexOf(operation: NetlinkOperation): string | null {
 export function request(batch: Batch, o: NetlinkOperation, index: number, descriptorOf: (ns: string) => number): void {
   switch (o.op) {
     case "bridge-add":
-      link.add(batch, {
-        kind: "bridge",
-        name: o.name,
-        mac: o.mac,
-        mtu: o.mtu,
-        vlanDefaultPvid: 0,
-        mcastSnooping: false,
-        // With the default, the kernel would report each new port once more after 15 s, and its bridge would be
-        // compared again.
-        forwardDelaySeconds: 0,
-      })
-      link.set(batch, o.name, { alias: o.alias })
-      return
-    case "veth-add": {
-      const { name, index: ownIndex, mac, mtu } = o
-      const peer = { name: o.peer.name, mac: o.peer.mac, mtu, namespace: descriptorOf(o.peer.ns) }
-      // One queue: creating one for each processor takes a quarter longer, and a veth pair gains nothing from them.
-      link.add(batch, { kind: "veth", name, index: ownIndex, mac, mtu, master: index, peer, queues: 1 })
-      // In hidden namespaces IPv6 is off by default.
-      if (o.ns === HOST_NAMESPACE) link.disableAddressGeneration(batch, name)
-      link.set(batch, name, { alias: o.alias, up: true })
-      return
-    }
+      return addBridge(batch, o)
+    case "veth-add":
+      return addVeth(batch, o, index, descriptorOf(o.peer.ns))
     case "link-set": {
       const { up, mtu, mac, alias } = o
       // Before the interface goes up: at that moment IPv6 would generate an address.
@@ -101,6 +81,23 @@ export function request(batch: Batch, o: NetlinkOperation, index: number, descri
     default:
       return unreachable(o)
   }
+}
+
+function addBridge(batch: Batch, { name, mac, mtu, alias }: Extract<Operation, { op: "bridge-add" }>): void {
+  // With the default delay, the kernel would report each new port once more after 15 s, and its bridge would be
+  // compared again.
+  link.add(batch, { kind: "bridge", name, mac, mtu, vlanDefaultPvid: 0, mcastSnooping: false, forwardDelaySeconds: 0 })
+  link.set(batch, name, { alias })
+}
+
+function addVeth(batch: Batch, o: Extract<Operation, { op: "veth-add" }>, master: number, namespace: number): void {
+  const { name, index, mac, mtu } = o
+  const peer = { name: o.peer.name, mac: o.peer.mac, mtu, namespace }
+  // One queue: creating one for each processor takes a quarter longer, and a veth pair gains nothing from them.
+  link.add(batch, { kind: "veth", name, index, mac, mtu, master, peer, queues: 1 })
+  // In hidden namespaces IPv6 is off by default.
+  if (o.ns === HOST_NAMESPACE) link.disableAddressGeneration(batch, name)
+  link.set(batch, name, { alias: o.alias, up: true })
 }
 
 function fdbRow(index: number, { mac, dst }: { mac: string; dst: string | null }): fdb.FdbSpec {

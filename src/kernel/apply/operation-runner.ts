@@ -16,7 +16,7 @@ import { isHiddenPath, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { type Operation, undoOperation } from "../../model/operation.ts"
 import { link, type NetlinkSocket } from "../../netlink/index.ts"
 import { isDeletion, type NetlinkOperation } from "./operation-requests.ts"
-import { type Failure, operationError, summarizeFailures } from "./errors.ts"
+import { type Failure, namespaceNotFound, operationError, summarizeFailures } from "./errors.ts"
 import { deleteLinks } from "./delete-links.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
 import type { ApplyMode } from "../kernel.ts"
@@ -152,13 +152,13 @@ export class OperationRunner {
     const peers = new Set<string>()
     for (const operation of operations) if (operation.op === "veth-add") peers.add(operation.peer.ns)
     const ran = this.sockets.with(ns, (open) =>
-      withAll(this.sockets, [...peers], (fds) => this.runIn(open, operations, fds)),
+      withAll(this.sockets, [...peers], (opened) => this.runIn(open, operations, opened)),
     )
     if (ran !== null) return
     for (const operation of operations) {
       if (isDeletion(operation)) this.done.push(operation)
       else {
-        this.fail(operation, new OvlError("netns_not_found", `${ns}: no such namespace`, { kind: "not_found" }))
+        this.fail(operation, namespaceNotFound(ns))
         if (this.mustStop()) return
       }
     }
@@ -166,22 +166,15 @@ export class OperationRunner {
 
   /** Deletes links of several namespaces in parallel. A missing namespace has no links. */
   private deleteOfSeveral(deletions: readonly LinkDeletion[]): void {
-    const byNamespace = [...Map.groupBy(deletions, ({ ns }) => ns)]
-    for (let start = 0; start < byNamespace.length; start += NETLINK_SENDS_TOGETHER_MAX)
-      this.deleteAtOnce(byNamespace.slice(start, start + NETLINK_SENDS_TOGETHER_MAX))
-  }
-
-  private deleteAtOnce(namespaces: readonly [string, LinkDeletion[]][], opened: readonly OpenedDeletions[] = []): void {
-    const [first, ...rest] = namespaces
-    if (first === undefined) return this.deleteOpened(opened)
-    const [ns, links] = first
-    const ran = this.sockets.with(ns, ({ socket }) => {
-      this.deleteAtOnce(rest, [...opened, { socket, links }])
-      return true
-    })
-    if (ran !== null) return
-    this.done.push(...links)
-    this.deleteAtOnce(rest, opened)
+    const byNamespace = Map.groupBy(deletions, ({ ns }) => ns)
+    const all = [...byNamespace.keys()]
+    for (let start = 0; start < all.length; start += NETLINK_SENDS_TOGETHER_MAX) {
+      const paths = all.slice(start, start + NETLINK_SENDS_TOGETHER_MAX)
+      withAll(this.sockets, paths, (opened) => {
+        for (const ns of paths) if (!opened.has(ns)) this.done.push(...byNamespace.get(ns)!)
+        this.deleteOpened([...opened].map(([ns, { socket }]) => ({ socket, links: byNamespace.get(ns)! })))
+      })
+    }
   }
 
   /** The kernel does not report which link of a group it refused, so all of them count as failed. */
@@ -196,9 +189,9 @@ export class OperationRunner {
     }
   }
 
-  /** `fds`: descriptors of the namespaces of veth peers, -1 for a missing one. */
-  private runIn(open: OpenNamespace, operations: NetlinkOperation[], fds: ReadonlyMap<string, number>): true {
-    const batch = new OperationBatch(open.socket, fds)
+  /** `peers`: the namespaces of veth peers that exist. */
+  private runIn(open: OpenNamespace, operations: NetlinkOperation[], peers: Opened): true {
+    const batch = new OperationBatch(open.socket, peers)
     for (let i = 0; i < operations.length; i++) {
       const operation = operations[i]!
       const deletions = operation.op === "link-del" ? runOfDeletions(operations, i) : NONE
@@ -229,23 +222,26 @@ export class OperationRunner {
     for (const { operation, error } of failures) this.fail(operation, error)
   }
 }
+
+type Opened = ReadonlyMap<string, OpenNamespace>
+
 /** Links of one namespace with its socket. */
 interface OpenedDeletions {
   socket: NetlinkSocket
   links: readonly LinkDeletion[]
 }
 
-/** Opens several namespaces at once; a missing one has the descriptor -1. */
+/** Opens several namespaces at once; missing ones are left out. */
 function withAll<T>(
   sockets: NamespaceSockets,
   paths: readonly string[],
-  use: (fds: ReadonlyMap<string, number>) => T,
-  opened: Map<string, number> = new Map(),
+  use: (opened: Opened) => T,
+  opened: Opened = new Map(),
 ): T {
   const [first, ...rest] = paths
   if (first === undefined) return use(opened)
-  const result = sockets.with(first, ({ fd }) => ({
-    value: withAll(sockets, rest, use, new Map(opened).set(first, fd)),
+  const result = sockets.with(first, (open) => ({
+    value: withAll(sockets, rest, use, new Map(opened).set(first, open)),
   }))
-  return result === null ? withAll(sockets, rest, use, new Map(opened).set(first, -1)) : result.value
+  return result === null ? withAll(sockets, rest, use, opened) : result.value
 }

@@ -235,9 +235,17 @@ export class FakeHost {
       case "route-del":
         link.routes = link.routes.filter((route) => !isSameRoute(route, operation))
         return
+      default:
+        return this.changeRows(link, operation)
+    }
+  }
+
+  private changeRows(link: FakeLink, operation: RowOperation): void {
+    switch (operation.op) {
       case "fdb-replace":
         // A bridge has one row for a MAC, on whichever port.
-        if (operation.dst === null) this.forgetStatic(operation.ns, operation.mac)
+        if (operation.dst === null)
+          for (const port of this.namespaceAt(operation.ns).links.values()) port.staticMacs.delete(operation.mac)
         return replaceRow(link, operation.mac, operation.dst)
       case "flood-add":
         link.fdb.set(`${FLOOD_MAC}>${operation.dst}`, { mac: FLOOD_MAC, dst: operation.dst, permanent: true })
@@ -260,10 +268,6 @@ export class FakeHost {
     }
   }
 
-  private forgetStatic(ns: NamespacePath, mac: string): void {
-    for (const link of this.namespaceAt(ns).links.values()) link.staticMacs.delete(mac)
-  }
-
   private changeLink(link: FakeLink, operation: Extract<Operation, { op: "link-set" }>): void {
     const { up, mtu, mac, alias, master } = operation
     if (master !== undefined) {
@@ -282,6 +286,8 @@ type LinkOperation = Exclude<
   Operation,
   { op: "netns-add" | "netns-del" | "sysctl" | "sysctl-restore" | "bridge-add" | "vxlan-add" | "veth-add" | "link-del" }
 >
+
+type RowOperation = Extract<Operation, { op: `${"fdb" | "flood" | "neigh"}-${string}` }>
 
 function leaveBridge(link: FakeLink): void {
   link.master = null

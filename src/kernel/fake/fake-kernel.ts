@@ -15,7 +15,7 @@ import type { FirewallState, AntiSpoofPort, AntiSpoofState } from "../../model/f
 import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
 import { type Operation, undoOperation } from "../../model/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
-import { type Failure, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
+import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
 import { fakeDiagnostics, fakeGuests, fakeSockets, fakeTunnel } from "./fake-drivers.ts"
 import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
@@ -159,7 +159,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   /** Where the real kernel's code checks first, returns its specific error. */
   private explain(operation: Operation, error: unknown): unknown {
     const gone = namespacesOf(operation).find((ns) => !this.host.namespaces.has(ns))
-    if (gone !== undefined) return new OvlError("netns_not_found", `${gone}: no such namespace`, { kind: "not_found" })
+    if (gone !== undefined) return namespaceNotFound(gone)
     if (isErrno(error, "ENODEV") && operation.op !== "link-set") {
       return new OvlError("device_not_found", (error as Error).message, { kind: "not_found" })
     }
