@@ -233,8 +233,6 @@ export interface Kernel {
   apply(operations: readonly Operation[], mode: ApplyMode): void
   /** Creates a namespace in advance, since that is the slow part of `netns-add`. Errors: those of `netns-add`. */
   prepareSpareNamespace(): void
-  /** True if the host's firewall rules match. Errors: no_iptables. */
-  firewallMatches(state: FirewallState): boolean
   /** The changes that the host's firewall rules need, one text a line; empty if they match. Errors: no_iptables. */
   firewallDifference(state: FirewallState): string[]
   /**

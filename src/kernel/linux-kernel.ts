@@ -211,10 +211,6 @@ export class LinuxKernel implements Kernel {
     this.spare.prepare()
   }
 
-  firewallMatches(state: FirewallState): boolean {
-    return this.firewallDifference(state).length === 0
-  }
-
   firewallDifference(state: FirewallState): string[] {
     let difference: string[] = []
     const compare = () => {

@@ -6,7 +6,7 @@ import { closeSync, openSync, readdirSync, readSync, writeFileSync } from "node:
 import { OvlError } from "../base/errors.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 import { withNamespace } from "../linux/namespaces.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
+import { deviceSysctl, HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
 import type { NetlinkSocket } from "../netlink/index.ts"
 import { ALL_IPV6_FORWARDING, devicesWithIpv6, isIpv6ForwardingShared } from "./forwarding-users.ts"
 import type { SavedHostState } from "./saved-host-state.ts"
@@ -72,9 +72,7 @@ export function writeSysctl(ns: NamespacePath, key: string, value: string, remem
  */
 function ipv6Routers(all: string): string[] {
   if (all !== "0") return []
-  const keys = readdirSync("/proc/sys/net/ipv6/conf").map(
-    (name) => `net.ipv6.conf.${name.replaceAll(".", "/")}.forwarding`,
-  )
+  const keys = readdirSync("/proc/sys/net/ipv6/conf").map((name) => deviceSysctl(6, name, "forwarding"))
   return keys.filter((key) => readSysctl(key) === "1")
 }
 

@@ -180,3 +180,8 @@ export interface EgressIpv6 {
   /** As in Ipv6Facts. */
   bridgesFiltered: boolean
 }
+
+/** The key of a device's setting. Dots in a name such as eth0.100 are written as `/`, as in sysctl(8). */
+export function deviceSysctl(family: 4 | 6, device: string, setting: string): string {
+  return `net.ipv${family}.conf.${device.replaceAll(".", "/")}.${setting}`
+}

@@ -15,14 +15,20 @@ import {
 } from "../model/addresses/ip.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME, type EgressIpv6, type EgressState, HOST_NAMESPACE } from "../model/dataplane.ts"
+import {
+  deviceSysctl,
+  EGRESS_BRIDGE_NAME,
+  type EgressIpv6,
+  type EgressState,
+  HOST_NAMESPACE,
+} from "../model/dataplane.ts"
 import { EGRESS_IPV6_POOL } from "../model/addresses/network-subnets.ts"
 import { linkLocalOf } from "../model/addresses/mac.ts"
 import type { FirewallState } from "../model/firewall.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import type { HostFacts, Ipv6Facts, ObservedEgress } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
-import { disableEgressIpv6, enableIpv6, isIpv6Text } from "./operations.ts"
+import { disableEgressIpv6, enableIpv6, isIpv6Text, setSysctl } from "./operations.ts"
 
 /** Numbered like the IPv4 subnets: `fd6f:766c:6777:12::/64` goes with 172.18.0.0/16. */
 const FIRST_SUBNET = 0x12n
@@ -139,11 +145,9 @@ export function repairEgressIpv6({ ipv6 }: Pick<EgressState, "ipv6">, observed: 
  */
 export function enableIpv6Forwarding({ ipv6 }: Pick<EgressState, "ipv6">): Operation[] {
   if (ipv6 === null) return []
-  const on = (key: string, value: string): Operation => {
-    return { op: "sysctl", ns: HOST_NAMESPACE, key, value, remember: true }
-  }
+  const on = (key: string, value: string) => setSysctl(HOST_NAMESPACE, key, value, true)
   return [
-    ...ipv6.listening.map((device) => on(`net.ipv6.conf.${device.replaceAll(".", "/")}.accept_ra`, "2")),
+    ...ipv6.listening.map((device) => on(deviceSysctl(6, device, "accept_ra"), "2")),
     ...(ipv6.switches ? [on(IPV6_FORWARDING_KEY, "1")] : []),
   ]
 }

@@ -5,6 +5,7 @@
  */
 import {
   BRIDGE_NAME,
+  deviceSysctl,
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
   type EgressState,
@@ -43,8 +44,13 @@ export function addNamespace(network: Pick<NetworkState, "netns" | "networkId">)
   return [{ op: "netns-add", ns: network.netns }, disableIpv6ByDefault(network), markLoopback(network)]
 }
 
-export function disableIpv6ByDefault({ netns: ns }: Pick<NetworkState, "netns">): Operation {
-  return { op: "sysctl", ns, key: "net.ipv6.conf.default.disable_ipv6", value: "1", remember: false }
+/** `remember`: the host's former value is saved, to be restored. */
+export function setSysctl(ns: NamespacePath, key: string, value: string, remember = false): Operation {
+  return { op: "sysctl", ns, key, value, remember }
+}
+
+export function disableIpv6ByDefault({ netns }: Pick<NetworkState, "netns">): Operation {
+  return disableIpv6(netns, "default")
 }
 
 export function markLoopback(network: Pick<NetworkState, "netns" | "networkId">): Operation {
@@ -62,24 +68,12 @@ export function enableIpv6(ns: NamespacePath, name: string): Operation[] {
 }
 
 function ipv6Switches(ns: NamespacePath, name: string): Operation[] {
-  const switches = [
-    ["accept_ra", "0"],
-    ["autoconf", "0"],
-    ["accept_dad", "0"],
-    ["disable_ipv6", "0"],
-  ] as const
-  return switches.map(([key, value]): Operation => {
-    return { op: "sysctl", ns, key: ipv6Key(name, key), value, remember: false }
-  })
+  const settings = ["accept_ra", "autoconf", "accept_dad", "disable_ipv6"]
+  return settings.map((setting) => setSysctl(ns, deviceSysctl(6, name, setting), "0"))
 }
 
 export function disableIpv6(ns: NamespacePath, name: string): Operation {
-  return { op: "sysctl", ns, key: ipv6Key(name, "disable_ipv6"), value: "1", remember: false }
-}
-
-/** Dots in a device name such as eth0.100 are written as `/`, as in sysctl(8). */
-function ipv6Key(device: string, key: string): string {
-  return `net.ipv6.conf.${device.replaceAll(".", "/")}.${key}`
+  return setSysctl(ns, deviceSysctl(6, name, "disable_ipv6"), "1")
 }
 
 export function addBridge(network: NetworkBase): Operation[] {
@@ -210,8 +204,7 @@ export function addEgress(
 
 /** Without IPv6 endpoints the bridge must not have IPv6: ovl writes no ip6tables rules then. */
 export function disableEgressIpv6(): Operation {
-  const key = `net.ipv6.conf.${EGRESS_BRIDGE_NAME}.disable_ipv6`
-  return { op: "sysctl", ns: HOST_NAMESPACE, key, value: "1", remember: false }
+  return disableIpv6(HOST_NAMESPACE, EGRESS_BRIDGE_NAME)
 }
 
 /**
@@ -219,23 +212,11 @@ export function disableEgressIpv6(): Operation {
  * exist.
  */
 export function setRouteLocalnet(on: boolean): Operation {
-  const key = `net.ipv4.conf.${EGRESS_BRIDGE_NAME}.route_localnet`
-  return { op: "sysctl", ns: HOST_NAMESPACE, key, value: on ? "1" : "0", remember: false }
+  return setSysctl(HOST_NAMESPACE, deviceSysctl(4, EGRESS_BRIDGE_NAME, "route_localnet"), on ? "1" : "0")
 }
 
 export function enableForwarding(device: string): Operation {
-  return {
-    op: "sysctl",
-    ns: HOST_NAMESPACE,
-    key: forwardingKey(device),
-    value: "1",
-    remember: device !== EGRESS_BRIDGE_NAME,
-  }
-}
-
-/** Dots in a device name such as eth0.100 are written as `/`, as in sysctl(8). */
-export function forwardingKey(device: string): string {
-  return `net.ipv4.conf.${device.replaceAll(".", "/")}.forwarding`
+  return setSysctl(HOST_NAMESPACE, deviceSysctl(4, device, "forwarding"), "1", device !== EGRESS_BRIDGE_NAME)
 }
 
 export function addEgressPort(port: PortState): Operation[] {
@@ -305,12 +286,6 @@ const PHASES: Readonly<Partial<Record<Operation["op"], number>>> = {
 
 /** The same operations by phase, then by namespace. Within a phase and namespace the order is kept. */
 export function orderRemovals(operations: readonly Operation[]): Operation[] {
-  const phases: Map<NamespacePath, Operation[]>[] = [new Map(), new Map(), new Map()]
-  for (const operation of operations) {
-    const phase = phases[PHASES[operation.op] ?? 0]!
-    const ofNamespace = phase.get(operation.ns)
-    if (ofNamespace) ofNamespace.push(operation)
-    else phase.set(operation.ns, [operation])
-  }
-  return phases.flatMap((phase) => [...phase.values()].flat())
+  const phases = Map.groupBy(operations, ({ op }) => PHASES[op] ?? 0)
+  return [0, 1, 2].flatMap((phase) => [...Map.groupBy(phases.get(phase) ?? [], ({ ns }) => ns).values()].flat())
 }

@@ -52,15 +52,11 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
   const { ns } = bridge
   const name = wanted.device
   const operations: Operation[] = []
-  const change: LinkChange = {}
-  if (observed.alias !== mark(wanted.endpointId)) change.alias = mark(wanted.endpointId)
-  if (observed.mac !== wanted.mac) change.mac = wanted.mac
-  if (observed.mtu !== wanted.workload.mtu) change.mtu = wanted.workload.mtu
-  if (observed.master !== bridge.master) change.master = bridge.master
-  if (!observed.up) change.up = true
-  if (Object.keys(change).length > 0) operations.push({ op: "link-set", ns, name, ...change })
+  const { endpointId, mac, workload } = wanted
+  const change = changeOf(observed, { alias: mark(endpointId), mac, mtu: workload.mtu, master: bridge.master })
+  if (change) operations.push({ op: "link-set", ns, name, ...change })
   // A port that leaves a bridge loses its flags and rows.
-  const rejoined = change.master !== undefined
+  const rejoined = change?.master !== undefined
   if (rejoined || !sameFlags(observed.flags, wanted.flags))
     operations.push({ op: "port-set", ns, name, ...wanted.flags })
   for (const mac of observed.staticMacs) {
@@ -76,12 +72,8 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
 function planInterface(endpointId: string, wanted: InterfaceState, observed: ObservedInterface): Operation[] {
   const { netns: ns, ifname: name } = wanted
   const operations: Operation[] = []
-  const change: LinkChange = {}
-  if (observed.alias !== mark(endpointId)) change.alias = mark(endpointId)
-  if (observed.mac !== wanted.mac) change.mac = wanted.mac
-  if (observed.mtu !== wanted.mtu) change.mtu = wanted.mtu
-  if (!observed.up) Object.assign(change, { quietIpv6: true, up: true } satisfies LinkChange)
-  if (Object.keys(change).length > 0) operations.push({ op: "link-set", ns, name, ...change })
+  const change = changeOf(observed, { alias: mark(endpointId), mac: wanted.mac, mtu: wanted.mtu })
+  if (change) operations.push({ op: "link-set", ns, name, ...change, ...(change.up && { quietIpv6: true }) })
   const missing = wanted.addresses.filter((address) => !observed.addresses.includes(address))
   // Disabling IPv6 has removed its addresses.
   if (missing.some(isIpv6Text)) operations.push(...enableIpv6(ns, name))

@@ -4,6 +4,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
 import {
+  deviceSysctl,
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
   HOST_NAMESPACE,
@@ -71,7 +72,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
     const { links = [], addresses = [], routes = [] } = this.options.facts ?? {}
     const { sysctls } = this.host.namespaceAt(HOST_NAMESPACE)
     const devices = new Set([...routes.flatMap(({ device }) => device ?? []), EGRESS_BRIDGE_NAME])
-    const keyOf = (device: string) => `net.ipv4.conf.${device.replaceAll(".", "/")}.forwarding`
+    const keyOf = (device: string) => deviceSysctl(4, device, "forwarding")
     return {
       links,
       addresses,
@@ -177,17 +178,13 @@ export class FakeKernel extends FakeObserver implements Kernel {
 
   prepareSpareNamespace(): void {}
 
-  firewallMatches(state: FirewallState): boolean {
-    if (this.options.iptables === false) throw new OvlError("no_iptables", "firewall: iptables is not installed")
-    return JSON.stringify(state) === JSON.stringify(this.rules)
-  }
-
   firewallDifference(state: FirewallState): string[] {
-    return this.firewallMatches(state) ? [] : [JSON.stringify(state)]
+    if (this.options.iptables === false) throw new OvlError("no_iptables", "firewall: iptables is not installed")
+    return JSON.stringify(state) === JSON.stringify(this.rules) ? [] : [JSON.stringify(state)]
   }
 
   applyFirewall(state: FirewallState): boolean {
-    if (this.firewallMatches(state)) return false
+    if (this.firewallDifference(state).length === 0) return false
     this.rules = structuredClone(state)
     this.watching?.rulesChanged("us")
     return true

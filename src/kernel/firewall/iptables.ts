@@ -32,13 +32,7 @@ function programName(family: Family, verb: "save" | "restore"): string {
 }
 
 export function hasIptables(family: Family): boolean {
-  try {
-    locate(programName(family, "save"))
-    locate(programName(family, "restore"))
-    return true
-  } catch {
-    return false
-  }
+  return find(programName(family, "save")) !== null && find(programName(family, "restore")) !== null
 }
 
 /** A positive result is cached. */

@@ -41,13 +41,7 @@ function divide(name: string, addresses: number[], chains: Map<string, Rule[]>):
     return
   }
   const prefix = Math.min(32, commonPrefix(addresses[0]!, addresses.at(-1)!) + LEVEL_BITS)
-  const groups = new Map<number, number[]>()
-  for (const address of addresses) {
-    const network = networkOf(address, prefix)
-    const group = groups.get(network)
-    if (group) group.push(address)
-    else groups.set(network, [address])
-  }
+  const groups = Map.groupBy(addresses, (address) => networkOf(address, prefix))
   const rules: Rule[] = []
   chains.set(name, rules)
   for (const [network, group] of groups) {

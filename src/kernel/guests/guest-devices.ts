@@ -9,7 +9,7 @@ import { OvlError } from "../../base/errors.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { deleteNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
-import { HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import { deviceSysctl, HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import {
   GUEST_DEVICE,
   GUEST_MARK,
@@ -120,7 +120,7 @@ function prepareHostLink(host: NetlinkSocket, name: string, alias: string): void
 
 /** Without IPv6, an interface that has no address sends nothing. */
 function disableIpv6(ns: string, name: string): void {
-  writeSysctl(ns, `net.ipv6.conf.${name.replaceAll(".", "/")}.disable_ipv6`, "1", null)
+  writeSysctl(ns, deviceSysctl(6, name, "disable_ipv6"), "1", null)
 }
 
 function filters(

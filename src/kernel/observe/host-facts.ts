@@ -3,7 +3,7 @@ import { readdirSync } from "node:fs"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
-import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { deviceSysctl, EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { ReplyTable } from "../../model/firewall.ts"
 import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/observed.ts"
 import {
@@ -18,14 +18,13 @@ import {
 } from "../../netlink/index.ts"
 import { hasIptables, hasNat } from "../firewall/iptables.ts"
 import { readSysctl } from "../sysctl.ts"
-import { namesOf } from "./links.ts"
+import { addressText, namesOf } from "./links.ts"
 import { isInTunnelRange, STANDBY_DEVICE, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
+import { RT_TABLE_LOCAL, RT_TABLE_MAIN } from "../../netlink/constants.ts"
 
 /** Up to this number, the links of the host are read one by one; for more, all are listed. */
 const LINKS_READ_SINGLY_MAX = 64
-/** include/uapi/linux/rtnetlink.h. */
-const RT_TABLE_MAIN = 254
-const RT_TABLE_LOCAL = 255
+/** 253 is RT_TABLE_DEFAULT (include/uapi/linux/rtnetlink.h). */
 const STANDARD_TABLES = [253, RT_TABLE_MAIN, RT_TABLE_LOCAL]
 
 /** `remembered`: the sysctl keys that ovl has changed. */
@@ -43,10 +42,7 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
   const policyRoutes = unicast.filter(({ table, index }) => table !== RT_TABLE_MAIN && index !== bridge)
   return {
     links: links.map(({ name, mtu, maxMtu, up }) => ({ name, mtu, maxMtu, up })),
-    addresses: addresses.map((one) => ({
-      device: nameOf(one.index) ?? "",
-      address: `${one.address}/${one.prefixLength}`,
-    })),
+    addresses: addresses.map((one) => ({ device: nameOf(one.index) ?? "", address: addressText(one) })),
     routes: unicast
       .filter(({ table }) => table === RT_TABLE_MAIN)
       .map(({ dst, via, index, source }) => ({ dst, via, device: nameOf(index), source })),
@@ -56,7 +52,9 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
     replyTables: replyTables(socket, addresses),
     forwarding: readSysctl("net.ipv4.ip_forward") === "1",
     bridgesFiltered: readSysctl("net.bridge.bridge-nf-call-iptables") === "1",
-    forwardingDevices: [...devices].filter((device) => readSysctl(forwardingKeyOf(device)) === "1").sort(),
+    forwardingDevices: [...devices]
+      .filter((device) => readSysctl(deviceSysctl(4, device, "forwarding")) === "1")
+      .sort(),
     ipv6Switched: remembered.includes("net.ipv6.conf.all.forwarding"),
     switchedDevices: remembered.flatMap((key) => switchedDevice(key) ?? []).sort(),
   }
@@ -107,10 +105,6 @@ export function readPathMtu(socket: NetlinkSocket, from: string, to: string): Pa
 
 const FORWARDING_KEY = /^net\.ipv4\.conf\.(.+)\.forwarding$/
 
-function forwardingKeyOf(device: string): string {
-  return `net.ipv4.conf.${device.replaceAll(".", "/")}.forwarding`
-}
-
 function switchedDevice(key: string): string | null {
   return FORWARDING_KEY.exec(key)?.[1]?.replaceAll("/", ".") ?? null
 }
@@ -128,13 +122,10 @@ const EGRESS_PORT = /^ovl[0-9a-f]{12}$/
 export function readIpv6Facts(socket: NetlinkSocket): Ipv6Facts {
   const missing = whyNone()
   const found = missing === null ? route.list(socket, { family: 6 }).filter(({ type }) => type === "unicast") : []
-  const indexes = [...new Set(found.map(({ index }) => index))]
-  const names = new Map(
-    indexes.map((index) => [index, index === null ? null : (link.get(socket, index)?.name ?? null)]),
-  )
+  const nameOf = namesOf(linksByIndex(socket, new Set(found.flatMap(({ index }) => index ?? []))))
   return {
     missing,
-    routes: found.map(({ dst, via, index }) => ({ dst, via, device: names.get(index) ?? null })),
+    routes: found.map(({ dst, via, index }) => ({ dst, via, device: nameOf(index) })),
     forwarding: readSysctl("net.ipv6.conf.all.forwarding") === "1",
     listening: devices().filter(losesRouterAdvertisements),
     bridgesFiltered: readSysctl("net.bridge.bridge-nf-call-ip6tables") === "1",
@@ -159,6 +150,6 @@ function devices(): string[] {
  * them.
  */
 function losesRouterAdvertisements(device: string): boolean {
-  const key = `net.ipv6.conf.${device.replaceAll(".", "/")}`
-  return readSysctl(`${key}.accept_ra`) === "1" && readSysctl(`${key}.disable_ipv6`) === "0"
+  const read = (key: string) => readSysctl(deviceSysctl(6, device, key))
+  return read("accept_ra") === "1" && read("disable_ipv6") === "0"
 }

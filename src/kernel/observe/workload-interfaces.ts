@@ -18,6 +18,7 @@ import {
 } from "../../netlink/index.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import { addressText, addressesOf, observedLink } from "./links.ts"
+import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 
 /** A workload without reported changes is still re-read once in this many reconciles. */
 const WORKLOAD_REUSES_MAX = 6
@@ -122,8 +123,6 @@ export class WorkloadInterfaces {
 
 /** RTPROT_KERNEL (include/uapi/linux/rtnetlink.h): routes that the kernel adds with addresses. */
 const RTPROT_KERNEL = 2
-/** RT_TABLE_MAIN. */
-const RT_TABLE_MAIN = 254
 
 /** One interface with its addresses and the routes that were added explicitly. */
 export function readInterface(socket: NetlinkSocket, ifname: string): ObservedInterface | null {
