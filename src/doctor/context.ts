@@ -17,6 +17,7 @@ const DAEMON_PROBE_TIMEOUT_MS = 60_000
 
 import type { HostFacts } from "../model/observed.ts"
 import { type BlockedByFirewalld, blockedByFirewalld, readFirewalld } from "./firewalld.ts"
+import { withTimeout } from "../linux/system-clock.ts"
 
 export interface DoctorContextOptions {
   isRoot: boolean
@@ -99,6 +100,15 @@ export class DoctorContext {
     return loadIdentity(this.options.dataDir)
   }
 
+  /** As `identity`; null also if it cannot be read, as without root. */
+  readableIdentity(): Identity | null {
+    try {
+      return this.identity()
+    } catch {
+      return null
+    }
+  }
+
   /** The daemon's replies, or the error: `no_daemon`, `socket_forbidden` and others. */
   daemonAnswers(): Promise<DaemonAnswers | OvlError> {
     this.#daemonAnswers ??= this.#ask()
@@ -109,7 +119,7 @@ export class DoctorContext {
     const { client } = this.options
     const probing = client.probe().catch((error) => asOvlError(error))
     try {
-      const [status, networks, nodes, endpoints] = await withTimeout(
+      const [status, networks, nodes, endpoints] = await answerWithin(
         Promise.all([
           client.status(),
           client.list("networks").catch(() => []),
@@ -118,25 +128,23 @@ export class DoctorContext {
         ]),
         DAEMON_ANSWER_TIMEOUT_MS,
       )
-      const paths = await withTimeout(probing, DAEMON_PROBE_TIMEOUT_MS).catch((error) => asOvlError(error))
+      const paths = await answerWithin(probing, DAEMON_PROBE_TIMEOUT_MS).catch((error) => asOvlError(error))
       return { status, networks, nodes, endpoints, paths }
     } catch (error) {
       return asOvlError(error)
     }
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     this.#kernel?.close()
   }
 }
 
 /** Rejects with daemon_silent after `ms`: a daemon that hangs accepts requests but does not answer. */
-function withTimeout<T>(answer: Promise<T>, ms: number): Promise<T> {
-  const { promise, reject } = Promise.withResolvers<never>()
+function answerWithin<T>(answer: Promise<T>, ms: number): Promise<T> {
   const late = new OvlError("daemon_silent", `no answer within ${ms / 1_000} s`, {
     kind: "unavailable",
     hint: "see its log; `kill -9` and a restart do not interrupt the workloads",
   })
-  const timer = setTimeout(() => reject(late), ms)
-  return Promise.race([answer, promise]).finally(() => clearTimeout(timer))
+  return withTimeout(answer, ms, () => late)
 }

@@ -49,27 +49,19 @@ export interface DoctorOptions extends DoctorContextOptions {
 /** Changes nothing without `fix`. With `fix`, errors: workloads_running (conflict), and those of the kernel. */
 export async function runDoctor(options: DoctorOptions): Promise<DoctorView> {
   const removed = options.fix ? fix(options) : []
-  const context = new DoctorContext(options)
-  try {
-    const checks: DoctorCheck[] = []
-    for (const check of CHECKS) {
-      options.progress(check.name)
-      checks.push(...(await runCheck(check, context)))
-    }
-    const count = (level: DoctorCheck["level"]) => checks.filter((check) => check.level === level).length
-    const sums = { passed: count("ok"), warnings: count("warning"), failed: count("failed"), skipped: count("skipped") }
-    return { checks, ...sums, removed }
-  } finally {
-    context.close()
+  using context = new DoctorContext(options)
+  const checks: DoctorCheck[] = []
+  for (const check of CHECKS) {
+    options.progress(check.name)
+    checks.push(...(await runCheck(check, context)))
   }
+  const count = (level: DoctorCheck["level"]) => checks.filter((check) => check.level === level).length
+  const sums = { passed: count("ok"), warnings: count("warning"), failed: count("failed"), skipped: count("skipped") }
+  return { checks, ...sums, removed }
 }
 
 function fix(options: DoctorOptions): string[] {
   options.progress("removing left-overs of a dead daemon")
-  const context = new DoctorContext(options)
-  try {
-    return removeLeftOvers(context)
-  } finally {
-    context.close()
-  }
+  using context = new DoctorContext(options)
+  return removeLeftOvers(context)
 }

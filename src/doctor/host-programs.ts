@@ -1,5 +1,7 @@
 /** Runs programs of the host, and finds running ones. */
-import { existsSync, readdirSync, readFileSync, statSync } from "node:fs"
+import { existsSync } from "node:fs"
+import { programOf } from "../linux/descriptors.ts"
+import { processesIn } from "../linux/namespaces.ts"
 
 const PROGRAM_TIMEOUT_MS = 5_000
 
@@ -14,13 +16,5 @@ export function outputOf(program: string, args: string[]): string | null {
 
 /** Whether a process of that name runs in this network namespace. */
 export function isRunning(program: string): boolean {
-  const own = statSync("/proc/self/ns/net").ino
-  return readdirSync("/proc").some((name) => {
-    try {
-      if (!/^\d+$/.test(name) || readFileSync(`/proc/${name}/comm`, "utf8").trim() !== program) return false
-      return statSync(`/proc/${name}/ns/net`).ino === own
-    } catch {
-      return false // It has exited, or belongs to another user.
-    }
-  })
+  return processesIn("/proc/self/ns/net").some((pid) => programOf(pid) === program)
 }

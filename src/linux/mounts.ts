@@ -189,7 +189,10 @@ export function networkFileSystemOf(type: number): string | null {
 
 /** Name of the network file system that holds the directory, or would hold it once it is created; null for local ones. */
 export function networkFileSystem(directory: string): string | null {
-  let existing = directory
-  while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
-  return networkFileSystemOf(statfs(existing).type)
+  return networkFileSystemOf(statfs(nearestExisting(directory)).type)
+}
+
+/** The path itself, or its nearest parent that exists. */
+export function nearestExisting(path: string): string {
+  return existsSync(path) || dirname(path) === path ? path : nearestExisting(dirname(path))
 }

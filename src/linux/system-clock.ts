@@ -14,3 +14,10 @@ export const systemClock: Clock = {
 export const systemRandom: Random = {
   bytes: (length) => crypto.getRandomValues(new Uint8Array(length)),
 }
+
+/** Settles as `answer` does, or rejects with `late()` after `ms`. */
+export function withTimeout<T>(answer: Promise<T>, ms: number, late: () => Error): Promise<T> {
+  const { promise, reject } = Promise.withResolvers<never>()
+  const timer = setTimeout(() => reject(late()), ms)
+  return Promise.race([answer, promise]).finally(() => clearTimeout(timer))
+}

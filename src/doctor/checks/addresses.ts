@@ -8,14 +8,13 @@ import type { NetworkView } from "../../model/network.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import { CATCH_ALL_PREFIX_MAX, chooseEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { type Check, failed, type Finding, ok, warning } from "../check.ts"
-import type { DoctorContext } from "../context.ts"
 
 /** Checks that the node has an underlay address (VTEP) on one of the host's interfaces. */
 export const address: Check = {
   name: "address",
   run(context): Finding[] {
     const { facts, options } = context
-    const known = knownAddress(context)
+    const known = context.readableIdentity()?.address ?? null
     try {
       const { address: vtep, mtu } = chooseVtep(facts, options.advertise, known)
       const device = deviceWithAddress(facts, vtep)
@@ -31,14 +30,6 @@ export const address: Check = {
       throw error
     }
   },
-}
-
-function knownAddress(context: DoctorContext): string | null {
-  try {
-    return context.identity()?.address ?? null
-  } catch {
-    return null // Not readable without root: the address is chosen from the host's interfaces.
-  }
 }
 
 /** Finds subnets of networks and of the egress bridge that overlap routes of the host. */

@@ -5,8 +5,8 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { sendUnfragmented } from "../../linux/ip-sockets.ts"
-import { type Frame, PacketSocket } from "../../linux/packet-socket.ts"
-import { bareIp, familyOf, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
+import { ETHERNET_BYTES, type Frame, PacketSocket } from "../../linux/packet-socket.ts"
+import { bareIp, familyOf, ipBytes, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import { parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
@@ -22,7 +22,6 @@ const CAPTURE_TIMEOUT_MS = 500
 const PORT = 33_434
 /** Enough for this host and the next one. */
 const TTL = 2
-const ETHERNET_BYTES = 14
 const ETHERTYPE_IPV4 = 0x0800
 const ETHERTYPE_ARP = 0x0806
 const FRAMES_MAX = 4_096
@@ -104,28 +103,24 @@ type Seen = "translated" | "bare"
 
 async function sendTestPacket(workload: EndpointView, to: string, device: string): Promise<Seen | null> {
   const from = bareIp(workload.egress!.ip)
-  const socket = PacketSocket.open({ device })
-  try {
-    const refused = sendUnfragmented({
-      namespace: workload.netns!,
-      from: bytesOf(from),
-      to: bytesOf(to),
-      port: PORT,
-      payload: new Uint8Array(16),
-      ttl: TTL,
-    })
-    if (refused !== null) return null
-    for (let waited = 0; waited < CAPTURE_TIMEOUT_MS; waited += POLL_INTERVAL_MS) {
-      for (const frame of socket.drain(FRAMES_MAX)) {
-        const seen = seenIn(frame, from, to)
-        if (seen !== null) return seen
-      }
-      await Bun.sleep(POLL_INTERVAL_MS)
+  using socket = PacketSocket.open({ device })
+  const refused = sendUnfragmented({
+    namespace: workload.netns!,
+    from: ipBytes(from),
+    to: ipBytes(to),
+    port: PORT,
+    payload: new Uint8Array(16),
+    ttl: TTL,
+  })
+  if (refused !== null) return null
+  for (let waited = 0; waited < CAPTURE_TIMEOUT_MS; waited += POLL_INTERVAL_MS) {
+    for (const frame of socket.drain(FRAMES_MAX)) {
+      const seen = seenIn(frame, from, to)
+      if (seen !== null) return seen
     }
-    return null
-  } finally {
-    socket.close()
+    await Bun.sleep(POLL_INTERVAL_MS)
   }
+  return null
 }
 
 /** Exported for tests. An ARP request for `to` counts as well: the kernel sends it after the packet passed all rules. */
@@ -140,10 +135,4 @@ export function seenIn({ bytes, outgoing }: Frame, from: string, to: string): Se
   if (bytes.length < ETHERNET_BYTES + headerBytes + 8) return null
   if (view.getUint16(ETHERNET_BYTES + headerBytes + 2) !== PORT) return null
   return addressAt(12) === parseIpv4(from) ? "bare" : "translated"
-}
-
-function bytesOf(address: string): Uint8Array {
-  const bytes = new Uint8Array(4)
-  new DataView(bytes.buffer).setUint32(0, parseIpv4(address) ?? 0)
-  return bytes
 }

@@ -1,9 +1,9 @@
 /** Checks what a node needs of its host: rights, versions, directories and kernel limits. */
 import { existsSync, readFileSync, statfsSync } from "node:fs"
-import { dirname, join } from "node:path"
+import { join } from "node:path"
 import { STORE_RESERVE_BYTES, UNPACK_MIN_BYTES } from "../../base/limits.ts"
 import { statfs } from "../../linux/libc.ts"
-import { networkFileSystem } from "../../linux/mounts.ts"
+import { nearestExisting, networkFileSystem } from "../../linux/mounts.ts"
 import { missingCapabilities, OPTIONAL_CAPABILITIES } from "../../linux/process.ts"
 import { type Check, failed, type Finding, ok, warning } from "../check.ts"
 
@@ -121,8 +121,7 @@ function whyUnusable(directory: string): string | null {
 
 /** File system of the directory; if it does not exist yet, of its nearest existing parent. */
 function fileSystemOf(directory: string): { place: string; flags: number; freeBytes: number } {
-  let existing = directory
-  while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
+  const existing = nearestExisting(directory)
   const { bavail, bsize } = statfsSync(existing)
   return { place: existing, flags: statfs(existing).flags, freeBytes: bavail * bsize }
 }

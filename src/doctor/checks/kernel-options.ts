@@ -28,12 +28,8 @@ interface KernelOption {
 }
 
 const addLink = (spec: LinkSpec) => () => {
-  const socket = NetlinkSocket.open()
-  try {
-    link.add(socket, spec)
-  } finally {
-    socket.close()
-  }
+  using socket = NetlinkSocket.open()
+  link.add(socket, spec)
 }
 
 const rule = (family: 4 | 6, table: string, text: string) => () =>

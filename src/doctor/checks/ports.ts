@@ -14,53 +14,25 @@ import { findOwnLink } from "../../kernel/tunnel/wireguard.ts"
 import { NetlinkSocket } from "../../netlink/index.ts"
 import { parseAddress } from "../../transport/address.ts"
 import { type Check, type Finding, failed, ok, warning } from "../check.ts"
-import type { DoctorContext } from "../context.ts"
 
 export const ports: Check = {
   name: "ports",
   run(context): Finding[] {
     const { http, bind } = context.options
     const pid = context.daemonPid()
-    const wanted = [
-      ...(isClient(context)
-        ? []
-        : [
-            {
-              protocol: "tcp",
-              port: parseAddress(bind).port,
-              what: "other nodes",
-              option: "--bind ADDR:PORT",
-            } as const,
-          ]),
-      ...(http === null
-        ? []
-        : [
-            {
-              protocol: "tcp",
-              port: parseHttpAddress(http)?.port ?? 0,
-              what: "the API",
-              option: "--http ADDR:PORT",
-            } as const,
-          ]),
-    ]
+    const check = (protocol: "tcp" | "udp", port: number, what: string, alternative: string) =>
+      portFinding({ protocol, port, what }, listeningProcesses(protocol, port), pid, alternative)
+    const tcp = (port: number, what: string, option: string) =>
+      check("tcp", port, what, `or choose another with ${option} ADDR:PORT`)
+    // Clients do not listen for other nodes. An unreadable identity is treated as a server's.
+    const isClient = context.readableIdentity()?.role === "client"
     return [
-      ...wanted.map(({ protocol, port, what, option }) =>
-        portFinding(
-          { protocol, port, what },
-          listeningProcesses(protocol, port),
-          pid,
-          `or choose another with ${option}`,
-        ),
-      ),
-      vxlanPort(pid),
+      ...(isClient ? [] : [tcp(parseAddress(bind).port, "other nodes", "--bind")]),
+      ...(http === null ? [] : [tcp(parseHttpAddress(http)?.port ?? 0, "the API", "--http")]),
+      check("udp", VXLAN_PORT, "VXLAN", "the port of VXLAN cannot be changed"),
       ...tunnelPorts(pid),
     ]
   },
-}
-
-function vxlanPort(daemon: number | null): Finding {
-  const wanted = { protocol: "udp", port: VXLAN_PORT, what: "VXLAN" } as const
-  return portFinding(wanted, listeningProcesses("udp", VXLAN_PORT), daemon, "the port of VXLAN cannot be changed")
 }
 
 /** Only warns, since most clusters need no tunnel. One that fails is among the daemon's problems. */
@@ -76,15 +48,6 @@ function tunnelPorts(daemon: number | null): Finding[] {
     return [warning(detail, "give it another port; those of the tunnel cannot be changed", `port ${port}/udp`)]
   })
   return taken.length > 0 ? taken : [ok("available for the tunnel", `port ${TUNNEL_PORT}-${HELLO_PORT}/udp`)]
-}
-
-/** Clients do not listen for other nodes. An unreadable identity is treated as a server's. */
-function isClient(context: DoctorContext): boolean {
-  try {
-    return context.identity()?.role === "client"
-  } catch {
-    return false
-  }
 }
 
 /** Exported for tests. */

@@ -14,6 +14,7 @@ import {
   isCniVersion,
   readEnvironment,
 } from "./protocol.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
 
 export const CNI_PATH = "/api/v1/plugins/cni"
 
@@ -50,13 +51,8 @@ export async function cniProgram(
 }
 
 function parseConfig(text: string): Record<string, unknown> {
-  try {
-    const config: unknown = JSON.parse(text)
-    if (typeof config === "object" && config !== null && !Array.isArray(config))
-      return config as Record<string, unknown>
-  } catch {
-    // Reported below.
-  }
+  const config = parseJsonOrNull(text)
+  if (typeof config === "object" && config !== null && !Array.isArray(config)) return config as Record<string, unknown>
   throw new CniError(CNI_ERRORS.undecodable, "network configuration on stdin: not a JSON object")
 }
 

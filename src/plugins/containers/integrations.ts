@@ -3,6 +3,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { CNI_VERSIONS } from "../cni/protocol.ts"
 import { SOCKET_OPTION } from "../podman/program.ts"
 import type { DescribedNetwork, NetworkFiles } from "./network-files.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
 
 /** Runtimes take the first file of the directory for their default network: the host's own files must sort before. */
 const PREFIX = "99-ovl-"
@@ -51,12 +52,7 @@ export const PODMAN_FILES: NetworkFiles = {
   textOf: (network, socket) =>
     `${JSON.stringify({ ...podmanNetwork(network), options: socket === undefined ? {} : { [SOCKET_OPTION]: socket } }, null, 2)}\n`,
   isOurs(name, text) {
-    if (!name.endsWith(".json")) return false
-    try {
-      return (JSON.parse(text) as { driver?: unknown }).driver === DRIVER
-    } catch {
-      return false
-    }
+    return name.endsWith(".json") && (parseJsonOrNull(text) as { driver?: unknown } | null)?.driver === DRIVER
   },
 }
 

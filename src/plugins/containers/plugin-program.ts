@@ -1,6 +1,7 @@
 /** Input and daemon calls shared by the plugin programs. Keep imports small: runtimes start a process per call. */
 import { OvlError } from "../../base/errors.ts"
 import { type DaemonAddress, request } from "../../client/http.ts"
+import { withTimeout } from "../../linux/system-clock.ts"
 
 /** The API socket in the default run directory. */
 export const DEFAULT_SOCKET = "/run/ovl/ovl.sock"
@@ -11,23 +12,19 @@ const DAEMON_RETRY_MS = 100
 const INPUT_MAX_BYTES = 1_048_576
 
 /** Reads all of `stdin`. Errors: plugin_input_invalid. */
-export async function readInput(stdin: ReadableStream<Uint8Array>): Promise<string> {
-  const { promise: late, reject } = Promise.withResolvers<never>()
-  const timer = setTimeout(() => reject(inputInvalid("no end of input on stdin")), CALL_TIMEOUT_MS)
+export function readInput(stdin: ReadableStream<Uint8Array>): Promise<string> {
+  return withTimeout(readAll(stdin), CALL_TIMEOUT_MS, () => inputInvalid("no end of input on stdin"))
+}
+
+async function readAll(stdin: ReadableStream<Uint8Array>): Promise<string> {
   const chunks: Uint8Array[] = []
   let size = 0
-  const reader = stdin.getReader()
-  try {
-    for (;;) {
-      const { done, value } = await Promise.race([reader.read(), late])
-      if (done) return Buffer.concat(chunks).toString("utf8")
-      size += value.length
-      if (size > INPUT_MAX_BYTES) throw inputInvalid(`input is longer than ${INPUT_MAX_BYTES} bytes`)
-      chunks.push(value)
-    }
-  } finally {
-    clearTimeout(timer)
+  for await (const chunk of stdin.values({ preventCancel: true })) {
+    size += chunk.length
+    if (size > INPUT_MAX_BYTES) throw inputInvalid(`input is longer than ${INPUT_MAX_BYTES} bytes`)
+    chunks.push(chunk)
   }
+  return Buffer.concat(chunks).toString("utf8")
 }
 
 function inputInvalid(why: string): OvlError {

@@ -2,6 +2,7 @@
 import * as z from "zod"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import { ActivatedSocket } from "../../linux/activated-socket.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
 
 export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
@@ -47,7 +48,6 @@ const attachmentSchema = z.looseObject({
   /** Since Docker 25: name, aliases, short id and host name. */
   DNSNames: z.array(z.string()).nullish(),
 })
-export type DockerAttachment = z.infer<typeof attachmentSchema>
 
 /** By network name. */
 const attachmentsSchema = z
@@ -221,12 +221,4 @@ async function refusal(response: Response, call: string): Promise<OvlError> {
   return new OvlError("docker_refused", `Docker refused ${call}: ${why}`, {
     kind: response.status === 404 ? "not_found" : "conflict",
   })
-}
-
-export function parseJsonOrNull(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return null
-  }
 }

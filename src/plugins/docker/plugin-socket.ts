@@ -8,6 +8,7 @@ import { basename, dirname, join } from "node:path"
 import * as z from "zod"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { withTimeout } from "../../linux/system-clock.ts"
 
 export const PLUGIN_SOCKET = "/run/docker/plugins/ovl.sock"
 /** Marks errors that a retry may resolve. Docker stores the text as the container's error. */
@@ -66,14 +67,10 @@ export async function answer(request: Request, handler: PluginHandler, log: Log)
   const name = request.url.split("?", 1)[0]!.split("/").at(-1)!
   const call = Object.hasOwn(calls, name) ? calls[name] : undefined
   if (!call) return reply(404, refusalOf(`${name}: not implemented`))
-  const { promise: late, reject } = Promise.withResolvers<never>()
-  const timer = setTimeout(
-    () => reject(new OvlError("docker_call_late", `${name}: ${TEMPORARY_REFUSAL}`, { hint: "check `ovl status`" })),
-    CALL_TIMEOUT_MS,
-  )
+  const late = () => new OvlError("docker_call_late", `${name}: ${TEMPORARY_REFUSAL}`, { hint: "check `ovl status`" })
   try {
-    const text = await request.text()
-    const result = await Promise.race([call(text === "" ? {} : parse(name, text)), late])
+    const called = request.text().then((text) => call(text === "" ? {} : parse(name, text)))
+    const result = await withTimeout(called, CALL_TIMEOUT_MS, late)
     log.debug("call of Docker", { call: name })
     return reply(200, result)
   } catch (error) {
@@ -82,8 +79,6 @@ export async function answer(request: Request, handler: PluginHandler, log: Log)
     handler.refused?.()
     const why = kind === "unavailable" ? `${TEMPORARY_REFUSAL}: ${message}` : message
     return reply(500, refusalOf(hint ? `${why} (${hint})` : why))
-  } finally {
-    clearTimeout(timer)
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import * as z from "zod"
 import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
-import { parseJsonOrNull } from "./docker-api.ts"
+import { parseJsonOrNull } from "../../base/json.ts"
 
 /** In the data directory. */
 export const DOCKER_STATE_FILE = "docker.json"

@@ -12,6 +12,7 @@ import type { PluginContext } from "../host.ts"
 import { NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
 import { creationOf, isCreatedByDocker, NETWORK_OPTION } from "./network-spec.ts"
 import { disconnectAll } from "./network-removal.ts"
+import { KeyedQueue } from "../../../base/keyed-queue.ts"
 
 /**
  * `docker network create` has printed the id of the replaced network. A network with that id as its name keeps it
@@ -28,8 +29,8 @@ const SHOWN_PAUSE_MS = 2
 export class NetworkMirror {
   readonly adoption: NetworkAdoption
   readonly #c: PluginContext
-  /** The last change in progress, by network name. Docker before 25 accepts two concurrent creations of one name. */
-  readonly #turns = new Map<string, Promise<unknown>>()
+  /** Orders changes by network name. Docker before 25 accepts two concurrent creations of one name. */
+  readonly #turns = new KeyedQueue()
   /** Docker networks that this class is removing, by id, with what to call when their names are free. */
   readonly #removing = new Map<string, () => void>()
   /** The cluster's networks that this class is creating in Docker. */
@@ -111,7 +112,7 @@ export class NetworkMirror {
         const network = await this.#c.api.network(dockerId).catch(nullIfNotFound)
         if (!network) continue
         if (this.#isManaged(network)) await this.adoption.networkOf(network)
-        else await this.#inTurn(network.Name, () => this.#replace(network))
+        else await this.#turns.run(network.Name, () => this.#replace(network))
         return
       }
     } catch (error) {
@@ -135,7 +136,7 @@ export class NetworkMirror {
       const removal = node.cluster.removeNetwork({ id: network.id, force: false })
       const applied = removal.then(({ revision }) => node.waitForRevision(revision))
       // A comparison must not create it again meanwhile.
-      void this.#inTurn(network.name, () => applied).catch(() => {})
+      void this.#turns.run(network.name, () => applied).catch(() => {})
       await applied
     } catch (error) {
       log.info("a network removed in Docker stays in the cluster", { network: network.name, why: messageOf(error) })
@@ -153,7 +154,7 @@ export class NetworkMirror {
     // In a mixed-version cluster containers cannot use the networks, and a downgraded node cannot remove them.
     const isUsable = nodesWithout(node.catalog.nodes.values(), "placed_endpoints").length === 0
     for (const { id, name } of isUsable ? [...node.catalog.networks.values()] : [])
-      if (!names.has(name)) await this.#inTurn(name, () => this.#createIfMissing(id)).catch(note(name))
+      if (!names.has(name)) await this.#turns.run(name, () => this.#createIfMissing(id)).catch(note(name))
     for (const [network, { message }] of failures)
       if (this.#failures.get(network)?.message !== message)
         log.warn("network differs between Docker and ovl", { network, why: message })
@@ -167,7 +168,7 @@ export class NetworkMirror {
       return this.#remove(Id)
     try {
       await this.adoption.networkOf(network)
-      if (!this.#isManaged(network)) await this.#inTurn(Name, () => this.#replace(network))
+      if (!this.#isManaged(network)) await this.#turns.run(Name, () => this.#replace(network))
     } catch (error) {
       if (asOvlError(error).code !== "network_not_found") throw error
       if (this.#c.state.removed.has(Id)) return
@@ -233,16 +234,6 @@ export class NetworkMirror {
       await this.#c.api.removeNetwork(dockerId).catch(nullIfNotFound)
     } finally {
       this.#removing.delete(dockerId)
-    }
-  }
-
-  async #inTurn(name: string, change: () => Promise<void>): Promise<void> {
-    const turn = (this.#turns.get(name) ?? Promise.resolve()).then(change, change)
-    this.#turns.set(name, turn)
-    try {
-      await turn
-    } finally {
-      if (this.#turns.get(name) === turn) this.#turns.delete(name)
     }
   }
 }
