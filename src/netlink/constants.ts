@@ -41,7 +41,6 @@ export const RTM_NEWNEIGH = 28
 export const RTM_DELNEIGH = 29
 export const RTM_GETNEIGH = 30
 export const RTM_NEWNSID = 88
-export const RTM_DELNSID = 89
 export const RTM_GETNSID = 90
 export const RTM_NEWLINKPROP = 108
 export const RTNLGRP_LINK = 1

@@ -26,7 +26,7 @@ export function add(target: RequestTarget, namespace: number): void {
   target.end()
 }
 
-/** Decodes an RTM_NEWNSID or RTM_DELNSID message; null for "not assigned" (-1). */
+/** Decodes an RTM_NEWNSID message; null for "not assigned" (-1). */
 export function decodeNsid(message: ReceivedMessage): number | null {
   const attributes = attributesAfter(message, RTGENMSG_BYTES)
   while (attributes.next()) {

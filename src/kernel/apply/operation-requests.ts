@@ -34,8 +34,7 @@ export function needsIndexOf(operation: NetlinkOperation): string | null {
 
 /**
  * Adds an operation's requests to a batch; the first one creates or removes the object. `index` is that of
- * `needsIndexOf`. `descriptorOf` returns an open descriptor of the namespace for the peer of a veth pair (-1: the
- * host's).
+ * `needsIndexOf`. `descriptorOf` returns an open descriptor of the namespace for the peer of a veth pair.
  */
 export function request(batch: Batch, o: NetlinkOperation, index: number, descriptorOf: (ns: string) => number): void {
   switch (o.op) {
