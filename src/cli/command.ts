@@ -30,6 +30,7 @@ export interface Command<O extends OptionTable = OptionTable, A extends Argument
   summary: string
   /** Longer description for the command's help page. */
   details?: string
+  /** At least two; a test parses them. */
   examples: readonly Example[]
   options: O
   arguments: A

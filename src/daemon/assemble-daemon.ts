@@ -41,7 +41,7 @@ type Opened = Startup & Host & Membership & { afterLeaving: () => void }
 /** What components are made from. */
 type Parts = Opened & { agent: Agent; node: LocalMember }
 
-/** Adds all remaining components to the list, and starts none. */
+/** Adds all remaining components to the list. The plugins and the peer listener begin to serve at once. */
 export function assembleDaemon(opened: Opened): Services {
   const { options, components, identity, kernel, cluster } = opened
   const { runDir, dataDir, egressSubnet, log } = options

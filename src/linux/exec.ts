@@ -1,5 +1,5 @@
 /** Replaces this program by another one (execve(2)), as a shell would start it. */
-import { accessSync, constants, existsSync, statSync, writeSync } from "node:fs"
+import { accessSync, constants, existsSync, statSync } from "node:fs"
 import { OvlError, type OvlErrorOptions } from "../base/errors.ts"
 import { errnoName, errnoText } from "./errno.ts"
 import { check, cstring, lastErrno, libc, ptr } from "./ffi.ts"
@@ -8,6 +8,9 @@ import { check, cstring, lastErrno, libc, ptr } from "./ffi.ts"
 const SYS_CLOSE_RANGE = 436
 const CLOSE_RANGE_CLOEXEC = 4
 const SIG_SETMASK = 2
+
+/** The first descriptor that `execProgram` passes on beside the standard ones. */
+export const INHERITED_FD = 4
 
 const SIGPIPE = 13
 const SIGXFSZ = 25
@@ -43,26 +46,24 @@ function resetSignals(): void {
 
 /**
  * Replaces this program by another one, searched for as a shell does. Only descriptors 0, 1 and 2 stay open. Throws
- * `ExecError` on failure. The program starts in the control groups whose `cgroup.procs` are open as `cgroups`.
+ * `ExecError` on failure. `inherited` are further descriptors that the program gets as INHERITED_FD and following ones.
  */
 export function execProgram(
   argv: readonly [string, ...string[]],
   env: Readonly<Record<string, string>>,
-  cgroups: readonly number[] = [],
+  inherited: readonly number[] = [],
 ): never {
   const [program] = argv
   const environment = Object.entries(env).map(([name, value]) => `${name}=${value}`)
-  const files = cgroups.length > 0 ? [findProgram(program, env.PATH)] : candidates(program, env.PATH)
+  const files = candidates(program, env.PATH)
   resetSignals()
   check(Number(libc().calls.syscall(SYS_CLOSE_RANGE, 3, 0xffffffff, CLOSE_RANGE_CLOEXEC, 0, 0)), "close_range")
+  for (const [index, fd] of inherited.entries()) check(libc().calls.dup2(fd, INHERITED_FD + index), "dup2")
   let denied: number | null = null
   for (const file of files) {
-    const asProgram = prepareExecve(file, argv, environment)
+    let errno = execve(file, argv, environment)
     // A script without an interpreter line runs in a shell, as with execvp(3).
-    const asScript = prepareExecve("/bin/sh", ["/bin/sh", file, ...argv.slice(1)], environment)
-    if (cgroups.length > 0) joinCgroups(cgroups)
-    let errno = asProgram()
-    if (errnoName(errno) === "ENOEXEC") errno = asScript()
+    if (errnoName(errno) === "ENOEXEC") errno = execve("/bin/sh", ["/bin/sh", file, ...argv.slice(1)], environment)
     const name = errnoName(errno)
     if (name === "EACCES") denied = errno
     else if (name !== "ENOENT" && name !== "ENOTDIR") denied ??= errno
@@ -74,24 +75,12 @@ export function execProgram(
   throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
 }
 
-/**
- * Call as the last step before execve: the runtime aborts when a limit of processes refuses it a thread, and it starts
- * threads to collect garbage and to compile. After a full collection none is running or due.
- */
-function joinCgroups(cgroups: readonly number[]): void {
-  const self = Buffer.from("0")
-  Bun.gc(true)
-  for (const fd of cgroups) writeSync(fd, self)
-}
-
-/** The file that `execProgram` executes. Throws its `ExecError` if there is none. */
-function findProgram(program: string, path: string | undefined): string {
+/** Throws the `ExecError` that `execProgram` would, if the program cannot be executed. */
+export function checkProgram(program: string, path: string | undefined): void {
   const isFile = (file: string) => statSync(file, { throwIfNoEntry: false })?.isFile() ?? false
   const found = candidates(program, path).filter((file) => existsSync(file) && isFile(file))
   if (found.length === 0) throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
-  const file = found.find(isExecutable)
-  if (file === undefined) throw new ExecError(program, 126, errnoText(13))
-  return file
+  if (!found.some(isExecutable)) throw new ExecError(program, 126, errnoText(13))
 }
 
 function isExecutable(file: string): boolean {
@@ -112,17 +101,14 @@ function candidates(program: string, path: string | undefined): string[] {
     .map((directory) => (directory === "" ? `./${program}` : `${directory}/${program}`))
 }
 
-/** Returns a function that replaces this program without allocating, and returns the error number if that fails. */
-function prepareExecve(file: string, argv: readonly string[], env: readonly string[]): () => number {
+/** Replaces this program. Returns the error number if that fails. */
+function execve(file: string, argv: readonly string[], env: readonly string[]): number {
   const strings = [file, ...argv, ...env].map(cstring)
   const pointer = (index: number): bigint => BigInt(ptr(strings[index]!))
   const argvPointers = new BigUint64Array([...argv.map((_, i) => pointer(1 + i)), 0n])
   const envPointers = new BigUint64Array([...env.map((_, i) => pointer(1 + argv.length + i)), 0n])
-  const { execve } = libc().calls
-  return () => {
-    execve(strings[0]!, argvPointers, envPointers)
-    return lastErrno()
-  }
+  libc().calls.execve(strings[0]!, argvPointers, envPointers)
+  return lastErrno()
 }
 
 /** Drops root permanently: switches all threads of this process to the user and groups. */

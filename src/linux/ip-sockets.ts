@@ -63,17 +63,23 @@ export function sendFromPort(sourcePort: number, { to, port, payload, ttl }: Omi
   })
 }
 
-/** Sends packets of an IP protocol with DF set, up to the first refusal. The result is that of `sendUnfragmented`. */
+/** Sends packets of an IP protocol with DF set, up to the first that is refused. Throws if the socket cannot be opened. */
 export function sendRaw(
   namespace: NamespaceRef | undefined,
   to: Uint8Array,
   protocol: number,
   packets: readonly Uint8Array[],
-) {
+): void {
   const family = to.length === 4 ? AF_INET : AF_INET6
-  return withSocket({ family, type: SOCK_RAW, protocol, namespace }, (fd) => {
+  openSocket({ family, type: SOCK_RAW | SOCK_NONBLOCK, protocol, namespace }, (fd) => {
     forbidFragments(fd, family)
-    for (const packet of packets) sendto(fd, packet, socketAddress(to))
+    try {
+      for (const packet of packets) sendto(fd, packet, socketAddress(to))
+    } catch (error) {
+      // A trace shows where a refused packet ended.
+      if (!(error instanceof LinuxError)) throw error
+    }
+    close(fd)
   })
 }
 
@@ -83,11 +89,11 @@ function forbidFragments(fd: number, family: number): void {
 }
 
 function withSocket(
-  { family, type, protocol, namespace }: { family: number; type: number; protocol?: number; namespace?: NamespaceRef },
+  { family, type, namespace }: { family: number; type: number; namespace?: NamespaceRef },
   use: (fd: number) => void,
 ): string | null {
   try {
-    const spec = { family, type: type | SOCK_NONBLOCK, protocol: protocol ?? IPPROTO_UDP, namespace }
+    const spec = { family, type: type | SOCK_NONBLOCK, protocol: IPPROTO_UDP, namespace }
     openSocket(spec, (fd) => {
       use(fd)
       close(fd)

@@ -109,13 +109,14 @@ export class Catalog {
     )
   }
 
-  /** By id, by name without regard to case, or as `findNetwork` and `findEndpoint` say. */
+  /** By id, by name without regard to case, or by an id prefix; nodes and endpoints not by a prefix. */
   find<P extends Plural>(plural: P, reference: string): RecordOf<P> | undefined {
     if (plural === "networks") return this.findNetwork(reference) as RecordOf<P> | undefined
     if (plural === "endpoints") return this.findEndpoint(reference) as RecordOf<P> | undefined
     const records = this.records(plural)
     const folded = foldName(reference)
-    return records.get(reference) ?? records.values().find((record) => foldName(nameOf(record)) === folded)
+    const exact = records.get(reference) ?? records.values().find((record) => foldName(nameOf(record)) === folded)
+    return exact ?? (plural === "nodes" ? undefined : findByIdPrefix(records.values(), reference))
   }
 
   /** As `find`. Errors: those of `notFound`, with a similar name. */

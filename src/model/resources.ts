@@ -8,7 +8,7 @@ import { bareIp } from "./addresses/ip.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
 import type { Feature } from "./features.ts"
 import * as keys from "./keys.ts"
-import { foldName, type nameSchema } from "./names.ts"
+import { foldName } from "./names.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
 
@@ -60,10 +60,11 @@ const USUAL_RIGHTS = { read: "read", write: "full" } as const
  * A resource that needs no allocation and has no dependents: a record is its spec with an id and a time, its name is
  * unique, and every node has it. It needs no code to be created, listed, shown and removed.
  */
-export function plainResource<const Kind extends string, Spec extends { name: z.infer<typeof nameSchema> }>(row: {
+export function plainResource<const Kind extends string, Spec extends { name: string }>(row: {
   kind: Kind
   since: Feature
   spec: z.ZodType<Spec> & z.ZodObject
+  /** The most records of a cluster. */
   max: number
 }) {
   const { kind, since, spec, max } = row

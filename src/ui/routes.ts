@@ -186,10 +186,10 @@ function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
         error: `at most ${REQUEST_NODES_MAX} nodes`,
       }),
       answer: { status: 200 },
-      handle: async ({ body }) =>
-        Object.fromEntries(
-          await requests.call(Object.keys(body), "activity", body, { timeoutMs: ACTIVITY_TIMEOUT_MS }),
-        ),
+      async handle({ body }) {
+        const results = await requests.call(Object.keys(body), "activity", body, { timeoutMs: ACTIVITY_TIMEOUT_MS })
+        return Object.fromEntries([...results].map(([id, result]) => [id, shown(result)]))
+      },
     }),
     route({
       method: "GET",
@@ -199,7 +199,8 @@ function nodeRoutes(requests: Pick<NodeRequests, "call">): Route[] {
       answer: { status: 200 },
       async handle({ node, params }) {
         const { id } = node.catalog.get("nodes", params.node!)
-        return (await requests.call([id], "kernel", node.catalog.get("networks", params.network!).id)).get(id)
+        const results = await requests.call([id], "kernel", node.catalog.get("networks", params.network!).id)
+        return shown(results.get(id)!)
       },
     }),
   ]
@@ -235,4 +236,8 @@ export class Logins {
       hint: "`ovl ui` prints a new address",
     })
   }
+}
+
+function shown(result: { answer: unknown } | { failure: string }): object {
+  return "failure" in result ? { failure: result.failure } : result
 }

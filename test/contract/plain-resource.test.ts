@@ -52,6 +52,7 @@ test("is created, listed by name, shown and removed, and each change is audited"
   expect(await fixture.client.list(COLOURS)).toEqual([blue, red])
   expect(await fixture.client.get(COLOURS, "blue")).toEqual(blue)
   expect(await fixture.client.get(COLOURS, red.id)).toEqual(red)
+  expect(await fixture.client.get(COLOURS, red.id.slice(0, 12))).toEqual(red)
   await fixture.client.remove(COLOURS, "RED")
   expect(await fixture.client.list(COLOURS)).toEqual([blue])
   const audited = fixture.audit.lines.map((line) => JSON.stringify(line).match(/colour (create|rm)/)?.[0])

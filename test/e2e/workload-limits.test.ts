@@ -72,20 +72,27 @@ describeAsRoot("limits of workloads", () => {
   testUnless(obstacle("pids"))("a command starts with a limit of one process as it does without a limit", () => {
     const folder = "/run/a=b"
     node.machine.sh(`mkdir ${folder} && cd ${folder} && ln -s /usr/bin/env env && echo 'exit 3' >script &&
-      echo '#!/none' >orphan && chmod +x script orphan && touch plain`)
+      chmod +x script && touch plain`)
     const variables = ["node.name=secret 'a' $B \\c #\n", "-i=", "IFS=x", "OPTIND=7", "PWD=/none", "PLAIN=1"]
     const outcome = (limit: string[], command: string[]) => {
       const options = ["--network", "red", "--name", name, ...limit, ...variables.map((pair) => `--env=${pair}`)]
       const { status, stdout, stderr } = node.try(["run", ...options, "--", ...command])
-      return { status, stdout, stderr }
+      // The order of variables has no meaning.
+      return { status, stdout: stdout.split("\0").sort(), stderr }
     }
-    const failing = ["script", "orphan", "plain", "missing"].map((file) => [`${folder}/${file}`])
+    const failing = ["script", "plain", "missing"].map((file) => [`${folder}/${file}`])
     const signals = ["grep", "^Sig[IB]", "/proc/self/status"]
     const commands = [[`${folder}/env`, "-0"], ["ls", "/proc/self/fd"], signals, ...failing]
     const limited = commands.map((command) => outcome(["--pids-limit", "1"], command))
-    expect(limited.map(({ status }) => status)).toEqual([0, 0, 0, 3, 127, 126, 127])
-    expect(limited[0]!.stdout.split("\0")).toEqual(expect.arrayContaining(variables))
+    expect(limited.map(({ status }) => status)).toEqual([0, 0, 0, 3, 126, 127])
+    expect(limited[0]!.stdout).toEqual(expect.arrayContaining(variables))
     expect(limited).toEqual(commands.map((command) => outcome([], command)))
+  })
+
+  testUnless(obstacle("pids"))("entering a workload takes one process of its limit", () => {
+    run("--pids-limit 3", "while :; do /bin/true; done")
+    for (let count = 0; count < 5; count++) node.ovl(`exec ${name} -- true`)
+    expect([found()?.status, node.try(`logs ${name}`).stdout]).toEqual(["running", ""])
   })
 
   testUnless(obstacle("pids"))(

@@ -11,6 +11,7 @@ import { kill } from "../../linux/process.ts"
 import type { WorkloadLimits } from "../../model/workload-options.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
 import { randomBytes } from "node:crypto"
+import { INHERITED_FD } from "../../linux/exec.ts"
 
 const PARENT = "ovl"
 /** The two groups in a scope. */
@@ -163,9 +164,27 @@ function unavailable(workload: string, why: string, cause?: unknown): OvlError {
   })
 }
 
-/** For `execProgram`. Call before entering namespaces in which /sys/fs/cgroup is hidden. */
+/**
+ * Opened before a program enters namespaces in which /sys/fs/cgroup is hidden; for `joinCgroups`. The descriptors are above
+ * those that `execProgram` replaces.
+ */
 export function openCgroups(groups: readonly string[]): number[] {
-  return groups.map((group) => openSync(join(group, "cgroup.procs"), "w"))
+  return groups.map((group) => {
+    for (;;) {
+      const file = openSync(join(group, "cgroup.procs"), "w")
+      if (file >= INHERITED_FD + groups.length) return file
+    }
+  })
+}
+
+/**
+ * The command line of a shell that joins the groups and becomes the command. This program cannot join them itself: its
+ * threads would count against the limit of processes until execve, so that a fork of the workload could fail, and its
+ * runtime aborts when the limit refuses it a thread.
+ */
+export function joinCgroups(opened: readonly number[], command: readonly string[]): [string, ...string[]] {
+  const joins = opened.map((_, index) => `echo 0 >&${INHERITED_FD + index} && exec ${INHERITED_FD + index}>&-`)
+  return ["/bin/sh", "-c", `${joins.join(" && ")} && exec "$@"`, "sh", ...command]
 }
 
 /** Processes of the groups that were killed because their memory limit was reached. */

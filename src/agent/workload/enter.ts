@@ -7,7 +7,7 @@ import { constants as system } from "node:os"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { close, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
-import { becomeUser, ExecError, execProgram } from "../../linux/exec.ts"
+import { becomeUser, checkProgram, ExecError, execProgram } from "../../linux/exec.ts"
 import { mount, mountTmpfs, unmount } from "../../linux/mounts.ts"
 import { enterNetwork, sethostname } from "../../linux/namespaces.ts"
 import { enterProcess, ignoresHangup, newNamespaces } from "../../linux/process.ts"
@@ -15,8 +15,9 @@ import { selfCommand } from "../../linux/self-command.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { inheritedVariables } from "../../model/workload-options.ts"
 import type { EnterSpec } from "../../model/workload.ts"
-import { openCgroups } from "./cgroup.ts"
+import { joinCgroups, openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, type EtcSources, openEtcMounts } from "./etc-mounts.ts"
+import { protectFromShell } from "./shell-environment.ts"
 
 /** Input of `ovl __enter`, passed in the environment variables of `taskVariables`. */
 export interface EnterTask {
@@ -147,7 +148,10 @@ function enterAndExec({ enter, command, cwd, isRestart = false }: EnterTask): ne
   changeDirectory(enter.workdir, cwd, isRestart)
   const env = insideEnvironment(enter)
   if (enter.user) becomeUser(enter.user)
-  return execProgram([program, ...args], env, cgroups)
+  if (cgroups.length === 0) return execProgram([program, ...args], env)
+  checkProgram(program, env.PATH)
+  const wrapped = protectFromShell(command, env)
+  return execProgram(joinCgroups(cgroups, wrapped.command), wrapped.env, cgroups)
 }
 
 /** Errors: `workdir_not_found`, for a directory that was asked for. */

@@ -96,7 +96,9 @@ export class RequestAdapter {
       }
       return { requester: asker, round, name: "ping", params: { [nodeId]: tasks }, reply }
     })
-    const decodedQueries = queries.map(({ asker, round, name, params }): IncomingCall => {
+    // Probes and pings have calls and limits of their own.
+    const others = queries.filter(({ name }) => name !== "probe" && name !== "ping")
+    const decodedQueries = others.map(({ asker, round, name, params }): IncomingCall => {
       const reply = (outcome: Outcome) => calls.reportQuery({ nodeId, round, ...outcome })
       return { requester: asker, round, name, params, reply }
     })

@@ -10,7 +10,7 @@ interface RoundLimits {
   /** Rounds at the same time, in total and for each node that starts them. */
   roundsMax: number
   perRequesterMax: number
-  /** Requests in one response: as many as a node runs at a time. This bounds the size of the response. */
+  /** Requests in one response: as many as a node runs of one name at a time. This bounds the size of the response. */
   perResponseMax: number
   busy: () => OvlError
 }

@@ -3,7 +3,7 @@
  * workload does not count.
  */
 import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SETTLE_MS, SILENCE_MS } from "../../limits.ts"
-import { familyOf, bareIp } from "../../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { parsePortMapping } from "../../../model/port-mapping.ts"
 import { link, NetlinkSocket } from "../../../netlink/index.ts"
 import type { Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
@@ -191,7 +191,8 @@ async function checkHear(
   const senderCapture = captures.open(sender.netns, own.ifname)
   const receiverCapture = captures.open(receiver.netns, destination.ifname)
   const marker = newMarkers("hear")(`${to}>${from}`)
-  const addresses = { mac: groupMac(group), sourceMac: own.mac, source: bareIp(own.ip), destination: group }
+  const source = familyOf(own.ip) === 4 ? bareIp(own.ip) : "0.0.0.0"
+  const addresses = { mac: groupMac(group), sourceMac: own.mac, source, destination: group }
   senderCapture.send(udpFrame({ ...addresses, port: ECHO_PORT, text: marker }))
   if (!holds) await Bun.sleep(SILENCE_MS - SETTLE_MS)
   await captures.waitUntil(() => !holds || receiverCapture.received(marker))
