@@ -4,7 +4,7 @@
  * Changes of keys and sessions are recorded only with the scope `all`. Those and refused requests are limited per second;
  * lines beyond the limit are counted, and the count is recorded.
  */
-import type { Clock } from "../base/clock.ts"
+import { type Clock, Timer } from "../base/clock.ts"
 import { asOvlError } from "../base/errors.ts"
 import type { Bindings } from "./request-context.ts"
 import { createHash } from "node:crypto"
@@ -128,12 +128,13 @@ class RateLimit {
   #second = Number.NEGATIVE_INFINITY
   #passed = 0
   #leftOut = 0
-  #cancelTelling: (() => void) | null = null
+  readonly #report: Timer
 
   constructor(max: number, clock: Clock, onOmitted: (count: number) => void) {
     this.#max = max
     this.#clock = clock
     this.#onOmitted = onOmitted
+    this.#report = new Timer(clock, () => this.#reportOmitted())
   }
 
   allow(): boolean {
@@ -144,17 +145,16 @@ class RateLimit {
     }
     if (++this.#passed <= this.#max) return true
     this.#leftOut++
-    this.#cancelTelling ??= this.#clock.after(SECOND_MS, () => this.#reportOmitted())
+    this.#report.setUnlessPending(SECOND_MS)
     return false
   }
 
   close(): void {
-    this.#cancelTelling?.()
+    this.#report.cancel()
     this.#reportOmitted()
   }
 
   #reportOmitted(): void {
-    this.#cancelTelling = null
     const count = this.#leftOut
     this.#leftOut = 0
     if (count > 0) this.#onOmitted(count)

@@ -2,7 +2,7 @@
  * Ends open requests when the token that authorised them is removed or expires. Each token with open requests is checked
  * again periodically, by the call that admits new requests, so this works alike on servers and clients.
  */
-import type { Clock } from "../base/clock.ts"
+import { type Clock, Timer } from "../base/clock.ts"
 import { asOvlError, type OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 
@@ -24,7 +24,7 @@ interface Watched extends Grant {
   listeners: Set<(error: OvlError) => void>
   confirmedAt: number
   checking: Promise<void> | null
-  cancelTimer: () => void
+  timer: Timer
 }
 
 type Handler = (request: Request) => Promise<Response>
@@ -93,21 +93,16 @@ export class TokenWatch {
     watched.listeners.add(listener)
     const release = () => {
       if (!watched.listeners.delete(listener) || watched.listeners.size > 0) return
-      watched.cancelTimer()
+      watched.timer.close()
       this.#watched.delete(grant.token)
     }
     return { watched, release }
   }
 
   #begin(grant: Grant): Watched {
-    const watched: Watched = { ...grant, listeners: new Set(), confirmedAt: 0, checking: null, cancelTimer: () => {} }
-    const schedule = () => {
-      watched.cancelTimer = this.#clock.after(CHECK_INTERVAL_MS, () => {
-        schedule()
-        void this.#check(watched)
-      })
-    }
-    schedule()
+    const timer = new Timer(this.#clock, () => void this.#check(watched))
+    const watched: Watched = { ...grant, listeners: new Set(), confirmedAt: 0, checking: null, timer }
+    timer.repeat(CHECK_INTERVAL_MS)
     this.#watched.set(grant.token, watched)
     return watched
   }

@@ -7,3 +7,74 @@ export interface Clock {
   /** Calls `callback` once after `ms`. The returned function cancels it. */
   after(ms: number, callback: () => void): () => void
 }
+
+/** Resolves after `ms`. */
+export function sleep(clock: Clock, ms: number): Promise<void> {
+  return new Promise((resolve) => clock.after(ms, resolve))
+}
+
+/** Settles like `promise`, or resolves to undefined after `ms`. Leaves no timer behind. */
+export function waitAtMost<T>(clock: Clock, ms: number, promise: Promise<T>): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const cancel = clock.after(ms, () => resolve(undefined))
+    promise.then(cancel, cancel)
+    promise.then(resolve, reject)
+  })
+}
+
+/** Runs one task later. At most one run is pending. */
+export class Timer {
+  #cancel: (() => void) | null = null
+  #isClosed = false
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly task: () => unknown,
+  ) {}
+
+  get isPending(): boolean {
+    return this.#cancel !== null
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
+  /** Replaces a pending run. */
+  set(ms: number): void {
+    this.#start(ms, this.task)
+  }
+
+  setUnlessPending(ms: number): void {
+    if (!this.isPending) this.set(ms)
+  }
+
+  /** Runs the task after `ms`, and again `ms` after it has returned or its promise has resolved, until `close`. */
+  repeat(ms: number): void {
+    this.#start(ms, () => {
+      const running = this.task()
+      if (running instanceof Promise) void running.then(() => this.repeat(ms))
+      else this.repeat(ms)
+    })
+  }
+
+  cancel(): void {
+    this.#cancel?.()
+    this.#cancel = null
+  }
+
+  /** Cancels a pending run, and ignores all later requests. */
+  close(): void {
+    this.#isClosed = true
+    this.cancel()
+  }
+
+  #start(ms: number, run: () => void): void {
+    this.cancel()
+    if (this.#isClosed) return
+    this.#cancel = this.clock.after(ms, () => {
+      this.#cancel = null
+      run()
+    })
+  }
+}

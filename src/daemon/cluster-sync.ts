@@ -2,7 +2,7 @@
 import type { Component } from "../agent/components.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
 import type { LocalMember } from "../agent/services.ts"
-import type { Clock } from "../base/clock.ts"
+import { type Clock, Timer, waitAtMost } from "../base/clock.ts"
 import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { systemClock } from "../linux/system-clock.ts"
@@ -64,13 +64,9 @@ async function firstSync({ agent, node, facts, announcement, log }: ClusterSyncO
   const logged = sync.catch((error) =>
     log.error("first synchronisation with the cluster failed", { why: messageOf(error) }),
   )
-  await Promise.race([logged, after(FIRST_SYNC_WAIT_MS)])
+  await waitAtMost(systemClock, FIRST_SYNC_WAIT_MS, logged)
   // The cluster may take longer to find out whether this machine is a copy of the node.
-  await Promise.race([announcement.settled(), after(COPY_CHECK_MS)])
-}
-
-function after(ms: number): Promise<void> {
-  return new Promise((resolve) => systemClock.after(ms, resolve))
+  await waitAtMost(systemClock, COPY_CHECK_MS, announcement.settled())
 }
 
 /**
@@ -95,23 +91,19 @@ function withdrawVanished(agent: Agent): Promise<void> {
  */
 function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions): () => void {
   agent.requests.poll()
-  let stopped = false
-  let cancel = () => {}
-  const sendHeartbeat = async () => {
-    await announcement
+  const timer = new Timer(systemClock, () =>
+    announcement
       .heartbeat(node.cluster)
       .then((pending) => {
         agent.requests.receive(pending)
         agent.requests.poll()
       })
-      .catch((error) => log.debug("heartbeat failed", { why: messageOf(error) }))
-    if (!stopped) cancel = systemClock.after(NODE_HEARTBEAT_MS, sendHeartbeat)
-  }
-  cancel = systemClock.after(NODE_HEARTBEAT_MS, sendHeartbeat)
+      .catch((error) => log.debug("heartbeat failed", { why: messageOf(error) })),
+  )
+  timer.repeat(NODE_HEARTBEAT_MS)
   return () => {
-    stopped = true
     agent.requests.close()
-    cancel()
+    timer.close()
   }
 }
 

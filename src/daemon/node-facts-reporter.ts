@@ -5,7 +5,7 @@
 import { bootId, localAddresses } from "../agent/host/host-facts.ts"
 import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import type { LocalMember } from "../agent/services.ts"
-import type { Clock } from "../base/clock.ts"
+import { type Clock, Timer } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { VERSION } from "../base/version.ts"
@@ -48,23 +48,24 @@ export class NodeFactsReporter {
   /** How long the last search for used VNIs took. */
   #searchMs = 0
   #hasCheckedOptions = false
-  #cancelTimer = () => {}
+  readonly #timer: Timer
 
   constructor(options: NodeFactsReporterOptions) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => {
+      this.report().catch(() => {})
+      this.start()
+    })
     this.#address = options.address
   }
 
   /** Reports periodically. */
   start(): void {
-    this.#cancelTimer = this.#o.clock.after(Math.max(REPORT_INTERVAL_MS, REPORT_DUTY_FACTOR * this.#searchMs), () => {
-      this.report().catch(() => {})
-      this.start()
-    })
+    this.#timer.set(Math.max(REPORT_INTERVAL_MS, REPORT_DUTY_FACTOR * this.#searchMs))
   }
 
   close(): void {
-    this.#cancelTimer()
+    this.#timer.close()
   }
 
   #usedVnis(): number[] {

@@ -2,7 +2,7 @@
  * Forwards queries to the host's resolvers, one after the other, each with a new id and source port, until one gives a
  * usable answer. The client always gets an answer in time, and sooner if no resolver answered recently.
  */
-import type { Clock } from "../base/clock.ts"
+import { type Clock, Timer } from "../base/clock.ts"
 import type { Random } from "../base/random.ts"
 import { replyLimit, replyTo, type DnsTransport } from "./answer.ts"
 import { responseCode, relayAnswer, type Query, RCODE, writeUpstreamQuery } from "./message.ts"
@@ -143,10 +143,11 @@ class Exchange {
   readonly #queried: string[] = []
   #replied = false
   #ended = false
-  #cancelNext: () => void = () => {}
+  readonly #next: Timer
 
   constructor(options: ExchangeOptions) {
     this.#o = options
+    this.#next = new Timer(options.clock, () => this.#queryNext())
   }
 
   start(): void {
@@ -159,13 +160,13 @@ class Exchange {
   end(): void {
     if (this.#ended) return
     this.#ended = true
-    this.#cancelNext()
+    this.#next.cancel()
     for (const cancel of this.#cancels) cancel()
     this.#o.onEnd()
   }
 
   #queryNext(): void {
-    this.#cancelNext()
+    this.#next.cancel()
     const { servers, query, transport, upstreams, clock, random } = this.#o
     // The resolver with the fewest queries, in order of preference.
     const times = (server: string) => this.#queried.filter((each) => each === server).length
@@ -178,7 +179,7 @@ class Exchange {
     const id = (high << 8) | low
     const onMessage = (message: Uint8Array | null) => this.#receive(server, id, message)
     this.#cancels.push(upstreams.query(server, writeUpstreamQuery(query, id), transport, onMessage))
-    this.#cancelNext = clock.after(DNS_FORWARD_NEXT_MS, () => this.#queryNext())
+    this.#next.set(DNS_FORWARD_NEXT_MS)
   }
 
   #receive(server: string, id: number, message: Uint8Array | null): void {

@@ -7,7 +7,7 @@ import { readFileSync, renameSync, rmSync, statSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 import * as z from "zod"
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
@@ -41,17 +41,17 @@ export interface CatalogCacheOptions {
 export class CatalogCache {
   readonly #options: CatalogCacheOptions
   readonly #read: () => CatalogSnapshot | null
-  #cancel: (() => void) | null = null
+  readonly #timer: Timer
   #pauseMs = CATALOG_CACHE_PAUSE_MS
   #writing: Promise<void> | null = null
   /** The catalog has changed since the last write. */
   #stale = false
-  #closed = false
   #warned = false
 
   /** `read` returns the catalog to write. */
   constructor(options: CatalogCacheOptions, read: () => CatalogSnapshot | null) {
     this.#options = options
+    this.#timer = new Timer(options.clock, () => this.#startWrite())
     this.#read = read
   }
 
@@ -73,22 +73,20 @@ export class CatalogCache {
   /** Schedules a write; further changes until then go into the same one. */
   changed(): void {
     this.#stale = true
-    if (this.#closed || this.#writing || this.#cancel !== null) return
-    this.#cancel = this.#options.clock.after(this.#pauseMs, () => this.#startWrite())
+    if (!this.#writing) this.#timer.setUnlessPending(this.#pauseMs)
   }
 
   /** Resolves when the changes so far are on disk, or writing them has failed. Calls at the same time share a write. */
   async flush(): Promise<void> {
     // A write in progress may have an older catalog.
     await this.#writing
-    if (this.#stale && !this.#closed) this.#startWrite()
+    if (this.#stale && !this.#timer.isClosed) this.#startWrite()
     await this.#writing
   }
 
   /** Writes pending changes synchronously. Resolves when a write in progress has ended too; none follows. */
   async close(): Promise<void> {
-    this.#closed = true
-    this.#cancel?.()
+    this.#timer.close()
     try {
       const text = this.#stale ? this.#text() : null
       if (text !== null) writeFileAtomic(this.#options.path, text, 0o600)
@@ -99,8 +97,7 @@ export class CatalogCache {
   }
 
   #startWrite(): void {
-    this.#cancel?.()
-    this.#cancel = null
+    this.#timer.cancel()
     this.#writing ??= this.#write().then(() => {
       this.#writing = null
       if (this.#stale) this.changed()
@@ -136,7 +133,7 @@ export class CatalogCache {
         await file.sync()
       })
       // Synchronous, so that `close` cannot write a newer file between this check and the rename.
-      if (this.#closed && this.#stale) return rmSync(temporaryPath)
+      if (this.#timer.isClosed && this.#stale) return rmSync(temporaryPath)
       renameSync(temporaryPath, path)
     } catch (error) {
       rmSync(temporaryPath, { force: true })

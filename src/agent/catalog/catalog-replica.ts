@@ -5,7 +5,7 @@
  * A server follows everything. A client follows the endpoints only of networks that it takes part in: the first attach
  * adds a network, and NETWORK_LINGER_MS after the last detach it is dropped.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { INTEREST_MAX_NETWORKS, SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
@@ -63,8 +63,8 @@ export class CatalogReplica {
   readonly #options: CatalogReplicaOptions
   readonly #synced = Promise.withResolvers<void>()
   #follower: CatalogSubscription | null = null
-  #cancelRetry: (() => void) | null = null
-  #cancelNarrowing: (() => void) | null = null
+  readonly #retryTimer: Timer
+  readonly #narrowing: Timer
   #failures = 0
   #closed = false
   #lastError: OvlError | null = null
@@ -82,6 +82,8 @@ export class CatalogReplica {
 
   constructor(options: CatalogReplicaOptions) {
     this.#options = options
+    this.#retryTimer = new Timer(options.clock, () => this.#restartStream())
+    this.#narrowing = new Timer(options.clock, () => this.#narrow())
     this.#waiters = new CatalogWaiters(options.clock)
     this.#covered = options.nodeId === undefined ? null : new Set()
     this.synced = this.#synced.promise
@@ -94,8 +96,8 @@ export class CatalogReplica {
   close(): void {
     this.#closed = true
     this.#follower?.close()
-    this.#cancelRetry?.()
-    this.#cancelNarrowing?.()
+    this.#retryTimer.close()
+    this.#narrowing.close()
     const error = new OvlError("daemon_stopping", "cannot wait: the daemon is stopping", { kind: "unavailable" })
     this.#waiters.rejectAll(error)
   }
@@ -181,7 +183,6 @@ export class CatalogReplica {
   }
 
   #follow(): void {
-    this.#cancelRetry = null
     const interest = this.#interest()
     this.#requested = interest ? new Set(interest.networks) : null
     this.#requestedEpoch = this.#options.epoch?.() ?? 0
@@ -196,7 +197,7 @@ export class CatalogReplica {
   }
 
   #restartStream(): void {
-    this.#cancelRetry?.()
+    this.#retryTimer.cancel()
     this.#follower?.close()
     this.#follow()
   }
@@ -243,7 +244,7 @@ export class CatalogReplica {
     this.#waiters.check()
     if (opening || batch.changes.some((change) => change.type === "endpoint" && !change.value))
       this.#scheduleNarrowing()
-    if (misses) this.#cancelRetry ??= this.#options.clock.after(0, () => this.#restartStream())
+    if (misses) this.#retryTimer.setUnlessPending(0)
   }
 
   /**
@@ -283,8 +284,7 @@ export class CatalogReplica {
     this.following = false
     this.#lastError = error
     this.#follower = null
-    const delayMs = retryDelayMs(this.#failures++, this.catalog.nodes.size, this.#options.nodeId)
-    this.#cancelRetry = this.#options.clock.after(delayMs, () => this.#follow())
+    this.#retryTimer.set(retryDelayMs(this.#failures++, this.catalog.nodes.size, this.#options.nodeId))
     this.#waiters.streamFailed(error)
   }
 
@@ -305,11 +305,7 @@ export class CatalogReplica {
   }
 
   #scheduleNarrowing(): void {
-    if (this.#closed || this.#cancelNarrowing !== null || this.#unneededNetworks().length === 0) return
-    this.#cancelNarrowing = this.#options.clock.after(NETWORK_LINGER_MS, () => {
-      this.#cancelNarrowing = null
-      this.#narrow()
-    })
+    if (!this.#narrowing.isPending && this.#unneededNetworks().length > 0) this.#narrowing.set(NETWORK_LINGER_MS)
   }
 
   #unneededNetworks(): string[] {
@@ -322,7 +318,7 @@ export class CatalogReplica {
   /** Drops the networks that this node no longer takes part in. */
   #narrow(): void {
     const unwanted = this.#unneededNetworks()
-    if (this.#closed || unwanted.length === 0) return
+    if (unwanted.length === 0) return
     this.#covered = new Set([...this.#neededNetworks()].filter((id) => this.covers(id)))
     this.amend(this.catalog.changesOn(unwanted).map(removalOf))
     if (this.#follower) this.#restartStream()

@@ -3,7 +3,7 @@
  * before it exists. Rules of removed ports are deleted later, many at once: deleting is slow in the kernel, and a rule
  * for a port that does not exist admits nothing.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -34,15 +34,17 @@ export interface AntiSpoofRulesOptions {
 export class AntiSpoofRules {
   readonly #o: AntiSpoofRulesOptions
   readonly #bridges = new Map<NamespacePath, BridgeRules>()
-  #cancelFlush: (() => void) | null = null
+  readonly #flush: Timer
 
   constructor(options: AntiSpoofRulesOptions) {
     this.#o = options
+    this.#flush = new Timer(options.clock, () => {
+      for (const ns of this.#bridges.keys()) this.#flushOne(ns)
+    })
   }
 
   close(): void {
-    this.#cancelFlush?.()
-    this.#cancelFlush = null
+    this.#flush.cancel()
   }
 
   /**
@@ -107,7 +109,7 @@ export class AntiSpoofRules {
     if (!guarded || !port) return
     guarded.ports.delete(device)
     guarded.removed.set(device, port)
-    this.#cancelFlush ??= this.#o.clock.after(REMOVED_PORTS_FLUSH_MS, () => this.#flush())
+    this.#flush.setUnlessPending(REMOVED_PORTS_FLUSH_MS)
   }
 
   /** Call when the bridge is gone. `remove` also deletes its rules; if that fails, the bridge stays known. */
@@ -123,11 +125,6 @@ export class AntiSpoofRules {
   #note(ns: NamespacePath, state: AntiSpoofState): void {
     const ports = new Map(state.ports.map((port) => [port.device, port]))
     this.#bridges.set(ns, { state: { ...state, ports: [] }, ports, removed: new Map() })
-  }
-
-  #flush(): void {
-    this.#cancelFlush = null
-    for (const ns of this.#bridges.keys()) this.#flushOne(ns)
   }
 
   /** Rules that cannot be deleted are found by the next `repair`. */

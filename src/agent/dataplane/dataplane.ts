@@ -3,7 +3,7 @@
  * `checkNamespaces` repairs what other programs have changed in some namespaces, and `reconcile` compares everything.
  * All are synchronous: nothing else of this process runs between reading the kernel and writing to it.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -69,11 +69,15 @@ export class DataPlane {
   readonly #secure: SecureSubnets
   readonly #timer: ReconcileTimer
   readonly #watched = new WatchedNamespaces()
-  /** Set while the firewall lacks the VNIs of new networks. */
-  #cancelVniWrite: (() => void) | null = null
+  /**
+   * Pending while the firewall lacks the VNIs of new networks. iptables blocks the daemon, and nothing waits for this
+   * write: such a network has no VXLAN device here before its first attach, which writes the rules first.
+   */
+  readonly #vniWrite: Timer
 
   constructor(options: DataPlaneOptions) {
     this.#o = options
+    this.#vniWrite = new Timer(options.clock, () => this.#writeVnis())
     const { kernel, catalog, nodeId } = options
     this.#programmed = new ProgrammedState(catalog, nodeId)
     this.presence = new EndpointPresence({ kernel, catalog, nodeId })
@@ -150,7 +154,7 @@ export class DataPlane {
 
   /** The changes that the host's firewall rules need, one line each. */
   firewallDifference(): string[] {
-    if (this.#cancelVniWrite) this.#writeVnis()
+    if (this.#vniWrite.isPending) this.#writeVnis()
     return this.#firewall.difference(this.#reconciler.hasNetworks, this.#reconciler.hasEgress)
   }
 
@@ -161,7 +165,7 @@ export class DataPlane {
   }
 
   close(): void {
-    this.#cancelVniWrite?.()
+    this.#vniWrite.cancel()
     this.#timer.close()
     this.#antiSpoof.close()
   }
@@ -225,7 +229,7 @@ export class DataPlane {
       if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
       this.#antiSpoof.operationsApplied(operations)
       const onlyVnis = batch.changes.length > 0 && batch.changes.every((change) => this.#onlyAddsVni(change))
-      if (onlyVnis) this.#scheduleVniWrite()
+      if (onlyVnis) this.#vniWrite.set(VNI_WRITE_DELAY_MS)
       else this.#ensureFirewall()
     } catch (error) {
       this.#o.log.error("cannot apply a change to the kernel", {
@@ -236,18 +240,8 @@ export class DataPlane {
     }
   }
 
-  /**
-   * iptables blocks the daemon, and nothing waits for this write: such a network has no VXLAN device here before its
-   * first attach, which writes the rules first.
-   */
-  #scheduleVniWrite(): void {
-    this.#cancelVniWrite?.()
-    this.#cancelVniWrite = this.#o.clock.after(VNI_WRITE_DELAY_MS, () => this.#writeVnis())
-  }
-
   #writeVnis(): void {
-    this.#cancelVniWrite?.()
-    this.#cancelVniWrite = null
+    this.#vniWrite.cancel()
     this.#repairs.attempt("firewall", () => this.#ensureFirewall())
   }
 

@@ -3,7 +3,7 @@
  * notifications wake it. Changes that arrive together are one check, done in slices so that other work runs
  * in between; after an expensive check it pauses, so that a busy host is not slowed down further.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
@@ -40,7 +40,7 @@ export interface DriftWatchOptions {
 export class DriftWatch {
   readonly #o: DriftWatchOptions
   #kernel: KernelWatch | null = null
-  #cancelTimer: () => void = () => {}
+  readonly #timer: Timer
   #followed: ReadonlySet<NamespacePath> = new Set()
   /** Times on the monotonic clock. */
   #nextTurn = Number.POSITIVE_INFINITY
@@ -58,6 +58,7 @@ export class DriftWatch {
 
   constructor(options: DriftWatchOptions) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#turn())
   }
 
   /** Reports changes from now on. Earlier ones are found by a full reconcile. */
@@ -73,7 +74,7 @@ export class DriftWatch {
   }
 
   close(): void {
-    this.#cancelTimer()
+    this.#timer.cancel()
     this.#hostListeners.clear()
     this.#kernel?.close()
     this.#kernel = null
@@ -81,12 +82,10 @@ export class DriftWatch {
 
   /** Keeps an earlier turn. */
   #turnWithin(ms: number): void {
-    const { clock } = this.#o
-    const when = clock.monotonic() + ms
+    const when = this.#o.clock.monotonic() + ms
     if (this.#kernel === null || when >= this.#nextTurn) return
-    this.#cancelTimer()
     this.#nextTurn = when
-    this.#cancelTimer = clock.after(Math.ceil(ms), () => this.#turn())
+    this.#timer.set(Math.ceil(ms))
   }
 
   #turn(): void {

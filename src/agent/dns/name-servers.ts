@@ -2,7 +2,7 @@
  * DNS for this node's workloads. Each network with an endpoint here has a listener on its gateway addresses, in its
  * hidden namespace. Answers come from the catalog, which already has a change when the kernel is updated.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
@@ -60,11 +60,11 @@ export class NameServers {
   /** Failures to listen, by network. They are reported only after REPORT_FAILURE_AFTER_MS. */
   readonly #failures = new Map<string, ListenFailure>()
   readonly #counts = new DnsMetrics()
-  #cancelRetry: (() => void) | null = null
-  #closed = false
+  readonly #retry: Timer
 
   constructor(options: NameServersOptions) {
     this.#o = options
+    this.#retry = new Timer(options.clock, () => this.#listenAgain())
     this.#names = new WorkloadNames(options.catalog, options.nodeId, options.clock)
     this.#search = new SearchListQueries(options.clock, () => options.upstreams.searchDomains())
     this.#forwarder = new Forwarder(options)
@@ -110,7 +110,7 @@ export class NameServers {
 
   /** Call when networks may have been added to the kernel or removed from it. */
   networksChanged(): void {
-    if (this.#closed) return
+    if (this.#retry.isClosed) return
     const local = new Set(this.#o.localNetworks())
     for (const id of this.#served.keys()) if (!local.has(id)) this.#stop(id)
     for (const id of local) if (!this.#served.has(id)) this.#serve(id)
@@ -123,8 +123,7 @@ export class NameServers {
   }
 
   close(): void {
-    this.#closed = true
-    this.#cancelRetry?.()
+    this.#retry.close()
     this.#forwarder.close()
     for (const id of [...this.#served.keys()]) this.#stop(id)
   }
@@ -137,7 +136,7 @@ export class NameServers {
     const served: ServedNetwork = { namespace, listeners: new Map() }
     this.#served.set(networkId, served)
     this.#names.serveNetwork(networkId)
-    for (const { gateway } of network.subnets) void this.#listen(this.#o.listen, networkId, served, gateway)
+    for (const { gateway } of network.subnets) void this.#listen(networkId, served, gateway)
   }
 
   #identify(networkId: string): string | null {
@@ -159,8 +158,8 @@ export class NameServers {
     this.#failures.delete(networkId)
   }
 
-  async #listen(listen: OpenDnsListener, networkId: string, served: ServedNetwork, address: string): Promise<void> {
-    const { clock, log } = this.#o
+  async #listen(networkId: string, served: ServedNetwork, address: string): Promise<void> {
+    const { listen, clock, log } = this.#o
     // A listener that is closed while it opens is closed as soon as it is open.
     let needed = true
     const giveUp = () => {
@@ -169,7 +168,7 @@ export class NameServers {
     served.listeners.set(address, { close: giveUp })
     try {
       const netns = hiddenNamespace(networkId)
-      const listener = await listen({ netns, address, answer: this.#answerFor(networkId), clock })
+      const listener = await listen!({ netns, address, answer: this.#answerFor(networkId), clock })
       if (!needed) return listener.close()
       served.listeners.set(address, listener)
       if (this.#failures.get(networkId)?.address === address) this.#failures.delete(networkId)
@@ -180,19 +179,15 @@ export class NameServers {
       const failure = this.#failures.get(networkId)
       if (!failure) log.warn("cannot open the DNS listener, will retry", { network: networkId, address, why })
       this.#failures.set(networkId, { since: failure?.since ?? clock.monotonic(), address, why })
-      this.#retrySoon(listen)
+      this.#retry.setUnlessPending(LISTEN_RETRY_MS)
     }
   }
 
   /** The gateway address may not exist yet, or be unusable during IPv6 duplicate address detection. */
-  #retrySoon(listen: OpenDnsListener): void {
-    if (this.#closed) return
-    this.#cancelRetry ??= this.#o.clock.after(LISTEN_RETRY_MS, () => {
-      this.#cancelRetry = null
-      for (const [id, served] of this.#served)
-        for (const { gateway } of this.#o.catalog.networks.get(id)?.subnets ?? [])
-          if (!served.listeners.has(gateway)) void this.#listen(listen, id, served, gateway)
-    })
+  #listenAgain(): void {
+    for (const [id, served] of this.#served)
+      for (const { gateway } of this.#o.catalog.networks.get(id)?.subnets ?? [])
+        if (!served.listeners.has(gateway)) void this.#listen(id, served, gateway)
   }
 
   #answerFor(networkId: string): AnswerQuery {

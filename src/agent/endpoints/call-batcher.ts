@@ -2,7 +2,7 @@
  * Joins calls that arrive together into one. No call waits for an earlier batch or for a timer: batches form by
  * themselves, from what has arrived while the event loop was busy.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep } from "../../base/clock.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 
@@ -108,7 +108,7 @@ export class RemovalQueue {
         (error) => settle(batch, ({ reject }) => reject(error)),
       )
       // Callers that just got their answer may have further removals.
-      await new Promise<void>((resolve) => this.#clock.after(REMOVALS_GATHER_MS, resolve))
+      await sleep(this.#clock, REMOVALS_GATHER_MS)
     }
     this.#running = false
   }

@@ -3,7 +3,7 @@
  * works without a server too and reaches the cluster later. Creations that arrive together share a commit, a plan for
  * the kernel, and the wait for the other nodes; each still fails by itself.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -108,7 +108,7 @@ export class EndpointRecords {
         return { endpoints: endpoints.filter(({ id }) => wanted.some((spec) => spec.id === id)), revision }
       } catch (error) {
         if (tries === CREATE_TRIES_MAX || !isTaken(error) || !pendingRemovals.unsettled) throw error
-        await new Promise<void>((resolve) => clock.after(CREATE_RETRY_MS, resolve))
+        await sleep(clock, CREATE_RETRY_MS)
         await pendingRemovals.send()
       }
     }

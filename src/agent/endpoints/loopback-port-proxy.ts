@@ -4,7 +4,7 @@
  */
 import { createSocket, type RemoteInfo, type Socket as UdpSocket } from "node:dgram"
 import { connect, createServer, type Server, type Socket } from "node:net"
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import { ANY_IPV6, IPV6_LOOPBACK } from "../../model/port-mapping.ts"
@@ -129,7 +129,7 @@ function openTcp({ port, to }: Forwarding, failed: (error: Error) => void): List
 
 interface Flow {
   socket: UdpSocket
-  cancel: () => void
+  idle: Timer
 }
 
 /** Each client has its own socket towards the workload, closed after LOOPBACK_FLOW_IDLE_MS without traffic. */
@@ -139,23 +139,19 @@ function openUdp({ port, to }: Forwarding, clock: Clock, failed: (error: Error) 
   const end = (key: string) => {
     const flow = flows.get(key)
     flows.delete(key)
-    flow?.cancel()
+    flow?.idle.cancel()
     flow?.socket.close()
-  }
-  const touch = (key: string, flow: Flow) => {
-    flow.cancel()
-    flow.cancel = clock.after(LOOPBACK_FLOW_IDLE_MS, () => end(key))
   }
   const flowOf = (key: string, client: RemoteInfo): Flow | null => {
     const known = flows.get(key)
     if (known) return known
     if (flows.size >= LOOPBACK_FLOWS_MAX) return null
-    const flow: Flow = { socket: createSocket("udp6"), cancel: () => {} }
+    const flow: Flow = { socket: createSocket("udp6"), idle: new Timer(clock, () => end(key)) }
     flow.socket.on("message", (answer, from) => {
       // The socket receives on all host addresses: accept only packets of the workload, so that nobody else can answer
       // for it.
       if (from.address !== to.host || from.port !== to.port) return
-      touch(key, flow)
+      flow.idle.set(LOOPBACK_FLOW_IDLE_MS)
       near.send(answer, client.port, client.address)
     })
     // ICMP port unreachable: the flow is over.
@@ -167,7 +163,7 @@ function openUdp({ port, to }: Forwarding, clock: Clock, failed: (error: Error) 
     const key = `${client.address} ${client.port}`
     const flow = flowOf(key, client)
     if (flow === null) return
-    touch(key, flow)
+    flow.idle.set(LOOPBACK_FLOW_IDLE_MS)
     flow.socket.send(request, to.port, to.host)
   })
   near.on("error", failed)

@@ -3,7 +3,7 @@
  * restart brings them back, and are removed from the cluster as soon as a server answers.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import * as z from "zod"
@@ -39,12 +39,12 @@ export class PendingRemovals {
   /** False if the file was unreadable, so that earlier removals are unknown. */
   readonly intact: boolean
   #sending: Promise<void> | null = null
-  #cancelRetry: (() => void) | null = null
+  readonly #retry: Timer
   #warned = false
-  #closed = false
 
   constructor(options: PendingRemovalsOptions) {
     this.#options = options
+    this.#retry = new Timer(options.clock, () => this.send())
     const ids = this.#load()
     this.intact = ids !== null
     for (const id of ids ?? []) this.#entries.set(id, { settledAt: 0, removedAt: null })
@@ -102,8 +102,7 @@ export class PendingRemovals {
   }
 
   close(): void {
-    this.#closed = true
-    this.#cancelRetry?.()
+    this.#retry.close()
   }
 
   /** True while a server may still create an endpoint that was given up. */
@@ -138,11 +137,7 @@ export class PendingRemovals {
 
   #scheduleRetry(): void {
     const isIncomplete = [...this.#entries.values()].some((each) => each.removedAt === null)
-    if (this.#closed || this.#cancelRetry !== null || !isIncomplete) return
-    this.#cancelRetry = this.#options.clock.after(REMOVALS_RETRY_MS, () => {
-      this.#cancelRetry = null
-      void this.send()
-    })
+    if (isIncomplete) this.#retry.setUnlessPending(REMOVALS_RETRY_MS)
   }
 
   #save(): void {

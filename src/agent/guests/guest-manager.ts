@@ -2,7 +2,7 @@
  * Keeps a tap device, a relay and a lease server for each of this node's endpoints that belongs to a virtual machine.
  * The endpoint's record is all that is stored, so the device comes back after a reboot, until the endpoint is detached.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -49,11 +49,11 @@ export class GuestManager {
   /** Tap devices whose attach is in progress. */
   readonly #attaching = new Set<string>()
   #isChecking = false
-  #isClosed = false
-  #cancelCheck: (() => void) | null = null
+  readonly #timer: Timer
 
   constructor(options: GuestManagerOptions) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#checkNext())
   }
 
   /** Errors: ifname_invalid, options_conflict, tap_taken, tap_failed, user_unknown, and those of an attach. */
@@ -88,7 +88,7 @@ export class GuestManager {
 
   #check(candidates: readonly EndpointRecord[]): void {
     // Restoring a relay causes a reconcile.
-    if (this.#isChecking || this.#isClosed) return
+    if (this.#isChecking || this.#timer.isClosed) return
     this.#isChecking = true
     try {
       const endpoints = endpointsOfKind(candidates, "guest").filter(({ tap }) => !this.#attaching.has(tap))
@@ -133,8 +133,7 @@ export class GuestManager {
 
   /** Leaves the kernel as it is. */
   close(): void {
-    this.#isClosed = true
-    this.#cancelCheck?.()
+    this.#timer.close()
     for (const { server } of this.#guests.values()) server?.close()
   }
 
@@ -191,14 +190,14 @@ export class GuestManager {
 
   /** One guest at a time, so that many do not block the daemon. */
   #scheduleCheck(): void {
-    if (this.#guests.size === 0) return
-    this.#cancelCheck ??= this.#o.clock.after(CHECK_INTERVAL_MS / this.#guests.size, () => {
-      this.#cancelCheck = null
-      const [id = ""] = this.#guests.keys()
-      const endpoint = this.#o.catalog.endpoints.get(id)
-      if (endpoint) this.#check([endpoint])
-      this.#scheduleCheck()
-    })
+    if (this.#guests.size > 0) this.#timer.setUnlessPending(CHECK_INTERVAL_MS / this.#guests.size)
+  }
+
+  #checkNext(): void {
+    const [id = ""] = this.#guests.keys()
+    const endpoint = this.#o.catalog.endpoints.get(id)
+    if (endpoint) this.#check([endpoint])
+    this.#scheduleCheck()
   }
 
   #program(guest: Guest, endpoint: EndpointRecord): void {

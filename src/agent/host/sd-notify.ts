@@ -2,7 +2,7 @@
  * Notifies the service manager: ready, status, stopping, watchdog. Each is one datagram to the socket in NOTIFY_SOCKET
  * (sd_notify(3), sd_watchdog_enabled(3)).
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { close } from "../../linux/libc.ts"
 import { AF_UNIX, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_DGRAM, sendto, socket } from "../../linux/sockets.ts"
 
@@ -39,13 +39,11 @@ export function serviceManager(env: Record<string, string | undefined>, pid: num
     stopping: () => notify("STOPPING=1\nSTATUS=stopping; existing traffic continues\n"),
     watch(clock) {
       if (!path || !(intervalMs > 0)) return () => {}
-      let cancel = () => {}
-      const scheduleNext = () => {
-        notify("WATCHDOG=1\n")
-        cancel = clock.after(intervalMs, scheduleNext)
-      }
-      scheduleNext()
-      return () => cancel()
+      const keepAlive = () => notify("WATCHDOG=1\n")
+      const timer = new Timer(clock, keepAlive)
+      keepAlive()
+      timer.repeat(intervalMs)
+      return () => timer.close()
     },
   }
 }

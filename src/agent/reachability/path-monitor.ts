@@ -2,7 +2,7 @@
  * Checks in the background that the paths to nodes of shared networks carry small and full-size frames in both
  * directions. `status` reports a fault, and events mark when it begins and ends.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord, Problem } from "../../model/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
@@ -49,24 +49,19 @@ export class PathMonitor {
   /** Largest frame to each node that shares a network with this one. */
   #peers = new Map<string, number>()
   #peersAt = -1
-  #cancelTimer: () => void = () => {}
-  #closed = false
+  readonly #timer: Timer
 
   constructor(options: PathMonitorOptions) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#turn())
   }
 
   catalogSynced(): void {
-    this.#scheduleTurn()
-  }
-
-  #scheduleTurn(): void {
-    this.#cancelTimer = this.#o.clock.after(PATH_TURN_MS, () => void this.#turn())
+    this.#timer.repeat(PATH_TURN_MS)
   }
 
   close(): void {
-    this.#closed = true
-    this.#cancelTimer()
+    this.#timer.close()
   }
 
   problems(): Problem[] {
@@ -76,7 +71,6 @@ export class PathMonitor {
   }
 
   async #turn(): Promise<void> {
-    if (this.#closed) return
     this.#findPeers()
     const { alive } = this.#o.catalog
     // Forget failed nodes: they are checked again when they are back.
@@ -93,7 +87,6 @@ export class PathMonitor {
         ),
       ),
     )
-    if (!this.#closed) this.#scheduleTurn()
   }
 
   #dueNow(id: string, full: number): DuePath[] {
@@ -134,7 +127,7 @@ export class PathMonitor {
   }
 
   #record(node: NodeRecord, full: number, { there, back }: ProbeView, found: ProbeFault[]): void {
-    if (this.#closed) return
+    if (this.#timer.isClosed) return
     const before = this.#paths.get(node.id)?.faults ?? []
     const isOpen = there.full === true && back.full === true
     // Silence does not prove a repair: a known fault stays until full-size frames have passed.

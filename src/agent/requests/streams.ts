@@ -1,5 +1,5 @@
 /** The two ends of a stream between nodes. A slow reader holds up the leader, and the leader the sources. */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep } from "../../base/clock.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import type { IncomingStream, RequestAdapter } from "../../cluster/requests/adapter.ts"
 import type { StreamChunk, StreamName, StreamParams } from "../../model/diagnostics/requests.ts"
@@ -60,7 +60,7 @@ export class StreamReader {
         }
       } catch {
         await end(nodeIds)
-        await new Promise<void>((resolve) => clock.after(REOPEN_PAUSE_MS, resolve))
+        await sleep(clock, REOPEN_PAUSE_MS)
         if (!isOver) await this.open().catch(() => {})
       }
     }
@@ -79,12 +79,11 @@ export interface StreamSource {
 /** The source's end. Resolves when the stream has ended, for whatever reason. Never rejects. */
 export async function sendStream(source: StreamSource, { write }: IncomingStream, clock: Clock): Promise<void> {
   const output = new BufferedOutput(source.output)
-  const pause = (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve))
   try {
     let isWanted = true
     while (isWanted) {
-      await Promise.race([output.waitForData(), pause(QUIET_MS)])
-      if (!output.ended && !output.isFull) await pause(GATHER_MS)
+      await Promise.race([output.waitForData(), sleep(clock, QUIET_MS)])
+      if (!output.ended && !output.isFull) await sleep(clock, GATHER_MS)
       const data = output.take(SENT_AT_ONCE_BYTES).toString("base64")
       const ended = output.ended
       for (let taken = false; isWanted && !taken; ) ({ wanted: isWanted, taken } = await write({ data, ended }))

@@ -1,4 +1,5 @@
 /** This node's part of traces: watches the packets, and sends them if the source is here. */
+import { sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
@@ -91,7 +92,7 @@ class Watch {
     const { task, netns, route } = end
     if (netns === null || route === null) return
     const until = clock.monotonic() + task.waitMs
-    for (let sendAt = 0; clock.monotonic() < until; await this.#pause()) {
+    for (let sendAt = 0; clock.monotonic() < until; await sleep(clock, READ_MS)) {
       if (clock.monotonic() >= sendAt) {
         sendMarks(this.#host.kernel.sockets, netns, route.source ?? task.from, task)
         sendAt = clock.monotonic() + SEND_MS
@@ -106,16 +107,13 @@ class Watch {
   }
 
   async #readUntilClosed(): Promise<void> {
+    const { clock } = this.#host
     try {
-      for (; this.#host.clock.monotonic() < this.#closeAt; await this.#pause()) this.#points.read()
+      for (; clock.monotonic() < this.#closeAt; await sleep(clock, READ_MS)) this.#points.read()
     } finally {
       this.#points.close()
       for (const rules of this.#rules.values()) rules.close()
     }
-  }
-
-  #pause(): Promise<void> {
-    return new Promise((resolve) => this.#host.clock.after(READ_MS, resolve))
   }
 }
 

@@ -2,7 +2,7 @@
  * Runs the node's tunnel while the cluster has a secure network or a node behind NAT, and reports its keys to the
  * cluster. Otherwise it has no timer, socket or kernel object.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Measure } from "../../base/measures.ts"
@@ -142,7 +142,7 @@ export class TunnelManager {
     const end = clock.monotonic() + timeoutMs
     while (!holds() && clock.monotonic() < end) {
       void this.#loop.run()
-      await new Promise<void>((resolve) => clock.after(WAIT_STEP_MS, resolve))
+      await sleep(clock, WAIT_STEP_MS)
     }
   }
 
@@ -255,16 +255,14 @@ export class TunnelManager {
 
 /** Runs a task one at a time: on request, and again after the milliseconds that it returns (null: only on request). */
 class PassLoop {
-  readonly #clock: Clock
+  readonly #timer: Timer
   readonly #pass: () => Promise<number | null>
   #last: Promise<void> = Promise.resolve()
   #isQueued = false
-  #isClosed = false
-  #cancelTimer: () => void = () => {}
 
   /** `pass` must not reject. */
   constructor(clock: Clock, pass: () => Promise<number | null>) {
-    this.#clock = clock
+    this.#timer = new Timer(clock, () => this.run())
     this.#pass = pass
   }
 
@@ -274,17 +272,16 @@ class PassLoop {
     this.#isQueued = true
     this.#last = this.#last.then(async () => {
       this.#isQueued = false
-      this.#cancelTimer()
-      const nextMs = this.#isClosed ? null : await this.#pass()
-      if (nextMs !== null && !this.#isClosed) this.#cancelTimer = this.#clock.after(nextMs, () => void this.run())
+      this.#timer.cancel()
+      const nextMs = this.#timer.isClosed ? null : await this.#pass()
+      if (nextMs !== null) this.#timer.set(nextMs)
     })
     return this.#last
   }
 
   /** Resolves when no pass runs any more. */
   close(): Promise<void> {
-    this.#isClosed = true
-    this.#cancelTimer()
+    this.#timer.close()
     return this.#last
   }
 }

@@ -2,7 +2,7 @@
  * Chooses this node's VTEP address: the one given by the user, else the previous one if the host still has it, else the
  * one of the default route.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { ETHERNET_MTU_BYTES, MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
@@ -128,7 +128,7 @@ export async function waitForVtep(options: WaitForVtepOptions): Promise<Vtep> {
       if (!waited) return vtep
       log.info("the advertised address is available", { address: vtep.address })
       // Allow time for the rest of the network configuration, such as routes to the servers.
-      await pause(VTEP_SETTLE_MS, options)
+      await waitAtMost(clock, VTEP_SETTLE_MS, options.stopped)
       return vtep
     } catch (error) {
       if (!isAddressUnknown(error) || stopped || clock.monotonic() >= until) throw error
@@ -139,18 +139,10 @@ export async function waitForVtep(options: WaitForVtepOptions): Promise<Vtep> {
           seconds: VTEP_NEW_WAIT_MS / 1_000,
         })
     }
-    await pause(VTEP_RETRY_MS, options)
+    await waitAtMost(clock, VTEP_RETRY_MS, options.stopped)
   }
 }
 
 function isAddressUnknown(error: unknown): error is OvlError {
   return error instanceof OvlError && error.code === "address_unknown"
-}
-
-function pause(ms: number, { clock, stopped }: WaitForVtepOptions): Promise<unknown> {
-  let cancel = () => {}
-  const elapsed = new Promise<void>((resolve) => {
-    cancel = clock.after(ms, resolve)
-  })
-  return Promise.race([elapsed, stopped]).finally(() => cancel())
 }

@@ -2,7 +2,7 @@
  * Measures the underlay's MTU: the smallest one on the paths to all members, by the host's routes and devices. Changes
  * are reported to the cluster, whose networks use the smallest MTU of all nodes.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
@@ -35,10 +35,11 @@ export class MtuMonitor {
   /** The MTU of the device that has `address`, until the host changes. */
   #own: { address: string; mtu: number | null } | null = null
   #reporting = false
-  #cancelTimer: () => void = () => {}
+  readonly #timer: Timer
 
   constructor(options: MtuMonitorOptions) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#turn())
   }
 
   /** Checks now and at intervals. */
@@ -52,7 +53,7 @@ export class MtuMonitor {
   }
 
   close(): void {
-    this.#cancelTimer()
+    this.#timer.close()
   }
 
   /** Paths where a router has refused packets of the size that this host sends. */
@@ -73,13 +74,12 @@ export class MtuMonitor {
   }
 
   #turn(): void {
-    const { clock, log } = this.#o
     try {
       this.#check()
     } catch (error) {
-      log.warn("cannot check the underlay's MTU", { why: asOvlError(error).message })
+      this.#o.log.warn("cannot check the underlay's MTU", { why: asOvlError(error).message })
     }
-    this.#cancelTimer = clock.after(MTU_CHECK_INTERVAL_MS, () => this.#turn())
+    this.#timer.set(MTU_CHECK_INTERVAL_MS)
   }
 
   #check(): void {

@@ -2,7 +2,7 @@
  * Watches this node's underlay address. A missing address is reported and waited for. If the host was renumbered, the
  * node takes the new address and reports it to the cluster, and the other nodes follow.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import { deviceWithAddress, replacementAddress, VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
@@ -33,11 +33,11 @@ export class VtepMonitor {
   /** The cluster has the current address. */
   #reported = true
   #reporting = false
-  #cancelTimer: (() => void) | null = null
-  #closed = false
+  readonly #timer: Timer
 
   constructor(options: VtepMonitorOptions) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => this.check())
     this.#address = options.address
   }
 
@@ -59,13 +59,13 @@ export class VtepMonitor {
 
   /** Call when the host's addresses may have changed. Never throws. */
   check(): void {
-    if (this.#closed) return
+    if (this.#timer.isClosed) return
     let facts: HostFacts
     try {
       facts = this.#o.kernel.hostFacts()
     } catch (error) {
       this.#o.log.warn("cannot read this host's addresses", { why: asOvlError(error).message })
-      return this.#scheduleCheck(VTEP_RETRY_MS)
+      return this.#timer.set(VTEP_RETRY_MS)
     }
     const { advertise } = this.#o
     // The advertised address may appear late; it then replaces the current one.
@@ -80,8 +80,7 @@ export class VtepMonitor {
   }
 
   close(): void {
-    this.#closed = true
-    this.#cancelTimer?.()
+    this.#timer.close()
   }
 
   /** Renumbering removes one address before, or after, it adds the other. */
@@ -89,10 +88,10 @@ export class VtepMonitor {
     if (!this.#missing) {
       this.#missing = true
       this.#o.log.warn("this node's address is missing on this host", { address: this.#address })
-      return this.#scheduleCheck(VTEP_SETTLE_MS)
+      return this.#timer.set(VTEP_SETTLE_MS)
     }
     const next = replacementAddress(facts, this.#address, this.#device)
-    if (next === null) return this.#scheduleCheck(VTEP_RETRY_MS)
+    if (next === null) return this.#timer.set(VTEP_RETRY_MS)
     this.#changeAddress(next)
     this.check()
   }
@@ -118,13 +117,7 @@ export class VtepMonitor {
       )
       .finally(() => {
         this.#reporting = false
-        if (!this.#reported) this.#scheduleCheck(VTEP_RETRY_MS)
+        if (!this.#reported) this.#timer.set(VTEP_RETRY_MS)
       })
-  }
-
-  #scheduleCheck(ms: number): void {
-    this.#cancelTimer?.()
-    if (this.#closed) return
-    this.#cancelTimer = this.#o.clock.after(ms, () => this.check())
   }
 }

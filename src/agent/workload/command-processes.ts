@@ -1,7 +1,7 @@
 /**
  * The processes of a workload's command: whether it runs, how it is stopped, and the state that its supervisor reports.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
 import { kill, pidAlive } from "../../linux/process.ts"
 import { type CommandExit, readCommandState, readExit, type WorkloadRecord } from "./record.ts"
@@ -67,8 +67,7 @@ export class CommandProcesses {
 
   async #waitUntil(isTrue: () => boolean, ms: number): Promise<void> {
     const until = this.#clock.monotonic() + ms
-    while (!isTrue() && this.#clock.monotonic() < until)
-      await new Promise<void>((resolve) => this.#clock.after(POLL_MS, resolve))
+    while (!isTrue() && this.#clock.monotonic() < until) await sleep(this.#clock, POLL_MS)
   }
 }
 

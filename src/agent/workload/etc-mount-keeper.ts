@@ -3,7 +3,7 @@
  * notification for a mount that is lost in another mount namespace, so the directories of the host's files are watched.
  */
 import { lstatSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs"
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
@@ -31,12 +31,12 @@ export interface EtcMountKeeperOptions {
 export class EtcMountKeeper {
   readonly #o: EtcMountKeeperOptions
   #seen = stateOfHostFiles()
-  #cancelTimer: () => void = () => {}
+  readonly #timer: Timer
   readonly #files = new FileReplacements(COVERED_FILES)
-  #closed = false
 
   constructor(options: EtcMountKeeperOptions) {
     this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#check())
   }
 
   /** Restores what was lost while no daemon ran, and from now on what is lost later. */
@@ -45,25 +45,19 @@ export class EtcMountKeeper {
   }
 
   close(): void {
-    this.#closed = true
-    this.#cancelTimer()
+    this.#timer.close()
     this.#files.close()
   }
 
   #check(): void {
-    if (this.#closed) return
+    if (this.#timer.isClosed) return
     // Watch first: a replacement after the comparison must not be missed.
-    const isWatched = this.#files.whenReplaced(() => this.#checkAfter(CHECK_DELAY_MS))
+    const isWatched = this.#files.whenReplaced(() => this.#timer.set(CHECK_DELAY_MS))
     const state = stateOfHostFiles()
-    if (state === this.#seen) return this.#checkAfter(isWatched ? CHECK_INTERVAL_MS : UNWATCHED_INTERVAL_MS)
+    if (state === this.#seen) return this.#timer.set(isWatched ? CHECK_INTERVAL_MS : UNWATCHED_INTERVAL_MS)
     this.#seen = state
     this.#files.cancel()
     void this.#restore()
-  }
-
-  #checkAfter(ms: number): void {
-    this.#cancelTimer()
-    this.#cancelTimer = this.#o.clock.after(ms, () => this.#check())
   }
 
   /** Never rejects; a failure is logged, and `ovl exec` restores the mounts too. */

@@ -1,6 +1,7 @@
 /** Starts, watches, restores and ends workloads: their namespaces, control groups, endpoints and processes. */
 import { existsSync } from "node:fs"
 import { join } from "node:path"
+import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Random } from "../../base/random.ts"
@@ -346,7 +347,7 @@ export class WorkloadLifecycle {
   /** Killed processes take a moment to leave their groups. */
   async #removeCgroups(record: WorkloadRecord): Promise<void> {
     for (let tries = 1; !removeCgroups(record.cgroups) && tries < CGROUP_TRIES_MAX; tries++)
-      await new Promise<void>((resolve) => this.#options.clock.after(CGROUP_RETRY_MS, resolve))
+      await sleep(this.#options.clock, CGROUP_RETRY_MS)
     record.cgroups = []
   }
 

@@ -1,5 +1,5 @@
 /** Makes the endpoints, egress and published ports of workloads match their descriptions, and reports what is missing. */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -176,10 +176,7 @@ export class WorkloadNetworks {
   }
 
   async #awaitCatalog(): Promise<void> {
-    const late = Promise.withResolvers<void>()
-    const cancel = this.#o.clock.after(FIRST_CATALOG_WAIT_MS, late.resolve)
-    await Promise.race([this.#o.synced, late.promise])
-    cancel()
+    await waitAtMost(this.#o.clock, FIRST_CATALOG_WAIT_MS, this.#o.synced)
     if (!this.#isSynced) throw new OvlError("no_server", "no server of the cluster answers", { kind: "unavailable" })
   }
 }

@@ -2,7 +2,7 @@
  * Passes the streams of captures between nodes that cannot call each other. Each node fetches its request and sends its
  * frames to the leader, from which the requester reads them. After a change of leader, the requester opens it again.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { StreamChunk } from "../../model/diagnostics/requests.ts"
 
@@ -61,7 +61,7 @@ export class StreamRelay<Request> {
       return { chunks: [] }
     }
     capture.cancelExpiry()
-    if (capture.chunks.length === 0) await this.#changeOf(capture, waitMs)
+    if (capture.chunks.length === 0) await waitAtMost(this.#clock, waitMs, capture.changed.promise)
     const { chunks } = capture
     capture.chunks = []
     capture.characters = 0
@@ -75,7 +75,8 @@ export class StreamRelay<Request> {
     const capture = this.#captures.get(round)
     if (!capture?.members.has(nodeId)) return { wanted: false, taken: false }
     capture.pending.delete(nodeId)
-    if (capture.characters + data.length > WAITING_MAX_CHARACTERS) await this.#changeOf(capture, SPACE_WAIT_MS)
+    if (capture.characters + data.length > WAITING_MAX_CHARACTERS)
+      await waitAtMost(this.#clock, SPACE_WAIT_MS, capture.changed.promise)
     const taken = capture.characters + data.length <= WAITING_MAX_CHARACTERS
     if (taken && (data !== "" || ended)) {
       capture.chunks.push({ nodeId, data, ended })
@@ -104,16 +105,6 @@ export class StreamRelay<Request> {
   #expectReader(round: string): void {
     const capture = this.#captures.get(round)
     if (capture) capture.cancelExpiry = this.#clock.after(READER_LOST_MS, () => this.#end(round))
-  }
-
-  #changeOf({ changed }: Relayed<Request>, waitMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = this.#clock.after(waitMs, resolve)
-      void changed.promise.then(() => {
-        cancel()
-        resolve()
-      })
-    })
   }
 }
 

@@ -3,7 +3,7 @@
  * changes and what a server says about itself come from this server. Calls of other nodes come through here too, after
  * their rights were checked.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { FORWARD_READ_BACK_MS, JOIN_TIMEOUT_MS, LEADER_RETRY_MS, PEER_CALL_TIMEOUT_MS } from "../../base/limits.ts"
 import { type LeaderLink, LeaderRoute } from "../../store/forwarding/leader-route.ts"
@@ -126,11 +126,11 @@ class ReportForwarder {
   readonly #unlisten: () => void
   #leader: string | null
   #sending = false
-  #closed = false
-  #cancel: (() => void) | null = null
+  readonly #timer: Timer
 
   constructor(options: LeaderClusterOptions) {
     this.#options = options
+    this.#timer = new Timer(options.clock, () => this.#send())
     this.#leader = options.replication.status().leader
     this.#unlisten = options.replication.onChange(() => this.#leaderChanged())
   }
@@ -144,9 +144,8 @@ class ReportForwarder {
   }
 
   close(): void {
-    this.#closed = true
     this.#unlisten()
-    this.#cancel?.()
+    this.#timer.close()
   }
 
   #leaderChanged(): void {
@@ -162,15 +161,11 @@ class ReportForwarder {
   }
 
   #schedule(afterMs: number): void {
-    if (this.#closed || this.#sending || this.#cancel || this.#unsent.size === 0) return
-    this.#cancel = this.#options.clock.after(afterMs, () => {
-      this.#cancel = null
-      this.#sending = true
-      void this.#send()
-    })
+    if (!this.#sending && this.#unsent.size > 0) this.#timer.setUnlessPending(afterMs)
   }
 
   async #send(): Promise<void> {
+    this.#sending = true
     const leader = this.#leader
     const reports = [...this.#unsent].slice(0, REPORTS_PER_CALL_MAX)
     const connected = this.#options.leader.connection()

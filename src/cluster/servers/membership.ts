@@ -4,7 +4,7 @@
  * time. Each step is computed from the present state (`membership-plan.ts`), so that a new leader continues where the
  * last one stopped.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { MEMBER_CHANGE_WAIT_MS } from "../limits.ts"
 import type { Log } from "../../base/log.ts"
@@ -144,7 +144,7 @@ export class MembershipController {
     const since = this.#leftRaftSince.get(nodeId) ?? now
     this.#leftRaftSince.set(nodeId, since)
     if (now - since < MEMBER_CHANGE_WAIT_MS) {
-      await new Promise<void>((resolve) => clock.after(MEMBERS_CHECK_MS, resolve))
+      await sleep(clock, MEMBERS_CHECK_MS)
       return
     }
     await removeNode({ id: nodeId, leave: false })

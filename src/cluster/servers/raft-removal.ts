@@ -1,4 +1,5 @@
 /** Takes a server out of the Raft configuration. */
+import { sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { MEMBER_CHANGE_WAIT_MS } from "../limits.ts"
 import type { ReplicationStatus } from "../../store/replication.ts"
@@ -33,7 +34,7 @@ export async function removeFromRaft(context: ClusterContext, nodeId: string): P
       const busy = thrown instanceof OvlError && thrown.code === "member_change_busy"
       if (!busy || clock.monotonic() >= until) throw thrown
     }
-    await new Promise<void>((resolve) => clock.after(MEMBER_CHANGE_RETRY_MS, resolve))
+    await sleep(clock, MEMBER_CHANGE_RETRY_MS)
   }
 }
 

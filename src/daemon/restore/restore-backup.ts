@@ -8,7 +8,7 @@ import { join } from "node:path"
 import { SECURE_CONTAINERS_FILE } from "../../agent/host/atomic-files.ts"
 import { BACKUP_SCOPE, type BackupInfo, inspectContents } from "../../backup/contents.ts"
 import type { Secret } from "../../backup/keys.ts"
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Random } from "../../base/random.ts"
@@ -172,7 +172,6 @@ async function requireNoServerRuns(
 async function accepts(peerAddress: string, clock: Clock): Promise<boolean> {
   const { host: hostname, port } = parseAddress(peerAddress)
   const { promise, resolve } = Promise.withResolvers<boolean>()
-  const cancel = clock.after(CONNECT_TIMEOUT_MS, () => resolve(false))
   Bun.connect({
     hostname,
     port,
@@ -185,5 +184,5 @@ async function accepts(peerAddress: string, clock: Clock): Promise<boolean> {
       connectError: () => resolve(false),
     },
   }).catch(() => resolve(false))
-  return promise.finally(cancel)
+  return (await waitAtMost(clock, CONNECT_TIMEOUT_MS, promise)) ?? false
 }

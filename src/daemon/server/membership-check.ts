@@ -2,7 +2,7 @@
  * Checks whether a restarted server still belongs to its cluster. One that was removed meanwhile, or left behind by a
  * recovery, would serve outdated data and wait for the others for ever.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { RaftPeerState } from "../../transport/raft/raft-transport.ts"
@@ -47,7 +47,7 @@ export async function checkMembership({
     const error = refusal()
     refused = error ? refused + 1 : 0
     if (error && refused >= SERVER_REFUSED_CHECKS) throw membershipEnded(error)
-    await new Promise<void>((resolve) => clock.after(SERVER_ADMISSION_CHECK_MS, resolve))
+    await sleep(clock, SERVER_ADMISSION_CHECK_MS)
   }
 }
 

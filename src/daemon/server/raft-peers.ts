@@ -5,6 +5,7 @@
  */
 import { clusterIdentity, credentialsOf, type Identity } from "../../agent/host/identity.ts"
 import { ServerConnector } from "../../agent/servers/server-connector.ts"
+import { Timer } from "../../base/clock.ts"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { serverRecords } from "../../cluster/nodes/node-records.ts"
@@ -137,7 +138,6 @@ export class RaftPeers {
       log,
     })
     const cluster = remoteCluster({ connection: () => link.connection(), clock: systemClock })
-    let cancel = () => {}
     const ask = async () => {
       try {
         const { servers } = await cluster.raft()
@@ -147,12 +147,12 @@ export class RaftPeers {
       } catch (error) {
         log.debug("list of servers not received yet", { why: messageOf(error) })
       }
-      cancel = systemClock.after(RAFT_INTRODUCTION_MS, () => void ask())
     }
+    const timer = new Timer(systemClock, ask)
     log.info("waiting for the leader to send the store")
-    void ask()
+    void ask().then(() => timer.repeat(RAFT_INTRODUCTION_MS))
     return () => {
-      cancel()
+      timer.close()
       link.close()
       this.#discovered = new Map()
     }

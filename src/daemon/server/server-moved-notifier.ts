@@ -2,7 +2,7 @@
  * Notifies clients of a server's new address by opening a TCP connection to them
  * (`agent/servers/server-moved-listener.ts`). The leader repeats it for clients without a heartbeat.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer, waitAtMost } from "../../base/clock.ts"
 import type { Catalog } from "../../model/catalog.ts"
 
 /** Interval of notifications to clients without heartbeats, concurrent notifications, and the timeout of one. */
@@ -25,12 +25,12 @@ export class ServerMovedNotifier {
   readonly #inProgress = new Set<string>()
   /** Index of the next client, when there are more than can be notified at once. */
   #next = 0
-  #cancelTimer: () => void = () => {}
-  #closed = false
+  readonly #timer: Timer
 
   constructor(options: ServerMovedNotifierOptions) {
     this.#o = options
-    this.#schedule()
+    this.#timer = new Timer(options.clock, () => this.#notifySilent())
+    this.#timer.repeat(NOTIFY_INTERVAL_MS)
   }
 
   /** This server's address has changed: connections of clients to the old address are dead. */
@@ -39,17 +39,12 @@ export class ServerMovedNotifier {
   }
 
   close(): void {
-    this.#closed = true
-    this.#cancelTimer()
+    this.#timer.close()
   }
 
-  #schedule(): void {
-    if (this.#closed) return
-    this.#cancelTimer = this.#o.clock.after(NOTIFY_INTERVAL_MS, () => {
-      const { catalog, isLeader: leads } = this.#o
-      if (leads()) this.#notifyAll(this.#clients().filter(({ id }) => !catalog.alive.has(id)))
-      this.#schedule()
-    })
+  #notifySilent(): void {
+    const { catalog, isLeader } = this.#o
+    if (isLeader()) this.#notifyAll(this.#clients().filter(({ id }) => !catalog.alive.has(id)))
   }
 
   #clients(): { id: string; address: string }[] {
@@ -72,7 +67,6 @@ export class ServerMovedNotifier {
 /** Opens a connection, which the client recognises by its source address. Resolves on success and on failure. */
 async function notifyClient(hostname: string, port: number, clock: Clock): Promise<void> {
   const { promise: over, resolve } = Promise.withResolvers<void>()
-  const cancel = clock.after(NOTIFY_TIMEOUT_MS, resolve)
   const socket = Bun.connect({
     hostname,
     port,
@@ -83,7 +77,6 @@ async function notifyClient(hostname: string, port: number, clock: Clock): Promi
     () => () => {},
   )
   // After the timeout a pending connection attempt is left to the kernel.
-  await over
-  cancel()
+  await waitAtMost(clock, NOTIFY_TIMEOUT_MS, over)
   void close.then((end) => end())
 }

@@ -7,6 +7,7 @@ import { clusterIdentity, credentialsOf, type Identity } from "../../agent/host/
 import type { LocalServer } from "../../agent/services.ts"
 import type { Components } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
+import { waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { systemClock as clock, systemRandom as random } from "../../linux/system-clock.ts"
@@ -153,9 +154,7 @@ function openLeaderAccess(options: ServerOptions, components: Components) {
 async function handOver(replication: Replication, log: Log): Promise<void> {
   const { role, members } = replication.status()
   if (role !== "leader" || !members.some(({ voter, leader }) => voter && !leader)) return
-  const tooLong = new Promise<void>((resolve) => clock.after(SERVER_HANDOVER_MS, resolve))
-  const transfer = replication.transfer(null)
-  await Promise.race([transfer, tooLong]).catch((error) =>
+  await waitAtMost(clock, SERVER_HANDOVER_MS, replication.transfer(null)).catch((error) =>
     log.debug("leadership transfer failed", { why: messageOf(error) }),
   )
 }

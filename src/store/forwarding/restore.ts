@@ -3,7 +3,7 @@
  * acknowledged, so that neither side buffers more than one. Nothing changes before the last call. A change of the
  * leader aborts the restore, because the file can be read only once.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { type ResultAtRevision, STORE_METHODS } from "./codec.ts"
@@ -144,20 +144,21 @@ export class Restores {
 
 /** Passes one piece at a time from the sender to the reader of the file. */
 class IncomingFile {
-  readonly #clock: Clock
   #piece: Uint8Array | null = null
   #taken: (() => void) | null = null
   #more: (() => void) | null = null
   #end: { error: OvlError | null } | null = null
-  #cancelIdle = () => {}
+  readonly #idle: Timer
 
   constructor(clock: Clock) {
-    this.#clock = clock
-    this.#restartIdleTimer()
+    this.#idle = new Timer(clock, () =>
+      this.fail(new OvlError("restore_aborted", "restore aborted: no more data received")),
+    )
+    this.#idle.set(FORWARD_RESTORE_IDLE_MS)
   }
 
   put(bytes: Uint8Array): Promise<void> {
-    this.#restartIdleTimer()
+    this.#idle.set(FORWARD_RESTORE_IDLE_MS)
     this.#piece = bytes
     this.#more?.()
     return new Promise((resolve) => {
@@ -177,7 +178,7 @@ class IncomingFile {
 
   /** The reader has stopped. */
   close(): void {
-    this.#cancelIdle()
+    this.#idle.cancel()
     this.#end ??= { error: null }
     this.#taken?.()
   }
@@ -197,11 +198,5 @@ class IncomingFile {
           this.#more = resolve
         })
     }
-  }
-
-  #restartIdleTimer(): void {
-    this.#cancelIdle()
-    const idle = () => this.fail(new OvlError("restore_aborted", "restore aborted: no more data received"))
-    this.#cancelIdle = this.#clock.after(FORWARD_RESTORE_IDLE_MS, idle)
   }
 }

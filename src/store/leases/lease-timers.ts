@@ -3,7 +3,7 @@
  * renewed. A lease that is not renewed within its TTL and a grace period is passed to `onExpired`, which proposes its
  * end. After a restart or a change of the leader, every lease has its full TTL again.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { LEASE_RETRY_MS } from "../../base/limits.ts"
 import type { Lease } from "../store.ts"
 
@@ -32,12 +32,13 @@ export class LeaseTimers {
   readonly #clock: Clock
   readonly #onExpired: (leases: ExpiredLeases) => void
   readonly #leases = new Map<string, Timed>()
-  #cancel: (() => void) | null = null
+  readonly #timer: Timer
   #checkAt = Number.POSITIVE_INFINITY
 
   constructor(clock: Clock, onExpired: (leases: ExpiredLeases) => void) {
     this.#clock = clock
     this.#onExpired = onExpired
+    this.#timer = new Timer(clock, () => this.#checkExpired())
   }
 
   has(id: string): boolean {
@@ -84,8 +85,7 @@ export class LeaseTimers {
   }
 
   close(): void {
-    this.#cancel?.()
-    this.#cancel = null
+    this.#timer.cancel()
     this.#checkAt = Number.POSITIVE_INFINITY
   }
 
@@ -96,15 +96,13 @@ export class LeaseTimers {
   /** Makes sure that expiries are checked at `time`. Renewals only delay deadlines, so one timer is enough. */
   #scheduleCheck(time: number): void {
     if (time >= this.#checkAt) return
-    this.#cancel?.()
     this.#checkAt = time
-    this.#cancel = this.#clock.after(Math.max(0, Math.ceil(time - this.#clock.monotonic())), () => this.#checkExpired())
+    this.#timer.set(Math.max(0, Math.ceil(time - this.#clock.monotonic())))
   }
 
   #checkExpired(): void {
     const now = this.#clock.monotonic()
     const late = now - this.#checkAt
-    this.#cancel = null
     this.#checkAt = Number.POSITIVE_INFINITY
     const expired: ExpiredLeases = []
     let next = Number.POSITIVE_INFINITY

@@ -2,7 +2,7 @@
  * Delays appends without entries. They carry the commit index and check the follower's log, as the next append does. While
  * there are writes the next one follows soon: this saves up to half of all messages between servers.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
 
@@ -14,15 +14,14 @@ const DELAY_MS = 2
 const UNDELAYED_AFTER_TIMEOUT = 64
 
 export class CommitAppends {
-  readonly #clock: Clock
+  readonly #timer: Timer
   readonly #send: (messages: readonly Message[]) => void
   /** The delayed append of each follower. */
   readonly #delayed = new Map<NodeId, Message>()
   #undelayed = 0
-  #cancel: (() => void) | null = null
 
   constructor(clock: Clock, send: (messages: readonly Message[]) => void) {
-    this.#clock = clock
+    this.#timer = new Timer(clock, () => this.#timeout())
     this.#send = send
   }
 
@@ -33,13 +32,8 @@ export class CommitAppends {
 
   /** Drops what is delayed: Raft allows messages to be lost. */
   close(): void {
-    this.#stopTimer()
+    this.#timer.cancel()
     this.#delayed.clear()
-  }
-
-  #stopTimer(): void {
-    this.#cancel?.()
-    this.#cancel = null
   }
 
   #delay(message: Message): boolean {
@@ -47,7 +41,7 @@ export class CommitAppends {
     if (message.entries.length > 0) {
       this.#delayed.delete(message.to)
       // Otherwise the timer would cut the next delay short, which would then count as one in vain.
-      if (this.#delayed.size === 0) this.#stopTimer()
+      if (this.#delayed.size === 0) this.#timer.cancel()
       return false
     }
     if (this.#undelayed > 0) {
@@ -55,12 +49,11 @@ export class CommitAppends {
       return false
     }
     this.#delayed.set(message.to, message)
-    this.#cancel ??= this.#clock.after(DELAY_MS, () => this.#timeout())
+    this.#timer.setUnlessPending(DELAY_MS)
     return true
   }
 
   #timeout(): void {
-    this.#cancel = null
     this.#undelayed = UNDELAYED_AFTER_TIMEOUT
     const messages = [...this.#delayed.values()]
     this.#delayed.clear()

@@ -2,7 +2,7 @@
  * Connects the synchronous driver to promises, timers and the store engine. All calls of one turn of the event loop are
  * processed together at its end, so that they share messages and disk writes.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, sleep, Timer, waitAtMost } from "../../base/clock.ts"
 import { RAFT_TICK_MS } from "../limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { Message } from "../../raft/messages.ts"
@@ -48,7 +48,7 @@ export class RaftConsensus implements Consensus {
   #onAllSettled: (() => void) | null = null
   #isScheduled = false
   #hasMessages = false
-  #cancelTick: (() => void) | null = null
+  readonly #ticks: Timer
   send: (messages: readonly Message[]) => void = () => {}
   fetch: (offer: SnapshotOffer) => void = () => this.driver.snapshotFetched(null)
 
@@ -57,6 +57,11 @@ export class RaftConsensus implements Consensus {
     this.nodeId = nodeId
     this.#backend = backend
     this.#clock = clock
+    this.#ticks = new Timer(this.#clock, () => {
+      this.driver.tick()
+      this.driver.process()
+      this.#scheduleTick()
+    })
     this.#disk = disk
     this.#commitAppends = new CommitAppends(clock, (messages) => this.send(messages))
     disk.afterWrite = () => this.#scheduleTick()
@@ -168,7 +173,7 @@ export class RaftConsensus implements Consensus {
   }
 
   waitOneTick(): Promise<void> {
-    return new Promise((resolve) => this.#clock.after(RAFT_TICK_MS, resolve))
+    return sleep(this.#clock, RAFT_TICK_MS)
   }
 
   /** Calls back after changes of role, leader, members or health. */
@@ -183,31 +188,21 @@ export class RaftConsensus implements Consensus {
     this.driver.requestFlush()
     this.driver.process()
     await this.#disk.idle()
-    this.#cancelTick?.()
-    this.#cancelTick = null
+    this.#ticks.cancel()
     this.#commitAppends.close()
     this.driver.close(storeClosed())
   }
 
   /** Resolves when all proposals are answered; with several servers, after a timeout at the latest. */
   async #proposalsSettled(): Promise<void> {
-    let cancel = (): void => {}
-    await new Promise<void>((resolve) => {
-      this.#onAllSettled = resolve
-      if (!this.driver.isOnlyMember) cancel = this.#clock.after(RAFT_CLOSE_TICKS * RAFT_TICK_MS, resolve)
-    })
-    cancel()
+    const { promise: settled, resolve } = Promise.withResolvers<void>()
+    this.#onAllSettled = resolve
+    await (this.driver.isOnlyMember ? settled : waitAtMost(this.#clock, RAFT_CLOSE_TICKS * RAFT_TICK_MS, settled))
   }
 
   /** A single server with nothing to write runs no timer. */
   #scheduleTick(): void {
-    if (this.#cancelTick || !this.driver.needsTicks) return
-    this.#cancelTick = this.#clock.after(RAFT_TICK_MS, () => {
-      this.#cancelTick = null
-      this.driver.tick()
-      this.driver.process()
-      this.#scheduleTick()
-    })
+    if (!this.#ticks.isPending && this.driver.needsTicks) this.#ticks.set(RAFT_TICK_MS)
   }
 
   #onRole({ isLeader: leader }: RaftRole): void {

@@ -2,7 +2,7 @@
  * A connection to another server with a bounded send queue. It reconnects until it is closed. The queue is dropped when
  * a connection attempt fails: Raft repeats what still matters, and outdated messages would only delay the new ones.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import type { Random } from "../../base/random.ts"
 import type { Message } from "../../raft/messages.ts"
@@ -46,10 +46,11 @@ export class RaftSendQueue {
   #tries = 0
   #waiting: PromiseWithResolvers<PeerConnection> | null = null
   #closed = false
-  #cancelRedial: () => void = () => {}
+  readonly #redial: Timer
 
   constructor(options: RaftSendQueueOptions) {
     this.#options = options
+    this.#redial = new Timer(options.clock, () => this.#dial())
     this.#dial()
   }
 
@@ -87,7 +88,7 @@ export class RaftSendQueue {
   close(): void {
     if (this.#closed) return
     this.#closed = true
-    this.#cancelRedial()
+    this.#redial.cancel()
     const connection = this.#connection
     this.#connection = null
     connection?.close()
@@ -126,7 +127,7 @@ export class RaftSendQueue {
     const lost = this.#queue.length
     this.#queue = []
     this.#queuedBytes = 0
-    this.#cancelRedial = this.#options.clock.after(this.#redialMs(), () => void this.#dial())
+    this.#redial.set(this.#redialMs())
     this.#tries++
     this.#takeWaiting()?.reject(error)
     // Messages already sent may be lost too, so this is reported even without queued ones.

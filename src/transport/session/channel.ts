@@ -3,7 +3,7 @@
  * one write, limits the queue to a slow peer, sends and checks keep-alives, and closes with a reason.
  */
 import { assert } from "../../base/assert.ts"
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { encodeFrame, type Frame, FrameDecoder, FrameType } from "./frames.ts"
 import type { PeerLimits } from "../peer.ts"
@@ -50,15 +50,16 @@ export class Channel {
   #gone = false
   #keepAliveMs: number
   #onDrain: () => void = () => {}
-  #cancelTick: () => void = () => {}
+  readonly #ticks: Timer
   #cancelEnd: () => void = () => {}
 
   constructor(wire: Wire, options: ChannelOptions) {
     this.#wire = wire
     this.#options = options
+    this.#ticks = new Timer(options.clock, () => this.#tick())
     this.#keepAliveMs = options.limits.keepAliveMs
     this.#decoder = new FrameDecoder(options.receiveMaxBytes)
-    this.#scheduleTick()
+    this.#ticks.set(this.#keepAliveMs)
     wire.attach(
       (bytes) => this.#receive(bytes),
       (error) => this.#wireGone(error),
@@ -102,8 +103,7 @@ export class Channel {
   keepAliveEvery(ms: number): void {
     if (ms >= this.#keepAliveMs || this.#closed) return
     this.#keepAliveMs = ms
-    this.#cancelTick()
-    this.#scheduleTick()
+    this.#ticks.set(this.#keepAliveMs)
   }
 
   /** Ends the session; the peer receives the error, if there is one. */
@@ -181,13 +181,7 @@ export class Channel {
     if (!this.#sentSinceTick) this.send(FrameType.keepAlive, 0, undefined)
     this.#receivedSinceTick = false
     this.#sentSinceTick = false
-    this.#scheduleTick()
-  }
-
-  #scheduleTick(): void {
-    this.#cancelTick = this.#options.clock.after(this.#keepAliveMs, () => {
-      if (!this.#closed) this.#tick()
-    })
+    this.#ticks.set(this.#keepAliveMs)
   }
 
   #wireGone(error?: OvlError): void {
@@ -199,7 +193,7 @@ export class Channel {
   #finish(error?: OvlError): void {
     if (this.#closed) return
     this.#closed = true
-    this.#cancelTick()
+    this.#ticks.close()
     this.#outgoing = []
     this.#outgoingBytes = 0
     this.#options.onClosed(error)
