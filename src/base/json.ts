@@ -6,3 +6,8 @@ export function parseJsonOrNull(text: string | null): unknown {
     return null
   }
 }
+
+/** Returns null for JSON that is missing, malformed or rejected by the schema. */
+export function parseJson<T>(schema: { safeParse(value: unknown): { data?: T } }, text: string | null): T | null {
+  return schema.safeParse(parseJsonOrNull(text)).data ?? null
+}

@@ -4,6 +4,7 @@
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type Clock, Timer } from "../../base/clock.ts"
+import { parseJson } from "../../base/json.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import * as z from "zod"
@@ -150,12 +151,9 @@ export class PendingRemovals {
     const { path, clusterId, log } = this.#options
     const text = readTextIfExists(path)
     if (text === null) return []
-    try {
-      const file = fileSchema.parse(JSON.parse(text))
-      return file.clusterId === clusterId ? file.ids : []
-    } catch {
-      log.warn("ignoring a damaged list of removed endpoints", { path })
-      return null
-    }
+    const file = parseJson(fileSchema, text)
+    if (file) return file.clusterId === clusterId ? file.ids : []
+    log.warn("ignoring a damaged list of removed endpoints", { path })
+    return null
   }
 }

@@ -7,7 +7,7 @@ import { rmSync } from "node:fs"
 import { join } from "node:path"
 import * as z from "zod"
 import { messageOf, type OvlError } from "../../base/errors.ts"
-import { parseJsonOrNull } from "../../base/json.ts"
+import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
@@ -51,8 +51,7 @@ export class SecureContainers {
   constructor(options: SecureContainersOptions) {
     this.#o = options
     this.#path = join(options.dataDir, SECURE_CONTAINERS_FILE)
-    const text = readTextIfExists(this.#path)
-    const { data } = z.array(markSchema).safeParse(parseJsonOrNull(text ?? "[]"))
+    const data = parseJson(z.array(markSchema), readTextIfExists(this.#path) ?? "[]")
     if (!data) options.log.error("marks of secure containers are lost: the file is damaged", { path: this.#path })
     this.#marks = data ?? []
   }

@@ -6,7 +6,7 @@ import { chmodSync, mkdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
-import { parseJsonOrNull } from "../../base/json.ts"
+import { parseJson } from "../../base/json.ts"
 import { roleSchema } from "../../model/node.ts"
 import type { ClusterIdentity, NodeCredentials } from "../../transport/peer.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
@@ -41,8 +41,8 @@ export function loadIdentity(dataDir: string): Identity | null {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return null
     throw dataDirError(dataDir, error)
   }
-  const parsed = identitySchema.safeParse(parseJsonOrNull(text))
-  if (parsed.success) return parsed.data
+  const identity = parseJson(identitySchema, text)
+  if (identity) return identity
   throw new OvlError("identity_corrupt", `cannot start: ${path} is not a valid identity file`, {
     hint: "restore it from a backup, or remove the node with `ovl node rm`, delete the data directory and join again",
   })

@@ -1,10 +1,10 @@
 /** The run directory: socket, lock, workloads and the host's saved state. It does not survive a reboot. */
-import { chmodSync, chownSync, ftruncateSync, mkdirSync, readFileSync, rmSync, writeSync } from "node:fs"
+import { chmodSync, chownSync, ftruncateSync, mkdirSync, rmSync, writeSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { groupId } from "../../linux/group-id.ts"
 import { close, O_CLOEXEC, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
-import { writeFileAtomic } from "./atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
 import { ensurePrivateDir } from "./identity.ts"
 
 export function socketPath(runDir: string): string {
@@ -36,11 +36,7 @@ export function recordDataDir(runDir: string, dataDir: string): void {
 
 /** Null where no daemon has recorded it. */
 export function recordedDataDir(runDir: string): string | null {
-  try {
-    return readFileSync(dataDirFile(runDir), "utf8").trimEnd()
-  } catch {
-    return null
-  }
+  return readTextIfExists(dataDirFile(runDir))?.trimEnd() ?? null
 }
 
 /** Creates the directory for root; members of the group `ovl`, if it exists, may pass through to the socket. */
@@ -99,10 +95,6 @@ export function runningDaemon(runDir: string): number | null {
 }
 
 function readPid(runDir: string): number | null {
-  try {
-    const pid = Number(readFileSync(pidFile(runDir), "utf8").trim())
-    return Number.isInteger(pid) && pid > 0 ? pid : null
-  } catch {
-    return null
-  }
+  const pid = Number(readTextIfExists(pidFile(runDir)))
+  return Number.isInteger(pid) && pid > 0 ? pid : null
 }

@@ -2,6 +2,7 @@
 import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto"
 import { join } from "node:path"
 import * as z from "zod"
+import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import { keySchema } from "../../model/tunnel/schemas.ts"
 import { readTextIfExists, TUNNEL_KEY_FILE, writeFileAtomic } from "../host/atomic-files.ts"
@@ -10,7 +11,8 @@ const KEY_BYTES = 32
 /** What precedes an X25519 private key in PKCS #8 (RFC 8410). */
 const PKCS8_PREFIX = "302e020100300506032b656e04220420"
 
-const fileSchema = z.object({ privateKey: keySchema, nextKey: keySchema.nullable() })
+const pairSchema = keySchema.transform(keyPairOf)
+const fileSchema = z.object({ privateKey: pairSchema, nextKey: pairSchema.nullable() })
 
 export interface KeyPair {
   privateKey: string
@@ -26,9 +28,9 @@ export class KeyFile {
   constructor(dataDir: string, log: Log) {
     this.#path = join(dataDir, TUNNEL_KEY_FILE)
     const text = readTextIfExists(this.#path)
-    const saved = text === null ? null : parse(text)
+    const saved = parseJson(fileSchema, text)
     if (text !== null && saved === null) log.warn("replacing a damaged key file", { path: this.#path })
-    this.#keys = saved ?? this.#save(newKeyPair(), null)
+    this.#keys = saved ? { current: saved.privateKey, next: saved.nextKey } : this.#save(newKeyPair(), null)
   }
 
   get current(): KeyPair {
@@ -50,15 +52,6 @@ export class KeyFile {
     const saved = { privateKey: current.privateKey, nextKey: next?.privateKey ?? null }
     writeFileAtomic(this.#path, `${JSON.stringify(saved)}\n`, 0o600)
     return { current, next }
-  }
-}
-
-function parse(text: string) {
-  try {
-    const { privateKey, nextKey } = fileSchema.parse(JSON.parse(text))
-    return { current: keyPairOf(privateKey), next: nextKey === null ? null : keyPairOf(nextKey) }
-  } catch {
-    return null
   }
 }
 

@@ -1,6 +1,7 @@
 /** Messages between daemons: hellos inside the tunnel, and probes that search a direct path outside of it. */
 import { createHmac, timingSafeEqual } from "node:crypto"
 import * as z from "zod"
+import { parseJson } from "../../base/json.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
@@ -45,7 +46,7 @@ export function encodeHello(hello: Hello, minimumBytes: number): Buffer {
 }
 
 export function decodeHello(bytes: Uint8Array): Hello | null {
-  return parse(helloSchema, bytes)
+  return parseJson(helloSchema, Buffer.from(bytes).toString())
 }
 
 /** "ovlp". WireGuard, which owns the port, ignores the packet: its own types are 1 to 4. */
@@ -68,7 +69,7 @@ export function encodeProbe(probe: PathProbe, secret: string): Buffer {
 /** Null unless the probe is authentic. `secretOf` takes the sender's node id. */
 export function decodeProbe(bytes: Uint8Array, secretOf: (nodeId: string) => string | undefined): PathProbe | null {
   const body = bytes.subarray(MAGIC_BYTES + TAG_BYTES)
-  const probe = bytes.length > PROBE_MAX_BYTES ? null : parse(probeSchema, body)
+  const probe = bytes.length > PROBE_MAX_BYTES ? null : parseJson(probeSchema, Buffer.from(body).toString())
   const secret = probe && secretOf(probe.from)
   if (!secret) return null
   return timingSafeEqual(bytes.subarray(MAGIC_BYTES, MAGIC_BYTES + TAG_BYTES), tagOf(body, secret)) ? probe : null
@@ -76,12 +77,4 @@ export function decodeProbe(bytes: Uint8Array, secretOf: (nodeId: string) => str
 
 function tagOf(body: Uint8Array, secret: string): Buffer {
   return createHmac("sha256", secret).update(body).digest().subarray(0, TAG_BYTES)
-}
-
-function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T | null {
-  try {
-    return schema.parse(JSON.parse(Buffer.from(bytes).toString()))
-  } catch {
-    return null
-  }
 }

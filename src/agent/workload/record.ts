@@ -13,7 +13,7 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs"
 import { basename, join } from "node:path"
 import * as z from "zod"
-import { parseJsonOrNull } from "../../base/json.ts"
+import { parseJson } from "../../base/json.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workload.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
@@ -149,8 +149,8 @@ export function workloadNames(runDir: string): string[] {
 export function loadRecords(runDir: string): WorkloadRecord[] {
   const records: WorkloadRecord[] = []
   for (const name of workloadNames(runDir)) {
-    const parsed = recordSchema.safeParse(parseJsonOrNull(readTextIfExists(new WorkloadPaths(runDir, name).record)))
-    if (parsed.success) records.push(parsed.data)
+    const record = parseJson(recordSchema, readTextIfExists(new WorkloadPaths(runDir, name).record))
+    if (record) records.push(record)
     else deleteRecord(runDir, name)
   }
   return records
@@ -164,8 +164,7 @@ export function deleteRecord(runDir: string, name: string): void {
 
 /** Written by the supervisor; null if there is none yet. */
 export function readExit(runDir: string, name: string): CommandExit | null {
-  const parsed = exitSchema.safeParse(parseJsonOrNull(readTextIfExists(new WorkloadPaths(runDir, name).exit)))
-  return parsed.success ? parsed.data : null
+  return parseJson(exitSchema, readTextIfExists(new WorkloadPaths(runDir, name).exit))
 }
 
 export function writeExit(dir: string, exit: CommandExit): void {
@@ -174,8 +173,7 @@ export function writeExit(dir: string, exit: CommandExit): void {
 
 export function readCommandState(runDir: string, name: string): CommandState | null {
   const { dir } = new WorkloadPaths(runDir, name)
-  const parsed = commandStateSchema.safeParse(parseJsonOrNull(readTextIfExists(join(dir, "command.json"))))
-  return parsed.success ? parsed.data : null
+  return parseJson(commandStateSchema, readTextIfExists(join(dir, "command.json")))
 }
 
 export function writeCommandState(dir: string, state: CommandState): void {

@@ -6,6 +6,7 @@ import { mkdirSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import * as z from "zod"
 import { messageOf, OvlError } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import { foldName } from "../../model/names.ts"
 import { isRestoredAtStart, parseRestartPolicy, type WorkloadEnd } from "../../model/workload-options.ts"
@@ -71,13 +72,10 @@ export class SavedWorkloads {
   load(): SavedWorkload[] {
     return namesIn(this.#dir).flatMap((file) => {
       const path = join(this.#dir, file)
-      try {
-        const { end, record } = savedSchema.parse(JSON.parse(readTextIfExists(path) ?? ""))
-        return { end, record }
-      } catch {
-        this.#log.warn("cannot restore a workload: its file is damaged", { path })
-        return []
-      }
+      const saved = parseJson(savedSchema, readTextIfExists(path))
+      if (saved) return { end: saved.end, record: saved.record }
+      this.#log.warn("cannot restore a workload: its file is damaged", { path })
+      return []
     })
   }
 

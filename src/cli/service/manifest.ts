@@ -7,7 +7,7 @@ import { dirname, join } from "node:path"
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
-import { parseJsonOrNull } from "../../base/json.ts"
+import { parseJson } from "../../base/json.ts"
 
 export const MANIFEST_PATH = "/etc/ovl/installed.json"
 
@@ -33,8 +33,8 @@ export function readManifest(root: string): Manifest | null {
     if (["ENOENT", "ENOTDIR"].includes((error as NodeJS.ErrnoException).code ?? "")) return null
     throw error
   }
-  const parsed = manifestSchema.safeParse(parseJsonOrNull(text))
-  if (parsed.success) return parsed.data
+  const manifest = parseJson(manifestSchema, text)
+  if (manifest) return manifest
   throw new OvlError("install_record_corrupt", `cannot read the record of installed files: ${path} is corrupt`, {
     hint: `remove it with rm ${path}, then run \`ovl install --force\``,
   })

@@ -1,8 +1,8 @@
 /** The calls of Docker's API that the plugin makes, over Docker's Unix socket. */
 import * as z from "zod"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
+import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 import { ActivatedSocket } from "../../linux/activated-socket.ts"
-import { parseJsonOrNull } from "../../base/json.ts"
 
 export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
@@ -208,16 +208,15 @@ async function readEvents(body: ReadableStream<Uint8Array>, onEvent: (event: Doc
     const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n")
     rest = lines.pop()!.slice(0, EVENT_MAX_CHARS)
     for (const line of lines) {
-      const event = eventSchema.safeParse(parseJsonOrNull(line))
-      if (event.success) onEvent(event.data)
+      const event = parseJson(eventSchema, line)
+      if (event) onEvent(event)
     }
   }
 }
 
 async function refusal(response: Response, call: string): Promise<OvlError> {
   const text = await response.text()
-  const said = z.object({ message: z.string() }).safeParse(parseJsonOrNull(text))
-  const why = said.success ? said.data.message : `status ${response.status}`
+  const why = parseJson(z.object({ message: z.string() }), text)?.message ?? `status ${response.status}`
   return new OvlError("docker_refused", `Docker refused ${call}: ${why}`, {
     kind: response.status === 404 ? "not_found" : "conflict",
   })

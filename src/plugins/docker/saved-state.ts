@@ -4,7 +4,7 @@
  */
 import * as z from "zod"
 import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
-import { parseJsonOrNull } from "../../base/json.ts"
+import { parseJson } from "../../base/json.ts"
 
 /** In the data directory. */
 export const DOCKER_STATE_FILE = "docker.json"
@@ -77,7 +77,7 @@ export class SavedState {
   constructor(path: string, onFailure: (error: unknown) => void) {
     this.#path = path
     this.#onFailure = onFailure
-    const { data } = fileSchema.safeParse(parseJsonOrNull(readTextIfExists(path) ?? ""))
+    const data = parseJson(fileSchema, readTextIfExists(path))
     this.socket = data?.socket ?? null
     this.dataRoot = data?.dataRoot ?? null
     this.networks = new Map(Object.entries(data?.networks ?? {}))
