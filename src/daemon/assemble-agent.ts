@@ -198,13 +198,12 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
 
 /** Endpoints, what is attached through them, and their names. */
 function createEndpointParts(common: Common, { cache, withdrawals }: CatalogParts, { dataplane, tunnel }: KernelParts) {
-  const { catalog, listenForNames } = common
   const endpoints = new EndpointManager({ ...common, tunnel, dataplane, pendingRemovals: withdrawals })
   const resolvConf = new HostResolvConf(common.clock)
   const names = new NameServers({
     ...common,
     localNetworks: () => dataplane.localNetworks(),
-    listen: listenForNames,
+    listen: common.listenForNames,
     upstreams: new HostResolvers(resolvConf),
   })
   const searchDomains = () => resolvConf.current().search
@@ -220,8 +219,7 @@ function createEndpointParts(common: Common, { cache, withdrawals }: CatalogPart
   })
   const guests = new GuestManager({ ...common, endpoints, restoredEndpoints, searchDomains })
   const secureContainers = new SecureContainers(common)
-  const nodeName = (id: string) => catalog.nodes.get(id)?.name ?? id
-  const connections = new NetworkConnections({ ...common, nodeName, endpoints, workloads, secureContainers })
+  const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers })
   return { endpoints, names, workloads, guests, secureContainers, connections }
 }
 

@@ -156,6 +156,17 @@ export class Catalog {
     return exact ?? this.#findQualified(reference)
   }
 
+  /** All endpoints of a workload, else the one that `findEndpoint` returns. */
+  endpointsNamed(reference: string): EndpointRecord[] {
+    const ofWorkload = [...this.endpointsOfWorkload(reference)]
+    return ofWorkload.length > 0 ? ofWorkload : [this.findEndpoint(reference) ?? []].flat()
+  }
+
+  /** For messages: the id stands in for an unknown record. */
+  nameOf(plural: "nodes" | "networks", id: string): string {
+    return this[plural].get(id)?.name ?? id
+  }
+
   /** All names, to suggest from when one was not found. */
   namesOf(plural: Plural): string[] {
     return Array.from(this.records(plural).values(), nameOf)
@@ -164,6 +175,11 @@ export class Catalog {
   /** The endpoints of a workload, on any node. */
   endpointsOfWorkload(workload: string): Iterable<EndpointRecord> {
     return this.#endpointsOfWorkload.get(foldName(workload))
+  }
+
+  /** A workload of the same name on another node is another workload. */
+  endpointsOfWorkloadOn(nodeId: string, workload: string): EndpointRecord[] {
+    return [...this.endpointsOfWorkload(workload)].filter((each) => each.nodeId === nodeId)
   }
 
   /** The endpoints of workloads with this alias, on any node. */

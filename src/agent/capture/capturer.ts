@@ -100,7 +100,7 @@ export class Capturer {
   }
 
   #nameOf(nodeId: string): string {
-    return this.#o.replica.catalog.nodes.get(nodeId)?.name ?? nodeId
+    return this.#o.replica.catalog.nameOf("nodes", nodeId)
   }
 
   #start(task: CaptureTask): CaptureProcess {

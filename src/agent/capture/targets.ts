@@ -41,10 +41,8 @@ export function captureParts(catalog: Catalog, request: CaptureRequest): Map<str
 
 /** All endpoints of a workload, or the one that is called so; null: none. */
 function endpointsNamed(catalog: Catalog, reference: string): EndpointRecord[] | null {
-  const ofWorkload = [...catalog.endpointsOfWorkload(reference)]
-  if (ofWorkload.length > 0) return ofWorkload
-  const one = catalog.findEndpoint(reference)
-  return one ? [one] : null
+  const endpoints = catalog.endpointsNamed(reference)
+  return endpoints.length > 0 ? endpoints : null
 }
 
 function unknownTarget(catalog: Catalog, target: string): OvlError {

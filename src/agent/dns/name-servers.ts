@@ -75,7 +75,7 @@ export class NameServers {
     const now = this.#o.clock.monotonic()
     return [...this.#failures].flatMap(([id, { since, address, why }]) => {
       if (now - since < REPORT_FAILURE_AFTER_MS) return []
-      const name = this.#o.catalog.networks.get(id)?.name ?? id
+      const name = this.#o.catalog.nameOf("networks", id)
       return [
         {
           code: "names_not_served",

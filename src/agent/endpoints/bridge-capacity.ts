@@ -59,7 +59,7 @@ export class BridgeCapacity {
   }
 
   #networkFull(name: string, networkId: string): OvlError {
-    const network = this.#catalog.networks.get(networkId)?.name ?? networkId
+    const network = this.#catalog.nameOf("networks", networkId)
     const why = `its bridge on this node already has ${BRIDGE_ENDPOINTS_MAX} endpoints, the maximum`
     return new OvlError("bridge_full", `cannot put ${name} on network ${network}: ${why}`, {
       kind: "conflict",

@@ -12,7 +12,6 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
 import type { PortReservations } from "./port-reservations.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
-import { endpointsOnNode } from "./endpoint-records.ts"
 
 export interface EgressMoverOptions {
   cluster: Cluster
@@ -109,6 +108,6 @@ export class EgressMover {
   }
 
   #ownOf(workload: string): EndpointRecord[] {
-    return endpointsOnNode(this.#catalog, workload, this.#o.nodeId)
+    return this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, workload)
   }
 }

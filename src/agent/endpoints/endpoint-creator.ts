@@ -33,12 +33,11 @@ import {
   resolveNamespace,
   type TargetNamespace,
 } from "./target-namespace.ts"
-import { type EndpointRecords, endpointsOnNode } from "./endpoint-records.ts"
+import type { EndpointRecords } from "./endpoint-records.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
 import type { PortReservations } from "./port-reservations.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
-import { notFound } from "../../model/lookup.ts"
 
 export interface EndpointCreatorOptions {
   replica: CatalogReplica
@@ -132,11 +131,7 @@ export class EndpointCreator {
 
   /** Errors: network_not_found, network_repeated. */
   resolveNetworks(references: readonly string[]): NetworkRecord[] {
-    const networks = references.map((reference) => {
-      const network = this.#catalog.findNetwork(reference)
-      if (network) return network
-      throw notFound("network", reference, this.#catalog.namesOf("networks"))
-    })
+    const networks = references.map((reference) => this.#catalog.get("networks", reference))
     if (new Set(networks).size < networks.length)
       throw new OvlError("network_repeated", `cannot join ${references.join(", ")}: a network is named twice`, {
         kind: "invalid",
@@ -319,7 +314,7 @@ export class EndpointCreator {
   }
 
   #ownOf(workload: string): EndpointRecord[] {
-    return endpointsOnNode(this.#catalog, workload, this.#o.nodeId)
+    return this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, workload)
   }
 
   /**

@@ -11,7 +11,7 @@ import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { AttachTarget } from "./target-namespace.ts"
-import { EndpointRecords, type EndpointRecordsOptions, endpointsOnNode } from "./endpoint-records.ts"
+import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
 import { EgressAddresses } from "./egress-addresses.ts"
 import { PortReservations } from "./port-reservations.ts"
 import {
@@ -114,7 +114,7 @@ export class EndpointManager {
     const remote = endpoints[0] ?? (await this.#findElsewhere(reference))
     if (!remote) throw notFound("endpoint", reference, this.#catalog.namesOf("endpoints"))
     if (own.length === 0) {
-      const node = this.#catalog.nodes.get(remote.nodeId)?.name ?? remote.nodeId
+      const node = this.#catalog.nameOf("nodes", remote.nodeId)
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {
         kind: "conflict",
         hint: "run the command on that node",
@@ -152,7 +152,7 @@ export class EndpointManager {
   /** Withdraws all endpoints of a workload of `run`; there may be none, and an attach may have its name by now. */
   async withdrawWorkload(workload: string): Promise<void> {
     await this.#records.remove(
-      endpointsOnNode(this.#catalog, workload, this.#o.nodeId).filter((each) => kindOf(each) === "workload"),
+      this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, workload).filter((each) => kindOf(each) === "workload"),
     )
   }
 

@@ -13,7 +13,6 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
-import type { Catalog } from "../../model/catalog.ts"
 
 /** How long an attach waits for the other nodes to program the endpoint before it reports them as lagging. */
 const PROGRAMMED_WAIT_MS = 2_000
@@ -197,9 +196,4 @@ function isTaken(error: unknown): boolean {
 /** True if the cluster may have carried out the call, or may still do so. */
 function mayHaveSucceeded(error: unknown): boolean {
   return ["peer_timeout", "peer_closed", "outcome_unknown"].includes(asOvlError(error).code)
-}
-
-/** A workload of the same name on another node is another workload. */
-export function endpointsOnNode(catalog: Catalog, workload: string, nodeId: string): EndpointRecord[] {
-  return [...catalog.endpointsOfWorkload(workload)].filter((each) => each.nodeId === nodeId)
 }

@@ -10,7 +10,6 @@ test("the workload's networks are updated even if its egress could not be moved"
   const connections = new NetworkConnections({
     catalog: catalogOf({ nodes: [nodeRecord(NODE_1, "192.168.1.51")], networks: [red], endpoints: [own] }),
     nodeId: NODE_1,
-    nodeName: (id) => id,
     endpoints: {
       resolveNetworks: () => [red],
       connect: () => Promise.reject(new Error("not asked for")),

@@ -15,7 +15,6 @@ import type { WorkloadManager } from "../workload/workload-manager.ts"
 export interface NetworkConnectionsOptions {
   catalog: Catalog
   nodeId: string
-  nodeName: (nodeId: string) => string
   endpoints: Pick<EndpointManager, "resolveNetworks" | "connect" | "disconnect">
   workloads: Pick<WorkloadManager, "attachTarget" | "settingsOn" | "updateNetworks" | "forgetLostNetwork">
   secureContainers: Pick<SecureContainers, "release">
@@ -74,15 +73,13 @@ export class NetworkConnections {
 
   #notHere(workload: string): OvlError {
     const remote = [...this.#o.catalog.endpointsOfWorkload(workload)][0]
-    if (remote)
-      return new OvlError(
-        "workload_elsewhere",
-        `workload ${workload}: it is on node ${this.#o.nodeName(remote.nodeId)}`,
-        {
-          kind: "conflict",
-          hint: "run the command on that node",
-        },
-      )
+    if (remote) {
+      const node = this.#o.catalog.nameOf("nodes", remote.nodeId)
+      return new OvlError("workload_elsewhere", `workload ${workload}: it is on node ${node}`, {
+        kind: "conflict",
+        hint: "run the command on that node",
+      })
+    }
     return new OvlError("workload_not_found", `no workload ${workload} on this node`, {
       kind: "not_found",
       hint: "`ovl ps` lists workloads of `ovl run`, `ovl endpoint ls` attached ones too",

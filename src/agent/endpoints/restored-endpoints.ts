@@ -35,9 +35,7 @@ export class RestoredEndpoints {
   /** The endpoints that `run` or `attach --tap` made for the workload on this node. */
   of(workload: string): EndpointRecord[] {
     const { catalog, nodeId } = this.#o
-    return [...catalog.endpointsOfWorkload(workload)].filter(
-      (each) => each.nodeId === nodeId && rulesOf(each).onRestore === "rebind",
-    )
+    return catalog.endpointsOfWorkloadOn(nodeId, workload).filter((each) => rulesOf(each).onRestore === "rebind")
   }
 
   /**

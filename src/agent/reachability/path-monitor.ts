@@ -122,8 +122,7 @@ export class PathMonitor {
   /** A node that does not answer at all is not a path fault; `status` reports the node itself. */
   #faultsOf(view: ProbeView): ProbeFault[] {
     const { catalog, nodeId } = this.#o
-    const self = catalog.nodes.get(nodeId)?.name ?? nodeId
-    return probeFaults(self, view).filter(({ code }) => code !== "probe_unanswered")
+    return probeFaults(catalog.nameOf("nodes", nodeId), view).filter(({ code }) => code !== "probe_unanswered")
   }
 
   #record(node: NodeRecord, full: number, { there, back }: ProbeView, found: ProbeFault[]): void {

@@ -30,7 +30,7 @@ export interface PingPair {
  */
 export function pairOf(catalog: Catalog, request: Pick<PingRequest, "from" | "to" | "network" | "family">): PingPair {
   const { network, family } = request
-  const networkId = network === undefined ? null : networkIdOf(catalog, network)
+  const networkId = network === undefined ? null : catalog.get("networks", network).id
   const sources = ofNetwork(endpointsNamed(catalog, request.from), networkId)
   if (sources.length === 0) {
     if (networkId !== null && endpointsNamed(catalog, request.from).length > 0)
@@ -68,10 +68,7 @@ export function pairsOf(catalog: Catalog, networkId: string, family: Family | nu
 
 /** A workload's name gives all its endpoints, its first one first; an endpoint's name or id gives that one. */
 function endpointsNamed(catalog: Catalog, reference: string): EndpointRecord[] {
-  const ofWorkload = [...catalog.endpointsOfWorkload(reference)]
-  if (ofWorkload.length > 0) return ofWorkload.sort((a, b) => (isFirst(a) !== isFirst(b) ? (isFirst(a) ? -1 : 1) : 0))
-  const one = catalog.findEndpoint(reference)
-  return one ? [one] : []
+  return catalog.endpointsNamed(reference).sort((a, b) => Number(isFirst(b)) - Number(isFirst(a)))
 }
 
 function isFirst({ name, workload }: EndpointRecord): boolean {
@@ -80,12 +77,6 @@ function isFirst({ name, workload }: EndpointRecord): boolean {
 
 function ofNetwork(endpoints: EndpointRecord[], networkId: string | null): EndpointRecord[] {
   return networkId === null ? endpoints : endpoints.filter((each) => each.networkId === networkId)
-}
-
-function networkIdOf(catalog: Catalog, reference: string): string {
-  const network = catalog.findNetwork(reference)
-  if (!network) throw notFound("network", reference, catalog.namesOf("networks"))
-  return network.id
 }
 
 function pairBetween(
@@ -106,9 +97,9 @@ function pairBetween(
     to,
     onLink: true,
     sides: {
-      network: networkName(catalog, source.networkId),
-      from: { name: source.name, node: nodeName(catalog, source.nodeId), ip: addressOf(source, chosen)! },
-      to: { name: target.name, node: nodeName(catalog, target.nodeId), ip: to },
+      network: catalog.nameOf("networks", source.networkId),
+      from: { name: source.name, node: catalog.nameOf("nodes", source.nodeId), ip: addressOf(source, chosen)! },
+      to: { name: target.name, node: catalog.nameOf("nodes", target.nodeId), ip: to },
     },
   }
 }
@@ -132,13 +123,13 @@ function pairToAddress(
     to: address,
     onLink: near !== undefined,
     sides: {
-      network: near ? networkName(catalog, near.networkId) : null,
+      network: near ? catalog.nameOf("networks", near.networkId) : null,
       from: {
         name: source.name,
-        node: nodeName(catalog, source.nodeId),
+        node: catalog.nameOf("nodes", source.nodeId),
         ip: addressOf(source, ip.family) ?? bareIp(source.ip),
       },
-      to: { name: owner?.name ?? null, node: owner ? nodeName(catalog, owner.nodeId) : null, ip: address },
+      to: { name: owner?.name ?? null, node: owner ? catalog.nameOf("nodes", owner.nodeId) : null, ip: address },
     },
   }
 }
@@ -146,14 +137,6 @@ function pairToAddress(
 function addressOf(endpoint: EndpointRecord, family: Family): string | null {
   const found = addressesOf(endpoint).find((each) => familyOf(each) === family)
   return found === undefined ? null : bareIp(found)
-}
-
-function networkName(catalog: Catalog, id: string): string {
-  return catalog.networks.get(id)?.name ?? id
-}
-
-function nodeName(catalog: Catalog, id: string): string {
-  return catalog.nodes.get(id)?.name ?? id
 }
 
 function familyMissing(endpointName: string, family: Family): OvlError {
@@ -168,7 +151,7 @@ function unknown(catalog: Catalog, reference: string): OvlError {
 }
 
 function notOn(catalog: Catalog, name: string, networkId: string): OvlError {
-  const network = networkName(catalog, networkId)
+  const network = catalog.nameOf("networks", networkId)
   return new OvlError("endpoint_not_found", `endpoint ${name}: not on network ${network}`, {
     kind: "not_found",
     hint: `\`ovl endpoint ls --network ${network}\` lists its endpoints`,
@@ -182,7 +165,7 @@ function noSharedNetwork(
   targets: readonly EndpointRecord[],
 ): OvlError {
   const on = (endpoints: readonly EndpointRecord[]) =>
-    endpoints.map((e) => networkName(catalog, e.networkId)).join(", ")
+    endpoints.map((e) => catalog.nameOf("networks", e.networkId)).join(", ")
   return new OvlError(
     "no_shared_network",
     `cannot ping ${to} from ${from}: they share no network: ${from} is on ${on(sources)}, ${to} on ${on(targets)}`,

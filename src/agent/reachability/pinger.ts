@@ -24,7 +24,6 @@ import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { type PingPair, pairOf, pairsOf } from "./ping-pairs.ts"
-import { notFound } from "../../model/lookup.ts"
 
 /** Pings that a node has in flight at a time. */
 export const PING_AT_ONCE_MAX = 64
@@ -74,9 +73,7 @@ export class Pinger {
 
   /** Errors: network_not_found, those of `pairsOf`. */
   async pingNetwork(reference: string, request: PingNetworkRequest): Promise<PingNetworkView> {
-    const known = this.#o.replica.catalog
-    const network = known.findNetwork(reference)
-    if (!network) throw notFound("network", reference, known.namesOf("networks"))
+    const network = this.#o.replica.catalog.get("networks", reference)
     const catalog = await this.#o.replica.completeCatalog([network.id])
     const pairs = await this.#pingPairs(pairsOf(catalog, network.id, request.family ?? null), request)
     return { network: network.name, pairs, failed: pairs.filter((pair) => !isAnswered(pair)).length }

@@ -101,7 +101,7 @@ async function run(
     if ("failure" in result) failures.set(id, result.failure)
     else ends.push(...result.answer)
   }
-  const nodeOf = ({ nodeId }: EndpointRecord) => catalog.nodes.get(nodeId)?.name ?? nodeId
+  const nodeOf = ({ nodeId }: EndpointRecord) => catalog.nameOf("nodes", nodeId)
   const silenceOf = (endpoint: EndpointRecord) => ({
     node: nodeOf(endpoint),
     why: failures.get(endpoint.nodeId) ?? `${endpoint.name} is not there`,

@@ -33,7 +33,7 @@ export const raftRoutes: Route[] = [
     async handle({ node, body }) {
       const wanted = body.node === undefined ? null : node.catalog.get("nodes", body.node).id
       const { leader } = await node.cluster.transferLeader({ nodeId: wanted })
-      return { leader: node.catalog.nodes.get(leader)?.name ?? leader }
+      return { leader: node.catalog.nameOf("nodes", leader) }
     },
   }),
   route({
