@@ -164,7 +164,7 @@ describe("a new daemon with an existing kernel state", () => {
     h1.kernel.performed.length = 0
     const again = await start(h1.id, "h1", h1.kernel)
     await again.agent.endpoints.withdrawVanished(true)
-    await again.agent.workloads.resume()
+    await again.agent.workloads.lifecycle.resume()
     expect(renderPlan(h1.kernel.performed)).toBe("")
     expect(again.agent.workloads.list().map((each) => [each.name, each.status])).toEqual([["w1", "running"]])
   })
@@ -180,8 +180,8 @@ describe("a new daemon with an existing kernel state", () => {
     h1.agent.components.close()
     kernel.apply([{ op: "netns-del", ns }], "all-or-nothing")
     const again = await start(h1.id, "h1", kernel)
-    again.agent.workloads.restoreNamespaces()
-    await again.agent.workloads.resume()
+    again.agent.workloads.lifecycle.restoreNamespaces()
+    await again.agent.workloads.lifecycle.resume()
     expect(kernel.observeInterface(ns, "eth0")).not.toBeNull()
   })
 

@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { DataPlane } from "../agent/dataplane/dataplane.ts"
 import { DriftWatch } from "../agent/dataplane/drift-watch.ts"
 import type { OpenDnsListener } from "../agent/dns/dns-listener.ts"
-import { HostResolvConf, HostResolvers } from "../agent/dns/host-resolvers.ts"
+import { HostResolvers } from "../agent/dns/host-resolvers.ts"
 import { NameServers } from "../agent/dns/name-servers.ts"
 import { hostProblems } from "../agent/status/host-problems.ts"
 import { Components } from "../agent/components.ts"
@@ -199,14 +199,14 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
 /** Endpoints, what is attached through them, and their names. */
 function createEndpointParts(common: Common, { cache, withdrawals }: CatalogParts, { dataplane, tunnel }: KernelParts) {
   const endpoints = new EndpointManager({ ...common, tunnel, dataplane, pendingRemovals: withdrawals })
-  const resolvConf = new HostResolvConf(common.clock)
+  const upstreams = new HostResolvers(common.clock)
   const names = new NameServers({
     ...common,
     localNetworks: () => dataplane.localNetworks(),
     listen: common.listenForNames,
-    upstreams: new HostResolvers(resolvConf),
+    upstreams,
   })
-  const searchDomains = () => resolvConf.current().search
+  const searchDomains = () => upstreams.searchDomains()
   const restoredEndpoints = new RestoredEndpoints({ ...common, dataplane })
   const workloads = new WorkloadManager({
     ...common,

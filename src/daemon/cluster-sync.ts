@@ -74,14 +74,14 @@ async function firstSync({ agent, node, facts, announcement, log }: ClusterSyncO
  * command exited, while no daemon was running.
  */
 async function resume(agent: Agent): Promise<void> {
-  agent.workloads.restoreNamespaces()
+  agent.workloads.lifecycle.restoreNamespaces()
   await agent.endpoints.withdrawVanished(true)
-  await agent.workloads.resume()
+  await agent.workloads.lifecycle.resume()
 }
 
 /** The cluster may know endpoints that the cached catalog did not have. */
 function withdrawVanished(agent: Agent): Promise<void> {
-  agent.workloads.restoreEndpoints()
+  agent.workloads.lifecycle.restoreEndpoints()
   return agent.endpoints.withdrawVanished(true)
 }
 

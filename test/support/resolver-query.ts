@@ -4,7 +4,7 @@
  *
  *   bun resolver-query.ts RESOLV_CONF
  */
-import { HostResolvConf, HostResolvers } from "../../src/agent/dns/host-resolvers.ts"
+import { HostResolvers } from "../../src/agent/dns/host-resolvers.ts"
 import { TcpMessageReader, withLengthPrefix } from "../../src/dns/tcp-framing.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 
@@ -26,7 +26,7 @@ Bun.listen({
   },
 })
 
-const resolvers = new HostResolvers(new HostResolvConf(systemClock, process.argv[2]))
+const resolvers = new HostResolvers(systemClock, process.argv[2])
 const [server = ""] = resolvers.servers()
 for (const transport of ["udp", "tcp"] as const) {
   const answer = await new Promise<Uint8Array | null>((resolve) =>

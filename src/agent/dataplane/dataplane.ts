@@ -6,8 +6,7 @@
 import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
+import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { BRIDGE_NAME, hiddenNamespace, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
@@ -21,7 +20,7 @@ import { WatchedNamespaces } from "./drift-watch.ts"
 import { Reconciler } from "./reconciler.ts"
 import { type Repair, RepairTracker } from "./repair-tracker.ts"
 import { HostFirewall } from "./host-firewall.ts"
-import { EgressBridge } from "./egress-bridge.ts"
+import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
 import { planAttach } from "./plan-attach.ts"
 import { EndpointPresence } from "./endpoint-presence.ts"
 import { ProgrammedState } from "./programmed-state.ts"
@@ -33,16 +32,9 @@ import { SecureSubnets } from "./secure-subnets.ts"
 /** The VNIs of networks without a device on this node reach the firewall this long after the last of them. */
 const VNI_WRITE_DELAY_MS = 500
 
-export interface DataPlaneOptions {
-  kernel: Kernel
-  catalog: Catalog
-  nodeId: string
+export interface DataPlaneOptions extends Omit<EgressBridgeOptions, "programmed"> {
   clock: Clock
   log: Log
-  /** Subnet of the egress bridge; null or omitted: the first free one. */
-  egressSubnet?: string | null
-  /** Subnets that other programs will route later. Default: none. */
-  storedSubnets?: () => string[]
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
   /** Called with each repaired difference. */
@@ -78,23 +70,13 @@ export class DataPlane {
   constructor(options: DataPlaneOptions) {
     this.#o = options
     this.#vniWrite = new Timer(options.clock, () => this.#writeVnis())
-    const { kernel, catalog, nodeId } = options
-    this.#programmed = new ProgrammedState(catalog, nodeId)
-    this.presence = new EndpointPresence({ kernel, catalog, nodeId })
-    this.egress = new EgressBridge({
-      kernel,
-      catalog,
-      nodeId,
-      programmed: this.#programmed,
-      subnet: options.egressSubnet,
-      storedSubnets: options.storedSubnets,
-    })
+    this.#programmed = new ProgrammedState(options.catalog, options.nodeId)
+    this.presence = new EndpointPresence(options)
+    this.egress = new EgressBridge({ ...options, programmed: this.#programmed })
     this.#repairs = new RepairTracker(options)
     this.#secure = new SecureSubnets({ ...options, presence: this.presence, repairs: this.#repairs })
     this.#antiSpoof = new AntiSpoofSync({ ...options, repairs: this.#repairs })
-    const { address: egressAddress, wantedIpv6: egressIpv6 } = this.egress
-    const onPublished = (ports: readonly PublishedPort[]) => options.onPublished?.(ports)
-    this.#firewall = new HostFirewall({ kernel, catalog, nodeId, egressAddress, egressIpv6, onPublished })
+    this.#firewall = new HostFirewall({ ...options, egress: this.egress })
     this.#reconciler = new Reconciler({ ...options, ...this.#parts(), firewall: this.#firewall, secure: this.#secure })
     this.#timer = this.#createTimer()
   }
@@ -267,20 +249,11 @@ export class DataPlane {
    * and egress bridge that do not exist yet. All are added or none.
    */
   attach(endpoints: readonly EndpointRecord[]): void {
-    const { kernel, catalog, nodeId } = this.#o
     const egress = this.#reconciler.hasEgress || endpoints.some((endpoint) => endpoint.egress !== null)
     try {
       this.#firewall.ensure(true, egress)
-      const plan = planAttach({
-        endpoints,
-        catalog,
-        nodeId,
-        programmed: this.#programmed,
-        absent: () => this.presence.othersAbsent(endpoints),
-        kernel,
-        egressAddress: this.egress.address,
-        egressIpv6: this.egress.wantedIpv6,
-      })
+      const absent = () => this.presence.othersAbsent(endpoints)
+      const plan = planAttach({ ...this.#o, ...this.#parts(), endpoints, absent })
       this.#antiSpoof.applyAttach(plan)
       plan.recordProgrammed()
       this.#secure.containNew(endpoints)

@@ -24,7 +24,7 @@ export interface EgressBridgeOptions {
   nodeId: string
   programmed: ProgrammedState
   /** The subnet that the user asked for; null or left out: the first free one. */
-  subnet?: string | null
+  egressSubnet?: string | null
   /** Subnets that other programs will route later. Default: none. */
   storedSubnets?: () => string[]
 }
@@ -37,18 +37,18 @@ export class EgressBridge {
   }
 
   /** The bridge's address, or the one that it will get. Errors: egress_subnet_taken. */
-  readonly address = (): string => {
+  address(): string {
     const { kernel, catalog, programmed: projection } = this.#o
     if (projection.egressAddress !== null) return projection.egressAddress
     const current = kernel.observeEgress()?.bridge.addresses.find((each) => !isIpv6Text(each)) ?? null
     if (current !== null) return current
     const former = catalog.nodes.get(this.#o.nodeId)?.egressSubnet
     const others = { stored: this.#o.storedSubnets?.(), former }
-    return chooseEgressAddress(kernel.hostFacts(), catalog, null, this.#o.subnet, others)
+    return chooseEgressAddress(kernel.hostFacts(), catalog, null, this.#o.egressSubnet, others)
   }
 
   /** The same for IPv6. */
-  readonly ipv6Address = (): string => {
+  ipv6Address(): string {
     const { kernel, catalog, programmed: projection } = this.#o
     if (projection.egressIpv6 !== null) return projection.egressIpv6
     const current = currentEgressIpv6(kernel.observeEgress()?.bridge.addresses ?? [])
@@ -61,7 +61,7 @@ export class EgressBridge {
    * Null where no endpoint needs it. Once IPv6 forwarding was switched on for the bridge, it stays set, so that the
    * firewall keeps covering it.
    */
-  readonly wantedIpv6 = (): string | null => {
+  wantedIpv6(): string | null {
     const { kernel, programmed: projection, catalog } = this.#o
     if (projection.egressIpv6 !== null) return projection.egressIpv6
     // Runs at each change: search the endpoints only if a network has IPv6 at all.

@@ -11,6 +11,7 @@ import { desiredFirewall } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
+import type { EgressBridge } from "./egress-bridge.ts"
 import type { Repair } from "./repair-tracker.ts"
 import { addressingOf, clusterUsesTunnel } from "../../model/tunnel/usage.ts"
 
@@ -21,12 +22,9 @@ export interface HostFirewallOptions {
   kernel: Kernel
   catalog: Catalog
   nodeId: string
-  /** Address that the egress bridge has or will get. */
-  egressAddress: () => string
-  /** The same for IPv6; null where nothing needs it. */
-  egressIpv6: () => string | null
+  egress: EgressBridge
   /** Called with all published ports each time the rules were written. */
-  onPublished: (ports: readonly PublishedPort[]) => void
+  onPublished?: (ports: readonly PublishedPort[]) => void
 }
 
 /** What the rules take from the cluster's nodes and networks. */
@@ -90,10 +88,8 @@ export class HostFirewall {
 
   #keyOf(networks: boolean, egress: boolean): string {
     const { generation, usesTunnel } = this.#clusterInputs()
-    const published = egress
-      ? this.#wantedPorts().map((each) => `${formatPortMapping(each)} ${each.to} ${each.to6}`)
-      : []
-    const ipv6 = egress ? this.#o.egressIpv6() : null
+    const published = egress ? this.#wantedPorts().map(portText) : []
+    const ipv6 = egress ? this.#o.egress.wantedIpv6() : null
     return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6} ${this.#foreignDevices}`
   }
 
@@ -122,30 +118,37 @@ export class HostFirewall {
     const before = this.#published
     const now = egress ? this.#wantedPorts() : []
     this.#published = now
-    this.#o.onPublished(now)
+    this.#o.onPublished?.(now)
     if (before === null) return
-    const text = (each: PublishedPort) => `${formatPortMapping(each)} ${each.to} ${each.to6}`
-    const [old, fresh] = [new Set(before.map(text)), new Set(now.map(text))]
-    const gone = before.filter((each) => !fresh.has(text(each)))
-    const changed = [...gone, ...now.filter((each) => all || !old.has(text(each)))]
+    const [old, fresh] = [new Set(before.map(portText)), new Set(now.map(portText))]
+    const gone = before.filter((each) => !fresh.has(portText(each)))
+    const changed = [...gone, ...now.filter((each) => all || !old.has(portText(each)))]
     const both = (ports: readonly PublishedPort[]) => [...portsOfFamily(ports, 4), ...portsOfFamily(ports, 6)]
     if (changed.length > 0) this.#o.kernel.deleteStaleConnections(both(changed), both(now))
   }
 
   #wanted(networks: boolean, egress: boolean): FirewallState {
-    const { catalog, kernel, egressAddress, egressIpv6 } = this.#o
+    const { catalog, kernel } = this.#o
     const facts = kernel.hostFacts()
-    const address = egress ? egressIpv6() : null
+    const address = egress ? this.#o.egress.wantedIpv6() : null
     const ipv6 =
       address === null
         ? null
         : { ...egressIpv6Rules(address, kernel.ipv6Facts(), facts), unguarded: this.#foreignDevices }
     const nodeAddress = catalog.nodes.get(this.#o.nodeId)?.address ?? ""
     const bridge = egress
-      ? { address: egressAddress(), forwarding: forwardingDevices(facts), sources: egressSources(facts, nodeAddress) }
+      ? {
+          address: this.#o.egress.address(),
+          forwarding: forwardingDevices(facts),
+          sources: egressSources(facts, nodeAddress),
+        }
       : null
     return desiredFirewall(catalog, networks, bridge, facts, egress ? this.#wantedPorts() : [], ipv6)
   }
+}
+
+function portText(port: PublishedPort): string {
+  return `${formatPortMapping(port)} ${port.to} ${port.to6}`
 }
 
 /** Lists only the first lines: after `iptables -F` the whole rule set would be reported. */

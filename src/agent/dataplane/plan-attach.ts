@@ -24,6 +24,7 @@ import { addEgressIpv6, egressIpv6, enableIpv6Forwarding } from "../../overlay/e
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import { addEgressPort, addPort, setRouteLocalnet } from "../../overlay/operations.ts"
+import type { EgressBridge } from "./egress-bridge.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 
 export interface AttachTask {
@@ -34,9 +35,7 @@ export interface AttachTask {
   /** Other endpoints of this node that do not belong in the kernel now. Called only when a network is new here. */
   absent: () => ReadonlySet<string>
   kernel: Kernel
-  egressAddress: () => string
-  /** The same for IPv6; null where nothing needs it. */
-  egressIpv6: () => string | null
+  egress: Pick<EgressBridge, "address" | "wantedIpv6">
 }
 
 export interface AttachPlan {
@@ -101,7 +100,7 @@ function planNewNetwork(task: AttachTask, networkId: string, { operations, guard
 
 function planNewEgressBridge(task: AttachTask, mtu: number, { operations, guards, records }: PlanInProgress): void {
   const facts = task.kernel.hostFacts()
-  const base = egressBase(task.egressAddress(), mtu, facts)
+  const base = egressBase(task.egress.address(), mtu, facts)
   const ipv6 = wantedIpv6(task, facts)
   const state: EgressState = { ...base, loopback: publishesOnLoopback(task), ports: new Map(), ipv6 }
   operations.push(...planEgress(state, task.kernel.observeEgress(), facts))
@@ -114,11 +113,11 @@ function planEgressChanges(task: AttachTask, mtu: number, { operations, guards, 
   if (task.endpoints.some((endpoint) => endpoint.ports?.some(isOnLoopback))) operations.push(setRouteLocalnet(true))
   if (task.programmed.egressIpv6 !== null || !task.endpoints.some(({ egress }) => egress?.ip6)) return
   const facts = task.kernel.hostFacts()
-  const { mac } = egressBase(task.egressAddress(), mtu, facts)
+  const { mac } = egressBase(task.egress.address(), mtu, facts)
   const ipv6 = wantedIpv6(task, facts)
   operations.push(...addEgressIpv6({ mac, ipv6 }), ...enableIpv6Forwarding({ ipv6 }))
   const absent = new Set([...task.absent(), ...task.endpoints.map(({ id }) => id)])
-  const before = desiredEgress(task.catalog, { nodeId: task.nodeId, absent }, task.egressAddress(), facts, ipv6)
+  const before = desiredEgress(task.catalog, { nodeId: task.nodeId, absent }, task.egress.address(), facts, ipv6)
   guards.set(HOST_NAMESPACE, egressAntiSpoof(before ?? { ipv6, ports: new Map() }))
   records.push(() => {
     task.programmed.egressIpv6 = ipv6?.address ?? null
@@ -138,8 +137,8 @@ function planPorts(task: AttachTask, endpoint: EndpointRecord, egressMtu: number
   plan.records.push(() => task.programmed.recordPorts(endpoint, port.device, egress?.device ?? null))
 }
 
-function wantedIpv6({ egressIpv6: addressOf, kernel }: AttachTask, facts: HostFacts): EgressIpv6 | null {
-  const address = addressOf()
+function wantedIpv6({ egress, kernel }: AttachTask, facts: HostFacts): EgressIpv6 | null {
+  const address = egress.wantedIpv6()
   return address === null ? null : egressIpv6(address, kernel.ipv6Facts(), facts)
 }
 

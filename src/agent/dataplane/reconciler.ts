@@ -128,9 +128,8 @@ export class Reconciler {
   }
 
   isInSync(endpoint: EndpointRecord): boolean {
-    const { kernel, catalog, nodeId } = this.#o
     if (!this.#o.presence.hasNamespace(endpoint)) return false
-    const check = () => isEndpointInSync(endpoint, { kernel, catalog, nodeId, programmed: this.#o.programmed })
+    const check = () => isEndpointInSync(endpoint, this.#o)
     return this.#attempt(`endpoint ${endpoint.name}`, check) ?? false
   }
 

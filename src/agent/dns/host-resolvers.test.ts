@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { HostResolvConf, HostResolvers } from "./host-resolvers.ts"
+import { HostResolvers } from "./host-resolvers.ts"
 
 const directory = mkdtempSync(join(tmpdir(), "ovl-resolvers-"))
 const path = join(directory, "resolv.conf")
@@ -25,7 +25,7 @@ afterAll(() => {
 
 test.each(["127.0.0.1", "::1"])("the resolver %s is queried by UDP", async (address) => {
   writeFileSync(path, `nameserver ${address}\nsearch corp.example\n`)
-  const resolvers = new HostResolvers(new HostResolvConf(new ManualClock(), path), echoes[0]!.port)
+  const resolvers = new HostResolvers(new ManualClock(), path, echoes[0]!.port)
   expect([resolvers.servers(), resolvers.searchDomains()]).toEqual([[address], ["corp.example"]])
   const { promise, resolve } = Promise.withResolvers<Uint8Array | null>()
   const cancel = resolvers.query(address, Uint8Array.of(1, 2, 3), "udp", resolve)

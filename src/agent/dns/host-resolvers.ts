@@ -22,20 +22,23 @@ const DEFAULT_SERVER = "127.0.0.1"
 
 type OnAnswer = (message: Uint8Array | null) => void
 
-/** The host's resolv.conf, read again when it has changed; checked at most every RESOLV_CONF_CHECK_MS. */
-export class HostResolvConf {
+/** Reads the host's resolv.conf again when it has changed; checked at most every RESOLV_CONF_CHECK_MS. */
+export class HostResolvers implements Upstreams {
   readonly #clock: Clock
   readonly #path: string
+  readonly #port: number
   #known: ResolvConf = { servers: [], search: [] }
   #stamp = ""
   #nextCheckAt = Number.NEGATIVE_INFINITY
 
-  constructor(clock: Clock, path: string = RESOLV_CONF) {
+  /** `port` is for tests. */
+  constructor(clock: Clock, path: string = RESOLV_CONF, port: number = DNS_PORT) {
     this.#clock = clock
     this.#path = path
+    this.#port = port
   }
 
-  current(): ResolvConf {
+  #current(): ResolvConf {
     const now = this.#clock.monotonic()
     if (now >= this.#nextCheckAt) {
       this.#nextCheckAt = now + RESOLV_CONF_CHECK_MS
@@ -53,24 +56,13 @@ export class HostResolvConf {
     const { servers, search } = parseResolvConf(text)
     this.#known = { servers: servers.length > 0 ? servers : [DEFAULT_SERVER], search }
   }
-}
-
-export class HostResolvers implements Upstreams {
-  readonly #conf: HostResolvConf
-  readonly #port: number
-
-  /** `port` is for tests. */
-  constructor(conf: HostResolvConf, port: number = DNS_PORT) {
-    this.#conf = conf
-    this.#port = port
-  }
 
   servers(): readonly string[] {
-    return this.#conf.current().servers
+    return this.#current().servers
   }
 
   searchDomains(): readonly string[] {
-    return this.#conf.current().search
+    return this.#current().search
   }
 
   /**

@@ -5,9 +5,9 @@
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
-import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import { readListeningSockets } from "../../linux/listening-sockets.ts"
 import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -33,21 +33,16 @@ import {
   resolveNamespace,
   type TargetNamespace,
 } from "./target-namespace.ts"
-import type { EndpointRecords } from "./endpoint-records.ts"
-import type { EgressAddresses } from "./egress-addresses.ts"
-import type { PortReservations } from "./port-reservations.ts"
-import type { CatalogReplica } from "../catalog/catalog-replica.ts"
-import type { PendingRemovals } from "./pending-removals.ts"
+import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
+import { EgressAddresses } from "./egress-addresses.ts"
+import { PortReservations } from "./port-reservations.ts"
 
-export interface EndpointCreatorOptions {
-  replica: CatalogReplica
+export interface EndpointCreatorOptions extends EndpointRecordsOptions {
   kernel: Kernel
-  pendingRemovals: PendingRemovals
   /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
   tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
   nodeId: string
   random: Random
-  log: Log
 }
 
 /**
@@ -104,34 +99,29 @@ export interface WorkloadEndpoints {
 }
 
 export class EndpointCreator {
-  readonly #o: EndpointCreatorOptions
-  readonly #records: EndpointRecords
-  readonly #egress: EgressAddresses
-  readonly #ports: PortReservations
+  protected readonly catalog: Catalog
+  protected readonly records: EndpointRecords
+  protected readonly egress: EgressAddresses
+  protected readonly ports: PortReservations
   readonly #capacity: BridgeCapacity
   /** Attaches to the same namespace run one after another, because they choose interface names there. */
   readonly #queues = new KeyedQueue()
 
-  constructor(
-    options: EndpointCreatorOptions,
-    records: EndpointRecords,
-    egress: EgressAddresses,
-    ports: PortReservations,
-  ) {
-    this.#o = options
-    this.#records = records
-    this.#egress = egress
-    this.#ports = ports
-    this.#capacity = new BridgeCapacity(options.replica.catalog, options.nodeId)
-  }
-
-  get #catalog(): Catalog {
-    return this.#o.replica.catalog
+  constructor(protected readonly options: EndpointCreatorOptions) {
+    this.catalog = options.replica.catalog
+    this.egress = new EgressAddresses(options)
+    this.records = new EndpointRecords(options)
+    this.ports = new PortReservations({
+      endpoints: () => this.catalog.endpointsOfNode(options.nodeId),
+      listeners: readListeningSockets,
+      addresses: () => options.kernel.hostFacts().addresses,
+    })
+    this.#capacity = new BridgeCapacity(this.catalog, options.nodeId)
   }
 
   /** Errors: network_not_found, network_repeated. */
   resolveNetworks(references: readonly string[]): NetworkRecord[] {
-    const networks = references.map((reference) => this.#catalog.get("networks", reference))
+    const networks = references.map((reference) => this.catalog.get("networks", reference))
     if (new Set(networks).size < networks.length)
       throw new OvlError("network_repeated", `cannot join ${references.join(", ")}: a network is named twice`, {
         kind: "invalid",
@@ -145,7 +135,7 @@ export class EndpointCreator {
    * carries the published ports. Errors: port_without_egress, port_taken, address_not_here, and those of the cluster.
    */
   createForWorkload(request: WorkloadEndpoints): Promise<void> {
-    const netnsId = this.#o.kernel.identify(request.netns)
+    const netnsId = this.options.kernel.identify(request.netns)
     if (netnsId === null) throw new OvlError("netns_not_found", `no namespace ${request.netns}`, { kind: "not_found" })
     return this.#queues.run(netnsId, async () => {
       // One call of the cluster creates one egress interface.
@@ -165,8 +155,8 @@ export class EndpointCreator {
   ) {
     if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
     const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
-    if (long) requireFeature(this.#catalog, "long_port_ranges", `port range ${formatHostPorts(long)}`)
-    return this.#ports.reserve(workload, ports, areBound)
+    if (long) requireFeature(this.catalog, "long_port_ranges", `port range ${formatHostPorts(long)}`)
+    return this.ports.reserve(workload, ports, areBound)
   }
 
   async #createForWorkload(request: WorkloadEndpoints, netnsId: string): Promise<void> {
@@ -179,7 +169,7 @@ export class EndpointCreator {
     const egress = interfaces.findIndex((each) => !each.network.internal && (each.egress ?? !hasEgress))
     const ports = own.length === 0 ? request.ports : []
     if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks)
-    const taken = own.length === 0 ? [] : [...(this.#o.kernel.observeWorkload(netns)?.interfaces ?? [])]
+    const taken = own.length === 0 ? [] : [...(this.options.kernel.observeWorkload(netns)?.interfaces ?? [])]
     const claim = (wanted: string | null | undefined) => {
       taken.push(wanted && !taken.includes(wanted) ? wanted : nextFreeIfname(taken))
       return taken.at(-1)!
@@ -188,7 +178,7 @@ export class EndpointCreator {
     const specs = interfaces.map(
       ({ network, ifname, ip, ip6, mac }, index): EndpointSpec => ({
         networkId: network.id,
-        nodeId: this.#o.nodeId,
+        nodeId: this.options.nodeId,
         workload,
         name: index === 0 && isNameFree ? workload : `${workload}.${network.name}`,
         ip: requestedOn(network, ip),
@@ -203,7 +193,7 @@ export class EndpointCreator {
         ...aliasesField(request.aliases),
       }),
     )
-    const ipv6 = egress >= 0 && this.#egress.getsIpv6(networks, workload)
+    const ipv6 = egress >= 0 && this.egress.getsIpv6(networks, workload)
     const reserved = this.#reservePorts({ workload, networks, ports }, ipv6)
     await this.#create(specs, egress < 0 ? null : { index: egress, ifname: claim(request.egressIfname), ipv6 }).finally(
       reserved.release,
@@ -215,8 +205,8 @@ export class EndpointCreator {
    * and those of the cluster; with ports, those of `createForWorkload`; with an owner, nodes_too_old.
    */
   attach(spec: ContainerAttach): Promise<EndpointRecord> {
-    const namespace = resolveNamespace(spec, this.#o.kernel)
-    const workload = spec.name ?? `e${randomHex(this.#o.random, 8)}`
+    const namespace = resolveNamespace(spec, this.options.kernel)
+    const workload = spec.name ?? `e${randomHex(this.options.random, 8)}`
     return this.#attachIn(namespace, { workload, origin: "attach" }, spec)
   }
 
@@ -227,17 +217,17 @@ export class EndpointCreator {
    */
   async createPlaced(spec: PlacedEndpoint): Promise<EndpointRecord> {
     const network = this.resolveNetworks([spec.network])[0]!
-    requireFeature(this.#catalog, "placed_endpoints", `endpoint of ${spec.program}`)
-    const unnamed = `${spec.program}-${randomHex(this.#o.random, 12)}`
+    requireFeature(this.catalog, "placed_endpoints", `endpoint of ${spec.program}`)
+    const unnamed = `${spec.program}-${randomHex(this.options.random, 12)}`
     const endpoint: EndpointSpec = {
       networkId: network.id,
-      nodeId: this.#o.nodeId,
+      nodeId: this.options.nodeId,
       workload: unnamed,
       name: unnamed,
       ip: requestedOn(network, spec.ip),
       ip6: requestedOn(network, spec.ip6),
       mac: spec.mac ?? null,
-      ifname: `${PLACED_IFNAME_PREFIX}${randomHex(this.#o.random, 11)}`,
+      ifname: `${PLACED_IFNAME_PREFIX}${randomHex(this.options.random, 11)}`,
       netns: HOST_NAMESPACE,
       netnsId: null,
       origin: "attach",
@@ -251,17 +241,17 @@ export class EndpointCreator {
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */
   async connect(target: AttachTarget, spec: Omit<ContainerAttach, "netns" | "pid" | "name">): Promise<EndpointRecord> {
     const endpoint = await this.#attachIn(
-      resolveNamespace({ ...spec, netns: target.netns }, this.#o.kernel),
+      resolveNamespace({ ...spec, netns: target.netns }, this.options.kernel),
       target,
       spec,
     )
     // A workload of `run` has IPv6 egress if any of its networks has IPv6.
     const hasIpv6 = addressesOf(endpoint).some((address) => familyOf(address) === 6)
     if (kindOf(endpoint) === "workload" && (hasIpv6 || endpoint.egress))
-      await this.#egress
+      await this.egress
         .renumber()
         .catch((error) =>
-          this.#o.log.warn("no IPv6 egress", { endpoint: endpoint.name, why: asOvlError(error).message }),
+          this.options.log.warn("no IPv6 egress", { endpoint: endpoint.name, why: asOvlError(error).message }),
         )
     return endpoint
   }
@@ -274,20 +264,20 @@ export class EndpointCreator {
     const { owner, ports = (spec.publish ?? []).map(parsePortMapping), aliases = [] } = spec
     return this.#queues.run(namespace.id, async () => {
       const network = this.resolveNetworks([spec.network])[0]!
-      if (owner) requireFeature(this.#catalog, "endpoint_owners", `endpoint of ${owner.program}`)
+      if (owner) requireFeature(this.catalog, "endpoint_owners", `endpoint of ${owner.program}`)
       if (ports.length > 0 && network.internal) throw portsWithoutEgress(workload, [network])
       if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)
-      const seen = this.#o.kernel.observeWorkload(namespace.path)
+      const seen = this.options.kernel.observeWorkload(namespace.path)
       if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`, { kind: "not_found" })
       this.#requireNotConnected(workload, namespace.id, network)
       const ifname =
         spec.ifname === undefined ? nextFreeIfname(seen.interfaces) : requireFreeIfname(spec.ifname, seen.interfaces)
       const wantsEgress = !network.internal && (spec.egress ?? (ports.length > 0 || !seen.defaultRoute))
       const wantsIpv6 = wantsEgress && (spec.egress === true || !seen.defaultRoute6)
-      const ipv6 = wantsIpv6 && this.#egress.getsIpv6([network], workload)
+      const ipv6 = wantsIpv6 && this.egress.getsIpv6([network], workload)
       const endpoint: EndpointSpec = {
         networkId: network.id,
-        nodeId: this.#o.nodeId,
+        nodeId: this.options.nodeId,
         workload,
         name: this.#isNameInUse(workload, namespace.id) ? `${workload}.${network.name}` : workload,
         ip: requestedOn(network, spec.ip),
@@ -314,7 +304,7 @@ export class EndpointCreator {
   }
 
   #ownOf(workload: string): EndpointRecord[] {
-    return this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, workload)
+    return this.catalog.endpointsOfWorkloadOn(this.options.nodeId, workload)
   }
 
   /**
@@ -345,7 +335,7 @@ export class EndpointCreator {
     specs: EndpointSpec[],
     egress: { index: number; ifname: string; ipv6: boolean } | null,
   ): Promise<EndpointRecord[]> {
-    const { replica, pendingRemovals, random, tunnel } = this.#o
+    const { replica, pendingRemovals, random, tunnel } = this.options
     const networkIds = [...new Set(specs.map((spec) => spec.networkId))]
     await tunnel?.prepare(networkIds)
     // All endpoints of the network must be known before its first local endpoint is programmed.
@@ -355,19 +345,19 @@ export class EndpointCreator {
     let reserved: Egress | null = null
     let ports: { release: () => void } | null = null
     try {
-      reserved = egress ? this.#egress.reserve(egress.ifname, egress.ipv6) : null
+      reserved = egress ? this.egress.reserve(egress.ifname, egress.ipv6) : null
       const wanted = specs.map((spec, index) => ({
         ...spec,
         id: randomHex(random, 64),
         egress: index === egress?.index ? reserved : null,
       }))
       ports = this.#capacity.reserve(wanted)
-      const records = await this.#records.create(wanted, () => this.#egress.reportSubnet(reserved))
+      const records = await this.records.create(wanted, () => this.egress.reportSubnet(reserved))
       await tunnel?.awaitHandshakes(networkIds)
       return records
     } finally {
       ports?.release()
-      if (reserved) this.#egress.release(reserved)
+      if (reserved) this.egress.release(reserved)
       release()
     }
   }

@@ -1,92 +1,37 @@
 /**
- * This node's endpoints: withdraws them, and records where their interfaces are. `EndpointCreator` creates them and
- * `EgressMover` moves their egress; those classes document the methods that call them.
+ * This node's endpoints: adds to `EndpointCreator` their withdrawal, and the record of where their interfaces are.
+ * `EgressMover` moves their egress, and documents the methods that call it.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { readListeningSockets } from "../../linux/listening-sockets.ts"
-import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
-import type { NetworkRecord } from "../../model/network.ts"
-import type { AttachTarget } from "./target-namespace.ts"
-import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
-import { EgressAddresses } from "./egress-addresses.ts"
-import { PortReservations } from "./port-reservations.ts"
-import {
-  type ContainerAttach,
-  EndpointCreator,
-  type EndpointCreatorOptions,
-  type PlacedEndpoint,
-  type WorkloadEndpoints,
-} from "./endpoint-creator.ts"
+import { EndpointCreator } from "./endpoint-creator.ts"
 import { EgressMover, type WantedEgress } from "./egress-mover.ts"
 import { notFound } from "../../model/lookup.ts"
 
-export type EndpointManagerOptions = EndpointCreatorOptions & EndpointRecordsOptions
-
-export class EndpointManager {
-  readonly #o: EndpointManagerOptions
-  readonly #egress: EgressAddresses
-  readonly #records: EndpointRecords
-  readonly #creator: EndpointCreator
-  readonly #mover: EgressMover
+export class EndpointManager extends EndpointCreator {
+  readonly #mover = new EgressMover(this.options, this.egress, this.ports)
   /** Endpoints whose renamed interface is being recorded. */
   readonly #renaming = new Set<string>()
   /** Ids of endpoints that `withdrawVanished` is removing. */
   readonly #withdrawing = new Set<string>()
-
-  constructor(options: EndpointManagerOptions) {
-    this.#o = options
-    this.#egress = new EgressAddresses(options)
-    this.#records = new EndpointRecords(options)
-    const ports = new PortReservations({
-      endpoints: () => this.#own(),
-      listeners: readListeningSockets,
-      addresses: () => options.kernel.hostFacts().addresses,
-    })
-    this.#creator = new EndpointCreator(options, this.#records, this.#egress, ports)
-    this.#mover = new EgressMover(options, this.#egress, ports)
-  }
-
-  get #catalog(): Catalog {
-    return this.#o.replica.catalog
-  }
-
-  resolveNetworks(references: readonly string[]): NetworkRecord[] {
-    return this.#creator.resolveNetworks(references)
-  }
-
-  createForWorkload(request: WorkloadEndpoints): Promise<void> {
-    return this.#creator.createForWorkload(request)
-  }
-
-  attach(spec: ContainerAttach): Promise<EndpointRecord> {
-    return this.#creator.attach(spec)
-  }
-
-  connect(target: AttachTarget, spec: Omit<ContainerAttach, "netns" | "pid" | "name">): Promise<EndpointRecord> {
-    return this.#creator.connect(target, spec)
-  }
-
-  createPlaced(spec: PlacedEndpoint): Promise<EndpointRecord> {
-    return this.#creator.createPlaced(spec)
-  }
 
   /**
    * Records where the interface of `createPlaced` is: from then on it is repaired there, and the endpoint is freed when
    * the namespace ends. Null: another program is about to move it. False if the interface is not there (yet).
    */
   async recordPlacement(id: string, netns: string | null): Promise<boolean> {
-    const endpoint = this.#catalog.endpoints.get(id)
+    const endpoint = this.catalog.endpoints.get(id)
     if (!endpoint) return false
     if (
       endpoint.netns === (netns ?? HOST_NAMESPACE) &&
-      (netns === null || this.#o.dataplane.presence.hasNamespace(endpoint))
+      (netns === null || this.options.dataplane.presence.hasNamespace(endpoint))
     )
       return true
-    const { kernel, cluster, replica } = this.#o
+    const { kernel, cluster, replica } = this.options
     const found = netns === null ? null : kernel.observeMarked(netns, mark(id), endpoint.mac)
     if (netns !== null && found === null) return false
     const { revision } = await cluster.updateEndpoints([
@@ -107,14 +52,14 @@ export class EndpointManager {
    */
   async detach(reference: string): Promise<void> {
     const folded = foldName(reference)
-    const named = this.#catalog.findEndpoint(reference)
-    const ofWorkload = [...this.#catalog.endpoints.values()].filter((each) => foldName(each.workload) === folded)
+    const named = this.catalog.findEndpoint(reference)
+    const ofWorkload = [...this.catalog.endpoints.values()].filter((each) => foldName(each.workload) === folded)
     const endpoints = ofWorkload.length > 0 && named?.id !== reference ? ofWorkload : named ? [named] : []
-    const own = endpoints.filter((each) => each.nodeId === this.#o.nodeId)
+    const own = endpoints.filter((each) => each.nodeId === this.options.nodeId)
     const remote = endpoints[0] ?? (await this.#findElsewhere(reference))
-    if (!remote) throw notFound("endpoint", reference, this.#catalog.namesOf("endpoints"))
+    if (!remote) throw notFound("endpoint", reference, this.catalog.namesOf("endpoints"))
     if (own.length === 0) {
-      const node = this.#catalog.nameOf("nodes", remote.nodeId)
+      const node = this.catalog.nameOf("nodes", remote.nodeId)
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {
         kind: "conflict",
         hint: "run the command on that node",
@@ -129,7 +74,7 @@ export class EndpointManager {
           hint: `\`ovl rm --force ${reference}\` ends the workload`,
         },
       )
-    await this.#records.remove(own)
+    await this.records.remove(own)
   }
 
   /**
@@ -137,7 +82,7 @@ export class EndpointManager {
    * network of the workload that has egress.
    */
   async disconnect(endpoint: EndpointRecord): Promise<void> {
-    await this.#records.remove([endpoint])
+    await this.records.remove([endpoint])
     await this.#mover.passOn(endpoint)
   }
 
@@ -151,15 +96,15 @@ export class EndpointManager {
 
   /** Withdraws all endpoints of a workload of `run`; there may be none, and an attach may have its name by now. */
   async withdrawWorkload(workload: string): Promise<void> {
-    await this.#records.remove(
-      this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, workload).filter((each) => kindOf(each) === "workload"),
+    await this.records.remove(
+      this.catalog.endpointsOfWorkloadOn(this.options.nodeId, workload).filter((each) => kindOf(each) === "workload"),
     )
   }
 
   /** Withdraws endpoints whose namespace is gone, if the rules of their kind say so. `starting`: the daemon starts. */
   async withdrawVanished(starting: boolean): Promise<void> {
-    const { events } = this.#o
-    const { presence } = this.#o.dataplane
+    const { events } = this.options
+    const { presence } = this.options.dataplane
     const vanished = (each: EndpointRecord) =>
       rulesOf(each)[starting ? "onRestart" : "onLoss"] === "withdraw" &&
       !presence.isAttaching(each) &&
@@ -169,7 +114,7 @@ export class EndpointManager {
     if (gone.length === 0) return
     for (const { id } of gone) this.#withdrawing.add(id)
     try {
-      await this.#records.remove(gone)
+      await this.records.remove(gone)
     } finally {
       for (const { id } of gone) this.#withdrawing.delete(id)
     }
@@ -179,19 +124,19 @@ export class EndpointManager {
 
   /** Records that an interface was renamed. Never throws. */
   async recordRename(id: string, before: string, after: string): Promise<void> {
-    const endpoint = this.#catalog.endpoints.get(id)
+    const endpoint = this.catalog.endpoints.get(id)
     if (!endpoint || this.#renaming.has(id)) return
     const { name, egress } = endpoint
     const change = endpoint.ifname === before ? { ifname: after } : { egress: egress && { ...egress, ifname: after } }
     this.#renaming.add(id)
     try {
-      const { revision } = await this.#o.cluster.updateEndpoints([{ id, ...change }])
-      await this.#o.replica.waitForRevision(revision)
+      const { revision } = await this.options.cluster.updateEndpoints([{ id, ...change }])
+      await this.options.replica.waitForRevision(revision)
       const message = `interface ${before} of endpoint ${name} was renamed to ${after}`
-      this.#o.events.emit("endpoint_renamed", message, { endpoint: name, before, after })
+      this.options.events.emit("endpoint_renamed", message, { endpoint: name, before, after })
     } catch (error) {
       // The next check of the interface reports it again.
-      this.#o.log.warn("cannot record an interface's new name, will retry", {
+      this.options.log.warn("cannot record an interface's new name, will retry", {
         endpoint: name,
         why: asOvlError(error).message,
       })
@@ -202,26 +147,26 @@ export class EndpointManager {
 
   /** True while this node creates the endpoint: the cluster may know it before this node's catalog does. */
   isCreating(id: string): boolean {
-    return this.#records.isCreating(id)
+    return this.records.isCreating(id)
   }
 
   /** Call after a start: the egress bridge may have another subnet. */
   renumberEgress(): Promise<void> {
-    return this.#egress.renumber()
+    return this.egress.renumber()
   }
 
   /** Withdraws all endpoints of this node. */
   async withdrawAll(): Promise<void> {
-    await this.#records.remove(this.#own())
+    await this.records.remove(this.#own())
   }
 
   /** A client does not know all endpoints of other nodes. Without a server, its own catalog is used. */
   async #findElsewhere(reference: string): Promise<EndpointRecord | undefined> {
-    const catalog = await this.#o.replica.completeCatalog(null).catch(() => null)
+    const catalog = await this.options.replica.completeCatalog(null).catch(() => null)
     return catalog?.findEndpoint(reference) ?? [...(catalog?.endpointsOfWorkload(reference) ?? [])][0]
   }
 
   #own(): EndpointRecord[] {
-    return this.#catalog.endpointsOfNode(this.#o.nodeId)
+    return this.catalog.endpointsOfNode(this.options.nodeId)
   }
 }

@@ -1,9 +1,6 @@
-/** Keeps the files that workloads see as their own in /etc up to date, and mounted. */
+/** Keeps the files that workloads see as their own in /etc up to date. */
 import { existsSync } from "node:fs"
-import type { Clock } from "../../base/clock.ts"
-import type { Log } from "../../base/log.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { EtcMountKeeper } from "./etc-mount-keeper.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { workloadResolvConf } from "../../dns/resolv-conf.ts"
 import { bareIp, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
@@ -15,32 +12,13 @@ export interface EtcFilesOptions {
   catalog: Catalog
   /** The host's search domains. */
   searchDomains: () => readonly string[]
-  records: () => Iterable<WorkloadRecord>
-  clock: Clock
-  log: Log
 }
 
 export class EtcFiles {
   readonly #o: EtcFilesOptions
-  readonly #mounts: EtcMountKeeper
 
   constructor(options: EtcFilesOptions) {
     this.#o = options
-    this.#mounts = new EtcMountKeeper({
-      workloads: () => [...options.records()].filter(({ status }) => status === "running").map(this.#sources),
-      hidden: options.runDir,
-      clock: options.clock,
-      log: options.log,
-    })
-  }
-
-  /** From now on, restores mounts that running workloads lose. */
-  keepMounted(): void {
-    this.#mounts.start()
-  }
-
-  close(): void {
-    this.#mounts.close()
   }
 
   write(record: WorkloadRecord): void {
@@ -55,11 +33,6 @@ export class EtcFiles {
   /** As `write`, unless the workload has no files yet. */
   refresh(record: WorkloadRecord): void {
     if (existsSync(new WorkloadPaths(this.#o.runDir, record.name).hosts)) this.write(record)
-  }
-
-  readonly #sources = ({ name, netns }: WorkloadRecord) => {
-    const { hosts, hostnameFile, resolvConf } = new WorkloadPaths(this.#o.runDir, name)
-    return { netns, hosts, hostnameFile, resolvConf }
   }
 }
 

@@ -10,6 +10,7 @@ import { FileReplacements } from "../../linux/file-replacements.ts"
 import { listMounts } from "../../linux/mounts.ts"
 import { enterCommand, type RestoreTask } from "./enter.ts"
 import { COVERED_FILES, type EtcSources } from "./etc-mounts.ts"
+import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
 
 /** Time from a change in a directory to the check, and between two checks where directories cannot be watched. */
 const CHECK_DELAY_MS = 50
@@ -20,10 +21,9 @@ const CHECK_INTERVAL_MS = 10_000
 const NAMESPACES_PER_PROCESS = 100
 
 export interface EtcMountKeeperOptions {
-  /** Running workloads: the path of the network namespace, and the workload's files. */
-  workloads: () => readonly (EtcSources & { netns: string })[]
-  /** A directory that is hidden in every workload, which distinguishes a workload's mount namespace from others. */
-  hidden: string
+  records: ReadonlyMap<string, WorkloadRecord>
+  /** It is hidden in every workload, which distinguishes a workload's mount namespace from others. */
+  runDir: string
   clock: Clock
   log: Log
 }
@@ -63,7 +63,7 @@ export class EtcMountKeeper {
   /** Never rejects; a failure is logged, and `ovl exec` restores the mounts too. */
   async #restore(): Promise<void> {
     try {
-      const tasks = findMountNamespaces(this.#o.workloads(), this.#o.hidden)
+      const tasks = findMountNamespaces(this.#o)
       for (let at = 0; at < tasks.length; at += NAMESPACES_PER_PROCESS) {
         const { argv, env } = enterCommand({ restore: tasks.slice(at, at + NAMESPACES_PER_PROCESS) })
         await Bun.spawn(argv, { env, cwd: "/", stdin: "ignore", stdout: "ignore", stderr: "ignore" }).exited
@@ -83,18 +83,17 @@ function stateOfHostFiles(): string {
     .join(" ")
 }
 
-/** One process of each mount namespace in these workloads. */
-function findMountNamespaces(
-  workloads: readonly (EtcSources & { netns: string })[],
-  hidden: string,
-): RestoreTask["restore"] {
+/** One process of each mount namespace in the running workloads. */
+function findMountNamespaces({ records, runDir }: EtcMountKeeperOptions): RestoreTask["restore"] {
   const byNetwork = new Map<string, EtcSources>()
-  for (const { netns, ...files } of workloads) {
-    const namespace = statSync(netns, { throwIfNoEntry: false })
-    if (namespace) byNetwork.set(`net:[${namespace.ino}]`, files)
+  for (const { name, netns, status } of records.values()) {
+    const namespace = status === "running" && statSync(netns, { throwIfNoEntry: false })
+    if (!namespace) continue
+    const { hosts, hostnameFile, resolvConf } = new WorkloadPaths(runDir, name)
+    byNetwork.set(`net:[${namespace.ino}]`, { hosts, hostnameFile, resolvConf })
   }
   if (byNetwork.size === 0) return []
-  const directory = realpathSync(hidden)
+  const directory = realpathSync(runDir)
   const found = new Map<string, EtcSources & { pid: number }>()
   for (const name of readdirSync("/proc")) {
     const files = /^\d+$/.test(name) ? byNetwork.get(linkOf(`/proc/${name}/ns/net`)) : undefined

@@ -14,9 +14,10 @@ import { TUNNEL_KEY_FILE } from "../host/atomic-files.ts"
 import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
 import type { EtcFiles } from "./etc-files.ts"
+import { EtcMountKeeper } from "./etc-mount-keeper.ts"
 import { describeEndpoints, markNetworks, rememberAddresses } from "./network-references.ts"
 import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
-import { restorable, type SavedWorkload, type SavedWorkloads } from "./saved-workloads.ts"
+import { restorable, type SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
 import { startSupervisor } from "./start-supervisor.ts"
 import { WorkloadNetworks, type WorkloadNetworksOptions } from "./workload-networks.ts"
 import { enterSpec } from "./workload-view.ts"
@@ -59,6 +60,7 @@ export class WorkloadLifecycle {
   readonly #records: Map<string, WorkloadRecord>
   readonly #saved: SavedWorkloads
   readonly #etcFiles: EtcFiles
+  readonly #etcMounts: EtcMountKeeper
   /** Starts in progress. The promises never reject. */
   readonly #starting = new Map<WorkloadRecord, Promise<void>>()
   /** Workloads that are being ended, so that each ends once. */
@@ -72,16 +74,12 @@ export class WorkloadLifecycle {
   /** Workloads that `stop` ends, by folded name. */
   readonly #stopping = new Set<string>()
 
-  constructor(
-    options: WorkloadOptions,
-    records: Map<string, WorkloadRecord>,
-    saved: SavedWorkloads,
-    etcFiles: EtcFiles,
-  ) {
+  constructor(options: WorkloadOptions, records: Map<string, WorkloadRecord>, etcFiles: EtcFiles) {
     this.#options = options
     this.#records = records
-    this.#saved = saved
+    this.#saved = new SavedWorkloads(options.dataDir, options.log)
     this.#etcFiles = etcFiles
+    this.#etcMounts = new EtcMountKeeper({ ...options, records })
     this.#processes = new CommandProcesses(options.runDir, options.clock)
     this.networks = new WorkloadNetworks(options, {
       isUp: (record) => this.#isWanted(record) && this.#up.has(record),
@@ -153,6 +151,10 @@ export class WorkloadLifecycle {
     }
   }
 
+  /**
+   * Call after a start, before endpoints without a namespace are withdrawn: recreates the namespaces of the workloads
+   * to restore, so that their endpoints are kept. `resume` then starts their commands.
+   */
   restoreNamespaces(): void {
     const { runDir, log } = this.#options
     let hasNewNamespace = false
@@ -197,13 +199,17 @@ export class WorkloadLifecycle {
     this.#waiting.get(record)?.()
   }
 
+  /** Call when the catalog may have further endpoints of restored workloads. */
   restoreEndpoints(hasNewNamespace = false): void {
     const running = [...this.#records.values()].filter(({ status }) => status === "running")
     this.#options.restoredEndpoints.rebind(running, hasNewNamespace)
   }
 
+  /**
+   * Call after a start: ends workloads whose command or namespace ended while no daemon ran, and starts restored ones.
+   */
   async resume(): Promise<void> {
-    this.#etcFiles.keepMounted()
+    this.#etcMounts.start()
     for (const record of [...this.#records.values()]) {
       if (record.status === "exited") continue
       if (record.restart !== "no" && record.supervisor === null) {
@@ -220,6 +226,7 @@ export class WorkloadLifecycle {
   }
 
   close(): void {
+    this.#etcMounts.close()
     this.networks.close()
     for (const cancel of this.#cancels) cancel()
   }

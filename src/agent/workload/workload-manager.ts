@@ -22,53 +22,29 @@ import {
   setNetworks,
 } from "./network-references.ts"
 import { loadRecords, readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
-import { SavedWorkloads } from "./saved-workloads.ts"
 import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
 
 export class WorkloadManager {
+  readonly lifecycle: WorkloadLifecycle
   readonly #options: WorkloadOptions
   readonly #records = new Map<string, WorkloadRecord>()
   readonly #etcFiles: EtcFiles
-  readonly #saved: SavedWorkloads
-  readonly #lifecycle: WorkloadLifecycle
 
   constructor(options: WorkloadOptions) {
     this.#options = options
-    this.#saved = new SavedWorkloads(options.dataDir, options.log)
     for (const record of loadRecords(options.runDir)) this.#records.set(foldName(record.name), record)
-    this.#etcFiles = new EtcFiles({ ...options, records: () => this.#records.values() })
-    this.#lifecycle = new WorkloadLifecycle(options, this.#records, this.#saved, this.#etcFiles)
-  }
-
-  /**
-   * Call after a start, before endpoints without a namespace are withdrawn: recreates the namespaces of the workloads
-   * to restore, so that their endpoints are kept. `resume` then starts their commands.
-   */
-  restoreNamespaces(): void {
-    this.#lifecycle.restoreNamespaces()
-  }
-
-  /** Call when the catalog may have further endpoints of restored workloads. */
-  restoreEndpoints(): void {
-    this.#lifecycle.restoreEndpoints()
-  }
-
-  /**
-   * Call after a start: ends workloads whose command or namespace ended while no daemon ran, and starts restored ones.
-   */
-  resume(): Promise<void> {
-    return this.#lifecycle.resume()
+    this.#etcFiles = new EtcFiles(options)
+    this.lifecycle = new WorkloadLifecycle(options, this.#records, this.#etcFiles)
   }
 
   close(): void {
-    this.#etcFiles.close()
-    this.#lifecycle.close()
+    this.lifecycle.close()
   }
 
   /** Call with each batch after the catalog has applied it. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    if (snapshot || changes.some(({ type }) => type === "network")) this.#lifecycle.networksChanged()
+    if (snapshot || changes.some(({ type }) => type === "network")) this.lifecycle.networksChanged()
     if (snapshot || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
   }
 
@@ -85,12 +61,12 @@ export class WorkloadManager {
       })
     const record = createRecord(spec, this.#options)
     const folded = foldName(record.name)
-    if (this.#records.has(folded) || this.#lifecycle.hasNamespace(record))
+    if (this.#records.has(folded) || this.lifecycle.hasNamespace(record))
       throw new OvlError("name_taken", `cannot run ${record.name}: this node has a workload of that name`, {
         kind: "conflict",
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
-    await this.#lifecycle.start(record)
+    await this.lifecycle.start(record)
     return { workload: workloadView(record, this.#options), enter: enterSpec(record, this.#options.runDir) }
   }
 
@@ -107,21 +83,21 @@ export class WorkloadManager {
     const record = this.#find(name)
     record.process = identifyProcess(pid) ?? record.process
     saveRecord(this.#options.runDir, record)
-    this.#lifecycle.watch(record)
+    this.lifecycle.watch(record)
   }
 
   /** Call when the command has ended: ends the workload. */
   async ended(name: string, exitCode: number): Promise<void> {
     const record = this.#records.get(foldName(name))
     if (record)
-      await this.#lifecycle.end(record, readExit(this.#options.runDir, record.name) ?? { exitCode, reason: null })
+      await this.lifecycle.end(record, readExit(this.#options.runDir, record.name) ?? { exitCode, reason: null })
   }
 
   /**
    * Sends SIGTERM, then SIGKILL after the grace period, and ends the workload. Its restart policy no longer applies.
    */
   async stop(name: string, options: { graceMs: number }): Promise<void> {
-    await this.#lifecycle.stop(this.#find(name), options)
+    await this.lifecycle.stop(this.#find(name), options)
   }
 
   /** Errors: workload_not_found, workload_running (conflict) unless `force`. */
@@ -135,7 +111,7 @@ export class WorkloadManager {
         })
       await this.stop(name, { graceMs: 0 })
     }
-    this.#lifecycle.forget(record)
+    this.lifecycle.forget(record)
   }
 
   /** Null if `run` created no workload of that name. Errors: workload_exited. */
@@ -167,10 +143,10 @@ export class WorkloadManager {
     if (!record || record.status === "exited") return
     const { catalog, restoredEndpoints } = this.#options
     describeEndpoints(record, restoredEndpoints.of(record.name), catalog, connection)
-    this.#lifecycle.save(record)
+    this.lifecycle.save(record)
     this.#etcFiles.refresh(record)
-    await this.#lifecycle.networks.repair(record)
-    this.#lifecycle.restoreNow(record)
+    await this.lifecycle.networks.repair(record)
+    this.lifecycle.restoreNow(record)
   }
 
   /** Takes a secure network that no longer exists out of the workload's description. False if it has no such one. */
@@ -183,15 +159,15 @@ export class WorkloadManager {
       record,
       record.networks.filter((each) => each !== lost),
     )
-    this.#lifecycle.save(record)
-    this.#lifecycle.restoreNow(record)
+    this.lifecycle.save(record)
+    this.lifecycle.restoreNow(record)
     return true
   }
 
   /** Running workloads that lack a network, their egress or their ports. */
   problems(): Problem[] {
     const running = [...this.#records.values()].filter(({ status }) => status === "running")
-    return running.flatMap((record) => this.#lifecycle.networks.problems(record))
+    return running.flatMap((record) => this.lifecycle.networks.problems(record))
   }
 
   logPath(name: string): string {
