@@ -12,3 +12,18 @@ export class KeyedQueue {
     return result
   }
 }
+
+/** Callers with the same key share the task that is running. */
+export class SharedTasks<T> {
+  readonly #running = new Map<string, Promise<T>>()
+
+  get size(): number {
+    return this.#running.size
+  }
+
+  run(key: string, task: () => Promise<T>): Promise<T> {
+    const result = this.#running.get(key) ?? task().finally(() => this.#running.delete(key))
+    this.#running.set(key, result)
+    return result
+  }
+}

@@ -5,6 +5,7 @@
  */
 import { type Clock, sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
+import { SharedTasks } from "../../base/keyed-queue.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
@@ -41,7 +42,7 @@ export class EndpointRecords {
   readonly #commits: CallBatcher<EndpointSpec, { endpoints: EndpointRecord[]; revision: number }>
   readonly #attaches: CallBatcher<EndpointRecord, void>
   /** Running waits for the other nodes, by revision and networks. */
-  readonly #waits = new Map<string, Promise<{ lagging: string[] }>>()
+  readonly #waits = new SharedTasks<{ lagging: string[] }>()
   /** Ids of endpoints that are being created. */
   readonly #creating = new Set<string>()
 
@@ -117,25 +118,16 @@ export class EndpointRecords {
   async #awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<void> {
     const networkIds = [...new Set(endpoints.map((each) => each.networkId))]
     try {
-      const { lagging } = await this.#sharedWait(networkIds, revision)
+      // Not shared between networks: a node that lags delays only those that it is on.
+      const { lagging } = await this.#waits.run(`${revision} ${networkIds}`, () =>
+        this.#o.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS }),
+      )
       this.#reportLagging(endpoints[0]!.name, lagging)
     } catch (error) {
       this.#o.log.warn("cannot check whether the other nodes have programmed the endpoint", {
         why: asOvlError(error).message,
       })
     }
-  }
-
-  /** Not shared between networks: a node that lags delays only those that it is on. */
-  #sharedWait(networkIds: string[], revision: number): Promise<{ lagging: string[] }> {
-    const key = `${revision} ${networkIds}`
-    const running = this.#waits.get(key)
-    if (running) return running
-    const wait = this.#o.cluster
-      .awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS })
-      .finally(() => this.#waits.delete(key))
-    this.#waits.set(key, wait)
-    return wait
   }
 
   /** Removes the endpoints again, later if the cluster is unreachable now. */

@@ -5,6 +5,7 @@
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type Clock, Timer } from "../../base/clock.ts"
 import { parseJson } from "../../base/json.ts"
+import { SharedTasks } from "../../base/keyed-queue.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import * as z from "zod"
@@ -39,7 +40,7 @@ export class PendingRemovals {
   readonly #entries = new Map<string, PendingRemoval>()
   /** False if the file was unreadable, so that earlier removals are unknown. */
   readonly intact: boolean
-  #sending: Promise<void> | null = null
+  readonly #sending = new SharedTasks<void>()
   readonly #retry: Timer
   #warned = false
 
@@ -83,10 +84,7 @@ export class PendingRemovals {
 
   /** Removes all of them from the cluster. Never throws; failures are retried. */
   send(): Promise<void> {
-    this.#sending ??= this.#sendAll().finally(() => {
-      this.#sending = null
-    })
-    return this.#sending
+    return this.#sending.run("", () => this.#sendAll())
   }
 
   /** Call when the catalog has reached `revision`: removals up to it are complete and are forgotten. */

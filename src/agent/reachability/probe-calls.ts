@@ -1,5 +1,6 @@
 /** Probes that a user requests, with `ovl doctor` or through the API. */
 import { OvlError } from "../../base/errors.ts"
+import { SharedTasks } from "../../base/keyed-queue.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
@@ -18,7 +19,7 @@ export interface ProbeCallsOptions {
 export class ProbeCalls {
   readonly #o: ProbeCallsOptions
   /** Probes in progress, by the requested node. */
-  readonly #probes = new Map<string, Promise<ProbeView[]>>()
+  readonly #probes = new SharedTasks<ProbeView[]>()
 
   constructor(options: ProbeCallsOptions) {
     this.#o = options
@@ -29,15 +30,12 @@ export class ProbeCalls {
    * node_not_found, node_is_self and probe_busy (conflict).
    */
   async probe(reference: string | null): Promise<ProbeView[]> {
-    const key = reference ?? ""
     // Concurrent requests for the same nodes share one probe.
-    const inProgress = this.#probes.get(key)
-    if (inProgress) return inProgress
-    const peers = this.#peersFor(reference)
-    if (this.#probes.size >= PROBE_CALLS_MAX) throw tooManyProbes()
-    const views = this.#o.prober.probe(peers, { largest: true }).finally(() => this.#probes.delete(key))
-    this.#probes.set(key, views)
-    return views
+    return this.#probes.run(reference ?? "", () => {
+      const peers = this.#peersFor(reference)
+      if (this.#probes.size >= PROBE_CALLS_MAX) throw tooManyProbes()
+      return this.#o.prober.probe(peers, { largest: true })
+    })
   }
 
   #peersFor(reference: string | null): NodeRecord[] {

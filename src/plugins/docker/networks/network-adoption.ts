@@ -4,6 +4,7 @@
  */
 import { networkNotSecure } from "../../../agent/endpoints/secure-successor.ts"
 import { asOvlError, OvlError } from "../../../base/errors.ts"
+import { SharedTasks } from "../../../base/keyed-queue.ts"
 import { requireFeature } from "../../../model/features.ts"
 import { networkNameTaken } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "../../../cluster/networks/validate.ts"
@@ -33,7 +34,7 @@ export class NetworkAdoption {
   readonly defaultSubnets: DefaultSubnets
   readonly #c: PluginContext
   /** By the id of Docker's network. */
-  readonly #running = new Map<string, Promise<NetworkRecord>>()
+  readonly #running = new SharedTasks<NetworkRecord>()
   /** Ids of Docker's networks that a user is creating, until they are adopted. */
   readonly #requested = new Set<string>()
   /** The number of the last subnet of `chooseSubnet`. */
@@ -103,10 +104,7 @@ export class NetworkAdoption {
   }
 
   #adoptOnce(network: DockerNetwork): Promise<NetworkRecord> {
-    const running =
-      this.#running.get(network.Id) ?? this.#adopt(network).finally(() => this.#running.delete(network.Id))
-    this.#running.set(network.Id, running)
-    return running
+    return this.#running.run(network.Id, () => this.#adopt(network))
   }
 
   async #adopt(network: DockerNetwork): Promise<NetworkRecord> {
