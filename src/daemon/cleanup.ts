@@ -21,7 +21,7 @@ import { messageOf, OvlError } from "../base/errors.ts"
 import { STOP_GRACE_MS } from "../base/limits.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
-import { kill, pidAlive } from "../linux/process.ts"
+import { kill, pidAlive, SIGKILL, SIGTERM } from "../linux/process.ts"
 import { deleteNamespace, processesIn } from "../linux/namespaces.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
@@ -30,9 +30,6 @@ import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/
 const DAEMON_STOP_TIMEOUT_MS = 5_000
 /** Killed processes take a moment to leave their control groups. */
 const CGROUP_TRIES_MAX = 100
-
-const SIGTERM = 15
-const SIGKILL = 9
 
 export interface CleanUpOptions {
   runDir: string

@@ -19,6 +19,9 @@ export function pidfdOpen(pid: number): number {
   return check(Number(libc().calls.syscall(SYS_PIDFD_OPEN, pid, 0, 0, 0, 0)), `pidfd_open ${pid}`)
 }
 
+export const SIGKILL = 9
+export const SIGTERM = 15
+
 /** Signal 0 only checks whether a signal could be sent. Returns false if there is no such process. */
 export function kill(pid: number, signal: number): boolean {
   if (libc().calls.kill(pid, signal) === 0) return true

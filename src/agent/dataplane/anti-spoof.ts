@@ -78,10 +78,6 @@ export class AntiSpoofRules {
     this.#note(ns, state)
   }
 
-  has(ns: NamespacePath): boolean {
-    return this.#bridges.has(ns)
-  }
-
   /** True if another program had removed the table or a part of it, which is then written again. */
   allowPorts(ns: NamespacePath, ports: readonly AntiSpoofPort[]): boolean {
     const guarded = this.#bridges.get(ns)
@@ -118,10 +114,6 @@ export class AntiSpoofRules {
     this.#bridges.delete(ns)
   }
 
-  namespaces(): NamespacePath[] {
-    return [...this.#bridges.keys()]
-  }
-
   #note(ns: NamespacePath, state: AntiSpoofState): void {
     const ports = new Map(state.ports.map((port) => [port.device, port]))
     this.#bridges.set(ns, { state: { ...state, ports: [] }, ports, removed: new Map() })
@@ -143,7 +135,6 @@ export class AntiSpoofRules {
 // Keeps the anti-spoofing rules in step with the data plane's operations.
 
 export interface AntiSpoofSyncOptions extends AntiSpoofRulesOptions {
-  kernel: Kernel
   catalog: Catalog
   repairs: RepairTracker
 }

@@ -29,40 +29,31 @@ function divertedReplies(device: string, address: string): Problem {
 
 function overlappingRoutes(facts: Pick<HostFacts, "routes">, address: string): Problem[] {
   const subnet = subnetOf(parseInterfaceAddress(address))
-  return facts.routes.flatMap(({ dst, via, device }): Problem[] => {
-    if (device === EGRESS_BRIDGE_NAME) return []
+  return routeConflicts(facts.routes, address, (dst) => {
     const [text = "", prefix] = dst.split("/")
     const number = parseIpv4(text)
-    if (number === null) return [] // `default` has no address
+    if (number === null) return false // `default` has no address
     const target = subnetOf({ address: number, prefix: Number(prefix ?? 32) })
-    if (target.prefix <= CATCH_ALL_PREFIX_MAX || !overlaps(subnet, target)) return []
-    const route = `${dst}${via === null ? "" : ` via ${via}`}${device === null ? "" : ` dev ${device}`}`
-    return [
-      {
-        code: "egress_subnet_clash",
-        message: `the route ${route} overlaps the egress subnet of ${EGRESS_BRIDGE_NAME}, ${address}`,
-        hint: MOVE_EGRESS_HINT,
-        level: "warning",
-      },
-    ]
+    return target.prefix > CATCH_ALL_PREFIX_MAX && overlaps(subnet, target)
   })
 }
 
 /** Foreign routes that overlap its IPv6 subnet; the address is for example `fd6f:766c:6777:12::1/64`. */
 export function ipv6Conflicts({ routes }: Pick<Ipv6Facts, "routes">, address: string): Problem[] {
   const own = egressIpv6Subnet(address)
+  return routeConflicts(
+    routes,
+    address,
+    (dst) => dst.includes(":") && subnetsOverlap(parseSubnet(dst), parseSubnet(own)),
+  )
+}
+
+function routeConflicts(routes: HostFacts["routes"], address: string, isInSubnet: (dst: string) => boolean): Problem[] {
   return routes.flatMap(({ dst, via, device }): Problem[] => {
-    if (device === EGRESS_BRIDGE_NAME || !dst.includes(":") || !subnetsOverlap(parseSubnet(dst), parseSubnet(own)))
-      return []
+    if (device === EGRESS_BRIDGE_NAME || !isInSubnet(dst)) return []
     const route = `${dst}${via === null ? "" : ` via ${via}`}${device === null ? "" : ` dev ${device}`}`
-    return [
-      {
-        code: "egress_subnet_clash",
-        message: `the route ${route} overlaps the egress subnet of ${EGRESS_BRIDGE_NAME}, ${address}`,
-        hint: MOVE_EGRESS_HINT,
-        level: "warning",
-      },
-    ]
+    const message = `the route ${route} overlaps the egress subnet of ${EGRESS_BRIDGE_NAME}, ${address}`
+    return [{ code: "egress_subnet_clash", message, hint: MOVE_EGRESS_HINT, level: "warning" }]
   })
 }
 

@@ -15,7 +15,7 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import { parseAddress } from "../../transport/address.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { connectTls } from "../../transport/tls/connect-tls.ts"
-import type { Identity } from "../host/identity.ts"
+import { clusterIdentity, credentialsOf, type Identity } from "../host/identity.ts"
 import { deviceWithAddress } from "../underlay/choose-vtep.ts"
 
 export interface NodeAnnouncementOptions {
@@ -129,11 +129,10 @@ export async function requireOnlyInstance(options: OnlyInstanceOptions): Promise
 
 async function askServer(server: string, options: OnlyInstanceOptions): Promise<void> {
   const { identity, address, announcement, clock, connect = connectTls } = options
-  const { certPem: cert, keyPem: key, caPem: ca, clusterId, recoveryEpoch } = identity
   const connection = await connect({
     address: server,
-    credentials: { cert, key, ca },
-    expect: { clusterId, recoveryEpoch },
+    credentials: credentialsOf(identity),
+    expect: clusterIdentity(identity),
     timeoutMs: CONNECT_TIMEOUT_MS,
     clock,
   }).catch(() => null)

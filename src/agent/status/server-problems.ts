@@ -113,7 +113,7 @@ function countProblems(voters: readonly RaftServerView[], { servers }: RaftView)
 }
 
 /** Only these errors are final. Others, such as a certificate that a wrong clock makes invalid, are temporary. */
-const MEMBERSHIP_ENDED = new Set(["not_member", "wrong_recovery_epoch"])
+export const MEMBERSHIP_ENDED = new Set(["not_member", "wrong_recovery_epoch"])
 const REJOIN = "`ovl down --all` ends the workloads here and deletes this node's data; then `ovl join` with a new token"
 
 function noLeader({ refusal, here, servers, catalog }: ServerFacts): Problem {

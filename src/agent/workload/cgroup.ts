@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, openSync, readFileSync, rmdirSync, writeFileSync
 import { basename, dirname, join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { kill } from "../../linux/process.ts"
+import { kill, SIGKILL } from "../../linux/process.ts"
 import type { WorkloadLimits } from "../../model/workload-options.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
 import { randomBytes } from "node:crypto"
@@ -17,7 +17,6 @@ const PARENT = "ovl"
 /** The two groups in a scope. */
 const WORKLOAD_GROUP = "workload"
 const PLACEHOLDER_GROUP = "placeholder"
-const SIGKILL = 9
 /** Length of the period in which a group may use its share of processor time. */
 const CPU_PERIOD_US = 100_000
 

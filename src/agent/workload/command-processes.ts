@@ -3,11 +3,8 @@
  */
 import { type Clock, sleep } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
-import { kill, pidAlive } from "../../linux/process.ts"
+import { kill, pidAlive, SIGKILL, SIGTERM } from "../../linux/process.ts"
 import { type CommandExit, readCommandState, readExit, type WorkloadRecord } from "./record.ts"
-
-const SIGTERM = 15
-const SIGKILL = 9
 
 /** The supervisor writes the exit file shortly after the command's end. */
 const EXIT_FILE_WAIT_MS = 200

@@ -17,7 +17,7 @@ import {
 import { join } from "node:path"
 import { send } from "../../client/http.ts"
 import { pipe } from "../../linux/libc.ts"
-import { kill, processStartTime } from "../../linux/process.ts"
+import { kill, processStartTime, SIGKILL } from "../../linux/process.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { nextRestart, parseRestartPolicy, type RestartPolicy, type Restarts } from "../../model/workload-options.ts"
@@ -33,7 +33,6 @@ const WORKLOAD_LOG_MAX_BYTES = 10_485_760
 const REPORT_FD = 3
 /** Time to read the last output of a command whose background processes keep its pipes open. */
 const LAST_OUTPUT_MS = 1_000
-const SIGKILL = 9
 
 /** Resolves to the supervisor's own exit status. */
 export async function supervise(dir: string): Promise<number> {

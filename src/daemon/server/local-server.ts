@@ -2,6 +2,7 @@
 import { statSync } from "node:fs"
 import { join } from "node:path"
 import type { LocalServer } from "../../agent/services.ts"
+import { MEMBERSHIP_ENDED } from "../../agent/status/server-problems.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { counter, gauge, type Measure } from "../../base/measures.ts"
@@ -57,10 +58,8 @@ function viewOf(view: RaftView, peers: readonly RaftPeerState[]): RaftView {
   return { ...view, servers }
 }
 
-/** Error codes for a server that was removed from the cluster or left behind by a recovery. */
-export const MEMBERSHIP_ENDED = new Set(["not_member", "wrong_recovery_epoch"])
-
-function refusalOf(peers: readonly RaftPeerState[]): OvlError | null {
+/** The error for a server that was removed from the cluster or left behind by a recovery. */
+export function refusalOf(peers: readonly RaftPeerState[]): OvlError | null {
   return peers.find(({ lastError }) => lastError && MEMBERSHIP_ENDED.has(lastError.code))?.lastError ?? null
 }
 

@@ -6,7 +6,7 @@ import { type Clock, sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { RaftPeerState } from "../../transport/raft/raft-transport.ts"
-import { MEMBERSHIP_ENDED } from "./local-server.ts"
+import { refusalOf } from "./local-server.ts"
 
 /**
  * Timeout and interval of the check, and the number of consecutive refusals after which the server is considered removed:
@@ -58,8 +58,7 @@ function isUnanswered({ connected, lastError }: RaftPeerState): boolean {
 
 /** The refusal of a server, if no other server has accepted a connection. */
 function refusalOfAll(peers: readonly RaftPeerState[]): OvlError | null {
-  if (peers.some(({ connected }) => connected)) return null
-  return peers.find(({ lastError }) => lastError && MEMBERSHIP_ENDED.has(lastError.code))?.lastError ?? null
+  return peers.some(({ connected }) => connected) ? null : refusalOf(peers)
 }
 
 function membershipEnded(refusal: OvlError): OvlError {

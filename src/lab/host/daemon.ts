@@ -5,7 +5,7 @@ import { OvlError } from "../../base/errors.ts"
 import { POLL_MS, READY_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import { type Client, createClient } from "../../client/client.ts"
 import { close, O_PATH, open } from "../../linux/libc.ts"
-import { kill, pidAlive, processStartTime } from "../../linux/process.ts"
+import { kill, pidAlive, processStartTime, SIGKILL, SIGTERM } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { HOST_MARKER_FILE, HOST_RUN_DIR, hostMarker, type LabPaths } from "../paths.ts"
 import { HOST_NAMESPACES, hostEnvironment, withHost } from "./enter.ts"
@@ -13,9 +13,6 @@ import { processesOnHost } from "./processes.ts"
 
 /** A daemon's log that is larger is truncated when the daemon starts. */
 const LOG_MAX_BYTES = 1_048_576
-
-const SIGTERM = 15
-const SIGKILL = 9
 
 /** Pid of a host's daemon; null if it does not run. */
 export function daemonPid(paths: LabPaths, host: string): number | null {

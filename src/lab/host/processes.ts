@@ -2,13 +2,12 @@
 import { statSync } from "node:fs"
 import { OvlError } from "../../base/errors.ts"
 import { POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
-import { kill } from "../../linux/process.ts"
+import { kill, SIGKILL } from "../../linux/process.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { networkNamespacesInside } from "./namespaces.ts"
 import type { LabPaths, NamespaceKind } from "../paths.ts"
 import { listPids } from "../../linux/descriptors.ts"
 
-const SIGKILL = 9
 /**
  * One matching namespace is enough: a workload has its own network namespace, a process of `ip netns exec` its own mount
  * namespace.
