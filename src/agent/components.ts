@@ -1,11 +1,33 @@
 /** The parts of a running daemon, in one list: started in order, closed in reverse, and asked for status and metrics. */
 import { assert } from "../base/assert.ts"
+import type { Clock } from "../base/clock.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Measure } from "../base/measures.ts"
-import type { ChangeBatch } from "../model/catalog.ts"
+import type { Random } from "../base/random.ts"
+import type { Cluster } from "../cluster/cluster.ts"
+import type { Kernel } from "../kernel/kernel.ts"
+import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import type { Problem } from "../model/node.ts"
-import type { BatchSource } from "./catalog/catalog-replica.ts"
+import type { EventBus } from "./events/event-bus.ts"
+
+/** What all parts of the agent are made from. A part picks the fields that it uses, so that its tests need no others. */
+export interface AgentContext {
+  nodeId: string
+  clusterId: string
+  runDir: string
+  dataDir: string
+  catalog: Catalog
+  cluster: Cluster
+  kernel: Kernel
+  events: EventBus
+  clock: Clock
+  random: Random
+  log: Log
+}
+
+/** Source of a change: the cluster, the cache on disk, or this node itself, which may be ahead of the cluster. */
+export type BatchSource = "cluster" | "disk" | "here"
 
 export interface Component {
   /** The daemon is ready when all components have started. An error ends the start. */

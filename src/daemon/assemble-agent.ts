@@ -6,7 +6,7 @@ import type { OpenDnsListener } from "../agent/dns/dns-listener.ts"
 import { HostResolvers } from "../agent/dns/host-resolvers.ts"
 import { NameServers } from "../agent/dns/name-servers.ts"
 import { hostProblems } from "../agent/status/host-problems.ts"
-import { Components } from "../agent/components.ts"
+import { type AgentContext, Components } from "../agent/components.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
 import { LostRecords, type LostRecordsOptions } from "../agent/catalog/lost-records.ts"
@@ -36,14 +36,12 @@ import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
-import type { Clock } from "../base/clock.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
-import type { Random } from "../base/random.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
-import type { Catalog, ChangeBatch } from "../model/catalog.ts"
+import type { ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 
@@ -65,15 +63,8 @@ export interface AgentOptions {
   log: Log
 }
 
-/** What all parts of the agent are made from. */
-interface Common extends AgentOptions {
-  nodeId: string
-  clusterId: string
+interface Common extends AgentOptions, AgentContext {
   replica: CatalogReplica
-  catalog: Catalog
-  events: EventBus
-  clock: Clock
-  random: Random
 }
 
 /** Calls from a part to parts that are created after it. */

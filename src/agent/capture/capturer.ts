@@ -1,12 +1,12 @@
 /** Captures frames on this node and, through the leader, on others. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { CAPTURES_MAX } from "../../base/limits.ts"
-import type { Log } from "../../base/log.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { CapturePart, CaptureRequest } from "../../model/diagnostics/capture.ts"
 import { handoverSocket } from "../../model/diagnostics/capture-handover.ts"
 import type { StreamChunk } from "../../model/diagnostics/requests.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
+import type { AgentContext } from "../components.ts"
 import type { EventBus } from "../events/event-bus.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import type { CaptureProcess, StartCapture } from "./capture-process.ts"
@@ -17,14 +17,11 @@ import { captureParts } from "./targets.ts"
 const ENCRYPTED =
   "wireguard@NODE has all encrypted packets of that node, unfiltered; without --outer the frames are readable"
 
-export interface CapturerOptions {
+export interface CapturerOptions extends Pick<AgentContext, "nodeId" | "runDir" | "log"> {
   replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
-  nodeId: string
-  runDir: string
   requests: NodeRequests
   start: StartCapture
   events: Pick<EventBus, "subscribe">
-  log: Log
 }
 
 export class Capturer {

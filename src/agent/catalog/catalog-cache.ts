@@ -7,10 +7,10 @@ import { readFileSync, renameSync, rmSync, statSync } from "node:fs"
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 import * as z from "zod"
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
+import type { AgentContext } from "../components.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
 import type { CatalogSnapshot } from "./catalog-replica.ts"
 
@@ -30,12 +30,8 @@ const headerSchema = z.object({
   networks: z.array(z.string()).nullable(),
 })
 
-export interface CatalogCacheOptions {
+export interface CatalogCacheOptions extends Pick<AgentContext, "nodeId" | "clusterId" | "clock" | "log"> {
   path: string
-  clusterId: string
-  nodeId: string
-  clock: Clock
-  log: Log
 }
 
 export class CatalogCache {

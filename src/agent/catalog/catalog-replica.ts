@@ -5,13 +5,13 @@
  * A server follows everything. A client follows the endpoints only of networks that it takes part in: the first attach
  * adds a network, and NETWORK_LINGER_MS after the last detach it is dropped.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { INTEREST_MAX_NETWORKS, SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
-import type { Log } from "../../base/log.ts"
 import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
 import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
-import type { Cluster, CatalogSubscription, Interest } from "../../cluster/cluster.ts"
+import type { CatalogSubscription, Interest } from "../../cluster/cluster.ts"
+import type { AgentContext, BatchSource } from "../components.ts"
 import { CatalogWaiters } from "./catalog-waiters.ts"
 import type { LostRecords } from "./lost-records.ts"
 import { readCatalog } from "./read-catalog.ts"
@@ -25,9 +25,6 @@ const REPLICA_RETRY_MIN_MS = 50
 const REPLICA_RETRY_MAX_MS = 2_000
 const REPLICA_RETRY_SPREAD_MS_PER_NODE = 0.5
 
-/** Source of a change: the cluster, the cache on disk, or this node itself, which may be ahead of the cluster. */
-export type BatchSource = "cluster" | "disk" | "here"
-
 /** The catalog at one revision. */
 export interface CatalogSnapshot {
   revision: number
@@ -38,10 +35,7 @@ export interface CatalogSnapshot {
   changes: Change[]
 }
 
-export interface CatalogReplicaOptions {
-  cluster: Cluster
-  clock: Clock
-  log: Log
+export interface CatalogReplicaOptions extends Pick<AgentContext, "cluster" | "clock" | "log"> {
   /** Called synchronously after each batch was applied and before any waiter is resolved. */
   onBatch: (batch: ChangeBatch, source: BatchSource) => void
   /** A client's own id. Undefined on a server, which follows everything. */

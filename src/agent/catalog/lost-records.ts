@@ -4,25 +4,21 @@
  * kernel. This node registers its own endpoints again, with the same addresses, and keeps those of other nodes until
  * these nodes do the same.
  */
-import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { AgentContext } from "../components.ts"
 
 /** How long the endpoints of other nodes are kept without a report. These nodes reconnect within seconds. */
 export const LOST_RECORDS_KEPT_MS = 30_000
 const REPORT_RETRY_MS = 500
 
-export interface LostRecordsOptions {
-  nodeId: string
+export interface LostRecordsOptions extends Pick<AgentContext, "nodeId" | "clock" | "log"> {
   cluster: Pick<Cluster, "restoreNetwork" | "createEndpoints">
-  clock: Clock
-  log: Log
   /** True for endpoints that this node is creating. They are new, although its catalog does not have them. */
   isCreating: (id: string) => boolean
   /** Removes endpoints of this node that the older state still has. */

@@ -3,8 +3,7 @@
  * before it exists. Rules of removed ports are deleted later, many at once: deleting is slow in the kernel, and a rule
  * for a port that does not exist admits nothing.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
-import type { Kernel } from "../../kernel/kernel.ts"
+import { Timer } from "../../base/clock.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type EgressState, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
@@ -12,6 +11,7 @@ import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import type { Operation } from "../../model/operation.ts"
 import { desiredNetwork, type NodeView } from "../../overlay/desired-network.ts"
 import { egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
+import type { AgentContext } from "../components.ts"
 import type { AttachPlan } from "./plan-attach.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
@@ -26,10 +26,7 @@ interface BridgeRules {
   removed: Map<string, AntiSpoofPort>
 }
 
-export interface AntiSpoofRulesOptions {
-  kernel: Kernel
-  clock: Clock
-}
+export type AntiSpoofRulesOptions = Pick<AgentContext, "kernel" | "clock">
 
 export class AntiSpoofRules {
   readonly #o: AntiSpoofRulesOptions

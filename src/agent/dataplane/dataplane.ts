@@ -3,9 +3,8 @@
  * `checkNamespaces` repairs what other programs have changed in some namespaces, and `reconcile` compares everything.
  * All are synchronous: nothing else of this process runs between reading the kernel and writing to it.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { BRIDGE_NAME, hiddenNamespace, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -14,7 +13,7 @@ import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
-import type { BatchSource } from "../catalog/catalog-replica.ts"
+import type { AgentContext, BatchSource } from "../components.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
 import { Reconciler } from "./reconciler.ts"
@@ -32,9 +31,7 @@ import { SecureSubnets } from "./secure-subnets.ts"
 /** The VNIs of networks without a device on this node reach the firewall this long after the last of them. */
 const VNI_WRITE_DELAY_MS = 500
 
-export interface DataPlaneOptions extends Omit<EgressBridgeOptions, "programmed"> {
-  clock: Clock
-  log: Log
+export interface DataPlaneOptions extends Omit<EgressBridgeOptions, "programmed">, Pick<AgentContext, "clock" | "log"> {
   /** No reconcile runs on a timer. */
   repairsOff?: boolean
   /** Called with each repaired difference. */

@@ -3,11 +3,11 @@
  * notifications wake it. Changes that arrive together are one check, done in slices so that other work runs
  * in between; after an expensive check it pauses, so that a busy host is not slowed down further.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import type { Kernel, KernelWatch, KernelChanges } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/dataplane.ts"
+import type { AgentContext } from "../components.ts"
 
 /** Time from a notification until it is read, together with those that follow it. */
 const GATHER_MS = 100
@@ -25,10 +25,8 @@ const SLICE_PAUSE_MS = 1
 const WATCH_PAUSE_FACTOR = 10
 const WATCH_PAUSE_MAX_MS = 1_000
 
-export interface DriftWatchOptions {
+export interface DriftWatchOptions extends Pick<AgentContext, "clock" | "log"> {
   kernel: Pick<Kernel, "watch">
-  clock: Clock
-  log: Log
   /** Namespaces to watch, besides the host's own. */
   namespaces: () => ReadonlySet<NamespacePath>
   /** Checks and repairs these namespaces and, with `rules`, the host's firewall. */

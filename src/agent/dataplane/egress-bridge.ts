@@ -1,6 +1,4 @@
 /** Chooses the addresses of this node's egress bridge, and computes its desired state. */
-import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import type { EgressState } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
@@ -15,13 +13,11 @@ import {
   IPV6_FORWARDING_KEY,
 } from "../../overlay/egress-ipv6.ts"
 import { isIpv6Text } from "../../overlay/operations.ts"
+import type { AgentContext } from "../components.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import { egressConflicts, ipv6Conflicts, noIpv6Egress } from "./egress-problems.ts"
 
-export interface EgressBridgeOptions {
-  kernel: Kernel
-  catalog: Catalog
-  nodeId: string
+export interface EgressBridgeOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
   programmed: ProgrammedState
   /** The subnet that the user asked for; null or left out: the first free one. */
   egressSubnet?: string | null

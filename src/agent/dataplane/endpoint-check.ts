@@ -3,20 +3,17 @@
  * with its network. It only says whether there is a difference; the repair is for the reconcile of the network.
  */
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import { BRIDGE_NAME, EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type PortState } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { egressPort } from "../../overlay/desired-egress.ts"
 import { overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
 import { addEgressPort, addPort } from "../../overlay/operations.ts"
 import { type PortBridge, planPorts } from "../../overlay/plan-links.ts"
+import type { AgentContext } from "../components.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 
-export interface EndpointCheckOptions {
-  kernel: Kernel
-  catalog: Catalog
+export interface EndpointCheckOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
   programmed: ProgrammedState
-  nodeId: string
 }
 
 const EGRESS_PLACE: PortBridge = { ns: HOST_NAMESPACE, master: EGRESS_BRIDGE_NAME, add: addEgressPort }

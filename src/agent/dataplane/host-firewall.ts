@@ -3,14 +3,13 @@
  * that does not touch the rules costs nothing; the rules themselves are only read when other programs may have changed
  * them.
  */
-import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { desiredFirewall } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
+import type { AgentContext } from "../components.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import type { Repair } from "./repair-tracker.ts"
 import { addressingOf, clusterUsesTunnel } from "../../model/tunnel/usage.ts"
@@ -18,10 +17,7 @@ import { addressingOf, clusterUsesTunnel } from "../../model/tunnel/usage.ts"
 /** Rules listed in the report of one repair. */
 export const REPORTED_RULES_MAX = 5
 
-export interface HostFirewallOptions {
-  kernel: Kernel
-  catalog: Catalog
-  nodeId: string
+export interface HostFirewallOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
   egress: EgressBridge
   /** Called with all published ports each time the rules were written. */
   onPublished?: (ports: readonly PublishedPort[]) => void

@@ -3,8 +3,6 @@
  * not exist yet.
  */
 import { assert } from "../../base/assert.ts"
-import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import {
   type EgressIpv6,
   type EgressState,
@@ -24,17 +22,15 @@ import { addEgressIpv6, egressIpv6, enableIpv6Forwarding } from "../../overlay/e
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import { addEgressPort, addPort, setRouteLocalnet } from "../../overlay/operations.ts"
+import type { AgentContext } from "../components.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 
-export interface AttachTask {
+export interface AttachTask extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
   endpoints: readonly EndpointRecord[]
-  catalog: Catalog
-  nodeId: string
   programmed: ProgrammedState
   /** Other endpoints of this node that do not belong in the kernel now. Called only when a network is new here. */
   absent: () => ReadonlySet<string>
-  kernel: Kernel
   egress: Pick<EgressBridge, "address" | "wantedIpv6">
 }
 

@@ -1,6 +1,4 @@
 /** Compares the kernel with the catalog and repairs it by difference: everything, or what is in some namespaces. */
-import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import { rulesOf } from "../../model/endpoint-kind.ts"
 import {
   type EgressState,
@@ -17,6 +15,7 @@ import type { Operation } from "../../model/operation.ts"
 import { desiredNetwork, localNetworkIds, type NodeView } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
+import type { AgentContext } from "../components.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import { isEndpointInSync } from "./endpoint-check.ts"
@@ -27,12 +26,9 @@ import type { ProgrammedState } from "./programmed-state.ts"
 import type { ObservedState } from "./repair-findings.ts"
 import type { SecureSubnets } from "./secure-subnets.ts"
 
-export interface ReconcilerOptions {
-  kernel: Kernel
-  catalog: Catalog
+export interface ReconcilerOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
   programmed: ProgrammedState
   repairs: RepairTracker
-  nodeId: string
   presence: EndpointPresence
   egress: EgressBridge
   firewall: HostFirewall

@@ -1,16 +1,14 @@
 /** Keeps packets for secure networks off the default routes of this node's workloads and guests. */
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
+import type { AgentContext } from "../components.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
-export interface SecureSubnetsOptions {
+export interface SecureSubnetsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
   kernel: Pick<Kernel, "tunnel">
-  catalog: Catalog
-  nodeId: string
   presence: EndpointPresence
   repairs: RepairTracker
 }

@@ -2,38 +2,32 @@
  * DNS for this node's workloads. Each network with an endpoint here has a listener on its gateway addresses, in its
  * hidden namespace. Answers come from the catalog, which already has a change when the kernel is updated.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
-import type { Random } from "../../base/random.ts"
 import { answerIfKnown, answerMessage, type DnsTransport } from "../../dns/answer.ts"
 import { DnsMetrics } from "../../dns/metrics.ts"
 import { Forwarder, type Upstreams } from "../../dns/forwarder.ts"
 import { SearchListQueries } from "../../dns/resolv-conf.ts"
 import { WorkloadNames } from "../../dns/workload-names.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
+import type { AgentContext } from "../components.ts"
 import type { AnswerQuery, OpenDnsListener } from "./dns-listener.ts"
 
 const LISTEN_RETRY_MS = 200
 /** Failures that last this long are reported: duplicate address detection keeps an IPv6 address unusable for 1 to 2 s. */
 export const REPORT_FAILURE_AFTER_MS = 3_000
 
-export interface NameServersOptions {
-  catalog: Catalog
-  nodeId: string
+export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "random" | "log"> {
   kernel: Pick<Kernel, "identify">
   /** Ids of the networks that are in this node's kernel. */
   localNetworks: () => Iterable<string>
   /** Null: DNS is disabled. */
   listen: OpenDnsListener | null
   upstreams: Upstreams
-  clock: Clock
-  random: Random
-  log: Log
 }
 
 interface ListenFailure {

@@ -1,7 +1,5 @@
 /** Assigns addresses on this node's egress bridge, and reassigns them when the bridge gets another subnet. */
 import { OvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
-import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { endpointsOfKind } from "../../model/endpoint-kind.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
@@ -11,18 +9,14 @@ import type { NetworkRecord } from "../../model/network.ts"
 import { nextEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { isIpv6Text } from "../../overlay/operations.ts"
 import { egressIpv6For, hasIpv6Subnet } from "../../overlay/egress-ipv6.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
+import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { IPV6_HINT } from "../dataplane/egress-problems.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 
-export interface EgressAddressesOptions {
-  cluster: Cluster
+export interface EgressAddressesOptions extends Pick<AgentContext, "nodeId" | "cluster" | "kernel" | "log"> {
   replica: CatalogReplica
   dataplane: DataPlane
-  kernel: Kernel
-  log: Log
-  nodeId: string
 }
 
 export class EgressAddresses {

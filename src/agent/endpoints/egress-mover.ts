@@ -1,24 +1,20 @@
 /** Moves a workload's egress interface and published ports to another of its endpoints. */
 import { asOvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
-import type { Log } from "../../base/log.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
+import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
 import type { PortReservations } from "./port-reservations.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
 
-export interface EgressMoverOptions {
-  cluster: Cluster
+export interface EgressMoverOptions extends Pick<AgentContext, "nodeId" | "cluster" | "log"> {
   replica: CatalogReplica
   dataplane: DataPlane
-  nodeId: string
-  log: Log
 }
 
 export interface WantedEgress {

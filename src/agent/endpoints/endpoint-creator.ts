@@ -5,8 +5,7 @@
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
-import { type Random, randomHex } from "../../base/random.ts"
-import type { Kernel } from "../../kernel/kernel.ts"
+import { randomHex } from "../../base/random.ts"
 import { readListeningSockets } from "../../linux/listening-sockets.ts"
 import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
@@ -25,6 +24,7 @@ import { isIpv6Only, parsePortMapping, type PortMapping, SHORT_RANGE_MAX_PORTS }
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
+import type { AgentContext } from "../components.ts"
 import { BridgeCapacity } from "./bridge-capacity.ts"
 import {
   type AttachTarget,
@@ -37,12 +37,11 @@ import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records
 import { EgressAddresses } from "./egress-addresses.ts"
 import { PortReservations } from "./port-reservations.ts"
 
-export interface EndpointCreatorOptions extends EndpointRecordsOptions {
-  kernel: Kernel
+export interface EndpointCreatorOptions
+  extends EndpointRecordsOptions,
+    Pick<AgentContext, "nodeId" | "kernel" | "random"> {
   /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
   tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
-  nodeId: string
-  random: Random
 }
 
 /**

@@ -3,15 +3,14 @@
  * works without a server too and reaches the cluster later. Creations that arrive together share a commit, a plan for
  * the kernel, and the wait for the other nodes; each still fails by itself.
  */
-import { type Clock, sleep } from "../../base/clock.ts"
+import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
-import type { Log } from "../../base/log.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
+import type { EndpointSpec } from "../../cluster/cluster.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
+import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
-import type { EventBus } from "../events/event-bus.ts"
 import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
 
@@ -26,14 +25,10 @@ const UNKNOWN_OUTCOME_DELAY_MS = 6_000
 const CREATE_TRIES_MAX = 5
 const CREATE_RETRY_MS = 100
 
-export interface EndpointRecordsOptions {
-  cluster: Cluster
+export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "events" | "clock" | "log"> {
   replica: CatalogReplica
   dataplane: DataPlane
   pendingRemovals: PendingRemovals
-  events: EventBus
-  clock: Clock
-  log: Log
 }
 
 export class EndpointRecords {

@@ -5,10 +5,10 @@
 import { createSocket, type RemoteInfo, type Socket as UdpSocket } from "node:dgram"
 import { connect, createServer, type Server, type Socket } from "node:net"
 import { type Clock, Timer } from "../../base/clock.ts"
-import type { Log } from "../../base/log.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import { ANY_IPV6, IPV6_LOOPBACK } from "../../model/port-mapping.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import type { AgentContext } from "../components.ts"
 
 /** Maximum number of ports proxied on ::1. Each needs a socket, so long ranges such as TURN's are not proxied. */
 export const LOOPBACK_PORTS_MAX = 2_048
@@ -29,10 +29,7 @@ interface Forwarding {
   to: { host: string; port: number }
 }
 
-export interface LoopbackPortProxyOptions {
-  clock: Clock
-  log: Log
-}
+export type LoopbackPortProxyOptions = Pick<AgentContext, "clock" | "log">
 
 export class LoopbackPortProxy {
   readonly #o: LoopbackPortProxyOptions

@@ -3,18 +3,16 @@
  * namespaces.
  */
 import { OvlError } from "../../base/errors.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import { type ConnectSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { AgentContext } from "../components.ts"
 import type { AttachTarget } from "./target-namespace.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"
 import type { SecureContainers } from "./secure-containers.ts"
 import type { WorkloadManager } from "../workload/workload-manager.ts"
 
-export interface NetworkConnectionsOptions {
-  catalog: Catalog
-  nodeId: string
+export interface NetworkConnectionsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
   endpoints: Pick<EndpointManager, "resolveNetworks" | "connect" | "disconnect">
   workloads: Pick<WorkloadManager, "attachTarget" | "settingsOn" | "updateNetworks" | "forgetLostNetwork">
   secureContainers: Pick<SecureContainers, "release">

@@ -3,13 +3,13 @@
  * restart brings them back, and are removed from the cluster as soon as a server answers.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { parseJson } from "../../base/json.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
-import type { Log } from "../../base/log.ts"
 import * as z from "zod"
 import type { Cluster } from "../../cluster/cluster.ts"
+import type { AgentContext } from "../components.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 
 const PENDING_REMOVALS_MAX = 16_384
@@ -27,12 +27,9 @@ interface PendingRemoval {
   removedAt: number | null
 }
 
-export interface PendingRemovalsOptions {
+export interface PendingRemovalsOptions extends Pick<AgentContext, "clusterId" | "clock" | "log"> {
   path: string
-  clusterId: string
   cluster: Pick<Cluster, "removeEndpoints">
-  clock: Clock
-  log: Log
 }
 
 export class PendingRemovals {

@@ -2,27 +2,18 @@
  * Endpoints of workloads that got a new namespace, as after a reboot: they keep their records, and so their names and
  * addresses. This node accepts the new namespace at once; the cluster's records are updated when a server answers.
  */
-import type { Clock } from "../../base/clock.ts"
-import type { Log } from "../../base/log.ts"
 import { asOvlError } from "../../base/errors.ts"
-import type { Cluster } from "../../cluster/cluster.ts"
-import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { nodesWithout } from "../../model/features.ts"
 import { rulesOf } from "../../model/endpoint-kind.ts"
+import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 
 export const RECORD_RETRY_MS = 1_000
 
-export interface RestoredEndpointsOptions {
-  kernel: Kernel
-  catalog: Catalog
-  cluster: Cluster
+export interface RestoredEndpointsOptions
+  extends Pick<AgentContext, "nodeId" | "catalog" | "cluster" | "kernel" | "clock" | "log"> {
   dataplane: DataPlane
-  nodeId: string
-  clock: Clock
-  log: Log
 }
 
 export class RestoredEndpoints {

@@ -8,13 +8,13 @@ import { join } from "node:path"
 import * as z from "zod"
 import { messageOf, type OvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
-import type { Log } from "../../base/log.ts"
-import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
 import { attachmentOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import type { AgentContext } from "../components.ts"
 import { readTextIfExists, SECURE_CONTAINERS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
 import { dataDirError } from "../host/identity.ts"
 import { networkNotSecure, plainSuccessor, problemOf } from "./secure-successor.ts"
@@ -34,12 +34,7 @@ const markSchema = z.object({
 })
 export type SecureMark = z.infer<typeof markSchema>
 
-export interface SecureContainersOptions {
-  dataDir: string
-  nodeId: string
-  catalog: Catalog
-  log: Log
-}
+export type SecureContainersOptions = Pick<AgentContext, "nodeId" | "dataDir" | "catalog" | "log">
 
 export class SecureContainers {
   readonly #o: SecureContainersOptions

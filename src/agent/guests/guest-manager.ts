@@ -2,21 +2,21 @@
  * Keeps a tap device, a relay and a lease server for each of this node's endpoints that belongs to a virtual machine.
  * The endpoint's record is all that is stored, so the device comes back after a reboot, until the endpoint is detached.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
 import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
 import { type EndpointOfKind, endpointsOfKind, TAP_PROGRAM } from "../../model/endpoint-kind.ts"
 import { relayNamespace, tapTaken } from "../../model/guest.ts"
 import { checkTapName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
+import type { AgentContext } from "../components.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
-import { emitRepairEvents, type EventBus } from "../events/event-bus.ts"
+import { emitRepairEvents } from "../events/event-bus.ts"
 import { resolveUser } from "../workload/workload-user.ts"
 import { LeaseServer } from "./lease-server.ts"
 
@@ -24,16 +24,11 @@ import { LeaseServer } from "./lease-server.ts"
 const CHECK_INTERVAL_MS = 10_000
 const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cls_u32, act_mirred, nft_nat and nft_masq"
 
-export interface GuestManagerOptions {
-  nodeId: string
-  catalog: Catalog
+export interface GuestManagerOptions extends Pick<AgentContext, "nodeId" | "catalog" | "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "apply" | "identify" | "guests" | "sockets">
   endpoints: Pick<EndpointManager, "attach" | "detach">
   restoredEndpoints: RestoredEndpoints
   searchDomains: () => readonly string[]
-  events: EventBus
-  clock: Clock
-  log: Log
 }
 
 interface Guest {

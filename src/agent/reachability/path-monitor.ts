@@ -2,12 +2,11 @@
  * Checks in the background that the paths to nodes of shared networks carry small and full-size frames in both
  * directions. `status` reports a fault, and events mark when it begins and ends.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
-import type { Catalog } from "../../model/catalog.ts"
+import { Timer } from "../../base/clock.ts"
 import type { NodeRecord, Problem } from "../../model/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
 import { networkMtu } from "../../model/views.ts"
-import type { EventBus } from "../events/event-bus.ts"
+import type { AgentContext } from "../components.ts"
 import type { Prober } from "./prober.ts"
 
 export const PATH_TURN_MS = 5_000
@@ -19,12 +18,8 @@ export const PATH_CHECK_INTERVAL_MS = 10_000
 /** A timer may fire slightly early, which must not cost a turn. */
 const TIMER_SLACK_MS = 100
 
-export interface PathMonitorOptions {
-  catalog: Catalog
-  nodeId: string
+export interface PathMonitorOptions extends Pick<AgentContext, "nodeId" | "catalog" | "events" | "clock"> {
   prober: Pick<Prober, "probe">
-  events: EventBus
-  clock: Clock
 }
 
 /** Result of the last check. */

@@ -2,11 +2,10 @@
  * Pings between workloads. This node sends for its own workloads; pings from other nodes' workloads are requested
  * through the leader, and their results return as a report.
  */
-import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { PING_ROUND_MAX_MS } from "../../base/limits.ts"
+import type { AgentContext } from "../components.ts"
 import { PING_ANSWER_WAIT_MS } from "./limits.ts"
-import type { Random } from "../../base/random.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type {
   PingLine,
@@ -30,13 +29,10 @@ export const PING_AT_ONCE_MAX = 64
 /** Time for another node to receive a ping request, with its next heartbeat, and to report. */
 const PING_ROUND_SLACK_MS = 5_500
 
-export interface PingerOptions {
+export interface PingerOptions extends Pick<AgentContext, "nodeId" | "clock" | "random"> {
   replica: { readonly catalog: Catalog; completeCatalog(networkIds: readonly string[] | null): Promise<Catalog> }
-  nodeId: string
   requests: NodeRequests
   echo: typeof sendEchoRequests
-  clock: Clock
-  random: Random
 }
 
 type OnReply = (reply: PingReply) => void

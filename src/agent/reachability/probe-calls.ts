@@ -2,17 +2,15 @@
 import { OvlError } from "../../base/errors.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
 import { notFound } from "../../model/lookup.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { NodeRecord } from "../../model/node.ts"
+import type { AgentContext } from "../components.ts"
 import type { Prober } from "./prober.ts"
 
 /** Maximum number of distinct probe requests that a node serves at the same time. */
 const PROBE_CALLS_MAX = 8
 
-export interface ProbeCallsOptions {
-  nodeId: string
-  catalog: Catalog
+export interface ProbeCallsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
   prober: Pick<Prober, "probe">
 }
 

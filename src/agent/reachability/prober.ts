@@ -4,11 +4,8 @@
  * nodes report through the leader what they have received, which tells the blocked direction. Every node answers
  * probes, with or without networks.
  */
-import type { Clock } from "../../base/clock.ts"
 import { PROBE_PEERS_AT_ONCE_MAX, PROBE_ROUND_MS } from "../../base/limits.ts"
-import type { Log } from "../../base/log.ts"
-import { type Random, randomHex } from "../../base/random.ts"
-import type { Catalog } from "../../model/catalog.ts"
+import { randomHex } from "../../base/random.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import {
@@ -21,6 +18,7 @@ import {
   probeNodeTag,
 } from "../../model/diagnostics/probe-packet.ts"
 import { overlayMtu } from "../../model/views.ts"
+import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { AnswerRateLimit, attemptKey, ProbeAttempt, ReceivedProbes, type ReceivedSizes } from "./probe-attempt.ts"
 import type { OnProbePacket, ProbeSocket } from "./probe-socket.ts"
@@ -33,15 +31,10 @@ const PROBE_ROUND_SEND_MS = 1_200
 /** Rounds whose received probes are remembered. */
 const REMEMBERED_ROUNDS_MAX = 512
 
-export interface ProberOptions {
-  catalog: Catalog
-  nodeId: string
-  clusterId: string
+export interface ProberOptions
+  extends Pick<AgentContext, "nodeId" | "clusterId" | "catalog" | "clock" | "random" | "log"> {
   requests: NodeRequests
   openWire: (onPacket: OnProbePacket) => ProbeSocket
-  clock: Clock
-  random: Random
-  log: Log
 }
 
 export interface ProbeOptions {

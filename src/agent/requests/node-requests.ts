@@ -2,13 +2,10 @@
  * Requests between nodes: sends this node's through the leader, and answers those of others. `REQUESTS` and `STREAMS`
  * list them. A call to this node itself needs no leader.
  */
-import type { Clock } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
-import { type Random, randomHex } from "../../base/random.ts"
+import { randomHex } from "../../base/random.ts"
 import { type NodeRequest, type Outcome, RequestAdapter, type RequestCalls } from "../../cluster/requests/adapter.ts"
 import type { PendingRequests } from "../../cluster/requests/methods.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import {
   REQUESTS,
   type RequestAnswer,
@@ -21,6 +18,7 @@ import {
   type StreamParams,
 } from "../../model/diagnostics/requests.ts"
 import { nodesWithout } from "../../model/features.ts"
+import type { AgentContext } from "../components.ts"
 import { sendStream, StreamReader, type StreamSource } from "./streams.ts"
 
 /** Longer than the interval of heartbeats, which deliver a request after a change of leader. */
@@ -28,13 +26,8 @@ export const REQUEST_TIMEOUT_MS = 4_000
 /** Further time for the leader's answer. */
 const LEADER_MARGIN_MS = 500
 
-export interface NodeRequestsOptions {
-  nodeId: string
-  catalog: Catalog
+export interface NodeRequestsOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "random" | "log"> {
   cluster: RequestCalls
-  clock: Clock
-  random: Random
-  log: Log
 }
 
 type Handler<Params, Result> = (params: Params, request: Pick<NodeRequest, "requester" | "round">) => Result

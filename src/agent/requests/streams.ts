@@ -1,8 +1,9 @@
 /** The two ends of a stream between nodes. A slow reader holds up the leader, and the leader the sources. */
 import { type Clock, sleep } from "../../base/clock.ts"
-import { type Random, randomHex } from "../../base/random.ts"
+import { randomHex } from "../../base/random.ts"
 import type { IncomingStream, RequestAdapter } from "../../cluster/requests/adapter.ts"
 import type { StreamChunk, StreamName, StreamParams } from "../../model/diagnostics/requests.ts"
+import type { AgentContext } from "../components.ts"
 
 /** Time for all nodes to begin: after a change of leader, the request comes with the next heartbeat. */
 const START_MAX_MS = 6_000
@@ -14,12 +15,10 @@ const SENT_AT_ONCE_BYTES = 2_097_152
 /** Without bytes, the node asks this often whether the stream is still wanted. */
 const QUIET_MS = 400
 
-interface StreamReaderOptions {
+interface StreamReaderOptions extends Pick<AgentContext, "clock" | "random"> {
   wire: RequestAdapter
   nodeIds: readonly string[]
   params: StreamParams<StreamName>
-  clock: Clock
-  random: Random
 }
 
 /** The requester's end. */

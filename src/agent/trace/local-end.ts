@@ -1,9 +1,7 @@
 /** An end of a trace that is on this node: the devices on its path, and the route that its workload takes. */
-import type { Clock } from "../../base/clock.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
@@ -21,16 +19,13 @@ import type { ObservedNetwork, ObservedRoute } from "../../model/observed.ts"
 import { isInTunnelRange, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { pathText, vxlanPortOf } from "../../model/tunnel/usage.ts"
 import { portName } from "../../overlay/port-name.ts"
+import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 
-export interface TraceHost {
-  catalog: Catalog
-  nodeId: string
-  kernel: Kernel
+export interface TraceHost extends Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "clock"> {
   dataplane: DataPlane
   tunnel: Pick<TunnelManager, "view"> | undefined
-  clock: Clock
 }
 
 export interface LocalEnd {

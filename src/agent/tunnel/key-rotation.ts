@@ -4,11 +4,10 @@
  * its handshake. Then the idle main devices change the key, routes move back after their handshake, and the standby
  * devices are deleted. The current step is derived from the node's record and key file, so a restarted daemon resumes.
  */
-import type { Clock } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import { standbyPeer, standbySettings } from "../../overlay/tunnel/desired.ts"
 import { standbyPeers, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import type { AgentContext } from "../components.ts"
 import type { DeviceSync } from "./device-sync.ts"
 import type { KeyFile } from "./key-file.ts"
 
@@ -19,12 +18,10 @@ const STEP_TIMEOUT_MS = 12_000
 /** Size of a WireGuard keepalive message. */
 const KEEPALIVE_BYTES = 32
 
-export interface KeyRotationOptions {
+export interface KeyRotationOptions extends Pick<AgentContext, "clock" | "log"> {
   keys: KeyFile
   main: DeviceSync
   standby: DeviceSync
-  clock: Clock
-  log: Log
 }
 
 interface Step {

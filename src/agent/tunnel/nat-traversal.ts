@@ -2,11 +2,11 @@
  * Finds direct paths between nodes behind NAT while their traffic flows through the relay. Probes leave from
  * WireGuard's own port, so they get its mapping at the NAT. A path is used while probes return over it.
  */
-import type { Clock } from "../../base/clock.ts"
-import { type Random, randomHex } from "../../base/random.ts"
+import { randomHex } from "../../base/random.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { formatEndpoint } from "../../model/tunnel/wireguard.ts"
 import { initiates, needsTraversal, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import type { AgentContext } from "../components.ts"
 import { decodeProbe, encodeProbe, isCandidate, type Offer, type PathProbe } from "./messages.ts"
 
 const PROBE_INTERVAL_MS = 700
@@ -23,14 +23,11 @@ export const SEARCH_PAUSE_MS = 45_000
  */
 const OPENING_TTL = 2
 
-export interface NatTraversalOptions {
-  nodeId: string
+export interface NatTraversalOptions extends Pick<AgentContext, "nodeId" | "clock" | "random"> {
   /** Sends from WireGuard's port. Never throws. */
   send: (endpoint: string, payload: Uint8Array, ttl?: number) => void
   /** Called when a direct path was found. */
   onFound: () => void
-  clock: Clock
-  random: Random
 }
 
 interface Pair {

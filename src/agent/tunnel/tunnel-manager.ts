@@ -4,18 +4,17 @@
  */
 import { type Clock, sleep, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import type { Measure } from "../../base/measures.ts"
-import type { Random } from "../../base/random.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import { clusterUsesTunnel } from "../../model/tunnel/usage.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
-import { emitRepairEvents, type EventBus } from "../events/event-bus.ts"
+import type { AgentContext } from "../components.ts"
+import { emitRepairEvents } from "../events/event-bus.ts"
 import { type Identity, setIdentityFormat } from "../host/identity.ts"
 import { type AskDaemons, Outages, pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
 import { Tunnel } from "./tunnel.ts"
@@ -30,17 +29,12 @@ const READY_WAIT_MS = 10_000
 const HANDSHAKE_WAIT_MS = 3_000
 const WAIT_STEP_MS = 20
 
-export interface TunnelManagerOptions {
-  catalog: Catalog
+export interface TunnelManagerOptions
+  extends Pick<AgentContext, "dataDir" | "catalog" | "events" | "clock" | "random" | "log"> {
   identity: Identity
-  dataDir: string
   kernel: Pick<Kernel, "tunnel" | "sockets">
   cluster: Pick<Cluster, "updateTunnel">
   askDaemons: AskDaemons
-  events: EventBus
-  clock: Clock
-  random: Random
-  log: Log
 }
 
 export class TunnelManager {

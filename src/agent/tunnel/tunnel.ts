@@ -1,7 +1,4 @@
 /** The running tunnel of a node: each pass brings its devices in step with the topology and checks the paths. */
-import type { Clock } from "../../base/clock.ts"
-import type { Log } from "../../base/log.ts"
-import type { Random } from "../../base/random.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { bootId } from "../../linux/process.ts"
 import { STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
@@ -9,6 +6,7 @@ import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { mainPeer, mainSettings } from "../../overlay/tunnel/desired.ts"
 import { standbyPeers, type Topology } from "../../overlay/tunnel/topology.ts"
+import type { AgentContext } from "../components.ts"
 import { DeviceSync } from "./device-sync.ts"
 import { HelloExchange } from "./hello-exchange.ts"
 import { KeyFile } from "./key-file.ts"
@@ -22,16 +20,11 @@ const PASS_INTERVAL_MS = { handshake: 100, watch: 1_000, idle: 5_000 }
 /** REJECT_AFTER_TIME of the protocol: a session that was not renewed ends. */
 const SESSION_MAX_MS = 180_000
 
-export interface TunnelOptions {
-  nodeId: string
-  dataDir: string
+export interface TunnelOptions extends Pick<AgentContext, "nodeId" | "dataDir" | "clock" | "random" | "log"> {
   kernel: Pick<Kernel, "tunnel" | "sockets">
   onRepair: (objects: readonly string[]) => void
   /** Requests a pass. */
   wake: () => void
-  clock: Clock
-  random: Random
-  log: Log
 }
 
 export interface PassOptions {

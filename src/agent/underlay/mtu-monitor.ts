@@ -2,28 +2,23 @@
  * Measures the underlay's MTU: the smallest one on the paths to all members, by the host's routes and devices. Changes
  * are reported to the cluster, whose networks use the smallest MTU of all nodes.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
-import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import type { NodeRecord, Problem } from "../../model/node.ts"
 import type { PathMtu } from "../../model/observed.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
+import type { AgentContext } from "../components.ts"
 
 const MTU_CHECK_INTERVAL_MS = 2_000
 /** Paths checked at a time; with more nodes they take turns. */
 const PATHS_PER_CHECK_MAX = 256
 
-export interface MtuMonitorOptions {
+export interface MtuMonitorOptions extends Pick<AgentContext, "nodeId" | "catalog" | "clock" | "log"> {
   kernel: Pick<Kernel, "hostFacts" | "pathMtu">
-  catalog: Catalog
-  nodeId: string
   cluster: Pick<Cluster, "updateNode">
-  clock: Clock
-  log: Log
 }
 
 export class MtuMonitor {

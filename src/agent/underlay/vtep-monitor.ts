@@ -2,22 +2,20 @@
  * Watches this node's underlay address. A missing address is reported and waited for. If the host was renumbered, the
  * node takes the new address and reports it to the cluster, and the other nodes follow.
  */
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { HostFacts } from "../../model/observed.ts"
+import type { AgentContext } from "../components.ts"
 import { deviceWithAddress, replacementAddress, VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
-import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { Problem } from "../../model/node.ts"
 
-export interface VtepMonitorOptions {
+export interface VtepMonitorOptions extends Pick<AgentContext, "clock" | "log"> {
   kernel: Pick<Kernel, "hostFacts">
   /** Null: chosen by the node. */
   advertise: string | null
   /** Current address. */
   address: string
-  clock: Clock
-  log: Log
   /** Connections from the old address are dead. */
   onRenumbered: () => void
   /** Records the address in the cluster and on disk. */

@@ -1,7 +1,6 @@
 import { existsSync, statSync } from "node:fs"
 import { join } from "node:path"
-import type { Clock } from "../../base/clock.ts"
-import { type Random, randomHex } from "../../base/random.ts"
+import { randomHex } from "../../base/random.ts"
 import { nodesWithout, requireFeature } from "../../model/features.ts"
 import { processStartTime } from "../../linux/process.ts"
 import type { Catalog } from "../../model/catalog.ts"
@@ -9,6 +8,7 @@ import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { foldName } from "../../model/names.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import type { RunSpec } from "../../model/workload.ts"
+import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import { workdirNotFound } from "./enter.ts"
 import { referenceTo } from "./network-references.ts"
@@ -17,11 +17,8 @@ import { resolveUser } from "./workload-user.ts"
 import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 
-export interface CreateRecordOptions {
+export interface CreateRecordOptions extends Pick<AgentContext, "catalog" | "clock" | "random"> {
   endpoints: Pick<EndpointManager, "resolveNetworks">
-  catalog: Catalog
-  clock: Clock
-  random: Random
 }
 
 /**

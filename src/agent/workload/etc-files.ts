@@ -1,15 +1,14 @@
 /** Keeps the files that workloads see as their own in /etc up to date. */
 import { existsSync } from "node:fs"
 import type { Catalog } from "../../model/catalog.ts"
+import type { AgentContext } from "../components.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { workloadResolvConf } from "../../dns/resolv-conf.ts"
 import { bareIp, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { readTextIfExists, rewriteInPlace } from "../host/atomic-files.ts"
 
-export interface EtcFilesOptions {
-  runDir: string
-  catalog: Catalog
+export interface EtcFilesOptions extends Pick<AgentContext, "runDir" | "catalog"> {
   /** The host's search domains. */
   searchDomains: () => readonly string[]
 }

@@ -3,11 +3,11 @@
  * notification for a mount that is lost in another mount namespace, so the directories of the host's files are watched.
  */
 import { lstatSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs"
-import { type Clock, Timer } from "../../base/clock.ts"
+import { Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import { listMounts } from "../../linux/mounts.ts"
+import type { AgentContext } from "../components.ts"
 import { enterCommand, type RestoreTask } from "./enter.ts"
 import { COVERED_FILES, type EtcSources } from "./etc-mounts.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
@@ -20,12 +20,10 @@ const CHECK_INTERVAL_MS = 10_000
 /** Mount namespaces restored by one process; its task has to fit into an environment variable of 128 kB. */
 const NAMESPACES_PER_PROCESS = 100
 
-export interface EtcMountKeeperOptions {
+export interface EtcMountKeeperOptions extends Pick<AgentContext, "clock" | "log"> {
   records: ReadonlyMap<string, WorkloadRecord>
   /** It is hidden in every workload, which distinguishes a workload's mount namespace from others. */
   runDir: string
-  clock: Clock
-  log: Log
 }
 
 export class EtcMountKeeper {

@@ -3,13 +3,11 @@ import { existsSync } from "node:fs"
 import { join } from "node:path"
 import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import type { Log } from "../../base/log.ts"
-import type { Random } from "../../base/random.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import { watchExit } from "../../linux/process.ts"
 import { foldName } from "../../model/names.ts"
-import type { EventBus } from "../events/event-bus.ts"
+import type { AgentContext } from "../components.ts"
 import { TUNNEL_KEY_FILE } from "../host/atomic-files.ts"
 import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
@@ -33,18 +31,15 @@ const RESTORE_RETRY_MAX_MS = 60_000
 const CGROUP_TRIES_MAX = 100
 const CGROUP_RETRY_MS = 10
 
-export interface WorkloadOptions extends WorkloadNetworksOptions {
-  runDir: string
-  dataDir: string
-  nodeName: string
+export interface WorkloadOptions
+  extends WorkloadNetworksOptions,
+    Pick<AgentContext, "runDir" | "dataDir" | "events" | "random" | "log"> {
   kernel: Kernel
+  nodeName: string
   /** Resolves when this node's copy of the catalog is on disk. */
   saveCatalog: () => Promise<void>
   /** The host's search domains. */
   searchDomains: () => readonly string[]
-  events: EventBus
-  random: Random
-  log: Log
 }
 
 function isOnEach({ networks }: WorkloadRecord, endpoints: readonly { networkId: string }[]): boolean {

@@ -1,9 +1,9 @@
 /** Makes the endpoints, egress and published ports of workloads match their descriptions, and reports what is missing. */
-import { type Clock, waitAtMost } from "../../base/clock.ts"
+import { waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Catalog } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
+import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { problemOf } from "../endpoints/secure-successor.ts"
@@ -16,14 +16,12 @@ const FIRST_CATALOG_WAIT_MS = 3_000
 /** Pause before a failed repair is tried again. */
 const REPAIR_RETRY_MS = 5_000
 
-export interface WorkloadNetworksOptions {
+export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "clock"> {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
-  catalog: Catalog
   /** Resolves when the catalog has caught up with the cluster. Until then it may name networks that are gone. */
   synced: Promise<void>
   kernel: Pick<Kernel, "tunnel">
-  clock: Clock
 }
 
 export interface WorkloadHooks {
