@@ -39,13 +39,9 @@ type LinkSet = Extract<Operation, { op: "link-set" }>
 const NOTHING = "nothing"
 
 /**
- * One finding for each object that was wrong. Operations that only follow from a missing parent object are left out.
+ * One finding for each object that was wrong, with the operation that repairs it. Operations that only follow from a
+ * missing parent object are left out.
  */
-export function describeRepair(operations: readonly Operation[], observed: ObservedState): Finding[] {
-  return [...findingsByOperation(operations, observed).values()]
-}
-
-/** As `describeRepair`, each finding with the operation that repairs it. */
 export function findingsByOperation(
   operations: readonly Operation[],
   observed: ObservedState,

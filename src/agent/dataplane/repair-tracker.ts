@@ -3,7 +3,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { type Operation, renderPlan } from "../../model/operation.ts"
-import { type Finding, describeRepair, type ObservedState } from "./repair-findings.ts"
+import { type Finding, findingsByOperation, type ObservedState } from "./repair-findings.ts"
 
 /** Objects that differed and were repaired, or could not be. */
 export interface Repair {
@@ -55,7 +55,7 @@ export class RepairTracker {
   /** Reports and carries out a repair. Throws the first refusal, after everything possible was done. */
   apply(operations: readonly Operation[], observed: ObservedState): void {
     if (operations.length === 0) return
-    this.record({ findings: describeRepair(operations, observed), plan: renderPlan(operations) })
+    this.record({ findings: [...findingsByOperation(operations, observed).values()], plan: renderPlan(operations) })
     this.#o.kernel.apply(operations, "best-effort")
   }
 

@@ -1,6 +1,6 @@
 /**
  * This node's endpoints: adds to `EndpointCreator` their withdrawal, and the record of where their interfaces are.
- * `EgressMover` moves their egress, and documents the methods that call it.
+ * `EgressMover` moves their egress.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
@@ -9,11 +9,11 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import { EndpointCreator } from "./endpoint-creator.ts"
-import { EgressMover, type WantedEgress } from "./egress-mover.ts"
+import { EgressMover } from "./egress-mover.ts"
 import { notFound } from "../../model/lookup.ts"
 
 export class EndpointManager extends EndpointCreator {
-  readonly #mover = new EgressMover(this.options, this.egress, this.ports)
+  readonly mover = new EgressMover(this.options, this.egress, this.ports)
   /** Endpoints whose renamed interface is being recorded. */
   readonly #renaming = new Set<string>()
   /** Ids of endpoints that `withdrawVanished` is removing. */
@@ -83,15 +83,11 @@ export class EndpointManager extends EndpointCreator {
    */
   async disconnect(endpoint: EndpointRecord): Promise<void> {
     await this.records.remove([endpoint])
-    await this.#mover.passOn(endpoint)
+    await this.mover.passOn(endpoint)
   }
 
   applyBatch(batch: ChangeBatch): void {
-    this.#mover.applyBatch(batch)
-  }
-
-  restoreEgress(workload: string, wanted: WantedEgress): Promise<void> {
-    return this.#mover.restore(workload, wanted)
+    this.mover.applyBatch(batch)
   }
 
   /** Withdraws all endpoints of a workload of `run`; there may be none, and an attach may have its name by now. */

@@ -83,6 +83,7 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
  */
 async function createCluster(options: BootstrapOptions): Promise<BootstrapResult> {
   const name = checkName(options.name ?? options.defaultName(), "node")
+  const peerAddress = formatAddress({ host: options.address, port: options.peerPort })
   const fresh = !existsSync(join(options.dataDir, "store"))
   const embedded = await openStore(options, randomHex(options.random, 64), false)
   const { store, replication } = embedded
@@ -95,7 +96,7 @@ async function createCluster(options: BootstrapOptions): Promise<BootstrapResult
         id: replication.status().self,
         name,
         address: options.address,
-        peerAddress: formatAddress({ host: options.address, port: options.peerPort }),
+        peerAddress,
         version: options.version,
         underlayMtu: options.underlayMtu,
         bootId: options.bootId,
@@ -106,20 +107,10 @@ async function createCluster(options: BootstrapOptions): Promise<BootstrapResult
     const { createKeyAndRequest, signRequest } = await import("../../transport/tls/certificates.ts")
     const request = await createKeyAndRequest({ nodeId: self.id, name: self.name })
     const subject = { nodeId: self.id, name: self.name, role: self.role, days: NODE_CERTIFICATE_DAYS }
-    const identity: Identity = {
-      format: 1,
-      nodeId: self.id,
-      name: self.name,
-      role: "server",
-      clusterId: cluster.id,
-      recoveryEpoch: cluster.recoveryEpoch,
-      kvPrefix: cluster.kvPrefix,
-      address: options.address,
-      servers: [formatAddress({ host: options.address, port: options.peerPort })],
-      certPem: await signRequest(authority, request.csrPem, subject),
-      keyPem: request.keyPem,
-      caPem: authority.certPem,
-    }
+    const certPem = await signRequest(authority, request.csrPem, subject)
+    const { id: clusterId, recoveryEpoch, kvPrefix } = cluster
+    const admission = { node: self, clusterId, recoveryEpoch, kvPrefix, certPem, caPem: authority.certPem }
+    const identity = identityOf(admission, request.keyPem, options.address, [peerAddress])
     saveIdentity(options.dataDir, identity)
     return { identity, embedded }
   } catch (error) {
@@ -161,7 +152,8 @@ async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> 
   // A server of version 0.1 ignores the field. The node is a member by now, and reports it after their upgrade.
   if (options.nat && !answer.node.nat)
     options.log.error("--nat has no effect until all nodes have version 0.2.0", { code: "nodes_too_old" })
-  const identity = identityOf(answer, key.keyPem, options)
+  const servers = [...new Set([...answer.servers, ...options.servers.map(withPeerPort)])]
+  const identity = identityOf(answer, key.keyPem, options.address, servers)
   if (!options.server) {
     saveIdentity(options.dataDir, identity)
     return { identity, embedded: null }
@@ -177,7 +169,7 @@ async function joinCluster(options: BootstrapOptions): Promise<BootstrapResult> 
   }
 }
 
-function identityOf(answer: JoinAnswer, keyPem: string, { address, servers }: BootstrapOptions): Identity {
+function identityOf(answer: Omit<JoinAnswer, "servers">, keyPem: string, address: string, servers: string[]): Identity {
   return {
     format: 1,
     nodeId: answer.node.id,
@@ -187,7 +179,7 @@ function identityOf(answer: JoinAnswer, keyPem: string, { address, servers }: Bo
     recoveryEpoch: answer.recoveryEpoch,
     kvPrefix: answer.kvPrefix,
     address,
-    servers: [...new Set([...answer.servers, ...servers.map(withPeerPort)])],
+    servers,
     certPem: answer.certPem,
     keyPem,
     caPem: answer.caPem,

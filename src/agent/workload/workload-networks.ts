@@ -105,7 +105,7 @@ export class WorkloadNetworks {
     if (this.#joining.has(record)) await attempt("waits for a network", this.#joinMissing(record))
     const { name, egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
-    await attempt(lacks, endpoints.restoreEgress(name, { ifname: egressIfname ?? null, ports }))
+    await attempt(lacks, endpoints.mover.restore(name, { ifname: egressIfname ?? null, ports }))
     if (failures.length > 0 && !this.#isClosed)
       this.#retries.set(
         record,
