@@ -190,6 +190,25 @@ describe("the driver", () => {
     expect(vnis()).toEqual([256, 257, 258])
   })
 
+  test("while that write is pending, removed rules count as a repair, and a stop writes it", async () => {
+    const create = async (name: string) =>
+      agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
+    const writes = spyOn(kernel, "applyFirewall")
+    await agent.endpoints.createPlaced({ program: "docker", network: "red" })
+    const repairsAfterCheck = () => {
+      agent.dataplane.checkNamespaces(new Set(), true)
+      return agent.dataplane.health().repairs
+    }
+    await create("green")
+    expect(repairsAfterCheck()).toBe(0)
+    await create("blue")
+    kernel.applyFirewall({ ...writes.mock.lastCall![0], vxlan: null })
+    expect(repairsAfterCheck()).toBe(1)
+    await create("grey")
+    agent.dataplane.close()
+    expect(writes.mock.lastCall![0].vxlan?.vnis).toEqual([256, 257, 258, 259])
+  })
+
   test("refuses an address that another container has, with its name", async () => {
     const engine = new DockerEngine("20.10", calls)
     const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")

@@ -144,7 +144,7 @@ export class DataPlane {
   }
 
   close(): void {
-    this.#vniWrite.cancel()
+    if (this.#vniWrite.isPending) this.#writeVnis()
     this.#timer.close()
     this.#antiSpoof.close()
   }

@@ -33,8 +33,8 @@ interface ClusterInputs {
 
 export class HostFirewall {
   readonly #o: HostFirewallOptions
-  /** Inputs of the rules that are in the kernel; null: unknown. */
-  #key: string | null = null
+  /** The rules that are in the kernel, and their inputs; null: unknown. */
+  #written: { key: string; rules: FirewallState } | null = null
   /** Ports published when the rules were last written; null: unknown. */
   #published: readonly PublishedPort[] | null = null
   #cluster: ClusterInputs | null = null
@@ -48,9 +48,10 @@ export class HostFirewall {
   /** Writes the rules if their inputs have changed. */
   ensure(networks: boolean, egress: boolean): void {
     const key = this.#keyOf(networks, egress)
-    if (key === this.#key) return
-    this.#o.kernel.applyFirewall(this.#wanted(networks, egress))
-    this.#key = key
+    if (key === this.#written?.key) return
+    const rules = this.#wanted(networks, egress)
+    this.#o.kernel.applyFirewall(rules)
+    this.#written = { key, rules }
     this.#publish(egress, false)
   }
 
@@ -68,18 +69,21 @@ export class HostFirewall {
 
   /** Reads the rules and writes them if they differ. Returns what others had changed, one line each. */
   repair(networks: boolean, egress: boolean): string[] {
-    const before = this.#key
+    const before = this.#written
     this.readForeignDevices()
     const key = this.#keyOf(networks, egress)
     const wanted = this.#wanted(networks, egress)
     const difference = this.#o.kernel.firewallDifference(wanted)
+    let byOthers = before?.key === key ? difference : []
     if (difference.length > 0) {
-      this.#key = null
+      // What follows from new inputs, such as a VNI that is not written yet, is not a change by others.
+      if (before && before.key !== key) byOthers = this.#o.kernel.firewallDifference(before.rules)
+      this.#written = null
       this.#o.kernel.applyFirewall(wanted)
     }
-    this.#key = key
+    this.#written = { key, rules: wanted }
     this.#publish(egress, difference.length > 0)
-    return before === key ? difference : []
+    return byOthers
   }
 
   #keyOf(networks: boolean, egress: boolean): string {
