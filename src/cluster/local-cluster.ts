@@ -95,20 +95,11 @@ export interface LocalCluster extends Cluster {
 
 /** Errors: `no_cluster` (unavailable) when the store holds none: see createClusterIfNew. */
 export function openCluster(options: OpenClusterOptions): LocalCluster {
-  const { store, replication, clock, random, log, self } = options
-  const context: ClusterContext = {
-    store,
-    replication,
-    clock,
-    random,
-    log,
-    transactions: new OptimisticTransactions(store, clock),
-  }
+  const { store, replication, clock, log, self } = options
+  const context: ClusterContext = { ...options, transactions: new OptimisticTransactions(store, clock) }
   const record = clusterRecord(store)
   const stream = new CatalogStream(store)
   const convergence = new ConvergenceTracker(clock)
-  const heartbeats = new Heartbeats(context)
-  const instances = new NodeInstances(clock)
   const requests = new RequestRelay(clock)
   const unlisten = replication.onChange(() => {
     if (replication.status().role !== "leader") requests.endLongPolls()
@@ -136,15 +127,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       return { lagging: lagging.map((nodeId) => nodeName(store, nodeId)) }
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
-    heartbeat: async ({ nodeId }) => {
-      await heartbeats.receive(nodeId)
-      return requests.pendingFor(nodeId)
-    },
-    announceNode: async (params) => {
-      await admitInstance(context, instances, params)
-      await heartbeats.receive(params.nodeId)
-      return requests.pendingFor(params.nodeId)
-    },
+    ...livenessCalls(context, requests),
     ...requests.calls,
     follow: (fromRevision, onBatch, onEnd, interest, nodeId = self) =>
       stream.subscribe(fromRevision, onBatch, onEnd, interest ? { interest, nodeId } : null),
@@ -168,6 +151,23 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     },
   }
   return cluster
+}
+
+/** Both answer with what other nodes have requested of the caller. */
+function livenessCalls(context: ClusterContext, requests: RequestRelay): Pick<Cluster, "heartbeat" | "announceNode"> {
+  const heartbeats = new Heartbeats(context)
+  const instances = new NodeInstances(context.clock)
+  return {
+    heartbeat: async ({ nodeId }) => {
+      await heartbeats.receive(nodeId)
+      return requests.pendingFor(nodeId)
+    },
+    announceNode: async (params) => {
+      await admitInstance(context, instances, params)
+      await heartbeats.receive(params.nodeId)
+      return requests.pendingFor(params.nodeId)
+    },
+  }
 }
 
 /** The calls that only need the store and Raft. */

@@ -120,6 +120,15 @@ function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed
         .join(", ")
       return { object: `route ${o.dst} of ${o.name} in ${namespaceText(o.ns)}`, expected, found: found || NOTHING }
     }
+    case "sysctl":
+      return { object: `sysctl ${o.key} in ${namespaceText(o.ns)}`, expected: o.value, found: "another value" }
+    default:
+      return rowFinding(o, observed)
+  }
+}
+
+function rowFinding(o: Operation, observed: ObservedState): Finding {
+  switch (o.op) {
     case "fdb-replace":
     case "fdb-del": {
       const expected = o.op === "fdb-del" ? NOTHING : rowText(o.dst)
@@ -143,8 +152,6 @@ function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed
         found: neighbourFound(o.ip, observed),
       }
     }
-    case "sysctl":
-      return { object: `sysctl ${o.key} in ${namespaceText(o.ns)}`, expected: o.value, found: "another value" }
     default:
       return { object: renderOperation(o), expected: "done", found: "not done" }
   }

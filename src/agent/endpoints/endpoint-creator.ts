@@ -1,31 +1,20 @@
 /**
- * Creates this node's endpoints. The cluster assigns name and address in one transaction, then this
- * kernel is programmed, then the call waits until every live node of the network has the endpoint's rows. When a step
- * fails, the earlier ones are undone.
+ * Turns the requests of `run`, `attach`, `network connect` and container runtimes into endpoints to create: their
+ * names, interfaces, egress and ports.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
-import { readListeningSockets } from "../../linux/listening-sockets.ts"
 import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import {
-  addressesOf,
-  type AttachSpec,
-  type Egress,
-  type EndpointOwner,
-  type EndpointRecord,
-} from "../../model/endpoint.ts"
+import { addressesOf, type AttachSpec, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import { isIpv6Only, parsePortMapping, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
-import { formatHostPorts } from "../../model/port-mapping-text.ts"
+import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
-import type { AgentContext } from "../components.ts"
-import { BridgeCapacity } from "./bridge-capacity.ts"
 import {
   type AttachTarget,
   nextFreeIfname,
@@ -33,16 +22,7 @@ import {
   resolveNamespace,
   type TargetNamespace,
 } from "./target-namespace.ts"
-import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
-import { EgressAddresses } from "./egress-addresses.ts"
-import { PortReservations } from "./port-reservations.ts"
-
-export interface EndpointCreatorOptions
-  extends EndpointRecordsOptions,
-    Pick<AgentContext, "nodeId" | "kernel" | "random"> {
-  /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
-  tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
-}
+import { EndpointAllocator, type EndpointOptions } from "./endpoint-allocator.ts"
 
 /**
  * Name of the egress interface in containers. Runtimes name the interfaces of a container eth0, eth1, ... in the order of its
@@ -99,23 +79,13 @@ export interface WorkloadEndpoints {
 
 export class EndpointCreator {
   protected readonly catalog: Catalog
-  protected readonly records: EndpointRecords
-  protected readonly egress: EgressAddresses
-  protected readonly ports: PortReservations
-  readonly #capacity: BridgeCapacity
+  readonly allocator: EndpointAllocator
   /** Attaches to the same namespace run one after another, because they choose interface names there. */
   readonly #queues = new KeyedQueue()
 
-  constructor(protected readonly options: EndpointCreatorOptions) {
+  constructor(protected readonly options: EndpointOptions) {
     this.catalog = options.replica.catalog
-    this.egress = new EgressAddresses(options)
-    this.records = new EndpointRecords(options)
-    this.ports = new PortReservations({
-      endpoints: () => this.catalog.endpointsOfNode(options.nodeId),
-      listeners: readListeningSockets,
-      addresses: () => options.kernel.hostFacts().addresses,
-    })
-    this.#capacity = new BridgeCapacity(this.catalog, options.nodeId)
+    this.allocator = new EndpointAllocator(options)
   }
 
   /** Errors: network_not_found, network_repeated. */
@@ -145,17 +115,6 @@ export class EndpointCreator {
       ])
         await this.#createForWorkload({ ...request, interfaces }, netnsId)
     })
-  }
-
-  #reservePorts(
-    { workload, networks, ports }: { workload: string; networks: NetworkRecord[]; ports: PortMapping[] },
-    ipv6: boolean,
-    areBound = false,
-  ) {
-    if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
-    const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
-    if (long) requireFeature(this.catalog, "long_port_ranges", `port range ${formatHostPorts(long)}`)
-    return this.ports.reserve(workload, ports, areBound)
   }
 
   async #createForWorkload(request: WorkloadEndpoints, netnsId: string): Promise<void> {
@@ -192,11 +151,11 @@ export class EndpointCreator {
         ...aliasesField(request.aliases),
       }),
     )
-    const ipv6 = egress >= 0 && this.egress.getsIpv6(networks, workload)
-    const reserved = this.#reservePorts({ workload, networks, ports }, ipv6)
-    await this.#create(specs, egress < 0 ? null : { index: egress, ifname: claim(request.egressIfname), ipv6 }).finally(
-      reserved.release,
-    )
+    const ipv6 = egress >= 0 && this.allocator.egress.getsIpv6(networks, workload)
+    const reserved = this.allocator.reservePorts({ workload, networks, ports }, ipv6)
+    await this.allocator
+      .create(specs, egress < 0 ? null : { index: egress, ifname: claim(request.egressIfname), ipv6 })
+      .finally(reserved.release)
   }
 
   /**
@@ -233,7 +192,7 @@ export class EndpointCreator {
       egress: null,
       owner: { program: spec.program, id: "", ifname: "" },
     }
-    const [record] = await this.#create([endpoint], null)
+    const [record] = await this.allocator.create([endpoint], null)
     return record!
   }
 
@@ -247,7 +206,7 @@ export class EndpointCreator {
     // A workload of `run` has IPv6 egress if any of its networks has IPv6.
     const hasIpv6 = addressesOf(endpoint).some((address) => familyOf(address) === 6)
     if (kindOf(endpoint) === "workload" && (hasIpv6 || endpoint.egress))
-      await this.egress
+      await this.allocator.egress
         .renumber()
         .catch((error) =>
           this.options.log.warn("no IPv6 egress", { endpoint: endpoint.name, why: asOvlError(error).message }),
@@ -273,7 +232,7 @@ export class EndpointCreator {
         spec.ifname === undefined ? nextFreeIfname(seen.interfaces) : requireFreeIfname(spec.ifname, seen.interfaces)
       const wantsEgress = !network.internal && (spec.egress ?? (ports.length > 0 || !seen.defaultRoute))
       const wantsIpv6 = wantsEgress && (spec.egress === true || !seen.defaultRoute6)
-      const ipv6 = wantsIpv6 && this.egress.getsIpv6([network], workload)
+      const ipv6 = wantsIpv6 && this.allocator.egress.getsIpv6([network], workload)
       const endpoint: EndpointSpec = {
         networkId: network.id,
         nodeId: this.options.nodeId,
@@ -292,9 +251,12 @@ export class EndpointCreator {
         ...(owner ? { owner } : {}),
       }
       const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])
-      const reserved = this.#reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)
+      const reserved = this.allocator.reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)
       try {
-        const [record] = await this.#create([endpoint], wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null)
+        const [record] = await this.allocator.create(
+          [endpoint],
+          wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null,
+        )
         return record!
       } finally {
         reserved.release()
@@ -329,37 +291,6 @@ export class EndpointCreator {
     const others = this.#ownOf(workload).filter((each) => each.netnsId === netnsId)
     return others.find(({ aliases }) => aliases)?.aliases ?? []
   }
-
-  async #create(
-    specs: EndpointSpec[],
-    egress: { index: number; ifname: string; ipv6: boolean } | null,
-  ): Promise<EndpointRecord[]> {
-    const { replica, pendingRemovals, random, tunnel } = this.options
-    const networkIds = [...new Set(specs.map((spec) => spec.networkId))]
-    await tunnel?.prepare(networkIds)
-    // All endpoints of the network must be known before its first local endpoint is programmed.
-    const release = await replica.holdNetworks(networkIds)
-    // A pending removal may still hold the requested name.
-    if (pendingRemovals.size > 0) await pendingRemovals.send()
-    let reserved: Egress | null = null
-    let ports: { release: () => void } | null = null
-    try {
-      reserved = egress ? this.egress.reserve(egress.ifname, egress.ipv6) : null
-      const wanted = specs.map((spec, index) => ({
-        ...spec,
-        id: randomHex(random, 64),
-        egress: index === egress?.index ? reserved : null,
-      }))
-      ports = this.#capacity.reserve(wanted)
-      const records = await this.records.create(wanted, () => this.egress.reportSubnet(reserved))
-      await tunnel?.awaitHandshakes(networkIds)
-      return records
-    } finally {
-      ports?.release()
-      if (reserved) this.egress.release(reserved)
-      release()
-    }
-  }
 }
 
 /** Left out without aliases, because an older server rejects the field. */
@@ -379,14 +310,6 @@ function portsWithEgressOff(workload: string): OvlError {
   return new OvlError("port_without_egress", `cannot publish ports of ${workload}: they need an egress interface`, {
     kind: "invalid",
     hint: "leave out --no-egress",
-  })
-}
-
-function portsWithoutIpv6(workload: string, networks: readonly NetworkRecord[]): OvlError {
-  const why = `${networks.map(({ name }) => name).join(", ")} ${networks.length > 1 ? "have" : "has"} no IPv6 egress`
-  return new OvlError("port_without_egress", `cannot publish IPv6 ports of ${workload}: ${why}`, {
-    kind: "invalid",
-    hint: "connect it to a network that has an IPv6 subnet and is not --internal, on a host with IPv6",
   })
 }
 

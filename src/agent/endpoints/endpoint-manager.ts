@@ -13,7 +13,7 @@ import { EgressMover } from "./egress-mover.ts"
 import { notFound } from "../../model/lookup.ts"
 
 export class EndpointManager extends EndpointCreator {
-  readonly mover = new EgressMover(this.options, this.egress, this.ports)
+  readonly mover = new EgressMover(this.options, this.allocator.egress, this.allocator.ports)
   /** Endpoints whose renamed interface is being recorded. */
   readonly #renaming = new Set<string>()
   /** Ids of endpoints that `withdrawVanished` is removing. */
@@ -74,7 +74,7 @@ export class EndpointManager extends EndpointCreator {
           hint: `\`ovl rm --force ${reference}\` ends the workload`,
         },
       )
-    await this.records.remove(own)
+    await this.allocator.records.remove(own)
   }
 
   /**
@@ -82,7 +82,7 @@ export class EndpointManager extends EndpointCreator {
    * network of the workload that has egress.
    */
   async disconnect(endpoint: EndpointRecord): Promise<void> {
-    await this.records.remove([endpoint])
+    await this.allocator.records.remove([endpoint])
     await this.mover.passOn(endpoint)
   }
 
@@ -92,7 +92,7 @@ export class EndpointManager extends EndpointCreator {
 
   /** Withdraws all endpoints of a workload of `run`; there may be none, and an attach may have its name by now. */
   async withdrawWorkload(workload: string): Promise<void> {
-    await this.records.remove(
+    await this.allocator.records.remove(
       this.catalog.endpointsOfWorkloadOn(this.options.nodeId, workload).filter((each) => kindOf(each) === "workload"),
     )
   }
@@ -110,7 +110,7 @@ export class EndpointManager extends EndpointCreator {
     if (gone.length === 0) return
     for (const { id } of gone) this.#withdrawing.add(id)
     try {
-      await this.records.remove(gone)
+      await this.allocator.records.remove(gone)
     } finally {
       for (const { id } of gone) this.#withdrawing.delete(id)
     }
@@ -143,17 +143,17 @@ export class EndpointManager extends EndpointCreator {
 
   /** True while this node creates the endpoint: the cluster may know it before this node's catalog does. */
   isCreating(id: string): boolean {
-    return this.records.isCreating(id)
+    return this.allocator.records.isCreating(id)
   }
 
   /** Call after a start: the egress bridge may have another subnet. */
   renumberEgress(): Promise<void> {
-    return this.egress.renumber()
+    return this.allocator.egress.renumber()
   }
 
   /** Withdraws all endpoints of this node. */
   async withdrawAll(): Promise<void> {
-    await this.records.remove(this.#own())
+    await this.allocator.records.remove(this.#own())
   }
 
   /** A client does not know all endpoints of other nodes. Without a server, its own catalog is used. */

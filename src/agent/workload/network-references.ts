@@ -121,3 +121,22 @@ export function lostSecureSubnets(record: WorkloadRecord, catalog: Catalog): str
 export function refusalOf({ name }: WorkloadRecord, network: NetworkReference): OvlError {
   return networkNotSecure(`workload ${name}`, network.name, `ovl network connect ${network.name} ${name}`)
 }
+
+/** Adds what the description of an older version lacks. True if it has changed. */
+export function completeDescription(
+  record: WorkloadRecord,
+  endpoints: readonly EndpointRecord[],
+  catalog: Catalog,
+  hadTunnel: boolean,
+): boolean {
+  const isMarked = markNetworks(record, catalog, hadTunnel)
+  const isDescribed = record.egressIfname === undefined && isOnEach(record, endpoints)
+  if (isDescribed) describeEndpoints(record, endpoints, catalog)
+  return isMarked || isDescribed
+}
+
+function isOnEach({ networks }: WorkloadRecord, endpoints: readonly { networkId: string }[]): boolean {
+  return (
+    networks.length === endpoints.length && networks.every(({ id }) => endpoints.some((each) => each.networkId === id))
+  )
+}

@@ -1,4 +1,4 @@
-/** Starts, watches, restores and ends workloads: their namespaces, control groups, endpoints and processes. */
+/** The states of workloads and the order of each transition: start, restore, end of the command, stop. */
 import { existsSync } from "node:fs"
 import { join } from "node:path"
 import { sleep } from "../../base/clock.ts"
@@ -13,17 +13,16 @@ import { createCgroups, processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, isAlive, killAll, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"
 import type { EtcFiles } from "./etc-files.ts"
 import { EtcMountKeeper } from "./etc-mount-keeper.ts"
-import { describeEndpoints, markNetworks, rememberAddresses } from "./network-references.ts"
+import { completeDescription, rememberAddresses } from "./network-references.ts"
 import { type CommandExit, deleteRecord, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
 import { restorable, type SavedWorkload, SavedWorkloads } from "./saved-workloads.ts"
 import { startSupervisor } from "./start-supervisor.ts"
 import { WorkloadNetworks, type WorkloadNetworksOptions } from "./workload-networks.ts"
 import { enterSpec } from "./workload-view.ts"
+import { WorkloadNamespaces } from "./workload-namespace.ts"
 
 /** Delay before the end of a workload is processed again, after a failure such as no server. */
 const WORKLOAD_RETRY_MS = 2_000
-/** Delay after a workload was created, before a namespace is prepared for the next one. */
-const NAMESPACE_PREPARE_DELAY_MS = 1
 /** Pause before a workload that could not be restored is tried again; doubled after each failure. */
 const RESTORE_RETRY_MIN_MS = 500
 const RESTORE_RETRY_MAX_MS = 60_000
@@ -42,14 +41,9 @@ export interface WorkloadOptions
   searchDomains: () => readonly string[]
 }
 
-function isOnEach({ networks }: WorkloadRecord, endpoints: readonly { networkId: string }[]): boolean {
-  return (
-    networks.length === endpoints.length && networks.every(({ id }) => endpoints.some((each) => each.networkId === id))
-  )
-}
-
 export class WorkloadLifecycle {
   readonly networks: WorkloadNetworks
+  readonly namespaces: WorkloadNamespaces
   readonly #options: WorkloadOptions
   /** By folded name; shared with the `WorkloadManager`. */
   readonly #records: Map<string, WorkloadRecord>
@@ -74,6 +68,7 @@ export class WorkloadLifecycle {
     this.#records = records
     this.#saved = new SavedWorkloads(options.dataDir, options.log)
     this.#etcFiles = etcFiles
+    this.namespaces = new WorkloadNamespaces(options)
     this.#etcMounts = new EtcMountKeeper({ ...options, records })
     this.#processes = new CommandProcesses(options.runDir, options.clock)
     this.networks = new WorkloadNetworks(options, {
@@ -114,7 +109,7 @@ export class WorkloadLifecycle {
     } catch (error) {
       record.status = "exited"
       this.#records.delete(folded)
-      this.#deleteNamespace(record)
+      this.namespaces.delete(record)
       removeCgroups(record.cgroups)
       this.#saved.delete(record.name)
       deleteRecord(this.#options.runDir, record.name)
@@ -125,7 +120,7 @@ export class WorkloadLifecycle {
       this.#starting.delete(record)
       settled.resolve()
     }
-    this.#prepareNext()
+    this.namespaces.prepareNext()
     this.#options.events.emit("workload_started", `workload ${record.name} started`, { workload: record.name })
   }
 
@@ -159,7 +154,7 @@ export class WorkloadLifecycle {
       this.#records.set(foldName(record.name), record)
       try {
         saveRecord(runDir, record)
-        if (record.status === "running" && this.#ensureNamespace(record)) hasNewNamespace = true
+        if (record.status === "running" && this.namespaces.ensure(record)) hasNewNamespace = true
       } catch (error) {
         log.warn("cannot restore the namespace of a workload", {
           workload: record.name,
@@ -176,11 +171,7 @@ export class WorkloadLifecycle {
     const hadTunnel = existsSync(join(dataDir, TUNNEL_KEY_FILE))
     const mark = (record: WorkloadRecord, save: () => void) => {
       try {
-        const isMarked = markNetworks(record, catalog, hadTunnel)
-        const endpoints = restoredEndpoints.of(record.name)
-        const isDescribed = record.egressIfname === undefined && isOnEach(record, endpoints)
-        if (isDescribed) describeEndpoints(record, endpoints, catalog)
-        if (isMarked || isDescribed) save()
+        if (completeDescription(record, restoredEndpoints.of(record.name), catalog, hadTunnel)) save()
       } catch (error) {
         log.warn("cannot save the networks of a workload", { workload: record.name, why: asOvlError(error).message })
       }
@@ -213,7 +204,8 @@ export class WorkloadLifecycle {
       }
       // The daemon ended after creating the workload and before starting its command.
       const neverStarted = lastProcess(record) === null && record.command.length > 0
-      const hasEnded = neverStarted || !this.hasNamespace(record) || (lastProcess(record) !== null && !isAlive(record))
+      const hasEnded =
+        neverStarted || !this.namespaces.has(record) || (lastProcess(record) !== null && !isAlive(record))
       if (hasEnded) await this.#endAfterExit(record)
       else this.#follow(record)
     }
@@ -223,21 +215,8 @@ export class WorkloadLifecycle {
   close(): void {
     this.#etcMounts.close()
     this.networks.close()
+    this.namespaces.close()
     for (const cancel of this.#cancels) cancel()
-  }
-
-  /** Prepares a namespace for the next `run`, after this call's answer was sent. */
-  #prepareNext(): void {
-    const { clock, kernel, log } = this.#options
-    const cancel = clock.after(NAMESPACE_PREPARE_DELAY_MS, () => {
-      this.#cancels.delete(cancel)
-      try {
-        kernel.prepareSpareNamespace()
-      } catch (error) {
-        log.warn("cannot prepare a namespace", { why: asOvlError(error).message })
-      }
-    })
-    this.#cancels.add(cancel)
   }
 
   /** Creates whatever the description names and the host lacks: at the first start, and whenever the workload comes back. */
@@ -245,7 +224,7 @@ export class WorkloadLifecycle {
     const { runDir, restoredEndpoints, saveCatalog, log } = this.#options
     if (record.cgroups.length === 0) record.cgroups = createCgroups(record, record.limits, log)
     if (record.cgroups.length > 0 || options.restored) saveRecord(runDir, record)
-    const isNew = this.#ensureNamespace(record)
+    const isNew = this.namespaces.ensure(record)
     if (options.restored) restoredEndpoints.rebind([record], isNew)
     await this.networks.join(record, options)
     // After a power cut, the workload must find its endpoints without a server.
@@ -325,7 +304,7 @@ export class WorkloadLifecycle {
     // As in a container, background processes of the command end with it.
     killProcesses([...processesIn(record.netns), ...processesInCgroups(record.cgroups)])
     await this.#options.endpoints.withdrawWorkload(record.name)
-    this.#deleteNamespace(record)
+    this.namespaces.delete(record)
     // A connect or a restore may have added an endpoint meanwhile. Later ones fail, as the namespace is gone.
     await this.#options.endpoints.withdrawWorkload(record.name)
     await this.#removeCgroups(record)
@@ -351,28 +330,6 @@ export class WorkloadLifecycle {
     for (let tries = 1; !removeCgroups(record.cgroups) && tries < CGROUP_TRIES_MAX; tries++)
       await sleep(this.#options.clock, CGROUP_RETRY_MS)
     record.cgroups = []
-  }
-
-  hasNamespace(record: WorkloadRecord): boolean {
-    return this.#options.kernel.identify(record.netns) !== null
-  }
-
-  /** True if it had to be created. */
-  #ensureNamespace(record: WorkloadRecord): boolean {
-    if (this.hasNamespace(record)) return false
-    const ns = record.netns
-    this.#options.kernel.apply(
-      [
-        { op: "netns-add", ns },
-        { op: "link-set", ns, name: "lo", up: true },
-      ],
-      "all-or-nothing",
-    )
-    return true
-  }
-
-  #deleteNamespace(record: WorkloadRecord): void {
-    this.#options.kernel.apply([{ op: "netns-del", ns: record.netns }], "best-effort")
   }
 
   forget(record: WorkloadRecord): void {

@@ -61,7 +61,7 @@ export class WorkloadManager {
       })
     const record = createRecord(spec, this.#options)
     const folded = foldName(record.name)
-    if (this.#records.has(folded) || this.lifecycle.hasNamespace(record))
+    if (this.#records.has(folded) || this.lifecycle.namespaces.has(record))
       throw new OvlError("name_taken", `cannot run ${record.name}: this node has a workload of that name`, {
         kind: "conflict",
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
