@@ -2,7 +2,7 @@
  * Reports address, version, boot id and used VNIs of this node to the cluster. Reports are sent one after another, each
  * with the facts at the time of sending, so that a delayed report cannot restore an old address.
  */
-import { bootId, localAddresses } from "../agent/host/host-facts.ts"
+import { localAddresses } from "../agent/host/host-facts.ts"
 import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import type { LocalMember } from "../agent/services.ts"
 import { type Clock, Timer } from "../base/clock.ts"
@@ -11,6 +11,7 @@ import type { Log } from "../base/log.ts"
 import { VERSION } from "../base/version.ts"
 import type { NodeFacts } from "../cluster/cluster.ts"
 import { USED_VNIS_MAX } from "../cluster/rpc/schemas.ts"
+import { bootId } from "../linux/process.ts"
 import { nodesWithout } from "../model/features.ts"
 import { formatAddress } from "../transport/address.ts"
 import { mayBeBehindNat } from "../cluster/nodes/nodes.ts"

@@ -56,7 +56,7 @@ export function ignoresHangup(): boolean {
   return /^SigIgn:\s*[0-9a-f]*[13579bdf]$/m.test(readFileSync("/proc/self/status", "latin1"))
 }
 
-/** Random identifier of this boot. */
+/** Random identifier of this boot; kernel objects of an earlier boot are gone. */
 export function bootId(): string {
   return readFileSync("/proc/sys/kernel/random/boot_id", "latin1").trim()
 }

@@ -3,6 +3,8 @@
  * thousand rows pass here. Invalid text is an assertion error.
  */
 import { AssertionError, assert } from "../base/assert.ts"
+import { getUint64, setUint64 } from "../base/bytes.ts"
+import { formatIp, parseIp } from "../model/addresses/ip.ts"
 
 const HEX: string[] = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"))
 
@@ -65,34 +67,17 @@ export function writeAddress(text: string, into: Uint8Array, offset: number): 4 
 
 /** RFC 4291 section 2.2, without the form that ends in an IPv4 address. */
 function writeAddress6(text: string, into: Uint8Array, offset: number): void {
-  const halves = text.split("::")
-  const head = halves[0] === "" ? [] : halves[0]!.split(":")
-  const tail = halves[1] === undefined || halves[1] === "" ? [] : halves[1].split(":")
-  const gap = 8 - head.length - tail.length
-  assert(halves.length === 2 ? gap >= 1 : halves.length === 1 && gap === 0, `not an IPv6 address: ${text}`)
-  const groups = [...head, ...Array<string>(halves.length === 2 ? gap : 0).fill("0"), ...tail]
-  for (let i = 0; i < 8; i++) {
-    assert(/^[0-9a-fA-F]{1,4}$/.test(groups[i]!), `not an IPv6 address: ${text}`)
-    const group = Number.parseInt(groups[i]!, 16)
-    into[offset + i * 2] = group >> 8
-    into[offset + i * 2 + 1] = group & 255
-  }
+  const ip = text.includes(".") ? null : parseIp(text)
+  assert(ip !== null, `not an IPv6 address: ${text}`)
+  setUint64(into, offset, ip.value >> 64n)
+  setUint64(into, offset + 8, BigInt.asUintN(64, ip.value))
 }
 
 /** The text of an address of 4 or 16 bytes; IPv6 as RFC 5952 writes it. */
 export function readAddress(bytes: Uint8Array, offset: number, length: number): string {
   if (length === 4) return `${bytes[offset]}.${bytes[offset + 1]}.${bytes[offset + 2]}.${bytes[offset + 3]}`
   assert(length === 16, `an address of ${length} bytes`)
-  const groups = Array.from({ length: 8 }, (_, i) => (bytes[offset + i * 2]! << 8) | bytes[offset + i * 2 + 1]!)
-  let [bestStart, bestLength] = [-1, 1]
-  for (let i = 0; i < 8; i++) {
-    let run = 0
-    while (i + run < 8 && groups[i + run] === 0) run++
-    if (run > bestLength) [bestStart, bestLength] = [i, run]
-  }
-  const hex = groups.map((group) => group.toString(16))
-  if (bestStart < 0) return hex.join(":")
-  return `${hex.slice(0, bestStart).join(":")}::${hex.slice(bestStart + bestLength).join(":")}`
+  return formatIp({ family: 6, value: (getUint64(bytes, offset) << 64n) | getUint64(bytes, offset + 8) })
 }
 
 /** Splits `10.65.10.1/24`; an address without a prefix length gets the full one. */

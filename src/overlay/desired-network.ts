@@ -1,7 +1,6 @@
 /** The state that this node's kernel should have for a network, as a function of the catalog. */
 import type { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
-import { parseIpv4 } from "../model/addresses/ipv4.ts"
 import {
   HOST_NAMESPACE,
   hiddenNamespace,
@@ -10,7 +9,7 @@ import {
   type PortState,
 } from "../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
-import { linkLocalOf, macOfIpv4, macOfIpv6, hostVethMac, vxlanMac } from "../model/addresses/mac.ts"
+import { linkLocalOf, macOfAddress, hostVethMac, vxlanMac } from "../model/addresses/mac.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
@@ -85,16 +84,11 @@ export function networkBase(
     port: vxlanPortOf(network),
     mtu: networkMtu(catalog, network, nodeId),
     // The same MAC on every node, so that a workload that moves keeps its gateway.
-    bridge: { mac: gatewayMac(bareIp(first)), addresses: gateways },
+    bridge: { mac: macOfAddress(bareIp(first)), addresses: gateways },
     vxlan: { mac: vxlanMac(networkId, nodeId) },
     ipv6: gateways.some(isIpv6Text),
     multicast: network.multicast,
   }
-}
-
-function gatewayMac(gateway: string): string {
-  const ipv4 = parseIpv4(gateway)
-  return ipv4 === null ? macOfIpv6(gateway) : macOfIpv4(ipv4)
 }
 
 function gatewayAddresses(network: NetworkRecord): string[] {

@@ -83,7 +83,7 @@ function gatewayOf(subnet: Cidr): string {
 }
 
 /** Empty for `default` and for IPv6. */
-function subnetsIn(text: string): Cidr[] {
+export function subnetsIn(text: string): Cidr[] {
   const [address = "", prefix = "32"] = text.split("/")
   const number = parseIpv4(address)
   return number === null ? [] : [subnetOf({ address: number, prefix: Number(prefix) })]

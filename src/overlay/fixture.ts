@@ -3,7 +3,7 @@ import { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { formatIpv4, parseIpv4 } from "../model/addresses/ipv4.ts"
 import type { EndpointRecord } from "../model/endpoint.ts"
-import { macOfIpv4, macOfIpv6 } from "../model/addresses/mac.ts"
+import { macOfAddress } from "../model/addresses/mac.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import type { NodeRecord } from "../model/node.ts"
 import { tunnelAddress } from "../model/tunnel/addresses.ts"
@@ -65,7 +65,7 @@ export function endpointRecord(
     workload: `w${number}`,
     name: `w${number}`,
     ip,
-    mac: macOf(bareIp(ip)),
+    mac: macOfAddress(bareIp(ip)),
     ifname: "eth0",
     netns: `/run/netns/w${number}`,
     netnsId: null,
@@ -75,11 +75,6 @@ export function endpointRecord(
     created: CREATED,
     ...overrides,
   }
-}
-
-function macOf(address: string): string {
-  const ipv4 = parseIpv4(address)
-  return ipv4 === null ? macOfIpv6(address) : macOfIpv4(ipv4)
 }
 
 export function catalogOf(parts: {

@@ -1,10 +1,10 @@
 /** Problems of the egress network that other programs have caused on this host and that ovl must not repair. Pure. */
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
-import { formatCidr, overlaps, parseInterfaceAddress, parseIpv4, subnetOf } from "../../model/addresses/ipv4.ts"
+import { formatCidr, overlaps, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
 import type { HostFacts, Ipv6Facts } from "../../model/observed.ts"
-import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
+import { CATCH_ALL_PREFIX_MAX, subnetsIn } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
 
 /** The route is another program's, which needs it. */
@@ -29,13 +29,9 @@ function divertedReplies(device: string, address: string): Problem {
 
 function overlappingRoutes(facts: Pick<HostFacts, "routes">, address: string): Problem[] {
   const subnet = subnetOf(parseInterfaceAddress(address))
-  return routeConflicts(facts.routes, address, (dst) => {
-    const [text = "", prefix] = dst.split("/")
-    const number = parseIpv4(text)
-    if (number === null) return false // `default` has no address
-    const target = subnetOf({ address: number, prefix: Number(prefix ?? 32) })
-    return target.prefix > CATCH_ALL_PREFIX_MAX && overlaps(subnet, target)
-  })
+  return routeConflicts(facts.routes, address, (dst) =>
+    subnetsIn(dst).some((target) => target.prefix > CATCH_ALL_PREFIX_MAX && overlaps(subnet, target)),
+  )
 }
 
 /** Foreign routes that overlap its IPv6 subnet; the address is for example `fd6f:766c:6777:12::1/64`. */

@@ -1,14 +1,8 @@
-/** The host's name, boot id and addresses. */
-import { readFileSync } from "node:fs"
+/** The host's name and addresses. */
 import { hostname, networkInterfaces } from "node:os"
 import { OvlError } from "../../base/errors.ts"
 import { NAME_PATTERN } from "../../model/names.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
-
-/** Changes with each boot of the kernel; kernel objects of an earlier boot are gone. */
-export function bootId(): string {
-  return readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim()
-}
 
 /** The host's name without its domain. Throws `name_invalid`. */
 export function defaultNodeName(): string {

@@ -22,7 +22,7 @@ import {
   reserve,
   withCursor,
 } from "../../model/addresses/ipam.ts"
-import { macOfIpv4, macOfIpv6 } from "../../model/addresses/mac.ts"
+import { macOfAddress } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
@@ -144,7 +144,7 @@ function endpointRecords(topology: Topology, networks: NetworkRecord[]): Endpoin
         name: endpointName(workload.name, network.name, at === 0),
         ip: `${ip}/${prefixOf(network, ip)}`,
         ip6: ip6 === undefined ? null : `${ip6}/${prefixOf(network, ip6)}`,
-        mac: at === 0 && workload.mac !== null ? workload.mac : macOf(ip),
+        mac: at === 0 && workload.mac !== null ? workload.mac : macOfAddress(ip),
         ifname: `eth${at}`,
         netns: `${NETNS_DIRECTORY}/ovl-${workload.name}`,
         netnsId: null,
@@ -170,11 +170,6 @@ function nextEgressOf(last: Map<string, string>, host: string): string {
 function prefixOf({ subnets }: NetworkRecord, ip: string): number {
   const own = subnets.map(({ subnet }) => parseSubnet(subnet)).find((subnet) => subnetContains(subnet, parseIp(ip)!))
   return own?.prefix ?? 0
-}
-
-function macOf(ip: string): string {
-  const ipv4 = parseIpv4(ip)
-  return ipv4 === null ? macOfIpv6(ip) : macOfIpv4(ipv4)
 }
 
 /** Allocates the addresses that the topology leaves to the cluster. */

@@ -61,6 +61,12 @@ export function macOfIpv6(address: string, attempt = 0): string {
   return hashedMac(IPV6_MAC_PREFIX, attempt === 0 ? address : `${address}/${attempt}`)
 }
 
+/** The MAC for an address of either family, without a prefix length. */
+export function macOfAddress(address: string): string {
+  const ipv4 = parseIpv4(address)
+  return ipv4 === null ? macOfIpv6(address) : macOfIpv4(ipv4)
+}
+
 /** The link-local address of a MAC by modified EUI-64 (RFC 4291 appendix A), with prefix length. */
 export function linkLocalOf(mac: string): string {
   const bytes = mac.split(":").map((byte) => Number.parseInt(byte, 16))
