@@ -4,6 +4,7 @@
  * a line reports the gap. A file that is renamed is read to its end, then the new one.
  */
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs"
+import { nullOnErrno } from "../linux/errno.ts"
 
 /** Size of the pieces in which a log is read, and the polling interval while it is followed. */
 const LOG_CHUNK_BYTES = 65_536
@@ -158,10 +159,5 @@ function startOfTail(fd: number, lines: number): number {
 const NEWLINE = 0x0a
 
 function openIfExists(path: string): number | null {
-  try {
-    return openSync(path, "r")
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return null
-    throw error
-  }
+  return nullOnErrno(["ENOENT"], () => openSync(path, "r"))
 }

@@ -87,6 +87,21 @@ export function asOvlError(thrown: unknown, what = "internal error"): OvlError {
   return new OvlError("internal", `${what}: ${messageOf(thrown)}`, { cause: thrown })
 }
 
+/** The result of `run`, or `fallback` if it throws anything. */
+export function tryOr<T, Fallback>(fallback: Fallback, run: () => T): T | Fallback {
+  try {
+    return run()
+  } catch {
+    return fallback
+  }
+}
+
+/** For `Promise.catch`: passes on all other errors. */
+export function nullIfNotFound(error: unknown): null {
+  if (asOvlError(error).kind !== "not_found") throw error
+  return null
+}
+
 /** For planned features, which must not be ignored silently. */
 export function notAvailable(what: string): OvlError {
   return new OvlError("not_available", `${what}: not available in this version`)

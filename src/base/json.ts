@@ -1,10 +1,8 @@
+import { tryOr } from "./errors.ts"
+
 /** Returns null for missing or malformed JSON. The caller validates the result. */
 export function parseJsonOrNull(text: string | null): unknown {
-  try {
-    return text === null ? null : JSON.parse(text)
-  } catch {
-    return null
-  }
+  return text === null ? null : tryOr(null, () => JSON.parse(text))
 }
 
 /** Returns null for JSON that is missing, malformed or rejected by the schema. */

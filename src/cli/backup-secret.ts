@@ -4,6 +4,7 @@
  */
 import { accessSync, constants, statSync } from "node:fs"
 import type { Seal, Secret } from "../backup/keys.ts"
+import { tryOr } from "../base/errors.ts"
 import { decodeTextFile } from "../base/text-file.ts"
 import type { Io } from "./io/io.ts"
 import { fileError, readInput, sourceName } from "./io/read-input.ts"
@@ -81,12 +82,8 @@ export function requireDistinctFiles(output: string, secretFile: string | undefi
 }
 
 function fileIdentity(path: string): string | null {
-  try {
-    const { dev, ino } = statSync(path, { bigint: true })
-    return `${dev}:${ino}`
-  } catch {
-    return null
-  }
+  const stats = tryOr(null, () => statSync(path, { bigint: true }))
+  return stats && `${stats.dev}:${stats.ino}`
 }
 
 /** Errors: file_not_found, file_unreadable, file_special (usage). */

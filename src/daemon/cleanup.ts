@@ -21,6 +21,7 @@ import { messageOf, OvlError } from "../base/errors.ts"
 import { STOP_GRACE_MS } from "../base/limits.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
+import { nullOnErrno } from "../linux/errno.ts"
 import { kill, pidAlive, SIGKILL, SIGTERM } from "../linux/process.ts"
 import { deleteNamespace, processesIn } from "../linux/namespaces.ts"
 import { systemClock } from "../linux/system-clock.ts"
@@ -135,12 +136,7 @@ function removeEntries(dir: string, matches: (name: string) => boolean): void {
 
 /** Keeps a directory that holds other files or is a mount point. */
 function removeIfEmpty(dir: string): void {
-  try {
-    rmdirSync(dir)
-  } catch (error) {
-    const { code = "" } = error as NodeJS.ErrnoException
-    if (!["ENOENT", "ENOTEMPTY", "EBUSY", "EROFS"].includes(code)) throw error
-  }
+  nullOnErrno(["ENOENT", "ENOTEMPTY", "EBUSY", "EROFS"], () => rmdirSync(dir))
 }
 
 async function stopDaemon(runDir: string, progress: (step: string) => void): Promise<void> {

@@ -2,7 +2,7 @@
 import { kernelStateFile, runningDaemon } from "../agent/host/run-dir.ts"
 import { type Identity, loadIdentity } from "../agent/host/identity.ts"
 import { chooseVtep, deviceWithAddress } from "../agent/underlay/choose-vtep.ts"
-import { asOvlError, OvlError } from "../base/errors.ts"
+import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import { parseSaveText, type SavedTables, saveRules } from "../kernel/firewall/iptables.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
@@ -102,11 +102,7 @@ export class DoctorContext {
 
   /** As `identity`; null also if it cannot be read, as without root. */
   readableIdentity(): Identity | null {
-    try {
-      return this.identity()
-    } catch {
-      return null
-    }
+    return tryOr(null, () => this.identity())
   }
 
   /** The daemon's replies, or the error: `no_daemon`, `socket_forbidden` and others. */

@@ -9,7 +9,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { OvlError } from "../base/errors.ts"
+import { OvlError, tryOr } from "../base/errors.ts"
 import { type LabState, labStateSchema } from "./saved-state.ts"
 import type { Topology } from "./topology.ts"
 
@@ -89,11 +89,7 @@ export class LabPaths {
 
   /** Null if there is no readable state, for example after an `up` that was interrupted early. */
   loadState(): LabState | null {
-    try {
-      return labStateSchema.parse(JSON.parse(readFileSync(this.stateFile, "utf8")))
-    } catch {
-      return null
-    }
+    return tryOr(null, () => labStateSchema.parse(JSON.parse(readFileSync(this.stateFile, "utf8"))))
   }
 
   loadTopology(): Topology | null {

@@ -3,6 +3,7 @@
  * while only systemd has the listening socket open: before the service starts, and from the moment it begins to stop.
  */
 import { readFileSync, statSync } from "node:fs"
+import { tryOr } from "../base/errors.ts"
 import { descriptorsOf, listPids, programOf, targetOf } from "./descriptors.ts"
 
 /** systemd, systemd-socket-activate, and a child of systemd that has not executed its program yet. */
@@ -64,18 +65,10 @@ function listenersAt(path: string): string[] {
 }
 
 function isNew(path: string): boolean {
-  try {
-    return Math.abs(Date.now() - statSync(path).mtimeMs) < LISTEN_DELAY_MAX_MS
-  } catch {
-    return false
-  }
+  return tryOr(false, () => Math.abs(Date.now() - statSync(path).mtimeMs) < LISTEN_DELAY_MAX_MS)
 }
 
 function identityOf(path: string): string | null {
-  try {
-    const { dev, ino } = statSync(path)
-    return `${dev}:${ino}`
-  } catch {
-    return null
-  }
+  const stats = tryOr(null, () => statSync(path))
+  return stats && `${stats.dev}:${stats.ino}`
 }

@@ -1,5 +1,6 @@
 /** The processes of this host and their open descriptors, from /proc (proc_pid_fd(5)). */
 import { readdirSync, readFileSync, readlinkSync } from "node:fs"
+import { tryOr } from "../base/errors.ts"
 import { libc } from "./ffi.ts"
 
 export function listPids(): number[] {
@@ -10,29 +11,17 @@ export function listPids(): number[] {
 
 /** Empty for another user's process and for one that has ended. */
 export function descriptorsOf(pid: number | "self"): { fd: string; target: string }[] {
-  try {
-    return readdirSync(`/proc/${pid}/fd`).map((fd) => ({ fd, target: targetOf(pid, fd) }))
-  } catch {
-    return []
-  }
+  return tryOr([], () => readdirSync(`/proc/${pid}/fd`).map((fd) => ({ fd, target: targetOf(pid, fd) })))
 }
 
 /** A path, or a text such as `socket:[INODE]`; empty if the descriptor is closed. */
 export function targetOf(pid: number | "self", fd: string): string {
-  try {
-    return readlinkSync(`/proc/${pid}/fd/${fd}`)
-  } catch {
-    return ""
-  }
+  return tryOr("", () => readlinkSync(`/proc/${pid}/fd/${fd}`))
 }
 
 /** The program's short name; null if the process has ended. */
 export function programOf(pid: number): string | null {
-  try {
-    return readFileSync(`/proc/${pid}/comm`, "utf8").trim()
-  } catch {
-    return null
-  }
+  return tryOr(null, () => readFileSync(`/proc/${pid}/comm`, "utf8").trim())
 }
 
 // The descriptors that this process's event loops wait for, from /proc (proc_pid_fdinfo(5)).
@@ -43,12 +32,8 @@ export function epollInstances(): number[] {
 
 /** None if the instance was closed. */
 export function descriptorsOfEpoll(epoll: number): number[] {
-  try {
-    const info = readFileSync(`/proc/self/fdinfo/${epoll}`, "latin1")
-    return Array.from(info.matchAll(/\ntfd: +(\d+)/g), ([, fd]) => Number(fd))
-  } catch {
-    return []
-  }
+  const info = tryOr("", () => readFileSync(`/proc/self/fdinfo/${epoll}`, "latin1"))
+  return Array.from(info.matchAll(/\ntfd: +(\d+)/g), ([, fd]) => Number(fd))
 }
 
 // The capacity of a pipe (F_SETPIPE_SZ in fcntl(2)).

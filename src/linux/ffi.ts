@@ -4,6 +4,7 @@
  */
 import { dlopen, type Pointer, ptr, read, toArrayBuffer } from "bun:ffi"
 import { bytesFromText } from "../base/byte-text.ts"
+import { tryOr } from "../base/errors.ts"
 import { LinuxError } from "./errno.ts"
 
 export { ptr, toArrayBuffer }
@@ -71,11 +72,7 @@ const AIO_SYMBOLS = {
 } as const
 
 function openAio() {
-  try {
-    return dlopen("libc.so.6", AIO_SYMBOLS).symbols
-  } catch {
-    return null
-  }
+  return tryOr(null, () => dlopen("libc.so.6", AIO_SYMBOLS).symbols)
 }
 
 let aio: ReturnType<typeof openAio> | undefined

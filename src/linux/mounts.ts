@@ -1,6 +1,7 @@
 /** Bind mounts, tmpfs, mount propagation, and the list of mounts (mount(2)). */
 import { closeSync, existsSync, openSync, readFileSync } from "node:fs"
 import { dirname } from "node:path"
+import { tryOr } from "../base/errors.ts"
 import { isErrno, nullOnErrno } from "./errno.ts"
 import { closeAfter, O_CLOEXEC, O_PATH, open, poll, POLLERR, POLLPRI, statfs } from "./libc.ts"
 import { addressOf, check, cstring, libc } from "./ffi.ts"
@@ -148,11 +149,7 @@ export class MountChanges {
   #fd: number | null
 
   constructor() {
-    try {
-      this.#fd = openSync("/proc/thread-self/mountinfo", "r")
-    } catch {
-      this.#fd = null
-    }
+    this.#fd = tryOr(null, () => openSync("/proc/thread-self/mountinfo", "r"))
   }
 
   /** True if something was mounted or unmounted since the last call, or if that is unknown. */

@@ -5,6 +5,7 @@
  */
 import { existsSync, fstatSync, mkdirSync, readdirSync, readlinkSync, rmdirSync, statSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
+import { tryOr } from "../base/errors.ts"
 import { isErrno, LinuxError, nullOnErrno } from "./errno.ts"
 import { close, closeAfter, ioctl, O_CREAT, O_EXCL, O_RDONLY, open, statfs } from "./libc.ts"
 import { MNT_DETACH, mount, MS_BIND, MS_REC, MS_SHARED, umount2, UMOUNT_NOFOLLOW } from "./mounts.ts"
@@ -259,20 +260,12 @@ export function isProcessIn(pid: number, netns: string): boolean {
 
 /** The text of the /proc/<pid>/ns/net link (namespaces(7)); null if there is no file. */
 function namespaceLink(path: string): string | null {
-  try {
-    return `net:[${statSync(path).ino}]`
-  } catch {
-    return null
-  }
+  return tryOr(null, () => `net:[${statSync(path).ino}]`)
 }
 
+/** False if the process has ended. */
 function isIn(pid: number, wanted: string): boolean {
-  try {
-    return readlinkSync(`/proc/${pid}/ns/net`) === wanted
-  } catch {
-    // The process has ended.
-    return false
-  }
+  return tryOr(false, () => readlinkSync(`/proc/${pid}/ns/net`) === wanted)
 }
 
 // Keeps an empty network namespace ready. Creating one is the slowest part of starting a workload, so the next one is

@@ -1,5 +1,6 @@
 /** The user that is connected to a Unix socket of this process. Bun does not expose the connection of a request. */
 import { readFileSync } from "node:fs"
+import { tryOr } from "../base/errors.ts"
 import { descriptorsOfEpoll, epollInstances } from "./descriptors.ts"
 import { getsockname, peerCredentials } from "./sockets.ts"
 
@@ -37,9 +38,6 @@ function pathOfSocket(fd: number): string {
 
 /** The name in /etc/passwd (passwd(5)), else the number. */
 function userName(uid: number): string {
-  try {
-    return new RegExp(`^([^:\\n]+):[^:\\n]*:${uid}:`, "m").exec(readFileSync("/etc/passwd", "utf8"))?.[1] ?? String(uid)
-  } catch {
-    return String(uid)
-  }
+  const passwd = tryOr("", () => readFileSync("/etc/passwd", "utf8"))
+  return new RegExp(`^([^:\\n]+):[^:\\n]*:${uid}:`, "m").exec(passwd)?.[1] ?? String(uid)
 }

@@ -1,5 +1,6 @@
 /** A workload of `ovl run`: a network namespace with endpoints, with or without a command. */
 import * as z from "zod"
+import { tryOr } from "../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import {
   CPUS_MAX,
@@ -20,11 +21,7 @@ const restartSchema = z
   .refine(isRestartPolicy, "not a restart policy: no, on-failure[:N], always, unless-stopped")
 
 function isRestartPolicy(text: string): boolean {
-  try {
-    return parseRestartPolicy(text) !== null
-  } catch {
-    return false
-  }
+  return tryOr(false, () => parseRestartPolicy(text) !== null)
 }
 
 export const limitsSchema = z.strictObject({

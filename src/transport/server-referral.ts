@@ -4,6 +4,7 @@
  * servers' addresses.
  */
 import { connect } from "node:net"
+import { tryOr } from "../base/errors.ts"
 import { parseAddress } from "./address.ts"
 
 const REQUEST = "ovl servers "
@@ -37,10 +38,5 @@ export function askForServers(address: string, authority: string, timeoutMs: num
 }
 
 function isAddress(text: string): boolean {
-  try {
-    parseAddress(text)
-    return true
-  } catch {
-    return false
-  }
+  return tryOr(null, () => parseAddress(text)) !== null
 }

@@ -4,6 +4,7 @@
  * for a port that does not exist admits nothing.
  */
 import { Timer } from "../../base/clock.ts"
+import { tryOr } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type EgressState, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
@@ -120,11 +121,8 @@ export class AntiSpoofRules {
   #flushOne(ns: NamespacePath): void {
     const gone = this.#bridges.get(ns)?.removed
     if (!gone || gone.size === 0) return
-    try {
-      this.#o.kernel.changeAntiSpoofPorts(ns, [...gone.values()], [])
-    } catch {
-      // The rules or the namespace are already gone.
-    }
+    // It fails if the rules or the namespace are already gone.
+    tryOr(null, () => this.#o.kernel.changeAntiSpoofPorts(ns, [...gone.values()], []))
     gone.clear()
   }
 }

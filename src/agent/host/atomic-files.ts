@@ -11,6 +11,7 @@ import {
   writeSync,
 } from "node:fs"
 import { dirname } from "node:path"
+import { tryOr } from "../../base/errors.ts"
 
 /** Files in the data directory: a client's catalog, and removals that the cluster does not know of yet. */
 export const CATALOG_CACHE_FILE = "catalog.json"
@@ -71,9 +72,5 @@ export function rewriteInPlace(path: string, text: string, mode: number): void {
 
 /** Null where there is no readable file. */
 export function readTextIfExists(path: string): string | null {
-  try {
-    return readFileSync(path, "utf8")
-  } catch {
-    return null
-  }
+  return tryOr(null, () => readFileSync(path, "utf8"))
 }

@@ -7,7 +7,7 @@ import { isIPv6 } from "node:net"
 import { join } from "node:path"
 import { assert } from "../../base/assert.ts"
 import type { Clock } from "../../base/clock.ts"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS, PEER_PORT } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
@@ -188,21 +188,13 @@ function identityOf(answer: Omit<JoinAnswer, "servers">, keyPem: string, address
 
 /** The token may be left over in a configuration, or the user may expect to join its cluster. */
 function warnOfOtherCluster(token: string, { name, caPem }: Identity, log: Log): void {
-  const authority = authorityOf(token)
+  const authority = tryOr(null, () => parseToken(token).authority)
   if (authority === null || authority === fingerprint(caPem)) return
   log.warn("the token of another cluster is ignored: this node stays in its own", {
     code: "other_cluster",
     node: name,
     hint: "to join that cluster, first run `ovl leave`, or `ovl down --all`, which deletes this node's data",
   })
-}
-
-function authorityOf(token: string): string | null {
-  try {
-    return parseToken(token).authority
-  } catch {
-    return null
-  }
 }
 
 /** Adds the default peer port where there is none. */

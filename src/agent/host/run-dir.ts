@@ -1,7 +1,7 @@
 /** The run directory: socket, lock, workloads and the host's saved state. It does not survive a reboot. */
 import { chmodSync, chownSync, ftruncateSync, mkdirSync, rmSync, writeSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { groupId } from "../../linux/group-id.ts"
 import { close, O_CLOEXEC, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
 import { readTextIfExists, writeFileAtomic } from "./atomic-files.ts"
@@ -81,12 +81,8 @@ export function acquireDaemonLock(runDir: string): DaemonLock {
 
 /** Pid of the running daemon, or null. */
 export function runningDaemon(runDir: string): number | null {
-  let fd: number
-  try {
-    fd = open(pidFile(runDir), O_RDWR | O_CLOEXEC)
-  } catch {
-    return null
-  }
+  const fd = tryOr(null, () => open(pidFile(runDir), O_RDWR | O_CLOEXEC))
+  if (fd === null) return null
   try {
     return tryLock(fd) ? null : readPid(runDir)
   } finally {

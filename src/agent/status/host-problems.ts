@@ -2,6 +2,7 @@
 import { X509Certificate } from "node:crypto"
 import { statfsSync } from "node:fs"
 import type { Clock } from "../../base/clock.ts"
+import { tryOr } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 
 /** Above the free space from which a full store accepts writes again. */
@@ -26,13 +27,9 @@ function diskProblems(dataDir: string): Problem[] {
 
 /** False if unknown: `status` must answer also without the directory. */
 function isFull(directory: string): boolean {
-  try {
-    const { blocks, bavail, bsize } = statfsSync(directory)
-    // File systems without a limit, such as ramfs, report no blocks at all.
-    return blocks > 0 && bavail * bsize < DISK_FULL_BYTES
-  } catch {
-    return false
-  }
+  const space = tryOr(null, () => statfsSync(directory))
+  // File systems without a limit, such as ramfs, report no blocks at all.
+  return space !== null && space.blocks > 0 && space.bavail * space.bsize < DISK_FULL_BYTES
 }
 
 function certificateProblems(end: Date, now: number): Problem[] {

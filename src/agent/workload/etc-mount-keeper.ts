@@ -4,7 +4,7 @@
  */
 import { lstatSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs"
 import { Timer } from "../../base/clock.ts"
-import { messageOf } from "../../base/errors.ts"
+import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import { listMounts } from "../../linux/mounts.ts"
 import type { AgentContext } from "../components.ts"
@@ -102,19 +102,11 @@ function findMountNamespaces({ records, runDir }: EtcMountKeeperOptions): Restor
   return [...found.values()]
 }
 
+/** Empty if the process has ended. */
 function linkOf(path: string): string {
-  try {
-    return readlinkSync(path)
-  } catch {
-    // The process has ended.
-    return ""
-  }
+  return tryOr("", () => readlinkSync(path))
 }
 
 function hides(pid: number, directory: string): boolean {
-  try {
-    return listMounts(pid).some(({ target, type }) => target === directory && type === "tmpfs")
-  } catch {
-    return false
-  }
+  return tryOr(false, () => listMounts(pid).some(({ target, type }) => target === directory && type === "tmpfs"))
 }

@@ -5,7 +5,7 @@
 import { mkdirSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import * as z from "zod"
-import { messageOf, OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import { foldName } from "../../model/names.ts"
@@ -85,11 +85,7 @@ export class SavedWorkloads {
 }
 
 function namesIn(dir: string): string[] {
-  try {
-    return readdirSync(dir).filter((name) => name.endsWith(".json"))
-  } catch {
-    return []
-  }
+  return tryOr([], () => readdirSync(dir).filter((name) => name.endsWith(".json")))
 }
 
 /**

@@ -1,8 +1,8 @@
 /** Finds the run directory of the node that `--socket` names, for commands that work on the node's files. */
-import { readdirSync, readlinkSync, type Stats, statSync } from "node:fs"
+import { readdirSync, readlinkSync, statSync } from "node:fs"
 import { basename, dirname, resolve } from "node:path"
 import { pidFile, recordedDataDir, runningDaemon, socketPath } from "../../agent/host/run-dir.ts"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import type { Context } from "../context.ts"
 import type { Origin } from "../option.ts"
 import { usageError } from "../usage-error.ts"
@@ -56,15 +56,7 @@ function runsHere(pid: number, runDir: string): boolean {
 /** Two absolute paths that do not exist are the same if they have one name in the same directory. */
 function isSameFile(a: string, b: string): boolean {
   if (a === b) return true
-  const [first, second] = [statOrNull(a), statOrNull(b)]
+  const [first, second] = [a, b].map((path) => tryOr(null, () => statSync(path)))
   if (first || second) return first?.dev === second?.dev && first?.ino === second?.ino
   return basename(a) === basename(b) && isSameFile(dirname(a), dirname(b))
-}
-
-function statOrNull(path: string): Stats | null {
-  try {
-    return statSync(path)
-  } catch {
-    return null
-  }
 }

@@ -1,6 +1,6 @@
 /** The join token: given as text, in a file, or on standard input. */
 import { statSync } from "node:fs"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { Io } from "../io/io.ts"
 import type { Origin } from "../option.ts"
@@ -43,12 +43,8 @@ export function tokenSource(
 }
 
 function peekFile(io: Io, file: string): string | null {
-  try {
-    return statSync(file).isFile() ? tokenOf(readTokenFile(io, file), file) : null
-  } catch {
-    // A token file is often deleted after the first join.
-    return null
-  }
+  // A token file is often deleted after the first join.
+  return tryOr(null, () => (statSync(file).isFile() ? tokenOf(readTokenFile(io, file), file) : null))
 }
 
 function readTokenFile(io: Io, file: string): Uint8Array {

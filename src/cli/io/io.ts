@@ -2,7 +2,7 @@
 import { closeSync, fstatSync, openSync, readdirSync, readSync, writeSync } from "node:fs"
 import { basename, delimiter, join, relative } from "node:path"
 import { bytesFromText } from "../../base/byte-text.ts"
-import { isDiskFull, OvlError } from "../../base/errors.ts"
+import { isDiskFull, OvlError, tryOr } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { losslessEnvironment } from "./arguments.ts"
 
@@ -42,11 +42,8 @@ export const systemIo: Io = {
     }
   },
   stderr: (text) => {
-    try {
-      writeAll(2, text)
-    } catch {
-      // There is nowhere to report it.
-    }
+    // There is nowhere to report a failure.
+    tryOr(null, () => writeAll(2, text))
   },
   get stdoutIsTerminal() {
     return isTerminal(1)
@@ -69,13 +66,7 @@ export const systemIo: Io = {
       closeSync(file)
     }
   },
-  listDirectory: (path) => {
-    try {
-      return readdirSync(path)
-    } catch {
-      return []
-    }
-  },
+  listDirectory: (path) => tryOr([], () => readdirSync(path)),
   runProgram,
   programName: () => programName(process.env.PATH ?? ""),
   cwd: () => process.cwd(),

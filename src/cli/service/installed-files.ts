@@ -6,7 +6,8 @@ import { createHash } from "node:crypto"
 import { chmodSync, existsSync, lstatSync, mkdirSync, readFileSync, rmdirSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { Manifest } from "./manifest.ts"
 
@@ -119,11 +120,8 @@ export function removeFiles(root: string, plan: readonly FileOutcome<RemoveActio
 /** Removes the directories that are empty, innermost first. */
 export function removeDirectories(root: string, directories: readonly string[]): void {
   for (const path of directories.toReversed()) {
-    try {
-      rmdirSync(join(root, path))
-    } catch {
-      // Already removed, or not empty.
-    }
+    // It fails if the directory is already removed, or not empty.
+    tryOr(null, () => rmdirSync(join(root, path)))
   }
 }
 
@@ -136,12 +134,8 @@ function makeDirectories(root: string, path: string): string[] {
 
 /** `special`: not a regular file, such as the link to /dev/null that masks a unit. */
 function read(fullPath: string): Buffer | "nothing" | "special" {
-  try {
-    return lstatSync(fullPath).isFile() ? readFileSync(fullPath) : "special"
-  } catch (error) {
-    if (["ENOENT", "ENOTDIR"].includes((error as NodeJS.ErrnoException).code ?? "")) return "nothing"
-    throw error
-  }
+  const content = () => (lstatSync(fullPath).isFile() ? readFileSync(fullPath) : "special")
+  return nullOnErrno(["ENOENT", "ENOTDIR"], content) ?? "nothing"
 }
 
 /** Every ovl executable contains the name of its egress bridge. */
@@ -166,10 +160,6 @@ const FILE_LIST = "/var/lib/dpkg/info/ovl.list"
 
 /** Whether the package is installed below `root`. */
 export function isPackageInstalled(root: string): boolean {
-  try {
-    const files = readFileSync(join(root, FILE_LIST), "utf8").split("\n")
-    return files.includes(PACKAGED_PROGRAM) && existsSync(join(root, PACKAGED_PROGRAM))
-  } catch {
-    return false
-  }
+  const files = tryOr("", () => readFileSync(join(root, FILE_LIST), "utf8")).split("\n")
+  return files.includes(PACKAGED_PROGRAM) && existsSync(join(root, PACKAGED_PROGRAM))
 }

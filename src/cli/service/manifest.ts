@@ -8,6 +8,7 @@ import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { parseJson } from "../../base/json.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 
 export const MANIFEST_PATH = "/etc/ovl/installed.json"
 
@@ -26,13 +27,8 @@ export type Manifest = z.infer<typeof manifestSchema>
 /** Null if nothing is installed below `root`. Errors: install_record_corrupt. */
 export function readManifest(root: string): Manifest | null {
   const path = join(root, MANIFEST_PATH)
-  let text: string
-  try {
-    text = readFileSync(path, "utf8")
-  } catch (error) {
-    if (["ENOENT", "ENOTDIR"].includes((error as NodeJS.ErrnoException).code ?? "")) return null
-    throw error
-  }
+  const text = nullOnErrno(["ENOENT", "ENOTDIR"], () => readFileSync(path, "utf8"))
+  if (text === null) return null
   const manifest = parseJson(manifestSchema, text)
   if (manifest) return manifest
   throw new OvlError("install_record_corrupt", `cannot read the record of installed files: ${path} is corrupt`, {

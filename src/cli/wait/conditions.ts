@@ -1,5 +1,5 @@
 /** The conditions of `wait --for`: their syntax, `word` or `noun=NAME:state`, and how each is checked. */
-import { OvlError } from "../../base/errors.ts"
+import { nullIfNotFound } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
@@ -102,18 +102,18 @@ async function nodes(client: Client, wanted: string): Promise<Seen> {
 }
 
 async function node(client: Client, name: string, wanted: string): Promise<Seen> {
-  const found = await foundOrNull(client.get("nodes", name))
+  const found = await client.get("nodes", name).catch(nullIfNotFound)
   const state = found?.state ?? "gone"
   return { met: state === wanted, now: found ? `node ${name} is ${state}` : `there is no node ${name}` }
 }
 
 async function network(client: Client, name: string, wanted: string): Promise<Seen> {
-  const exists = (await foundOrNull(client.get("networks", name))) !== null
+  const exists = (await client.get("networks", name).catch(nullIfNotFound)) !== null
   return { met: exists === (wanted === "present"), now: `there is ${exists ? "a" : "no"} network ${name}` }
 }
 
 async function endpoint(client: Client, name: string, wanted: string): Promise<Seen> {
-  const found = await foundOrNull(client.get("endpoints", name))
+  const found = await client.get("endpoints", name).catch(nullIfNotFound)
   if (!found) return { met: wanted === "gone", now: `there is no endpoint ${name}` }
   return { met: wanted === "present" || found.state === wanted, now: `endpoint ${name} is ${found.state}` }
 }
@@ -127,13 +127,4 @@ async function workload(client: Client, name: string, wanted: string): Promise<S
   if (status === "running") return { met: wanted === status, now: `workload ${name} is running` }
   const statusText = exitCode === null ? "" : `, exit status ${exitCode}`
   return { met: wanted === status, now: `workload ${name} has ended${statusText}`, exitCode }
-}
-
-async function foundOrNull<T>(answer: Promise<T>): Promise<T | null> {
-  try {
-    return await answer
-  } catch (error) {
-    if (error instanceof OvlError && error.kind === "not_found") return null
-    throw error
-  }
 }

@@ -2,6 +2,7 @@
  * Batches of catalog changes as messages between nodes: a large batch is sent in several parts and put together again.
  */
 import type { Clock } from "../../base/clock.ts"
+import { tryOr } from "../../base/errors.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
 import { type FollowMessage, followMessageSchema } from "./schemas.ts"
 
@@ -90,9 +91,5 @@ export function batchAssembler(
 
 /** Null for anything but JSON in bytes, which the schema then refuses. */
 function parseJson(message: unknown): unknown {
-  try {
-    return message instanceof Uint8Array ? JSON.parse(decoder.decode(message)) : null
-  } catch {
-    return null
-  }
+  return tryOr(null, () => (message instanceof Uint8Array ? JSON.parse(decoder.decode(message)) : null))
 }

@@ -7,6 +7,7 @@ import { closeSync, fstatSync, ftruncateSync, openSync, renameSync, rmSync, stat
 import type { AuditLine, AuditSink } from "../../api/audit.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
 import type { Problem } from "../../model/node.ts"
 
 const AUDIT_FILE_MAX_BYTES = 10_485_760
@@ -118,9 +119,5 @@ function nameOf(path: string, age: number): string {
 }
 
 function renameIfExists(from: string, to: string): void {
-  try {
-    renameSync(from, to)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error
-  }
+  nullOnErrno(["ENOENT"], () => renameSync(from, to))
 }

@@ -5,6 +5,7 @@
 import { mkdir } from "node:fs/promises"
 import { resolve } from "node:path"
 import type { Clock } from "../../base/clock.ts"
+import { tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import type { Problem } from "../../model/node.ts"
@@ -152,9 +153,6 @@ export async function saveInChild(path: string, seal: string[], socket: string):
 
 /** With `--json`, an error is an object too. */
 function messageIn(stderr: string): string {
-  try {
-    return (JSON.parse(stderr) as { error: { message: string } }).error.message
-  } catch {
-    return stderr.trim().split("\n").at(-1) ?? ""
-  }
+  const lastLine = stderr.trim().split("\n").at(-1) ?? ""
+  return tryOr(lastLine, () => (JSON.parse(stderr) as { error: { message: string } }).error.message)
 }

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs"
 import { gunzipSync } from "node:zlib"
-import { asOvlError } from "../../base/errors.ts"
+import { asOvlError, tryOr } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { writeAntiSpoofTable } from "../../kernel/anti-spoof/table.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
@@ -233,9 +233,5 @@ export function parseKernelConfig(text: string): Map<string, BuiltAs> {
 }
 
 function readIfExists(path: string): Buffer | undefined {
-  try {
-    return readFileSync(path)
-  } catch {
-    return undefined
-  }
+  return tryOr(undefined, () => readFileSync(path))
 }

@@ -3,7 +3,7 @@
  * (legacy and nf_tables), and administrators see the same rules. No shell is involved.
  */
 import { existsSync, readFileSync, realpathSync } from "node:fs"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 
 /** How long iptables waits for another process that holds its lock. */
@@ -93,11 +93,8 @@ function legacyName(family: Family, verb: "save" | "restore"): string {
 
 /** The file lists the tables of iptables-legacy. It does not exist before its modules are loaded. */
 function hasLegacyTables(family: Family): boolean {
-  try {
-    return readFileSync(`/proc/thread-self/net/${family === 4 ? "ip" : "ip6"}_tables_names`, "utf8").trim() !== ""
-  } catch {
-    return false
-  }
+  const file = `/proc/thread-self/net/${family === 4 ? "ip" : "ip6"}_tables_names`
+  return tryOr("", () => readFileSync(file, "utf8")).trim() !== ""
 }
 
 /** Applies a text of `restoreText`. The changes of each table take effect together or not at all. */

@@ -1,7 +1,7 @@
 /** WireGuard in user space. Each device is a process that outlives the daemon and ends when its link is deleted. */
 import { rmdirSync, rmSync } from "node:fs"
 import { connect } from "node:net"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import {
   type DeviceChange,
@@ -53,11 +53,8 @@ export async function configure(name: string, change: DeviceChange): Promise<voi
  */
 export function removeSocket(name: string): void {
   rmSync(socketOf(name), { force: true })
-  try {
-    rmdirSync(SOCKET_DIRECTORY)
-  } catch {
-    // Other devices have their sockets there.
-  }
+  // It fails while other devices have their sockets there.
+  tryOr(null, () => rmdirSync(SOCKET_DIRECTORY))
 }
 
 function exchange(name: string, request: string): Promise<string> {

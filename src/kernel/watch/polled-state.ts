@@ -1,5 +1,6 @@
 /** Finds changes of the sysctls that ovl depends on, most of which the kernel does not report. */
 import { closeSync, existsSync, lstatSync, openSync } from "node:fs"
+import { tryOr } from "../../base/errors.ts"
 import { isErrno, nullOnErrno } from "../../linux/errno.ts"
 import { NO_NAMESPACE, withNamespace } from "../../linux/namespaces.ts"
 import {
@@ -175,10 +176,6 @@ export function readRulesText(): string {
 
 /** True if the path leads to the same namespace until something is mounted or unmounted. */
 export function isPinnedByMount(path: NamespacePath): boolean {
-  try {
-    // Paths below /proc end with their process.
-    return !path.startsWith("/proc/") && !lstatSync(path).isSymbolicLink()
-  } catch {
-    return false
-  }
+  // Paths below /proc end with their process.
+  return !path.startsWith("/proc/") && tryOr(false, () => !lstatSync(path).isSymbolicLink())
 }

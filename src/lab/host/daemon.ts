@@ -1,7 +1,7 @@
 /** The daemon of each lab host: a real process, identified by pid and start time. */
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process"
 import { closeSync, existsSync, openSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { POLL_MS, READY_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import { type Client, createClient } from "../../client/client.ts"
 import { close, O_PATH, open } from "../../linux/libc.ts"
@@ -42,11 +42,7 @@ function savePid(paths: LabPaths, host: string, pid: number): void {
 }
 
 function readOrNull(path: string): string | null {
-  try {
-    return readFileSync(path, "utf8")
-  } catch {
-    return null
-  }
+  return tryOr(null, () => readFileSync(path, "utf8"))
 }
 
 /**
@@ -127,7 +123,7 @@ export function pathInsideHost(paths: LabPaths, host: string, path: string): str
 function hostRoot(lab: string, host: string, pid: number): string | null {
   const known = hostRoots.get(pid)
   if (known !== undefined) return known
-  const fd = openOrNull(`/proc/${pid}/root`)
+  const fd = tryOr(null, () => open(`/proc/${pid}/root`, O_PATH))
   if (fd === null) return null
   const root = `/proc/self/fd/${fd}`
   if (readOrNull(`${root}${HOST_MARKER_FILE}`) !== hostMarker(lab, host)) {
@@ -136,14 +132,6 @@ function hostRoot(lab: string, host: string, pid: number): string | null {
   }
   hostRoots.set(pid, root)
   return root
-}
-
-function openOrNull(path: string): number | null {
-  try {
-    return open(path, O_PATH)
-  } catch {
-    return null
-  }
 }
 
 /** API client of the host's daemon. Errors: lab_node_down. */

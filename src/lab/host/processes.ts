@@ -1,6 +1,6 @@
 /** Processes of a lab, identified by their namespaces. No other process is signalled. */
 import { statSync } from "node:fs"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import { kill, SIGKILL } from "../../linux/process.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
@@ -59,9 +59,5 @@ function processesIn(inodes: Inodes): number[] {
 
 /** 0 if the process has exited. */
 function namespaceInode(pid: number, kind: NamespaceKind): number {
-  try {
-    return statSync(`/proc/${pid}/ns/${kind}`).ino
-  } catch {
-    return 0
-  }
+  return tryOr(0, () => statSync(`/proc/${pid}/ns/${kind}`).ino)
 }

@@ -1,5 +1,5 @@
 /** Validates the requested subnets, gateways and address range of a network, and chooses a default subnet. */
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { SUBNETS_PER_NETWORK_MAX } from "../../base/limits.ts"
 import {
   bareIp,
@@ -184,13 +184,7 @@ export function assignGateways(subnets: readonly string[], gateways: readonly st
 function gatewaySubnet(requested: readonly RequestedSubnet[], gateway: string): RequestedSubnet | undefined {
   if (requested.length === 1) return requested[0]
   const ip = parseIp(gateway)
-  const containing = requested.find(({ subnet }) => {
-    try {
-      return ip !== null && subnetContains(parseSubnet(subnet), ip)
-    } catch {
-      return false
-    }
-  })
+  const containing = requested.find(({ subnet }) => tryOr(false, () => ip && subnetContains(parseSubnet(subnet), ip)))
   const ofFamily = requested.filter(({ subnet }) => familyOf(subnet) === familyOf(gateway))
   return containing ?? (ofFamily.length === 1 ? ofFamily[0] : undefined)
 }

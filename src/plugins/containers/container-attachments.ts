@@ -6,7 +6,7 @@ import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
 import type { LocalMember } from "../../agent/services.ts"
-import { asOvlError, OvlError } from "../../base/errors.ts"
+import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
@@ -162,7 +162,5 @@ export async function disconnectEndpoint(host: ContainerHost, endpoint: Endpoint
 
 /** Removing twice is allowed. */
 export async function detachEndpoint({ endpoints }: ContainerHost, { id }: EndpointRecord): Promise<void> {
-  await endpoints.detach(id).catch((error) => {
-    if (asOvlError(error).kind !== "not_found") throw error
-  })
+  await endpoints.detach(id).catch(nullIfNotFound)
 }

@@ -4,6 +4,7 @@
  */
 import { readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
+import { tryOr } from "../../base/errors.ts"
 import { ADDRESS_BITS, formatSubnet, parseIp } from "../../model/addresses/ip.ts"
 
 const DOCKER_ROOTS = ["/var/lib/docker", "/var/snap/docker/common/var-lib-docker"]
@@ -52,14 +53,6 @@ function subnetOf(address: string, prefix: number): string[] {
 
 /** The text of a file, or those of the files in a directory. */
 function textsAt(path: string): string[] {
-  const inside = orNone(() => readdirSync(path).map((name) => join(path, name)))
-  return [path, ...inside].flatMap((file) => orNone(() => [readFileSync(file, "utf8")]))
-}
-
-function orNone(read: () => string[]): string[] {
-  try {
-    return read()
-  } catch {
-    return []
-  }
+  const inside = tryOr([], () => readdirSync(path).map((name) => join(path, name)))
+  return [path, ...inside].flatMap((file) => tryOr([], () => [readFileSync(file, "utf8")]))
 }

@@ -1,6 +1,6 @@
 /** The calls of Docker's API that the plugin makes, over Docker's Unix socket. */
 import * as z from "zod"
-import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 import { ActivatedSocket } from "../../linux/activated-socket.ts"
 
@@ -73,12 +73,6 @@ export type ListedContainer = z.infer<typeof listedContainerSchema>
 
 export function hasRestartPolicy({ HostConfig }: DockerContainer): boolean {
   return !["", "no"].includes(HostConfig.RestartPolicy.Name)
-}
-
-/** For `catch`: null where Docker has no such object. */
-export function nullIfNotFound(error: unknown): null {
-  if (asOvlError(error).kind !== "not_found") throw error
-  return null
 }
 
 const eventSchema = z.object({

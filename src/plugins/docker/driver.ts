@@ -1,11 +1,11 @@
 /** Assembles the driver: handlers for Docker's calls, and the periodic comparison that makes up for missed calls. */
 import { networkNotSecure, plainSuccessor, problemOf } from "../../agent/endpoints/secure-successor.ts"
-import { messageOf } from "../../base/errors.ts"
+import { messageOf, nullIfNotFound } from "../../base/errors.ts"
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import type { HostFacts } from "../../model/observed.ts"
-import { type DockerEvent, type DockerNetwork, type ListedContainer, nullIfNotFound } from "./docker-api.ts"
+import type { DockerEvent, DockerNetwork, ListedContainer } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import { type PluginContext, PROGRAM } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"

@@ -1,7 +1,7 @@
 /** Asks Docker, Podman, systemd-machined and LXC for the first process of a container. */
 import { existsSync } from "node:fs"
-import { messageOf, OvlError } from "../../base/errors.ts"
-import { DockerApi, nullIfNotFound } from "../docker/docker-api.ts"
+import { messageOf, nullIfNotFound, OvlError } from "../../base/errors.ts"
+import { DockerApi } from "../docker/docker-api.ts"
 
 const COMMAND_TIMEOUT_MS = 10_000
 /** Grace period in which a removed container may be recreated with the same name. */

@@ -1,6 +1,7 @@
 /** Detects the installed Podman's version and network backend. */
 import { readdirSync } from "node:fs"
 import { readTextIfExists } from "../../agent/host/atomic-files.ts"
+import { tryOr } from "../../base/errors.ts"
 
 /** The first Podman whose netavark has plugins. */
 const FIRST_WITH_PLUGINS = [4, 5] as const
@@ -38,12 +39,8 @@ function backendIn(text: string): string | null {
 }
 
 function configFragments(): string[] {
-  try {
-    return readdirSync(CONFIG_DIRECTORY)
-      .filter((name) => name.endsWith(".conf"))
-      .sort()
-      .map((name) => `${CONFIG_DIRECTORY}/${name}`)
-  } catch {
-    return []
-  }
+  return tryOr([], () => readdirSync(CONFIG_DIRECTORY))
+    .filter((name) => name.endsWith(".conf"))
+    .sort()
+    .map((name) => `${CONFIG_DIRECTORY}/${name}`)
 }

@@ -1,7 +1,7 @@
 /** Where the blocks of a capture go: to the daemon, or to a file that the caller has handed over. */
 import { writeSync } from "node:fs"
 import { connectUnix, receiveDescriptor } from "../../../linux/descriptor-passing.ts"
-import { isErrno } from "../../../linux/errno.ts"
+import { nullOnErrno } from "../../../linux/errno.ts"
 import { poll, POLLOUT } from "../../../linux/libc.ts"
 import { MSG_DONTWAIT, recv } from "../../../linux/sockets.ts"
 import { type HandoverOutcome, OUTPUT_FULL } from "../../../model/diagnostics/capture-handover.ts"
@@ -45,11 +45,8 @@ export class CaptureOutput {
 
   report(stoppedBy: HandoverOutcome["stoppedBy"]): void {
     const outcome: HandoverOutcome = { frames: this.#frames, stoppedBy }
-    try {
-      if (this.#caller !== null) writeSync(this.#caller, JSON.stringify(outcome))
-    } catch (error) {
-      if (!isErrno(error, "EPIPE", "ECONNRESET")) throw error
-    }
+    const caller = this.#caller
+    if (caller !== null) nullOnErrno(["EPIPE", "ECONNRESET"], () => writeSync(caller, JSON.stringify(outcome)))
   }
 }
 

@@ -5,9 +5,10 @@
  * Before Docker 29 a request for an address does not name its container. The engine holds a container's lock while it
  * starts it (containerStart in daemon/start.go), so the request is from the one container that cannot be inspected now.
  */
+import { nullIfNotFound } from "../../../base/errors.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
 import type { EndpointRecord } from "../../../model/endpoint.ts"
-import { type DockerContainer, hasRestartPolicy, nullIfNotFound } from "../docker-api.ts"
+import { type DockerContainer, hasRestartPolicy } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import type { Lease } from "../saved-state.ts"
 

@@ -2,12 +2,12 @@
  * The endpoints of containers. Docker requests an address, creates its endpoint and joins it to a container; at the end
  * it calls Leave, deletes the endpoint and releases the address. After a crash any of these calls may be missing.
  */
-import { asOvlError, OvlError } from "../../../base/errors.ts"
+import { asOvlError, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts"
 import { kindOf } from "../../../model/endpoint-kind.ts"
 import { HOST_NAMESPACE } from "../../../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
-import { type DockerNetwork, nullIfNotFound } from "../docker-api.ts"
+import type { DockerNetwork } from "../docker-api.ts"
 import { type PluginContext, PROGRAM } from "../host.ts"
 import { ContainerResolvers } from "../names/container-resolvers.ts"
 import { AddressLeases } from "./address-leases.ts"

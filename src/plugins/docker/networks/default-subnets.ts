@@ -2,6 +2,7 @@
  * Docker does not report whether the user typed a network's subnet. It gives out its default subnets in ascending order,
  * so a subnet counts as Docker's choice if no free one lies between it and the next default, which a probe asks for.
  */
+import { tryOr } from "../../../base/errors.ts"
 import { familyOf, parseSubnet, type Subnet, subnetSize, subnetsOverlap } from "../../../model/addresses/ip.ts"
 import type { PluginContext } from "../host.ts"
 
@@ -81,9 +82,5 @@ function subnetsBetween(before: string, after: string): Subnet[] | null {
 
 /** Docker lists subnets as they were typed, also with host bits. */
 function parseOrSkip(text: string): Subnet[] {
-  try {
-    return [parseSubnet(text)]
-  } catch {
-    return []
-  }
+  return tryOr([], () => [parseSubnet(text)])
 }

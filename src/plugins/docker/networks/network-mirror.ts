@@ -2,12 +2,12 @@
  * Keeps Docker's networks equal to the cluster's: each one is a Docker network of the same name, with ovl's IPAM.
  * A network that a user created with Docker's own IPAM, which knows one host only, is replaced by such a one.
  */
-import { asOvlError, messageOf, OvlError } from "../../../base/errors.ts"
+import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { nodesWithout } from "../../../model/features.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
-import { DRIVER, type DockerNetwork, type ListedContainer, nullIfNotFound } from "../docker-api.ts"
+import { DRIVER, type DockerNetwork, type ListedContainer } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import { NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
 import { creationOf, isCreatedByDocker, NETWORK_OPTION } from "./network-spec.ts"

@@ -1,9 +1,10 @@
 /** Takes ovl's networks out of Docker. Without the driver Docker cannot remove them, and waits for it at every start. */
 import { rmSync } from "node:fs"
 import { join } from "node:path"
+import { nullIfNotFound } from "../../../base/errors.ts"
 import { silentLog } from "../../../base/log.ts"
 import { CONSTANT_CALLS, PLUGIN_SOCKET, servePlugin } from "../plugin-socket.ts"
-import { DockerApi, type DockerNetwork, nullIfNotFound } from "../docker-api.ts"
+import { DockerApi, type DockerNetwork } from "../docker-api.ts"
 import { DOCKER_STATE_FILE, SavedState } from "../saved-state.ts"
 
 export const NETWORKS_KEPT = "Docker is stopped or refused, and still has ovl's networks"
