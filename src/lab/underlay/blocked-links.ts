@@ -4,38 +4,14 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
-import { IFNAME_MAX_CHARS } from "../../base/limits.ts"
-import {
-  type Attribute,
-  attributesOf,
-  bytes,
-  type NftChange,
-  DELETE_TABLE,
-  GET_CHAIN,
-  GET_RULE,
-  NEW_CHAIN,
-  NEW_RULE,
-  NEW_TABLE,
-  NetfilterSocket,
-  nested,
-  number,
-  text,
-  textOf,
-} from "../../netlink/nfnetlink.ts"
+import { attributesOf, GET_RULE, NetfilterSocket, text, textOf } from "../../netlink/nfnetlink.ts"
 import type { BlockedLink } from "../topology.ts"
 import { BLOCK_CHAIN, BLOCK_TABLE, dropRuleText } from "./plan.ts"
 import { sortedPair } from "./desired.ts"
-
-// include/uapi/linux/netfilter/nf_tables.h and netfilter_bridge.h
-const HOOK_FORWARD = 2
-const PRIORITY_FILTER_BRIDGED = -200
-const META_IIFNAME = 6
-const META_OIFNAME = 7
-const NF_DROP = 0
-const NF_ACCEPT = 1
-const REGISTER_0 = 8
-const LIST_ELEMENT = 1
-const COMMENT_KIND = 0
+import { iif, oif } from "../../kernel/firewall/matches.ts"
+import { type Chain, replaceTable } from "../../kernel/firewall/nft-table.ts"
+import { DROP, type Rule, rule } from "../../kernel/firewall/rule.ts"
+import { commentText, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 
 /** Returns each blocked pair once. `namespace`: that of the switch. */
 export function readBlockedLinks(namespace: string): BlockedLink[] {
@@ -44,7 +20,7 @@ export function readBlockedLinks(namespace: string): BlockedLink[] {
   for (const object of found) {
     const attributes = attributesOf(object)
     if (textOf(attributes.get(1)) !== BLOCK_TABLE) continue
-    const match = /iifname "(.+)" oifname "(.+)" drop/.exec(textOf(attributes.get(7)?.subarray(2)))
+    const match = /iifname "(.+)" oifname "(.+)" drop/.exec(commentText(attributes.get(7)))
     const pair = match && sortedPair([match[1]!, match[2]!])
     if (pair) links.set(pair.join(" "), pair)
   }
@@ -63,14 +39,10 @@ function rulesOf(namespace: string): Buffer[] {
 
 /** Replaces all blocked pairs by these, in one transaction. Errors: lab_cut_refused. */
 export function writeBlockedLinks(namespace: string, links: readonly BlockedLink[]): void {
+  const rules = links.flatMap(([a, b]) => [dropRule(a, b), dropRule(b, a)])
+  const chain: Chain = { name: BLOCK_CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   try {
-    NetfilterSocket.use(namespace, (socket) => {
-      const chains = socket.dump(GET_CHAIN, [])
-      const exists = chains.some((chain) => textOf(attributesOf(chain).get(1)) === BLOCK_TABLE)
-      const changes: NftChange[] = exists ? [{ type: DELETE_TABLE, attributes: [text(1, BLOCK_TABLE)] }] : []
-      if (links.length > 0) changes.push(...newTable(links))
-      if (changes.length > 0) socket.commit(changes)
-    })
+    replaceTable(namespace, { family: "bridge", name: BLOCK_TABLE, chains: links.length > 0 ? [chain] : [] })
   } catch (error) {
     if (!(error instanceof LinuxError)) throw error
     throw new OvlError("lab_cut_refused", `lab: cannot block a link: ${error.message}`, {
@@ -80,40 +52,6 @@ export function writeBlockedLinks(namespace: string, links: readonly BlockedLink
   }
 }
 
-function newTable(links: readonly BlockedLink[]): NftChange[] {
-  const hook = nested(4, [number(1, HOOK_FORWARD), number(2, PRIORITY_FILTER_BRIDGED)])
-  return [
-    { type: NEW_TABLE, attributes: [text(1, BLOCK_TABLE)] },
-    {
-      type: NEW_CHAIN,
-      attributes: [text(1, BLOCK_TABLE), text(3, BLOCK_CHAIN), hook, number(5, NF_ACCEPT), text(7, "filter")],
-    },
-    ...links.flatMap(([a, b]) => [dropRule(a, b), dropRule(b, a)]),
-  ]
-}
-
-function dropRule(from: string, to: string): NftChange {
-  const verdict = nested(2, [nested(2, [number(1, NF_DROP)])])
-  const expressions = [
-    ...isNamed(META_IIFNAME, from),
-    ...isNamed(META_OIFNAME, to),
-    expression("immediate", [number(1, 0), verdict]),
-  ]
-  const line = dropRuleText(from, to)
-  const comment = Buffer.concat([Buffer.from([COMMENT_KIND, line.length + 1]), Buffer.from(`${line}\0`)])
-  const attributes = [text(1, BLOCK_TABLE), text(2, BLOCK_CHAIN), nested(4, expressions), bytes(7, comment)]
-  return { type: NEW_RULE, attributes }
-}
-
-function isNamed(key: number, name: string): Attribute[] {
-  const padded = Buffer.alloc(IFNAME_MAX_CHARS + 1)
-  padded.write(name)
-  return [
-    expression("meta", [number(1, REGISTER_0), number(2, key)]),
-    expression("cmp", [number(1, REGISTER_0), number(2, 0), nested(3, [bytes(1, padded)])]),
-  ]
-}
-
-function expression(name: string, attributes: readonly Attribute[]): Attribute {
-  return nested(LIST_ELEMENT, [text(1, name), nested(2, attributes)])
+function dropRule(from: string, to: string): Rule {
+  return rule([iif(from), oif(to)], DROP, dropRuleText(from, to))
 }
