@@ -133,9 +133,10 @@ function addComponents(common: Common, agent: Agent): void {
       close: () => cache.close(),
     },
     tunnel: agent.tunnel,
+    // Closed after the data plane, whose last write of the rules may update it.
+    loopbackPorts: agent.loopbackPorts,
     dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
-    loopbackPorts: agent.loopbackPorts,
     names: agent.names,
     guests,
     secureContainers: agent.secureContainers,

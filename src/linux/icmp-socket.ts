@@ -58,7 +58,7 @@ export async function openIcmp(options: IcmpOptions): Promise<IcmpSocket> {
       }
     },
     close: () => {
-      if (!closed) reader.close()
+      reader.close()
       markClosed()
     },
   }

@@ -149,7 +149,7 @@ function otherNetwork({ plan }: TraceFacts, steps: readonly Step[]): Cause {
     0,
     steps.findIndex(({ place }) => place === "bridge"),
   )
-  const owner = `on ${network.name}, ${to} is ${target ? target.name : "no endpoint"}`
+  const owner = `on ${network.name}, ${to} is ${target ? target.name : "not an endpoint"}`
   const hint = `ovl endpoint ls --network ${network.name}`
   if (!twin) return { step, code: "trace_neighbour", detail: owner, hint }
   const apart = `${twin.endpoint.name} is on ${twin.network}, a separate network with the same subnet ${subnetOf(plan)}`
