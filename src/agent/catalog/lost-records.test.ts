@@ -113,6 +113,34 @@ test("a report without a server is repeated, a refused endpoint removed", async 
   expect([...catalog.networks.keys()]).toEqual(["red"])
 })
 
+test("a name that the older state gives to a workload of another node is asked for until that node has reported", async () => {
+  refusal = new OvlError("name_taken", "taken on node c2", { kind: "conflict" })
+  restore()
+  await pass(0)
+  await pass(1_000)
+  expect(endpoints()).toContain("late")
+  refusal = null
+  await pass(1_000)
+  expect(reported.at(-1)).toBe("late 10.0.1.2")
+})
+
+test("a name that stays taken is given up", async () => {
+  refusal = new OvlError("name_taken", "taken on node c2", { kind: "conflict" })
+  restore()
+  await pass(0)
+  await pass(LOST_RECORDS_KEPT_MS)
+  expect(endpoints()).toBe("old,removed")
+})
+
+test("an endpoint that this node removes meanwhile is not reported", async () => {
+  refusal = new OvlError("no_server", "no server", { kind: "unavailable" })
+  restore()
+  await pass(0)
+  catalog.applyUnversioned([{ type: "endpoint", id: "late", value: null }])
+  await pass(1_000)
+  expect(reported).toEqual(["network blue"])
+})
+
 test("an endpoint that this node creates while it reconnects stays", () => {
   restore(endpoint("creating", "c1", "red", "10.0.0.7"))
   expect(withdrawn).toEqual(["removed"])

@@ -38,7 +38,7 @@ export class LostRecords {
     this.#o = options
   }
 
-  /** `before` is the last catalog before the cluster was rolled back, `snapshot` the first one after. */
+  /** Call when the cluster was rolled back: `before` is this node's catalog, to which `snapshot` is applied next. */
   begin(before: Catalog, snapshot: ChangeBatch): void {
     const { nodeId, isCreating, withdraw, log } = this.#o
     const known = new Set(snapshot.changes.map(({ id }) => id))
@@ -61,7 +61,8 @@ export class LostRecords {
     log.warn("the cluster continues from an older state", { lost: this.#endpoints.size, removed: removed.length })
     if (this.#endpoints.size === 0) return
     // The snapshot is applied first.
-    this.#after(0, () => void this.#report())
+    const namesUntil = this.#o.clock.monotonic() + LOST_RECORDS_KEPT_MS
+    this.#after(0, () => void this.#report(before, namesUntil))
     this.#after(LOST_RECORDS_KEPT_MS, () =>
       this.#drop([...this.#endpoints.values()].filter((each) => !this.#isOwn(each))),
     )
@@ -100,17 +101,23 @@ export class LostRecords {
     this.#cancelTimers.push(this.#o.clock.after(ms, action))
   }
 
-  /** Reports this node's endpoints, those of a workload together. Repeated until a server has answered for each. */
-  async #report(): Promise<void> {
+  /**
+   * Reports those of this node's endpoints that `catalog` still has, a workload's together. Repeated until a server has
+   * answered for each. A name may belong to a workload that another node has removed since and is about to withdraw
+   * again, so it is asked for until `namesUntil`.
+   */
+  async #report(catalog: Catalog, namesUntil: number): Promise<void> {
+    for (const id of this.#endpoints.keys()) if (!catalog.endpoints.has(id)) this.#endpoints.delete(id)
     const own = [...this.#endpoints.values()].filter((each) => this.#isOwn(each))
     let isComplete = true
     for (const endpoints of Map.groupBy(own, ({ workload }) => foldName(workload)).values()) {
       const error = await this.#reportWorkload(endpoints)
+      const mayBeFreed = error?.code === "name_taken" && this.#o.clock.monotonic() < namesUntil
       // The older state may lack this node's tunnel too, which is reported at the same time.
-      if (error?.kind === "unavailable" || error?.code === "tunnel_missing") isComplete = false
+      if (error?.kind === "unavailable" || error?.code === "tunnel_missing" || mayBeFreed) isComplete = false
       else if (error !== null && error.code !== "id_taken") this.#refused(endpoints, error)
     }
-    if (!isComplete && !this.#closed) this.#after(REPORT_RETRY_MS, () => void this.#report())
+    if (!isComplete && !this.#closed) this.#after(REPORT_RETRY_MS, () => void this.#report(catalog, namesUntil))
   }
 
   async #reportWorkload(endpoints: EndpointRecord[]): Promise<OvlError | null> {
