@@ -1,5 +1,5 @@
 /** Two nodes in one process: the real registry, store (in memory), agents and workloads, over kernels in memory. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test"
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -183,6 +183,16 @@ describe("a new daemon with an existing kernel state", () => {
     again.agent.workloads.lifecycle.restoreNamespaces()
     await again.agent.workloads.lifecycle.resume()
     expect(kernel.observeInterface(ns, "eth0")).not.toBeNull()
+  })
+
+  test("does not resume a workload that was run before the first catalog arrived", async () => {
+    const [{ agent }] = await twoNodes()
+    await cluster.createNetwork({ name: "red" })
+    const joins = spyOn(agent.workloads.lifecycle.networks, "join")
+    const running = agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
+    while (joins.mock.calls.length === 0) await Bun.sleep(0)
+    await Promise.all([agent.workloads.lifecycle.resume(), running])
+    expect(joins.mock.calls.map(([, { restored }]) => restored)).toEqual([false])
   })
 
   test("repairs only what was removed", async () => {

@@ -52,6 +52,8 @@ export class WorkloadLifecycle {
   readonly #etcMounts: EtcMountKeeper
   /** Starts in progress. The promises never reject. */
   readonly #starting = new Map<WorkloadRecord, Promise<void>>()
+  /** The API may accept a `run` before `resume`, which is for the workloads of earlier daemons. */
+  readonly #createdHere = new WeakSet<WorkloadRecord>()
   /** Workloads that are being ended, so that each ends once. */
   readonly #ending = new Map<string, Promise<void>>()
   readonly #cancels = new Set<() => void>()
@@ -100,6 +102,7 @@ export class WorkloadLifecycle {
   async start(record: WorkloadRecord): Promise<void> {
     const folded = foldName(record.name)
     this.#records.set(folded, record)
+    this.#createdHere.add(record)
     const settled = Promise.withResolvers<void>()
     this.#starting.set(record, settled.promise)
     try {
@@ -197,7 +200,7 @@ export class WorkloadLifecycle {
   async resume(): Promise<void> {
     this.#etcMounts.start()
     for (const record of [...this.#records.values()]) {
-      if (record.status === "exited") continue
+      if (record.status === "exited" || this.#createdHere.has(record)) continue
       if (record.restart !== "no" && record.supervisor === null) {
         void this.#restore(record, RESTORE_RETRY_MIN_MS)
         continue
