@@ -18,11 +18,12 @@ import { systemClock, systemRandom } from "../src/linux/system-clock.ts"
 import type { NetworkRecord } from "../src/model/network.ts"
 import { DockerApi } from "../src/plugins/docker/docker-api.ts"
 import { DockerDriver } from "../src/plugins/docker/driver.ts"
-import type { PluginHost } from "../src/plugins/docker/host.ts"
+import type { PluginContext, PluginHost } from "../src/plugins/docker/host.ts"
 import { SavedState } from "../src/plugins/docker/saved-state.ts"
 import type { PluginCalls } from "../src/plugins/docker/plugin-socket.ts"
 import { openMemoryStore } from "../src/store/open-memory.ts"
 import { DockerEngine, ENGINES } from "./support/docker-engine.ts"
+import { ContainerEndpoints } from "../src/plugins/docker/endpoints/container-endpoints.ts"
 
 const SELF = "a".repeat(64)
 const DOCKER_NETWORK = "d".repeat(64)
@@ -31,6 +32,7 @@ let dir: string
 let cluster: LocalCluster
 let kernel: FakeKernel
 let agent: Agent
+let context: PluginContext
 let driver: DockerDriver
 let state: SavedState
 let calls: PluginCalls
@@ -81,7 +83,7 @@ function openDriver(): PluginCalls {
   }
   state = new SavedState(join(dir, "docker.json"), () => {})
   // No engine listens here: names come later.
-  driver = new DockerDriver({
+  context = {
     ...agent,
     kernel,
     node,
@@ -89,7 +91,8 @@ function openDriver(): PluginCalls {
     state,
     api: new DockerApi(join(dir, "none.sock")),
     log: silentLog,
-  })
+  }
+  driver = new DockerDriver(context)
   return driver.calls
 }
 
@@ -190,7 +193,24 @@ describe("the driver", () => {
     expect(vnis()).toEqual([256, 257, 258])
   })
 
-  test("while that write is pending, removed rules count as a repair, and a stop writes it", async () => {
+  test("frees an endpoint that Docker does not show, but not because an old list has arrived late", async () => {
+    const endpoints = new ContainerEndpoints(context)
+    await endpoints.reserve(red.id, { address: "10.65.10.7", family: 4, container: null })
+    const listedAt = performance.now()
+    await endpoints.compare([], listedAt)
+    const later = spyOn(performance, "now").mockReturnValue(performance.now() + 60_000)
+    try {
+      await endpoints.compare([], listedAt)
+      expect(addressesInUse()).toEqual(["10.65.10.7/24"])
+      await endpoints.compare([], performance.now())
+      expect(addressesInUse()).toEqual([])
+    } finally {
+      later.mockRestore()
+      endpoints.resolvers.close()
+    }
+  })
+
+  test("while the write of a new VNI is pending, removed rules count as a repair, and a stop writes it", async () => {
     const create = async (name: string) =>
       agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
     const writes = spyOn(kernel, "applyFirewall")

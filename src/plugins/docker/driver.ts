@@ -124,6 +124,7 @@ export class DockerDriver {
     const { api, node, kernel } = this.#c
     // The comparison's API requests would delay a network replacement in progress.
     await this.#mirror.adoptionsDone()
+    const listedAt = performance.now()
     const networks: DockerNetwork[] = []
     for (const { Id } of await api.networks()) {
       const network = await api.network(Id).catch(nullIfNotFound)
@@ -131,7 +132,7 @@ export class DockerDriver {
     }
     const containers = await api.containers()
     await this.#mirror.compare(networks, containers)
-    await this.#endpoints.compare(networks)
+    await this.#endpoints.compare(networks, listedAt)
     await this.#stopped.repair(networks, containers)
     this.#overlaps = gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts())
     this.#containers = containers

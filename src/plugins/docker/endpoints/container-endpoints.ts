@@ -153,8 +153,11 @@ export class ContainerEndpoints {
     return this.#missingSince.size === 0 && this.#own().every(isRecorded)
   }
 
-  /** Takes all of Docker's networks with their containers. Completes records and frees orphaned endpoints. */
-  async compare(networks: readonly DockerNetwork[]): Promise<void> {
+  /**
+   * Takes all of Docker's networks with their containers. Completes records and frees orphaned endpoints. `listedAt` is
+   * when the list was requested: a busy engine may have added endpoints in the seconds since.
+   */
+  async compare(networks: readonly DockerNetwork[], listedAt: number): Promise<void> {
     this.unbindRemoved()
     const shown = new Set<string>()
     for (const { Id, Containers } of networks)
@@ -167,7 +170,7 @@ export class ContainerEndpoints {
     const now = performance.now()
     const missing = this.#own().filter(({ id }) => !shown.has(id))
     this.#missingSince = new Map(missing.map(({ id }) => [id, this.#missingSince.get(id) ?? now]))
-    await this.#detach(missing.filter(({ id }) => now - this.#missingSince.get(id)! >= ORPHAN_AFTER_MS))
+    await this.#detach(missing.filter(({ id }) => listedAt - this.#missingSince.get(id)! >= ORPHAN_AFTER_MS))
   }
 
   #isComplete(dockerEndpoint: string, endpoint: EndpointRecord, name: string): boolean {
