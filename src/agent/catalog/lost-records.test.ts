@@ -23,7 +23,7 @@ const endpoint = (id: string, nodeId: string, networkId: string, ip: string) =>
   ({
     type: "endpoint",
     id,
-    value: { id, nodeId, networkId, workload: id, name: id, ip: `${ip}/24`, origin: "run" } as EndpointRecord,
+    value: { id, nodeId, networkId, workload: id, name: id, ip: `${ip}/24`, mac: id, origin: "run" } as EndpointRecord,
   }) as const
 const node = (id: string, role: "client" | "server"): Change => ({
   type: "node",
@@ -157,4 +157,26 @@ test("endpoints that the restored server has freed are not kept", () => {
   catalog.apply({ revision: 10, snapshot: false, changes: [server, endpoint("freed", "s1", "red", "10.0.0.5")] })
   restore(server)
   expect(endpoints()).toBe("late,old,other,removed")
+})
+
+test("an address that the older state gives to an endpoint which was removed since stays with its present owner", async () => {
+  refusal = new OvlError("address_taken", "taken by former", { kind: "conflict" })
+  restore(network("blue"), endpoint("former", "c2", "blue", "10.0.1.2"), endpoint("before", "c3", "red", "10.0.0.3"))
+  await pass(0)
+  await pass(1_000)
+  expect(endpoints()).toBe("late,old,other,removed")
+  arrive({ type: "endpoint", id: "former", value: null })
+  refusal = null
+  await pass(1_000)
+  arrive(endpoint("late", "c1", "blue", "10.0.1.2"))
+  await pass(LOST_RECORDS_KEPT_MS)
+  expect(endpoints()).toBe("before,late,old,removed")
+})
+
+test("an address that stays taken goes to the endpoint of the older state", async () => {
+  refusal = new OvlError("address_taken", "taken by former", { kind: "conflict" })
+  restore(network("blue"), endpoint("former", "c2", "blue", "10.0.1.2"))
+  await pass(0)
+  await pass(LOST_RECORDS_KEPT_MS)
+  expect(endpoints()).toBe("former,old,removed")
 })

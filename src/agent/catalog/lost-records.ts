@@ -16,6 +16,7 @@ import type { AgentContext } from "../components.ts"
 /** How long the endpoints of other nodes are kept without a report. These nodes reconnect within seconds. */
 export const LOST_RECORDS_KEPT_MS = 30_000
 const REPORT_RETRY_MS = 500
+const TAKEN_CODES = ["name_taken", "address_taken", "mac_taken", "port_taken"]
 
 export interface LostRecordsOptions extends Pick<AgentContext, "nodeId" | "clock" | "log"> {
   cluster: Pick<Cluster, "restoreNetwork" | "createEndpoints">
@@ -31,6 +32,8 @@ export class LostRecords {
   readonly #o: LostRecordsOptions
   readonly #endpoints = new Map<string, EndpointRecord>()
   readonly #networks = new Map<string, NetworkRecord>()
+  /** Endpoints of the older state whose address or MAC a kept one has. They are about to be withdrawn again. */
+  readonly #hidden = new Map<string, EndpointRecord>()
   #cancelTimers: (() => void)[] = []
   #closed = false
 
@@ -49,6 +52,8 @@ export class LostRecords {
       this.#endpoints.set(endpoint.id, endpoint)
       if (!known.has(network.id)) this.#networks.set(network.id, network)
     }
+    for (const { type, id, value } of snapshot.changes)
+      if (type === "endpoint" && value && this.#keptLike(value).length > 0) this.#hidden.set(id, value)
     const removed = snapshot.changes.flatMap((change) =>
       change.type === "endpoint" &&
       change.value?.nodeId === nodeId &&
@@ -61,8 +66,8 @@ export class LostRecords {
     log.warn("the cluster continues from an older state", { lost: this.#endpoints.size, removed: removed.length })
     if (this.#endpoints.size === 0) return
     // The snapshot is applied first.
-    const namesUntil = this.#o.clock.monotonic() + LOST_RECORDS_KEPT_MS
-    this.#after(0, () => void this.#report(before, namesUntil))
+    const until = this.#o.clock.monotonic() + LOST_RECORDS_KEPT_MS
+    this.#after(0, () => void this.#report(before, until))
     this.#after(LOST_RECORDS_KEPT_MS, () =>
       this.#drop([...this.#endpoints.values()].filter((each) => !this.#isOwn(each))),
     )
@@ -70,22 +75,51 @@ export class LostRecords {
 
   /** Adds the kept records to a snapshot. A record that the cluster has again is not kept any longer. */
   complete(batch: ChangeBatch): ChangeBatch {
-    if (this.#endpoints.size + this.#networks.size === 0) return batch
-    const replaced: Change[] = []
-    for (const { type, id, value } of batch.changes) {
-      if (type === "network") this.#networks.delete(id)
-      if (type !== "endpoint") continue
-      this.#endpoints.delete(id)
-      for (const kept of this.#endpoints.values()) {
-        if (kept.networkId !== value?.networkId || kept.ip !== value.ip) continue
-        this.#endpoints.delete(kept.id)
-        replaced.push({ type: "endpoint", id: kept.id, value: null })
-      }
+    if (this.#endpoints.size + this.#networks.size + this.#hidden.size === 0) return batch
+    if (batch.snapshot) {
+      const listed = new Set(batch.changes.map(({ id }) => id))
+      for (const id of this.#hidden.keys()) if (!listed.has(id)) this.#hidden.delete(id)
     }
-    if (!batch.snapshot) return replaced.length === 0 ? batch : { ...batch, changes: [...replaced, ...batch.changes] }
+    const changes = [...batch.changes.flatMap((change) => this.#accept(change)), ...this.#reveal()]
+    if (!batch.snapshot) return { ...batch, changes }
     const networks = [...this.#networks.values()].map((value): Change => ({ type: "network", id: value.id, value }))
-    const endpoints = [...this.#endpoints.values()].map((value): Change => ({ type: "endpoint", id: value.id, value }))
-    return { ...batch, changes: [...networks, ...endpoints, ...batch.changes] }
+    return { ...batch, changes: [...networks, ...[...this.#endpoints.values()].map(presenceOf), ...changes] }
+  }
+
+  /** The changes that a change of the cluster makes in this node's catalog. */
+  #accept(change: Change): Change[] {
+    if (change.type === "network") this.#networks.delete(change.id)
+    if (change.type !== "endpoint") return [change]
+    const { id, value } = change
+    this.#endpoints.delete(id)
+    if (value === null) this.#hidden.delete(id)
+    else if (this.#hidden.has(id)) {
+      this.#hidden.set(id, value)
+      return []
+    }
+    const replaced = value === null ? [] : this.#keptLike(value)
+    for (const kept of replaced) {
+      this.#endpoints.delete(kept.id)
+      if (this.#isOwn(kept)) this.#logRefusal([kept], `endpoint ${value?.name} has its address`)
+    }
+    return [...replaced.map(removalOf), change]
+  }
+
+  /** Kept endpoints that cannot be in one kernel with this one. */
+  #keptLike({ id, networkId, ip, ip6, mac }: EndpointRecord): EndpointRecord[] {
+    return [...this.#endpoints.values()].filter(
+      (kept) =>
+        kept.id !== id &&
+        kept.networkId === networkId &&
+        (kept.ip === ip || kept.mac === mac || (ip6 && kept.ip6 === ip6)),
+    )
+  }
+
+  /** Hidden endpoints that no kept one is in the way of any more. This node's own were withdrawn. */
+  #reveal(): Change[] {
+    const free = [...this.#hidden.values()].filter((each) => this.#keptLike(each).length === 0)
+    for (const { id } of free) this.#hidden.delete(id)
+    return free.filter((each) => !this.#isOwn(each)).map(presenceOf)
   }
 
   close(): void {
@@ -103,21 +137,21 @@ export class LostRecords {
 
   /**
    * Reports those of this node's endpoints that `catalog` still has, a workload's together. Repeated until a server has
-   * answered for each. A name may belong to a workload that another node has removed since and is about to withdraw
-   * again, so it is asked for until `namesUntil`.
+   * answered for each. A name or an address may belong to an endpoint that was removed since and is about to be withdrawn
+   * again, so it is asked for until `until`.
    */
-  async #report(catalog: Catalog, namesUntil: number): Promise<void> {
+  async #report(catalog: Catalog, until: number): Promise<void> {
     for (const id of this.#endpoints.keys()) if (!catalog.endpoints.has(id)) this.#endpoints.delete(id)
     const own = [...this.#endpoints.values()].filter((each) => this.#isOwn(each))
     let isComplete = true
     for (const endpoints of Map.groupBy(own, ({ workload }) => foldName(workload)).values()) {
       const error = await this.#reportWorkload(endpoints)
-      const mayBeFreed = error?.code === "name_taken" && this.#o.clock.monotonic() < namesUntil
+      const mayBeFreed = error !== null && TAKEN_CODES.includes(error.code) && this.#o.clock.monotonic() < until
       // The older state may lack this node's tunnel too, which is reported at the same time.
       if (error?.kind === "unavailable" || error?.code === "tunnel_missing" || mayBeFreed) isComplete = false
       else if (error !== null && error.code !== "id_taken") this.#refused(endpoints, error)
     }
-    if (!isComplete && !this.#closed) this.#after(REPORT_RETRY_MS, () => void this.#report(catalog, namesUntil))
+    if (!isComplete && !this.#closed) this.#after(REPORT_RETRY_MS, () => void this.#report(catalog, until))
   }
 
   async #reportWorkload(endpoints: EndpointRecord[]): Promise<OvlError | null> {
@@ -137,16 +171,18 @@ export class LostRecords {
   /** Handles an endpoint whose name or address has since been assigned to another one. */
   #refused(endpoints: EndpointRecord[], { message: why }: OvlError): void {
     if (this.#closed) return
-    this.#o.log.error("endpoints removed: the restored cluster refused them", {
-      endpoints: endpoints.map(({ name }) => name).join(", "),
-      why,
-    })
+    this.#logRefusal(endpoints, why)
     this.#drop(endpoints)
+  }
+
+  #logRefusal(endpoints: EndpointRecord[], why: string): void {
+    const names = endpoints.map(({ name }) => name).join(", ")
+    this.#o.log.error("endpoints removed: the restored cluster refused them", { endpoints: names, why })
   }
 
   #drop(endpoints: EndpointRecord[]): void {
     for (const { id } of endpoints) this.#endpoints.delete(id)
-    const changes = endpoints.map(({ id }): Change => ({ type: "endpoint", id, value: null }))
+    const changes = [...endpoints.map(removalOf), ...this.#reveal()]
     const isUsed = (id: string) => [...this.#endpoints.values()].some(({ networkId }) => networkId === id)
     for (const id of [...this.#networks.keys()].filter((each) => !isUsed(each))) {
       this.#networks.delete(id)
@@ -155,6 +191,9 @@ export class LostRecords {
     this.#o.amend(changes)
   }
 }
+
+const presenceOf = (value: EndpointRecord): Change => ({ type: "endpoint", id: value.id, value })
+const removalOf = ({ id }: EndpointRecord): Change => ({ type: "endpoint", id, value: null })
 
 /** A member that may have endpoints which the state lacks. A voter holds that state, and reports nothing more. */
 function isAwaited(change: Change): boolean {
