@@ -46,6 +46,11 @@ export class EndpointPresence {
     this.#rebound.set(endpointId, netnsId)
   }
 
+  /** The identity of the endpoint's namespace. Its record has the former one until a server has stored the new one. */
+  namespaceOf({ id, netnsId }: EndpointRecord): string | null {
+    return this.#rebound.get(id) ?? netnsId
+  }
+
   /** True if the endpoint's namespace exists and is the one that it was attached to. */
   hasNamespace(endpoint: EndpointRecord): boolean {
     const found = endpoint.netns === null ? null : this.#o.kernel.identify(endpoint.netns)

@@ -268,12 +268,16 @@ export class EndpointCreator {
     return this.catalog.endpointsOfWorkloadOn(this.options.nodeId, workload)
   }
 
+  #ownIn(workload: string, netnsId: string): EndpointRecord[] {
+    return this.#ownOf(workload).filter((each) => this.options.dataplane.presence.namespaceOf(each) === netnsId)
+  }
+
   /**
    * A workload can be on a network once. The same name in another namespace is another workload, which the cluster
    * rejects.
    */
   #requireNotConnected(workload: string, netnsId: string, network: NetworkRecord): void {
-    if (!this.#ownOf(workload).some((each) => each.netnsId === netnsId && each.networkId === network.id)) return
+    if (!this.#ownIn(workload, netnsId).some((each) => each.networkId === network.id)) return
     throw new OvlError("already_connected", `workload ${workload}: on network ${network.name} already`, {
       kind: "conflict",
       hint: "`ovl endpoint ls` lists the endpoints of each network",
@@ -283,13 +287,12 @@ export class EndpointCreator {
   /** True if another endpoint of the same workload already has the plain name. */
   #isNameInUse(workload: string, netnsId: string): boolean {
     const folded = foldName(workload)
-    return this.#ownOf(workload).some((each) => foldName(each.name) === folded && each.netnsId === netnsId)
+    return this.#ownIn(workload, netnsId).some((each) => foldName(each.name) === folded)
   }
 
   /** An additional endpoint inherits the aliases of the workload's other endpoints. */
   #aliasesOf(workload: string, netnsId: string): string[] {
-    const others = this.#ownOf(workload).filter((each) => each.netnsId === netnsId)
-    return others.find(({ aliases }) => aliases)?.aliases ?? []
+    return this.#ownIn(workload, netnsId).find(({ aliases }) => aliases)?.aliases ?? []
   }
 }
 

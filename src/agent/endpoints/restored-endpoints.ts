@@ -55,8 +55,8 @@ export class RestoredEndpoints {
   }
 
   /**
-   * Records the new namespaces in the cluster. Never throws, and repeats that until a server answers: `network connect`
-   * finds a workload's endpoints by these records. Servers of an older version cannot record them.
+   * Records the new namespaces in the cluster. Never throws, and repeats that until a server answers.
+   * Servers of an older version cannot record them.
    */
   async record(workload: string, isRetry = false): Promise<void> {
     const { kernel, catalog, cluster, clock, log } = this.#o

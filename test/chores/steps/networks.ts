@@ -125,7 +125,7 @@ const connect: Chore = {
     const { network, workload } = operandsOf(situation) ?? {}
     if (!network || !workload || !isAddressFree(situation.model, situation.step.value("ip"))) return false
     // The old release records the new namespace of a restored workload only if a server answers at that moment.
-    if (workload.exempt.includes("loopback")) return false
+    if (situation.host.isOld && workload.exempt.includes("loopback")) return false
     const others = workload.links.map((link) => link.network).filter((each) => each.name !== network.name)
     return !overlap([network, ...others])
   },
