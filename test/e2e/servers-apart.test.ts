@@ -116,8 +116,7 @@ describeAsRoot("servers without contact", () => {
     }
   }
 
-  const meanwhile = async (node: TestNode, line: string) =>
-    (await node.machine.start([...ovlCommand(), ...line.split(" ")]).ended).status
+  const meanwhile = (node: TestNode, line: string) => node.machine.start([...ovlCommand(), ...line.split(" ")]).ended
 
   test("both sides of a partition converge when it ends, whatever changed meanwhile (pain 27)", async () => {
     const leader = await leaderOf(servers)
@@ -138,9 +137,10 @@ describeAsRoot("servers without contact", () => {
       meanwhile(rest[0]!, "rm --force leaves"),
       meanwhile(rest[1]!, "run -d --network blue --name b1"),
     ])
-    expect([await alone[0], ...together]).toEqual([6, 0, 0, 0])
-    await alone[1]
+    const [never] = await Promise.all(alone)
     cut("-D", [leader])
+    expect(never?.status).toBe(6)
+    expect(together.filter(({ status }) => status !== 0)).toEqual([])
     const healed = performance.now()
     const texts = () => cluster.nodes.map((node) => JSON.stringify(known(node, "red").all))
     await until(
