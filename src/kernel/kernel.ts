@@ -231,7 +231,7 @@ export interface Kernel {
    * line and the kernel's reason; codes `kernel_refused`, `vni_taken_on_host`, `netns_not_found`, `not_permitted`.
    */
   apply(operations: readonly Operation[], mode: ApplyMode): void
-  /** Creates a namespace in advance, since that is the slow part of `netns-add`. Errors: those of `netns-add`. */
+  /** Does the slow part of the next `netns-add` with `loopback` in advance. Errors: those of `netns-add`. */
   prepareSpareNamespace(): void
   /** The changes that the host's firewall rules need, one text a line; empty if they match. Errors: no_iptables. */
   firewallDifference(state: FirewallState): string[]

@@ -26,7 +26,7 @@ import { isNamespace, type NamespaceId, namespaceId, SpareNamespace } from "../l
 import { bareIp } from "../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, EGRESS_MARK, HOST_NAMESPACE, type NamespacePath } from "../model/dataplane.ts"
 import type { Operation } from "../model/operation.ts"
-import { link } from "../netlink/index.ts"
+import { link, NetlinkSocket } from "../netlink/index.ts"
 import { OperationRunner } from "./apply/operation-runner.ts"
 import { listForeignVnis } from "./apply/vni-owner.ts"
 import { unguardedDevices } from "./forwarding-users.ts"
@@ -93,7 +93,7 @@ export class LinuxKernel implements Kernel {
   private readonly saved: SavedHostState
   private readonly owned: OwnedObjects
   private readonly hostRules: HostRules
-  private readonly spare = new SpareNamespace()
+  private readonly spare = new SpareNamespace(setLoopbackUp)
   private watching: LinuxKernelWatch | null = null
   /** Identities of the paths that were found to be network namespaces. */
   private readonly identified = new Map<NamespacePath, string>()
@@ -293,4 +293,14 @@ export class LinuxKernel implements Kernel {
 
 function idText({ dev, ino }: NamespaceId): string {
   return `${dev}:${ino}`
+}
+
+/** In this thread's network namespace. */
+function setLoopbackUp(): void {
+  const socket = NetlinkSocket.open()
+  try {
+    link.set(socket, "lo", { up: true })
+  } finally {
+    socket.close()
+  }
 }

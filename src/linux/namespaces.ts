@@ -275,19 +275,26 @@ export class SpareNamespace {
   #fd: number | null = null
   #closed = false
 
+  /** `setUp` runs inside each new namespace. */
+  constructor(private readonly setUp: () => void) {}
+
   /** Creates a namespace unless one is ready. Errors: `not_permitted` without root. */
   prepare(): void {
-    if (!this.#closed) this.#fd ??= withNewNamespace(() => open(OWN_NETWORK, O_RDONLY))
+    if (!this.#closed) this.#ready()
   }
 
-  /**
-   * Pins the namespace to `path`, a new file; false if none is ready. Throws `conflict` (EEXIST) if the file exists.
-   */
-  pin(path: string): boolean {
-    if (this.#fd === null) return false
-    pinTo(path, () => mount(`/proc/self/fd/${this.#fd}`, path, "none", MS_BIND))
+  /** Pins the namespace to `path`, a new file. Throws `conflict` (EEXIST) if the file exists. */
+  pin(path: string): void {
+    pinTo(path, () => mount(`/proc/self/fd/${this.#ready()}`, path, "none", MS_BIND))
     this.#drop()
-    return true
+  }
+
+  #ready(): number {
+    this.#fd ??= withNewNamespace(() => {
+      this.setUp()
+      return open(OWN_NETWORK, O_RDONLY)
+    })
+    return this.#fd
   }
 
   /** Closing twice is allowed. `prepare` does nothing afterwards. */

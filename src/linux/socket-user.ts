@@ -9,16 +9,20 @@ const DESCRIPTORS_MAX = 1_024
 /** `struct sockaddr_un`: the family, and 108 bytes for the path. */
 const ADDRESS_BYTES = 110
 
-/** The main event loop is among them, and lasts as long as the process. */
-let eventLoops: number[] | undefined
+/** By the path of a socket: the event loops that listen on it. They last as long as the process. */
+const eventLoops = new Map<string, number[]>()
 
 /**
  * Call when a request arrives, before any `await`: its connection is then one that the event loop waits for. Undefined
  * while several users are connected, or none from another process.
  */
 export function userOfSocket(path: string): string | undefined {
-  eventLoops ??= epollInstances()
-  const descriptors = eventLoops.flatMap(descriptorsOfEpoll)
+  if (!eventLoops.get(path)?.length)
+    eventLoops.set(
+      path,
+      epollInstances().filter((epoll) => listensOn(epoll, path)),
+    )
+  const descriptors = eventLoops.get(path)!.flatMap(descriptorsOfEpoll)
   if (descriptors.length > DESCRIPTORS_MAX) return undefined
   const uids = new Set<number>()
   for (const fd of descriptors) {
@@ -28,6 +32,10 @@ export function userOfSocket(path: string): string | undefined {
   }
   const [uid] = uids
   return uid !== undefined && uids.size === 1 ? userName(uid) : undefined
+}
+
+function listensOn(epoll: number, path: string): boolean {
+  return descriptorsOfEpoll(epoll).some((fd) => peerCredentials(fd) !== null && pathOfSocket(fd) === path)
 }
 
 function pathOfSocket(fd: number): string {

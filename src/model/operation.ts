@@ -24,8 +24,8 @@ export interface LinkChange {
 }
 
 export type Operation =
-  /** Creates and pins a namespace; its `lo` is down. */
-  | { op: "netns-add"; ns: NamespacePath }
+  /** Creates and pins a namespace; its `lo` is down, unless `loopback` is set. */
+  | { op: "netns-add"; ns: NamespacePath; loopback?: true }
   | { op: "netns-del"; ns: NamespacePath }
   /** Down; no VLANs, no multicast snooping (spanning tree is off unless asked for). */
   | { op: "bridge-add"; ns: NamespacePath; name: string; mac: string; mtu: number; alias: string }

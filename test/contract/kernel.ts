@@ -184,7 +184,7 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
       kernel.prepareSpareNamespace()
       expect(harness.snapshot()).toBe(before)
       const [first, second] = ["/run/netns/w8", "/run/netns/w9"]
-      for (const ns of [first, second]) kernel.apply([{ op: "netns-add", ns }], "all-or-nothing")
+      for (const ns of [first, second]) kernel.apply([{ op: "netns-add", ns, loopback: true }], "all-or-nothing")
       expect(kernel.observeWorkload(first)?.interfaces).toEqual(["lo"])
       expect(new Set([first, second, "/run/netns/w1", ""].map((ns) => kernel.identify(ns))).size).toBe(4)
       for (const ns of [first, second]) kernel.apply([{ op: "netns-del", ns }], "best-effort")

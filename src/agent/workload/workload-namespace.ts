@@ -30,14 +30,7 @@ export class WorkloadNamespaces {
   /** True if it had to be created. */
   ensure(record: WorkloadRecord): boolean {
     if (this.has(record)) return false
-    const ns = record.netns
-    this.#kernel.apply(
-      [
-        { op: "netns-add", ns },
-        { op: "link-set", ns, name: "lo", up: true },
-      ],
-      "all-or-nothing",
-    )
+    this.#kernel.apply([{ op: "netns-add", ns: record.netns, loopback: true }], "all-or-nothing")
     return true
   }
 

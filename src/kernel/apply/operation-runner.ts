@@ -108,7 +108,7 @@ export class OperationRunner {
     try {
       switch (operation.op) {
         case "netns-add":
-          this.addNamespace(operation.ns)
+          this.addNamespace(operation.ns, operation.loopback)
           break
         case "netns-del":
           this.sockets.forget(operation.ns)
@@ -130,19 +130,20 @@ export class OperationRunner {
     }
   }
 
-  private addNamespace(path: string): void {
+  private addNamespace(path: string, loopback = false): void {
     if (ensureNamespaceDirectory(NETNS_DIRECTORY)) {
       this.remembered.update((facts) => {
         facts.netnsDirectory = true
       })
     }
+    const create = () => (loopback ? this.spare.pin(path) : createPinnedNamespace(path))
     try {
-      if (!this.spare.pin(path)) createPinnedNamespace(path)
+      create()
     } catch (error) {
       // An interrupted creation leaves a plain file to which no namespace is pinned.
       if (!isErrno(error, "EEXIST") || isNamespace(path)) throw error
       deleteNamespace(path)
-      createPinnedNamespace(path)
+      create()
     }
     if (isHiddenPath(path)) disableBridgeFilters(path)
   }

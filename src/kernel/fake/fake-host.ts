@@ -139,6 +139,7 @@ export class FakeHost {
     switch (operation.op) {
       case "netns-add":
         this.addNamespace(ns)
+        this.link(ns, "lo").up = operation.loopback === true
         return
       case "netns-del":
         return this.deleteNamespace(ns)
