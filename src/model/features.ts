@@ -23,6 +23,10 @@ export const FEATURES = {
   capture: "0.2.0",
   /** The WireGuard tunnel: secure networks, and nodes behind NAT. */
   tunnel: "0.2.0",
+  /** Addresses that stay with a node while its container is stopped. */
+  reservations: "0.3.0",
+  /** Endpoints with more and longer aliases than `--alias` allows, and with the health of their container. */
+  container_names: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES
