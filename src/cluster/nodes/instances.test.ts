@@ -80,3 +80,23 @@ test("a copy with the same address and boot id is refused after the next heartbe
   expect(await announceBeside("a 192.168.1.2 boot1", "b 192.168.1.2 boot1")).toStartWith("node n2: runs at 192.168.1.2")
   expect(await announceBeside("a 192.168.1.2 boot1", "c 192.168.1.2 boot1")).toStartWith("node n2: runs at 192.168.1.2")
 })
+
+test("an instance that ended while it waited does not count as alive; one that goes on does", async () => {
+  expect(await announce("a 192.168.1.2 boot1")).toBe("accepted")
+  const ended = announce("b 192.168.1.2 boot2")
+  clock.advance(HEARTBEAT_MS)
+  const next = announce("c 192.168.1.2 boot3")
+  clock.advance(INSTANCE_WAIT_MS - HEARTBEAT_MS)
+  expect(await ended).toBe("accepted")
+  clock.advance(INSTANCE_WAIT_MS)
+  expect(await next).toBe("accepted")
+
+  const first = announce("d 192.168.1.2 boot4")
+  clock.advance(HEARTBEAT_MS)
+  const copy = announce("e 192.168.1.3 boot4")
+  clock.advance(INSTANCE_WAIT_MS - HEARTBEAT_MS)
+  expect(await first).toBe("accepted")
+  clock.advance(HEARTBEAT_MS + 100)
+  expect(await announce("d 192.168.1.2 boot4")).toBe("accepted")
+  expect(await copy).toBe(REFUSED)
+})

@@ -4,7 +4,7 @@
  * unless it is the same machine's restarted daemon. In memory at the leader; a new leader learns the instances within
  * seconds.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../limits.ts"
 import type { ClusterContext } from "../context.ts"
@@ -55,7 +55,7 @@ export class NodeInstances {
   readonly #clock: Clock
   readonly #known = new Map<string, Known>()
   /** Called when an instance of the node is accepted or sends a heartbeat. */
-  readonly #waiters = new Map<string, Set<() => void>>()
+  readonly #waiters = new Map<string, Set<(hasWaited: boolean) => void>>()
   #term = 0
   constructor(clock: Clock) {
     this.#clock = clock
@@ -81,13 +81,13 @@ export class NodeInstances {
       return this.#accept(announcement, { replaced: known.current.instance, isContested: false })
     const other = await this.#otherInstance(announcement)
     if (other) throw runningElsewhere(record.name, other, announcement)
-    this.#accept(announcement)
+    this.#accept(announcement, {}, true)
   }
 
-  #accept(current: Announcement, state: Partial<Known> = {}): void {
+  #accept(current: Announcement, state: Partial<Known> = {}, hasWaited = false): void {
     const { replaced = null, isContested = false } = state
     this.#known.set(current.nodeId, { current, lastHeartbeatAt: this.#clock.monotonic(), replaced, isContested })
-    for (const notify of [...(this.#waiters.get(current.nodeId) ?? [])]) notify()
+    for (const notify of [...(this.#waiters.get(current.nodeId) ?? [])]) notify(hasWaited)
   }
 
   /** Waits for INSTANCE_WAIT_MS for a heartbeat of another instance of the node; null: there was none. */
@@ -96,16 +96,20 @@ export class NodeInstances {
       const waiters = this.#waiters.get(nodeId) ?? new Set()
       this.#waiters.set(nodeId, waiters)
       const finish = (other: Announcement | null) => {
-        cancel()
+        timer.close()
         waiters.delete(notify)
         if (waiters.size === 0) this.#waiters.delete(nodeId)
         resolve(other)
       }
-      const notify = () => {
+      const notify = (hasWaited: boolean) => {
         const current = this.#known.get(nodeId)?.current
-        if (current && current.instance !== instance) finish(current)
+        if (!current || current.instance === instance) return
+        if (!hasWaited) return finish(current)
+        // That one may have ended while it waited: only its next heartbeat shows that it is alive.
+        timer.set(INSTANCE_WAIT_MS)
       }
-      const cancel = this.#clock.after(INSTANCE_WAIT_MS, () => finish(null))
+      const timer = new Timer(this.#clock, () => finish(null))
+      timer.set(INSTANCE_WAIT_MS)
       waiters.add(notify)
     })
   }
