@@ -4,6 +4,7 @@ import { OLD_RELEASE } from "./model.ts"
 import { planSteps } from "./plan.ts"
 import { programsOf } from "./programs.ts"
 import { describeFailure, saveFailure } from "./report.ts"
+import { parseSteps, type Step } from "./step.ts"
 import { walk } from "./walk.ts"
 import { releasedProgram } from "../compat/released.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
@@ -14,19 +15,41 @@ const TIMEOUT_MS = 600_000
 
 const release = isRoot ? releasedProgram(OLD_RELEASE) : null
 
-testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)(
+const test = testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)
+
+async function expectToPass(name: string, plan: Step[]): Promise<void> {
+  const { steps, failure } = await walk(plan, { programs: programsOf() })
+  if (failure !== null) {
+    const saved = saveFailure(name, { steps, failure })
+    const shorten = `make chores ARGS='--replay ${saved}/steps'`
+    throw new Error(`${describeFailure({ steps, failure })}\nsteps and logs: ${saved}\nto shorten them: ${shorten}`)
+  }
+  expect(steps).toHaveLength(plan.length)
+}
+
+test(
   `${STEPS} steps of seed ${SEED} agree with the model`,
   async () => {
     const plan = planSteps(SEED, STEPS)
     // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
     expect(plan.filter((step) => step.has("server"))).toEqual([])
-    const { steps, failure } = await walk(plan, { programs: programsOf() })
-    if (failure !== null) {
-      const saved = saveFailure(`seed-${SEED}`, { steps, failure })
-      const shorten = `make chores ARGS='--seed ${SEED} --steps ${STEPS}'`
-      throw new Error(`${describeFailure({ steps, failure })}\nsteps and logs: ${saved}\nto shorten them: ${shorten}`)
-    }
-    expect(steps).toHaveLength(STEPS)
+    await expectToPass(`seed-${SEED}`, plan)
   },
   TIMEOUT_MS,
 )
+
+test("a workload that waits for one network stays off another that was removed under it", () =>
+  expectToPass(
+    "awaited",
+    parseSteps(`
+      h1: ovl serve
+      h1: ovl network create green --subnet=10.65.1.0/24
+      h1: ovl network create gold --subnet=10.65.3.0/24
+      h1: ovl network create blue --subnet=10.65.2.0/24
+      h1: ovl run -d --name=w1 --network=green --network=gold --network=blue --restart=always -- chores-service w1
+      h1: ovl network rm green --force
+      h1: reboot
+      h1: ovl network rm gold --force
+      h1: ovl network create gold --subnet=10.65.3.0/24
+      h1: ovl network create green --subnet=10.65.1.0/24`),
+  ))

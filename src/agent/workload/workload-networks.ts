@@ -2,6 +2,7 @@
 import { waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
@@ -36,10 +37,10 @@ export class WorkloadNetworks {
   readonly #o: WorkloadNetworksOptions
   readonly #hooks: WorkloadHooks
   /**
-   * Workloads that came back and still join their networks by themselves. Any other stays off a network that was
-   * removed under it, until a `network connect`.
+   * The folded names of the networks that a workload which came back still joins by itself. It stays off any other
+   * that was removed under it, until a `network connect`.
    */
-  readonly #joining = new WeakSet<WorkloadRecord>()
+  readonly #awaited = new WeakMap<WorkloadRecord, string[]>()
   readonly #failures = new WeakMap<WorkloadRecord, string>()
   readonly #repairs = new WeakMap<WorkloadRecord, Promise<void>>()
   readonly #retries = new Map<WorkloadRecord, () => void>()
@@ -67,7 +68,10 @@ export class WorkloadNetworks {
   async join(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
     const { catalog, restoredEndpoints } = this.#o
     if (restored) {
-      this.#joining.add(record)
+      this.#awaited.set(
+        record,
+        record.networks.map(({ name }) => foldName(name)),
+      )
       this.#contain(record)
       if (restoredEndpoints.of(record.name).length === 0) await this.#awaitCatalog()
       restoredEndpoints.rebind([record], false)
@@ -102,7 +106,7 @@ export class WorkloadNetworks {
     const failures: string[] = []
     const attempt = (what: string, step: Promise<void>) =>
       step.catch((error) => void failures.push(`${what}: ${asOvlError(error).message}`))
-    if (this.#joining.has(record)) await attempt("waits for a network", this.#joinMissing(record))
+    if (this.#awaited.get(record)?.length) await attempt("waits for a network", this.#joinMissing(record))
     const { name, egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
     await attempt(lacks, endpoints.mover.restore(name, { ifname: egressIfname ?? null, ports }))
@@ -120,12 +124,17 @@ export class WorkloadNetworks {
   async #joinMissing(record: WorkloadRecord): Promise<void> {
     this.#o.restoredEndpoints.rebind([record], false)
     this.#contain(record)
-    const missing = this.#missing(record)
+    const isAwaited = ({ name }: NetworkReference) => this.#awaited.get(record)?.includes(foldName(name))
+    const missing = this.#missing(record).filter(isAwaited)
     const errors: unknown[] = []
     for (const reference of missing) await this.#create(record, [reference]).catch((error) => errors.push(error))
     if (errors.length < missing.length) this.#hooks.refreshEtcFiles(record)
+    const left = [...this.#missing(record), ...refusedNetworks(record, this.#o.catalog)].filter(isAwaited)
+    this.#awaited.set(
+      record,
+      left.map(({ name }) => foldName(name)),
+    )
     if (errors.length > 0) throw errors[0]
-    if (refusedNetworks(record, this.#o.catalog).length === 0) this.#joining.delete(record)
   }
 
   /** The networks without an endpoint, except secure ones whose name a plain network has. */
