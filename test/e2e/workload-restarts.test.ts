@@ -226,6 +226,23 @@ describeAsRoot("workloads come back", () => {
     expect(two.endpoint("same.back").id).not.toBe(id)
   })
 
+  test("is connected to a further network although no server has learnt of its new namespace", async () => {
+    for (const name of ["early", "late"]) two.ovl(`network create ${name}`)
+    two.ovl("run -d --network early --name unheard --restart always -- sleep 1000")
+    await one.stop()
+    // The kernel would give the new namespace the identity of the former one.
+    two.machine.sh("touch /run/former; mount --bind /run/netns/ovl-unheard /run/former")
+    await reboot(two)
+    await two.resume()
+    await isRunning("unheard")
+    await two.stop("SIGKILL")
+    await one.resume()
+    await two.resume()
+    two.ovl("network connect late unheard")
+    expect(two.endpoint("unheard.late").ifname).toBe("eth2")
+    two.ovl("rm --force unheard")
+  })
+
   test("egress and ports move off a removed network, or are reported as lost until a connect", async () => {
     for (const name of ["first", "second"]) two.ovl(`network create ${name}`)
     two.ovl("run -d --network first,second --name ports -p 8082:80 -- python3 -m http.server 80")
