@@ -1,12 +1,13 @@
 /**
- * Generates `docs/reference/` from the tables of commands, codes and events. The pages do not depend on time, machine or
- * version, so `make check` can compare them. `make reference` writes them.
+ * Generates `docs/reference/` from the tables of commands, codes, events and container options. The pages do not depend
+ * on time, machine or version, so `make check` can compare them. `make reference` writes them.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { ROOT } from "./compile.ts"
 import { commandPages, indexPage } from "./reference/commands.ts"
 import { configurationPage } from "./reference/configuration.ts"
+import { containerOptionsPage } from "./reference/container-options.ts"
 import { errorsPage, eventsPage } from "./reference/tables.ts"
 
 const FOLDER = "docs/reference"
@@ -15,6 +16,7 @@ const FOLDER = "docs/reference"
 export function referencePages(): Map<string, string> {
   const pages = commandPages()
   pages.set("configuration.md", configurationPage())
+  pages.set("container-options.md", containerOptionsPage())
   pages.set("errors.md", errorsPage())
   pages.set("events.md", eventsPage())
   pages.set("README.md", indexPage([...pages.keys()]))

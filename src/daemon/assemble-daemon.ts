@@ -17,8 +17,9 @@ import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { systemClock as clock } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
 import { cniRoute } from "../plugins/cni/commands.ts"
-import { INTEGRATIONS } from "../plugins/containers/integrations.ts"
-import { startNetworkFilesSync } from "../plugins/containers/network-files.ts"
+import { INTEGRATIONS, PODMAN_FILES } from "../plugins/containers/integrations.ts"
+import { isInstalled, startNetworkFilesSync } from "../plugins/containers/network-files.ts"
+import { OptionWarnings } from "../plugins/containers/options/option-warnings.ts"
 import { storedSubnets } from "../plugins/containers/stored-subnets.ts"
 import { lastDockerRoot, startDockerPlugin } from "../plugins/docker/plugin.ts"
 import { containerManagers } from "../plugins/followed/container-managers.ts"
@@ -58,7 +59,7 @@ function addComponents(parts: Parts): Services {
   const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker) })
   const backups = backupScheduler(parts)
   const services = servicesOf(parts, followed, backups)
-  const { app, audit, labPage } = createApi(parts, services)
+  const { app, audit, labPage, optionWarnings } = createApi(parts, services)
   const foreignVnis = () => kernel.foreignVnis()
   const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, foreignVnis, clock })
   const tls = http?.loopback ? undefined : { cert: identity.certPem, key: identity.keyPem }
@@ -71,6 +72,7 @@ function addComponents(parts: Parts): Services {
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
     docker: startDockerPlugin({ ...plugins, socket: docker, dataDir }),
     followed,
+    optionWarnings,
     ...addressMonitors(parts, facts),
     clusterSync: clusterSync({ ...parts, facts, log }),
     facts,
@@ -123,15 +125,18 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
 }
 
 /** A server answers forwarded requests from here on. */
-function createApi({ options: { log, consul }, agent, node, server, http, auditOutputs }: Parts, services: Services) {
+function createApi({ options, agent, node, server, http, auditOutputs }: Parts, services: Services) {
+  const { log, consul, dataDir, docker } = options
   const audit = new Audit({ ...auditOutputs, node: node.name })
   const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
   const page = pageRoutes({ http, lab: labPage, requests: agent.requests, now: () => clock.now() })
-  const containers = { ...agent, node, log }
+  const hasRuntime = (name: string) => (name === "podman" ? isInstalled(PODMAN_FILES) : existsSync(docker ?? ""))
+  const optionWarnings = new OptionWarnings({ nodeId: node.id, catalog: node.catalog, dataDir, log, hasRuntime })
+  const containers = { ...agent, node, optionWarnings, log }
   const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
   const app = createApp(services, { log, consul, audit, pluginRoutes })
   server?.serve(answerForwarded.bind(null, app), audit)
-  return { app, audit, labPage }
+  return { app, audit, labPage, optionWarnings }
 }
 
 function listening(listen: () => ApiListener | Promise<ApiListener>): Component {

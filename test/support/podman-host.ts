@@ -3,7 +3,7 @@ import type { TestHost } from "./host.ts"
 
 /** Private copies of what the programs write, an image and a root file system. The machine has its own mounts. */
 const PREPARE = `set -e
-for dir in /etc/cni /opt /var/lib/containers /var/lib/cni /usr/local/libexec; do
+for dir in /etc/cni /opt /var/lib /usr/local/libexec; do
   mkdir -p $dir; mount -t tmpfs private $dir
 done
 mkdir -p /run/etc /run/image/bin /run/image/etc /run/image/proc /run/image/dev /run/image/sys

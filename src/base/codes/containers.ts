@@ -20,11 +20,18 @@ export const CONTAINER_CODES = {
     causes: "A file in /etc/cni/net.d was written by hand, or the runtime passed a malformed value.",
     remedy: "Correct the field that the message names. `ovl install cni` writes a file for each network.",
   },
+  container_option_ignored: {
+    kinds: [],
+    problem: "warning",
+    means: "A network or a container works, but one of its options is not honoured.",
+    causes: "An option of Docker, Compose, Podman or a CNI configuration that is meant for a bridge network.",
+    remedy: "Create the network or container again without it. docs/reference/container-options.md lists all options.",
+  },
   container_option_unsupported: {
     kinds: ["invalid"],
     means: "A runtime asks for something that ovl does not have, such as a published SCTP port.",
-    causes: "An option of the container.",
-    remedy: "Leave the option out.",
+    causes: "An option of the container or of its network.",
+    remedy: "Leave the option out. docs/reference/container-options.md lists all options.",
   },
   guest_has_one_network: {
     kinds: ["conflict"],

@@ -14,6 +14,7 @@ import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { redirectDnsQueries, setLoopbackUp } from "./container-namespace.ts"
+import type { OptionWarnings } from "./options/option-warnings.ts"
 
 /** The node's services that runtime calls depend on. */
 export interface ContainerHost {
@@ -21,6 +22,7 @@ export interface ContainerHost {
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence">
   secureContainers: Pick<SecureContainers, "admit">
+  optionWarnings: Pick<OptionWarnings, "record">
   log: Log
 }
 

@@ -2,6 +2,7 @@
 import { familyOf } from "../../model/addresses/ip.ts"
 import { CNI_VERSIONS } from "../cni/protocol.ts"
 import { SOCKET_OPTION } from "../podman/program.ts"
+import { routesOf } from "../podman/routes.ts"
 import type { DescribedNetwork, NetworkFiles } from "./network-files.ts"
 import { parseJsonOrNull } from "../../base/json.ts"
 
@@ -29,12 +30,14 @@ const DRIVER = "ovl"
 
 /** The address management of Podman is off: it would give out the same addresses on each host. */
 export function podmanNetwork({ id, name, subnets, internal, labels, created }: DescribedNetwork) {
+  const routes = routesOf({ labels })
   return {
     name,
     id,
     driver: DRIVER,
     created,
     subnets: subnets.map(({ subnet, gateway }) => ({ subnet, gateway })),
+    ...(routes.length > 0 && { routes }),
     ipv6_enabled: subnets.some(({ subnet }) => familyOf(subnet) === 6),
     internal,
     dns_enabled: false,

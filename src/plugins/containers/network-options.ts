@@ -2,22 +2,16 @@
 import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
-
-/** Accepted names of each option. The name that Docker's overlay driver uses, if any, comes first. */
-const NUMBER_OPTIONS = {
-  mtu: ["com.docker.network.driver.mtu", "mtu"],
-  vni: ["com.docker.network.driver.overlay.vxlanid_list", "vni"],
-} as const
-const FLAG_OPTIONS = { secure: ["encrypted", "secure"], multicast: ["multicast"], allowSpoof: ["allow-spoof"] } as const
+import { FLAG_OPTIONS, NUMBER_OPTIONS } from "./options/option-table.ts"
 
 /** The options that are set, as pairs of name and value. */
 export function optionsOfNetwork(network: NetworkRecord): [string, string][] {
   return Object.entries({ ...NUMBER_OPTIONS, ...FLAG_OPTIONS })
     .filter(([field]) => network[field as keyof NetworkRecord])
-    .map(([field, [name]]) => [name, String(network[field as keyof NetworkRecord])])
+    .map(([field, [name]]) => [name!, String(network[field as keyof NetworkRecord])])
 }
 
-/** Errors: container_option_unsupported. */
+/** The options that are fields of a network; `checkOptions` judges the others. Errors: container_option_unsupported. */
 export function specOfOptions(options: Record<string, string>): Partial<NetworkSpec> {
   const fieldIn = (table: Record<string, readonly string[]>, name: string) =>
     Object.keys(table).find((field) => table[field]!.includes(name))
@@ -26,9 +20,7 @@ export function specOfOptions(options: Record<string, string>): Partial<NetworkS
     if (number && /^\d+$/.test(value)) return [[number, Number(value)]]
     if (flag && /^(|true|false|1|0)$/i.test(value)) return [[flag, !/^(false|0)$/i.test(value)]]
     if (number || flag) throw optionRefused(`${name}=${value}: must be ${number ? "a number" : "true or false"}`)
-    // Docker adds options of its own, and the plugins read the other two.
-    if (name.startsWith("com.docker.") || ["ovl.network", "ovl.socket"].includes(name)) return []
-    throw optionRefused(`${name}: unknown`)
+    return []
   })
   return Object.fromEntries(fields)
 }

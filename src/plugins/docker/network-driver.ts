@@ -5,6 +5,8 @@
 import * as z from "zod"
 import { subnetsWithoutAddress } from "../../overlay/port-name.ts"
 import { addressesOf } from "../../model/endpoint.ts"
+import { OPTION_LABELS } from "../containers/options/option-checks.ts"
+import { INTERFACE_PREFIX_OPTION } from "../containers/options/option-table.ts"
 import { ADDRESS_SPACE, type PluginCalls } from "./plugin-socket.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginHost } from "./host.ts"
@@ -100,10 +102,12 @@ export function endpointCalls(
     "NetworkDriver.Join": (params) => {
       const { EndpointID, SandboxKey } = joinSchema.parse(params)
       const endpoint = endpoints.join(EndpointID, SandboxKey)
-      const subnets = node.catalog.networks.get(endpoint.networkId)?.subnets.map(({ subnet }) => subnet) ?? []
+      const network = node.catalog.networks.get(endpoint.networkId)
+      const subnets = network?.subnets.map(({ subnet }) => subnet) ?? []
+      const DstPrefix = network?.labels[OPTION_LABELS.driver + INTERFACE_PREFIX_OPTION] || "eth"
       const others = subnetsWithoutAddress(addressesOf(endpoint), subnets)
       return {
-        InterfaceName: { SrcName: endpoint.ifname, DstPrefix: "eth" },
+        InterfaceName: { SrcName: endpoint.ifname, DstPrefix },
         StaticRoutes: others.map((Destination) => ({ Destination, RouteType: CONNECTED_ROUTE })),
       }
     },

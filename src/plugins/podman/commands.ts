@@ -1,44 +1,27 @@
 /** The calls of netavark and Podman, in the daemon. */
 import * as z from "zod"
 import { type Route, route } from "../../api/route.ts"
-import { OvlError } from "../../base/errors.ts"
-import { ADDRESS_BITS, familyOf, formatSubnet, parseIp, subnetSize } from "../../model/addresses/ip.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
-import { addressesOf } from "../../model/endpoint.ts"
-import type { NetworkRecord, NetworkSpec } from "../../model/network.ts"
+import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
+import type { NetworkRecord } from "../../model/network.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
 import {
   attachContainer,
   type ContainerHost,
+  detachEndpoint,
   disconnectEndpoint,
+  endpointsOfContainer,
   findAttachment,
 } from "../containers/container-attachments.ts"
-import { checkEncryption, hostAddress, protocolOf, specOfOptions } from "../containers/network-options.ts"
-import { podmanNetwork } from "../containers/integrations.ts"
+import { checkEncryption, hostAddress, protocolOf } from "../containers/network-options.ts"
+import { checkOptions, type GivenOptions, ignoredOptions } from "../containers/options/option-checks.ts"
+import { createNetwork, networkSchema } from "./network-creation.ts"
 import { PODMAN_PATH } from "./program.ts"
+import { addRoutes } from "./routes.ts"
 
 const PROGRAM = "podman"
 const PORTS_MAX = 1_024
-
-const networkSchema = z.looseObject({
-  name: z.string(),
-  id: z.string(),
-  driver: z.string(),
-  subnets: z
-    .array(
-      z.object({
-        subnet: z.string(),
-        gateway: z.string().nullish(),
-        lease_range: z.object({ start_ip: z.string(), end_ip: z.string() }).nullish(),
-      }),
-    )
-    .nullish(),
-  internal: z.boolean().nullish(),
-  ipv6_enabled: z.boolean().nullish(),
-  labels: z.record(z.string(), z.string()).nullish(),
-  options: z.record(z.string(), z.string()).nullish(),
-})
-type PodmanNetwork = z.infer<typeof networkSchema>
 
 const containerSchema = z.object({
   container_id: z.string(),
@@ -61,6 +44,7 @@ const containerSchema = z.object({
     interface_name: z.string(),
     static_ips: z.array(z.string()).nullish(),
     static_mac: z.string().nullish(),
+    options: z.record(z.string(), z.string()).nullish(),
   }),
 })
 type PodmanContainer = z.infer<typeof containerSchema>
@@ -87,74 +71,6 @@ export function podmanRoute(host: ContainerHost): Route {
   })
 }
 
-/** A network that the cluster has already is taken if it fits. Errors: those of a network's creation. */
-async function createNetwork({ node }: ContainerHost, wanted: PodmanNetwork): Promise<object> {
-  const known = node.catalog.findNetwork(wanted.name)
-  let network: NetworkRecord
-  if (known?.name === wanted.name) network = known
-  else {
-    const created = await node.cluster.createNetwork(specOf(wanted))
-    await node.waitForRevision(created.revision)
-    network = created.network
-  }
-  checkEncryption(wanted.options ?? {}, network)
-  if (network === known) checkFits(specOf(wanted), network)
-  // Podman accepts neither another id nor another name or driver.
-  return { ...wanted, ...podmanNetwork(network), id: wanted.id, options: wanted.options ?? {} }
-}
-
-/** `podman network rm` leaves the cluster's network, so a `create` after it may ask for other settings. */
-function checkFits(spec: NetworkSpec, network: NetworkRecord): void {
-  const fits = (field: keyof NetworkSpec & keyof NetworkRecord) => !spec[field] || spec[field] === network[field]
-  const hasEach = (field: "subnet" | "gateway") =>
-    (spec.subnets ?? []).every((each) => !each[field] || network.subnets.some((own) => own[field] === each[field]))
-  const [option] =
-    Object.entries({
-      "--internal": spec.internal === network.internal,
-      "--subnet": hasEach("subnet"),
-      "--gateway": hasEach("gateway"),
-      "--ip-range": fits("ipRange"),
-      "-o": (["mtu", "vni", "multicast", "allowSpoof"] as const).every(fits),
-    }).find(([, isSame]) => !isSame) ?? []
-  if (option === undefined) return
-  throw new OvlError("network_name_taken", `network ${network.name}: exists in the cluster and differs in ${option}`, {
-    kind: "conflict",
-    hint: `remove it first: ovl network rm ${network.name}`,
-  })
-}
-
-function specOf({ name, subnets, internal, ipv6_enabled, labels, options }: PodmanNetwork): NetworkSpec {
-  const range = subnets?.find(({ lease_range }) => lease_range)?.lease_range
-  const given = (subnets ?? []).map(({ subnet, gateway }) => ({ subnet, ...(gateway ? { gateway } : {}) }))
-  if (ipv6_enabled && !given.some(({ subnet }) => familyOf(subnet) === 6))
-    throw new OvlError("container_option_unsupported", `network ${name}: --ipv6 requires an IPv6 --subnet`, {
-      kind: "invalid",
-      hint: "name both subnets, such as --subnet 10.65.10.0/24 --subnet fd00:10::/64",
-    })
-  return {
-    name,
-    ...(given.length > 0 ? { subnets: given } : {}),
-    ...(range ? { ipRange: cidrOfRange(range.start_ip, range.end_ip) } : {}),
-    ...specOfOptions(options ?? {}),
-    internal: internal ?? false,
-    labels: labels ?? {},
-  }
-}
-
-/** Podman passes `--ip-range CIDR` as its second and its last address. Errors: ip_range_invalid. */
-function cidrOfRange(start: string, end: string): string {
-  const [first, last] = [parseIp(start), parseIp(end)]
-  if (first && last?.family === first.family) {
-    const bits = (first.value ^ last.value).toString(2).length
-    const subnet = { family: first.family, address: first.value & ~1n, prefix: ADDRESS_BITS[first.family] - bits }
-    if (subnet.address + subnetSize(subnet) - 1n === last.value) return formatSubnet(subnet)
-  }
-  throw new OvlError("ip_range_invalid", `--ip-range ${start}-${end}: not a whole subnet`, {
-    kind: "usage",
-    hint: "write it with a prefix length, such as 10.65.10.128/25",
-  })
-}
-
 async function setup(
   host: ContainerHost,
   netns: string,
@@ -164,6 +80,7 @@ async function setup(
   const { container_id: id, container_name: name, network, network_options: options } = container
   const record = host.endpoints.resolveNetworks([network.name])[0]!
   checkEncryption(network.options ?? {}, record)
+  checkOptions("podmanContainer", optionsOf(container), record)
   const ips = options.static_ips ?? []
   const endpoint = await attachContainer(
     host,
@@ -181,6 +98,8 @@ async function setup(
     },
     signal,
   )
+  await setRoutes(host, record, endpoint, netns)
+  host.optionWarnings.record(endpoint.id, ignoredOptions("podmanContainer", optionsOf(container), record))
   const subnets = addressesOf(endpoint).map((ipnet) => {
     return { ipnet, gateway: subnetOfAddress(record.subnets, ipnet)?.gateway }
   })
@@ -188,6 +107,23 @@ async function setup(
     interfaces: { [options.interface_name]: { mac_address: endpoint.mac, subnets } },
     dns_server_ips: record.subnets.slice(0, 1).map(({ gateway }) => gateway),
     dns_search_domains: [],
+  }
+}
+
+function optionsOf({ network_options: { static_ips, options } }: PodmanContainer): GivenOptions {
+  const ips = [...new Set(static_ips)]
+  const second = ips.find((ip, at) => ips.slice(0, at).some((earlier) => familyOf(earlier) === familyOf(ip)))
+  return { ...options, ...(second && { "second ip": second }) }
+}
+
+/** A failure removes the endpoint. */
+async function setRoutes(host: ContainerHost, network: NetworkRecord, endpoint: EndpointRecord, netns: string) {
+  const egress = endpointsOfContainer(host, endpoint.owner!).find((each) => each.egress)?.egress ?? null
+  try {
+    addRoutes(network, { netns, ifname: endpoint.ifname, egress })
+  } catch (error) {
+    await detachEndpoint(host, endpoint)
+    throw error
   }
 }
 

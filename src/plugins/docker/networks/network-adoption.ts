@@ -14,6 +14,7 @@ import { nextDefaultSubnet } from "../../../model/addresses/network-subnets.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
 import { checkEncryption, specOfOptions } from "../../containers/network-options.ts"
+import { checkOptions } from "../../containers/options/option-checks.ts"
 import type { DockerNetwork } from "../docker-api.ts"
 import { type PluginContext, PROGRAM } from "../host.ts"
 import { DefaultSubnets } from "./default-subnets.ts"
@@ -52,6 +53,7 @@ export class NetworkAdoption {
     const subnets = pools.map(({ subnet, gateway }) => ({ subnet, gateway: bareIp(gateway) }))
     const spec = { name: "docker", subnets, internal, ...specOfOptions(options) }
     if (pools.some(({ hasAuxAddresses }) => hasAuxAddresses)) throw auxAddressesRefused()
+    checkOptions("dockerNetwork", options, spec)
     checkNetworkSpec(spec)
     await this.#checkCluster(spec)
     if (pools[0]?.isOfDocker) await this.defaultSubnets.inquire(dockerId, pools[0].subnet)

@@ -21,10 +21,9 @@ describe("a network of `docker network create`", () => {
     expect(specWith({ Subnet }, Subnet).subnets).toEqual([{ subnet: Subnet }])
   })
 
-  test("takes the options of Docker's overlay, and refuses what it would ignore", () => {
+  test("takes the options of Docker's overlay, and refuses malformed values", () => {
     const options = { encrypted: "", multicast: "false", "com.docker.network.driver.overlay.vxlanid_list": "300" }
     expect(specOfOptions(options)).toEqual({ secure: true, multicast: false, vni: 300 })
-    expect(() => specOfOptions({ encrypt: "" })).toThrow("option encrypt: unknown")
     expect(() => specOfOptions({ encrypted: "yes" })).toThrow("must be true or false")
     expect(() => specOfOptions({ mtu: "large" })).toThrow("must be a number")
   })

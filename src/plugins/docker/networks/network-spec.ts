@@ -2,14 +2,16 @@
 import { bareIp, familyOf, parseSubnet, subnetContainsSubnet } from "../../../model/addresses/ip.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
 import { optionsOfNetwork, specOfOptions } from "../../containers/network-options.ts"
+import { OPTION_LABELS } from "../../containers/options/option-checks.ts"
 import { DRIVER, type DockerNetwork, type NetworkCreation } from "../docker-api.ts"
+import { ignoredFlagLabels } from "../options/network-flags.ts"
 
 /** The IPAM option by which a Docker network names its network of ovl. */
 export const NETWORK_OPTION = "ovl.network"
 /** Label of networks that `docker network create` made: `docker network rm` removes them everywhere. */
 const CREATED_BY_LABEL = "ovl.created-by"
 /** Driver options are kept as labels: Compose refuses a network whose options differ from its file. */
-const OPTION_LABEL_PREFIX = "ovl.docker-option."
+const OPTION_LABEL_PREFIX = OPTION_LABELS.driver
 
 export function isCreatedByDocker({ labels }: NetworkRecord): boolean {
   return labels[CREATED_BY_LABEL] === "docker"
@@ -18,7 +20,8 @@ export function isCreatedByDocker({ labels }: NetworkRecord): boolean {
 export function creationOf(network: NetworkRecord): NetworkCreation {
   const { subnets, ipRange } = network
   const hasRange = (subnet: string) => ipRange && subnetContainsSubnet(parseSubnet(subnet), parseSubnet(ipRange))
-  const isOwn = (label: string) => label === CREATED_BY_LABEL || label.startsWith(OPTION_LABEL_PREFIX)
+  const isOwn = (label: string) =>
+    label === CREATED_BY_LABEL || Object.values(OPTION_LABELS).some((prefix) => label.startsWith(prefix))
   return {
     Name: network.name,
     Internal: network.internal,
@@ -62,6 +65,11 @@ export function specOf(network: DockerNetwork, chosen: string | null): NetworkSp
     ...(ipRange ? { ipRange } : {}),
     ...specOfOptions(network.Options ?? {}),
     internal: network.Internal ?? false,
-    labels: { ...network.Labels, ...Object.fromEntries(options), [CREATED_BY_LABEL]: "docker" },
+    labels: {
+      ...network.Labels,
+      ...Object.fromEntries(options),
+      ...ignoredFlagLabels(network),
+      [CREATED_BY_LABEL]: "docker",
+    },
   }
 }

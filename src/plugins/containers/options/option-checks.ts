@@ -1,0 +1,92 @@
+/** Applies the table of options: refuses what must not be ignored, and words the warnings for the rest. Pure. */
+import { OvlError } from "../../../base/errors.ts"
+import type { NetworkRecord } from "../../../model/network.ts"
+import type { Problem } from "../../../model/node.ts"
+import { type NetworkSettings, OPTION_TABLE, type OptionRow } from "./option-table.ts"
+
+/** Values by the names of the table. The value of a flag is empty. */
+export type GivenOptions = Record<string, string>
+
+const { dockerNetwork, podmanNetwork, driver, dockerContainer, podmanContainer } = OPTION_TABLE
+const ROWS = {
+  dockerNetwork: [...dockerNetwork.rows, ...driver.rows],
+  podmanNetwork: [...podmanNetwork.rows, ...driver.rows],
+  dockerContainer: dockerContainer.rows,
+  podmanContainer: podmanContainer.rows,
+}
+export type OptionScope = keyof typeof ROWS
+
+/** A network keeps the options that it has no field for as labels with these prefixes. */
+export const OPTION_LABELS = {
+  /** Docker's driver options. */
+  driver: "ovl.docker-option.",
+  docker: "ovl.docker-flag.",
+  podman: "ovl.podman-option.",
+}
+
+export interface IgnoredOption {
+  /** With its value. */
+  option: string
+  why: string
+}
+
+function rowOf(scope: OptionScope, name: string, value: string): OptionRow | undefined {
+  const matches = (each: string) =>
+    each.endsWith("*") ? name.startsWith(each.slice(0, -1)) : each === name || each === `${name}=${value}`
+  return ROWS[scope].find(({ names }) => names.some(matches))
+}
+
+function unmet(scope: OptionScope, given: GivenOptions, network: NetworkSettings) {
+  return Object.entries(given).flatMap(([name, value]) => {
+    const row = rowOf(scope, name, value)
+    if (!row || row.handling === "honoured" || row.unless?.some(({ applies }) => applies(value, network))) return []
+    return { name, row, option: value === "" ? name : `${name}${name.includes("--") ? " " : "="}${value}` }
+  })
+}
+
+/** The options without effect. Includes refused ones, which an earlier release may have accepted. */
+export function ignoredOptions(scope: OptionScope, given: GivenOptions, network: NetworkSettings): IgnoredOption[] {
+  return unmet(scope, given, network).map(({ option, row }) => ({ option, why: row.text }))
+}
+
+/** Call before anything is created. Errors: container_option_unsupported. */
+export function checkOptions(scope: OptionScope, given: GivenOptions, network: NetworkSettings): void {
+  const found = unmet(scope, given, network).find(({ row }) => row.handling === "refused")
+  if (!found) return
+  const isUnknown = found.row.names.includes("*")
+  throw new OvlError(
+    "container_option_unsupported",
+    `option ${isUnknown ? found.name : found.option}: ${found.row.text}`,
+    {
+      kind: "invalid",
+      hint: isUnknown ? "the options are mtu, vni, encrypted, multicast and allow-spoof" : "leave the option out",
+    },
+  )
+}
+
+/** `subject` is such as `network red`. */
+export function optionProblem(subject: string, { option, why }: IgnoredOption): Problem {
+  return {
+    code: "container_option_ignored",
+    message: `${subject}: option ${option} is not honoured: ${why}`,
+    hint: "create it again without the option",
+    level: "warning",
+  }
+}
+
+export function labelsOfOptions(prefix: string, options: GivenOptions): Record<string, string> {
+  return Object.fromEntries(Object.entries(options).map(([name, value]) => [prefix + name, value]))
+}
+
+export function optionsInLabels(prefix: string, labels: Record<string, string>): GivenOptions {
+  const own = Object.entries(labels).filter(([label]) => label.startsWith(prefix))
+  return Object.fromEntries(own.map(([label, value]) => [label.slice(prefix.length), value]))
+}
+
+/** The warnings for the options that a runtime's `network create` was given. */
+export function networkOptionProblems(runtime: "docker" | "podman", network: NetworkRecord): Problem[] {
+  const prefixes = runtime === "docker" ? [OPTION_LABELS.driver, OPTION_LABELS.docker] : [OPTION_LABELS.podman]
+  return prefixes
+    .flatMap((prefix) => ignoredOptions(`${runtime}Network`, optionsInLabels(prefix, network.labels), network))
+    .map((ignored) => optionProblem(`network ${network.name}`, ignored))
+}
