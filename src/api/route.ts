@@ -70,6 +70,8 @@ export interface AuditRecord {
 interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
   extends Omit<Route, "handle" | "body" | "query"> {
   body?: Body
+  /** Default: API_BODY_MAX_BYTES. */
+  bodyMaxBytes?: number
   query?: Query
   /**
    * The changed object for the audit; default: the first path parameter. Called before the change with `result` null, and
@@ -84,7 +86,7 @@ interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
 export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.ZodObject = z.ZodObject>(
   definition: Definition<Body, Query>,
 ): Route {
-  const { body: bodySchema, query: querySchema, answer, method } = definition
+  const { body: bodySchema, query: querySchema, answer, method, bodyMaxBytes = API_BODY_MAX_BYTES } = definition
   return {
     ...definition,
     async handle({ services, log, request, params, bindings, audit: record }) {
@@ -92,7 +94,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         if (definition.object) record.object = definition.object({ params, body, result })
       }
       const query = checkQuery(queryOf(bindings.target), querySchema) as z.infer<Query>
-      const body = (bodySchema ? await checkBody(request, bodySchema) : undefined) as z.infer<Body>
+      const body = (bodySchema ? await checkBody(request, bodySchema, bodyMaxBytes) : undefined) as z.infer<Body>
       // Kernel changes and waiting for other nodes may exceed the idle timeout.
       if (method !== "GET") bindings.disableIdleTimeout()
       const { signal } = request
@@ -124,8 +126,8 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
   }
 }
 
-async function checkBody(request: Request, schema: z.ZodType): Promise<unknown> {
-  const parsed = schema.safeParse(await readJson(request, API_BODY_MAX_BYTES))
+async function checkBody(request: Request, schema: z.ZodType, maxBytes: number): Promise<unknown> {
+  const parsed = schema.safeParse(await readJson(request, maxBytes))
   if (!parsed.success) throw schemaError(parsed.error, "request", "request_invalid", "invalid")
   return parsed.data
 }

@@ -84,6 +84,18 @@ export interface RouteState {
   via: string | null
 }
 
+/** A token bucket: bytes a second, and the bytes that may pass at once. */
+export interface RateLimit {
+  rateBytes: number
+  burstBytes: number
+}
+
+/** The directions are the workload's. A direction that is left out has no limit. */
+export interface Bandwidth {
+  ingress?: RateLimit
+  egress?: RateLimit
+}
+
 /** The workload's end of a pair, as `ip address` and `ip route` show it there. */
 export interface InterfaceState {
   netns: NamespacePath
@@ -112,6 +124,8 @@ export interface PortState {
   mac: string
   flags: PortFlags
   workload: InterfaceState
+  /** Each end of the pair limits what it sends. */
+  bandwidth?: Bandwidth
 }
 
 /** A remote endpoint: one FDB entry (MAC -> VTEP), and a neighbour entry for each address (address -> MAC). */

@@ -3,6 +3,7 @@
  * `EndpointView` the JSON of the API with references by name.
  */
 import * as z from "zod"
+import type { Bandwidth } from "./dataplane.ts"
 import { CONTAINER_PATTERN } from "./name-rule.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { foldName, nameSchema } from "./names.ts"
@@ -33,6 +34,14 @@ export const endpointOwnerSchema = z.object({
 })
 export type EndpointOwner = z.infer<typeof endpointOwnerSchema>
 
+const rateLimitSchema = z.object({ rateBytes: z.int().positive(), burstBytes: z.int().positive() })
+
+/** Limits of what each interface of an endpoint receives (`ingress`) and sends (`egress`). */
+export const bandwidthSchema: z.ZodType<Bandwidth> = z.object({
+  ingress: rateLimitSchema.optional(),
+  egress: rateLimitSchema.optional(),
+})
+
 export const endpointStateSchema = z.enum(["up", "pending", "failed"])
 
 export const endpointRecordSchema = z.object({
@@ -56,6 +65,8 @@ export const endpointRecordSchema = z.object({
   /** `run`: the namespace was created by ovl. `attach`: by another program. */
   origin: z.enum(["run", "attach"]),
   egress: egressSchema.nullable(),
+  /** Only written when every node knows the feature `bandwidth`. */
+  bandwidth: bandwidthSchema.optional(),
   /** Published ports. Old records do not have the field. */
   ports: z.array(portMappingSchema).optional(),
   /** Additional DNS names of the workload. Only written when every node supports aliases. */

@@ -27,6 +27,8 @@ export const FEATURES = {
   reservations: "0.3.0",
   /** Endpoints with more and longer aliases than `--alias` allows, and with the health of their container. */
   container_names: "0.3.0",
+  /** Endpoints that keep the bandwidth limits of their container. */
+  bandwidth: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

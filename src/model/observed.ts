@@ -11,6 +11,8 @@ export interface ObservedLink {
   alias: string | null
   /** Name of the bridge that it is a port of. */
   master: string | null
+  /** Kind of the root qdisc, such as `tbf`. Left out: the link has no queue. */
+  qdisc?: string
 }
 
 export interface ObservedPort extends ObservedLink {

@@ -1,10 +1,17 @@
 /**
- * One step of a change to the kernel, equivalent to one `ip`, `bridge` or `sysctl` command in a namespace. Plans are
+ * One step of a change to the kernel, equivalent to one `ip`, `bridge`, `tc` or `sysctl` command in a namespace. Plans are
  * lists of operations, tests and errors show them as text, and a failed attach is rolled back by undoing them in
  * reverse order.
  */
 import { unreachable } from "../base/assert.ts"
-import { FLOOD_MAC, HOST_NAMESPACE, type NamespacePath, NETNS_DIRECTORY, type PortFlags } from "./dataplane.ts"
+import {
+  FLOOD_MAC,
+  HOST_NAMESPACE,
+  type NamespacePath,
+  NETNS_DIRECTORY,
+  type PortFlags,
+  type RateLimit,
+} from "./dataplane.ts"
 
 /** The workload's end of a pair. */
 export interface PeerEnd {
@@ -59,6 +66,8 @@ export type Operation =
   | ({ op: "link-set"; ns: NamespacePath; name: string } & LinkChange)
   | { op: "link-del"; ns: NamespacePath; name: string }
   | ({ op: "port-set"; ns: NamespacePath; name: string } & PortFlags)
+  /** Replaces the link's root qdisc by a token bucket filter, which queues up to `limitBytes`. */
+  | ({ op: "tbf-replace"; ns: NamespacePath; name: string; limitBytes: number } & RateLimit)
   | { op: "addr-add" | "addr-del"; ns: NamespacePath; name: string; address: string }
   /** `route-append` adds a route after existing ones to the same destination, which stay preferred. */
   | {
@@ -89,6 +98,10 @@ export function renderOperation(operation: Operation): string {
       return `${inside(operation.ns)}sysctl -w ${operation.key}=${operation.value}`
     case "sysctl-restore":
       return "sysctl restore"
+    case "tbf-replace": {
+      const { ns, name, rateBytes, burstBytes, limitBytes } = operation
+      return `tc ${at(ns)}qdisc replace dev ${name} root tbf rate ${rateBytes * 8}bit burst ${burstBytes} limit ${limitBytes}`
+    }
     case "port-set":
     case "fdb-replace":
     case "fdb-del":
@@ -105,7 +118,10 @@ export function renderPlan(operations: readonly Operation[]): string {
 }
 
 type BridgeOperation = Extract<Operation, { op: "port-set" | "fdb-replace" | "fdb-del" | "flood-add" | "flood-del" }>
-type IpOperation = Exclude<Operation, BridgeOperation | { op: "netns-add" | "netns-del" | "sysctl" | "sysctl-restore" }>
+type IpOperation = Exclude<
+  Operation,
+  BridgeOperation | { op: "netns-add" | "netns-del" | "sysctl" | "sysctl-restore" | "tbf-replace" }
+>
 
 function renderBridge(o: BridgeOperation): string {
   if (o.op === "port-set") {

@@ -21,6 +21,7 @@ import {
   IFLA_MAX_MTU,
   IFLA_MTU,
   IFLA_PROP_LIST,
+  IFLA_QDISC,
 } from "./constants.ts"
 import { type AttributeReader, attributesAfter, malformed, type ReceivedMessage } from "./message.ts"
 import { type BridgePort, decodePort } from "./bridge-port.ts"
@@ -28,6 +29,8 @@ import { readAddress } from "./address-bytes.ts"
 
 /** `struct ifinfomsg`. */
 const IFINFOMSG_BYTES = 16
+/** `noop` is the qdisc of a link that was never up. */
+const NO_QDISC: ReadonlySet<string> = new Set(["noqueue", "noop"])
 
 export interface VxlanInfo {
   vni: number
@@ -56,6 +59,8 @@ export interface Link {
   up: boolean
   /** Index of the bridge it is a port of. */
   master: number | null
+  /** Kind of the root qdisc; left out if the link has no queue. */
+  qdisc?: string
   alias: string | null
   altnames: string[]
   /** IFLA_LINK. For a veth: the index of its peer, in the namespace `linkNetnsid`. */
@@ -108,6 +113,9 @@ function decodeAttribute(link: Link, attribute: AttributeReader): void {
       break
     case IFLA_MASTER:
       link.master = attribute.u32()
+      break
+    case IFLA_QDISC:
+      if (!NO_QDISC.has(attribute.string())) link.qdisc = attribute.string()
       break
     case IFLA_IFALIAS:
       link.alias = attribute.string()

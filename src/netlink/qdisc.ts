@@ -12,6 +12,7 @@ const TC_H_ROOT = 0xffffffff
 const TCA_KIND = 1
 const TCA_OPTIONS = 2
 const TCA_TBF_PARMS = 1
+const TCA_TBF_RATE64 = 4
 const TCA_TBF_BURST = 6
 /** Makes the kernel compute packet times itself, without a rate table. */
 const TC_LINKLAYER_ETHERNET = 1
@@ -20,11 +21,12 @@ const TCMSG_BYTES = 20
 /** Of `struct tc_tbf_qopt`: after cell_log, linklayer, overhead, cell_align and mpu comes the rate. */
 const RATE_OFFSET = 8
 const KIND = "tbf"
+const U32_MAX = 0xffffffff
 
 export interface TokenBucketSpec {
   /** Interface index. */
   index: number
-  /** Bytes a second, below 2^32. */
+  /** Bytes a second. */
   rateBytes: number
   /** Largest burst; longer packets are segmented or dropped. */
   burstBytes: number
@@ -61,14 +63,16 @@ export function replace(target: RequestTarget, spec: TokenBucketSpec): void {
   writer.attributeString(TCA_KIND, KIND)
   const options = writer.nest(TCA_OPTIONS)
   const parameters = writer.nest(TCA_TBF_PARMS, 0)
-  putRate(writer, spec.rateBytes)
+  putRate(writer, Math.min(spec.rateBytes, U32_MAX))
   // No peak rate.
   putRate(writer, 0)
-  writer.u32(spec.limitBytes)
+  writer.u32(Math.min(spec.limitBytes, U32_MAX))
   writer.u32(0)
   writer.u32(0)
   writer.endNest(parameters)
-  writer.attributeU32(TCA_TBF_BURST, spec.burstBytes)
+  if (spec.rateBytes > U32_MAX)
+    writer.attributeBytes(TCA_TBF_RATE64, new Uint8Array(BigUint64Array.of(BigInt(spec.rateBytes)).buffer))
+  writer.attributeU32(TCA_TBF_BURST, Math.min(spec.burstBytes, U32_MAX))
   writer.endNest(options)
   target.end()
 }

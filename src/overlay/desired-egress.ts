@@ -26,6 +26,7 @@ export function egressPort(endpoint: EndpointRecord, mtu: number, bridgesFiltere
     index: EGRESS_PORT_INDEX_BASE + address.address - subnetOf(address).address,
     mac: hostVethMac(`egress/${endpoint.id}`),
     flags: bridgesFiltered && endpoint.ports?.length ? PUBLISHED_PORT_FLAGS : EGRESS_PORT_FLAGS,
+    bandwidth: endpoint.bandwidth,
     workload: {
       netns: endpoint.netns ?? "",
       ifname: egress.ifname,

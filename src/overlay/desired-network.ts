@@ -134,6 +134,7 @@ export function overlayPort(
     ...portName(endpoint, subnets),
     mac: hostVethMac(endpoint.id),
     flags: multicast ? MULTICAST_PORT_FLAGS : OVERLAY_PORT_FLAGS,
+    bandwidth: endpoint.bandwidth,
     workload: {
       netns: endpoint.netns ?? "",
       ifname: endpoint.ifname,

@@ -16,6 +16,7 @@ import {
   type PeerState,
   type PortFlags,
   type PortState,
+  type RateLimit,
   type RouteState,
   VXLAN_NAME,
 } from "../model/dataplane.ts"
@@ -231,7 +232,18 @@ function addPair(ns: NamespacePath, master: string, port: PortState): Operation[
     { op: "veth-add", ns, name, index, mac: port.mac, mtu: workload.mtu, master, alias, peer },
     { op: "port-set", ns, name, ...flags },
     { op: "fdb-replace", ns, name, mac: workload.mac, dst: null },
+    ...limitRate(ns, name, port.bandwidth?.ingress),
   ]
+}
+
+/** Beyond its burst, a limited link queues what it can send in this time. */
+const RATE_QUEUE_MS = 25
+
+/** Limits what a link sends. */
+export function limitRate(ns: NamespacePath, name: string, limit: RateLimit | undefined): Operation[] {
+  if (!limit) return []
+  const limitBytes = limit.burstBytes + Math.ceil((limit.rateBytes * RATE_QUEUE_MS) / 1_000)
+  return [{ op: "tbf-replace", ns, name, ...limit, limitBytes }]
 }
 
 /** Configures a new interface in the workload. */
@@ -240,6 +252,7 @@ function configureInterface(port: PortState): Operation[] {
   if (unmanaged) return [{ op: "link-set", ns, name, alias: mark(port.endpointId), quietIpv6: true }]
   return [
     ...(addresses.some(isIpv6Text) ? ipv6Switches(ns, name) : []),
+    ...limitRate(ns, name, port.bandwidth?.egress),
     { op: "link-set", ns, name, alias: mark(port.endpointId), quietIpv6: true, up: true },
     ...addresses.map((address): Operation => ({ op: "addr-add", ns, name, address })),
     ...routes.map((route) => addRoute(ns, name, route)),

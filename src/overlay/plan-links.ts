@@ -1,8 +1,8 @@
 /** Plans the repairs of links, addresses and bridge ports, for hidden namespaces and the egress bridge. */
-import { type InterfaceState, mark, type NamespacePath, type PortState, sameFlags } from "../model/dataplane.ts"
+import { mark, type NamespacePath, type PortState, sameFlags } from "../model/dataplane.ts"
 import type { ObservedInterface, ObservedLink, ObservedPort } from "../model/observed.ts"
 import type { LinkChange, Operation } from "../model/operation.ts"
-import { addRoute, enableIpv6, isIpv6Text } from "./operations.ts"
+import { addRoute, enableIpv6, isIpv6Text, limitRate } from "./operations.ts"
 
 /** The bridge, and the operations that create a port of it. */
 export interface PortBridge {
@@ -35,7 +35,7 @@ export function planPorts(
     }
     present.add(id)
     repairs.push(...repairPort(bridge, wanted, port))
-    if (farEnd !== undefined) repairs.push(...planInterface(id, wanted.workload, farEnd))
+    if (farEnd !== undefined) repairs.push(...planInterface(wanted, farEnd))
   }
   const additions: Operation[] = []
   for (const [id, port] of desired) if (!present.has(id)) additions.push(...bridge.add(port))
@@ -55,6 +55,7 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
   const { endpointId, mac, workload } = wanted
   const change = changeOf(observed, { alias: mark(endpointId), mac, mtu: workload.mtu, master: bridge.master })
   if (change) operations.push({ op: "link-set", ns, name, ...change })
+  if (observed.qdisc === undefined) operations.push(...limitRate(ns, name, wanted.bandwidth?.ingress))
   // A port that leaves a bridge loses its flags and rows.
   const rejoined = change?.master !== undefined
   if (rejoined || !sameFlags(observed.flags, wanted.flags))
@@ -69,9 +70,10 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
 }
 
 /** Repairs a workload's interface. Addresses and routes that the workload added are kept. */
-function planInterface(endpointId: string, wanted: InterfaceState, observed: ObservedInterface): Operation[] {
+function planInterface(port: PortState, observed: ObservedInterface): Operation[] {
+  const { endpointId, workload: wanted } = port
   const { netns: ns, ifname: name } = wanted
-  const operations: Operation[] = []
+  const operations = observed.qdisc === undefined ? limitRate(ns, name, port.bandwidth?.egress) : []
   const change = changeOf(observed, { alias: mark(endpointId), mac: wanted.mac, mtu: wanted.mtu })
   if (change) operations.push({ op: "link-set", ns, name, ...change, ...(change.up && { quietIpv6: true }) })
   const missing = wanted.addresses.filter((address) => !observed.addresses.includes(address))

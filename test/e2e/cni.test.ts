@@ -95,7 +95,7 @@ describeAsRoot("the CNI plugin", () => {
   // By the error codes of the specification.
   test.each([
     ["a later version", "ADD", { config: { cniVersion: "2.0.0" } }, 1, /cniVersion "2.0.0" .* not supported/],
-    ["the version that none stands for", "DEL", { config: { cniVersion: undefined } }, 1, /"0.1.0"/],
+    ["the version that none stands for", "ADD", { config: { cniVersion: undefined } }, 1, /"0.1.0"/],
     ["STATUS in 1.0.0", "STATUS", { config: { cniVersion: "1.0.0" } }, 1, /STATUS needs a later cniVersion/],
     ["GC in 0.4.0", "GC", { config: { cniVersion: "0.4.0" } }, 1, /GC needs a later cniVersion than 0.4.0/],
     ["CHECK in 0.3.1", "CHECK", { config: { cniVersion: "0.3.1" } }, 1, /CHECK needs a later cniVersion/],

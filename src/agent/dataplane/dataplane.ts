@@ -6,13 +6,21 @@
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
-import { BRIDGE_NAME, hiddenNamespace, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
+import {
+  type Bandwidth,
+  BRIDGE_NAME,
+  hiddenNamespace,
+  HOST_NAMESPACE,
+  type NamespacePath,
+  VXLAN_NAME,
+} from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
+import { limitRate } from "../../overlay/operations.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
@@ -261,6 +269,20 @@ export class DataPlane {
       this.#timer.requestReconcile()
       throw error
     }
+  }
+
+  /** Sets limits that the endpoint's record lacks. They last as long as its interfaces. Errors: kernel_refused. */
+  limitBandwidth({ id, networkId, netns, ifname, egress }: EndpointRecord, bandwidth: Bandwidth): void {
+    const pairs = [
+      { ns: hiddenNamespace(networkId), port: this.#programmed.networks.get(networkId)?.ports.get(id), ifname },
+      { ns: HOST_NAMESPACE, port: this.#programmed.egressPorts.get(id), ifname: egress?.ifname },
+    ]
+    const operations = pairs.flatMap(({ ns, port, ifname }) =>
+      port && netns && ifname
+        ? [...limitRate(ns, port, bandwidth.ingress), ...limitRate(netns, ifname, bandwidth.egress)]
+        : [],
+    )
+    this.#o.kernel.apply(operations, "all-or-nothing")
   }
 
   /** True if the endpoint's ports and interfaces are in the kernel as desired. */

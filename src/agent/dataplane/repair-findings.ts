@@ -106,6 +106,8 @@ function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed
         found,
       }
     }
+    case "tbf-replace":
+      return { object: linkIn(o.ns, o.name), expected: `a limit of ${o.rateBytes * 8} bit/s`, found: "no limit" }
     case "addr-add":
       return { object: linkIn(o.ns, o.name), expected: o.address, found: link?.addresses?.join(" ") || "no address" }
     case "addr-del":

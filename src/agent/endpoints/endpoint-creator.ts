@@ -8,7 +8,7 @@ import { randomHex } from "../../base/random.ts"
 import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { type Bandwidth, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { addressesOf, type AttachSpec, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -37,6 +37,8 @@ export interface ContainerAttach extends AttachSpec {
   ports?: PortMapping[]
   /** The runtime listens on the host ports itself, to reserve them. */
   portsAreBound?: boolean
+  /** Needs the feature `bandwidth`. */
+  bandwidth?: Bandwidth
   /** Additional DNS names of the workload. */
   aliases?: string[]
 }
@@ -249,6 +251,7 @@ export class EndpointCreator {
         ports,
         ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
         ...(owner ? { owner } : {}),
+        ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       }
       const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])
       const reserved = this.allocator.reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)

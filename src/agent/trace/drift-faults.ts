@@ -106,6 +106,8 @@ function stoppedBy(operation: Operation, { endpoint, peer, peerIp }: LocalEnd): 
     case "link-set":
       if (operation.up || operation.master || operation.mac) return "all"
       return operation.mtu === undefined ? "none" : "large"
+    case "tbf-replace":
+      return "none"
     default:
       return "all"
   }

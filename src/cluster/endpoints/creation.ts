@@ -173,6 +173,7 @@ export class EndpointCreation {
       netnsId: spec.netnsId,
       origin: spec.origin,
       egress: spec.egress,
+      ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       ...(spec.ports?.length ? { ports: spec.ports } : {}),
       ...(spec.aliases?.length ? { aliases: spec.aliases } : {}),
       ...(spec.owner ? { owner: spec.owner } : {}),

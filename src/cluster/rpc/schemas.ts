@@ -4,7 +4,7 @@
  */
 import * as z from "zod"
 import { INTEREST_MAX_NETWORKS, UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
-import { egressSchema, endpointOwnerSchema, endpointStateSchema } from "../../model/endpoint.ts"
+import { bandwidthSchema, egressSchema, endpointOwnerSchema, endpointStateSchema } from "../../model/endpoint.ts"
 import { networkSpecSchema } from "../../model/network.ts"
 import { nodeRecordSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
@@ -74,6 +74,8 @@ export const endpointSpecSchema = z.strictObject({
   origin: z.enum(["run", "attach"]),
   /** Chosen by the node, on its egress bridge; null: no egress. */
   egress: egressSchema.nullable(),
+  /** An older server rejects the call. */
+  bandwidth: bandwidthSchema.optional(),
   /** Published ports of the node. */
   ports: z.array(portMappingSchema).optional(),
   /** Further names of the workload; an older server rejects the call. */

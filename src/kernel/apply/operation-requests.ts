@@ -2,7 +2,7 @@
 import { unreachable } from "../../base/assert.ts"
 import { FLOOD_MAC, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
-import { addr, type Batch, fdb, link, neigh, route } from "../../netlink/index.ts"
+import { addr, type Batch, fdb, link, neigh, qdisc, route } from "../../netlink/index.ts"
 
 /** Operations that consist of requests to one namespace, and so can share a batch. */
 export type NetlinkOperation = Exclude<
@@ -55,6 +55,8 @@ export function request(batch: Batch, o: NetlinkOperation, index: number, descri
       const { learning, flood, isolated, hairpin = false } = o
       return link.setPort(batch, index, { learning, flood, isolated, hairpin })
     }
+    case "tbf-replace":
+      return qdisc.replace(batch, { ...o, index })
     case "addr-add":
       return addr.replace(batch, { index, address: o.address, nodad: o.address.includes(":") })
     case "addr-del":

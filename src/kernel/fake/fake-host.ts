@@ -27,6 +27,7 @@ export interface FakeLink {
   up: boolean
   alias: string | null
   master: string | null
+  qdisc?: string
   flags: PortFlags
   /** Static rows of the bridge on this port. */
   staticMacs: Set<string>
@@ -219,6 +220,9 @@ export class FakeHost {
         link.flags = { learning, flood, isolated, ...(hairpin ? { hairpin } : {}) }
         return
       }
+      case "tbf-replace":
+        link.qdisc = "tbf"
+        return
       case "addr-add":
         link.addresses.add(operation.address)
         return

@@ -118,8 +118,8 @@ export class FakeObserver {
   }
 }
 
-function observedLink({ name, kind, mac, mtu, up, alias, master }: FakeLink): ObservedLink {
-  return { name, kind, mac, mtu, up, alias, master }
+function observedLink({ name, kind, mac, mtu, up, alias, master, qdisc }: FakeLink): ObservedLink {
+  return { name, kind, mac, mtu, up, alias, master, ...(qdisc ? { qdisc } : {}) }
 }
 
 function observedBridge(link: FakeLink, ipv6: boolean): ObservedBridge {

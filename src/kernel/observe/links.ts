@@ -12,8 +12,8 @@ export function namesOf(links: readonly Link[]): NameOf {
 }
 
 export function observedLink(one: Link, nameOf: NameOf): ObservedLink {
-  const { name, kind, mac, mtu, up, alias } = one
-  return { name, kind, mac: mac ?? "", mtu, up, alias, master: nameOf(one.master) }
+  const { name, kind, mac, mtu, up, alias, qdisc } = one
+  return { name, kind, mac: mac ?? "", mtu, up, alias, master: nameOf(one.master), ...(qdisc ? { qdisc } : {}) }
 }
 
 export function flagsOf(one: Link): PortFlags | null {

@@ -1,13 +1,16 @@
 /** The daemon's side of the CNI plugin: its commands and their results. */
 import * as z from "zod"
+import { API_BODY_MAX_BYTES } from "../../api/body.ts"
 import { type Route, route } from "../../api/route.ts"
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { isNamespace } from "../../linux/namespaces.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { Catalog } from "../../model/catalog.ts"
+import type { Bandwidth } from "../../model/dataplane.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
+import { nodesWithout } from "../../model/features.ts"
 import { networkMtu } from "../../model/views.ts"
 import {
   attachContainer,
@@ -22,12 +25,15 @@ import {
   type CniResult,
   namesOf,
   NERDCTL_HOSTNAME,
+  networkNamedIn,
   parseArgs,
   parseConfig,
   publishedPorts,
   requestedAddresses,
+  requestedAliases,
+  requestedBandwidth,
 } from "./config.ts"
-import { CNI_PATH, type CniCall } from "./program.ts"
+import { CNI_CONFIG_MAX_BYTES, CNI_PATH, type CniCall } from "./program.ts"
 import type { CniEnvironment, CniVersion } from "./protocol.ts"
 
 export function cniRoute(host: ContainerHost): Route {
@@ -39,6 +45,7 @@ export function cniRoute(host: ContainerHost): Route {
     summary: "Run a command of the CNI plugin",
     requirement: "full",
     body: callSchema,
+    bodyMaxBytes: CNI_CONFIG_MAX_BYTES + API_BODY_MAX_BYTES,
     answer: { status: 200, schema: z.unknown() },
     change: "cni",
     object: ({ body: { command, containerId } }) =>
@@ -54,9 +61,9 @@ const CHECK_PAUSE_MS = 100
 
 /** Resolves to the result of ADD, or null. Errors: cni_config_invalid, cni_check_failed, and those of an attach. */
 async function runCniCommand(host: ContainerHost, call: CniCall, signal: AbortSignal): Promise<CniResult | null> {
+  if (call.command === "DEL") return remove(host, call)
   const config = parseConfig(call.config)
   if (call.command === "ADD") return add(host, call, config, signal)
-  if (call.command === "DEL") await remove(host, call, config)
   if (call.command === "CHECK") await check(host, call, config, signal)
   if (call.command === "STATUS") await requireReady(host, config)
   if (call.command === "GC") await collectGarbage(host, config)
@@ -74,6 +81,8 @@ function networkOf({ network, name }: CniConfig): string {
 async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal: AbortSignal): Promise<CniResult> {
   const args = parseArgs(call.args)
   const { names, aliases } = namesOf(args, call.containerId)
+  const bandwidth = requestedBandwidth(config)
+  const storesBandwidth = nodesWithout(host.node.catalog.nodes.values(), "bandwidth").length === 0
   const endpoint = await attachContainer(
     host,
     {
@@ -81,17 +90,29 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
       network: networkOf(config),
       netns: call.netns,
       names,
-      aliases: [...aliases, ...(config.runtimeConfig?.aliases?.[config.name] ?? [])],
+      aliases: [...aliases, ...requestedAliases(config)],
       ...requestedAddresses(config, args),
       ports: publishedPorts(config),
       portsAreBound: bindsHostPorts(args),
+      bandwidth: storesBandwidth ? bandwidth : undefined,
       // ctr and nerdctl pass a path below /proc, and the container's resolv.conf is already written. Runtimes that
       // apply the result's DNS settings pass a pinned namespace.
       redirectsDns: config.redirectDns ?? (call.netns.startsWith("/proc/") && !args.has("K8S_POD_NAME")),
     },
     signal,
   )
+  if (bandwidth && !storesBandwidth) await limitOrDetach(host, endpoint, bandwidth)
   return resultOf(host.node.catalog, endpoint, { ...call, config })
+}
+
+/** Beside older nodes, only the kernel has the limits. */
+async function limitOrDetach(host: ContainerHost, endpoint: EndpointRecord, bandwidth: Bandwidth): Promise<void> {
+  try {
+    host.dataplane.limitBandwidth(endpoint, bandwidth)
+  } catch (error) {
+    await detachEndpoint(host, endpoint)
+    throw error
+  }
 }
 
 /** nerdctl and Podman reserve published ports by listening on them. Podman passes a pod's name without a namespace. */
@@ -99,14 +120,17 @@ function bindsHostPorts(args: ReadonlyMap<string, string>): boolean {
   return args.has(NERDCTL_HOSTNAME) || (args.has("K8S_POD_NAME") && !args.has("K8S_POD_NAMESPACE"))
 }
 
-/** Works without the namespace and after the network was removed. */
-async function remove(host: ContainerHost, call: CniCall, config: CniConfig): Promise<void> {
-  for (const endpoint of attachmentsOf(host, call, config)) await disconnectEndpoint(host, endpoint)
+/** Works with any configuration, without the namespace, and after the network was removed. */
+async function remove(host: ContainerHost, call: CniCall): Promise<null> {
+  for (const endpoint of attachmentsOf(host, call)) await disconnectEndpoint(host, endpoint)
+  return null
 }
 
-function attachmentsOf(host: ContainerHost, call: CniCall, config: CniConfig): EndpointRecord[] {
+/** Those on any network, if the configuration names none that is known. */
+function attachmentsOf(host: ContainerHost, call: CniCall): EndpointRecord[] {
   const owner = ownerOf(call)
-  const network = host.node.catalog.findNetwork(networkOf(config))
+  const reference = networkNamedIn(call.config)
+  const network = reference ? tryOr(undefined, () => host.node.catalog.findNetwork(reference)) : undefined
   return endpointsOfContainer(host, owner).filter(
     (each) => each.owner?.ifname === owner.ifname && (!network || each.networkId === network.id),
   )
@@ -118,7 +142,7 @@ async function check(host: ContainerHost, call: CniCall, config: CniConfig, sign
       kind: "usage",
       hint: "pass the result of ADD",
     })
-  const [endpoint] = attachmentsOf(host, call, config)
+  const [endpoint] = attachmentsOf(host, call)
   if (!endpoint) throw checkFailed(call, `has no interface ${call.ifname} on network ${networkOf(config)}`)
   if (!isNamespace(call.netns)) throw checkFailed(call, `${call.netns} is not a network namespace`)
   const before = new Set((config.prevResult.ips ?? []).map(({ address }) => canonicalIp(bareIp(address))))

@@ -1,7 +1,16 @@
 /** The parser of CNI configurations, with the forms of several runtimes and with damaged ones. */
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
-import { namesOf, parseArgs, parseConfig, publishedPorts, requestedAddresses } from "./config.ts"
+import {
+  namesOf,
+  parseArgs,
+  parseConfig,
+  PORT_RANGES_MAX,
+  publishedPorts,
+  requestedAddresses,
+  requestedAliases,
+  requestedBandwidth,
+} from "./config.ts"
 import { CniError, readEnvironment } from "./protocol.ts"
 import { seededRandom } from "../../../test/support/seed.ts"
 
@@ -22,6 +31,7 @@ const FULL = {
     ],
     dns: { servers: ["192.0.2.1"], searches: ["x"], options: ["ndots:1"] },
     aliases: { red: ["db"] },
+    bandwidth: { IngressRate: 8_000, IngressBurst: 8_000_000, EgressRate: 0, EgressBurst: 0 },
   },
   prevResult: { cniVersion: "1.0.0", interfaces: [{ name: "lo" }], ips: [{ address: "10.0.0.1/8", interface: 0 }] },
   "cni.dev/valid-attachments": [{ containerID: "a", ifname: "eth0" }],
@@ -32,6 +42,38 @@ test("consecutive ports become a range, ports without a host port are left out",
     { protocol: "tcp", address: null, hostPort: 8080, port: 80, count: 2 },
     { protocol: "udp", address: "127.0.0.1", hostPort: 53, port: 53, count: 1 },
   ])
+})
+
+test("ports are joined in any order; too many separate ones are refused", () => {
+  const portsOf = (numbers: number[]) => {
+    const portMappings = numbers.flatMap((n) =>
+      ["tcp", "udp"].map((protocol) => ({ hostPort: n, containerPort: n, protocol })),
+    )
+    return publishedPorts(parseConfig({ name: "red", runtimeConfig: { portMappings } }))
+  }
+  expect(portsOf([12, 10, 14, 11, 11]).map(({ protocol, port, count }) => `${protocol} ${port}+${count}`)).toEqual([
+    "tcp 10+3",
+    "tcp 14+1",
+    "udp 10+3",
+    "udp 14+1",
+  ])
+  expect(() => portsOf(Array.from({ length: PORT_RANGES_MAX }, (_, n) => 2 * n + 1))).toThrow("the maximum is")
+})
+
+test("aliases are a list, or lists by the configuration's name", () => {
+  const aliasesOf = (aliases: unknown, name = "red") =>
+    requestedAliases(parseConfig({ name, runtimeConfig: { aliases } }))
+  expect(aliasesOf(["www"])).toEqual(["www"])
+  expect(aliasesOf({ red: ["db"], green: null })).toEqual(["db"])
+  expect(aliasesOf({ red: ["db"] }, "constructor")).toEqual([])
+})
+
+test("limits come from the configuration, else from the runtime", () => {
+  const bandwidthOf = (fields: object) => requestedBandwidth(parseConfig({ ...FULL, ...fields }))
+  expect(bandwidthOf({})).toEqual({ ingress: { rateBytes: 1_000, burstBytes: 1_000_000 } })
+  expect(bandwidthOf({ egressRate: 800 })).toEqual({ egress: { rateBytes: 100, burstBytes: 65_549 } })
+  expect(bandwidthOf({ runtimeConfig: { bandwidth: {} } })).toBeUndefined()
+  expect(() => bandwidthOf({ unshapedSubnets: ["10.0.0.0/8"] })).toThrow("not supported")
 })
 
 test("addresses come from the configuration, else from the arguments", () => {
@@ -71,6 +113,7 @@ test("damaged input is used or refused with an error for the user", () => {
     try {
       const config = parseConfig(damaged(FULL, random))
       publishedPorts(config)
+      requestedBandwidth(config)
       requestedAddresses(config, parseArgs(String(damaged("IP=1;MAC=2", random))))
     } catch (error) {
       if (!(error instanceof OvlError)) throw error

@@ -1,12 +1,17 @@
 /** The network configuration of a CNI call, and what the runtime asks for in it. */
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
+import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
+import type { Bandwidth, RateLimit } from "../../model/dataplane.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
 import { hostAddress, protocolOf } from "../containers/network-options.ts"
 import { CNI_COMMANDS, CNI_VERSIONS } from "./protocol.ts"
 
-const PORTS_MAX = 1_024
+/** Published ports, where consecutive ones count as one. Each takes two of a transaction's 4,096 parts. */
+export const PORT_RANGES_MAX = 2_000
+/** A smaller burst than the largest frame would drop such frames for ever (tc-tbf(8)). */
+const BURST_MIN_BYTES = MTU_MAX_BYTES + 14
 const ATTACHMENTS_MAX = 16_384
 
 const port = z.int().min(0).max(65_535)
@@ -40,6 +45,17 @@ const dnsSchema = goStruct({
   options: texts,
 })
 
+/** Bits, and bits a second; 0: no limit. Runtimes pass the largest integer for a burst without a bound. */
+const bits = z.number().min(0).nullish()
+const BANDWIDTH_FIELDS = {
+  ingressRate: bits,
+  ingressBurst: bits,
+  egressRate: bits,
+  egressBurst: bits,
+  shapedSubnets: texts,
+  unshapedSubnets: texts,
+}
+
 /** A result of an earlier plugin, or of ADD. Unknown fields are kept. */
 const resultSchema = z.looseObject({
   interfaces: z.array(z.looseObject({ name: z.string(), sandbox: z.string().nullish() })).nullish(),
@@ -58,15 +74,17 @@ const configSchema = z.object({
   redirectDns: z.boolean().nullish(),
   /** CONVENTIONS.md of the specification; `cni-args` of Multus. */
   args: z.object({ cni: z.object({ ips: texts, mac: z.string().nullish() }).nullish() }).nullish(),
+  ...BANDWIDTH_FIELDS,
   prevResult: resultSchema.nullish(),
   runtimeConfig: z
     .object({
       ips: texts,
       mac: z.string().nullish(),
-      portMappings: z.array(portMappingSchema).max(PORTS_MAX).nullish(),
+      portMappings: z.array(portMappingSchema).nullish(),
       dns: dnsSchema.nullish(),
-      /** By the name of the configuration. */
-      aliases: z.record(z.string(), z.array(z.string())).nullish(),
+      /** A list, as in CONVENTIONS.md, or Podman's lists by the name of the configuration. */
+      aliases: z.union([z.array(z.string()), z.record(z.string(), texts)]).nullish(),
+      bandwidth: goStruct(BANDWIDTH_FIELDS).nullish(),
     })
     .nullish(),
   "cni.dev/valid-attachments": z
@@ -92,6 +110,12 @@ export function parseConfig(config: unknown): CniConfig {
   if (parsed.success) return parsed.data
   const issue = parsed.error.issues[0]!
   throw configInvalid(`${issue.path.join(".") || "configuration"}: ${issue.message}`)
+}
+
+/** The network that a configuration names, also one that is invalid otherwise. */
+export function networkNamedIn(config: unknown): string | undefined {
+  const { network, name } = Object(config) as Record<string, unknown>
+  return [network, name].find((each) => typeof each === "string")
 }
 
 function configInvalid(why: string): OvlError {
@@ -135,28 +159,55 @@ function byFamily(given: readonly string[] | null | undefined): { ip?: string; i
   return wanted
 }
 
-/** Errors: container_option_unsupported. */
+export function requestedAliases({ name, runtimeConfig }: CniConfig): string[] {
+  const aliases = runtimeConfig?.aliases ?? []
+  return Array.isArray(aliases) ? aliases : (new Map(Object.entries(aliases)).get(name) ?? [])
+}
+
+/**
+ * As in the bandwidth plugin, limits in the configuration take the place of the runtime's. Errors: cni_config_invalid.
+ */
+export function requestedBandwidth(config: CniConfig): Bandwidth | undefined {
+  const given = config.ingressRate || config.egressRate ? config : config.runtimeConfig?.bandwidth
+  if (!given?.ingressRate && !given?.egressRate) return undefined
+  if ([config, given].some((each) => each.shapedSubnets?.length || each.unshapedSubnets?.length))
+    throw configInvalid("shapedSubnets and unshapedSubnets are not supported: a limit applies to all packets")
+  return {
+    ...(given.ingressRate ? { ingress: rateLimit(given.ingressRate, given.ingressBurst) } : {}),
+    ...(given.egressRate ? { egress: rateLimit(given.egressRate, given.egressBurst) } : {}),
+  }
+}
+
+function rateLimit(rateBits: number, burstBits: number | null | undefined): RateLimit {
+  const bytes = (count: number) => Math.ceil(Math.min(count, Number.MAX_SAFE_INTEGER) / 8)
+  return { rateBytes: bytes(rateBits), burstBytes: Math.max(bytes(burstBits ?? 0), BURST_MIN_BYTES) }
+}
+
+/** Errors: container_option_unsupported, cni_config_invalid. */
 export function publishedPorts({ runtimeConfig }: CniConfig): PortMapping[] {
   const mappings = (runtimeConfig?.portMappings ?? []).flatMap(({ hostPort, containerPort, protocol, hostIP }) => {
     // Kubernetes lists ports without a host port too.
     if (!hostPort) return []
     return [{ protocol: protocolOf(protocol), address: hostAddress(hostIP), hostPort, port: containerPort, count: 1 }]
   })
-  return joinRanges(mappings)
+  const ranges = joinRanges(mappings)
+  if (ranges.length <= PORT_RANGES_MAX) return ranges
+  throw configInvalid(`portMappings: ${ranges.length} separate ports or ranges: the maximum is ${PORT_RANGES_MAX}`)
 }
 
-/** Runtimes list each port of a range. */
+/** Runtimes list each port of a range, in any order, and some list a port twice. */
 function joinRanges(mappings: readonly PortMapping[]): PortMapping[] {
   const joined: PortMapping[] = []
-  for (const mapping of mappings) {
-    const last = joined.at(-1)
-    const continues =
-      last?.protocol === mapping.protocol &&
-      last.address === mapping.address &&
-      last.hostPort + last.count === mapping.hostPort &&
-      last.port + last.count === mapping.port
-    if (continues) last.count++
-    else joined.push({ ...mapping })
+  const groups = Map.groupBy(mappings, (each) => `${each.protocol} ${each.address} ${each.hostPort - each.port}`)
+  for (const group of groups.values()) {
+    let last: PortMapping | undefined
+    for (const mapping of group.sort((a, b) => a.hostPort - b.hostPort)) {
+      if (last && mapping.hostPort <= last.hostPort + last.count) last.count = mapping.hostPort - last.hostPort + 1
+      else {
+        last = { ...mapping }
+        joined.push(last)
+      }
+    }
   }
   return joined
 }

@@ -2,7 +2,8 @@
  * `ovl` called as a CNI plugin. Runtimes start it for each call, so it loads little: the daemon does the work. Result and
  * errors go to stdout.
  */
-import { callPluginRoute, readInput } from "../containers/plugin-program.ts"
+import { asOvlError, tryOr } from "../../base/errors.ts"
+import { callPluginRoute, readInput, readInputStart } from "../containers/plugin-program.ts"
 import {
   CNI_ERRORS,
   CNI_VERSIONS,
@@ -17,6 +18,11 @@ import {
 import { parseJsonOrNull } from "../../base/json.ts"
 
 export const CNI_PATH = "/api/v1/plugins/cni"
+
+/** Runtimes list published ports one by one: all ports of TCP and UDP take 11 MB. */
+export const CNI_CONFIG_MAX_BYTES = 16_777_216
+/** Longer than any name or id of a network, and than the path of a socket. */
+const REFERENCE_MAX_CHARS = 255
 
 /** The body of a call to the daemon. */
 export interface CniCall extends CniEnvironment {
@@ -33,7 +39,11 @@ export async function cniProgram(
   let version: string = CNI_VERSIONS.at(-1)!
   try {
     const called = readEnvironment(env)
-    const input = await readInput(stdin)
+    if (called.command === "DEL") {
+      await remove(called, (await readInputStart(stdin, CNI_CONFIG_MAX_BYTES)).text)
+      return 0
+    }
+    const input = await readInput(stdin, CNI_CONFIG_MAX_BYTES)
     const config = called.command === "VERSION" && input.trim() === "" ? {} : parseConfig(input)
     if (typeof config.cniVersion === "string") version = config.cniVersion
     if (called.command === "VERSION") {
@@ -48,6 +58,38 @@ export async function cniProgram(
     out(`${JSON.stringify({ cniVersion: version, code, msg: message, ...(details ? { details } : {}) })}\n`)
     return 1
   }
+}
+
+/**
+ * A runtime calls DEL with the configuration that ADD has refused, and cannot remove the container until it succeeds.
+ * So only the network and the socket are read from it, as far as they can be.
+ */
+async function remove(called: CniEnvironment, input: string): Promise<void> {
+  const parsed = parseJsonOrNull(input)
+  const field = (key: string) => {
+    const value = parsed ? (parsed as Record<string, unknown>)[key] : searchString(input, key)
+    return typeof value === "string" && value !== "" && value.length <= REFERENCE_MAX_CHARS ? value : undefined
+  }
+  // In a text that is no JSON, `name` may be that of an interface.
+  const name = field("network") ?? (parsed ? field("name") : undefined)
+  try {
+    await callDaemon({ ...called, version: "1.0.0", config: { name, socket: field("socket") } })
+  } catch (error) {
+    // A daemon that starts frees the endpoints whose namespace is gone.
+    if (asOvlError(error).code !== "no_daemon" || (await hasInterface(called))) throw error
+  }
+}
+
+/** The first string with this key in JSON that is malformed or cut off. */
+function searchString(text: string, key: string): string | undefined {
+  return new RegExp(`"${key}"\\s*:\\s*"([^"]*)"`).exec(text)?.[1]
+}
+
+async function hasInterface({ netns, ifname }: CniEnvironment): Promise<boolean> {
+  if (netns === "") return false
+  const { link, NetlinkSocket } = await import("../../netlink/index.ts")
+  using socket = tryOr(null, () => NetlinkSocket.open({ namespace: netns }))
+  return socket !== null && link.get(socket, ifname) !== null
 }
 
 function parseConfig(text: string): Record<string, unknown> {

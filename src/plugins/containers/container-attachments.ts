@@ -9,6 +9,7 @@ import type { LocalMember } from "../../agent/services.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import type { Bandwidth } from "../../model/dataplane.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
@@ -20,7 +21,7 @@ import type { OptionWarnings } from "./options/option-warnings.ts"
 export interface ContainerHost {
   node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
-  dataplane: Pick<DataPlane, "isInSync" | "presence">
+  dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth">
   secureContainers: Pick<SecureContainers, "admit">
   optionWarnings: Pick<OptionWarnings, "record">
   log: Log
@@ -41,6 +42,7 @@ export interface ContainerNetwork {
   ports: PortMapping[]
   /** The runtime listens on the host ports itself, to reserve them. */
   portsAreBound?: boolean
+  bandwidth?: Bandwidth
   /** The runtime does not write the network's name server into the container's resolv.conf. */
   redirectsDns?: boolean
 }
@@ -120,11 +122,11 @@ async function attachWithFreeName(
   request: ContainerNetwork,
   known: string | undefined,
 ): Promise<EndpointRecord> {
-  const { owner, network, netns, ip, ip6, mac, ports, portsAreBound } = request
+  const { owner, network, netns, ip, ip6, mac, ports, portsAreBound, bandwidth } = request
   const names = known === undefined ? namesFor(request, host.node.id) : [known]
   for (const [at, name] of names.entries()) {
     const aliases = [...new Set([...names.slice(0, at), ...request.aliases.filter(isName)])]
-    const spec = { owner, network, netns, ip, ip6, mac, ports, portsAreBound, ifname: owner.ifname, name }
+    const spec = { owner, network, netns, ip, ip6, mac, ports, portsAreBound, bandwidth, ifname: owner.ifname, name }
     try {
       return await host.endpoints.attach({
         ...spec,

@@ -17,7 +17,7 @@ export const CNI_FILES: NetworkFiles = {
   directory: "/etc/cni/net.d",
   nameOf: (network) => `${PREFIX}${network}.conflist`,
   textOf({ name }, socket) {
-    const capabilities = { ips: true, mac: true, portMappings: true, dns: true, aliases: true }
+    const capabilities = { ips: true, mac: true, portMappings: true, dns: true, aliases: true, bandwidth: true }
     const plugin = { type: "ovl", network: name, ...(socket === undefined ? {} : { socket }), capabilities }
     // Runtimes that do not know `cniVersions` are too old for 1.1.0.
     const versions = { cniVersion: "1.0.0", cniVersions: CNI_VERSIONS }

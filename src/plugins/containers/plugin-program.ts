@@ -12,19 +12,26 @@ const DAEMON_RETRY_MS = 100
 const INPUT_MAX_BYTES = 1_048_576
 
 /** Reads all of `stdin`. Errors: plugin_input_invalid. */
-export function readInput(stdin: ReadableStream<Uint8Array>): Promise<string> {
-  return withTimeout(readAll(stdin), CALL_TIMEOUT_MS, () => inputInvalid("no end of input on stdin"))
+export async function readInput(stdin: ReadableStream<Uint8Array>, maxBytes = INPUT_MAX_BYTES): Promise<string> {
+  const { text, isCut } = await readInputStart(stdin, maxBytes)
+  if (isCut) throw inputInvalid(`input is longer than ${maxBytes} bytes`)
+  return text
 }
 
-async function readAll(stdin: ReadableStream<Uint8Array>): Promise<string> {
+/** Stops reading beyond `maxBytes`. Errors: plugin_input_invalid. */
+export function readInputStart(stdin: ReadableStream<Uint8Array>, maxBytes: number) {
+  return withTimeout(readUpTo(stdin, maxBytes), CALL_TIMEOUT_MS, () => inputInvalid("no end of input on stdin"))
+}
+
+async function readUpTo(stdin: ReadableStream<Uint8Array>, maxBytes: number) {
   const chunks: Uint8Array[] = []
   let size = 0
   for await (const chunk of stdin.values({ preventCancel: true })) {
-    size += chunk.length
-    if (size > INPUT_MAX_BYTES) throw inputInvalid(`input is longer than ${INPUT_MAX_BYTES} bytes`)
     chunks.push(chunk)
+    size += chunk.length
+    if (size > maxBytes) break
   }
-  return Buffer.concat(chunks).toString("utf8")
+  return { text: Buffer.concat(chunks).toString("utf8"), isCut: size > maxBytes }
 }
 
 function inputInvalid(why: string): OvlError {

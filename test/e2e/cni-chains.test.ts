@@ -1,0 +1,130 @@
+/** The CNI plugin with limits, with unusual configurations, and before the reference plugins in a chain. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
+
+type Plugin = { type: string } & Record<string, unknown>
+
+const OVL = { type: "ovl", network: "red" }
+const PEER = "10.65.10.200"
+
+describeAsRoot("CNI chains", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"] })
+    node = cluster.node("n1")
+    node.ovl("network create red --subnet 10.65.10.0/24")
+    node.ovl(`run -d --network red --name peer --ip ${PEER}`)
+  })
+  afterAll(() => cluster.close())
+
+  function call(command: string, id: string, plugin: Plugin, input?: string) {
+    const env = {
+      CNI_COMMAND: command,
+      CNI_CONTAINERID: id,
+      CNI_NETNS: `/run/netns/${id}`,
+      CNI_IFNAME: "eth0",
+      CNI_PATH: "/usr/lib/cni",
+    }
+    const program = plugin.type === "ovl" ? [...node.program] : [`/usr/lib/cni/${plugin.type}`]
+    return node.machine.try(program, {
+      env,
+      input: input ?? JSON.stringify({ cniVersion: "1.0.0", name: "chain", ...plugin }),
+    })
+  }
+
+  function succeed(command: string, id: string, plugin: Plugin, input?: string): unknown {
+    const { status, stdout } = call(command, id, plugin, input)
+    if (status !== 0) throw new Error(`${command} of ${plugin.type}: ${stdout}`)
+    return stdout === "" ? null : JSON.parse(stdout)
+  }
+
+  /** ADD along a chain, in a new namespace. Returns the last result. */
+  function add(id: string, ...plugins: Plugin[]): unknown {
+    node.machine.run(`ip netns add ${id}`)
+    return plugins.reduce<unknown>((prevResult, plugin) => succeed("ADD", id, { ...plugin, prevResult }), undefined)
+  }
+
+  function remove(id: string): void {
+    succeed("DEL", id, OVL)
+    node.machine.run(`ip netns del ${id}`)
+  }
+
+  const names = () => node.json<{ name: string }[]>("endpoint ls").map(({ name }) => name)
+  const pings = (id: string) => node.machine.try(`ip netns exec ${id} ping -c1 -W2 ${PEER}`).status === 0
+
+  /** The rates of all token bucket filters: in the container, on the network's bridge, and on the host. */
+  function rates(id: string): string[] {
+    const hidden = /1-[0-9a-f]{10}/.exec(node.machine.run("ip netns"))![0]
+    return [`-n ${id} `, `-n ${hidden} `, ""].map((where) =>
+      [...node.machine.run(`tc ${where}qdisc show`).matchAll(/tbf .* rate (\S+)/g)].map((each) => each[1]).join(" "),
+    )
+  }
+
+  test("limits are on both interfaces in both directions, and on a pair that is created again", async () => {
+    const bandwidth = { IngressRate: 40e9, IngressBurst: 2 ** 32 - 1, EgressRate: 4e6, EgressBurst: 800_000 }
+    const limited = { ...OVL, runtimeConfig: { bandwidth } }
+    const prevResult = add("slow", limited)
+    const expected = ["4Mbit 4Mbit", "40Gbit", "40Gbit"]
+    expect(rates("slow")).toEqual(expected)
+    expect(pings("slow")).toBe(true)
+    succeed("CHECK", "slow", { ...limited, prevResult })
+    await node.stop()
+    node.machine.sh("ip -n slow link del eth0; tc -n slow qdisc del dev egress0 root")
+    await node.resume()
+    await until(() => Bun.deepEquals(rates("slow"), expected), "the limits are back")
+    remove("slow")
+  })
+
+  test("the bandwidth plugin fails instead of ignoring its limit", () => {
+    const prevResult = add("shaped", OVL)
+    const plugin = { type: "bandwidth", egressRate: 4e6, egressBurst: 800_000, prevResult }
+    expect(call("ADD", "shaped", plugin).stdout).toContain("not in host ns")
+    remove("shaped")
+  })
+
+  const portsOf = (count: number, step: number) =>
+    Array.from({ length: count }, (_, n) => 10_000 + n * step).map((port) => {
+      return { hostPort: port, containerPort: port, protocol: "udp" }
+    })
+
+  test.each([
+    ["a range of 30,000 ports", portsOf(30_000, 1), 1],
+    ["2,000 separate ports", portsOf(2_000, 2), 2_000],
+  ])("ADD publishes %s, with a list of aliases", (_what, portMappings, ranges) => {
+    add("media", { ...OVL, runtimeConfig: { portMappings, aliases: ["www"] } })
+    expect(node.endpoint("media").ports).toHaveLength(ranges)
+    expect(node.exec("peer", "getent hosts www")).toContain(node.endpoint("media").ip.split("/")[0]!)
+    remove("media")
+  })
+
+  test.each([
+    ["no input", ""],
+    ["no JSON", '{"network": "red", '],
+    ["no object", "[1]"],
+    ["an unknown version", '{"cniVersion": "9.0.0", "name": "red"}'],
+    ["an unknown network", '{"cniVersion": "1.0.0", "name": "-", "network": "blue"}'],
+    ["fields of other types", '{"name": 1, "network": [], "socket": {}, "runtimeConfig": 3, "__proto__": 1}'],
+    ["more than 16 MiB", `{"network": "red", "more": "${"x".repeat(2 ** 24)}"}`],
+  ])("DEL frees the endpoint with %s as configuration", (_what, input) => {
+    add("odd", OVL)
+    succeed("DEL", "odd", OVL, input)
+    expect(names()).toEqual(["peer"])
+    node.machine.run("ip netns del odd")
+  })
+
+  test("DEL without a daemon at the configured socket fails only for a container that has the interface", async () => {
+    add("held", OVL)
+    const deleting = ["eth0", "eth9"].map((CNI_IFNAME) => {
+      const env = { CNI_COMMAND: "DEL", CNI_CONTAINERID: "held", CNI_NETNS: "/run/netns/held", CNI_IFNAME }
+      const started = node.machine.start(node.program, { env })
+      started.write(JSON.stringify({ ...OVL, socket: "/run/none.sock" }))
+      started.closeInput()
+      return started.ended
+    })
+    expect((await Promise.all(deleting)).map(({ status }) => status)).toEqual([1, 0])
+    remove("held")
+  })
+})
