@@ -207,6 +207,7 @@ function createEndpointParts(common: Common, { cache, withdrawals }: CatalogPart
     restoredEndpoints,
     searchDomains,
     synced: common.replica.synced,
+    waitForRevision: (revision) => common.replica.waitForRevision(revision),
     saveCatalog: async () => cache?.flush(),
   })
   const guests = new GuestManager({ ...common, endpoints, restoredEndpoints, searchDomains })

@@ -21,6 +21,7 @@ export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
     ifname: null,
     isConnected: false,
     isAwaited: false,
+    wasRemoved: false,
     ...chosen,
   }
 }
@@ -121,8 +122,9 @@ export function startWaiting(model: Model): void {
     }
     for (const link of joining) {
       const network = current(link)!
-      if (network.createdAt !== link.network.createdAt) Object.assign(link, { network, ip: null, ip6: null })
-      Object.assign(link, { hasEndpoint: true, isAwaited: false })
+      if (link.wasRemoved || network.createdAt !== link.network.createdAt)
+        Object.assign(link, { network, ip: null, ip6: null })
+      Object.assign(link, { hasEndpoint: true, isAwaited: false, wasRemoved: false })
     }
     if (workload.state === "waiting") countStart(model, workload)
     Object.assign(workload, { state: "running", mayRun: false })

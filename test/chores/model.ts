@@ -45,6 +45,8 @@ export interface Link {
   isConnected: boolean
   /** It was missing when the workload came back, and is joined as soon as it exists. */
   isAwaited: boolean
+  /** Its endpoint was removed with the network, and with it the claim to its address, also if a backup brings that network back. */
+  wasRemoved: boolean
 }
 
 export interface Workload {

@@ -53,3 +53,19 @@ test("a workload that waits for one network stays off another that was removed u
       h1: ovl network create gold --subnet=10.65.3.0/24
       h1: ovl network create green --subnet=10.65.1.0/24`),
   ))
+
+test("a workload comes back with its interface names, and without its ports if its network is internal now", () =>
+  expectToPass(
+    "replaced",
+    parseSteps(`
+      h1: ovl serve
+      h1: ovl network create gold --subnet=10.65.3.0/24 --secure
+      h1: ovl network create green --subnet=10.65.1.0/24 --internal
+      h1: ovl run -d --name=w1 --network=gold --restart=always -- chores-service w1
+      h1: ovl run -d --name=w2 --network=gold --restart=always --publish=8001:7 --publish=8001:7/udp -- chores-service w2
+      h1: ovl network rm gold --force
+      h1: ovl network connect green w1
+      h1: ovl stop w1
+      h1: ovl network create gold --subnet=10.65.3.0/24 --secure --internal
+      h1: reboot`),
+  ))

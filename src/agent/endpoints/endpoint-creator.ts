@@ -130,8 +130,9 @@ export class EndpointCreator {
     const ports = own.length === 0 ? request.ports : []
     if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks)
     const taken = own.length === 0 ? [] : [...(this.options.kernel.observeWorkload(netns)?.interfaces ?? [])]
+    const named = [...interfaces.map(({ ifname }) => ifname), request.egressIfname].flatMap((each) => each ?? [])
     const claim = (wanted: string | null | undefined) => {
-      taken.push(wanted && !taken.includes(wanted) ? wanted : nextFreeIfname(taken))
+      taken.push(wanted && !taken.includes(wanted) ? wanted : nextFreeIfname([...taken, ...named]))
       return taken.at(-1)!
     }
     const isNameFree = own.every(({ name }) => foldName(name) !== foldName(workload))

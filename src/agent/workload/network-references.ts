@@ -86,8 +86,12 @@ export function describeEndpoints(
     return { ...referenceTo(network), ifname: endpoint.ifname, requested, egress: isAsAsked ? egress : undefined }
   })
   const lost = lostSecureNetworks(record, catalog)
+  const inUse = endpoints.flatMap(({ ifname, egress }) => [ifname, egress?.ifname])
+  const waiting = (each: NetworkReference) => (inUse.includes(each.ifname) ? { ...each, ifname: undefined } : each)
   const kept = record.networks.flatMap(
-    (each) => joined.find((other) => isFormerOf(each, other)) ?? (lost.includes(each) ? each : []),
+    (each) =>
+      joined.find((other) => isFormerOf(each, other)) ??
+      (lost.includes(each) ? { ...waiting(each), requested: requestedOn(record, each) } : []),
   )
   setNetworks(record, [...new Set([...kept, ...joined])])
   record.egressIfname = endpoints.find(({ egress }) => egress)?.egress?.ifname ?? null

@@ -1,5 +1,5 @@
 /** Makes the endpoints, egress and published ports of workloads match their descriptions, and reports what is missing. */
-import { waitAtMost } from "../../base/clock.ts"
+import { sleep, waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { foldName } from "../../model/names.ts"
@@ -16,12 +16,14 @@ import { lostPorts } from "./workload-view.ts"
 const FIRST_CATALOG_WAIT_MS = 3_000
 /** Pause before a failed repair is tried again. */
 const REPAIR_RETRY_MS = 5_000
+const CATCH_UP_RETRY_MS = 250
 
-export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "clock"> {
+export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "cluster" | "clock"> {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
   /** Resolves when the catalog has caught up with the cluster. Until then it may name networks that are gone. */
   synced: Promise<void>
+  waitForRevision: (revision: number) => Promise<void>
   kernel: Pick<Kernel, "tunnel">
 }
 
@@ -45,6 +47,9 @@ export class WorkloadNetworks {
   readonly #repairs = new WeakMap<WorkloadRecord, Promise<void>>()
   readonly #retries = new Map<WorkloadRecord, () => void>()
   #isSynced = false
+  /** The catalog has caught up with the leader, not only with a server that has just started. */
+  #isCurrent = false
+  #catchingUp: Promise<void> | null = null
   #isClosed = false
 
   constructor(options: WorkloadNetworksOptions, hooks: WorkloadHooks) {
@@ -72,6 +77,8 @@ export class WorkloadNetworks {
         record,
         record.networks.map(({ name }) => foldName(name)),
       )
+      this.#catchingUp ??= this.#catchUp()
+      if (!this.#isCurrent) void this.#catchingUp.then(() => this.repair(record))
       this.#contain(record)
       if (restoredEndpoints.of(record.name).length === 0) await this.#awaitCatalog()
       restoredEndpoints.rebind([record], false)
@@ -130,10 +137,8 @@ export class WorkloadNetworks {
     for (const reference of missing) await this.#create(record, [reference]).catch((error) => errors.push(error))
     if (errors.length < missing.length) this.#hooks.refreshEtcFiles(record)
     const left = [...this.#missing(record), ...refusedNetworks(record, this.#o.catalog)].filter(isAwaited)
-    this.#awaited.set(
-      record,
-      left.map(({ name }) => foldName(name)),
-    )
+    const names = left.map(({ name }) => foldName(name))
+    if (this.#isCurrent) this.#awaited.set(record, names)
     if (errors.length > 0) throw errors[0]
   }
 
@@ -163,8 +168,11 @@ export class WorkloadNetworks {
       })
       this.#hooks.save(record)
     }
+    // A workload that comes back starts without its ports if its networks are internal now; `repair` reports them.
+    const hasNoEgress = this.#awaited.has(record) && interfaces.every(({ network }) => network.internal)
+    const ports = hasNoEgress ? [] : record.ports
     const create = (wanted: typeof interfaces) =>
-      endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted })
+      endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted, ports })
     if (!missing.some(({ last }) => last)) return create(interfaces)
     const asBefore = interfaces.map((each) => {
       const last = missing.find(({ id }) => id === each.network.id)?.last
@@ -180,6 +188,19 @@ export class WorkloadNetworks {
   #contain(record: WorkloadRecord): void {
     const lost = lostSecureSubnets(record, this.#o.catalog)
     if (lost.length > 0) this.#o.kernel.tunnel.containSubnets(record.netns, lost)
+  }
+
+  async #catchUp(): Promise<void> {
+    const { synced, cluster, waitForRevision, clock } = this.#o
+    await synced
+    while (!this.#isCurrent && !this.#isClosed)
+      try {
+        // The one call that every release answers with the leader's revision.
+        await waitForRevision((await cluster.updateEndpoints([])).revision)
+        this.#isCurrent = true
+      } catch {
+        await sleep(clock, CATCH_UP_RETRY_MS)
+      }
   }
 
   async #awaitCatalog(): Promise<void> {

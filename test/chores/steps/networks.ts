@@ -83,7 +83,7 @@ const remove: Chore = {
   apply({ model, operands: [name = ""] }) {
     model.networks = model.networks.filter((each) => each.name !== name)
     for (const workload of model.workloads.filter((each) => isOn(each, name))) {
-      linkTo(workload, name)!.hasEndpoint = false
+      Object.assign(linkTo(workload, name)!, { hasEndpoint: false, wasRemoved: true })
       if (hostOf(model, workload).isOld) workload.exempt.push("egress")
       noteChange(model, workload)
     }
@@ -106,6 +106,8 @@ function dropLinks(model: Model, workload: Workload, { name }: Network): void {
   workload.links = workload.links.filter(
     ({ network, hasEndpoint }) => network.name !== name && (hasEndpoint || isLostSecure(network)),
   )
+  // The new interface may take the name that a lost one had.
+  for (const link of workload.links) if (!link.hasEndpoint) link.ifname = null
 }
 
 const connect: Chore = {
