@@ -206,8 +206,11 @@ export interface Kernel {
   withCachedFacts<T>(run: () => T): T
   /** One interface of a workload; null if the namespace or the interface does not exist. */
   observeInterface(netns: NamespacePath, ifname: string): ObservedInterface | null
-  /** As `observeInterface`, for the interface with this alias and MAC, also after it was renamed. */
-  observeMarked(netns: NamespacePath, alias: string, mac: string): ObservedInterface | null
+  /**
+   * As `observeInterface`, also after the interface was renamed. It has this alias, and either the MAC or a peer with
+   * the index.
+   */
+  observeMarked(netns: NamespacePath, alias: string, mac: string, peerIndex?: number): ObservedInterface | null
   /** The interfaces and default routes of a workload's namespace; null if it does not exist. */
   observeWorkload(netns: NamespacePath): ObservedWorkload | null
   /** Identifies the namespace at this path as long as it exists; null if there is none. */

@@ -139,9 +139,9 @@ export class LinuxKernel implements Kernel {
     return this.workloads.observe(netns, ifname)
   }
 
-  observeMarked(netns: NamespacePath, alias: string, mac: string): ObservedInterface | null {
+  observeMarked(netns: NamespacePath, alias: string, mac: string, peerIndex?: number): ObservedInterface | null {
     return this.namespaces.with(netns, ({ socket }) => {
-      const found = link.list(socket).find((one) => one.alias === alias && one.mac === mac)
+      const found = link.list(socket).find((one) => one.alias === alias && (one.mac === mac || one.link === peerIndex))
       return found ? readInterface(socket, found.name) : null
     })
   }

@@ -84,6 +84,11 @@ export interface RouteState {
   via: string | null
 }
 
+/** A default route has no family in `dst`, so the gateway decides. */
+export function familyOfRoute({ dst, via }: RouteState): 4 | 6 {
+  return (via ?? dst).includes(":") ? 6 : 4
+}
+
 /** A token bucket: bytes a second, and the bytes that may pass at once. */
 export interface RateLimit {
   rateBytes: number

@@ -58,16 +58,14 @@ export interface KindRules {
   onRestart: "withdraw" | "keep"
   /** ovl has created the namespace again, as after a reboot. `rebind`: the endpoint moves into the new one. */
   onRestore: "rebind" | "ignore"
-  /** Another program renames the interface. */
-  onRename: "revert" | "record"
 }
 
 const KIND_RULES: Record<EndpointKind, KindRules> = {
-  workload: { onLoss: "end-workload", onRestart: "withdraw", onRestore: "rebind", onRename: "revert" },
-  namespace: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore", onRename: "record" },
-  container: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore", onRename: "record" },
-  followed: { onLoss: "await-container", onRestart: "keep", onRestore: "ignore", onRename: "record" },
-  guest: { onLoss: "recreate", onRestart: "keep", onRestore: "rebind", onRename: "record" },
+  workload: { onLoss: "end-workload", onRestart: "withdraw", onRestore: "rebind" },
+  namespace: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore" },
+  container: { onLoss: "withdraw", onRestart: "withdraw", onRestore: "ignore" },
+  followed: { onLoss: "await-container", onRestart: "keep", onRestore: "ignore" },
+  guest: { onLoss: "recreate", onRestart: "keep", onRestore: "rebind" },
 }
 
 export function rulesOf(endpoint: Stored): KindRules {

@@ -21,9 +21,20 @@ export interface KernelRow {
   found: string | null
 }
 
+/** A value inside a workload that another program has changed. ovl does not repair it. */
+export interface KeptValue {
+  endpoint: string
+  object: string
+  /** What ovl would set. */
+  expected: string
+  found: string
+}
+
 export interface KernelView {
   netns: string
   /** Everything in `rows` is `ok`. */
   inSync: boolean
   rows: KernelRow[]
+  /** Left out if there are none. */
+  kept?: KeptValue[]
 }

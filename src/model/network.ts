@@ -63,6 +63,9 @@ const kernelViewSchema: z.ZodType<KernelView> = z.object({
       found: z.string().nullable(),
     }),
   ),
+  kept: z
+    .array(z.object({ endpoint: z.string(), object: z.string(), expected: z.string(), found: z.string() }))
+    .optional(),
 })
 
 export const networkViewSchema = z.object({

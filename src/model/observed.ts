@@ -96,6 +96,22 @@ export interface ObservedInterface extends ObservedLink {
    * and the IPv6 default route.
    */
   routes: RouteState[]
+  /** IPv6 is on. */
+  ipv6: boolean
+  /** Those of the namespace's other interfaces. */
+  otherAddresses: string[]
+  /** The namespace's routes, without the local table and without the `unreachable` routes of secure networks. */
+  destinations: RouteDestination[]
+}
+
+export interface RouteDestination {
+  /** `default` or a prefix. */
+  dst: string
+  family: 4 | 6
+  /** In the main table. */
+  isMain: boolean
+  /** It leaves by the observed interface. */
+  isOwn: boolean
 }
 
 /** The state of a workload's namespace that an attach needs. */

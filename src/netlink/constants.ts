@@ -110,6 +110,7 @@ export const IFLA_INFO_DATA = 2
 export const IFLA_INFO_SLAVE_KIND = 4
 export const IFLA_INFO_SLAVE_DATA = 5
 export const VETH_INFO_PEER = 1
+export const IFLA_INET6_CONF = 2
 export const IFLA_INET6_ADDR_GEN_MODE = 8
 export const IN6_ADDR_GEN_MODE_NONE = 1
 export const IFLA_BR_FORWARD_DELAY = 1

@@ -5,11 +5,15 @@
 import type { Vxlan } from "netlink/dist/rt/ifla"
 import { parseBridge, parseVxlan } from "netlink/dist/rt/ifla"
 import {
+  AF_INET6,
+  AF_UNSPEC,
   IFF_UP,
   IFLA_ADDRESS,
+  IFLA_AF_SPEC,
   IFLA_ALT_IFNAME,
   IFLA_IFALIAS,
   IFLA_IFNAME,
+  IFLA_INET6_CONF,
   IFLA_INFO_DATA,
   IFLA_INFO_KIND,
   IFLA_INFO_SLAVE_DATA,
@@ -29,6 +33,8 @@ import { readAddress } from "./address-bytes.ts"
 
 /** `struct ifinfomsg`. */
 const IFINFOMSG_BYTES = 16
+/** Position of `disable_ipv6` in the 32-bit values of IFLA_INET6_CONF (include/uapi/linux/ipv6.h). */
+const DEVCONF_DISABLE_IPV6 = 26
 /** `noop` is the qdisc of a link that was never up. */
 const NO_QDISC: ReadonlySet<string> = new Set(["noqueue", "noop"])
 
@@ -61,6 +67,8 @@ export interface Link {
   master: number | null
   /** Kind of the root qdisc; left out if the link has no queue. */
   qdisc?: string
+  /** Left out if IPv6 is off: by `disable_ipv6`, by an MTU below 1280, or in the kernel. */
+  ipv6?: true
   alias: string | null
   altnames: string[]
   /** IFLA_LINK. For a veth: the index of its peer, in the namespace `linkNetnsid`. */
@@ -93,8 +101,23 @@ export function decodeLink(message: ReceivedMessage): Link {
     bridge: null,
     port: null,
   }
-  while (attributes.next()) decodeAttribute(link, attributes)
+  // In the bridge's own messages, IFLA_AF_SPEC has other attributes.
+  const hasFamilies = message.view.getUint8(message.start) === AF_UNSPEC
+  while (attributes.next()) {
+    if (attributes.type !== IFLA_AF_SPEC) decodeAttribute(link, attributes)
+    else if (hasFamilies && hasIpv6(attributes.nested(), message.view)) link.ipv6 = true
+  }
   return link
+}
+
+function hasIpv6(families: AttributeReader, view: DataView): boolean {
+  while (families.next()) {
+    if (families.type !== AF_INET6) continue
+    const inet6 = families.nested()
+    while (inet6.next())
+      if (inet6.type === IFLA_INET6_CONF) return view.getInt32(inet6.start + 4 * DEVCONF_DISABLE_IPV6, true) === 0
+  }
+  return false
 }
 
 function decodeAttribute(link: Link, attribute: AttributeReader): void {

@@ -247,7 +247,7 @@ export function limitRate(ns: NamespacePath, name: string, limit: RateLimit | un
 }
 
 /** Configures a new interface in the workload. */
-function configureInterface(port: PortState): Operation[] {
+export function configureInterface(port: PortState): Operation[] {
   const { netns: ns, ifname: name, addresses, routes, unmanaged } = port.workload
   if (unmanaged) return [{ op: "link-set", ns, name, alias: mark(port.endpointId), quietIpv6: true }]
   return [

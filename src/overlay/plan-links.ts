@@ -2,7 +2,8 @@
 import { mark, type NamespacePath, type PortState, sameFlags } from "../model/dataplane.ts"
 import type { ObservedInterface, ObservedLink, ObservedPort } from "../model/observed.ts"
 import type { LinkChange, Operation } from "../model/operation.ts"
-import { addRoute, enableIpv6, isIpv6Text, limitRate } from "./operations.ts"
+import { limitRate } from "./operations.ts"
+import { planInterface } from "./plan-interface.ts"
 
 /** The bridge, and the operations that create a port of it. */
 export interface PortBridge {
@@ -34,8 +35,8 @@ export function planPorts(
       continue
     }
     present.add(id)
+    if (farEnd !== undefined) repairs.push(...planInterface(wanted, port, farEnd).repairs)
     repairs.push(...repairPort(bridge, wanted, port))
-    if (farEnd !== undefined) repairs.push(...planInterface(wanted, farEnd))
   }
   const additions: Operation[] = []
   for (const [id, port] of desired) if (!present.has(id)) additions.push(...bridge.add(port))
@@ -53,7 +54,9 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
   const name = wanted.device
   const operations: Operation[] = []
   const { endpointId, mac, workload } = wanted
-  const change = changeOf(observed, { alias: mark(endpointId), mac, mtu: workload.mtu, master: bridge.master })
+  // The two ends of a pair change their MTU together.
+  const mtu = workload.unmanaged ? observed.mtu : workload.mtu
+  const change = changeOf(observed, { alias: mark(endpointId), mac, mtu, master: bridge.master })
   if (change) operations.push({ op: "link-set", ns, name, ...change })
   if (observed.qdisc === undefined) operations.push(...limitRate(ns, name, wanted.bandwidth?.ingress))
   // A port that leaves a bridge loses its flags and rows.
@@ -69,22 +72,27 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
   return operations
 }
 
-/** Repairs a workload's interface. Addresses and routes that the workload added are kept. */
-function planInterface(port: PortState, observed: ObservedInterface): Operation[] {
-  const { endpointId, workload: wanted } = port
-  const { netns: ns, ifname: name } = wanted
-  const operations = observed.qdisc === undefined ? limitRate(ns, name, port.bandwidth?.egress) : []
-  const change = changeOf(observed, { alias: mark(endpointId), mac: wanted.mac, mtu: wanted.mtu })
-  if (change) operations.push({ op: "link-set", ns, name, ...change, ...(change.up && { quietIpv6: true }) })
-  const missing = wanted.addresses.filter((address) => !observed.addresses.includes(address))
-  // Disabling IPv6 has removed its addresses.
-  if (missing.some(isIpv6Text)) operations.push(...enableIpv6(ns, name))
-  for (const address of missing) operations.push({ op: "addr-add", ns, name, address })
-  for (const route of wanted.routes) {
-    if (!observed.routes.some(({ dst, via }) => dst === route.dst && via === route.via))
-      operations.push(addRoute(ns, name, route))
+/**
+ * The operations that would undo what other programs have changed inside the workloads of these ports, by endpoint
+ * id.
+ */
+export function withheldOperations(
+  desired: ReadonlyMap<string, PortState>,
+  observed: readonly ObservedPort[],
+  interfaces: ObservedInterfaces,
+): Map<string, Operation[]> {
+  const withheld = new Map<string, Operation[]>()
+  for (const port of observed) {
+    const id = port.endpointId ?? ""
+    const [wanted, farEnd] = [desired.get(id), interfaces.get(id)]
+    if (wanted && farEnd) withheld.set(id, planInterface(wanted, port, farEnd).withheld)
   }
-  return operations
+  return withheld
+}
+
+/** True if the port has a former MTU or MAC of its pair. Observe the workload's interface too before such a repair. */
+export function isPairOutdated({ workload }: PortState, { mtu, staticMacs }: ObservedPort): boolean {
+  return mtu !== workload.mtu || staticMacs.some((mac) => mac !== workload.mac)
 }
 
 /**

@@ -99,7 +99,6 @@ export function familiesContract(kernelOf: () => Kernel): void {
     const damages: [string, Operation][] = [
       ["IPv6 is off on vxlan1", ipv6Off(NS, VXLAN_NAME)],
       ["IPv6 is off on br0", ipv6Off(NS, "br0")],
-      ["IPv6 is off in the workload", ipv6Off(W1, "eth0")],
       ["the gateway has lost its IPv6 address", { op: "addr-del", ns: NS, name: "br0", address: "fd00:65:10::1/64" }],
       ["the gateway has one more", { op: "addr-add", ns: NS, name: "br0", address: "fd00:9::1/64" }],
       [
@@ -165,12 +164,11 @@ export function familiesContract(kernelOf: () => Kernel): void {
     const damages: [string, Operation][] = [
       ["a route was deleted", route("route-del", "10.65.11.0/24")],
       ["an IPv6 route was deleted", route("route-del", "fd00:65:11::/64")],
-      ["the interface is down", { op: "link-set", ns: W1, name: "eth0", up: false }],
       ["the second gateway is gone", { op: "addr-del", ns: NS, name: "br0", address: "10.65.11.1/24" }],
     ]
     test.each(damages)("repaired by difference: %s", (_, damage) => repairs(catalog, damage))
 
-    test("a user's route to such a subnet stays and takes precedence", () => {
+    test("a user's route to such a subnet stays in place of ovl's", () => {
       const state = wanted(catalog)
       reconcile(state)
       const foreignRoute = route("route-replace", "10.65.11.0/24", "10.65.10.9")
@@ -180,10 +178,17 @@ export function familiesContract(kernelOf: () => Kernel): void {
         kernelOf()
           .observeInterface(W1, "eth0")
           ?.routes.filter(({ dst }) => dst === "10.65.11.0/24"),
-      ).toEqual([
-        { dst: "10.65.11.0/24", via: "10.65.10.9" },
-        { dst: "10.65.11.0/24", via: null },
-      ])
+      ).toEqual([{ dst: "10.65.11.0/24", via: "10.65.10.9" }])
+      expect(renderPlan(plan(state))).toBe("")
+    })
+
+    test.each<[string, Operation]>([
+      ["a link that is down", { op: "link-set", ns: W1, name: "eth0", up: false }],
+      ["disable_ipv6", ipv6Off(W1, "eth0")],
+    ])("%s in the workload stays", (_, change) => {
+      const state = wanted(catalog)
+      reconcile(state)
+      kernelOf().apply([change], "best-effort")
       expect(renderPlan(plan(state))).toBe("")
     })
   })

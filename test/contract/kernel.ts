@@ -154,7 +154,6 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
       ["the port is gone", { op: "link-del", ns: HIDDEN, name: "veth2" }],
       ["the port floods", { op: "port-set", ns: HIDDEN, name: "veth2", learning: true, flood: true, isolated: true }],
       ["the port has lost its row", { op: "fdb-del", ns: HIDDEN, name: "veth2", mac: "02:42:0a:41:0a:02", dst: null }],
-      ["the workload's end is down", { op: "link-set", ns: "/run/netns/w1", name: "eth0", up: false }],
       [
         "the workload's address is gone",
         { op: "addr-del", ns: "/run/netns/w1", name: "eth0", address: "10.65.10.2/24" },

@@ -85,6 +85,23 @@ describeAsRoot("CNI chains", () => {
     remove("shaped")
   })
 
+  test("what tuning, sbr and firewall set stays over a restart, and CHECK passes", async () => {
+    const tuning = { type: "tuning", mtu: 1300, sysctl: { "net.ipv6.conf.all.disable_ipv6": "1" }, dataDir: "/run/t" }
+    const chain = [OVL, tuning, { type: "sbr" }, { type: "firewall", backend: "iptables" }]
+    const prevResult = add("tuned", ...chain)
+    const state = () => node.machine.sh("ip -n tuned addr; ip -n tuned route show table all")
+    const before = state()
+    expect(before).toMatch(/eth0\S* .* mtu 1300/)
+    await node.stop()
+    await node.resume()
+    for (const plugin of chain) succeed("CHECK", "tuned", { ...plugin, prevResult })
+    expect(state()).toBe(before)
+    expect(node.status()).toMatchObject({ health: "ok", kernel: { repairs: 0 } })
+    const address = node.endpoint("tuned").ip.split("/")[0]
+    node.machine.run(`ip netns exec tuned ping -c1 -W2 -I ${address} ${PEER}`)
+    remove("tuned")
+  })
+
   const portsOf = (count: number, step: number) =>
     Array.from({ length: count }, (_, n) => 10_000 + n * step).map((port) => {
       return { hostPort: port, containerPort: port, protocol: "udp" }

@@ -173,7 +173,7 @@ describeAsRoot("a network of several subnets on two nodes", () => {
         one.machine.run(`ip ${family} -n ovl-a route del ${dst} dev eth0`)
         await until(() => routes(one, "a").some((line) => line.startsWith(dst)), `the route to ${dst} is back`, 5_000)
       }
-      one.machine.run("ip -n ovl-a link set eth0 down")
+      one.machine.sh("ip -n ovl-a link set eth0 down; ip -n ovl-a link set eth0 up")
       await until(
         () => routes(one, "a").filter((line) => !line.includes("kernel")).length === 2,
         "both are back",

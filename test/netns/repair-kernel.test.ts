@@ -141,19 +141,9 @@ describeAsRoot("changes by others in the kernel", () => {
       "namespace RED: expected a namespace with its links, found nothing",
     ],
     [
-      "the MAC of eth0 (pain 18)",
-      () => "ip -n ovl-w_n1 link set eth0 address 02:00:00:00:00:98",
-      "link eth0 in ovl-w_n1: expected mac 02:42:0a:41:0a:02, found mac 02:00:00:00:00:98",
-    ],
-    [
       "eth0 itself",
       () => "ip -n ovl-w_n1 link del eth0",
       "link veth2 in RED: expected a pair with eth0 in ovl-w_n1, found nothing",
-    ],
-    [
-      "eth0's name",
-      () => "ip -n ovl-w_n1 link set eth0 down; ip -n ovl-w_n1 link set eth0 name mine0",
-      "link veth2 in RED",
     ],
     [
       "eth0's address",

@@ -80,11 +80,7 @@ export const OWN_OBJECTS: Break[] = [
   },
   { what: "the network's namespace deleted or unmounted", harm: "ip netns del $RED", named: "trace_row br0@n1" },
   { what: "another MAC of eth0", harm: `${WEB} link set eth0 address 02:00:00:00:00:98`, named: "trace_row eth0@n1" },
-  {
-    what: "eth0 renamed",
-    harm: `${WEB} link set eth0 down; ${WEB} link set eth0 name mine0`,
-    named: "trace_row veth2@n1",
-  },
+  { what: "eth0 down", harm: `${WEB} link set eth0 down`, named: "trace_row eth0@n1" },
   { what: "eth0 without its address", harm: `${WEB} addr flush dev eth0`, named: "trace_row eth0@n1" },
   {
     what: "an emptied anti-spoofing set",

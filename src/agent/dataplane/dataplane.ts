@@ -28,6 +28,7 @@ import { Reconciler } from "./reconciler.ts"
 import { type Repair, RepairTracker } from "./repair-tracker.ts"
 import { HostFirewall } from "./host-firewall.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
+import { keptValues } from "./kept-values.ts"
 import { planAttach } from "./plan-attach.ts"
 import { EndpointPresence } from "./endpoint-presence.ts"
 import { ProgrammedState } from "./programmed-state.ts"
@@ -75,7 +76,11 @@ export class DataPlane {
   constructor(options: DataPlaneOptions) {
     this.#o = options
     this.#vniWrite = new Timer(options.clock, () => this.#writeVnis())
-    this.#programmed = new ProgrammedState(options.catalog, options.nodeId)
+    this.#programmed = new ProgrammedState(
+      options.catalog,
+      options.nodeId,
+      (ns, ifname) => options.kernel.observeInterface(ns, ifname)?.mtu,
+    )
     this.presence = new EndpointPresence(options)
     this.egress = new EgressBridge({ ...options, programmed: this.#programmed })
     this.#repairs = new RepairTracker(options)
@@ -136,7 +141,10 @@ export class DataPlane {
     const { kernel, catalog } = this.#o
     const view = this.presence.viewpoint((endpoint) => endpoint.networkId === networkId)
     const observed = kernel.observeNetwork(hiddenNamespace(networkId))
-    return kernelView(desiredNetwork(catalog, view, networkId), observed, catalog.endpointsOf(networkId))
+    const desired = desiredNetwork(catalog, view, networkId)
+    const found = kernelView(desired, observed, catalog.endpointsOf(networkId))
+    const kept = desired && observed ? keptValues(this.#o, desired.ports, observed.ports) : []
+    return found && kept.length > 0 ? { ...found, kept } : found
   }
 
   /** The changes that the host's firewall rules need, one line each. */

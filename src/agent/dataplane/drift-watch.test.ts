@@ -145,11 +145,6 @@ const damages: [string, Operation, string][] = [
     "link br0 in RED: expected up, mac 02:42:0a:41:0a:01, mtu 1450, found down, mac 06:00:00:00:00:77, mtu 1000",
   ],
   [
-    "eth0 has another MAC (pain 18)",
-    { op: "link-set", ns: W1, name: "eth0", mac: "06:00:00:00:00:77" },
-    "link eth0 in w1: expected mac 02:42:0a:41:0a:02, found mac 06:00:00:00:00:77",
-  ],
-  [
     "eth0 has no address",
     { op: "addr-del", ns: W1, name: "eth0", address: "10.65.10.2/24" },
     "link eth0 in w1: expected 10.65.10.2/24, found no address",

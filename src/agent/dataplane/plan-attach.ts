@@ -20,6 +20,7 @@ import { desiredNetwork, networkBase, overlayPort, subnetsOf } from "../../overl
 import { egressAntiSpoof, antiSpoofPort, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import { addEgressIpv6, egressIpv6, enableIpv6Forwarding } from "../../overlay/egress-ipv6.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
+import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import { addEgressPort, addPort, setRouteLocalnet } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
@@ -129,7 +130,9 @@ function planPorts(task: AttachTask, endpoint: EndpointRecord, egressMtu: number
   if (!hasOverlayPort) plan.ports.push([netns, antiSpoofPort(port)])
   if (egress) plan.ports.push([HOST_NAMESPACE, antiSpoofPort(egress)])
   if (!hasOverlayPort) plan.portOperations.push(...addPort(netns, port))
-  if (egress) plan.portOperations.push(...addEgressPort(egress))
+  // An egress interface that moves here from another endpoint does not replace the workload's own default route.
+  const inside = egress && hasOverlayPort ? task.kernel.observeWorkload(egress.workload.netns) : null
+  if (egress) plan.portOperations.push(...addEgressPort(yieldDefaultRoutes(egress, inside)))
   plan.records.push(() => task.programmed.recordPorts(endpoint, port.device, egress?.device ?? null))
 }
 

@@ -67,6 +67,8 @@ const gone = (value: EndpointRecord): Change => ({ type: "endpoint", id: value.i
 const nodePut = (value: NodeRecord): Change => ({ type: "node", id: value.id, value })
 
 let catalog: Catalog
+/** Of the interfaces in workloads. */
+let mtus: Record<string, number>
 let projection: ProgrammedState
 
 /** Applies the changes to the catalog and renders the resulting operations. */
@@ -77,7 +79,8 @@ function step(...changes: Change[]): string {
 
 beforeEach(() => {
   catalog = new Catalog()
-  projection = new ProgrammedState(catalog, HERE)
+  projection = new ProgrammedState(catalog, HERE, (_, ifname) => mtus[ifname])
+  mtus = { eth0: 1450, eth1: 1500 }
   catalog.apply({
     revision: 1,
     snapshot: true,
@@ -173,6 +176,7 @@ describe("a changed MTU", () => {
       "ip -n 1-1234567890 link set vxlan1 mtu 1350",
       "ip -n 1-1234567890 link set veth2 mtu 1350",
     ])
+    mtus.eth0 = 1350
     expect(step(narrow)).toBe("")
     expect(resized(step({ type: "endpoint", id: remote.id, value: null }))).toEqual([
       "ip -n 1-1234567890 link set br0 mtu 1450",
@@ -180,6 +184,15 @@ describe("a changed MTU", () => {
       "ip -n 1-1234567890 link set veth2 mtu 1450",
       "ip -n w2 link set eth0 mtu 1450",
     ])
+  })
+
+  test.each([
+    ["another MTU keeps it", { eth0: 1300 }, ["br0", "vxlan1", "veth2"]],
+    ["another name is left to a reconcile with its port", {}, ["br0", "vxlan1"]],
+  ])("an interface with %s", (_what, found, devices) => {
+    mtus = found
+    step(narrow)
+    expect<unknown>(step(put(endpoint(7, "c".repeat(64)))).match(/\S+(?= mtu)/g)).toEqual(devices)
   })
 
   test("of this node's underlay applies to the egress bridge; a network with its own MTU keeps it", () => {

@@ -40,6 +40,9 @@ interface ProgrammedNetwork {
   peers: Map<string, PeerState>
 }
 
+/** Reads the MTU of an interface in a workload; undefined if it does not exist. */
+type MtuOf = (ns: string, ifname: string) => number | undefined
+
 export class ProgrammedState {
   readonly networks = new Map<string, ProgrammedNetwork>()
   /** Port device of each local endpoint on the egress bridge. */
@@ -56,8 +59,10 @@ export class ProgrammedState {
   readonly #nodes = new Map<string, NodeRecord>()
   readonly #catalog: Catalog
   readonly #nodeId: string
+  readonly #mtuOf: MtuOf
 
-  constructor(catalog: Catalog, nodeId: string) {
+  constructor(catalog: Catalog, nodeId: string, mtuOf: MtuOf) {
+    this.#mtuOf = mtuOf
     this.#catalog = catalog
     this.#nodeId = nodeId
   }
@@ -129,11 +134,8 @@ export class ProgrammedState {
       const mtu = network ? networkMtu(this.#catalog, network, this.#nodeId) : programmed.mtu
       const { netns, ports } = programmed
       if (mtu === programmed.mtu) continue
-      const ends = [...ports.keys()].map((port) => this.#catalog.endpoints.get(port))
-      // An interface without a recorded namespace is being moved into a container.
-      const workloadEnds = ends.map((endpoint) => ({ ns: endpoint?.netns || null, name: endpoint?.ifname }))
-      const hostEnds = [BRIDGE_NAME, VXLAN_NAME, ...ports.values()].map((name) => ({ ns: netns, name }))
-      operations.push(...resize(mtu, programmed.mtu, hostEnds, workloadEnds))
+      const pairs = [...ports].map(([id, port]) => ({ ...this.#catalog.endpoints.get(id), port }))
+      operations.push(...this.#resize({ ns: netns, devices: [BRIDGE_NAME, VXLAN_NAME], pairs }, programmed.mtu, mtu))
       programmed.mtu = mtu
     }
     return operations
@@ -143,11 +145,28 @@ export class ProgrammedState {
     const mtu = this.#catalog.nodes.get(this.#nodeId)?.underlayMtu
     const before = this.#egressMtu
     if (this.egressAddress === null || mtu === undefined || mtu === before) return []
-    const ends = [...this.egressPorts.keys()].map((port) => this.#catalog.endpoints.get(port))
-    const workloadEnds = ends.map((endpoint) => ({ ns: endpoint?.netns, name: endpoint?.egress?.ifname }))
-    const hostEnds = [EGRESS_BRIDGE_NAME, ...this.egressPorts.values()].map((name) => ({ ns: HOST_NAMESPACE, name }))
+    const pairs = [...this.egressPorts].map(([id, port]) => {
+      const endpoint = this.#catalog.endpoints.get(id)
+      return { netns: endpoint?.netns, ifname: endpoint?.egress?.ifname, port }
+    })
     this.#egressMtu = mtu
-    return resize(mtu, before, hostEnds, workloadEnds)
+    return this.#resize({ ns: HOST_NAMESPACE, devices: [EGRESS_BRIDGE_NAME], pairs }, before, mtu)
+  }
+
+  /**
+   * Senders grow last and shrink first, so that no frame is larger than the next device accepts. An interface with
+   * another MTU than ovl's keeps it. A pair whose interface is being moved or renamed is left to a reconcile.
+   */
+  #resize({ ns, devices, pairs }: ResizedBridge, before: number, mtu: number): Operation[] {
+    const set = (ns: string, name: string): Operation => ({ op: "link-set", ns, name, mtu })
+    const outside = devices.map((name) => set(ns, name))
+    const inside: Operation[] = []
+    for (const { netns, ifname, port } of pairs) {
+      const found = netns && ifname ? this.#mtuOf(netns, ifname) : undefined
+      if (found !== undefined) outside.push(set(ns, port))
+      if (found === before) inside.push(set(netns!, ifname!))
+    }
+    return mtu > before ? [...outside, ...inside] : [...inside, ...outside]
   }
 
   /** Call after the catalog has applied the changes. Returns the operations for them, and records their result. */
@@ -227,22 +246,11 @@ export class ProgrammedState {
   }
 }
 
-type DeviceLocation = { ns: string | null | undefined; name: string | undefined }
-
-/**
- * Changes the MTU of devices on this host (`hostEnds`) and in workloads (`workloadEnds`). Senders grow last and shrink first, so
- * that no frame is larger than the next device accepts.
- */
-function resize(
-  mtu: number,
-  before: number,
-  hostEnds: readonly DeviceLocation[],
-  workloadEnds: readonly DeviceLocation[],
-): Operation[] {
-  const ordered = mtu > before ? [...hostEnds, ...workloadEnds] : [...workloadEnds, ...hostEnds]
-  return ordered.flatMap(({ ns, name }): Operation[] =>
-    ns == null || name === undefined ? [] : [{ op: "link-set", ns, name, mtu }],
-  )
+/** A bridge's own devices, and each port with its workload's interface. */
+interface ResizedBridge {
+  ns: string
+  devices: readonly string[]
+  pairs: readonly { port: string; netns?: string | null; ifname?: string }[]
 }
 
 /**

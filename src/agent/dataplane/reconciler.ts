@@ -1,6 +1,8 @@
 /** Compares the kernel with the catalog and repairs it by difference: everything, or what is in some namespaces. */
-import { rulesOf } from "../../model/endpoint-kind.ts"
+import { kindOf } from "../../model/endpoint-kind.ts"
 import {
+  BRIDGE_NAME,
+  EGRESS_BRIDGE_NAME,
   type EgressState,
   hiddenNamespace,
   HOST_NAMESPACE,
@@ -10,10 +12,12 @@ import {
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
-import type { ObservedInterface } from "../../model/observed.ts"
+import type { ObservedInterface, ObservedPort } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
 import { desiredNetwork, localNetworkIds, type NodeView } from "../../overlay/desired-network.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
+import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
+import { isPairOutdated } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import type { AgentContext } from "../components.ts"
 import type { AntiSpoofSync } from "./anti-spoof.ts"
@@ -175,7 +179,7 @@ export class Reconciler {
     if (desired === null) return
     const { ports } = desired
     const observed = kernel.observeNetwork(hiddenNamespace(id))
-    const ends = this.#observeEnds(ports, workloads)
+    const ends = this.#observeEnds(ports, observed?.ports, workloads)
     const observedState = { network: observed, workloadInterfaces: endsOf(ports, ends) }
     this.#carryOut(planNetwork(desired, observed, ends), observedState, desired.netns, ports)
     projection.recordNetwork(desired)
@@ -192,29 +196,43 @@ export class Reconciler {
     const { kernel, programmed: projection } = this.#o
     const ports = desired?.ports ?? new Map<string, PortState>()
     const observed = kernel.observeEgress()
-    const ends = this.#observeEnds(ports, workloads)
+    const ends = this.#observeEnds(ports, observed?.ports, workloads)
+    for (const [id, end] of ends) if (end === null) this.#keepDefaultRoutes(ports.get(id)!)
     const observedState = { egress: observed, workloadInterfaces: endsOf(ports, ends) }
     this.#carryOut(planEgress(desired, observed, kernel.hostFacts(), ends), observedState, HOST_NAMESPACE, ports)
     projection.recordEgress(desired)
   }
 
-  #observeEnds(ports: ReadonlyMap<string, PortState>, workloads: ObservedWorkloads): ObservedEnds {
-    const observedState: ObservedEnds = new Map()
-    for (const [id, port] of ports)
-      if (!port.workload.unmanaged && (workloads === "all" || workloads.has(id)))
-        observedState.set(id, this.#observeEnd(id, port))
-    return observedState
+  /** Call for a missing egress interface. Only a followed container's new namespace is treated as in an attach. */
+  #keepDefaultRoutes(port: PortState): void {
+    const { kernel, catalog, programmed } = this.#o
+    const endpoint = catalog.endpoints.get(port.endpointId)
+    if (endpoint && kindOf(endpoint) === "followed" && !programmed.egressPorts.has(endpoint.id)) return
+    port.workload = yieldDefaultRoutes(port, kernel.observeWorkload(port.workload.netns)).workload
   }
 
-  /** Follows an interface that the owner of an attached namespace has renamed; `port` then has the new name. */
+  #observeEnds(
+    ports: ReadonlyMap<string, PortState>,
+    observed: readonly ObservedPort[] | undefined,
+    workloads: ObservedWorkloads,
+  ): ObservedEnds {
+    const byName = new Map(observed?.map((port) => [port.name, port]))
+    const ends: ObservedEnds = new Map()
+    for (const [id, port] of ports) {
+      const near = byName.get(port.device)
+      const isNeeded = workloads === "all" || workloads.has(id) || !near || isPairOutdated(port, near)
+      if (isNeeded && !port.workload.unmanaged) ends.set(id, this.#observeEnd(id, port))
+    }
+    return ends
+  }
+
+  /** Follows an interface that was renamed inside its workload; `port` then has the new name. */
   #observeEnd(id: string, port: PortState): ObservedInterface | null {
-    const { kernel, catalog, onRenamed } = this.#o
+    const { kernel, onRenamed } = this.#o
     const { netns, ifname, mac } = port.workload
     const observed = kernel.observeInterface(netns, ifname)
-    const endpoint = catalog.endpoints.get(id)
-    const keepsNewName = endpoint && rulesOf(endpoint).onRename === "record"
-    if (!keepsNewName || observed?.alias === mark(id) || observed?.mac === mac) return observed
-    const renamed = kernel.observeMarked(netns, mark(id), mac)
+    if (observed?.alias === mark(id) || observed?.mac === mac) return observed
+    const renamed = kernel.observeMarked(netns, mark(id), mac, port.index)
     if (renamed === null) return observed
     port.workload = { ...port.workload, ifname: renamed.name }
     onRenamed(id, ifname, renamed.name)
@@ -232,8 +250,13 @@ export class Reconciler {
     if (operations.length === 0) return
     this.#o.repairs.apply(operations, observedState)
     // Reading a port makes the kernel update its carrier state at once, so that it forwards without delay.
-    for (const { device } of ports.values()) this.#o.kernel.observeInterface(ns, device)
+    for (const { device, workload } of ports.values())
+      this.#o.kernel.observePort(ns, bridgeIn(ns), device, workload.mac)
   }
+}
+
+function bridgeIn(ns: NamespacePath): string {
+  return ns === HOST_NAMESPACE ? EGRESS_BRIDGE_NAME : BRIDGE_NAME
 }
 
 /** Keeps deletions only of objects that the same plan creates again. */

@@ -4,6 +4,7 @@
  */
 import {
   EGRESS_BRIDGE_NAME,
+  familyOfRoute,
   HOST_NAMESPACE,
   type NamespacePath,
   NETNS_DIRECTORY,
@@ -33,7 +34,7 @@ export interface ObservedState {
 }
 
 type ObservedLinkDetails = ObservedLink &
-  Partial<Pick<ObservedPort, "flags"> & { addresses: string[]; routes: RouteState[] }>
+  Partial<Pick<ObservedPort, "flags"> & Pick<ObservedInterface, "addresses" | "routes" | "destinations">>
 type LinkSet = Extract<Operation, { op: "link-set" }>
 
 const NOTHING = "nothing"
@@ -117,10 +118,14 @@ function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed
     case "route-del": {
       const expected = o.op === "route-del" ? NOTHING : routeText(o)
       const found = link?.routes
-        ?.filter((route) => route.dst === o.dst && isIpv6Route(route) === isIpv6Route(o))
+        ?.filter((route) => route.dst === o.dst && familyOfRoute(route) === familyOfRoute(o))
         .map(routeText)
         .join(", ")
-      return { object: `route ${o.dst} of ${o.name} in ${namespaceText(o.ns)}`, expected, found: found || NOTHING }
+      return {
+        object: `route ${o.dst} of ${o.name} in ${namespaceText(o.ns)}`,
+        expected,
+        found: found || elsewhere(o, link),
+      }
     }
     case "sysctl":
       return { object: `sysctl ${o.key} in ${namespaceText(o.ns)}`, expected: o.value, found: "another value" }
@@ -198,9 +203,11 @@ function flagsText(flags: object): string {
     .join(" ")
 }
 
-/** A default route has no family in `dst`, so the gateway decides. */
-function isIpv6Route({ dst, via }: RouteState): boolean {
-  return `${dst} ${via}`.includes(":")
+/** What has taken the place of a route of this link. */
+function elsewhere(route: RouteState, link: ObservedLinkDetails | undefined): string {
+  const same = link?.destinations?.filter(({ dst, family }) => dst === route.dst && family === familyOfRoute(route))
+  if (same?.some(({ isMain }) => isMain)) return "a route by another link"
+  return same?.some(({ isOwn }) => isOwn) ? "a route in another table" : NOTHING
 }
 
 function routeText({ dst, via }: RouteState): string {

@@ -1,17 +1,20 @@
 /** Reports ovl's kernel objects on the path of a trace that differ from the desired state, with repair commands. */
-import { HOST_NAMESPACE, type PortState, VXLAN_NAME } from "../../model/dataplane.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { familyOfRoute, HOST_NAMESPACE, type PortState, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
 import { type Operation, renderOperation } from "../../model/operation.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
+import { withheldOperations } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
 import { type Finding, findingsByOperation, type ObservedState } from "../dataplane/repair-findings.ts"
 import { commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
 
 /** Hint for faults that no single command repairs. A restart recreates missing objects; workloads keep running. */
 const RESTART = "systemctl restart ovl"
+const KEPT = "ovl leaves changes inside a workload"
 const CREATIONS: ReadonlySet<string> = new Set(["netns-add", "bridge-add", "vxlan-add", "veth-add"])
 
 type Effect = Pick<TraceFault, "place" | "stops">
@@ -32,7 +35,9 @@ function networkFaults({ catalog, kernel, dataplane }: TraceHost, end: LocalEnd)
   const { ends, workloadInterfaces } = observeWorkload(kernel, desired.ports.get(end.endpoint.id))
   const plan = planNetwork(desired, end.observed, ends)
   const isGuarded = end.observed === null || kernel.antiSpoofMatches(desired.netns, networkAntiSpoof(catalog, desired))
-  return [...faultsOf(plan, { network: end.observed, workloadInterfaces }, end), ...(isGuarded ? [] : [ANTI_SPOOF])]
+  const withheld = withheldOperations(desired.ports, end.observed?.ports ?? [], ends)
+  const observed = { network: end.observed, workloadInterfaces }
+  return [...keptFaults(withheld, observed, end), ...faultsOf(plan, observed, end), ...(isGuarded ? [] : [ANTI_SPOOF])]
 }
 
 function egressFaults({ kernel, dataplane }: TraceHost, end: LocalEnd): TraceFault[] {
@@ -42,7 +47,9 @@ function egressFaults({ kernel, dataplane }: TraceHost, end: LocalEnd): TraceFau
   const egress = kernel.observeEgress()
   const plan = planEgress(desired, egress, kernel.hostFacts(), ends)
   const isGuarded = kernel.antiSpoofMatches(HOST_NAMESPACE, egressAntiSpoof(desired))
-  return [...faultsOf(plan, { egress, workloadInterfaces }, end), ...(isGuarded ? [] : [ANTI_SPOOF])]
+  const withheld = withheldOperations(desired.ports, egress?.ports ?? [], ends)
+  const observed = { egress, workloadInterfaces }
+  return [...keptFaults(withheld, observed, end), ...faultsOf(plan, observed, end), ...(isGuarded ? [] : [ANTI_SPOOF])]
 }
 
 const ANTI_SPOOF: TraceFault = {
@@ -58,6 +65,20 @@ function observeWorkload(kernel: TraceHost["kernel"], port: PortState | undefine
   if (!port || port.workload.unmanaged) return { ends, workloadInterfaces: [] }
   const observed = kernel.observeInterface(port.workload.netns, port.workload.ifname)
   return { ends: ends.set(port.endpointId, observed), workloadInterfaces: [{ ...port.workload, observed }] }
+}
+
+/** Changes inside the workload, which ovl does not repair. Those of the other address family cannot be the cause. */
+function keptFaults(withheld: Map<string, Operation[]>, observed: ObservedState, end: LocalEnd): TraceFault[] {
+  const family = familyOf(end.peerIp)
+  const operations = (withheld.get(end.endpoint.id) ?? []).filter((each) => (familyIn(each) ?? family) === family)
+  return faultsOf(operations, observed, end).map((fault) => ({ ...fault, detail: `${fault.detail}; ${KEPT}` }))
+}
+
+/** Null for an operation on the link. The only sysctl inside a workload is `disable_ipv6`. */
+function familyIn(operation: Operation): Family | null {
+  if (operation.op === "sysctl") return 6
+  if ("address" in operation) return familyOf(operation.address)
+  return "via" in operation ? familyOfRoute(operation) : null
 }
 
 function faultsOf(plan: readonly Operation[], observed: ObservedState, end: LocalEnd): TraceFault[] {
@@ -84,6 +105,7 @@ function detailOf({ object, expected, found }: Finding): string {
 
 function effectOf(operation: Operation, end: LocalEnd): Effect {
   if (operation.op === "netns-add") return { place: "bridge", stops: "all" }
+  if (operation.op === "sysctl" && operation.ns === end.netns) return { place: "interface", stops: "all" }
   if (!("name" in operation)) return { place: "firewall", stops: operation.ns === HOST_NAMESPACE ? "all" : "none" }
   const places = { [end.bridge.port]: "port", [end.bridge.name]: "bridge", [VXLAN_NAME]: "vxlan" } as const
   const place = operation.ns === end.netns ? "interface" : places[operation.name]

@@ -1,5 +1,11 @@
 /** The output of `network inspect --kernel`, in the syntax of `ip` and `bridge`. */
-import { KERNEL_OBJECTS, KERNEL_STATES, type KernelRow, type KernelView } from "../../model/kernel-view.ts"
+import {
+  KERNEL_OBJECTS,
+  KERNEL_STATES,
+  type KeptValue,
+  type KernelRow,
+  type KernelView,
+} from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { type Column, table } from "./text.ts"
 
@@ -29,7 +35,16 @@ const COLUMNS: readonly Column<Line>[] = [
 export function kernelText({ name, kernel }: Pick<NetworkView, "name" | "kernel">): string {
   if (!kernel) return `${name}: not used on this node\n`
   const lines = KERNEL_OBJECTS.flatMap((object) => linesOf(kernel.rows.filter((row) => row.object === object)))
-  return `${name}: ${sums(kernel.rows)}\n${table(COLUMNS, lines)}`
+  return `${name}: ${sums(kernel.rows)}\n${table(COLUMNS, lines)}${keptText(kernel.kept ?? [])}`
+}
+
+function keptText(kept: readonly KeptValue[]): string {
+  if (kept.length === 0) return ""
+  const lines = kept
+    .slice(0, KERNEL_ROWS_SHOWN_MAX)
+    .map(({ endpoint, object, expected, found }) => `${endpoint}: ${object}: expected ${expected}, found ${found}\n`)
+  const rest = kept.length > lines.length ? `and ${kept.length - lines.length} more\n` : ""
+  return `\nchanged inside workloads, and not repaired:\n${lines.join("")}${rest}`
 }
 
 function linesOf(rows: readonly KernelRow[]): Line[] {

@@ -34,7 +34,7 @@ export interface FakeLink {
   addresses: Set<string>
   routes: RouteState[]
   /** The other end of a veth pair. */
-  peer: { ns: NamespacePath; name: string } | null
+  peer: { ns: NamespacePath; name: string; index?: number } | null
   vxlan: { vni: number; local: string; port: number; proxy: boolean } | null
   /** Rows of a vxlan's own table, `MAC>VTEP`; a MAC may have several. */
   fdb: Map<string, { mac: string; dst: string; permanent: boolean }>
@@ -207,7 +207,7 @@ export class FakeHost {
     if (this.namespaceAt(peer.ns).links.has(peer.name)) throw new LinuxError(renderOperation(operation), EEXIST)
     const near = { name, mac, mtu, master, alias, up: true, peer: { ns: peer.ns, name: peer.name } }
     this.addLink(ns, near)
-    this.addLink(peer.ns, { name: peer.name, mac: peer.mac, mtu, peer: { ns, name } })
+    this.addLink(peer.ns, { name: peer.name, mac: peer.mac, mtu, peer: { ns, name, index: operation.index } })
   }
 
   private performOn(link: FakeLink, operation: LinkOperation): void {

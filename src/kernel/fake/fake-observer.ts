@@ -1,9 +1,11 @@
 /** Reads the namespaces and links of a `FakeHost` as `Kernel` reports them. */
 import { OvlError } from "../../base/errors.ts"
+import { formatSubnet, subnetOfInterface } from "../../model/addresses/ip.ts"
 import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
+  familyOfRoute,
   HOST_NAMESPACE,
   isEgressPort,
   isHiddenPath,
@@ -19,6 +21,7 @@ import type {
   ObservedNetwork,
   ObservedPort,
   ObservedWorkload,
+  RouteDestination,
 } from "../../model/observed.ts"
 import type { BridgeScope, HiddenNamespace } from "../kernel.ts"
 import { MISSING_BRIDGE, ROUTE_LOCALNET_KEY } from "../observe/bridges.ts"
@@ -83,12 +86,20 @@ export class FakeObserver {
   observeInterface(netns: NamespacePath, ifname: string): ObservedInterface | null {
     const found = this.host.namespaces.get(netns)?.links.get(ifname)
     if (!found) return null
-    return { ...observedLink(found), addresses: [...found.addresses], routes: [...found.routes] }
+    const links = [...this.host.namespaceAt(netns).links.values()]
+    return {
+      ...observedLink(found),
+      addresses: [...found.addresses],
+      routes: [...found.routes],
+      ipv6: this.hasIpv6(netns, found),
+      otherAddresses: links.flatMap((one) => (one === found ? [] : [...one.addresses])),
+      destinations: links.flatMap((one) => destinationsOf(one, one === found)),
+    }
   }
 
-  observeMarked(netns: NamespacePath, alias: string, mac: string): ObservedInterface | null {
+  observeMarked(netns: NamespacePath, alias: string, mac: string, peerIndex = -1): ObservedInterface | null {
     const links = [...(this.host.namespaces.get(netns)?.links.values() ?? [])]
-    const found = links.find((one) => one.alias === alias && one.mac === mac)
+    const found = links.find((one) => one.alias === alias && (one.mac === mac || one.peer?.index === peerIndex))
     return found ? this.observeInterface(netns, found.name) : null
   }
 
@@ -120,6 +131,12 @@ export class FakeObserver {
 
 function observedLink({ name, kind, mac, mtu, up, alias, master, qdisc }: FakeLink): ObservedLink {
   return { name, kind, mac, mtu, up, alias, master, ...(qdisc ? { qdisc } : {}) }
+}
+
+/** With the routes that a kernel derives from addresses. */
+function destinationsOf({ addresses, routes }: FakeLink, isOwn: boolean): RouteDestination[] {
+  const onLink = [...addresses].map((address) => ({ dst: formatSubnet(subnetOfInterface(address)), via: null }))
+  return [...onLink, ...routes].map((route) => ({ dst: route.dst, family: familyOfRoute(route), isMain: true, isOwn }))
 }
 
 function observedBridge(link: FakeLink, ipv6: boolean): ObservedBridge {

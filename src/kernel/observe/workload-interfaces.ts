@@ -7,17 +7,18 @@ import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../../model/da
 import type { ObservedInterface, ObservedWorkload } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
 import {
+  addr,
   decodeNamespaceDump,
   dumpNamespace,
   type Link,
   link,
   type NamespaceDump,
   type NetlinkSocket,
-  type Route,
   route,
 } from "../../netlink/index.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
-import { addressText, addressesOf, observedLink } from "./links.ts"
+import { LAST_METRIC } from "../tunnel/containment.ts"
+import { addressText, observedLink } from "./links.ts"
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 
 /** A workload without reported changes is still re-read once in this many reconciles. */
@@ -124,35 +125,43 @@ export class WorkloadInterfaces {
 /** RTPROT_KERNEL (include/uapi/linux/rtnetlink.h): routes that the kernel adds with addresses. */
 const RTPROT_KERNEL = 2
 
+/** RT_TABLE_LOCAL: the routes to the namespace's own addresses. */
+const RT_TABLE_LOCAL = 255
+
 /** One interface with its addresses and the routes that were added explicitly. */
 export function readInterface(socket: NetlinkSocket, ifname: string): ObservedInterface | null {
   const one = link.get(socket, ifname)
-  if (one === null) return null
-  const addresses = addressesOf(socket, one.index)
-  const routes = route.list(socket, { index: one.index, family: 4 })
-  if (addresses.some(isIpv6)) routes.push(...route.list(socket, { index: one.index, family: 6 }))
-  return observedInterface(one, addresses, routes)
+  return one && observedInterface(one, { addresses: addr.list(socket), routes: route.list(socket, { table: "all" }) })
 }
 
 /** All interfaces of a namespace as `readInterface` returns them, by name and alternative names. */
-export function interfacesOf({ links, addresses, routes }: NamespaceDump): Map<string, ObservedInterface> {
+export function interfacesOf(dump: NamespaceDump): Map<string, ObservedInterface> {
   const found = new Map<string, ObservedInterface>()
-  for (const one of links) {
-    const own = addresses.filter(({ index }) => index === one.index).map(addressText)
-    const linkRoutes = routes.filter(({ index, family }) => index === one.index && (family === 4 || own.some(isIpv6)))
-    const observed = observedInterface(one, own, linkRoutes)
+  for (const one of dump.links) {
+    const observed = observedInterface(one, dump)
     for (const name of [one.name, ...one.altnames]) found.set(name, observed)
   }
   return found
 }
 
-function observedInterface(one: Link, addresses: string[], routes: readonly Route[]): ObservedInterface {
-  const shown = routes.filter((each) => each.table === RT_TABLE_MAIN && each.protocol !== RTPROT_KERNEL)
-  return { ...observedLink(one, () => null), addresses, routes: shown.map(({ dst, via }) => ({ dst, via })) }
-}
-
-function isIpv6(address: string): boolean {
-  return address.includes(":")
+function observedInterface(one: Link, { addresses, routes }: Omit<NamespaceDump, "links">): ObservedInterface {
+  const isOwn = ({ index }: { index: number | null }) => index === one.index
+  const added = routes.filter((each) => isOwn(each) && each.table === RT_TABLE_MAIN && each.protocol !== RTPROT_KERNEL)
+  return {
+    ...observedLink(one, () => null),
+    addresses: addresses.filter(isOwn).map(addressText),
+    routes: added.map(({ dst, via }) => ({ dst, via })),
+    ipv6: one.ipv6 ?? false,
+    otherAddresses: addresses.filter((each) => !isOwn(each)).map(addressText),
+    destinations: routes
+      .filter(({ table, metric }) => table !== RT_TABLE_LOCAL && metric !== LAST_METRIC)
+      .map((each) => ({
+        dst: each.dst,
+        family: each.family,
+        isMain: each.table === RT_TABLE_MAIN,
+        isOwn: isOwn(each),
+      })),
+  }
 }
 
 export function readWorkload(socket: NetlinkSocket): ObservedWorkload {

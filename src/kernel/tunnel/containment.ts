@@ -115,7 +115,7 @@ export function filterTable(): Table {
 // to no interface and stays for the life of the namespace, since programs go on sending after a detach.
 
 /** Every other route to the same subnet wins. */
-const LAST_METRIC = 0x7fff_ffff
+export const LAST_METRIC = 0x7fff_ffff
 
 export function containSubnets(namespace: NamespacePath, subnets: readonly string[]): void {
   try {

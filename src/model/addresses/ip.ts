@@ -119,6 +119,14 @@ export function parseSubnet(text: string, code: SubnetCode = "subnet_invalid"): 
   throw subnetError(code, text, "host bits are set", `did you mean ${formatSubnet(subnet)}?`)
 }
 
+/** The subnet of a valid address with its prefix length, such as `10.65.10.2/24`. */
+export function subnetOfInterface(address: string): Subnet {
+  const { family, value } = parseIp(bareIp(address))!
+  const prefix = Number(address.split("/")[1])
+  const hostBits = BigInt(ADDRESS_BITS[family] - prefix)
+  return { family, address: (value >> hostBits) << hostBits, prefix }
+}
+
 function subnetError(code: SubnetCode, text: string, why: string, hint: string): OvlError {
   return new OvlError(code, `subnet ${text}: ${why}`, { kind: "usage", hint })
 }

@@ -34,7 +34,7 @@ export const networkInspect = defineCommand({
   task: "Networks",
   summary: "Show networks as a JSON array",
   details:
-    'Includes the endpoints of all nodes; "local" has the namespace and interfaces of this node. --kernel compares this node\'s kernel with the desired state, a line per link, address, neighbour and FDB entry: ok, missing, foreign (not from ovl) or differs. With --json the same is under "kernel". The daemon repairs differences, usually within two seconds.',
+    'Includes the endpoints of all nodes; "local" has the namespace and interfaces of this node. --kernel compares this node\'s kernel with the desired state, a line per link, address, neighbour and FDB entry: ok, missing, foreign (not from ovl) or differs. With --json the same is under "kernel". The daemon repairs differences, usually within two seconds. Changes inside workloads that it leaves are listed last.',
   examples: [
     { what: "One network", line: "ovl network inspect red" },
     {

@@ -1,0 +1,24 @@
+/** Describes what other programs have changed inside workloads, and ovl leaves as it is. */
+import type { PortState } from "../../model/dataplane.ts"
+import type { KeptValue } from "../../model/kernel-view.ts"
+import type { ObservedPort } from "../../model/observed.ts"
+import { withheldOperations } from "../../overlay/plan-links.ts"
+import type { AgentContext } from "../components.ts"
+import { findingsByOperation } from "./repair-findings.ts"
+
+/** Reads the interface of each port. */
+export function keptValues(
+  { kernel, catalog }: Pick<AgentContext, "kernel" | "catalog">,
+  desired: ReadonlyMap<string, PortState>,
+  observed: readonly ObservedPort[],
+): KeptValue[] {
+  const managed = [...desired].filter(([, { workload }]) => !workload.unmanaged)
+  const ends = new Map(
+    managed.map(([id, { workload }]) => [id, kernel.observeInterface(workload.netns, workload.ifname)]),
+  )
+  return [...withheldOperations(desired, observed, ends)].flatMap(([id, operations]) => {
+    const workloadInterfaces = [{ ...desired.get(id)!.workload, observed: ends.get(id)! }]
+    const endpoint = catalog.endpoints.get(id)?.name ?? id
+    return [...findingsByOperation(operations, { workloadInterfaces }).values()].map((each) => ({ endpoint, ...each }))
+  })
+}

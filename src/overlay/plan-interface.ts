@@ -1,0 +1,162 @@
+/**
+ * Plans the changes of an endpoint's interface inside its workload. Other programs may change it too, so ovl changes a
+ * value only while it equals what ovl last set, and restores what was deleted and not replaced. Nothing is stored for
+ * this: the port outside has the MTU that ovl last gave the pair, and a static row for the last MAC.
+ */
+import { bareIp, familyOf, formatSubnet, parseIp, subnetContains, subnetOfInterface } from "../model/addresses/ip.ts"
+import { linkLocalOf, macOfAddress } from "../model/addresses/mac.ts"
+import { EGRESS_IPV6_POOL } from "../model/addresses/network-subnets.ts"
+import {
+  deviceSysctl,
+  familyOfRoute,
+  type InterfaceState,
+  mark,
+  type PortState,
+  type RouteState,
+} from "../model/dataplane.ts"
+import type { ObservedInterface, ObservedPort, ObservedWorkload, RouteDestination } from "../model/observed.ts"
+import type { LinkChange, Operation } from "../model/operation.ts"
+import { addRoute, configureInterface, isIpv6Text, limitRate, setSysctl } from "./operations.ts"
+
+export interface InterfacePlan {
+  /** Apply them before the port's, which overwrite what ovl last set. */
+  repairs: Operation[]
+  /** Operations that would undo the changes of other programs. They are shown, never applied. */
+  withheld: Operation[]
+}
+
+export function planInterface(wanted: PortState, port: ObservedPort, observed: ObservedInterface): InterfacePlan {
+  const plan: InterfacePlan = { repairs: [], withheld: [] }
+  // The mark is set together with the link's state, so the creation of this pair was interrupted.
+  if (observed.alias === null && !observed.up) return { ...plan, repairs: configureInterface(wanted) }
+  const formerMacs = port.staticMacs.filter((mac) => mac !== wanted.workload.mac)
+  planLink(plan, wanted, observed, { mtu: port.mtu, macs: formerMacs })
+  const former = formerAddresses(wanted.workload, observed, formerMacs)
+  const current = removeAddresses(plan, wanted.workload, observed, former)
+  const addresses = planAddresses(plan, wanted.workload, current, former)
+  if (observed.up) planRoutes(plan, wanted.workload, current, addresses)
+  return plan
+}
+
+/** For a pair that is created again: default routes that the workload has got meanwhile stay. */
+export function yieldDefaultRoutes(port: PortState, observed: ObservedWorkload | null): PortState {
+  const isTaken = (route: RouteState) =>
+    route.dst === "default" && (familyOfRoute(route) === 6 ? observed?.defaultRoute6 : observed?.defaultRoute)
+  return { ...port, workload: { ...port.workload, routes: port.workload.routes.filter((route) => !isTaken(route)) } }
+}
+
+function planLink(
+  { repairs, withheld }: InterfacePlan,
+  { endpointId, workload, bandwidth }: PortState,
+  observed: ObservedInterface,
+  last: { mtu: number; macs: readonly string[] },
+): void {
+  const { netns: ns, ifname: name, mtu, mac } = workload
+  const set = (change: LinkChange): Operation => ({ op: "link-set", ns, name, ...change })
+  if (observed.alias === null) repairs.push(set({ alias: mark(endpointId) }))
+  if (!observed.up) withheld.push(set({ up: true }))
+  if (observed.mac !== mac) (last.macs.includes(observed.mac) ? repairs : withheld).push(set({ mac }))
+  if (observed.mtu !== mtu) (last.mtu === observed.mtu ? repairs : withheld).push(set({ mtu }))
+  if (observed.qdisc !== "tbf") (observed.qdisc ? withheld : repairs).push(...limitRate(ns, name, bandwidth?.egress))
+}
+
+/** The addresses that ovl gave an egress interface before it was renumbered. */
+function formerAddresses(wanted: InterfaceState, observed: ObservedInterface, formerMacs: readonly string[]): string[] {
+  const isEgress = wanted.routes.some(({ dst }) => dst === "default")
+  const wasSet = (address: string) =>
+    isIpv6Text(address)
+      ? formerMacs.map(linkLocalOf).includes(address) || (isEgress && isOfEgressPool(address))
+      : formerMacs.includes(macOfAddress(bareIp(address)))
+  return observed.addresses.filter((address) => !wanted.addresses.includes(address) && wasSet(address))
+}
+
+/** Also deletes the default routes by their gateways. Returns the interface without both. */
+function removeAddresses(
+  { repairs }: InterfacePlan,
+  wanted: InterfaceState,
+  observed: ObservedInterface,
+  former: readonly string[],
+): ObservedInterface {
+  if (former.length === 0) return observed
+  const routes = observed.routes.filter(
+    ({ dst, via }) => dst === "default" && former.some((address) => !isLinkLocal(address) && isOnLink(address, via)),
+  )
+  const location = { ns: wanted.netns, name: wanted.ifname }
+  for (const route of routes) repairs.push({ op: "route-del", ...location, ...route })
+  for (const address of former) repairs.push({ op: "addr-del", ...location, address })
+  return {
+    ...observed,
+    addresses: observed.addresses.filter((address) => !former.includes(address)),
+    routes: observed.routes.filter((route) => !routes.includes(route)),
+    destinations: observed.destinations.filter(
+      (each) => !(each.isOwn && each.isMain && routes.some((route) => isSameDestination(each, route))),
+    ),
+  }
+}
+
+/** Returns the wanted addresses that the interface has afterwards. */
+function planAddresses(
+  plan: InterfacePlan,
+  wanted: InterfaceState,
+  observed: ObservedInterface,
+  former: readonly string[],
+): string[] {
+  const { netns: ns, ifname: name } = wanted
+  if (!observed.ipv6 && wanted.addresses.some(isIpv6Text))
+    plan.withheld.push(setSysctl(ns, deviceSysctl(6, name, "disable_ipv6"), "0"))
+  // A link that goes down loses its IPv6 addresses.
+  const possible = wanted.addresses.filter((address) => !isIpv6Text(address) || (observed.ipv6 && observed.up))
+  const missing = possible.filter((address) => !observed.addresses.includes(address))
+  const succeedsFormer = (address: string) =>
+    former.some((each) => familyOf(each) === familyOf(address) && !isLinkLocal(each))
+  const replaced = missing.filter((address) => !succeedsFormer(address) && isAddressReplaced(address, observed))
+  for (const address of missing)
+    (replaced.includes(address) ? plan.withheld : plan.repairs).push({ op: "addr-add", ns, name, address })
+  return possible.filter((address) => !replaced.includes(address))
+}
+
+/** By another one of its family on the interface, or by the same one on another interface, such as a bridge. */
+function isAddressReplaced(address: string, { addresses, otherAddresses }: ObservedInterface): boolean {
+  if (isLinkLocal(address)) return false
+  if (otherAddresses.some((other) => bareIp(other) === bareIp(address))) return true
+  return addresses.some((other) => familyOf(other) === familyOf(address) && !isLinkLocal(other))
+}
+
+/** `addresses`: those of `wanted` that the interface has after the plan. A route needs the one of its family. */
+function planRoutes(
+  { repairs, withheld }: InterfacePlan,
+  { netns: ns, ifname: name, routes }: InterfaceState,
+  observed: ObservedInterface,
+  addresses: readonly string[],
+): void {
+  // Policy routing moves the routes of an interface to another table.
+  const routesTo = (route: RouteState) =>
+    observed.destinations.filter((each) => isSameDestination(each, route) && (each.isMain || each.isOwn))
+  for (const route of routes) {
+    if (observed.routes.some(({ dst, via }) => dst === route.dst && via === route.via)) continue
+    const address = addresses.find((each) => familyOf(each) === familyOfRoute(route) && !isLinkLocal(each))
+    if (address === undefined) continue
+    // The kernel refuses a gateway without the route to its subnet, and adds that route only with the address.
+    const onLink = { dst: formatSubnet(subnetOfInterface(address)), via: null }
+    const found = route.via !== null && observed.addresses.includes(address) ? routesTo(onLink) : null
+    const isDiverted = found !== null && found.length > 0 && !found.some(({ isMain, isOwn }) => isMain && isOwn)
+    if (isDiverted || routesTo(route).length > 0) withheld.push(addRoute(ns, name, route))
+    else repairs.push(...(found?.length === 0 ? [onLink, route] : [route]).map((each) => addRoute(ns, name, each)))
+  }
+}
+
+function isSameDestination({ dst, family }: RouteDestination, route: RouteState): boolean {
+  return dst === route.dst && family === familyOfRoute(route)
+}
+
+function isLinkLocal(address: string): boolean {
+  return address.startsWith("fe80:") || address.startsWith("169.254.")
+}
+
+function isOnLink(address: string, gateway: string | null): boolean {
+  return gateway !== null && subnetContains(subnetOfInterface(address), parseIp(gateway)!)
+}
+
+function isOfEgressPool(address: string): boolean {
+  return subnetContains(EGRESS_IPV6_POOL, parseIp(bareIp(address))!)
+}
