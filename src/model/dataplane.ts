@@ -13,6 +13,8 @@ export const NETNS_DIRECTORY = "/run/netns"
 export const BRIDGE_NAME = "br0"
 export const VXLAN_NAME = "vxlan1"
 export const EGRESS_BRIDGE_NAME = "ovl_gwbridge"
+/** The egress interface in containers. Runtimes name their interfaces eth0, eth1, ... in the order of the networks. */
+export const CONTAINER_EGRESS_IFNAME = "egress0"
 /** In a vxlan device's FDB: the default entry, with one destination for each VTEP that receives unknown frames. */
 export const FLOOD_MAC = "00:00:00:00:00:00"
 
@@ -82,6 +84,8 @@ export interface RouteState {
   dst: string
   /** Gateway address; null: directly on the link. */
   via: string | null
+  /** Left out: the kernel's default. Not observed. */
+  metric?: number
 }
 
 /** A default route has no family in `dst`, so the gateway decides. */
@@ -129,6 +133,8 @@ export interface PortState {
   mac: string
   flags: PortFlags
   workload: InterfaceState
+  /** Addresses that the port may send from besides those of `workload`, and that another program has set. */
+  linkLocal?: readonly string[]
   /** Each end of the pair limits what it sends. */
   bandwidth?: Bandwidth
 }

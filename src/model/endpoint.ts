@@ -42,6 +42,8 @@ export const bandwidthSchema: z.ZodType<Bandwidth> = z.object({
   egress: rateLimitSchema.optional(),
 })
 
+export const LINK_LOCAL_ADDRESSES_MAX = 16
+
 export const endpointStateSchema = z.enum(["up", "pending", "failed"])
 
 export const endpointRecordSchema = z.object({
@@ -56,6 +58,8 @@ export const endpointRecordSchema = z.object({
   ip: z.string(),
   /** The IPv6 address on a dual-stack network, otherwise null. Old records do not have the field. */
   ip6: z.string().nullish(),
+  /** Link-local addresses that the runtime has added, without prefix length. Needs the feature `link_local_addresses`. */
+  linkLocal: z.array(z.string()).optional(),
   mac: z.string(),
   ifname: z.string(),
   /** A path on the endpoint's node. */

@@ -29,6 +29,8 @@ export const FEATURES = {
   container_names: "0.3.0",
   /** Endpoints that keep the bandwidth limits of their container. */
   bandwidth: "0.3.0",
+  /** Endpoints with the addresses of Docker's `--link-local-ip`. */
+  link_local_addresses: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -76,6 +76,7 @@ export type Operation =
       name: string
       dst: string
       via: string | null
+      metric?: number
     }
   /** `dst` null: a static entry of the bridge itself, on the port `name`. */
   | { op: "fdb-replace" | "fdb-del"; ns: NamespacePath; name: string; mac: string; dst: string | null }
@@ -166,7 +167,7 @@ function renderIp(o: IpOperation): string {
     case "route-replace":
     case "route-append":
     case "route-del":
-      return `route ${o.op.slice(6)} ${o.dst}${o.via === null ? "" : ` via ${o.via}`} dev ${o.name}`
+      return `route ${o.op.slice(6)} ${o.dst}${o.via === null ? "" : ` via ${o.via}`} dev ${o.name}${o.metric === undefined ? "" : ` metric ${o.metric}`}`
     case "neigh-replace":
       return `neigh replace ${o.ip} lladdr ${o.mac} dev ${o.name} nud permanent`
     case "neigh-del":

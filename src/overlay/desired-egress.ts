@@ -2,18 +2,30 @@
 import type { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
-import { type EgressIpv6, type EgressState, egressDevice, type PortState } from "../model/dataplane.ts"
+import {
+  CONTAINER_EGRESS_IFNAME,
+  type EgressIpv6,
+  type EgressState,
+  egressDevice,
+  type NamespacePath,
+  type PortState,
+} from "../model/dataplane.ts"
 import type { Egress, EndpointRecord } from "../model/endpoint.ts"
-import { linkLocalOf, macOfIpv4, hostVethMac } from "../model/addresses/mac.ts"
+import { linkLocalOf, macOfIpv4, macOfIpv6, hostVethMac } from "../model/addresses/mac.ts"
 import type { PublishedPort } from "../model/firewall.ts"
 import type { HostFacts } from "../model/observed.ts"
 import { ANY_IPV6, isOnLoopback } from "../model/port-mapping.ts"
 import { forwardingDevices } from "./egress-ipv4.ts"
+import { egressIpv6OfId } from "./egress-ipv6.ts"
 import { EGRESS_PORT_FLAGS, PUBLISHED_PORT_FLAGS } from "./operations.ts"
 import { type NodeView, isLocalPort } from "./desired-network.ts"
 
 /** First interface index of the egress ports: far above those that the kernel assigns itself. */
 const EGRESS_PORT_INDEX_BASE = 1_000_000
+/** The same for ports with IPv6 only, which have 2^28 of them. */
+const IPV6_ONLY_PORT_INDEX_BASE = 1_073_741_824
+/** Above the 1024 of Docker's routes: another network's default route is preferred, and Docker can still add one. */
+const IPV6_ONLY_ROUTE_METRIC = 2_048
 
 /** The egress port of a local endpoint; null if it has no egress. `bridgesFiltered` is that of HostFacts. */
 export function egressPort(endpoint: EndpointRecord, mtu: number, bridgesFiltered: boolean): PortState | null {
@@ -44,8 +56,36 @@ function egressInterface({ ip, gateway, ip6, gateway6 }: Egress, mac: string) {
 }
 
 /**
+ * The port of an endpoint whose IPv4 way out is another program's. It follows from the endpoint's id, so nothing is
+ * stored. `bridge` is the bridge's IPv6 address.
+ */
+export function ipv6OnlyPort(endpointId: string, netns: NamespacePath, bridge: string, mtu: number): PortState {
+  const mac = ipv6OnlyMac(endpointId)
+  return {
+    endpointId,
+    device: egressDevice(endpointId),
+    index: IPV6_ONLY_PORT_INDEX_BASE + Number.parseInt(endpointId.slice(0, 7), 16),
+    mac: hostVethMac(`egress/${endpointId}`),
+    flags: EGRESS_PORT_FLAGS,
+    workload: {
+      netns,
+      ifname: CONTAINER_EGRESS_IFNAME,
+      mac,
+      mtu,
+      addresses: [egressIpv6OfId(endpointId, bridge), linkLocalOf(mac)],
+      routes: [{ dst: "default", via: bareIp(bridge), metric: IPV6_ONLY_ROUTE_METRIC }],
+    },
+  }
+}
+
+/** The MAC of the workload's end of an `ipv6OnlyPort`. */
+export function ipv6OnlyMac(endpointId: string): string {
+  return macOfIpv6(`egress/${endpointId}`)
+}
+
+/**
  * The egress bridge; null while no local endpoint has egress. `address` is its gateway with prefix length
- * (`chooseEgressAddress`).
+ * (`chooseEgressAddress`). `ipv6Only` has the ports of endpoints whose records have no egress.
  */
 export function desiredEgress(
   catalog: Catalog,
@@ -53,13 +93,14 @@ export function desiredEgress(
   address: string,
   facts: HostFacts,
   ipv6: EgressIpv6 | null = null,
+  ipv6Only: (endpointId: string) => PortState | null = () => null,
 ): EgressState | null {
   const node = catalog.nodes.get(view.nodeId)
   if (!node) return null
   const ports = new Map<string, PortState>()
   for (const endpoint of catalog.endpointsOfNode(view.nodeId)) {
     if (!isLocalPort(endpoint, view)) continue
-    const port = egressPort(endpoint, node.underlayMtu, facts.bridgesFiltered ?? false)
+    const port = egressPort(endpoint, node.underlayMtu, facts.bridgesFiltered ?? false) ?? ipv6Only(endpoint.id)
     if (port) ports.set(endpoint.id, port)
   }
   if (ports.size === 0) return null

@@ -108,8 +108,9 @@ export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecor
   if (node?.state !== "member" || !self || !network) return null
   const vtep = vtepOf(network, self, node)
   if (vtep === null) return null
-  const { ip, ip6, mac } = endpoint
-  return { ips: ip6 ? [bareIp(ip), bareIp(ip6)] : [bareIp(ip)], mac, vtep, pinned: network.multicast }
+  const { ip, ip6, mac, linkLocal } = endpoint
+  const ips = ip6 ? [bareIp(ip), bareIp(ip6)] : [bareIp(ip)]
+  return { ips: linkLocal ? [...ips, ...linkLocal] : ips, mac, vtep, pinned: network.multicast }
 }
 
 /** The subnets of a network; empty if it is unknown. */
@@ -134,6 +135,7 @@ export function overlayPort(
     ...portName(endpoint, subnets),
     mac: hostVethMac(endpoint.id),
     flags: multicast ? MULTICAST_PORT_FLAGS : OVERLAY_PORT_FLAGS,
+    ...(endpoint.linkLocal && { linkLocal: endpoint.linkLocal }),
     bandwidth: endpoint.bandwidth,
     workload: {
       netns: endpoint.netns ?? "",

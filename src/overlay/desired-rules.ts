@@ -25,8 +25,8 @@ export function egressAntiSpoof({ ports, ipv6 }: Pick<EgressState, "ports" | "ip
   return { place: "egress", ...filtered, ports: [...ports.values()].map(antiSpoofPort) }
 }
 
-export function antiSpoofPort({ device, workload }: PortState): AntiSpoofPort {
-  return { device, mac: workload.mac, addresses: workload.addresses.map(bareIp) }
+export function antiSpoofPort({ device, workload, linkLocal = [] }: PortState): AntiSpoofPort {
+  return { device, mac: workload.mac, addresses: [...new Set([...workload.addresses.map(bareIp), ...linkLocal])] }
 }
 
 /** The VXLAN filter exists while a network is on this node, the egress chains while the egress bridge does. */

@@ -88,8 +88,16 @@ export function egressIpv6Subnet(address: string): string {
  */
 export function egressIpv6For(ip: string, bridgeAddress: string): string {
   const own = parseInterfaceAddress(ip)
+  return addressAt(BigInt(own.address - subnetOf(own).address), bridgeAddress)
+}
+
+/** The address of an endpoint without an IPv4 address on the bridge: 60 bits of its id, above all of `egressIpv6For`. */
+export function egressIpv6OfId(endpointId: string, bridgeAddress: string): string {
+  return addressAt(BigInt(`0x8${endpointId.slice(0, 15)}`), bridgeAddress)
+}
+
+function addressAt(offset: bigint, bridgeAddress: string): string {
   const network = (parseIp(bareIp(bridgeAddress))?.value ?? 0n) >> SUBNET_SHIFT
-  const offset = BigInt(own.address - subnetOf(own).address)
   return `${formatIp({ family: 6, value: (network << SUBNET_SHIFT) | offset })}/${PREFIX}`
 }
 

@@ -260,8 +260,8 @@ export function configureInterface(port: PortState): Operation[] {
 }
 
 /** Replaces an existing default route. The route to another subnet comes after an existing one. */
-export function addRoute(ns: NamespacePath, name: string, { dst, via }: RouteState): Operation {
-  return { op: via === null ? "route-append" : "route-replace", ns, name, dst, via }
+export function addRoute(ns: NamespacePath, name: string, route: RouteState): Operation {
+  return { op: route.via === null ? "route-append" : "route-replace", ns, name, ...route }
 }
 
 /** Expects a valid address. */

@@ -8,10 +8,11 @@ import { tryOr } from "../../base/errors.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type EgressState, HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import type { Operation } from "../../model/operation.ts"
-import { desiredNetwork, type NodeView } from "../../overlay/desired-network.ts"
-import { egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
+import { desiredNetwork, networkBase, type NodeView, overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
+import { antiSpoofPort, egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import type { AgentContext } from "../components.ts"
 import type { AttachPlan } from "./plan-attach.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
@@ -175,6 +176,15 @@ export class AntiSpoofSync {
       else if (operation.op === "link-del") this.#rules.removePort(operation.ns, operation.name)
       else if (operation.op === "sysctl-restore") this.#rules.forget(HOST_NAMESPACE, true)
     }
+  }
+
+  /** Call when the link-local addresses of a local endpoint may have changed. */
+  updatePort(endpoint: EndpointRecord): void {
+    const { catalog, repairs } = this.#o
+    const network = networkBase(catalog, endpoint.nodeId, endpoint.networkId)
+    if (!network) return
+    const port = antiSpoofPort(overlayPort(endpoint, network, subnetsOf(catalog, endpoint.networkId)))
+    repairs.attempt(`endpoint ${endpoint.name}`, () => this.#rules.allowPorts(network.netns, [port]))
   }
 
   checkNetwork(id: string, view: NodeView): void {

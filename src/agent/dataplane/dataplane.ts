@@ -185,6 +185,7 @@ export class DataPlane {
    * Compares everything ovl has in the kernel and repairs the differences. Never throws; failures are in `health()`.
    */
   reconcile(): void {
+    if (this.#timer.last === null) this.#repairs.attempt("egress bridge", () => this.egress.recoverIpv6Only())
     this.#timer.measure(() => {
       // Again until endpoints without a namespace are withdrawn, or have it back.
       if (this.#o.kernel.withCachedFacts(() => this.#reconciler.reconcileAll())) this.#timer.requestReconcile()
@@ -216,9 +217,12 @@ export class DataPlane {
     if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
-    // A container's interface has been placed, or has a new namespace.
-    for (const { type, value } of batch.changes)
-      if (type === "endpoint" && value?.nodeId === this.#o.nodeId) this.#secure.containEach([value])
+    for (const { type, value } of batch.changes) {
+      if (type !== "endpoint" || value?.nodeId !== this.#o.nodeId) continue
+      // A container's interface has been placed, or has a new namespace.
+      this.#secure.containEach([value])
+      if (value.linkLocal) this.#antiSpoof.updatePort(value)
+    }
     try {
       const operations = this.#programmed.operationsFor(batch.changes)
       if (operations.length > 0) this.#o.kernel.apply(operations, "best-effort")
@@ -262,7 +266,7 @@ export class DataPlane {
    * and egress bridge that do not exist yet. All are added or none.
    */
   attach(endpoints: readonly EndpointRecord[]): void {
-    const egress = this.#reconciler.hasEgress || endpoints.some((endpoint) => endpoint.egress !== null)
+    const egress = this.#reconciler.hasEgress || endpoints.some((endpoint) => this.egress.hasPort(endpoint))
     try {
       this.#firewall.ensure(true, egress)
       const absent = () => this.presence.othersAbsent(endpoints)
@@ -291,6 +295,26 @@ export class DataPlane {
         : [],
     )
     this.#o.kernel.apply(operations, "all-or-nothing")
+  }
+
+  /** Gives an attached endpoint a way out by IPv6 only, in `netns`. Needs no server. Errors: those of `attach`. */
+  attachIpv6Egress(endpoint: EndpointRecord, netns: NamespacePath): void {
+    this.egress.ipv6Only.set(endpoint.id, netns)
+    try {
+      this.attach([endpoint])
+    } catch (error) {
+      this.egress.ipv6Only.delete(endpoint.id)
+      throw error
+    }
+  }
+
+  /** Call for each `attachIpv6Egress`, also when the endpoint is gone. Errors: those of the kernel. */
+  detachIpv6Egress(id: string): void {
+    this.egress.ipv6Only.delete(id)
+    const operations = this.#programmed.egressPortGone(id)
+    this.#o.kernel.apply(operations, "best-effort")
+    this.#antiSpoof.operationsApplied(operations)
+    this.#ensureFirewall()
   }
 
   /** True if the endpoint's ports and interfaces are in the kernel as desired. */

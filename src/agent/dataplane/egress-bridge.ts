@@ -1,8 +1,16 @@
 /** Chooses the addresses of this node's egress bridge, and computes its desired state. */
-import type { EgressState } from "../../model/dataplane.ts"
+import type { EgressState, NamespacePath, PortState } from "../../model/dataplane.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { Problem } from "../../model/node.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
-import { desiredEgress, egressBase, publishedPorts } from "../../overlay/desired-egress.ts"
+import {
+  desiredEgress,
+  egressBase,
+  egressPort,
+  ipv6OnlyMac,
+  ipv6OnlyPort,
+  publishedPorts,
+} from "../../overlay/desired-egress.ts"
 import type { NodeView } from "../../overlay/desired-network.ts"
 import { chooseEgressAddress } from "../../overlay/egress-ipv4.ts"
 import {
@@ -27,9 +35,43 @@ export interface EgressBridgeOptions extends Pick<AgentContext, "nodeId" | "cata
 
 export class EgressBridge {
   readonly #o: EgressBridgeOptions
+  /**
+   * Namespaces of the endpoints that have egress by IPv6 only, by id. Their records have no egress: an older release
+   * would take the IPv4 default route too. Changed by `DataPlane`.
+   */
+  readonly ipv6Only = new Map<string, NamespacePath>()
 
   constructor(options: EgressBridgeOptions) {
     this.#o = options
+  }
+
+  /** Call before the first reconcile: fills `ipv6Only` from the ports that the former process has left. */
+  recoverIpv6Only(): void {
+    const { kernel, catalog } = this.#o
+    for (const { endpointId, staticMacs } of kernel.observeEgress()?.ports ?? []) {
+      const { id, netns } = catalog.endpoints.get(endpointId ?? "") ?? {}
+      if (id && netns && staticMacs.includes(ipv6OnlyMac(id))) this.ipv6Only.set(id, netns)
+    }
+  }
+
+  hasPort({ id, egress }: EndpointRecord): boolean {
+    return egress !== null || this.ipv6Only.has(id)
+  }
+
+  /** Null if the endpoint has no egress. */
+  portOf(endpoint: EndpointRecord): PortState | null {
+    const isFiltered = (endpoint.ports && this.#o.kernel.hostFacts().bridgesFiltered) ?? false
+    return egressPort(endpoint, this.#mtu(), isFiltered) ?? this.#ipv6OnlyPort(endpoint.id)
+  }
+
+  #ipv6OnlyPort(id: string): PortState | null {
+    const netns = this.ipv6Only.get(id)
+    if (netns === undefined || this.#o.kernel.identify(netns) === null) return null
+    return ipv6OnlyPort(id, netns, this.wantedIpv6() ?? this.ipv6Address(), this.#mtu())
+  }
+
+  #mtu(): number {
+    return this.#o.catalog.nodes.get(this.#o.nodeId)?.underlayMtu ?? 0
   }
 
   /** The bridge's address, or the one that it will get. Errors: egress_subnet_taken. */
@@ -65,14 +107,15 @@ export class EgressBridge {
     // After a restart the bridge may be gone, but the records still name its gateway.
     const gateway = mayHave ? this.#own().find(({ egress }) => egress?.ip6)?.egress?.gateway6 : null
     if (gateway) return `${gateway}/64`
-    return kernel.hasChangedSysctl(IPV6_FORWARDING_KEY) ? this.ipv6Address() : null
+    return this.ipv6Only.size > 0 || kernel.hasChangedSysctl(IPV6_FORWARDING_KEY) ? this.ipv6Address() : null
   }
 
   /** Null where no endpoint here has egress. */
   desired(view: NodeView): EgressState | null {
     const { catalog, kernel } = this.#o
-    if (!this.#own().some((each) => each.egress !== null)) return null
-    return desiredEgress(catalog, view, this.address(), kernel.hostFacts(), this.#desiredIpv6())
+    if (!this.#own().some((each) => this.hasPort(each))) return null
+    const ipv6Only = (id: string) => this.#ipv6OnlyPort(id)
+    return desiredEgress(catalog, view, this.address(), kernel.hostFacts(), this.#desiredIpv6(), ipv6Only)
   }
 
   /** The state of the programmed bridge without its ports; null where there is no bridge. */

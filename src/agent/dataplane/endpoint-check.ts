@@ -5,14 +5,15 @@
 import type { Kernel } from "../../kernel/kernel.ts"
 import { BRIDGE_NAME, EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type PortState } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { egressPort } from "../../overlay/desired-egress.ts"
 import { overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
 import { addEgressPort, addPort } from "../../overlay/operations.ts"
 import { type PortBridge, planPorts } from "../../overlay/plan-links.ts"
 import type { AgentContext } from "../components.ts"
+import type { EgressBridge } from "./egress-bridge.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 
 export interface EndpointCheckOptions extends Pick<AgentContext, "nodeId" | "catalog" | "kernel"> {
+  egress: Pick<EgressBridge, "portOf">
   programmed: ProgrammedState
 }
 
@@ -23,16 +24,14 @@ const EGRESS_PLACE: PortBridge = { ns: HOST_NAMESPACE, master: EGRESS_BRIDGE_NAM
  * `observePort` throws.
  */
 export function isEndpointInSync(endpoint: EndpointRecord, options: EndpointCheckOptions): boolean {
-  const { kernel, catalog, programmed: projection, nodeId } = options
+  const { kernel, catalog, programmed: projection } = options
   const network = projection.networks.get(endpoint.networkId)
   if (!network) return false
   const ns = network.netns
   const portBridge = { ns, master: BRIDGE_NAME, add: addPort.bind(null, ns) }
   const port = overlayPort(endpoint, network, subnetsOf(catalog, endpoint.networkId))
   if (!isPortInSync(kernel, portBridge, port)) return false
-  if (endpoint.egress === null) return true
-  const filtered = (endpoint.ports && kernel.hostFacts().bridgesFiltered) ?? false
-  const egress = egressPort(endpoint, catalog.nodes.get(nodeId)?.underlayMtu ?? 0, filtered)
+  const egress = options.egress.portOf(endpoint)
   return egress === null || isPortInSync(kernel, EGRESS_PLACE, egress)
 }
 

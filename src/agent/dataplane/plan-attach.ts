@@ -15,7 +15,7 @@ import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
-import { desiredEgress, egressBase, egressPort, publishedPorts } from "../../overlay/desired-egress.ts"
+import { desiredEgress, egressBase, publishedPorts } from "../../overlay/desired-egress.ts"
 import { desiredNetwork, networkBase, overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
 import { egressAntiSpoof, antiSpoofPort, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import { addEgressIpv6, egressIpv6, enableIpv6Forwarding } from "../../overlay/egress-ipv6.ts"
@@ -32,7 +32,7 @@ export interface AttachTask extends Pick<AgentContext, "nodeId" | "catalog" | "k
   programmed: ProgrammedState
   /** Other endpoints of this node that do not belong in the kernel now. Called only when a network is new here. */
   absent: () => ReadonlySet<string>
-  egress: Pick<EgressBridge, "address" | "wantedIpv6">
+  egress: Pick<EgressBridge, "address" | "wantedIpv6" | "ipv6Only" | "hasPort" | "portOf">
 }
 
 export interface AttachPlan {
@@ -55,8 +55,8 @@ export function planAttach(task: AttachTask): AttachPlan {
     if (!task.programmed.networks.has(networkId)) planNewNetwork(task, networkId, plan)
   const egressMtu = task.catalog.nodes.get(task.nodeId)?.underlayMtu ?? 0
   if (task.programmed.egressAddress !== null) planEgressChanges(task, egressMtu, plan)
-  else if (task.endpoints.some((endpoint) => endpoint.egress !== null)) planNewEgressBridge(task, egressMtu, plan)
-  for (const endpoint of task.endpoints) planPorts(task, endpoint, egressMtu, plan)
+  else if (task.endpoints.some((endpoint) => task.egress.hasPort(endpoint))) planNewEgressBridge(task, egressMtu, plan)
+  for (const endpoint of task.endpoints) planPorts(task, endpoint, plan)
   const { operations, guards, ports, portOperations, records } = plan
   operations.push(
     ...byNamespace(
@@ -108,7 +108,8 @@ function planNewEgressBridge(task: AttachTask, mtu: number, { operations, guards
 /** The egress bridge exists; these endpoints may be the first with IPv6 egress, or with a port published on loopback. */
 function planEgressChanges(task: AttachTask, mtu: number, { operations, guards, records }: PlanInProgress): void {
   if (task.endpoints.some((endpoint) => endpoint.ports?.some(isOnLoopback))) operations.push(setRouteLocalnet(true))
-  if (task.programmed.egressIpv6 !== null || !task.endpoints.some(({ egress }) => egress?.ip6)) return
+  const hasIpv6 = task.endpoints.some(({ id, egress }) => egress?.ip6 || task.egress.ipv6Only.has(id))
+  if (task.programmed.egressIpv6 !== null || !hasIpv6) return
   const facts = task.kernel.hostFacts()
   const { mac } = egressBase(task.egress.address(), mtu, facts)
   const ipv6 = wantedIpv6(task, facts)
@@ -121,11 +122,11 @@ function planEgressChanges(task: AttachTask, mtu: number, { operations, guards, 
   })
 }
 
-function planPorts(task: AttachTask, endpoint: EndpointRecord, egressMtu: number, plan: PlanInProgress): void {
+function planPorts(task: AttachTask, endpoint: EndpointRecord, plan: PlanInProgress): void {
   const network = networkOf(task, endpoint)
   const { netns } = network
   const port = overlayPort(endpoint, network, subnetsOf(task.catalog, endpoint.networkId))
-  const egress = egressPort(endpoint, egressMtu, (endpoint.ports && task.kernel.hostFacts().bridgesFiltered) ?? false)
+  const egress = task.egress.portOf(endpoint)
   const hasOverlayPort = task.programmed.networks.get(endpoint.networkId)?.ports.has(endpoint.id)
   if (!hasOverlayPort) plan.ports.push([netns, antiSpoofPort(port)])
   if (egress) plan.ports.push([HOST_NAMESPACE, antiSpoofPort(egress)])

@@ -224,9 +224,7 @@ export class ProgrammedState {
       }
       if (network.ports.has(id)) operations.push(...this.#portGone(networkId, network, id))
     }
-    const device = this.egressPorts.get(id)
-    if (device !== undefined) operations.push(...this.#egressPortGone(id, device))
-    return operations
+    return [...operations, ...this.egressPortGone(id)]
   }
 
   #portGone(networkId: string, network: ProgrammedNetwork, id: string): Operation[] {
@@ -237,7 +235,10 @@ export class ProgrammedState {
     return removeNetwork(network.netns, [device, VXLAN_NAME, BRIDGE_NAME])
   }
 
-  #egressPortGone(id: string, device: string): Operation[] {
+  /** The operations that remove an endpoint's egress port, if it has one. */
+  egressPortGone(id: string): Operation[] {
+    const device = this.egressPorts.get(id)
+    if (device === undefined) return []
     this.egressPorts.delete(id)
     if (this.egressPorts.size > 0) return removeEgressPort({ device })
     this.egressAddress = null

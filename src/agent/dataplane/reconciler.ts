@@ -109,10 +109,10 @@ export class Reconciler {
     for (const [id, { netns }] of this.#o.programmed.networks) if (namespaces.has(netns)) networks.add(id)
     let withEgress = namespaces.has(HOST_NAMESPACE)
     for (const endpoint of touched) {
-      const isCovered = networks.has(endpoint.networkId) && (withEgress || endpoint.egress === null)
+      const isCovered = networks.has(endpoint.networkId) && (withEgress || !this.#o.egress.hasPort(endpoint))
       if (isCovered || this.#o.presence.isAttaching(endpoint) || this.isInSync(endpoint)) continue
       networks.add(endpoint.networkId)
-      withEgress ||= endpoint.egress !== null
+      withEgress ||= this.#o.egress.hasPort(endpoint)
     }
     if (networks.size === 0 && !withEgress) return false
     const endpointIds = new Set(touched.map(({ id }) => id))

@@ -132,7 +132,7 @@ export class EgressAddresses {
   }
 
   /** The cluster keeps new networks off the egress subnets of its nodes. */
-  async reportSubnet(egress: Egress | null): Promise<void> {
+  async reportSubnet(egress: Pick<Egress, "ip"> | null): Promise<void> {
     const { cluster, replica, nodeId } = this.#o
     if (!egress) return
     const egressSubnet = formatCidr(subnetOf(parseInterfaceAddress(egress.ip)))

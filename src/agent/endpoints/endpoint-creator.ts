@@ -8,7 +8,7 @@ import { randomHex } from "../../base/random.ts"
 import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type Bandwidth, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { type Bandwidth, CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import { addressesOf, type AttachSpec, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -23,12 +23,6 @@ import {
   type TargetNamespace,
 } from "./target-namespace.ts"
 import { EndpointAllocator, type EndpointOptions } from "./endpoint-allocator.ts"
-
-/**
- * Name of the egress interface in containers. Runtimes name the interfaces of a container eth0, eth1, ... in the order of its
- * networks, so ovl must not use these names.
- */
-const CONTAINER_EGRESS_IFNAME = "egress0"
 
 /** An attach for a container runtime. */
 export interface ContainerAttach extends AttachSpec {

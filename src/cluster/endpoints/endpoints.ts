@@ -109,9 +109,10 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     ifname = endpoint.ifname,
     netns = endpoint.netns,
     netnsId = endpoint.netnsId,
+    linkLocal,
   } = update
   const ports = update.ports?.length && !endpoint.ports?.length ? { ports: update.ports } : {}
-  return { ...endpoint, state, egress, ifname, netns, netnsId, ...ports }
+  return { ...endpoint, state, egress, ifname, netns, netnsId, ...(linkLocal && { linkLocal }), ...ports }
 }
 
 /** Missing endpoints are ignored. More than ENDPOINTS_PER_CALL_MAX are removed in several commits. */

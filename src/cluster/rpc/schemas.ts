@@ -4,7 +4,13 @@
  */
 import * as z from "zod"
 import { INTEREST_MAX_NETWORKS, UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
-import { bandwidthSchema, egressSchema, endpointOwnerSchema, endpointStateSchema } from "../../model/endpoint.ts"
+import {
+  bandwidthSchema,
+  egressSchema,
+  endpointOwnerSchema,
+  endpointStateSchema,
+  LINK_LOCAL_ADDRESSES_MAX,
+} from "../../model/endpoint.ts"
 import { networkSpecSchema } from "../../model/network.ts"
 import { nodeRecordSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
@@ -96,6 +102,10 @@ export const endpointUpdateSchema = z.strictObject({
   ifname: textSchema.optional(),
   netns: textSchema.nullable().optional(),
   netnsId: textSchema.nullable().optional(),
+  linkLocal: z
+    .array(z.union([z.ipv4(), z.ipv6()]))
+    .max(LINK_LOCAL_ADDRESSES_MAX)
+    .optional(),
   /** Published ports of a removed endpoint that this one takes over. Only for endpoints with an owner. */
   ports: z.array(portMappingSchema).optional(),
 })

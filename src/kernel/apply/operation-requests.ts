@@ -62,9 +62,9 @@ export function request(batch: Batch, o: NetlinkOperation, index: number, descri
     case "addr-del":
       return addr.del(batch, { index, address: o.address })
     case "route-replace":
-      return route.replace(batch, { index, dst: o.dst, via: o.via ?? undefined })
+      return route.replace(batch, { index, dst: o.dst, via: o.via ?? undefined, metric: o.metric })
     case "route-append":
-      return route.append(batch, { index, dst: o.dst, via: o.via ?? undefined })
+      return route.append(batch, { index, dst: o.dst, via: o.via ?? undefined, metric: o.metric })
     case "route-del":
       return route.del(batch, { index, dst: o.dst, via: o.via ?? undefined })
     case "fdb-replace":

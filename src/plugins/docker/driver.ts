@@ -7,10 +7,12 @@ import type { Problem } from "../../model/node.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import type { DockerEvent, DockerNetwork, ListedContainer } from "./docker-api.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
-import { type PluginContext, PROGRAM } from "./host.ts"
+import { GWBRIDGE, type PluginContext, PROGRAM } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
 import { endpointCalls, networkCalls } from "./network-driver.ts"
 import { NetworkMirror } from "./networks/network-mirror.ts"
+import { ContainerEgress } from "./options/container-egress.ts"
+import { ContainerOptions } from "./options/container-options.ts"
 import { CONSTANT_CALLS, type PluginCalls } from "./plugin-socket.ts"
 import { StoppedContainers } from "./stopped-containers.ts"
 
@@ -25,6 +27,8 @@ export class DockerDriver {
   readonly #mirror: NetworkMirror
   readonly #endpoints: ContainerEndpoints
   readonly #stopped: StoppedContainers
+  readonly #egress: ContainerEgress
+  readonly #options: ContainerOptions
   readonly #timer = setInterval(() => this.#tick(), UNSETTLED_INTERVAL_MS)
   readonly #unsubscribe: () => void
   /** On the monotonic clock. */
@@ -40,11 +44,13 @@ export class DockerDriver {
     this.#mirror = new NetworkMirror(context)
     this.#endpoints = new ContainerEndpoints(context)
     this.#stopped = new StoppedContainers(context)
+    this.#egress = new ContainerEgress(context)
+    this.#options = new ContainerOptions(context)
     this.calls = {
       ...CONSTANT_CALLS,
       ...ipamCalls(context, this.#mirror, this.#endpoints),
       ...networkCalls(this.#mirror),
-      ...endpointCalls(context, this.#mirror, this.#endpoints),
+      ...endpointCalls(context, this.#mirror, this.#endpoints, { egress: this.#egress, options: this.#options }),
     }
     this.#endpoints.resolvers.update({ running: true })
     this.#unsubscribe = context.events.subscribe(({ type }) => {
@@ -56,7 +62,14 @@ export class DockerDriver {
   problems(): Problem[] {
     // Not kept from the comparison: a container loses its mark when it has started, and no comparison follows that.
     const disconnected = disconnectedContainers(this.#c, this.#containers)
-    return [...this.#mirror.problems(), ...this.#overlaps, ...disconnected, ...this.#endpoints.resolvers.problems()]
+    return [
+      ...this.#mirror.problems(),
+      ...this.#overlaps,
+      ...disconnected,
+      ...this.#endpoints.resolvers.problems(),
+      ...this.#egress.problems(),
+      ...this.#options.problems(),
+    ]
   }
 
   /** Call when the event stream opens: earlier events may have been missed. */
@@ -95,6 +108,8 @@ export class DockerDriver {
   close(): void {
     clearInterval(this.#timer)
     this.#unsubscribe()
+    this.#egress.close()
+    this.#options.close()
     this.#endpoints.resolvers.close()
   }
 
@@ -133,6 +148,8 @@ export class DockerDriver {
     const containers = await api.containers()
     await this.#mirror.compare(networks, containers)
     await this.#endpoints.compare(networks, listedAt)
+    this.#egress.compare()
+    await this.#options.compare()
     await this.#stopped.repair(networks, containers)
     this.#overlaps = gwbridgeOverlaps(node.catalog.networks.values(), kernel.hostFacts())
     this.#containers = containers
@@ -159,8 +176,6 @@ function disconnectedContainers(
     return problemOf(networkNotSecure(`container ${workload}`, successor.name, accept))
   })
 }
-
-const GWBRIDGE = "docker_gwbridge"
 
 /** Docker cannot start a container whose network overlaps docker_gwbridge, and its error names neither of them. */
 function gwbridgeOverlaps(networks: Iterable<NetworkRecord>, { routes }: HostFacts): Problem[] {

@@ -11,12 +11,12 @@ import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
   node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision">
-  endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement" | "detach">
+  endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement" | "detach" | "allocator">
   events: Events
   tunnel?: Services["tunnel"]
-  dataplane: Pick<DataPlane, "presence">
+  dataplane: Pick<DataPlane, "presence" | "egress" | "attachIpv6Egress" | "detachIpv6Egress">
   secureContainers: Pick<SecureContainers, "of" | "forget">
-  kernel: Pick<Kernel, "hostFacts">
+  kernel: Pick<Kernel, "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload">
   names: Pick<NameServers, "answerIfKnown">
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
@@ -31,3 +31,5 @@ export interface PluginContext extends PluginHost {
 
 /** `owner.program` of the endpoints of containers. */
 export const PROGRAM = "docker"
+/** Docker's bridge for the IPv4 way out and `-p`. */
+export const GWBRIDGE = "docker_gwbridge"

@@ -9,9 +9,11 @@ import { OPTION_LABELS } from "../containers/options/option-checks.ts"
 import { INTERFACE_PREFIX_OPTION } from "../containers/options/option-table.ts"
 import { ADDRESS_SPACE, type PluginCalls } from "./plugin-socket.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
-import type { PluginHost } from "./host.ts"
+import type { PluginContext } from "./host.ts"
 import type { NewNetwork } from "./networks/network-adoption.ts"
 import type { NetworkMirror } from "./networks/network-mirror.ts"
+import type { ContainerEgress } from "./options/container-egress.ts"
+import type { ContainerOptions } from "./options/container-options.ts"
 
 /** Route type of libnetwork: the destination is on the link. */
 const CONNECTED_ROUTE = 1
@@ -77,9 +79,10 @@ function newNetwork({ NetworkID, Options, IPv4Data, IPv6Data }: z.infer<typeof c
 }
 
 export function endpointCalls(
-  { node, synced }: PluginHost,
+  { node, state, synced }: PluginContext,
   mirror: NetworkMirror,
   endpoints: ContainerEndpoints,
+  { egress, options }: { egress: ContainerEgress; options: ContainerOptions },
 ): PluginCalls {
   return {
     "NetworkDriver.CreateEndpoint": async (params) => {
@@ -102,6 +105,8 @@ export function endpointCalls(
     "NetworkDriver.Join": (params) => {
       const { EndpointID, SandboxKey } = joinSchema.parse(params)
       const endpoint = endpoints.join(EndpointID, SandboxKey)
+      egress.joined(SandboxKey)
+      void options.joined(EndpointID)
       const network = node.catalog.networks.get(endpoint.networkId)
       const subnets = network?.subnets.map(({ subnet }) => subnet) ?? []
       const DstPrefix = network?.labels[OPTION_LABELS.driver + INTERFACE_PREFIX_OPTION] || "eth"
@@ -112,7 +117,9 @@ export function endpointCalls(
       }
     },
     "NetworkDriver.Leave": async (params) => {
-      await endpoints.leave(endpointSchema.parse(params).EndpointID)
+      const { EndpointID } = endpointSchema.parse(params)
+      const sandbox = state.bindings.get(EndpointID)?.sandbox
+      await endpoints.leave(EndpointID).finally(() => sandbox && egress.left(sandbox))
       return {}
     },
   }

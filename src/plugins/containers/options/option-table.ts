@@ -4,6 +4,7 @@
  * or give a wrong address or route, or if no release has accepted it.
  */
 import { familyOf } from "../../../model/addresses/ip.ts"
+import { LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoint.ts"
 import type { NetworkSpec } from "../../../model/network.ts"
 
 export type NetworkSettings = Pick<NetworkSpec, "subnets" | "internal" | "allowSpoof" | "multicast" | "mtu">
@@ -53,6 +54,7 @@ const matchesSubnets = (family: 4 | 6): Exception => ({
   text: "it agrees with the subnets",
   applies: (value, network) => TRUE.applies(value, network) === hasFamily(network, family),
 })
+const MULTICAST: Exception = { text: "the network has `multicast`", applies: (_, each) => !!each.multicast }
 const ALLOWS_SPOOF: Exception = { text: "the network has `allow-spoof`", applies: (_, each) => !!each.allowSpoof }
 
 const DOCKER = "com.docker.network"
@@ -146,9 +148,13 @@ const DOCKER_CONTAINER = [
   honoured("--mac-address", "refused if the address is in use", { compose: "mac_address" }),
   honoured(["--network-alias", "--alias"], "resolves on every host", { compose: "aliases" }),
   honoured("--link", "by Docker, for containers of the same host"),
-  honoured("--link-local-ip", "reachable from every host", { compose: "link_local_ips" }),
+  honoured("--link-local-ip", "other endpoints of the network reach it, from shortly after the container's start", {
+    compose: "link_local_ips",
+  }),
   warning("--link-local-ip in use", "another endpoint of the network has the address"),
+  warning("--link-local-ip beyond the limit", `an endpoint has at most ${LINK_LOCAL_ADDRESSES_MAX}`),
   warning("--link-local-ip of IPv6", "the network has no IPv6 subnet"),
+  warning("--link-local-ip of IPv6 across hosts", "only containers of the same host reach it", { unless: [MULTICAST] }),
   warning("--link-local-ip with older nodes", "it needs ovl 0.3.0 on every node"),
   honoured("order of --network", "by Docker", { compose: "priority" }),
   warning("--gw-priority", "another network of the container has a gateway, and Docker prefers that", {

@@ -1,0 +1,123 @@
+/**
+ * The IPv6 way out of containers. docker_gwbridge has IPv4 only, and a gateway in the answer to Join would make Docker
+ * leave that bridge out, with `-p` (needDefaultGW in libnetwork/default_gateway.go). So a container gets a port on ovl's
+ * egress bridge, for IPv6 only. No server takes part.
+ */
+import { noIpv6Egress } from "../../../agent/dataplane/egress-problems.ts"
+import { messageOf } from "../../../base/errors.ts"
+import { familyOf } from "../../../model/addresses/ip.ts"
+import { HOST_NAMESPACE, mark } from "../../../model/dataplane.ts"
+import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
+import type { Problem } from "../../../model/node.ts"
+import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
+import { GWBRIDGE, type PluginContext } from "../host.ts"
+
+/** Docker configures the interface after Join, some ten milliseconds before the container's command starts. */
+const JOINING_POLL_MS = 5
+const JOINING_MAX_MS = 10_000
+
+export class ContainerEgress {
+  readonly #c: PluginContext
+  /** Until when namespaces are polled, on the monotonic clock. */
+  readonly #joining = new Map<string, number>()
+  /** Why a namespace has no way out. */
+  readonly #failures = new Map<string, string>()
+  #timer: ReturnType<typeof setTimeout> | undefined
+
+  constructor(context: PluginContext) {
+    this.#c = context
+  }
+
+  /** Call after Join. */
+  joined(sandbox: string): void {
+    this.#joining.set(sandbox, performance.now() + JOINING_MAX_MS)
+    this.#poll()
+  }
+
+  /** Call after Leave, with the namespace that the endpoint had. */
+  left(sandbox: string): void {
+    this.#update(sandbox)
+  }
+
+  /** Makes up for missed calls and failures. */
+  compare(): void {
+    const { state, dataplane } = this.#c
+    const bound = [...state.bindings.values()].flatMap(({ sandbox }) => sandbox ?? [])
+    const known = [...dataplane.egress.ipv6Only.values(), ...this.#failures.keys()]
+    for (const sandbox of new Set([...bound, ...known])) this.#update(sandbox)
+  }
+
+  problems(): Problem[] {
+    return [...Map.groupBy(this.#failures, ([, why]) => why)].map(([why, failures]) => {
+      const names = failures.flatMap(([sandbox]) => this.#candidates(sandbox)[0]?.workload ?? [])
+      return noIpv6Egress(names, why)
+    })
+  }
+
+  close(): void {
+    clearTimeout(this.#timer)
+  }
+
+  /** A namespace is polled until its container has started, as the container's sysctls are set last. */
+  #poll(): void {
+    clearTimeout(this.#timer)
+    for (const [sandbox, end] of this.#joining) {
+      const isStarting = this.#candidates(sandbox).some(({ netns }) => netns === HOST_NAMESPACE)
+      this.#update(sandbox)
+      if (!isStarting || this.#failures.has(sandbox) || performance.now() > end) this.#joining.delete(sandbox)
+    }
+    if (this.#joining.size > 0) this.#timer = setTimeout(() => this.#poll(), JOINING_POLL_MS)
+  }
+
+  /** One endpoint of a container carries its way out. Never throws. */
+  #update(sandbox: string): void {
+    const { dataplane, kernel, log } = this.#c
+    try {
+      const usable = this.#candidates(sandbox).filter((endpoint) => this.#hasIpv6Address(endpoint, sandbox))
+      const [carrier] = dataplane.egress.ipv6Only.entries().find(([, netns]) => netns === sandbox) ?? []
+      this.#failures.delete(sandbox)
+      if (usable.some(({ id }) => id === carrier)) return
+      if (carrier !== undefined) dataplane.detachIpv6Egress(carrier)
+      if (!usable[0] || this.#mayCreateGwbridge(usable[0], sandbox)) return
+      const { missing } = kernel.ipv6Facts()
+      if (missing === null) this.#attach(usable[0], sandbox)
+      else this.#failures.set(sandbox, missing)
+    } catch (error) {
+      this.#failures.set(sandbox, messageOf(error))
+      log.warn("no IPv6 egress, will retry", { netns: sandbox, why: messageOf(error) })
+    }
+  }
+
+  #attach(endpoint: EndpointRecord, sandbox: string): void {
+    const { dataplane, endpoints, log } = this.#c
+    dataplane.attachIpv6Egress(endpoint, sandbox)
+    endpoints.allocator.egress
+      .reportSubnet({ ip: dataplane.egress.address() })
+      .catch((error) => log.debug("egress subnet not reported", { why: messageOf(error) }))
+  }
+
+  #candidates(sandbox: string): EndpointRecord[] {
+    const { catalog } = this.#c.node
+    return [...this.#c.state.bindings.values()].flatMap((binding) => {
+      const endpoint = binding.sandbox === sandbox ? catalog.endpoints.get(binding.id) : undefined
+      const network = endpoint && catalog.networks.get(endpoint.networkId)
+      return endpoint && hasIpv6Subnet(network) && !network!.internal ? endpoint : []
+    })
+  }
+
+  /**
+   * False in a container with IPv6 off, and until Docker has set the address. Before that, Docker 20.10 turns IPv6 off
+   * on all interfaces of the namespace (GetSandboxForExternalKey in libnetwork/osl/namespace_linux.go).
+   */
+  #hasIpv6Address(endpoint: EndpointRecord, sandbox: string): boolean {
+    const found = this.#c.kernel.observeMarked(sandbox, mark(endpoint.id), endpoint.mac)
+    return addressesOf(endpoint).some((address) => familyOf(address) === 6 && found?.addresses.includes(address))
+  }
+
+  /** Docker may be choosing the subnet of its bridge, from the pool of ovl's egress bridge. */
+  #mayCreateGwbridge({ netns }: EndpointRecord, sandbox: string): boolean {
+    const { kernel } = this.#c
+    if (netns !== HOST_NAMESPACE || kernel.observeInterface(HOST_NAMESPACE, GWBRIDGE)?.addresses.length) return false
+    return !kernel.observeWorkload(sandbox)?.defaultRoute
+  }
+}

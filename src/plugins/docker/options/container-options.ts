@@ -1,0 +1,133 @@
+/**
+ * A container's options for a network. Docker passes neither link-local addresses nor priorities to a driver, so they
+ * are read from its API once the container runs.
+ */
+import * as z from "zod"
+import { messageOf } from "../../../base/errors.ts"
+import { bareIp, canonicalIp, familyOf } from "../../../model/addresses/ip.ts"
+import { linkLocalOf } from "../../../model/addresses/mac.ts"
+import type { Catalog } from "../../../model/catalog.ts"
+import { type EndpointRecord, LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoint.ts"
+import { nodesWithout } from "../../../model/features.ts"
+import type { Problem } from "../../../model/node.ts"
+import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
+import { type GivenOptions, ignoredOptions, optionProblem } from "../../containers/options/option-checks.ts"
+import { INTERFACE_NAME_OPTION } from "../../containers/options/option-table.ts"
+import type { PluginContext } from "../host.ts"
+
+/** An endpoint gets the id of its container shortly after the container's start. */
+const JOINING_POLL_MS = 50
+const JOINING_MAX_MS = 10_000
+
+const attachmentSchema = z.object({
+  EndpointID: z.string(),
+  Gateway: z.string().nullish(),
+  IPv6Gateway: z.string().nullish(),
+  /** Since Docker 28. */
+  GwPriority: z.number().nullish(),
+  DriverOpts: z.record(z.string(), z.string()).nullish(),
+  IPAMConfig: z.object({ LinkLocalIPs: z.array(z.string()).nullish() }).nullish(),
+})
+type Attachment = z.infer<typeof attachmentSchema>
+
+export class ContainerOptions {
+  readonly #c: Pick<PluginContext, "api" | "state" | "node" | "log">
+  /** By the id of Docker's endpoint, with the container's other attachments. */
+  readonly #read = new Map<string, { own: Attachment; all: Attachment[] }>()
+  #isClosed = false
+
+  constructor(context: Pick<PluginContext, "api" | "state" | "node" | "log">) {
+    this.#c = context
+  }
+
+  /** Call after Join. Never throws. */
+  async joined(dockerEndpoint: string): Promise<void> {
+    const end = performance.now() + JOINING_MAX_MS
+    const isWaiting = () => this.#endpointOf(dockerEndpoint)?.owner?.id === ""
+    while (isWaiting() && !this.#isClosed && performance.now() < end) await Bun.sleep(JOINING_POLL_MS)
+    await this.#update(dockerEndpoint)
+  }
+
+  /** Makes up for a restart and for failures. Never throws. */
+  async compare(): Promise<void> {
+    const { bindings } = this.#c.state
+    for (const id of this.#read.keys()) if (!bindings.has(id)) this.#read.delete(id)
+    for (const id of [...bindings.keys()]) await this.#update(id)
+  }
+
+  problems(): Problem[] {
+    const { catalog } = this.#c.node
+    return [...this.#read].flatMap(([id, { own, all }]) => {
+      const endpoint = this.#endpointOf(id)
+      if (!endpoint) return []
+      const given = { ...givenOptions(own, all, endpoint), ...linkLocal(catalog, endpoint, own).ignored }
+      // Other hosts cannot resolve the link-local address that a sender derives from its MAC, so replies are lost.
+      const ipv6 = endpoint.linkLocal?.filter((address) => familyOf(address) === 6).join(" ")
+      if (ipv6 && [...catalog.nodesOf(endpoint.networkId)].length > 1)
+        given["--link-local-ip of IPv6 across hosts"] = ipv6
+      const ignored = ignoredOptions("dockerContainer", given, catalog.networks.get(endpoint.networkId) ?? {})
+      return ignored.map((each) => optionProblem(`container ${endpoint.workload}`, each))
+    })
+  }
+
+  close(): void {
+    this.#isClosed = true
+  }
+
+  async #update(dockerEndpoint: string): Promise<void> {
+    const { api, node, log } = this.#c
+    const container = this.#endpointOf(dockerEndpoint)?.owner?.id
+    if (!container || this.#isClosed) return
+    try {
+      // A priority counts against the container's other networks, which may have changed.
+      if (this.#read.get(dockerEndpoint)?.all.some(({ GwPriority }) => GwPriority) ?? true) {
+        const { Networks } = (await api.container(container)).NetworkSettings
+        const all = z.array(attachmentSchema).parse(Object.values(Networks))
+        const own = all.find(({ EndpointID }) => EndpointID === dockerEndpoint)
+        if (own) this.#read.set(dockerEndpoint, { own, all })
+      }
+      const [endpoint, read] = [this.#endpointOf(dockerEndpoint), this.#read.get(dockerEndpoint)]
+      if (!endpoint || !read) return
+      const { usable } = linkLocal(node.catalog, endpoint, read.own)
+      if (usable.join() === (endpoint.linkLocal ?? []).join()) return
+      await node.cluster.updateEndpoints([{ id: endpoint.id, linkLocal: usable }])
+    } catch (error) {
+      log.debug("container's options not applied yet, will retry", { why: messageOf(error) })
+    }
+  }
+
+  #endpointOf(dockerEndpoint: string): EndpointRecord | undefined {
+    const { node, state } = this.#c
+    return node.catalog.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
+  }
+}
+
+/** Docker takes the default route from the networks that have a gateway, and ovl's have none. */
+function givenOptions(own: Attachment, all: readonly Attachment[], { ifname }: EndpointRecord): GivenOptions {
+  const priority = own.GwPriority ?? 0
+  const isOverruled = all.some((each) => (each.Gateway || each.IPv6Gateway) && (each.GwPriority ?? 0) < priority)
+  const options = Object.entries(own.DriverOpts ?? {})
+  return {
+    ...Object.fromEntries(options.filter(([name, value]) => name !== INTERFACE_NAME_OPTION || value !== ifname)),
+    ...(isOverruled && { "--gw-priority": String(priority) }),
+  }
+}
+
+/** Sorts the addresses of `--link-local-ip`. Of two endpoints that have recorded one address, the lower id keeps it. */
+function linkLocal(catalog: Catalog, endpoint: EndpointRecord, { IPAMConfig }: Attachment) {
+  const wanted = [...new Set((IPAMConfig?.LinkLocalIPs ?? []).flatMap((address) => canonicalIp(address) ?? []))]
+  const holds = (other: EndpointRecord, address: string) =>
+    bareIp(linkLocalOf(other.mac)) === address ||
+    (other.linkLocal?.includes(address) && (other.id < endpoint.id || !endpoint.linkLocal?.includes(address)))
+  const rowOf = (address: string, at: number) => {
+    if (nodesWithout(catalog.nodes.values(), "link_local_addresses").length > 0)
+      return "--link-local-ip with older nodes"
+    if (at >= LINK_LOCAL_ADDRESSES_MAX) return "--link-local-ip beyond the limit"
+    if (familyOf(address) === 6 && !hasIpv6Subnet(catalog.networks.get(endpoint.networkId)))
+      return "--link-local-ip of IPv6"
+    const others = [...catalog.endpointsOf(endpoint.networkId)].filter(({ id }) => id !== endpoint.id)
+    return others.some((other) => holds(other, address)) ? "--link-local-ip in use" : "usable"
+  }
+  const { usable = [], ...rest } = Object.groupBy(wanted, rowOf)
+  return { usable, ignored: Object.fromEntries(Object.entries(rest).map(([row, all]) => [row, all.join(" ")])) }
+}
