@@ -31,6 +31,10 @@ export const endpointOwnerSchema = z.object({
   uid: z.int().min(0).optional(),
   /** Of `attach --container`: `id` is the container's name, and the endpoint outlives the container's namespace. */
   followed: z.boolean().optional(),
+  /** Of a followed container that can be renamed: the runtime's id. Only written with the feature `followed_renames`. */
+  containerId: z.string().max(256).optional(),
+  /** The name of that container before its first rename. */
+  formerName: z.string().max(256).optional(),
 })
 export type EndpointOwner = z.infer<typeof endpointOwnerSchema>
 

@@ -31,6 +31,8 @@ export const FEATURES = {
   bandwidth: "0.3.0",
   /** Endpoints with the addresses of Docker's `--link-local-ip`. */
   link_local_addresses: "0.3.0",
+  /** Endpoints of `attach --container` that know their container by its id. */
+  followed_renames: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

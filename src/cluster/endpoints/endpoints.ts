@@ -111,8 +111,9 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     netnsId = endpoint.netnsId,
     linkLocal,
   } = update
+  const owner = update.owner ? { owner: update.owner } : {}
   const ports = update.ports?.length && !endpoint.ports?.length ? { ports: update.ports } : {}
-  return { ...endpoint, state, egress, ifname, netns, netnsId, ...(linkLocal && { linkLocal }), ...ports }
+  return { ...endpoint, state, egress, ifname, netns, netnsId, ...(linkLocal && { linkLocal }), ...owner, ...ports }
 }
 
 /** Missing endpoints are ignored. More than ENDPOINTS_PER_CALL_MAX are removed in several commits. */

@@ -8,8 +8,13 @@ const COMMAND_TIMEOUT_MS = 10_000
 const RECREATED_WITHIN_MS = 5_000
 /** systemd-machined does not know stopped machines. */
 const MACHINE_RESTARTED_WITHIN_MS = 600_000
+/** Docker answers by its socket; each question to Podman starts a process. */
+const DOCKER_NAME_CHECK_MS = 2_000
+const PODMAN_NAME_CHECK_MS = 15_000
 
 export interface FoundContainer {
+  /** Stays when the container is renamed. Left out by managers that have no such id. */
+  id?: string
   name: string
   /** Null while it is stopped. */
   pid: number | null
@@ -19,6 +24,8 @@ export interface ContainerManager {
   program: string
   /** A container that the manager does not know for this long is gone. */
   goneAfterMs: number
+  /** Time between two checks of a running container's name. Left out: its containers have no id. */
+  nameCheckMs?: number
   isPresent: () => boolean
   /** Null: no such container. Errors: container_manager_failed, docker_failed. */
   find: (reference: string) => Promise<FoundContainer | null>
@@ -28,8 +35,9 @@ export function containerManagers(dockerSocket: string | null): ContainerManager
   const others = [
     byCommand({
       program: "podman",
-      command: ["podman", "container", "inspect", "--format", "Name={{.Name}}\nPID={{.State.Pid}}"],
+      command: ["podman", "container", "inspect", "--format", "Id={{.ID}}\nName={{.Name}}\nPID={{.State.Pid}}"],
       unknown: /no such (container|object)/i,
+      nameCheckMs: PODMAN_NAME_CHECK_MS,
     }),
     byCommand({
       program: "machinectl",
@@ -47,10 +55,11 @@ function docker(socket: string): ContainerManager {
   return {
     program: "docker",
     goneAfterMs: RECREATED_WITHIN_MS,
+    nameCheckMs: DOCKER_NAME_CHECK_MS,
     isPresent: () => existsSync(socket),
     async find(reference) {
       const found = await api.container(reference).catch(nullIfNotFound)
-      return found && { name: found.Name, pid: found.State.Pid || null }
+      return found && { id: found.Id, name: found.Name, pid: found.State.Pid || null }
     },
   }
 }
@@ -62,12 +71,13 @@ interface ManagerCommand {
   /** The error for a container that does not exist. */
   unknown: RegExp
   goneAfterMs?: number
+  nameCheckMs?: number
 }
 
-function byCommand({ program, command, unknown, goneAfterMs = RECREATED_WITHIN_MS }: ManagerCommand): ContainerManager {
+function byCommand({ command, unknown, ...manager }: ManagerCommand): ContainerManager {
   return {
-    program,
-    goneAfterMs,
+    goneAfterMs: RECREATED_WITHIN_MS,
+    ...manager,
     isPresent: () => Bun.which(command[0]) !== null,
     async find(reference) {
       const child = Bun.spawn([...command, reference], { stderr: "pipe", timeout: COMMAND_TIMEOUT_MS })
@@ -78,7 +88,7 @@ function byCommand({ program, command, unknown, goneAfterMs = RECREATED_WITHIN_M
       ])
       if (status === 0) {
         const pid = Number(/^(?:PID|Leader)[=:]\s*(\d+)$/m.exec(out)?.[1])
-        return { name: /^Name=(.+)$/m.exec(out)?.[1] ?? reference, pid: pid || null }
+        return { id: /^Id=(.+)$/m.exec(out)?.[1], name: /^Name=(.+)$/m.exec(out)?.[1] ?? reference, pid: pid || null }
       }
       if (unknown.test(said)) return null
       const why = said.trim().split("\n").at(-1) || `status ${status}`
@@ -91,7 +101,7 @@ function byCommand({ program, command, unknown, goneAfterMs = RECREATED_WITHIN_M
 export async function findRunning(
   managers: readonly ContainerManager[],
   reference: string,
-): Promise<{ program: string; name: string; pid: number }> {
+): Promise<FoundContainer & { program: string; pid: number }> {
   const [name = "", only] = reference.split(":").reverse()
   const asked = managers.filter((each) => (only === undefined || each.program === only) && each.isPresent())
   const failures: string[] = []

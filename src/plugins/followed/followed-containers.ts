@@ -1,7 +1,7 @@
 /**
  * `ovl attach --container NAME`: endpoints that follow their container into each new namespace. While the container is
- * stopped, the endpoint is `pending` and keeps its name and address. The endpoint's record names the container, so nothing else
- * has to survive a restart of the daemon or the host.
+ * stopped, the endpoint is `pending` and keeps its name and address. The endpoint's record has the container's name and id, so
+ * nothing else has to survive a restart of the daemon or the host.
  */
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
@@ -11,9 +11,11 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointUpdate } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { AttachSpec, EndpointRecord } from "../../model/endpoint.ts"
-import { type EndpointOfKind, endpointsOfKind } from "../../model/endpoint-kind.ts"
-import { type ContainerManager, findRunning } from "./container-managers.ts"
+import type { AttachSpec, EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
+import { endpointsOfKind } from "../../model/endpoint-kind.ts"
+import { nodesWithout } from "../../model/features.ts"
+import { type ContainerManager, type FoundContainer, findRunning } from "./container-managers.ts"
+import { findFollowed, ownerFor } from "./container-identity.ts"
 
 /** Time between two checks of the namespaces. There is no timer without followed endpoints. */
 const CHECK_INTERVAL_MS = 250
@@ -34,8 +36,10 @@ export interface FollowedContainersOptions {
 
 export class FollowedContainers {
   readonly #o: FollowedContainersOptions
-  /** Ids of endpoints whose container is waited for. */
-  readonly #waiting = new Set<string>()
+  /** Ids of endpoints whose container is waited for, or asked for its name. */
+  readonly #busy = new Set<string>()
+  /** When the name of a running container is checked next, by endpoint id. */
+  readonly #nameCheckAt = new Map<string, number>()
   #timer: ReturnType<typeof setTimeout> | undefined
   #closed = false
 
@@ -50,8 +54,9 @@ export class FollowedContainers {
       throw new OvlError("netns_ambiguous", "cannot attach: container cannot be combined with netns or pid", {
         kind: "usage",
       })
-    const { program, name, pid } = await findRunning(this.#o.managers, container)
-    const owner = { program, id: name, ifname: spec.ifname ?? "", followed: true }
+    const found = await findRunning(this.#o.managers, container)
+    const { program, name, pid } = found
+    const owner = this.#ownerFor({ program, id: name, ifname: spec.ifname ?? "", followed: true }, found)
     const endpoint = await this.#o.endpoints.attach({ ...spec, name: spec.name ?? name, pid, owner })
     this.#check()
     return endpoint
@@ -66,17 +71,54 @@ export class FollowedContainers {
     const { node, dataplane } = this.#o
     clearTimeout(this.#timer)
     const followed = endpointsOfKind(node.catalog.endpointsOfNode(node.id), "followed")
+    for (const id of this.#nameCheckAt.keys()) if (!node.catalog.endpoints.has(id)) this.#nameCheckAt.delete(id)
     if (this.#closed || followed.length === 0) return
     this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS)
     for (const endpoint of followed) {
-      if (this.#waiting.has(endpoint.id) || dataplane.presence.hasNamespace(endpoint)) continue
-      this.#waiting.add(endpoint.id)
-      void this.#awaitContainer(endpoint).then(() => this.#waiting.delete(endpoint.id))
+      const { id } = endpoint
+      if (this.#busy.has(id)) continue
+      const isRunning = dataplane.presence.hasNamespace(endpoint)
+      if (isRunning && performance.now() < (this.#nameCheckAt.get(id) ?? 0)) continue
+      this.#busy.add(id)
+      void (isRunning ? this.#checkName(endpoint) : this.#awaitContainer(id)).then(() => this.#busy.delete(id))
     }
   }
 
+  /** Records the name of a running container, and its id if an older release has attached it. Never throws. */
+  async #checkName(endpoint: EndpointRecord): Promise<void> {
+    const manager = this.#managerOf(endpoint)
+    this.#nameCheckAt.set(endpoint.id, performance.now() + (manager?.nameCheckMs ?? Number.POSITIVE_INFINITY))
+    if (manager?.nameCheckMs === undefined || !manager.isPresent() || !this.#storesIds) return
+    try {
+      const found = await findFollowed(manager, endpoint.owner!)
+      if (found?.pid && this.#o.kernel.identify(`/proc/${found.pid}/ns/net`) === endpoint.netnsId)
+        await this.#recordOwner(endpoint, found)
+    } catch (error) {
+      this.#o.log.debug("cannot check a container's name", { endpoint: endpoint.name, why: messageOf(error) })
+    }
+  }
+
+  #managerOf({ owner }: EndpointRecord): ContainerManager | undefined {
+    return this.#o.managers.find(({ program }) => program === owner?.program)
+  }
+
+  get #storesIds(): boolean {
+    return nodesWithout(this.#o.node.catalog.nodes.values(), "followed_renames").length === 0
+  }
+
+  #ownerFor(owner: EndpointOwner, found: FoundContainer): EndpointOwner {
+    return this.#storesIds ? ownerFor(owner, found) : owner
+  }
+
+  async #recordOwner(endpoint: EndpointRecord, found: FoundContainer): Promise<void> {
+    const { node } = this.#o
+    const owner = this.#ownerFor(endpoint.owner!, found)
+    if (Bun.deepEquals(owner, endpoint.owner)) return
+    await node.waitForRevision((await node.cluster.updateEndpoints([{ id: endpoint.id, owner }])).revision)
+  }
+
   /** Returns when the endpoint is in its container again, or gone. Never throws. */
-  async #awaitContainer({ id, program, container }: EndpointOfKind<"followed">): Promise<void> {
+  async #awaitContainer(id: string): Promise<void> {
     const { node, log } = this.#o
     const endedAt = performance.now()
     const seen = { unknownSince: null }
@@ -87,7 +129,7 @@ export class FollowedContainers {
       endpoint = node.catalog.endpoints.get(id)
     ) {
       try {
-        if (await this.#follow(endpoint, { program, container }, seen)) return
+        if (await this.#follow(endpoint, seen)) return
       } catch (error) {
         const why = messageOf(error)
         if (why !== reported) log.warn("cannot follow a container, will retry", { endpoint: endpoint.name, why })
@@ -100,27 +142,32 @@ export class FollowedContainers {
   }
 
   /** One step; true if the endpoint is in its container. */
-  async #follow(
-    endpoint: EndpointRecord,
-    { program, container }: { program: string; container: string },
-    seen: { unknownSince: number | null },
-  ): Promise<boolean> {
+  async #follow(endpoint: EndpointRecord, seen: { unknownSince: number | null }): Promise<boolean> {
     const { id, netns } = endpoint
     if (netns !== null) await this.#update({ id, netns: null, netnsId: null, state: "pending" })
-    const manager = this.#o.managers.find((each) => each.program === program)
+    const manager = this.#managerOf(endpoint)
     if (!manager?.isPresent()) return false
-    const found = await manager.find(container)
-    // Docker and Podman also find another container whose id begins with the name.
-    if (found?.name !== container) {
+    const found = await findFollowed(manager, endpoint.owner!)
+    if (found === null || this.#hasOtherEndpoint(found, endpoint)) {
       seen.unknownSince ??= performance.now()
       if (performance.now() - seen.unknownSince >= manager.goneAfterMs) await this.#o.endpoints.detach(id)
       return false
     }
     seen.unknownSince = null
+    await this.#recordOwner(endpoint, found)
     // A manager notices the end of a process later than the kernel.
     if (found.pid === null || this.#o.kernel.identify(`/proc/${found.pid}/ns/net`) === null) return false
     await this.#moveInto(endpoint, found.pid)
     return true
+  }
+
+  /** True if the container would take this endpoint over, but has been attached to its network already. */
+  #hasOtherEndpoint(found: FoundContainer, { networkId, owner }: EndpointRecord): boolean {
+    const { node } = this.#o
+    if (found.id === undefined || found.id === owner?.containerId) return false
+    return node.catalog
+      .endpointsOfNode(node.id)
+      .some((other) => other.networkId === networkId && other.owner?.containerId === found.id)
   }
 
   async #moveInto({ id, networkId, ifname, workload }: EndpointRecord, pid: number): Promise<void> {

@@ -124,6 +124,28 @@ for (const backend of ["netavark", "cni"] as const)
       await until(() => owned().length === 0, "the endpoint is freed")
     })
 
+    test("attach --container follows a renamed container", async () => {
+      podman(`run -d --name before --network none ${SERVE}`)
+      one.ovl("attach --network red --container before")
+      const { id } = one.endpoint("before")
+      podman("rename before after")
+      podman("restart -t0 after")
+      await serves("before")
+      expect(one.endpoint("before")).toMatchObject({ id, owner: { id: "after" } })
+      podman("rm -f -t0 after")
+      await until(() => owned().length === 0, "the endpoint is freed")
+    })
+
+    test("IPv6 stays off in a container that has disabled it", async () => {
+      one.ovl("network create both --subnet 10.65.60.0/24 --subnet fd00:65:60::/64")
+      await until(() => podman("network ls").includes("both"), "Podman has the network")
+      podman(`run -d --name old --network both --sysctl net.ipv6.conf.all.disable_ipv6=1 ${SERVE}`)
+      await one.resume()
+      expect(podman("exec old ip addr")).not.toContain("inet6")
+      expect(podman("exec old ip addr")).toContain("inet 10.65.60.")
+      podman("rm -f -t0 old")
+    })
+
     if (backend === "netavark")
       test("network create makes a network of the cluster", () => {
         podman("network create -d ovl --subnet 10.65.10.0/24 --ip-range 10.65.10.128/25 -o mtu=1300 blue")
