@@ -14,6 +14,13 @@ export const DOCKER_CODES = {
     causes: "The message has Docker's reason, such as a network of another driver with the same name.",
     remedy: "Remove the cause. ovl tries again by itself.",
   },
+  docker_is_podman: {
+    kinds: ["conflict"],
+    problem: "warning",
+    means: "Podman answers on Docker's socket. It is a problem only while containers of Docker have endpoints.",
+    causes: "The package podman-docker links /run/docker.sock to Podman's service.",
+    remedy: "Podman gets the networks by `ovl install podman`. If Docker runs too, name its socket with --docker.",
+  },
   docker_network_unknown: {
     kinds: ["unavailable"],
     means: "A container joins a network of Docker that is not a network of the cluster yet.",

@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { messageOf } from "../../base/errors.ts"
 import { CNI_FILES, INTEGRATIONS } from "../../plugins/containers/integrations.ts"
 import { isInstalled, type NetworkFiles } from "../../plugins/containers/network-files.ts"
-import { DockerApi } from "../../plugins/docker/docker-api.ts"
+import { DockerApi, isPodmanError } from "../../plugins/docker/docker-api.ts"
 import { PLUGIN_SOCKET } from "../../plugins/docker/plugin-socket.ts"
 import { DOCKER_STATE_FILE, SavedState } from "../../plugins/docker/saved-state.ts"
 import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
@@ -14,13 +14,17 @@ import { outputOf } from "../host-programs.ts"
 /** The API version of Docker 20.10. */
 const API_VERSION_MIN = 1.41
 
-/** Checks that Docker can use the networks that it got from ovl. Reports nothing where it has none. */
+/** Checks that Docker can use the networks that it got from ovl. Reports nothing where it has none, except Podman on its socket. */
 export const docker: Check = {
   name: "docker",
   async run(context): Promise<Finding[]> {
     if (!context.options.isRoot) return []
     const { socket, networks } = new SavedState(join(context.options.dataDir, DOCKER_STATE_FILE), () => {})
-    if (socket === null || networks.size === 0) return []
+    if (socket === null) return []
+    const api = new DockerApi(socket)
+    const refusal = await api.ping().catch((error: unknown) => error)
+    if (refusal && isPodmanError(refusal)) return [podmanAsDocker(messageOf(refusal))]
+    if (networks.size === 0) return []
     if (context.daemonPid() === null || !existsSync(PLUGIN_SOCKET))
       return [
         warning(
@@ -28,8 +32,13 @@ export const docker: Check = {
           "start or restart the daemon; with --docker off it takes the networks out of Docker",
         ),
       ]
-    return [await engineFinding(new DockerApi(socket)).catch((error) => skipped(messageOf(error)))]
+    return [await engineFinding(api).catch((error) => skipped(messageOf(error)))]
   },
+}
+
+function podmanAsDocker(detail: string): Finding {
+  if (INTEGRATIONS.some((files) => isInstalled(files))) return ok(detail)
+  return warning(`${detail}, and Podman has no networks of ovl`, "run `ovl install podman`")
 }
 
 async function engineFinding(api: DockerApi): Promise<Finding> {

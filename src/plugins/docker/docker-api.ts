@@ -1,6 +1,8 @@
 /** The calls of Docker's API that the plugin makes, over Docker's Unix socket. */
+import { realpathSync } from "node:fs"
+import { basename } from "node:path"
 import * as z from "zod"
-import { messageOf, OvlError } from "../../base/errors.ts"
+import { asOvlError, messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 import { ActivatedSocket } from "../../linux/activated-socket.ts"
 
@@ -8,6 +10,9 @@ export const DRIVER = "ovl"
 const CALL_TIMEOUT_MS = 10_000
 /** Bounds a line of the event stream. Relevant events have a few hundred bytes. */
 const EVENT_MAX_CHARS = 1_048_576
+/** Podman's service sets this header in every answer. The package podman-docker links Docker's socket to this file. */
+const PODMAN_HEADER = "libpod-api-version"
+const PODMAN_SOCKET_NAME = "podman.sock"
 
 const labelsSchema = z.record(z.string(), z.string()).nullish()
 
@@ -84,12 +89,21 @@ export type DockerEvent = z.infer<typeof eventSchema>
 
 export type NetworkCreation = Partial<Omit<DockerNetwork, "Id" | "Driver" | "Containers">> & { EnableIPv4?: boolean }
 
-/** No call starts a stopped Docker. Errors of all calls: docker_failed (unavailable), docker_refused (not_found, conflict). */
+export function isPodmanError(error: unknown): boolean {
+  return asOvlError(error).code === "docker_is_podman"
+}
+
+/**
+ * No call starts a stopped Docker. Errors of all calls: docker_failed (unavailable), docker_refused (not_found,
+ * conflict), docker_is_podman (conflict).
+ */
 export class DockerApi {
   readonly #socket: string
   readonly #activation: ActivatedSocket
   /** True while `events` is connected: the engine is then known to serve its API. */
   hasEventStream = false
+  /** Ends the event stream when the socket's path has passed to Podman. */
+  #engineLost = new AbortController()
 
   constructor(socket: string) {
     this.#socket = socket
@@ -164,7 +178,10 @@ export class DockerApi {
     const filters = encodeURIComponent(
       JSON.stringify({ type: ["network", "container"], event: ["create", "destroy", "rename"] }),
     )
-    const response = await this.#fetch(`/events?filters=${filters}`, { signal })
+    this.#engineLost = new AbortController()
+    const response = await this.#fetch(`/events?filters=${filters}`, {
+      signal: AbortSignal.any([signal, this.#engineLost.signal]),
+    })
     if (!response.ok || response.body === null) throw await refusal(response, "GET /events")
     this.hasEventStream = true
     try {
@@ -188,9 +205,20 @@ export class DockerApi {
   async #fetch(path: string, request: RequestInit): Promise<Response> {
     const failed = (why: string, cause?: unknown) =>
       new OvlError("docker_failed", `Docker at ${this.#socket}: ${why}`, { kind: "unavailable", cause })
+    if (tryOr("", () => basename(realpathSync(this.#socket))) === PODMAN_SOCKET_NAME) throw this.#podmanFound()
     if (this.#activation.wouldStartService()) throw failed("not running, and ovl does not start it")
-    return await fetch(`http://docker${path}`, { ...request, unix: this.#socket }).catch((cause) => {
+    const response = await fetch(`http://docker${path}`, { ...request, unix: this.#socket }).catch((cause) => {
       throw failed(messageOf(cause), cause)
+    })
+    if (response.headers.has(PODMAN_HEADER)) throw this.#podmanFound()
+    return response
+  }
+
+  #podmanFound(): OvlError {
+    this.#engineLost.abort()
+    return new OvlError("docker_is_podman", `${this.#socket} is a socket of Podman, not of Docker`, {
+      kind: "conflict",
+      hint: "Podman gets the networks by `ovl install podman`",
     })
   }
 }

@@ -1,17 +1,17 @@
 /** Starts Docker's driver where a Docker socket is found, also when Docker comes later, and follows the engine. */
-import { existsSync } from "node:fs"
+import { statSync } from "node:fs"
 import { join } from "node:path"
-import { messageOf } from "../../base/errors.ts"
+import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import type { Problem } from "../../model/node.ts"
-import { DockerApi } from "./docker-api.ts"
+import { DockerApi, isPodmanError } from "./docker-api.ts"
 import { DockerDriver } from "./driver.ts"
-import type { PluginHost } from "./host.ts"
+import type { PluginContext, PluginHost } from "./host.ts"
 import { NETWORKS_KEPT, removeDockerNetworks } from "./networks/network-removal.ts"
 import { PLUGIN_SOCKET, servePlugin } from "./plugin-socket.ts"
 import { DOCKER_STATE_FILE, SavedState } from "./saved-state.ts"
 
-/** Pause before a lost connection is opened again. A missing socket is waited for longer, as inotify reports it. */
+/** Pause before a lost connection is opened again. A missing socket of Docker is waited for longer, as inotify reports it. */
 const CONNECT_PAUSE_MS = 1_000
 const ABSENT_PAUSE_MS = 10_000
 
@@ -39,38 +39,95 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
     log.warn("cannot save the state of Docker's driver", { why: messageOf(error) }),
   )
   state.socket = socket
-  const api = new DockerApi(socket)
-  const changes = new FileReplacements([socket])
-  const stopped = new AbortController()
-  let driver: DockerDriver | null = null
-  let published: { close: () => void } | null = null
+  return new EngineConnection({ ...options, api: new DockerApi(socket), state }, socket)
+}
 
-  const connect = async () => {
-    driver ??= new DockerDriver({ ...options, api, state })
-    if (!published) {
-      published = servePlugin(PLUGIN_SOCKET, driver, log)
-      log.info("Docker can use the networks", { docker: socket })
-    }
-    await api.events(driver.connected.bind(driver), driver.handle.bind(driver), stopped.signal)
+/** Serves the driver and keeps the event stream open, unless the socket is Podman's. */
+class EngineConnection implements DockerPlugin {
+  readonly #c: PluginContext
+  readonly #socket: string
+  readonly #changes: FileReplacements
+  readonly #stopped = new AbortController()
+  #driver: DockerDriver | null = null
+  #published: { close: () => void } | null = null
+  /** The socket file on which Podman was found. It is not asked again, so that its service can end when idle. */
+  #podmanFile: string | null = null
+
+  constructor(context: PluginContext, socket: string) {
+    this.#c = context
+    this.#socket = socket
+    this.#changes = new FileReplacements([socket])
+    void this.#follow()
   }
-  const follow = async () => {
-    while (!stopped.signal.aborted) {
+
+  problems(): Problem[] {
+    if (this.#podmanFile === null) return this.#driver?.problems() ?? []
+    return this.#c.state.bindings.size > 0 ? [engineHidden(this.#socket)] : []
+  }
+
+  close(): void {
+    this.#stopped.abort()
+    this.#changes.close()
+    this.#withdraw()
+    this.#c.state.close()
+  }
+
+  async #follow(): Promise<void> {
+    const { signal } = this.#stopped
+    while (!signal.aborted) {
+      const file = identityOf(this.#socket)
+      if (file !== this.#podmanFile) this.#podmanFile = null
       // Docker asks for the driver of its networks while it starts, before its own socket answers.
-      if (existsSync(socket) || (!published && state.networks.size > 0))
-        await connect().catch((error) => log.debug("no connection to Docker, will retry", { why: messageOf(error) }))
-      if (!stopped.signal.aborted) await pause(socket, changes)
+      const isAwaited = !this.#published && this.#c.state.networks.size > 0
+      if (this.#podmanFile === null && (file !== null || isAwaited))
+        await this.#connect().catch((error) => this.#failed(error, file))
+      if (!signal.aborted) await this.#pause()
     }
   }
-  void follow()
-  return {
-    problems: () => driver?.problems() ?? [],
-    close: () => {
-      stopped.abort()
-      changes.close()
-      driver?.close()
-      published?.close()
-      state.close()
-    },
+
+  async #connect(): Promise<void> {
+    const { api, log } = this.#c
+    this.#driver ??= new DockerDriver(this.#c)
+    const driver = this.#driver
+    this.#published ??= servePlugin(PLUGIN_SOCKET, driver, log)
+    const onOpen = () => {
+      log.info("Docker can use the networks", { docker: this.#socket })
+      driver.connected()
+    }
+    await api.events(onOpen, driver.handle.bind(driver), this.#stopped.signal)
+  }
+
+  #failed(error: unknown, file: string | null): void {
+    const { state, log } = this.#c
+    if (!isPodmanError(error)) {
+      log.debug("no connection to Docker, will retry", { why: messageOf(error) })
+      return
+    }
+    log.info("Podman answers on Docker's socket, and gets no networks there", { docker: this.#socket })
+    this.#podmanFile = file
+    // `ovl doctor` reads the socket's path from the file.
+    state.save()
+    // Version 0.2.0 took Podman's networks for Docker's. Only Podman's have the cluster's ids.
+    if (state.networks.entries().some(([engineId, id]) => engineId === id))
+      for (const engineId of [...state.networks.keys()]) state.forgetNetwork(engineId)
+    // A Docker that has networks needs their driver when it comes back.
+    if (state.networks.size === 0) this.#withdraw()
+  }
+
+  #withdraw(): void {
+    this.#driver?.close()
+    this.#published?.close()
+    this.#driver = null
+    this.#published = null
+  }
+
+  async #pause(): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const isWatched = this.#changes.whenReplaced(resolve)
+    const isAbsent = identityOf(this.#socket) === this.#podmanFile
+    const timer = setTimeout(resolve, isWatched && isAbsent ? ABSENT_PAUSE_MS : CONNECT_PAUSE_MS)
+    await promise
+    clearTimeout(timer)
   }
 }
 
@@ -79,10 +136,17 @@ export function lastDockerRoot(dataDir: string): string | null {
   return new SavedState(join(dataDir, DOCKER_STATE_FILE), () => {}).dataRoot
 }
 
-async function pause(socket: string, changes: FileReplacements): Promise<void> {
-  const { promise, resolve } = Promise.withResolvers<void>()
-  const isWatched = changes.whenReplaced(resolve)
-  const timer = setTimeout(resolve, isWatched && !existsSync(socket) ? ABSENT_PAUSE_MS : CONNECT_PAUSE_MS)
-  await promise
-  clearTimeout(timer)
+/** Null for a missing file. Inodes are used again, so the time is part of it. */
+function identityOf(path: string): string | null {
+  const stats = tryOr(null, () => statSync(path))
+  return stats && `${stats.dev}:${stats.ino}:${stats.mtimeMs}`
+}
+
+function engineHidden(socket: string): Problem {
+  return {
+    code: "docker_is_podman",
+    message: `containers of Docker have endpoints, but ${socket} is a socket of Podman now`,
+    hint: "restart Docker, or name its socket with --docker",
+    level: "warning",
+  }
 }

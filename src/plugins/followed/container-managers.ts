@@ -1,7 +1,7 @@
 /** Asks Docker, Podman, systemd-machined and LXC for the first process of a container. */
 import { existsSync } from "node:fs"
 import { messageOf, nullIfNotFound, OvlError } from "../../base/errors.ts"
-import { DockerApi } from "../docker/docker-api.ts"
+import { DockerApi, isPodmanError } from "../docker/docker-api.ts"
 
 const COMMAND_TIMEOUT_MS = 10_000
 /** Grace period in which a removed container may be recreated with the same name. */
@@ -18,6 +18,8 @@ export interface FoundContainer {
   name: string
   /** Null while it is stopped. */
   pid: number | null
+  /** Set if another program than the one that was asked has the container. */
+  program?: string
 }
 
 export interface ContainerManager {
@@ -32,13 +34,14 @@ export interface ContainerManager {
 }
 
 export function containerManagers(dockerSocket: string | null): ContainerManager[] {
+  const podman = byCommand({
+    program: "podman",
+    command: ["podman", "container", "inspect", "--format", "Id={{.ID}}\nName={{.Name}}\nPID={{.State.Pid}}"],
+    unknown: /no such (container|object)/i,
+    nameCheckMs: PODMAN_NAME_CHECK_MS,
+  })
   const others = [
-    byCommand({
-      program: "podman",
-      command: ["podman", "container", "inspect", "--format", "Id={{.ID}}\nName={{.Name}}\nPID={{.State.Pid}}"],
-      unknown: /no such (container|object)/i,
-      nameCheckMs: PODMAN_NAME_CHECK_MS,
-    }),
+    podman,
     byCommand({
       program: "machinectl",
       command: ["machinectl", "show", "--property=Name", "--property=Leader"],
@@ -47,10 +50,10 @@ export function containerManagers(dockerSocket: string | null): ContainerManager
     }),
     byCommand({ program: "lxc", command: ["lxc-info", "--state", "--pid", "--name"], unknown: /doesn't exist/ }),
   ]
-  return dockerSocket === null ? others : [docker(dockerSocket), ...others]
+  return dockerSocket === null ? others : [docker(dockerSocket, podman), ...others]
 }
 
-function docker(socket: string): ContainerManager {
+function docker(socket: string, podman: ContainerManager): ContainerManager {
   const api = new DockerApi(socket)
   return {
     program: "docker",
@@ -58,8 +61,14 @@ function docker(socket: string): ContainerManager {
     nameCheckMs: DOCKER_NAME_CHECK_MS,
     isPresent: () => existsSync(socket),
     async find(reference) {
-      const found = await api.container(reference).catch(nullIfNotFound)
-      return found && { id: found.Id, name: found.Name, pid: found.State.Pid || null }
+      try {
+        const found = await api.container(reference).catch(nullIfNotFound)
+        return found && { id: found.Id, name: found.Name, pid: found.State.Pid || null }
+      } catch (error) {
+        if (!isPodmanError(error)) throw error
+        const found = await podman.find(reference)
+        return found && { ...found, program: podman.program }
+      }
     },
   }
 }
@@ -109,7 +118,8 @@ export async function findRunning(
     const container = await find(name).catch((error) => void failures.push(messageOf(error)))
     return container ? [{ program, ...container }] : []
   })
-  const found = (await Promise.all(answers)).flat()
+  // Podman is asked twice where it has Docker's socket.
+  const found = [...new Map((await Promise.all(answers)).flat().map((each) => [each.program, each])).values()]
   const running = found.flatMap(({ pid, ...rest }) => (pid === null ? [] : { ...rest, pid }))
   if (running.length === 1) return running[0]!
   if (running.length > 1)
