@@ -27,6 +27,13 @@ export const DOCKER_CODES = {
     causes: "The network was created a moment ago, or the cluster refused it; the daemon's log has the reason.",
     remedy: "Start the container again. If it fails again, `ovl network ls` shows whether the network exists.",
   },
+  docker_network_conflict: {
+    kinds: ["conflict"],
+    means: "A network was created in Docker with other settings than the cluster's network of that name has.",
+    causes: "A Compose file was edited while other hosts use its network, or two hosts have different files.",
+    remedy:
+      "Undo the change, or run `docker compose down` on the other hosts. When the cluster's network is removed, the new settings apply.",
+  },
   docker_call_late: {
     kinds: ["failed"],
     means: "A call of Docker was not answered in time.",

@@ -181,6 +181,8 @@ export class DockerApi {
     this.#engineLost = new AbortController()
     const response = await this.#fetch(`/events?filters=${filters}`, {
       signal: AbortSignal.any([signal, this.#engineLost.signal]),
+      // A kept connection may lead to the socket's former owner.
+      keepalive: false,
     })
     if (!response.ok || response.body === null) throw await refusal(response, "GET /events")
     this.hasEventStream = true
@@ -205,9 +207,11 @@ export class DockerApi {
   async #fetch(path: string, request: RequestInit): Promise<Response> {
     const failed = (why: string, cause?: unknown) =>
       new OvlError("docker_failed", `Docker at ${this.#socket}: ${why}`, { kind: "unavailable", cause })
-    if (tryOr("", () => basename(realpathSync(this.#socket))) === PODMAN_SOCKET_NAME) throw this.#podmanFound()
+    // Connections are kept by path, and a link may lead to another engine by now.
+    const unix = tryOr(this.#socket, () => realpathSync(this.#socket))
+    if (basename(unix) === PODMAN_SOCKET_NAME) throw this.#podmanFound()
     if (this.#activation.wouldStartService()) throw failed("not running, and ovl does not start it")
-    const response = await fetch(`http://docker${path}`, { ...request, unix: this.#socket }).catch((cause) => {
+    const response = await fetch(`http://docker${path}`, { ...request, unix }).catch((cause) => {
       throw failed(messageOf(cause), cause)
     })
     if (response.headers.has(PODMAN_HEADER)) throw this.#podmanFound()

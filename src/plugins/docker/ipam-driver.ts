@@ -3,7 +3,6 @@
  * its option. An address is reserved by creating the endpoint itself, so no two hosts can give out the same one.
  */
 import * as z from "zod"
-import { OvlError } from "../../base/errors.ts"
 import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import { chooseGateway } from "../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -29,11 +28,10 @@ export function ipamCalls(
 ): PluginCalls {
   const networkOf = (reference: string) => (reference === "" ? undefined : node.catalog.findNetwork(reference))
   return {
-    "IpamDriver.RequestPool": (params) => {
+    "IpamDriver.RequestPool": async (params) => {
       const { Pool, Options, V6 } = poolRequestSchema.parse(params)
       const reference = Options?.[NETWORK_OPTION] ?? ""
-      const network = networkOf(reference)
-      const subnet = Pool || (network || V6 ? subnetOf(network, V6 ?? false) : mirror.adoption.chooseSubnet())
+      const subnet = await mirror.offerPool({ pool: Pool ?? "", family: V6 ? 6 : 4, network: networkOf(reference) })
       return { PoolID: `${reference}/${subnet}`, Pool: subnet, Data: {} }
     },
     "IpamDriver.RequestAddress": async (params) => {
@@ -57,16 +55,6 @@ export function ipamCalls(
       return {}
     },
   }
-}
-
-/** For a request without a subnet. Errors: subnet_invalid. */
-function subnetOf(network: NetworkRecord | undefined, isIpv6: boolean): string {
-  const found = network?.subnets.find(({ subnet }) => (familyOf(subnet) === 6) === isIpv6)
-  if (found) return found.subnet
-  throw new OvlError("subnet_invalid", `the network has no IPv${isIpv6 ? 6 : 4} subnet`, {
-    kind: "usage",
-    hint: isIpv6 ? "name one with --subnet" : "networks with IPv6 only need Docker 28",
-  })
 }
 
 function parsePool(id: string): { reference: string; subnet: string } {

@@ -52,7 +52,8 @@ export function networkCalls(mirror: NetworkMirror): PluginCalls {
     "NetworkDriver.CreateNetwork": async (params) => {
       const network = newNetwork(creationSchema.parse(params))
       const { defaultSubnets } = mirror.adoption
-      if (defaultSubnets.observe(network.options, network.pools[0]?.subnet))
+      const subnets = network.pools.map(({ subnet }) => subnet)
+      if (defaultSubnets.observe(network.options, subnets))
         return { Err: "ovl only asked for the next default subnet; no fault" }
       await mirror.created(network).finally(() => defaultSubnets.answered(network.dockerId))
       return {}

@@ -40,6 +40,13 @@ const reconnectionSchema = z.object({
   settings: z.looseObject({}),
 })
 
+const chosenSubnetSchema = z.object({
+  subnet: z.string(),
+  /** The prefix length for a subnet that takes its place. */
+  prefix: z.int(),
+})
+export type ChosenSubnet = z.infer<typeof chosenSubnetSchema>
+
 const fileSchema = z.object({
   socket: z.string().nullable(),
   dataRoot: z.string().nullish(),
@@ -47,6 +54,7 @@ const fileSchema = z.object({
   removed: z.record(z.string(), z.string()),
   reconnection: reconnectionSchema.nullable(),
   pools: z.record(z.string(), z.string()),
+  chosen: z.record(z.string(), z.array(chosenSubnetSchema)).optional(),
   bindings: z.record(z.string(), bindingSchema),
   leases: z.array(leaseSchema),
 })
@@ -65,6 +73,8 @@ export class SavedState {
   reconnection: z.infer<typeof reconnectionSchema> | null
   /** Ids of Docker networks with ovl's IPAM but without its option, by subnet: their pools name no network. */
   readonly pools: Map<string, string>
+  /** The subnets of Docker's networks that the user did not type, by the network's id. */
+  readonly chosen: Map<string, ChosenSubnet[]>
   /** By the id of Docker's endpoint. */
   readonly bindings: Map<string, Binding>
   /** The last addresses of each container on each network, oldest first. */
@@ -84,6 +94,7 @@ export class SavedState {
     this.removed = new Map(Object.entries(data?.removed ?? {}))
     this.reconnection = data?.reconnection ?? null
     this.pools = new Map(Object.entries(data?.pools ?? {}))
+    this.chosen = new Map(Object.entries(data?.chosen ?? {}))
     this.bindings = new Map(Object.entries(data?.bindings ?? {}))
     this.leases = data?.leases ?? []
   }
@@ -99,6 +110,7 @@ export class SavedState {
     if (this.removed.size >= REMOVED_NETWORKS_MAX) this.removed.delete(this.removed.keys().next().value!)
     this.removed.set(dockerId, this.networks.get(dockerId) ?? "")
     this.networks.delete(dockerId)
+    this.chosen.delete(dockerId)
     for (const [subnet, owner] of this.pools) if (owner === dockerId) this.pools.delete(subnet)
     this.save()
   }
@@ -126,6 +138,7 @@ export class SavedState {
       removed: Object.fromEntries(this.removed),
       reconnection: this.reconnection,
       pools: Object.fromEntries(this.pools),
+      chosen: Object.fromEntries(this.chosen),
       bindings: Object.fromEntries(this.bindings),
       leases: this.leases,
     }

@@ -146,6 +146,16 @@ for (const backend of ["netavark", "cni"] as const)
       podman("rm -f -t0 old")
     })
 
+    test("with its service on Docker's socket, attach --container finds a container once", async () => {
+      const service = one.machine.start(["podman", "system", "service", "-t0", "unix:///run/docker.sock"])
+      await until(() => one.daemon!.stderr.includes("Podman answers on Docker's socket"), "Podman is recognised")
+      podman(`run -d --name once --network none ${SERVE}`)
+      one.ovl("attach --network red --container once")
+      expect(one.endpoint("once").owner).toMatchObject({ program: "podman" })
+      podman("rm -f -t0 once")
+      service.signal("SIGTERM")
+    })
+
     if (backend === "netavark")
       test("network create makes a network of the cluster", () => {
         podman("network create -d ovl --subnet 10.65.10.0/24 --ip-range 10.65.10.128/25 -o mtu=1300 blue")

@@ -60,7 +60,7 @@ test("a network reports its ignored flags, and the refused options that an earli
   ]
   const IPAM = { Config, Options: { "ovl.network": "red", serial: "true" } }
   const Options = { mtu: "1300", "com.docker.network.bridge.enable_icc": "false" }
-  const network = specOf({ Id: "d", Name: "red", Driver: "ovl", IPAM, Options }, null) as NetworkRecord
+  const network = specOf({ Id: "d", Name: "red", Driver: "ovl", IPAM, Options }, []) as NetworkRecord
   expect(networkOptionProblems("docker", network).map(({ message }) => /option (.*) is not/.exec(message)![1])).toEqual(
     ["com.docker.network.bridge.enable_icc=false", "--ipam-opt serial true", "second --ip-range fd00:1::/120"],
   )

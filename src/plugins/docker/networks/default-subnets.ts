@@ -3,60 +3,83 @@
  * so a subnet counts as Docker's choice if no free one lies between it and the next default, which a probe asks for.
  */
 import { tryOr } from "../../../base/errors.ts"
-import { familyOf, parseSubnet, type Subnet, subnetSize, subnetsOverlap } from "../../../model/addresses/ip.ts"
+import {
+  familyOf,
+  formatSubnet,
+  parseSubnet,
+  type Subnet,
+  subnetSize,
+  subnetsOverlap,
+} from "../../../model/addresses/ip.ts"
+import type { NetworkCreation } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
+import type { ChosenSubnet } from "../saved-state.ts"
+import { DEFAULT_PREFIX } from "./free-subnets.ts"
 
 /** Driver option of a creation that only asks for Docker's next default subnet; its value is a network's id. */
 const PROBE_OPTION = "ovl.probe"
-const RECENT_NETWORKS_MAX = 256
 /** The next free default subnet is at most this many after the last one that Docker chose. */
 const POOL_DISTANCE_MAX = 16n
 
 interface Inquiry {
-  next: string | undefined
+  /** The subnets of the last probe. */
+  next: readonly string[]
   /** Subnets of the networks and probes that Docker creates at the same time, and does not list. */
   concurrent: string[]
 }
 
 export class DefaultSubnets {
   readonly #c: Pick<PluginContext, "api" | "kernel">
-  /** Both by the id of Docker's network. */
+  /** By the id of Docker's network. */
   readonly #inquiries = new Map<string, Inquiry>()
-  readonly #chosen = new Map<string, string>()
 
   constructor(context: Pick<PluginContext, "api" | "kernel">) {
     this.#c = context
   }
 
   /** Call for every creation. True for a probe, which the driver must refuse. */
-  observe(options: Record<string, string>, subnet: string | undefined): boolean {
-    if (subnet) for (const { concurrent } of this.#inquiries.values()) concurrent.push(subnet)
+  observe(options: Record<string, string>, subnets: readonly string[]): boolean {
+    for (const { concurrent } of this.#inquiries.values()) concurrent.push(...subnets)
     const inquiry = this.#inquiries.get(options[PROBE_OPTION] ?? "")
-    if (inquiry) inquiry.next = subnet
+    if (inquiry) inquiry.next = subnets
     return PROBE_OPTION in options
   }
 
-  /** Call while Docker creates a network with its own IPAM, before `answered`. Errors: those of Docker's API. */
-  async inquire(dockerId: string, subnet: string): Promise<void> {
-    const concurrent = new Set([subnet, ...this.#inquiries.values().flatMap((each) => each.concurrent)])
-    const inquiry: Inquiry = { next: undefined, concurrent: [...concurrent] }
-    this.#inquiries.set(dockerId, inquiry)
-    const probe = { Name: `ovl-probe-${dockerId}`, Options: { [PROBE_OPTION]: dockerId } }
-    await this.#c.api.createNetwork(probe).catch(() => {})
-    const skipped = inquiry.next === undefined ? null : subnetsBetween(subnet, inquiry.next)
-    if (skipped === null || !(await this.#areTaken(skipped, inquiry))) return
-    if (this.#chosen.size >= RECENT_NETWORKS_MAX) this.#chosen.delete(this.#chosen.keys().next().value!)
-    this.#chosen.set(dockerId, subnet)
+  /**
+   * The subnets that Docker has chosen. Call while it creates a network with its own IPAM, before `answered`.
+   * Docker 29 also chooses a subnet of a given size. Such a one is more often typed, and counts only if it `clashes`.
+   * Errors: those of Docker's API.
+   */
+  async inquire(id: string, subnets: readonly string[], clashes: (subnet: string) => boolean): Promise<ChosenSubnet[]> {
+    const concurrent = new Set([...subnets, ...this.#inquiries.values().flatMap((each) => each.concurrent)])
+    this.#inquiries.set(id, { next: [], concurrent: [...concurrent] })
+    const chosen: ChosenSubnet[] = []
+    for (const subnet of subnets) {
+      const { family, prefix } = parseSubnet(subnet)
+      const plain = { EnableIPv6: family === 6 }
+      const sized = { ...plain, IPAM: { Config: [{ Subnet: formatSubnet({ family, prefix, address: 0n }) }] } }
+      if (await this.#precedesNext(id, subnet, plain))
+        chosen.push({ subnet, prefix: family === 4 ? DEFAULT_PREFIX[4] : prefix })
+      else if (clashes(subnet) && (await this.#precedesNext(id, subnet, sized))) chosen.push({ subnet, prefix })
+    }
+    return chosen
   }
 
-  /** Call when a creation is answered. Until then Docker holds its subnet without listing it. */
+  /** Call when a creation is answered. Until then Docker holds its subnets without listing them. */
   answered(dockerId: string): void {
     this.#inquiries.delete(dockerId)
   }
 
-  /** The subnet that Docker has chosen for a recently created network, or null. */
-  chosenFor(dockerId: string): string | null {
-    return this.#chosen.get(dockerId) ?? null
+  async #precedesNext(id: string, subnet: string, probe: NetworkCreation): Promise<boolean> {
+    const inquiry = this.#inquiries.get(id)!
+    inquiry.next = []
+    const creation = { ...probe, Name: `ovl-probe-${id}`, Options: { [PROBE_OPTION]: id } }
+    await this.#c.api.createNetwork(creation).catch(() => {})
+    const next = inquiry.next.find((each) => familyOf(each) === familyOf(subnet))
+    // Docker has freed the probe's subnets again.
+    inquiry.concurrent = inquiry.concurrent.filter((each) => !inquiry.next.includes(each))
+    const skipped = next === undefined ? null : subnetsBetween(subnet, next)
+    return skipped !== null && (await this.#areTaken(skipped, inquiry))
   }
 
   /** Docker skips the subnets of its networks and of the host's routes. */
@@ -71,7 +94,6 @@ export class DefaultSubnets {
 
 /** Null unless `after` follows `before` closely in one pool. */
 function subnetsBetween(before: string, after: string): Subnet[] | null {
-  if (familyOf(before) !== 4) return null
   const [first, last] = [parseSubnet(before), parseSubnet(after)]
   const size = subnetSize(first)
   const distance = (last.address - first.address) / size

@@ -9,15 +9,16 @@ import { requireFeature } from "../../../model/features.ts"
 import { networkNameTaken } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec } from "../../../cluster/networks/validate.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
-import { formatCidr, parseCidr, parseIpv4 } from "../../../model/addresses/ipv4.ts"
-import { nextDefaultSubnet } from "../../../model/addresses/network-subnets.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
 import { checkEncryption, specOfOptions } from "../../containers/network-options.ts"
 import { checkOptions } from "../../containers/options/option-checks.ts"
-import type { DockerNetwork } from "../docker-api.ts"
-import { type PluginContext, PROGRAM } from "../host.ts"
+import { DRIVER, type DockerNetwork } from "../docker-api.ts"
+import { GWBRIDGE, type PluginContext, PROGRAM } from "../host.ts"
+import type { ChosenSubnet } from "../saved-state.ts"
 import { DefaultSubnets } from "./default-subnets.ts"
+import { DEFAULT_PREFIX, FreeSubnets } from "./free-subnets.ts"
+import { checkSameSettings } from "./network-differences.ts"
 import { NETWORK_OPTION, specOf } from "./network-spec.ts"
 import { notFound } from "../../../model/lookup.ts"
 
@@ -33,22 +34,24 @@ export interface NewNetwork {
 
 export class NetworkAdoption {
   readonly defaultSubnets: DefaultSubnets
+  readonly freeSubnets: FreeSubnets
   readonly #c: PluginContext
   /** By the id of Docker's network. */
   readonly #running = new SharedTasks<NetworkRecord>()
   /** Ids of Docker's networks that a user is creating, until they are adopted. */
   readonly #requested = new Set<string>()
-  /** The number of the last subnet of `chooseSubnet`. */
-  #lastChosen: number | null = null
 
   constructor(context: PluginContext) {
     this.#c = context
     this.defaultSubnets = new DefaultSubnets(context)
+    this.freeSubnets = new FreeSubnets(context)
   }
 
   /** Errors: container_option_unsupported, nodes_too_old, no_leader, and those of a network's creation. */
   async check({ dockerId, options, internal, pools }: NewNetwork): Promise<void> {
-    const { node } = this.#c
+    const { node, state } = this.#c
+    const given = pools.map(({ subnet }) => subnet)
+    const offered = this.freeSubnets.take(given)
     if (pools.some(({ gateway }) => gateway === "")) throw ipamRefused()
     const subnets = pools.map(({ subnet, gateway }) => ({ subnet, gateway: bareIp(gateway) }))
     const spec = { name: "docker", subnets, internal, ...specOfOptions(options) }
@@ -56,10 +59,24 @@ export class NetworkAdoption {
     checkOptions("dockerNetwork", options, spec)
     checkNetworkSpec(spec)
     await this.#checkCluster(spec)
-    if (pools[0]?.isOfDocker) await this.defaultSubnets.inquire(dockerId, pools[0].subnet)
-    const typed = subnets.filter(({ subnet }) => subnet !== this.defaultSubnets.chosenFor(dockerId))
+    const clashes = (subnet: string) => this.#clashes(subnet, internal)
+    const chosen = pools[0]?.isOfDocker ? await this.defaultSubnets.inquire(dockerId, given, clashes) : offered
+    const typed = subnets.filter(({ subnet }) => !chosen.some((each) => each.subnet === subnet))
     checkEgressClash(spec, typed, node.catalog.nodes.values())
+    if (chosen.length > 0) state.chosen.set(dockerId, chosen)
+    state.save()
     this.#requested.add(dockerId)
+  }
+
+  /** For Docker's next free subnet. The replacement frees it in Docker, which gives it to a new docker_gwbridge. */
+  #clashes(subnet: string, internal: boolean): boolean {
+    const hasGwbridge = this.#c.kernel.hostFacts().routes.some(({ device }) => device === GWBRIDGE)
+    return !this.freeSubnets.isFree(subnet) || !(internal || hasGwbridge)
+  }
+
+  /** The subnets of one of Docker's networks that the user did not type. */
+  chosenFor(dockerId: string): string[] {
+    return (this.#c.state.chosen.get(dockerId) ?? []).map(({ subnet }) => subnet)
   }
 
   async #checkCluster({ mtu, vni, secure = false }: NetworkSpec): Promise<void> {
@@ -76,12 +93,15 @@ export class NetworkAdoption {
 
   /** Checks what `check` could not see: name and labels. Errors: name_invalid, labels_invalid, network_name_taken. */
   checkShown(network: DockerNetwork): void {
-    checkNetworkSpec(specOf(network, null))
+    checkNetworkSpec(specOf(network, this.chosenFor(network.Id)))
     const other = this.#c.node.catalog.findNetwork(network.Name)?.name ?? network.Name
     if (other !== network.Name && foldName(other) === foldName(network.Name)) throw networkNameTaken(network.Name)
   }
 
-  /** The cluster's network for one of Docker, created if it is new. Errors: network_not_found if either was removed. */
+  /**
+   * The cluster's network for one of Docker, created if it is new. Errors: network_not_found if either was removed,
+   * docker_network_conflict.
+   */
   async networkOf(network: DockerNetwork): Promise<NetworkRecord> {
     const { node, state } = this.#c
     if (state.removed.has(network.Id)) throw notFound("network", network.Name)
@@ -94,17 +114,6 @@ export class NetworkAdoption {
     return record
   }
 
-  /** An IPv4 subnet that no network has, and that this host has not chosen recently. Errors: subnets_exhausted. */
-  chooseSubnet(): string {
-    const { networks, nodes } = this.#c.node.catalog
-    const subnets = [...networks.values()].flatMap((each) => each.subnets)
-    const used = subnets.flatMap(({ subnet }) => (familyOf(subnet) === 4 ? parseCidr(subnet) : []))
-    const underlay = [...nodes.values()].flatMap(({ address }) => parseIpv4(address) ?? [])
-    const { subnet, number } = nextDefaultSubnet(this.#lastChosen, used, underlay)
-    this.#lastChosen = number
-    return formatCidr(subnet)
-  }
-
   #adoptOnce(network: DockerNetwork): Promise<NetworkRecord> {
     return this.#running.run(network.Id, () => this.#adopt(network))
   }
@@ -115,6 +124,8 @@ export class NetworkAdoption {
     // Docker may keep a network that the cluster and the saved state have lost, and start containers on it.
     const isMarked = secureContainers.of(PROGRAM).some((mark) => foldName(mark.network) === foldName(name))
     const wasSecure = isMarked && !this.#requested.has(network.Id)
+    // Read now: a replacement removes Docker's network meanwhile.
+    const chosen = this.chosenFor(network.Id)
     try {
       const spec = { ...this.#specOf(network), name, ...(wasSecure && { secure: true }) }
       const created = await node.cluster.createNetwork(spec)
@@ -122,21 +133,32 @@ export class NetworkAdoption {
       return created.network
     } catch (error) {
       if (asOvlError(error).code !== "network_name_taken") throw error
-      // Two hosts have created it at the same time, as with one Compose file.
+      // Another host has created it at the same time, or has kept it from being removed.
       const existing = (await node.completeCatalog(null)).findNetwork(name)
       if (existing?.name !== name) throw error
       if (wasSecure && !existing.secure)
         throw networkNotSecure(`Docker's network ${network.Name}`, name, `docker network rm ${network.Name}`)
+      // A network that names another one by the option stands for it, whatever its own settings are.
+      if (name === network.Name) checkSameSettings(network, chosen, existing)
       return existing
     }
   }
 
-  /** The cluster chooses an IPv4 subnet only for a network without any subnet. */
+  /** Puts subnets that are free in the cluster in place of the chosen ones. */
   #specOf(network: DockerNetwork): NetworkSpec {
-    const spec = specOf(network, this.defaultSubnets.chosenFor(network.Id))
-    const hasIpv4 = network.IPAM.Config?.some(({ Subnet }) => Subnet && familyOf(Subnet) === 4)
-    if (!hasIpv4 || !spec.subnets || spec.subnets.some(({ subnet }) => familyOf(subnet) === 4)) return spec
-    return { ...spec, subnets: [{ subnet: this.chooseSubnet() }, ...spec.subnets] }
+    const spec = specOf(network, this.chosenFor(network.Id))
+    const typed = spec.subnets ?? []
+    const chosen = this.#c.state.chosen.get(network.Id) ?? []
+    const open = chosen.filter(({ subnet }) => !typed.some((each) => each.subnet === subnet))
+    const isKept = (subnet: string) => network.IPAM.Driver === DRIVER && this.freeSubnets.isFree(subnet)
+    const isDefault = ({ subnet, prefix }: ChosenSubnet) =>
+      !isKept(subnet) && familyOf(subnet) === 4 && prefix === DEFAULT_PREFIX[4]
+    // The cluster's own choice is atomic, but it makes one only for a network without any subnet.
+    if (typed.length === 0 && open.length === 1 && open.every(isDefault)) return spec
+    const free = open.map(({ subnet, prefix }) => ({
+      subnet: isKept(subnet) ? subnet : this.freeSubnets.choose(familyOf(subnet), prefix),
+    }))
+    return { ...spec, subnets: [...typed, ...free] }
   }
 }
 

@@ -9,9 +9,11 @@ import type { Problem } from "../../../model/node.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
 import { DRIVER, type DockerNetwork, type ListedContainer } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
+import type { PoolRequest } from "./free-subnets.ts"
 import { NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
-import { creationOf, isCreatedByDocker, NETWORK_OPTION } from "./network-spec.ts"
+import { creationOf, isCreatedByDocker, isUnspecified, NETWORK_OPTION, recreationOf } from "./network-spec.ts"
 import { disconnectAll } from "./network-removal.ts"
+import { RecentRemovals } from "./recent-removals.ts"
 import { KeyedQueue } from "../../../base/keyed-queue.ts"
 
 /**
@@ -33,6 +35,9 @@ export class NetworkMirror {
   readonly #turns = new KeyedQueue()
   /** Docker networks that this class is removing, by id, with what to call when their names are free. */
   readonly #removing = new Map<string, () => void>()
+  readonly #recent = new RecentRemovals()
+  /** True if the last comparison has left a network out because of `#recent`. */
+  #hasDeferred = false
   /** The cluster's networks that this class is creating in Docker. */
   readonly #creating: NetworkRecord[] = []
   /** Adoptions of user-created networks that are in progress. */
@@ -49,7 +54,8 @@ export class NetworkMirror {
 
   /** False while a comparison is due soon. */
   get isSettled(): boolean {
-    return this.#printed.size === 0 && !this.#failures.values().some(({ kind }) => kind === "unavailable")
+    const isRetried = this.#failures.values().some(({ kind }) => kind === "unavailable")
+    return this.#printed.size === 0 && !this.#hasDeferred && !isRetried
   }
 
   problems(): Problem[] {
@@ -78,6 +84,12 @@ export class NetworkMirror {
     const id = find()
     if (id === undefined) throw networkUnknown(reference || subnet)
     return reference === "" ? this.networkIdOf(id) : id
+  }
+
+  /** The subnet for Docker's RequestPool. Errors: those of `FreeSubnets.offer`. */
+  offerPool(request: PoolRequest): Promise<string> {
+    const removedHere = this.#recent.names.flatMap((name) => this.#c.node.catalog.findNetwork(name) ?? [])
+    return this.adoption.freeSubnets.offer(request, removedHere)
   }
 
   /** Call while Docker creates a network. Errors: those of `NetworkAdoption.check`. */
@@ -111,9 +123,8 @@ export class NetworkMirror {
         await Bun.sleep(SHOWN_PAUSE_MS)
         const network = await this.#c.api.network(dockerId).catch(nullIfNotFound)
         if (!network) continue
-        if (this.#isManaged(network)) await this.adoption.networkOf(network)
-        else await this.#turns.run(network.Name, () => this.#replace(network))
-        return
+        this.#recent.created(network.Id, network.Name)
+        return await this.#adopt(network)
       }
     } catch (error) {
       this.#c.log.warn("cannot adopt a new network of Docker", { why: messageOf(error) })
@@ -122,16 +133,25 @@ export class NetworkMirror {
 
   /**
    * Call while Docker removes a network. If it was created through Docker and is unused, it is removed from the cluster
-   * too. Never throws.
+   * too. Otherwise it is back when the call returns, so that a creation with other settings fails. Never throws.
    */
   async removed(dockerId: string): Promise<void> {
-    const { state, node, log } = this.#c
+    const { state, node, api } = this.#c
     // A network can be removed before the answer to its creation has arrived.
     if (!this.#removing.has(dockerId) && !state.networks.has(dockerId)) await this.adoptionsDone()
     const network = node.catalog.networks.get(state.networks.get(dockerId) ?? "")
     state.forgetNetwork(dockerId)
     this.#removing.get(dockerId)?.()
-    if (this.#removing.has(dockerId) || !network || !isCreatedByDocker(network)) return
+    if (this.#removing.has(dockerId)) return
+    this.#recent.removed(dockerId)
+    if (!network) return
+    if (isCreatedByDocker(network)) await this.#removeFromCluster(network)
+    // Docker also removes networks while it starts, and serves its API only afterwards. A comparison reports a failure.
+    if (api.hasEventStream) await this.#turns.run(network.name, () => this.#createIfMissing(network.id)).catch(() => {})
+  }
+
+  async #removeFromCluster(network: NetworkRecord): Promise<void> {
+    const { node, log } = this.#c
     try {
       const removal = node.cluster.removeNetwork({ id: network.id, force: false })
       const applied = removal.then(({ revision }) => node.waitForRevision(revision))
@@ -148,12 +168,12 @@ export class NetworkMirror {
     const { node, log } = this.#c
     const failures = new Map<string, OvlError>()
     const note = (name: string) => (error: unknown) => void failures.set(name, asOvlError(error))
+    this.#recent.listed(networks)
+    this.#hasDeferred = false
     for (const [id, end] of this.#printed) if (end < performance.now()) this.#printed.delete(id)
     for (const network of networks) await this.#compareOne(network, containers).catch(note(network.Name))
     const names = new Set(networks.map(({ Name }) => Name))
-    // In a mixed-version cluster containers cannot use the networks, and a downgraded node cannot remove them.
-    const isUsable = nodesWithout(node.catalog.nodes.values(), "placed_endpoints").length === 0
-    for (const { id, name } of isUsable ? [...node.catalog.networks.values()] : [])
+    for (const { id, name } of [...node.catalog.networks.values()])
       if (!names.has(name)) await this.#turns.run(name, () => this.#createIfMissing(id)).catch(note(name))
     for (const [network, { message }] of failures)
       if (this.#failures.get(network)?.message !== message)
@@ -168,7 +188,7 @@ export class NetworkMirror {
       return this.#remove(Id)
     try {
       await this.adoption.networkOf(network)
-      if (!this.#isManaged(network)) await this.#turns.run(Name, () => this.#replace(network))
+      await this.#adopt(network)
     } catch (error) {
       if (asOvlError(error).code !== "network_not_found") throw error
       if (this.#c.state.removed.has(Id)) return
@@ -178,29 +198,51 @@ export class NetworkMirror {
     }
   }
 
+  /** Makes Docker's network one of the cluster, and replaces it unless it has ovl's IPAM and the cluster's subnets. */
+  async #adopt(network: DockerNetwork): Promise<void> {
+    if (this.#isManaged(network)) {
+      const { subnets } = await this.adoption.networkOf(network)
+      const isShared = (chosen: string) => subnets.some(({ subnet }) => subnet === chosen)
+      if (this.adoption.chosenFor(network.Id).every(isShared)) return
+    }
+    await this.#turns.run(network.Name, () => this.#replace(network))
+  }
+
   /** True if the cluster assigns the network's addresses. Without NETWORK_OPTION, a subnet identifies one network. */
   #isManaged({ Id, IPAM }: DockerNetwork): boolean {
     if (IPAM.Driver !== DRIVER) return false
     if (IPAM.Options?.[NETWORK_OPTION] !== undefined) return true
     const { pools } = this.#c.state
-    const subnets = (IPAM.Config ?? []).flatMap(({ Subnet }) => Subnet ?? [])
-    if (subnets.some((subnet) => (pools.get(subnet) ?? Id) !== Id)) return false
-    for (const subnet of subnets) pools.set(subnet, Id)
-    return true
+    const shown = (IPAM.Config ?? []).flatMap(({ Subnet }) => (Subnet && !isUnspecified(Subnet) ? Subnet : []))
+    const subnets = [...shown, ...this.adoption.chosenFor(Id)]
+    for (const subnet of subnets.filter((each) => !pools.has(each))) {
+      pools.set(subnet, Id)
+      this.#c.state.save()
+    }
+    return subnets.every((subnet) => pools.get(subnet) === Id)
   }
 
   /** Recreates the network with ovl's IPAM. The steps overlap, since user commands fail until it exists again. */
   async #replace(network: DockerNetwork): Promise<void> {
     const { Id, Name, Labels, Containers } = network
-    if (this.#c.state.removed.has(Id)) return
+    const { api, state } = this.#c
+    if (state.removed.has(Id)) return
     if (Object.keys(Containers ?? {}).length > 0) throw stillUnmanaged(Name)
     this.adoption.checkShown(network)
-    // If the cluster refuses it, the name must not pass to a network without encryption.
-    if (specOfOptions(network.Options ?? {}).secure) await this.adoption.networkOf(network)
+    // Docker's network stays if the cluster refuses it: the name must not pass to a network with other settings.
+    if (specOfOptions(network.Options ?? {}).secure || this.#c.node.catalog.findNetwork(Name))
+      await this.adoption.networkOf(network)
+    const recreation = recreationOf(network, this.adoption.chosenFor(Id))
     const nameIsFree = Promise.withResolvers<void>()
     const removed = this.#remove(Id, nameIsFree.resolve)
-    const [record] = await Promise.all([this.adoption.networkOf(network), Promise.race([nameIsFree.promise, removed])])
-    const steps = [removed, this.#create(record, Name)]
+    const adopted = this.adoption.networkOf(network).catch(async (error) => {
+      // Another host was faster. The user's network is put back, so that its containers are refused with the reason.
+      if (asOvlError(error).code === "docker_network_conflict") await removed.then(() => api.createNetwork(recreation))
+      throw error
+    })
+    const [record] = await Promise.all([adopted, Promise.race([nameIsFree.promise, removed])])
+    // Compose compares its own labels, which may differ between its versions.
+    const steps = [removed, this.#create({ ...record, labels: { ...record.labels, ...Labels } }, Name)]
     if (Labels?.[COMPOSE_LABEL] === undefined) {
       this.#printed.set(Id, performance.now() + PRINTED_ID_KEPT_MS)
       // Without labels, so that filters find the network once.
@@ -210,11 +252,15 @@ export class NetworkMirror {
   }
 
   async #createIfMissing(networkId: string): Promise<void> {
-    const record = this.#c.node.catalog.networks.get(networkId)
-    if (!record) return
+    const { networks, nodes } = this.#c.node.catalog
+    const record = networks.get(networkId)
+    // In a mixed-version cluster containers cannot use the networks, and a downgraded node cannot remove them.
+    if (!record || nodesWithout(nodes.values(), "placed_endpoints").length > 0) return
     // Docker also finds a network by the beginning of its id.
     const present = await this.#c.api.network(record.name).catch(() => null)
-    if (present?.Name !== record.name || present.Driver !== DRIVER) await this.#create(record, record.name)
+    if (present?.Name === record.name && present.Driver === DRIVER) return
+    if (record.labels[COMPOSE_LABEL] !== undefined && this.#recent.names.includes(record.name)) this.#hasDeferred = true
+    else await this.#create(record, record.name)
   }
 
   async #create(record: NetworkRecord, Name: string): Promise<void> {
@@ -223,6 +269,7 @@ export class NetworkMirror {
     try {
       const dockerId = await api.createNetwork({ ...creationOf(record), Name })
       state.setNetwork(dockerId, record.id)
+      this.#recent.created(dockerId, Name)
     } finally {
       this.#creating.splice(this.#creating.indexOf(record), 1)
     }
@@ -230,6 +277,7 @@ export class NetworkMirror {
 
   async #remove(dockerId: string, onNameFree = () => {}): Promise<void> {
     this.#removing.set(dockerId, onNameFree)
+    this.#recent.forget(dockerId)
     try {
       await this.#c.api.removeNetwork(dockerId).catch(nullIfNotFound)
     } finally {

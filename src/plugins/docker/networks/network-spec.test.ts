@@ -4,7 +4,7 @@ import { specOfOptions } from "../../containers/network-options.ts"
 import { creationOf, specOf } from "./network-spec.ts"
 
 const network = { Id: "d", Name: "red", Driver: "ovl", Labels: { a: "b" }, Options: { mtu: "1300" }, Internal: true }
-const specWith = (config: object, chosen: string | null) => specOf({ ...network, IPAM: { Config: [config] } }, chosen)
+const specWith = (config: object, chosen: string) => specOf({ ...network, IPAM: { Config: [config] } }, [chosen])
 
 describe("a network of `docker network create`", () => {
   test("has its subnet, options, labels and --internal on every host", () => {

@@ -13,6 +13,13 @@ const CREATED_BY_LABEL = "ovl.created-by"
 /** Driver options are kept as labels: Compose refuses a network whose options differ from its file. */
 const OPTION_LABEL_PREFIX = OPTION_LABELS.driver
 
+type IpamConfig = NonNullable<DockerNetwork["IPAM"]["Config"]>[number]
+
+/** True for `0.0.0.0/26` and `::/64`, by which Docker 29 asks for any subnet of a size. */
+export function isUnspecified(subnet: string): boolean {
+  return /^(0\.0\.0\.0|::)\//.test(subnet)
+}
+
 export function isCreatedByDocker({ labels }: NetworkRecord): boolean {
   return labels[CREATED_BY_LABEL] === "docker"
 }
@@ -47,12 +54,9 @@ function optionsOf(network: NetworkRecord): [string, string][] {
   return optionsOfNetwork(network)
 }
 
-/** What the user asked Docker for. `chosen`, a subnet that Docker chose, is free on this host only and is left out. */
-export function specOf(network: DockerNetwork, chosen: string | null): NetworkSpec {
-  // Before Docker 29 a gateway is shown only if it was typed, or chosen together with the subnet.
-  const typed = (network.IPAM.Config ?? []).filter(
-    ({ Subnet, Gateway, IPRange }) => Subnet && !(Gateway && !IPRange && Subnet === chosen),
-  )
+/** What the user asked Docker for. The `chosen` subnets are free on this host only, and are left out. */
+export function specOf(network: DockerNetwork, chosen: readonly string[]): NetworkSpec {
+  const typed = (network.IPAM.Config ?? []).filter((config) => isTyped(config, chosen))
   const subnets = typed.map(({ Subnet, Gateway }) => ({
     subnet: Subnet!,
     ...(Gateway ? { gateway: bareIp(Gateway) } : {}),
@@ -72,4 +76,16 @@ export function specOf(network: DockerNetwork, chosen: string | null): NetworkSp
       [CREATED_BY_LABEL]: "docker",
     },
   }
+}
+
+/** The creation that a user made, without the `chosen` subnets. */
+export function recreationOf(network: DockerNetwork, chosen: readonly string[]): NetworkCreation {
+  const { Id: _id, Driver: _driver, Containers: _containers, IPAM, ...settings } = network
+  const Config = (IPAM.Config ?? []).filter((config) => isTyped(config, chosen))
+  return { ...settings, IPAM: { ...IPAM, Config } }
+}
+
+/** Before Docker 29 a gateway is shown only if it was typed, or chosen together with the subnet. */
+function isTyped({ Subnet, Gateway, IPRange }: IpamConfig, chosen: readonly string[]): boolean {
+  return !!Subnet && !isUnspecified(Subnet) && !(Gateway && !IPRange && chosen.includes(Subnet))
 }

@@ -1,0 +1,61 @@
+import { expect, test } from "bun:test"
+import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
+import type { NetworkRecord } from "../../../model/network.ts"
+import { DockerApi } from "../docker-api.ts"
+import type { PluginHost } from "../host.ts"
+import { FreeSubnets } from "./free-subnets.ts"
+
+const red = { name: "red", subnets: [{ subnet: "10.0.1.0/24", gateway: "10.0.1.1" }] } as NetworkRecord
+
+/** A cluster with `red` and a node at 10.0.2.7. Routes are written as `DST` or `DST via GATEWAY`. */
+function onHost(...lines: string[]): FreeSubnets {
+  const routes = lines.map((line) => line.split(" via ")).map(([dst, via]) => ({ dst: dst!, via: via ?? null }))
+  const kernel = new FakeKernel({ facts: { routes: routes.map((route) => ({ ...route, device: "e0" })) } })
+  const catalog = { networks: new Map([["r", red]]), nodes: new Map([["n", { address: "10.0.2.7" }]]) }
+  const api = new DockerApi("")
+  api.version = async () => ({ Version: "29.0.0", ApiVersion: "1.52" })
+  return new FreeSubnets({ kernel, api, node: { catalog } as unknown as PluginHost["node"] })
+}
+
+function offer(subnets: FreeSubnets, pool = "", likely: NetworkRecord[] = []): Promise<string> {
+  return subnets.offer({ pool, family: pool.includes(":") ? 6 : 4, network: undefined }, likely)
+}
+
+test.each([
+  ["", ["default via 192.168.1.1"], "10.0.3.0/24"],
+  ["", ["10.0.0.0/9", "10.128.0.0/16 via 192.168.1.1", "10.129.0.9"], "10.129.1.0/24"],
+  ["", ["0.0.0.0/1 via 192.168.1.1", "10.0.3.0/24"], "10.0.4.0/24"],
+  ["0.0.0.0/26", [], "10.0.2.64/26"],
+  ["0.0.0.0/20", [], "10.0.16.0/20"],
+  ["10.0.1.0/24", ["10.0.0.0/8"], "10.0.1.0/24"],
+])("a request for %p beside the routes %p gets %s", async (pool, routes, expected) => {
+  expect(await offer(onHost(...routes), pool)).toBe(expected)
+})
+
+test("IPv6 subnets are unique local ones, and differ between hosts", async () => {
+  const onNewHost = () => onHost().offer({ pool: "", family: 6, network: undefined }, [])
+  const chosen = await onNewHost()
+  expect(chosen).toMatch(/^fd.*\/64$/)
+  expect(await onNewHost()).not.toBe(chosen)
+  expect(await offer(onHost(), "::/80")).toMatch(/^fd.*\/80$/)
+})
+
+test("without a free subnet, the hint names --subnet", async () => {
+  const refusal = { code: "subnets_exhausted", hint: expect.stringContaining("--subnet") }
+  await expect(offer(onHost("10.0.0.0/8"))).rejects.toMatchObject(refusal)
+  await expect(offer(onHost(), "0.0.0.0/7")).rejects.toMatchObject(refusal)
+})
+
+test.each([undefined, red])("only an engine that refuses every answer gets an error", async (network) => {
+  const subnets = onHost()
+  const ask = () => subnets.offer({ pool: "", family: 4, network }, [])
+  for (let count = 0; count < 300; count++) subnets.take([await ask()])
+  await expect(Promise.all(Array.from({ length: 300 }, ask))).rejects.toThrow("Docker refuses each one")
+})
+
+test("the subnet of a network that was just removed here is offered once, and counts as chosen", async () => {
+  const subnets = onHost()
+  expect([await offer(subnets, "", [red]), await offer(subnets, "", [red])]).toEqual(["10.0.1.0/24", "10.0.3.0/24"])
+  await offer(subnets, "10.0.3.0/24")
+  expect(subnets.take(["10.0.1.0/24", "10.0.3.0/24"])).toEqual([{ subnet: "10.0.1.0/24", prefix: 24 }])
+})

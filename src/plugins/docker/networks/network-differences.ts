@@ -1,0 +1,80 @@
+/** Compares a network that a user created in Docker with the cluster's network of that name. Pure. */
+import { OvlError } from "../../../base/errors.ts"
+import { type Family, familyOf } from "../../../model/addresses/ip.ts"
+import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
+import type { NetworkRecord } from "../../../model/network.ts"
+import { specOfOptions } from "../../containers/network-options.ts"
+import type { DockerNetwork } from "../docker-api.ts"
+import { creationOf, isCreatedByDocker, specOf } from "./network-spec.ts"
+
+/** Labels of Compose and options of the engine, which depend on their versions, and ovl's own option. */
+const NOT_COMPARED = /^(com\.docker\.compose\.|com\.docker\.network\.enable_ipv[46]$|ovl\.network$)/
+
+/** By the setting's name in a Compose file. */
+type Settings = Record<string, unknown>
+
+/** `chosen`: the subnets that the user did not type, for which any others will do. Errors: docker_network_conflict. */
+export function checkSameSettings(network: DockerNetwork, chosen: readonly string[], record: NetworkRecord): void {
+  const wanted = wantedSettings(network, chosen, record)
+  const existing = existingSettings(record, wanted)
+  const differences = Object.keys({ ...wanted, ...existing })
+    .filter((name) => wanted[name] !== existing[name])
+    .map((name) => `${name} is ${existing[name] ?? "not set"} there, ${wanted[name] ?? "not set"} here`)
+  if (differences.length === 0) return
+  const { name } = record
+  throw new OvlError("docker_network_conflict", `network ${name} exists in the cluster: ${differences.join("; ")}`, {
+    kind: "conflict",
+    hint: `undo the change, or remove the containers of \`ovl network inspect ${name}\` and run \`ovl network rm ${name}\``,
+  })
+}
+
+function wantedSettings(network: DockerNetwork, chosen: readonly string[], record: NetworkRecord): Settings {
+  const spec = specOf(network, chosen)
+  const { subnets = [], ipRange = null } = validateSubnets(spec) ?? {}
+  const isTyped = (family: Family) => subnets.some(({ subnet }) => familyOf(subnet) === family)
+  const open = chosen.map(familyOf).filter((family) => !isTyped(family))
+  const accepted = record.subnets.filter(({ subnet }) => open.includes(familyOf(subnet)))
+  const options = network.Options ?? {}
+  return {
+    internal: spec.internal,
+    ...addressSettings([...subnets, ...accepted], ipRange),
+    ...Object.fromEntries(open.map((family) => [`enable_ipv${family}`, true])),
+    ...prefixed("driver_opts", isCreatedByDocker(record) ? options : specOfOptions(options)),
+    ...prefixed("labels", network.Labels),
+  }
+}
+
+/** A network of `ovl network create` has no options of Docker, so those that the user gave are compared by effect. */
+function existingSettings(record: NetworkRecord, wanted: Settings): Settings {
+  const { Options, Labels } = creationOf(record)
+  const effects = Object.entries(prefixed("driver_opts", { allowSpoof: false, ...record }))
+  return {
+    internal: record.internal,
+    ...addressSettings(record.subnets, record.ipRange),
+    ...(isCreatedByDocker(record)
+      ? prefixed("driver_opts", Options)
+      : Object.fromEntries(effects.filter(([name]) => name in wanted))),
+    ...prefixed("labels", Labels),
+  }
+}
+
+function addressSettings(subnets: NetworkRecord["subnets"], ipRange: string | null): Settings {
+  const list = (field: "subnet" | "gateway") =>
+    subnets
+      .map((each) => each[field])
+      .sort()
+      .join(" and ")
+  const has = (family: Family) => subnets.some(({ subnet }) => familyOf(subnet) === family)
+  return {
+    enable_ipv4: has(4),
+    enable_ipv6: has(6),
+    subnet: list("subnet"),
+    gateway: list("gateway"),
+    ip_range: ipRange,
+  }
+}
+
+function prefixed(section: string, values: object | null | undefined): Settings {
+  const compared = Object.entries(values ?? {}).filter(([name]) => !NOT_COMPARED.test(name))
+  return Object.fromEntries(compared.map(([name, value]) => [`${section} ${name}`, value === "" ? '""' : value]))
+}

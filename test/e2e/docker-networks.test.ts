@@ -1,0 +1,114 @@
+/** The creation and removal of networks in a real Docker engine, on one node. `make containers` adds Compose. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { DockerHost, whyNoDocker } from "../support/docker-host.ts"
+import { DOCKER_TEST_MS } from "../support/docker-lab.ts"
+import { createAndRun, failedRounds } from "../support/first-command.ts"
+import { describeUnless, notInstalled, testUnless } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
+
+setDefaultTimeout(DOCKER_TEST_MS)
+
+/** The daemon's `--docker`: a link, which can be turned to another engine. */
+const LINK = "/run/engine.sock"
+const OF_COMPOSE = "--label com.docker.compose.network=default"
+
+describeUnless(whyNoDocker())("the networks of Docker", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  let host: DockerHost
+  const subnetsOf = (name: string) => node.network(name).subnets.map(({ subnet }) => subnet)
+  const problems = () =>
+    node.status().problems.flatMap(({ code, message }) => (code.startsWith("docker") ? message : []))
+  const inCluster = (name: string) => until(() => node.try(`network inspect ${name}`).status === 0, `${name} exists`)
+
+  /** Removes a network and creates it again in one process, as Compose does for an edit. */
+  function recreate(Name: string, settings: object): void {
+    const body = JSON.stringify({ Name, Driver: "ovl", CheckDuplicate: true, ...settings })
+    const call = "--fail-with-body -sS --unix-socket /run/docker.sock http://docker/networks"
+    node.machine.run(`curl -X DELETE ${call}/${Name} --next --json ${body} ${call}/create`)
+  }
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"], serve: ["--docker", LINK] })
+    node = cluster.node("n1")
+    host = new DockerHost(node)
+    await host.start()
+    host.importImage()
+    node.machine.run(`ln -s /run/docker.sock ${LINK}`)
+    await until(() => node.daemon!.stderr.includes("Docker can use the networks"), "the driver is connected")
+  })
+  afterAll(async () => {
+    await host?.close()
+    await cluster?.close()
+  })
+
+  test("with ovl's IPAM, a container starts directly after the creation", () => {
+    expect(failedRounds(host, createAndRun("--ipam-driver ovl --internal"), 3)).toEqual([])
+  })
+
+  test.each(["ovl", "default"])("with the IPAM %s, an edit waits until the network is unused", async (Driver) => {
+    const name = `edited-${Driver}`
+    host.docker(`network create -d ovl --ipam-driver ovl ${OF_COMPOSE} ${name}`)
+    await inCluster(name)
+    node.ovl(`run -d --network ${name} --name user`)
+    recreate(name, { Internal: true, IPAM: { Driver }, Labels: { "com.docker.compose.network": "default" } })
+    const difference = "internal is false there, true here"
+    expect(host.refusal(`run --rm --network ${name} busybox true`)).toContain(difference)
+    await node.resume({ extra: ["--docker", LINK] })
+    await until(() => problems().join().includes(difference), "status names the setting")
+    node.ovl("rm -f user")
+    node.ovl(`network rm ${name}`)
+    await inCluster(name)
+    await host.hasNetwork(name)
+    expect(node.network(name).internal).toBe(true)
+    expect(subnetsOf(name)).toEqual([expect.stringMatching(/^10\./)])
+    await until(() => problems().length === 0, "the problem is gone")
+  })
+
+  test("a network that is in use is back before a creation with other settings", async () => {
+    host.docker("network create -d ovl --ipam-driver ovl used")
+    await inCluster("used")
+    node.ovl("run -d --network used --name user")
+    expect(() => recreate("used", { Internal: true })).toThrow("already exists")
+    node.ovl("rm -f user")
+  })
+
+  test("ovl's IPAM chooses subnets of a given size", async () => {
+    host.docker("network create -d ovl --ipam-driver ovl --ipv6 --subnet 0.0.0.0/26 --subnet ::/80 sized")
+    await inCluster("sized")
+    expect(subnetsOf("sized")).toEqual([expect.stringMatching(/^10\..*\/26$/), expect.stringMatching(/^fd.*\/80$/)])
+  })
+
+  test("without a subnet, a creation avoids the host's routes or names --subnet", async () => {
+    node.machine.run("ip route add 10.0.0.0/9 dev lo")
+    host.docker("network create -d ovl --ipam-driver ovl beside")
+    node.machine.run("ip route add 10.128.0.0/9 dev lo")
+    const refusal = host.refusal("network create -d ovl --ipam-driver ovl covered")
+    node.machine.run("ip route flush root 10.0.0.0/8")
+    expect(refusal).toContain("--subnet")
+    await inCluster("beside")
+    expect(subnetsOf("beside")).toEqual(["10.128.0.0/24"])
+  })
+
+  testUnless(notInstalled("podman"))("Podman on the socket gets no networks, and Docker does after it", async () => {
+    const [files, log] = [join(cluster.scratch, "podman"), join(cluster.scratch, "podman.log")]
+    const own = `--root ${files} --runroot /run/podman-files --network-config-dir ${files}/networks --storage-driver vfs`
+    const service = `podman ${own} --cgroup-manager cgroupfs --log-level info system service -t0 unix:///run/other.sock`
+    node.machine.start(["sh", "-c", `mount -t tmpfs private /dev/shm; exec ${service} >${log} 2>&1`])
+    await until(() => node.machine.try("test -S /run/other.sock").status === 0, "Podman listens")
+    node.machine.run(`ln -sf /run/other.sock ${LINK}`)
+    node.ovl("network create later")
+    await until(
+      () => node.daemon!.stderr.includes("Podman answers on Docker's socket"),
+      () => `Podman is recognised: ${readFileSync(log, "utf8")}`,
+    )
+    expect(node.try("doctor").stdout).toContain(`${LINK} is a socket of Podman`)
+    expect(problems()).toEqual([])
+    node.machine.run(`ln -sf /run/docker.sock ${LINK}`)
+    await host.hasNetwork("later")
+    expect(readFileSync(log, "utf8").match(/"[A-Z]+(?= \/)/g)).toEqual(expect.not.arrayContaining(['"POST', '"DELETE']))
+  })
+})
