@@ -9,6 +9,7 @@ const INTRODUCTIONS: Record<keyof typeof OPTION_TABLE, string> = {
     "The Compose keys are those of a service's `networks`. Names without dashes are options of `--driver-opt`.",
   podmanNetwork: "Names without dashes are options of `-o`, which also takes the [driver options](#driver-options).",
   podmanContainer: "`--ip`, `--ip6`, `--mac-address` and `--network-alias` are the same options.",
+  cni: "The fields of the plugin's entry. `ADD` checks them; the warning belongs to the container.",
 }
 
 export function containerOptionsPage(): string {

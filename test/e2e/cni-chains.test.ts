@@ -55,6 +55,18 @@ describeAsRoot("CNI chains", () => {
   const names = () => node.json<{ name: string }[]>("endpoint ls").map(({ name }) => name)
   const pings = (id: string) => node.machine.try(`ip netns exec ${id} ping -c1 -W2 ${PEER}`).status === 0
 
+  test("a field without effect is reported over a restart until DEL, and one for other addresses is refused", async () => {
+    const warnings = () => node.status().problems.filter(({ code }) => code === "container_option_ignored")
+    add("odd", { ...OVL, mtu: 1300 })
+    await node.stop()
+    await node.resume()
+    expect(warnings()).toMatchObject([{ message: expect.stringContaining("container odd: option mtu=1300") }])
+    succeed("DEL", "odd", OVL)
+    expect(warnings()).toEqual([])
+    expect(call("ADD", "odd", { ...OVL, ipam: { subnet: "10.2.0.0/24" } }).stdout).toContain("option ipam.subnet")
+    remove("odd")
+  })
+
   /** The rates of all token bucket filters: in the container, on the network's bridge, and on the host. */
   function rates(id: string): string[] {
     const hidden = /1-[0-9a-f]{10}/.exec(node.machine.run("ip netns"))![0]

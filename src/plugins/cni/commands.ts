@@ -19,6 +19,7 @@ import {
   disconnectEndpoint,
   endpointsOfContainer,
 } from "../containers/container-attachments.ts"
+import { checkOptions, ignoredOptions } from "../containers/options/option-checks.ts"
 import {
   callSchema,
   type CniConfig,
@@ -33,6 +34,7 @@ import {
   requestedAliases,
   requestedBandwidth,
 } from "./config.ts"
+import { givenOptions } from "./given-options.ts"
 import { CNI_CONFIG_MAX_BYTES, CNI_PATH, type CniCall } from "./program.ts"
 import type { CniEnvironment, CniVersion } from "./protocol.ts"
 
@@ -81,6 +83,9 @@ function networkOf({ network, name }: CniConfig): string {
 async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal: AbortSignal): Promise<CniResult> {
   const args = parseArgs(call.args)
   const { names, aliases } = namesOf(args, call.containerId)
+  const network = host.endpoints.resolveNetworks([networkOf(config)])[0]!
+  const [options, settings] = [givenOptions(call.config), { ...network, mtu: networkMtu(host.node.catalog, network) }]
+  checkOptions("cni", options, settings)
   const bandwidth = requestedBandwidth(config)
   const storesBandwidth = nodesWithout(host.node.catalog.nodes.values(), "bandwidth").length === 0
   const endpoint = await attachContainer(
@@ -102,6 +107,7 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
     signal,
   )
   if (bandwidth && !storesBandwidth) await limitOrDetach(host, endpoint, bandwidth)
+  host.optionWarnings.record(endpoint.id, ignoredOptions("cni", options, settings))
   return resultOf(host.node.catalog, endpoint, { ...call, config })
 }
 

@@ -73,7 +73,6 @@ test("limits come from the configuration, else from the runtime", () => {
   expect(bandwidthOf({})).toEqual({ ingress: { rateBytes: 1_000, burstBytes: 1_000_000 } })
   expect(bandwidthOf({ egressRate: 800 })).toEqual({ egress: { rateBytes: 100, burstBytes: 65_549 } })
   expect(bandwidthOf({ runtimeConfig: { bandwidth: {} } })).toBeUndefined()
-  expect(() => bandwidthOf({ unshapedSubnets: ["10.0.0.0/8"] })).toThrow("not supported")
 })
 
 test("addresses come from the configuration, else from the arguments", () => {

@@ -52,8 +52,6 @@ const BANDWIDTH_FIELDS = {
   ingressBurst: bits,
   egressRate: bits,
   egressBurst: bits,
-  shapedSubnets: texts,
-  unshapedSubnets: texts,
 }
 
 /** A result of an earlier plugin, or of ADD. Unknown fields are kept. */
@@ -164,14 +162,10 @@ export function requestedAliases({ name, runtimeConfig }: CniConfig): string[] {
   return Array.isArray(aliases) ? aliases : (new Map(Object.entries(aliases)).get(name) ?? [])
 }
 
-/**
- * As in the bandwidth plugin, limits in the configuration take the place of the runtime's. Errors: cni_config_invalid.
- */
+/** As in the bandwidth plugin, limits in the configuration take the place of the runtime's. */
 export function requestedBandwidth(config: CniConfig): Bandwidth | undefined {
   const given = config.ingressRate || config.egressRate ? config : config.runtimeConfig?.bandwidth
   if (!given?.ingressRate && !given?.egressRate) return undefined
-  if ([config, given].some((each) => each.shapedSubnets?.length || each.unshapedSubnets?.length))
-    throw configInvalid("shapedSubnets and unshapedSubnets are not supported: a limit applies to all packets")
   return {
     ...(given.ingressRate ? { ingress: rateLimit(given.ingressRate, given.ingressBurst) } : {}),
     ...(given.egressRate ? { egress: rateLimit(given.egressRate, given.egressBurst) } : {}),

@@ -7,12 +7,13 @@ import { type NetworkSettings, OPTION_TABLE, type OptionRow } from "./option-tab
 /** Values by the names of the table. The value of a flag is empty. */
 export type GivenOptions = Record<string, string>
 
-const { dockerNetwork, podmanNetwork, driver, dockerContainer, podmanContainer } = OPTION_TABLE
+const { dockerNetwork, podmanNetwork, driver, dockerContainer, podmanContainer, cni } = OPTION_TABLE
 const ROWS = {
   dockerNetwork: [...dockerNetwork.rows, ...driver.rows],
   podmanNetwork: [...podmanNetwork.rows, ...driver.rows],
   dockerContainer: dockerContainer.rows,
   podmanContainer: podmanContainer.rows,
+  cni: cni.rows,
 }
 export type OptionScope = keyof typeof ROWS
 
@@ -23,6 +24,9 @@ export const OPTION_LABELS = {
   docker: "ovl.docker-flag.",
   podman: "ovl.podman-option.",
 }
+
+/** Of an option with its value, in a message. */
+const SHOWN_MAX_CHARS = 160
 
 export interface IgnoredOption {
   /** With its value. */
@@ -40,7 +44,8 @@ function unmet(scope: OptionScope, given: GivenOptions, network: NetworkSettings
   return Object.entries(given).flatMap(([name, value]) => {
     const row = rowOf(scope, name, value)
     if (!row || row.handling === "honoured" || row.unless?.some(({ applies }) => applies(value, network))) return []
-    return { name, row, option: value === "" ? name : `${name}${name.includes("--") ? " " : "="}${value}` }
+    const option = value === "" ? name : `${name}${name.includes("--") ? " " : "="}${value}`
+    return { name, row, option: option.slice(0, SHOWN_MAX_CHARS) }
   })
 }
 

@@ -203,10 +203,54 @@ const PODMAN_CONTAINER = [
   warning("*", "ovl has no driver options for a container"),
 ]
 
+/** Go takes these values for a field that is left out. */
+const UNSET = is("false or 0", /^(false|0)$/)
+const OF_THE_NETWORK: Exception = {
+  text: "it names only the network's subnets and gateways, or the default route",
+  applies: (value, { subnets = [] }) => {
+    const own = ["0.0.0.0/0", "::/0", ...subnets.flatMap(({ subnet, gateway }) => [subnet, gateway])]
+    return value.split(" ").every((each) => own.includes(each))
+  },
+}
+const IPAM_ADDRESSES = ["addresses", "subnet", "gateway", "range*", "exclude", "routes"].map((name) => `ipam.${name}`)
+
+const CNI = [
+  honoured(["cniVersion", "cniVersions", "name", "type", "prevResult", "cni.dev/*"], "as in the specification"),
+  honoured(["network", "socket", "redirectDns", "managedBy"], "ovl's own"),
+  honoured(["dns", "runtimeConfig.dns"], "in the result, after the network's gateway"),
+  honoured("args", "`cni.ips` and `cni.mac`; the rest is for other plugins"),
+  honoured("capabilities", "the runtime passes their values in `runtimeConfig`"),
+  honoured(["runtimeConfig.ips", "runtimeConfig.mac"], "one address of each family"),
+  honoured(["runtimeConfig.portMappings", "runtimeConfig.aliases"], "TCP and UDP ports; names on every host"),
+  warning(
+    ["shapedSubnets", "unshapedSubnets"].flatMap((name) => [name, `runtimeConfig.bandwidth.${name}`]),
+    "a limit applies to all packets",
+  ),
+  honoured(["ingressRate", "ingressBurst", "egressRate", "egressBurst", "runtimeConfig.bandwidth.*"], "limits"),
+  refused("ipam.type=dhcp", "the cluster assigns the addresses"),
+  refused([...IPAM_ADDRESSES, "runtimeConfig.ipRanges"], "addresses and routes are the network's; see `args.cni.ips`", {
+    unless: [OF_THE_NETWORK],
+  }),
+  warning("ipam.*", "the cluster assigns the addresses"),
+  warning("mtu", "the interface has the network's MTU; the `tuning` plugin can lower it", {
+    unless: [UNSET, { text: "the network has that MTU", applies: (value, { mtu }) => Number(value) === mtu }],
+  }),
+  warning("ipMasq", MASQUERADED, { unless: [TRUE, INTERNAL] }),
+  refused(
+    ["portIsolation", "vlan", "vlanTrunk"],
+    "the containers of a network reach each other; use several networks",
+    {
+      unless: [UNSET],
+    },
+  ),
+  warning("*", "ovl does not know it", { unless: [UNSET] }),
+]
+
 export const OPTION_TABLE = {
   dockerNetwork: { title: "docker network create", rows: DOCKER_NETWORK },
   driver: { title: "Driver options", rows: DRIVER_OPTIONS },
   dockerContainer: { title: "docker run and docker network connect", rows: DOCKER_CONTAINER },
   podmanNetwork: { title: "podman network create", rows: PODMAN_NETWORK },
   podmanContainer: { title: "podman run --network NAME:OPTION", rows: PODMAN_CONTAINER },
+  cni: { title: "CNI configuration", rows: CNI },
 }

@@ -42,7 +42,9 @@ export class ContainerEgress {
   /** Makes up for missed calls and failures. */
   compare(): void {
     const { state, dataplane } = this.#c
-    const bound = [...state.bindings.values()].flatMap(({ sandbox }) => sandbox ?? [])
+    const bound = [...state.bindings.values()].flatMap(({ id, sandbox }) =>
+      sandbox && this.#wanting(id) ? sandbox : [],
+    )
     const known = [...dataplane.egress.ipv6Only.values(), ...this.#failures.keys()]
     for (const sandbox of new Set([...bound, ...known])) this.#update(sandbox)
   }
@@ -58,12 +60,13 @@ export class ContainerEgress {
     clearTimeout(this.#timer)
   }
 
-  /** A namespace is polled until its container has started, as the container's sysctls are set last. */
+  /** A namespace is read until it has its way out, and once more when its container runs: its sysctls are set last. */
   #poll(): void {
     clearTimeout(this.#timer)
     for (const [sandbox, end] of this.#joining) {
-      const isStarting = this.#candidates(sandbox).some(({ netns }) => netns === HOST_NAMESPACE)
-      this.#update(sandbox)
+      const candidates = this.#candidates(sandbox)
+      const isStarting = candidates.some(({ netns }) => netns === HOST_NAMESPACE)
+      if (!isStarting || !candidates.some(({ id }) => this.#c.dataplane.egress.ipv6Only.has(id))) this.#update(sandbox)
       if (!isStarting || this.#failures.has(sandbox) || performance.now() > end) this.#joining.delete(sandbox)
     }
     if (this.#joining.size > 0) this.#timer = setTimeout(() => this.#poll(), JOINING_POLL_MS)
@@ -97,12 +100,15 @@ export class ContainerEgress {
   }
 
   #candidates(sandbox: string): EndpointRecord[] {
-    const { catalog } = this.#c.node
-    return [...this.#c.state.bindings.values()].flatMap((binding) => {
-      const endpoint = binding.sandbox === sandbox ? catalog.endpoints.get(binding.id) : undefined
-      const network = endpoint && catalog.networks.get(endpoint.networkId)
-      return endpoint && hasIpv6Subnet(network) && !network!.internal ? endpoint : []
-    })
+    const bindings = [...this.#c.state.bindings.values()].filter((each) => each.sandbox === sandbox)
+    return bindings.flatMap(({ id }) => this.#wanting(id) ?? [])
+  }
+
+  /** The endpoint, if its network has a way out by IPv6. */
+  #wanting(id: string): EndpointRecord | undefined {
+    const { endpoints, networks } = this.#c.node.catalog
+    const network = networks.get(endpoints.get(id)?.networkId ?? "")
+    return hasIpv6Subnet(network) && !network?.internal ? endpoints.get(id) : undefined
   }
 
   /**

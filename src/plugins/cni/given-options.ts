@@ -1,0 +1,26 @@
+/** The fields of a configuration by the names of the table of options. Pure. */
+import type { GivenOptions } from "../containers/options/option-checks.ts"
+
+/** Objects whose fields have rows of their own. */
+const NESTED: readonly string[] = ["ipam", "runtimeConfig", "runtimeConfig.bandwidth"]
+/** Deeper values, and later items of a list, are not looked at. */
+const DEPTH_MAX = 4
+const ITEMS_MAX = 64
+
+/** A list or an object becomes its values, separated by spaces. Fields without a value are left out. */
+export function givenOptions(config: unknown, prefix = ""): GivenOptions {
+  const fields = Object.entries(Object(config) as object).flatMap(([key, value]: [string, unknown]) => {
+    if (NESTED.includes(prefix + key)) return Object.entries(givenOptions(value, `${prefix}${key}.`))
+    const text = valuesIn(value, DEPTH_MAX).join(" ")
+    return text === "" ? [] : [[prefix + key, text] as const]
+  })
+  return Object.fromEntries(fields)
+}
+
+function valuesIn(value: unknown, depth: number): string[] {
+  if (value == null || depth < 0) return []
+  if (typeof value !== "object") return [String(value)]
+  return Object.values(value)
+    .slice(0, ITEMS_MAX)
+    .flatMap((each) => valuesIn(each, depth - 1))
+}
