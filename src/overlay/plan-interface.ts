@@ -38,10 +38,12 @@ export function planInterface(wanted: PortState, port: ObservedPort, observed: O
   return plan
 }
 
-/** For a pair that is created again: default routes that the workload has got meanwhile stay. */
+/** For a pair that is created again: default routes that the workload has got meanwhile stay. A metric does that too. */
 export function yieldDefaultRoutes(port: PortState, observed: ObservedWorkload | null): PortState {
   const isTaken = (route: RouteState) =>
-    route.dst === "default" && (familyOfRoute(route) === 6 ? observed?.defaultRoute6 : observed?.defaultRoute)
+    route.dst === "default" &&
+    route.metric === undefined &&
+    (familyOfRoute(route) === 6 ? observed?.defaultRoute6 : observed?.defaultRoute)
   return { ...port, workload: { ...port.workload, routes: port.workload.routes.filter((route) => !isTaken(route)) } }
 }
 

@@ -78,9 +78,12 @@ describeUnless(whyNoDocker())("Docker's options", () => {
     expect(host.pings("web", FAR)).toBe(true)
   })
 
-  test("another network's default route is preferred", () => {
+  test("another network's default route is preferred", async () => {
     host.docker("network create --ipv6 --subnet fd00:77::/64 plain")
     host.docker("network connect plain web")
+    expect(routeOut("web")).toContain("via fd00:77::1")
+    host.docker("restart web")
+    await host.endpoint("web")
     expect(routeOut("web")).toContain("via fd00:77::1")
     host.docker("network disconnect plain web")
     expect(host.pings("web", FAR)).toBe(true)
