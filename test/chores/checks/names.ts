@@ -37,7 +37,9 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
     const found = answer.split(/[; ]/).flatMap((word) => canonicalIp(word) ?? [])
     const expected = must.filter(isOfType)
     const isRight = expected.every((each) => found.includes(each)) && found.every((each) => may.includes(each))
-    if (isRight && (found.length > 0 || answer.includes("NXDOMAIN"))) return []
+    // A name with addresses of the other family only has an empty answer (RFC 2308 2.2).
+    const isEmpty = answer.includes("NXDOMAIN") ? must.length === 0 : answer.includes("NOERROR") && !may.every(isOfType)
+    if (isRight && (found.length > 0 || isEmpty)) return []
     const text = `${from.name} asks ${server} for ${type} of ${name}: expected ${expected.join(" ") || "NXDOMAIN"}, got ${answer}`
     return [{ kind: "name", text }]
   }
