@@ -3,6 +3,7 @@
  * with the store's changes in order. The desired state of the kernel is a function of it.
  */
 import { assert } from "../base/assert.ts"
+import { aliasesOf } from "./aliases.ts"
 import type { EndpointRecord } from "./endpoint.ts"
 import { RecordIndex, NodeIndex } from "./endpoint-index.ts"
 import { findByIdPrefix, notFound } from "./lookup.ts"
@@ -262,7 +263,7 @@ export class Catalog {
     this.#endpointsOfNode[change](endpoint.nodeId, endpoint)
     this.#nodeIndexes.get(endpoint.nodeId)?.update(change, endpoint)
     this.#endpointsOfWorkload[change](foldName(endpoint.workload), endpoint)
-    for (const alias of endpoint.aliases ?? []) this.#endpointsOfAlias[change](foldName(alias), endpoint)
+    for (const alias of aliasesOf(endpoint)) this.#endpointsOfAlias[change](foldName(alias), endpoint)
   }
 
   #countNode({ networkId, nodeId }: EndpointRecord, change: 1 | -1): void {

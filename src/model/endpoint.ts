@@ -47,6 +47,11 @@ export const bandwidthSchema: z.ZodType<Bandwidth> = z.object({
 })
 
 export const LINK_LOCAL_ADDRESSES_MAX = 16
+/** Of one endpoint of a container, in `aliases` and `moreAliases`. */
+export const CONTAINER_ALIASES_MAX = 1_024
+/** RFC 1035 2.3.4: 255 bytes in a message. */
+export const DOMAIN_NAME_MAX_CHARS = 253
+export const moreAliasesSchema = z.array(z.string().max(DOMAIN_NAME_MAX_CHARS)).max(CONTAINER_ALIASES_MAX)
 
 export const endpointStateSchema = z.enum(["up", "pending", "failed"])
 
@@ -79,6 +84,10 @@ export const endpointRecordSchema = z.object({
   ports: z.array(portMappingSchema).optional(),
   /** Additional DNS names of the workload. Only written when every node supports aliases. */
   aliases: z.array(nameSchema).optional(),
+  /** A container's aliases that `aliases` cannot hold. Needs `container_names`, as does `unhealthy`. */
+  moreAliases: moreAliasesSchema.optional(),
+  /** The container fails its health check. */
+  unhealthy: z.literal(true).optional(),
   /** Left out unless a container runtime asked for it. Only written when every node of the cluster knows it. */
   owner: endpointOwnerSchema.optional(),
   state: endpointStateSchema,
@@ -141,6 +150,8 @@ export const endpointViewSchema = z.object({
   ports: z.array(portMappingSchema),
   /** Left out without aliases. */
   aliases: z.array(z.string()).optional(),
+  /** Left out unless the container fails its health check. */
+  unhealthy: z.boolean().optional(),
   /** Left out unless a container runtime asked for the endpoint. */
   owner: endpointOwnerSchema.optional(),
   state: endpointStateSchema,

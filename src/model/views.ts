@@ -2,6 +2,7 @@
  * The JSON of the API, from the records of a catalog: references by id become names, and derived values (MTU, state of
  * a node) are added. Every node shows the same.
  */
+import { aliasesOf } from "./aliases.ts"
 import { ETHERNET_MTU_BYTES, MTU_MIN_BYTES, VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../base/limits.ts"
 import type { Catalog } from "./catalog.ts"
 import { familyOf, parseIp, parseSubnet, subnetContains } from "./addresses/ip.ts"
@@ -116,7 +117,8 @@ export function endpointView(catalog: Catalog, endpoint: EndpointRecord): Endpoi
     netns: endpoint.netns,
     egress: endpoint.egress && { ...endpoint.egress, ...ipv6Of(endpoint.egress) },
     ports: endpoint.ports ?? [],
-    ...(endpoint.aliases ? { aliases: endpoint.aliases } : {}),
+    ...(endpoint.aliases || endpoint.moreAliases ? { aliases: aliasesOf(endpoint) } : {}),
+    ...(endpoint.unhealthy ? { unhealthy: true } : {}),
     ...(endpoint.owner ? { owner: endpoint.owner } : {}),
     state: endpoint.state,
     created: endpoint.created,

@@ -210,6 +210,7 @@ function specOf(endpoint: EndpointRecord): EndpointSpec {
     ip6: endpoint.ip6 ? bareIp(endpoint.ip6) : null,
     ...(ports ? { ports } : {}),
     ...(aliases ? { aliases } : {}),
+    ...(endpoint.moreAliases ? { moreAliases: endpoint.moreAliases } : {}),
     ...(owner ? { owner } : {}),
   }
 }

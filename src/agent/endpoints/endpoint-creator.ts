@@ -35,6 +35,8 @@ export interface ContainerAttach extends AttachSpec {
   bandwidth?: Bandwidth
   /** Additional DNS names of the workload. */
   aliases?: string[]
+  /** As in the record. */
+  moreAliases?: string[]
 }
 
 /** An endpoint whose interface another program moves into its container. The cluster chooses omitted fields. */
@@ -245,6 +247,7 @@ export class EndpointCreator {
         egress: null,
         ports,
         ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
+        ...(spec.moreAliases ? { moreAliases: spec.moreAliases } : {}),
         ...(owner ? { owner } : {}),
         ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       }

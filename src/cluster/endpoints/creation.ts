@@ -176,6 +176,7 @@ export class EndpointCreation {
       ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       ...(spec.ports?.length ? { ports: spec.ports } : {}),
       ...(spec.aliases?.length ? { aliases: spec.aliases } : {}),
+      ...(spec.moreAliases?.length ? { moreAliases: spec.moreAliases } : {}),
       ...(spec.owner ? { owner: spec.owner } : {}),
       state: "up",
       created: this.#created,

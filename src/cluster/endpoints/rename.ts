@@ -2,6 +2,7 @@
  * Renames an endpoint after its workload. Needed for Docker, which requests an address before it identifies the
  * container.
  */
+import { type AliasFields, aliasesOf } from "../../model/aliases.ts"
 import { type EndpointOwner, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { checkName } from "../../model/name-rule.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
@@ -15,13 +16,30 @@ import { endpointRecord, type WorkloadName } from "./removal.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
-export interface EndpointNames {
+/** Aliases and health replace the previous ones. */
+export interface EndpointNames extends AliasFields {
   id: string
   workload: string
-  /** The workload's aliases; they replace the previous ones. */
-  aliases: string[]
+  unhealthy?: true
   /** Left out: unchanged. */
   owner?: EndpointOwner
+}
+
+/** The record with these names; the same object if it has them. `name` is the endpoint's own name. */
+export function withNames(endpoint: EndpointRecord, names: EndpointNames, name = endpoint.name): EndpointRecord {
+  const { workload, aliases, moreAliases, unhealthy, owner } = names
+  const { aliases: _aliases, moreAliases: _moreAliases, unhealthy: wasUnhealthy, ...unnamed } = endpoint
+  const isSameName = endpoint.workload === workload && endpoint.name === name
+  const isSameOwner = owner === undefined || owner.id === endpoint.owner?.id
+  const hasAliases = aliasesOf(endpoint).join() === aliasesOf(names).join()
+  if (isSameName && isSameOwner && hasAliases && wasUnhealthy === unhealthy) return endpoint
+  return {
+    ...{ ...unnamed, workload, name },
+    ...(aliases.length > 0 ? { aliases } : {}),
+    ...(moreAliases ? { moreAliases } : {}),
+    ...(unhealthy ? { unhealthy } : {}),
+    ...(owner ? { owner } : {}),
+  }
 }
 
 /** Errors: endpoint_not_found, name_invalid, name_taken (conflict). */
@@ -33,7 +51,8 @@ export async function renameEndpoint(context: ClusterContext, names: EndpointNam
   return context.transactions.change(locks, () => decideRename(context.store, names))
 }
 
-function decideRename(store: Store, { id, workload, aliases, owner }: EndpointNames): Decision<null> {
+function decideRename(store: Store, names: EndpointNames): Decision<null> {
+  const { id, workload } = names
   const { value: endpoint, modRevision } = versionedRecord(store, "endpoints", id)
   if (!endpoint) throw notFound("endpoint", id)
   const reservation = reservationOf(store, workload)
@@ -44,12 +63,8 @@ function decideRename(store: Store, { id, workload, aliases, owner }: EndpointNa
   const isFirst = !others.some(({ name }) => foldName(name) === foldName(workload))
   const name = endpointName(workload, network?.name ?? "", isFirst)
   if (others.some((other) => foldName(other.name) === foldName(name))) throw nameTaken(name, store, endpoint.nodeId)
-  const { aliases: former = [], ...unnamed } = endpoint
-  const isSameOwner = owner === undefined || owner.id === endpoint.owner?.id
-  if (isSameOwner && endpoint.workload === workload && endpoint.name === name && former.join() === aliases.join())
-    return NO_CHANGE
-  const renamed: EndpointRecord = { ...unnamed, workload, name, ...(aliases.length > 0 ? { aliases } : {}) }
-  if (owner) renamed.owner = owner
+  const renamed = withNames(endpoint, names, name)
+  if (renamed === endpoint) return NO_CHANGE
   const decision: Decision<null> = {
     compare: [
       { key: recordKey("endpoints", id), modRevision },

@@ -5,7 +5,7 @@
  */
 import * as z from "zod"
 import { MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
-import { endpointOwnerSchema, endpointRecordSchema } from "../../model/endpoint.ts"
+import { endpointOwnerSchema, endpointRecordSchema, moreAliasesSchema } from "../../model/endpoint.ts"
 import { networkRecordSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
@@ -81,6 +81,8 @@ export const METHODS = {
       id,
       workload: text,
       aliases: z.array(text).max(WORKLOAD_ALIASES_MAX + 1),
+      moreAliases: moreAliasesSchema.optional(),
+      unhealthy: z.literal(true).optional(),
       owner: endpointOwnerSchema.optional(),
     }),
     answer: revisionAnswer,

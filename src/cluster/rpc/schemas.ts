@@ -10,6 +10,7 @@ import {
   endpointOwnerSchema,
   endpointStateSchema,
   LINK_LOCAL_ADDRESSES_MAX,
+  moreAliasesSchema,
 } from "../../model/endpoint.ts"
 import { networkSpecSchema } from "../../model/network.ts"
 import { nodeRecordSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
@@ -89,6 +90,7 @@ export const endpointSpecSchema = z.strictObject({
     .array(textSchema)
     .max(WORKLOAD_ALIASES_MAX + 1)
     .optional(),
+  moreAliases: moreAliasesSchema.optional(),
   /** The container runtime that asked for it; an older server rejects the call. */
   owner: endpointOwnerSchema.optional(),
 })
