@@ -132,3 +132,7 @@ export const LEADER_RETRY_MS = 50
 export const LEADER_GRACE_MS = 500
 /** How long a server waits until its own reads show a write that it forwarded. */
 export const FORWARD_READ_BACK_MS = 2_000
+
+/** DNS clients wait for a listener that has ended until its lease expires. A running one renews it at this interval. */
+export const LISTENER_LEASE_MS = 8_000
+export const LISTENER_RENEWAL_MS = 2_000

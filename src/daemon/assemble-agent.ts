@@ -44,6 +44,8 @@ import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
+import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
+import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 
 /** Matches no cluster's recovery epoch. */
 const NO_EPOCH = -1
@@ -138,6 +140,8 @@ function addComponents(common: Common, agent: Agent): void {
     dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
     names: agent.names,
+    containerAliases: agent.containerAliases,
+    dnsRedirects: common.listenForNames && agent.dnsRedirects,
     guests,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
@@ -213,7 +217,8 @@ function createEndpointParts(common: Common, { cache, withdrawals }: CatalogPart
   const guests = new GuestManager({ ...common, endpoints, restoredEndpoints, searchDomains })
   const secureContainers = new SecureContainers(common)
   const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers })
-  return { endpoints, names, workloads, guests, secureContainers, connections }
+  const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
+  return { endpoints, names, ...containerNames, workloads, guests, secureContainers, connections }
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */

@@ -1,7 +1,6 @@
 /** Connects the agent to the API, the plugins and the cluster. A new component gets its line in `addComponents`. */
 import { existsSync } from "node:fs"
 import type { Component } from "../agent/components.ts"
-import { openDnsListener } from "../agent/dns/dns-listener.ts"
 import { leaveCluster } from "../agent/host/leave.ts"
 import { socketPath } from "../agent/host/run-dir.ts"
 import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
@@ -26,6 +25,7 @@ import { containerManagers } from "../plugins/followed/container-managers.ts"
 import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
 import { ociRoute } from "../plugins/oci/route.ts"
 import { podmanRoute } from "../plugins/podman/commands.ts"
+import { MixedNetworks } from "../plugins/podman/mixed-networks.ts"
 import { LabListener } from "../ui/lab-listener.ts"
 import { pageRoutes } from "../ui/routes.ts"
 import { type Agent, assembleAgent } from "./assemble-agent.ts"
@@ -35,6 +35,7 @@ import { clusterSync, secureDefault } from "./cluster-sync.ts"
 import { NodeFactsReporter } from "./node-facts-reporter.ts"
 import { type Host, warnAboutEgressSubnet } from "./prepare-host.ts"
 import { ServerMovedNotifier } from "./server/server-moved-notifier.ts"
+import { gatewayListener } from "./gateway-listener.ts"
 import type { Startup } from "./startup.ts"
 
 /** The results of the earlier steps of the start. */
@@ -46,7 +47,7 @@ type Parts = Opened & { agent: Agent; node: LocalMember }
 export function assembleDaemon(opened: Opened): Services {
   const { options, components, identity, kernel, cluster } = opened
   const { runDir, dataDir, egressSubnet, log } = options
-  const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: openDnsListener }
+  const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: gatewayListener(log) }
   const agent = assembleAgent({ identity, runDir, dataDir, kernel, cluster, egressSubnet, log, ...onHost }, components)
   return addComponents({ ...opened, agent, node: localMember(opened, agent) })
 }
@@ -71,6 +72,7 @@ function addComponents(parts: Parts): Services {
     removedNodes: server && disconnectRemovedNodes(server, agent),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
     docker: startDockerPlugin({ ...plugins, socket: docker, dataDir }),
+    podman: new MixedNetworks({ ...agent, nodeId: node.id, catalog: node.catalog, clock }),
     followed,
     optionWarnings,
     ...addressMonitors(parts, facts),

@@ -25,6 +25,8 @@ import { nullOnErrno } from "../linux/errno.ts"
 import { kill, pidAlive, SIGKILL, SIGTERM } from "../linux/process.ts"
 import { deleteNamespace, processesIn } from "../linux/namespaces.ts"
 import { systemClock } from "../linux/system-clock.ts"
+import { CONTAINER_FILES_DIRECTORY } from "../plugins/containers/names/container-files.ts"
+import { removeDnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { NETWORKS_KEPT, removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
 
 /** Time for the daemon to exit after SIGTERM, and again after SIGKILL. */
@@ -56,6 +58,7 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   try {
     progress("kernel")
+    removeDnsRedirects(dataDir, kernel)
     removeHostState(runDir, kernel)
   } finally {
     kernel.close()
@@ -76,6 +79,7 @@ export async function cleanUpAfterLeave(
   const { runDir, dataDir, kernel } = options
   try {
     if (!(await removeDockerNetworks(dataDir))) options.warn(`${NETWORKS_KEPT}: start it, then run \`ovl down --all\``)
+    removeDnsRedirects(dataDir, kernel)
     removeKernelState(runDir, kernel)
     retireStore(dataDir)
     removeNodeData(dataDir)
@@ -123,6 +127,7 @@ function removeNodeData(dataDir: string): void {
     CATALOG_CACHE_FILE,
     WITHDRAWALS_FILE,
     SAVED_WORKLOADS_DIRECTORY,
+    CONTAINER_FILES_DIRECTORY,
   ]
   for (const name of own) rmSync(join(dataDir, name), { recursive: true, force: true })
   // An interrupted write leaves its temporary file, which may hold a private key.

@@ -68,13 +68,16 @@ export function answerMessage(
 export function answerIfKnown(
   names: WorkloadNames,
   networks: DnsClient["networks"],
-  message: Uint8Array,
+  query: Query,
   transport: DnsTransport,
+  exactName?: string,
 ): Uint8Array | null {
-  const parsed = parseQuery(message)
-  if ("malformed" in parsed || parsed.query.class !== CLASS_IN) return null
-  const found = lookUp(names, { workload: "", networks }, parsed.query)
-  return typeof found === "object" ? replyTo(parsed.query, transport, RCODE.ok, found.known) : null
+  if (query.class !== CLASS_IN) return null
+  const found =
+    exactName === undefined
+      ? lookUp(names, { workload: "", networks }, query)
+      : addressRecords(names.exactAddresses(networks, exactName, query.type), query.type)
+  return typeof found === "object" ? replyTo(query, transport, RCODE.ok, found.known) : null
 }
 
 function answerQuestion(
@@ -104,8 +107,7 @@ function lookUp(names: WorkloadNames, client: DnsClient, { name, labels, type }:
       ? found
       : { known: matchesType(type, TYPE.PTR) ? found.known.flatMap(pointer) : [] }
   }
-  const found = name === null ? "elsewhere" : names.addressesOf(client, name)
-  if (typeof found === "object") return { known: found.known.flatMap((text) => addressRecord(text, type)) }
+  const found = name === null ? "elsewhere" : addressRecords(names.addressesOf(client, name, type), type)
   // A name of one label can only be a workload's. Forwarded, it would disclose names to other resolvers, and wait for
   // those that do not answer.
   return found === "elsewhere" && labels === 1 && !TOP_LEVEL_TYPES.includes(type) ? "unknown" : found
@@ -113,6 +115,10 @@ function lookUp(names: WorkloadNames, client: DnsClient, { name, labels, type }:
 
 function matchesType(queryType: number, type: number): boolean {
   return queryType === type || queryType === TYPE.ANY
+}
+
+function addressRecords(found: LookupResult<string[]>, type: number): LookupResult<AnswerRecord[]> {
+  return typeof found === "object" ? { known: found.known.flatMap((text) => addressRecord(text, type)) } : found
 }
 
 function addressRecord(text: string, queryType: number): AnswerRecord[] {

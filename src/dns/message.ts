@@ -277,6 +277,17 @@ export function relayAnswer(query: Query, answer: Uint8Array, maxBytes: number):
   return bytes
 }
 
+/** The address of a response that ends with an A or AAAA record of its answer section; otherwise null. */
+export function lastAddress(response: Uint8Array): string | null {
+  if (u16(response, 6) === 0 || u16(response, 8) + u16(response, 10) > 0) return null
+  // Type, class, TTL and length precede the data.
+  const endsWith = (type: number, length: number) =>
+    u16(response, response.length - length - 10) === type && u16(response, response.length - length - 2) === length
+  if (endsWith(TYPE.A, 4)) return response.slice(-4).join(".")
+  if (!endsWith(TYPE.AAAA, 16)) return null
+  return Array.from({ length: 8 }, (_, at) => u16(response, response.length - 16 + 2 * at).toString(16)).join(":")
+}
+
 function u16(bytes: Uint8Array, at: number): number {
   return (bytes[at]! << 8) | bytes[at + 1]!
 }

@@ -4,6 +4,7 @@
  */
 import type { Clock } from "../base/clock.ts"
 import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
+import { aliasesOf } from "../model/aliases.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { foldName } from "../model/names.ts"
@@ -13,12 +14,18 @@ import { RecentKeys } from "./recent-keys.ts"
 /** How long queries for an ended workload's name are not forwarded, and how many such names are kept. */
 export const ENDED_NAME_KEPT_MS = 3_600_000
 const ENDED_NAMES_MAX = 16_384
+/** Names of several workloads whose turn is counted. */
+const TURNS_MAX = 4_096
+/** Podman's containers are also called `<name>.dns.podman`. */
+const PODMAN_DOMAIN = ".dns.podman"
 
 /** The workload that sent a query: an endpoint of this node, found by its address on the network of the query. */
 export interface DnsClient {
   workload: string
   /** The network of the query first, then the workload's others. */
   networks: NetworkRecord[]
+  /** The runtime of a container. */
+  program?: string
 }
 
 /**
@@ -39,6 +46,8 @@ export class WorkloadNames {
   readonly #endpoints = new Map<string, EndpointRecord>()
   /** `<network id>/<name>`. */
   readonly #ended: RecentKeys
+  /** The number of answers, by `<network id>/<type>/<name>`. By type, as clients ask for A and AAAA in pairs. */
+  readonly #turns = new Map<string, number>()
 
   constructor(catalog: Catalog, nodeId: string, clock: Clock) {
     this.#catalog = catalog
@@ -79,7 +88,7 @@ export class WorkloadNames {
       const network = id === networkId ? undefined : this.#catalog.networks.get(id)
       if (network && nodeId === own.nodeId && netns === own.netns) networks.push(network)
     }
-    return { workload: own.workload, networks }
+    return { workload: own.workload, networks, program: own.owner?.program }
   }
 
   /**
@@ -87,18 +96,38 @@ export class WorkloadNames {
    * wins. A network's name is not treated as a zone, because it may also be a real domain such as `dev` or
    * `corp.example`.
    */
-  addressesOf(client: DnsClient, name: string): LookupResult<string[]> {
-    const exact = this.#onNetworks(name, client.networks)
-    if (exact.length > 0) return { known: exact.flatMap(bareAddresses) }
+  addressesOf(client: DnsClient, asked: string, type: number): LookupResult<string[]> {
+    const name = client.program === "podman" ? withoutPodmanDomain(asked) : asked
+    const exact = this.exactAddresses(client.networks, name, type)
+    if (typeof exact === "object") return exact
     let hasEnded = this.#hasEnded(name, client.networks)
     for (let dot = name.indexOf("."); dot > 0; dot = name.indexOf(".", dot + 1)) {
       const network = client.networks.find((each) => foldName(each.name) === name.slice(dot + 1))
       if (!network) continue
-      const qualified = this.#onNetworks(name.slice(0, dot), [network])
-      if (qualified.length > 0) return { known: qualified.flatMap(bareAddresses) }
+      const qualified = this.exactAddresses([network], name.slice(0, dot), type)
+      if (typeof qualified === "object") return qualified
       hasEnded ||= this.#hasEnded(name.slice(0, dot), [network])
     }
-    return hasEnded ? "ended" : "elsewhere"
+    if (hasEnded) return "ended"
+    return name === asked ? "elsewhere" : "unknown"
+  }
+
+  /** The addresses of a name or alias, in the order of the networks. Within a network, each comes first in turn. */
+  exactAddresses(networks: readonly NetworkRecord[], name: string, type: number): LookupResult<string[]> {
+    const found = this.#onNetworks(name, networks)
+    if (found.length <= 1) return found[0] ? { known: bareAddresses(found[0]) } : "elsewhere"
+    const groups = [...Map.groupBy(found, ({ networkId }) => networkId)]
+    return {
+      known: groups.flatMap(([id, each]) => this.#rotated(`${id}/${type}/${name}`, each)).flatMap(bareAddresses),
+    }
+  }
+
+  #rotated(key: string, endpoints: EndpointRecord[]): EndpointRecord[] {
+    const turn = this.#turns.get(key) ?? 0
+    if (turn === 0 && this.#turns.size >= TURNS_MAX) this.#turns.delete(this.#turns.keys().next().value!)
+    this.#turns.set(key, turn + 1)
+    const first = turn % endpoints.length
+    return [...endpoints.slice(first), ...endpoints.slice(0, first)]
   }
 
   /** `<workload>` and `<workload>.<network>` for an address on the first of the client's networks that has it. */
@@ -115,7 +144,8 @@ export class WorkloadNames {
 
   /**
    * A workload's name wins over the aliases of others, except over a container of this node that has the same name in
-   * its runtime. Workloads of failed nodes are left out where others have the name.
+   * its runtime. Workloads of failed nodes are left out where others have the name, and unhealthy ones where a healthy
+   * one has the alias.
    */
   #onNetworks(name: string, networks: readonly NetworkRecord[]): EndpointRecord[] {
     const named = onNetworks(this.#catalog.endpointsOfWorkload(name), networks)
@@ -125,9 +155,9 @@ export class WorkloadNames {
     const isNamesake = ({ nodeId, owner, workload }: EndpointRecord) =>
       nodeId === this.#nodeId && owner !== undefined && foldName(workload).startsWith(name)
     const namesakes = named.some(({ nodeId }) => nodeId !== this.#nodeId) ? aliased.filter(isNamesake) : []
-    return (
-      [namesakes, named.filter(isAlive), aliased.filter(isAlive), named].find(({ length }) => length > 0) ?? aliased
-    )
+    const alive = aliased.filter(isAlive)
+    const candidates = [namesakes, named.filter(isAlive), alive.filter(({ unhealthy }) => !unhealthy), alive, named]
+    return candidates.find(({ length }) => length > 0) ?? aliased
   }
 
   #hasEnded(workload: string, networks: readonly NetworkRecord[]): boolean {
@@ -170,9 +200,14 @@ export class WorkloadNames {
     for (const endpoint of before) if (!this.#endpoints.has(endpoint.id)) this.#rememberEnded(endpoint)
   }
 
-  #rememberEnded({ networkId, workload, aliases }: EndpointRecord): void {
-    for (const name of [workload, ...(aliases ?? [])]) this.#ended.add(`${networkId}/${foldName(name)}`)
+  #rememberEnded(endpoint: EndpointRecord): void {
+    for (const name of [endpoint.workload, ...aliasesOf(endpoint)])
+      this.#ended.add(`${endpoint.networkId}/${foldName(name)}`)
   }
+}
+
+export function withoutPodmanDomain(name: string): string {
+  return name.endsWith(PODMAN_DOMAIN) ? name.slice(0, -PODMAN_DOMAIN.length) : name
 }
 
 /** In the order of the networks. */

@@ -160,6 +160,11 @@ export class NetfilterSocket {
     close(this.#fd)
   }
 
+  /** After a deletion, closing waits for an RCU grace period: some ten milliseconds that another thread can spend. */
+  closeInBackground(): void {
+    closeInThread(this.#fd, () => {})
+  }
+
   /** Joins an NFNLGRP_* group. Afterwards the socket serves only `notifications`. */
   subscribe(group: number): void {
     setsockopt(this.#fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
@@ -171,19 +176,6 @@ export class NetfilterSocket {
     for (let read = 0; read < datagrams; read++)
       for (const { body } of this.#receive() ?? [])
         yield { family: body.readUInt8(0), attributes: body.subarray(NFGENMSG_BYTES) }
-  }
-
-  /** Commits changes with an owned table, which exists until `close` is called or this process ends. */
-  static commitOwned(namespace: NamespaceRef, changes: readonly NftChange[], family: number) {
-    const socket = NetfilterSocket.open(namespace)
-    try {
-      socket.commit(changes, family)
-    } catch (error) {
-      socket.close()
-      throw error
-    }
-    // Releasing the table waits for an RCU grace period.
-    return { close: () => new Promise<void>((resolve) => closeInThread(socket.#fd, () => resolve())) }
   }
 
   /** Carries out one nf_tables transaction. Throws the first refusal, a `LinuxError`; nothing has changed then. */

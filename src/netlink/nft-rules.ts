@@ -40,6 +40,9 @@ export const NF_ACCEPT = 1
 export const NF_DROP = 0
 const NFT_NAT_DNAT = 1
 const NFT_TABLE_F_OWNER = 2
+const NFT_DYNSET_OP_UPDATE = 1
+const NFT_SET_TIMEOUT = 0x10
+const NFT_SET_EVAL = 0x20
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
 export const META_KEYS = { iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
 const META_NFTRACE = 12
@@ -100,6 +103,12 @@ export function inSet(fields: readonly Field[], set: string, not: boolean): Attr
     register += Math.ceil(widthOf(field) / 4)
   }
   return [...loads, expression("lookup", [text(1, set), number(2, REGISTER_0), number(5, not ? 1 : 0)])]
+}
+
+/** Adds the field's value to a set of `newExpiringSet`, or restarts the timeout of that element. */
+export function updateSet(field: Field, set: string): Attribute[] {
+  const update = [text(1, set), number(3, NFT_DYNSET_OP_UPDATE), number(4, REGISTER_0)]
+  return [load(field, REGISTER_0), expression("dynset", update)]
 }
 
 export function verdict(code: number): Attribute[] {
@@ -190,4 +199,18 @@ export function newSet(table: string, name: string, key: SetKey, id: number): Nf
   // Without its byte order, nft prints a lone name as an empty string.
   if (key.length === 1) attributes.push(bytes(13, HOST_BYTE_ORDER))
   return { type: NEW_SET, attributes }
+}
+
+/** TYPE_NFPROTO of nft. */
+const NFPROTO_TYPE = 2
+/** Expired elements match nothing, so freeing them can wait. The default is a second. */
+const GC_INTERVAL_MS = 600_000
+
+/** A set of `meta nfproto` values that rules update, and whose elements expire after `timeoutMs`. */
+export function newExpiringSet(table: string, name: string, timeoutMs: number, id: number): NftChange {
+  const timeout = Buffer.alloc(8)
+  timeout.writeBigUInt64BE(BigInt(timeoutMs))
+  const key = [number(4, NFPROTO_TYPE), number(5, 1)]
+  const expiry = [number(3, NFT_SET_TIMEOUT | NFT_SET_EVAL), bytes(11, timeout), number(12, GC_INTERVAL_MS)]
+  return { type: NEW_SET, attributes: [text(1, table), text(2, name), ...key, number(10, id), ...expiry] }
 }

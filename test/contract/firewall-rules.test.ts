@@ -9,7 +9,7 @@ import { RuleWatch } from "../../src/agent/trace/rule-watch.ts"
 import { writeAntiSpoofTable } from "../../src/kernel/anti-spoof/table.ts"
 import { linuxDiagnostics } from "../../src/kernel/diagnostics.ts"
 import { restoreText } from "../../src/kernel/firewall/installed-rules.ts"
-import { applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
+import { replaceTable, applyHostTable } from "../../src/kernel/firewall/nft-table.ts"
 import { wantedTables } from "../../src/kernel/firewall/rules.ts"
 import { applySourceFilter } from "../../src/kernel/firewall/source-filter.ts"
 import { routingObjects } from "../../src/kernel/guests/relay-routing.ts"
@@ -20,8 +20,7 @@ import { parsePortMapping } from "../../src/model/port-mapping.ts"
 import type { NetlinkSocket } from "../../src/netlink/index.ts"
 import { attributesOf, NEW_RULE, NEW_TABLE, NetfilterSocket, type NftChange } from "../../src/netlink/nfnetlink.ts"
 import { commentText } from "../../src/netlink/nft-rules.ts"
-import { redirectDnsQueries } from "../../src/plugins/containers/container-namespace.ts"
-import { redirectDns } from "../../src/plugins/docker/names/dns-redirect.ts"
+import { gatewayTables, listenerTables } from "../../src/plugins/containers/names/dns-tables.ts"
 import RECORDED from "./testdata/firewall-rules.json"
 
 const NOWHERE = "/nonexistent/netns"
@@ -94,10 +93,10 @@ const NF_TABLES: Record<string, () => unknown> = {
   tunnel: () => applyHostTable(filterTable()),
   "relay of a guest": () => relay(false),
   "relay of a guest with egress": () => relay(true),
-  // The sysctl that follows the rules finds no namespace.
-  "DNS of a container, IPv4": () => expect(() => redirectDnsQueries(NOWHERE, "10.65.10.1")).toThrow(NOWHERE),
-  "DNS of a container, IPv6": () => redirectDnsQueries(NOWHERE, "fd00:65::1"),
-  "DNS of Docker": () => redirectDns(NOWHERE),
+  "DNS of a container, IPv4": () => replaceTable(NOWHERE, gatewayTables(["10.65.10.1"])[0]!),
+  "DNS of a container, IPv6": () => replaceTable(NOWHERE, gatewayTables(["fd00:65::1"])[1]!),
+  "DNS of Docker": () => replaceTable(NOWHERE, listenerTables(["127.0.0.11"])[0]!),
+  "DNS of Podman, IPv6": () => replaceTable(NOWHERE, listenerTables(["fd00:89::1"])[1]!),
   "trace of an echo": () => trace("10.65.10.3", null, null),
   "trace of TCP over IPv6 in the tunnel": () => trace("fd00:65::3", { called: 80, inner: 80 }, "direct"),
 }

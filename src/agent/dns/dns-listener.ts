@@ -2,7 +2,9 @@
  * DNS listener on a network's gateway address, UDP and TCP port 53. The sockets are created inside the network's hidden
  * namespace and served by this process's event loop.
  */
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
+import { tryOr } from "../../base/errors.ts"
+import { LISTENER_RENEWAL_MS } from "../../base/limits.ts"
 import type { DnsTransport } from "../../dns/answer.ts"
 import { withLengthPrefix, TcpMessageReader } from "../../dns/tcp-framing.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
@@ -22,7 +24,9 @@ const QUERY_MAX_BYTES = 4_096
 const CONNECTION_QUERIES_MAX = 64
 const CONNECTION_BACKLOG_MAX_BYTES = 262_144
 
-const DNS_PORT = 53
+export const DNS_PORT = 53
+/** What a listener sends to itself to renew its lease. */
+const RENEWAL = Uint8Array.of(0)
 
 /** Answers a query from `address`; `reply` is called at most once. */
 export type AnswerQuery = (
@@ -52,10 +56,17 @@ export interface DnsListenerOptions {
   clock: Clock
 }
 
+export interface DnsListener {
+  /** Renews the lease of `leaseTable` now, and regularly until `close`. */
+  holdLease: () => void
+  close: () => void
+}
+
 export type OpenDnsListener = (options: DnsListenerOptions) => Promise<{ close: () => void }>
 
 /** Throws the system's error, for example when the address does not exist yet. */
-export const openDnsListener: OpenDnsListener = async ({ netns, address, port = DNS_PORT, answer, clock }) => {
+export async function openDnsListener(options: DnsListenerOptions): Promise<DnsListener> {
+  const { netns, address, port = DNS_PORT, answer, clock } = options
   const limit = new RateLimit(clock)
   const connections = new Connections(answer)
   // Bind both sockets before the first await, while this thread is in the namespace; the promise only delivers the
@@ -69,7 +80,7 @@ export const openDnsListener: OpenDnsListener = async ({ netns, address, port = 
         binaryType: "uint8array",
         socket: {
           data: (socket, message, fromPort, from) => {
-            if (!limit.admits(from)) return
+            if ((from === address && fromPort === port) || !limit.admits(from)) return
             answer(from, message, "udp", (reply) => void socket.send(reply, fromPort, from))
           },
           error: () => {},
@@ -81,17 +92,29 @@ export const openDnsListener: OpenDnsListener = async ({ netns, address, port = 
       throw error
     }
   })
-  let isClosed = false
   const udp = await opened.udp
+  const renewal = leaseRenewal(clock, () => udp.send(RENEWAL, port, address))
   return {
+    holdLease: renewal.start,
     close: () => {
-      if (isClosed) return
-      isClosed = true
+      if (renewal.timer.isClosed) return
+      renewal.timer.close()
       udp.close()
       opened.tcp.stop(true)
       connections.close()
     },
   }
+}
+
+/** All listeners renew at the same moments, so that hundreds of them wake the daemon once. */
+function leaseRenewal(clock: Clock, send: () => void): { start: () => void; timer: Timer } {
+  const start = () => {
+    // A firewall in the namespace may refuse the datagram.
+    tryOr(undefined, send)
+    timer.set(LISTENER_RENEWAL_MS - (Math.floor(clock.monotonic()) % LISTENER_RENEWAL_MS))
+  }
+  const timer = new Timer(clock, start)
+  return { start, timer }
 }
 
 /** Limits UDP queries per client address and window, so that one client cannot occupy the daemon. */

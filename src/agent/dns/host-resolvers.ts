@@ -10,13 +10,13 @@ import { withLengthPrefix, TcpMessageReader } from "../../dns/tcp-framing.ts"
 import { parseResolvConf, type ResolvConf } from "../../dns/resolv-conf.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
+import { DNS_PORT } from "./dns-listener.ts"
 
 /** Shortest time between two checks of resolv.conf for changes. */
 export const RESOLV_CONF_CHECK_MS = 500
 const RESOLV_CONF_MAX_BYTES = 65_536
 
 const RESOLV_CONF = "/etc/resolv.conf"
-const DNS_PORT = 53
 /** The default of resolv.conf(5) for a file without a nameserver. */
 const DEFAULT_SERVER = "127.0.0.1"
 
@@ -78,7 +78,7 @@ interface Resolver {
   hostname: string
   port: number
   /** Namespace and source address of the query. Default: the host's. */
-  from?: { netns: string; address: string }
+  from?: { netns: string; address?: string }
 }
 
 /** Sends one message; see `Upstreams.query`. */
@@ -112,7 +112,7 @@ function askByTcp({ from, ...resolver }: Resolver, message: Uint8Array, onAnswer
     const unframer = new TcpMessageReader()
     const socket = await openFrom(from, () =>
       Bun.connect({
-        ...(from ? { localAddress: from.address } : {}),
+        ...(from?.address ? { localAddress: from.address } : {}),
         ...resolver,
         socket: {
           data: (_, data) => {

@@ -6,6 +6,7 @@ import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import { answerIfKnown, answerMessage, type DnsTransport } from "../../dns/answer.ts"
+import type { Query } from "../../dns/message.ts"
 import { DnsMetrics } from "../../dns/metrics.ts"
 import { Forwarder, type Upstreams } from "../../dns/forwarder.ts"
 import { SearchListQueries } from "../../dns/resolv-conf.ts"
@@ -88,10 +89,15 @@ export class NameServers {
     ]
   }
 
-  /** Null unless the query is for a workload on one of these networks. */
-  answerIfKnown(networkIds: readonly string[], message: Uint8Array, transport: DnsTransport): Uint8Array | null {
+  /** Null unless the query is for a workload on one of these networks. `exactName` is looked up instead of the query's. */
+  answerIfKnown(
+    networkIds: readonly string[],
+    query: Query,
+    transport: DnsTransport,
+    exactName?: string,
+  ): Uint8Array | null {
     const networks = networkIds.flatMap((id) => this.#o.catalog.networks.get(id) ?? [])
-    const reply = answerIfKnown(this.#names, networks, message, transport)
+    const reply = answerIfKnown(this.#names, networks, query, transport, exactName)
     if (reply) this.#counts.countAnswer(transport, reply, false)
     return reply
   }

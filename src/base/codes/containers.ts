@@ -2,6 +2,14 @@
 import type { CodeTable } from "./row.ts"
 
 export const CONTAINER_CODES = {
+  aliases_omitted: {
+    kinds: [],
+    problem: "warning",
+    means: "ovl does not resolve some aliases of a container.",
+    causes:
+      "It has more than 1,024, one is no valid DNS name, or a node older than 0.3.0 limits them to 32 short ones.",
+    remedy: "Remove these aliases or upgrade the older nodes, then restart the container.",
+  },
   attach_cancelled: {
     kinds: ["conflict"],
     means: "The runtime ended its call before the container's interface was ready. The interface was removed again.",
@@ -26,6 +34,13 @@ export const CONTAINER_CODES = {
     means: "A network or a container works, but one of its options is not honoured.",
     causes: "An option of Docker, Compose, Podman or a CNI configuration that is meant for a bridge network.",
     remedy: "Create the network or container again without it. docs/reference/container-options.md lists all options.",
+  },
+  container_names_failed: {
+    kinds: [],
+    problem: "warning",
+    means: "ovl cannot redirect the DNS queries of a container, which then misses the names of a network.",
+    causes: "The kernel lacks nft_nat, or the container uses port 61053 or a table named ovl_dns.",
+    remedy: "Remove the cause, then restart the container.",
   },
   container_option_unsupported: {
     kinds: ["invalid"],

@@ -50,7 +50,7 @@ export const DOCKER_CODES = {
     kinds: ["failed"],
     problem: "warning",
     means: "A container of Docker resolves only the names of its own host.",
-    causes: "The kernel is older than 5.12 or lacks nft_nat, or the container uses port 61053.",
+    causes: "The kernel lacks nft_nat, or the container uses port 61053.",
     remedy: "Remove the cause, or start the container with `--dns` and the network's gateway.",
   },
   docker_network_differs: {

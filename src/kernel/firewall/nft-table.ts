@@ -28,13 +28,18 @@ export interface Table {
   name: string
   chains: readonly Chain[]
   sets?: Readonly<Record<string, nft.SetKey>>
+  /** The timeout of their elements in milliseconds, by name. */
+  expiringSets?: Readonly<Record<string, number>>
 }
 
 /** The changes that create the table. An owned one ends with the socket that commits them (Linux 5.12). */
-export function creationOf({ family, name, chains, sets = {} }: Table, isOwned = false): NftChange[] {
+export function creationOf(table: Table, isOwned = false): NftChange[] {
+  const { family, name, chains, sets = {}, expiringSets = {} } = table
+  const setCount = Object.keys(sets).length
   return [
     nft.newTable(name, isOwned),
     ...Object.entries(sets).map(([set, key], index) => nft.newSet(name, set, key, index + 1)),
+    ...Object.entries(expiringSets).map(([set, ms], index) => nft.newExpiringSet(name, set, ms, setCount + index + 1)),
     ...chains.flatMap((chain) => [
       nft.newChain(name, chain),
       ...chain.rules.map((rule) => nft.newRule(name, chain.name, toNetlink(rule, family), commentOf(rule))),
@@ -44,11 +49,32 @@ export function creationOf({ family, name, chains, sets = {} }: Table, isOwned =
 
 /** A table without chains is removed. `more` are further changes of the same transaction. Throws `LinuxError`. */
 export function replaceTable(ns: NamespacePath, table: Table, more: readonly NftChange[] = []): void {
-  NetfilterSocket.use(ns, (socket) => {
-    // A deletion waits for the kernel's readers, so it is only sent if the table exists.
-    const deletion = exists(socket, table) ? [{ type: DELETE_TABLE, attributes: [text(1, table.name)] }] : []
-    socket.commit([...deletion, ...(table.chains.length > 0 ? creationOf(table) : []), ...more], FAMILIES[table.family])
-  })
+  NetfilterSocket.use(ns, (socket) => replace(socket, table, more))
+}
+
+function replace(socket: NetfilterSocket, table: Table, more: readonly NftChange[] = []): void {
+  // A deletion waits for the kernel's readers, so it is only sent if the table exists.
+  const deletion = exists(socket, table) ? [{ type: DELETE_TABLE, attributes: [text(1, table.name)] }] : []
+  socket.commit([...deletion, ...(table.chains.length > 0 ? creationOf(table) : []), ...more], FAMILIES[table.family])
+}
+
+/** As `replaceTable`, but leaves a table that has these rules, with the elements of its sets. Does not block. */
+export function ensureTable(ns: NamespacePath, table: Table): void {
+  const socket = NetfilterSocket.open(ns)
+  try {
+    if (!matches(socket, table)) replace(socket, table)
+  } finally {
+    socket.closeInBackground()
+  }
+}
+
+/** Throws `LinuxError`. */
+export function hasTables(ns: NamespacePath, tables: readonly Table[]): boolean {
+  return NetfilterSocket.use(ns, (socket) => tables.every((table) => hasRules(socket, table)))
+}
+
+function matches(socket: NetfilterSocket, table: Table): boolean {
+  return hasRules(socket, table) && exists(socket, table) === table.chains.length > 0
 }
 
 /** Compares the rules, not the elements of sets. */
@@ -65,7 +91,7 @@ export function hasRules(socket: NetfilterSocket, { family, name, chains }: Tabl
 /** Replaces a table of the host if it differs. Returns whether it did; null if the kernel lacks the family. */
 export function applyHostTable(table: Table): boolean | null {
   return NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => {
-    if (hasRules(socket, table) && exists(socket, table) === table.chains.length > 0) return false
+    if (matches(socket, table)) return false
     replaceTable(HOST_NAMESPACE, table)
     return true
   })

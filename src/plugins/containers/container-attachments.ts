@@ -8,13 +8,13 @@ import type { SecureContainers } from "../../agent/endpoints/secure-containers.t
 import type { LocalMember } from "../../agent/services.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { Bandwidth } from "../../model/dataplane.ts"
-import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
+import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
-import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
-import { redirectDnsQueries, setLoopbackUp } from "./container-namespace.ts"
+import { setLoopbackUp } from "./container-namespace.ts"
+import type { ContainerAliases } from "./names/container-aliases.ts"
+import type { DnsRedirects } from "./names/dns-redirects.ts"
 import type { OptionWarnings } from "./options/option-warnings.ts"
 
 /** The node's services that runtime calls depend on. */
@@ -24,6 +24,8 @@ export interface ContainerHost {
   dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth">
   secureContainers: Pick<SecureContainers, "admit">
   optionWarnings: Pick<OptionWarnings, "record">
+  containerAliases: Pick<ContainerAliases, "fit">
+  dnsRedirects: Pick<DnsRedirects, "toGateway">
   log: Log
 }
 
@@ -95,9 +97,7 @@ export async function attachContainer(
     if (signal.aborted) throw attachCancelled(request.owner)
     setLoopbackUp(request.netns)
     // The gateway of one network answers for all networks of a workload.
-    if (request.redirectsDns && others.length === 0)
-      for (const address of addressesOf(endpoint))
-        redirectDnsQueries(request.netns, subnetOfAddress(network.subnets, address)!.gateway)
+    if (request.redirectsDns && others.length === 0) host.dnsRedirects.toGateway(endpoint)
     return endpoint
   } catch (error) {
     await detachEndpoint(host, endpoint)
@@ -125,13 +125,14 @@ async function attachWithFreeName(
   const { owner, network, netns, ip, ip6, mac, ports, portsAreBound, bandwidth } = request
   const names = known === undefined ? namesFor(request, host.node.id) : [known]
   for (const [at, name] of names.entries()) {
-    const aliases = [...new Set([...names.slice(0, at), ...request.aliases.filter(isName)])]
+    // The container's own name is an alias where it is taken, or is no valid name of a workload.
+    const all = [...request.names.filter((each) => !names.slice(at).includes(each)), ...request.aliases]
+    const aliases = host.containerAliases.fit(all.filter((alias) => alias !== name))
     const spec = { owner, network, netns, ip, ip6, mac, ports, portsAreBound, bandwidth, ifname: owner.ifname, name }
     try {
-      return await host.endpoints.attach({
-        ...spec,
-        aliases: aliases.filter((alias) => alias !== name).slice(0, WORKLOAD_ALIASES_MAX),
-      })
+      const endpoint = await host.endpoints.attach({ ...spec, ...aliases.fields })
+      aliases.recorded(endpoint.id)
+      return endpoint
     } catch (error) {
       if (asOvlError(error).code !== "name_taken" || at === names.length - 1) throw error
     }

@@ -52,6 +52,8 @@ const attachmentSchema = z.looseObject({
   Aliases: z.array(z.string()).nullish(),
   /** Since Docker 25: name, aliases, short id and host name. */
   DNSNames: z.array(z.string()).nullish(),
+  Links: z.array(z.string()).nullish(),
+  GwPriority: z.number().nullish(),
 })
 
 /** By network name. */
@@ -63,7 +65,12 @@ const attachmentsSchema = z
 const containerSchema = z.object({
   Id: z.string(),
   Name: z.string().transform((name) => name.replace(/^\//, "")),
-  State: z.object({ Running: z.boolean(), Pid: z.number(), Error: z.string() }),
+  State: z.object({
+    Running: z.boolean(),
+    Pid: z.number(),
+    Error: z.string(),
+    Health: z.object({ Status: z.string() }).nullish(),
+  }),
   HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }) }),
   NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
 })
@@ -83,7 +90,7 @@ export function hasRestartPolicy({ HostConfig }: DockerContainer): boolean {
 const eventSchema = z.object({
   Type: z.string(),
   Action: z.string(),
-  Actor: z.object({ ID: z.string() }),
+  Actor: z.object({ ID: z.string(), Attributes: labelsSchema }),
 })
 export type DockerEvent = z.infer<typeof eventSchema>
 
@@ -173,10 +180,13 @@ export class DockerApi {
     )
   }
 
-  /** Calls `onEvent` for creations, removals and renames until the connection ends. `onOpen` is called when it is open. */
+  /** Calls `onEvent` for the events in its filter until the connection ends. `onOpen` is called when it is open. */
   async events(onOpen: () => void, onEvent: (event: DockerEvent) => void, signal: AbortSignal): Promise<void> {
     const filters = encodeURIComponent(
-      JSON.stringify({ type: ["network", "container"], event: ["create", "destroy", "rename"] }),
+      JSON.stringify({
+        type: ["network", "container"],
+        event: ["create", "destroy", "rename", "connect", "disconnect", "health_status"],
+      }),
     )
     this.#engineLost = new AbortController()
     const response = await this.#fetch(`/events?filters=${filters}`, {

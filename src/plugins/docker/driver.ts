@@ -76,6 +76,7 @@ export class DockerDriver {
   connected(): void {
     this.#stopped.mayHaveFailed = true
     void this.#compare()
+    void this.#endpoints.resolvers.containers.load()
     this.#saveDataRoot().catch((error) =>
       this.#c.log.warn("cannot read Docker's data directory", { why: messageOf(error) }),
     )
@@ -97,6 +98,11 @@ export class DockerDriver {
   }
 
   handle({ Type, Action, Actor }: DockerEvent): void {
+    const { containers } = this.#endpoints.resolvers
+    if (Action === "connect" || Action === "disconnect")
+      return void containers.refresh(Actor.Attributes?.container ?? "")
+    if (Action === "rename" || Action.startsWith("health_status"))
+      void containers.refresh(Actor.ID).then(() => this.#tick())
     if (Type === "container" && Action === "destroy") {
       this.#endpoints.leases.forget(({ containerId }) => containerId === Actor.ID)
       if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()

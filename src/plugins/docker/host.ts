@@ -6,6 +6,8 @@ import type { SecureContainers } from "../../agent/endpoints/secure-containers.t
 import type { Events, LocalMember, Services } from "../../agent/services.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import type { ContainerAliases } from "../containers/names/container-aliases.ts"
+import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
 import type { DockerApi } from "./docker-api.ts"
 import type { SavedState } from "./saved-state.ts"
 
@@ -18,6 +20,8 @@ export interface PluginHost {
   secureContainers: Pick<SecureContainers, "of" | "forget">
   kernel: Pick<Kernel, "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload">
   names: Pick<NameServers, "answerIfKnown">
+  containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
+  dnsRedirects: Pick<DnsRedirects, "toListener">
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
   log: Log

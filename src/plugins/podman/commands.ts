@@ -17,6 +17,7 @@ import {
 import { checkEncryption, hostAddress, protocolOf } from "../containers/network-options.ts"
 import { checkOptions, type GivenOptions, ignoredOptions } from "../containers/options/option-checks.ts"
 import { createNetwork, networkSchema } from "./network-creation.ts"
+import { nameServerOf } from "./mixed-networks.ts"
 import { PODMAN_PATH } from "./program.ts"
 import { addRoutes } from "./routes.ts"
 
@@ -105,7 +106,7 @@ async function setup(
   })
   return {
     interfaces: { [options.interface_name]: { mac_address: endpoint.mac, subnets } },
-    dns_server_ips: record.subnets.slice(0, 1).map(({ gateway }) => gateway),
+    dns_server_ips: [nameServerOf(record)],
     dns_search_domains: [],
   }
 }

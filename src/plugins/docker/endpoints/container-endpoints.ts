@@ -52,7 +52,7 @@ export class ContainerEndpoints {
     this.#c = context
     this.leases = new AddressLeases(context)
     this.resolvers = new ContainerResolvers(context)
-    this.#records = new ContainerRecords(context, this.leases)
+    this.#records = new ContainerRecords(context, this.leases, this.resolvers.containers)
     void context.synced.then(() => {
       this.#inherited = new Set(this.#own().map(({ id }) => id))
     })
@@ -150,7 +150,7 @@ export class ContainerEndpoints {
 
   /** False while an endpoint is being joined to a container, or may be an orphan. */
   get isSettled(): boolean {
-    return this.#missingSince.size === 0 && this.#own().every(isRecorded)
+    return this.#missingSince.size === 0 && this.#own().every(isRecorded) && this.#records.areCurrent
   }
 
   /**
@@ -175,7 +175,7 @@ export class ContainerEndpoints {
 
   #isComplete(dockerEndpoint: string, endpoint: EndpointRecord, name: string): boolean {
     const hasSandbox = this.#c.state.bindings.get(dockerEndpoint)?.sandbox != null
-    return hasSandbox && isRecorded(endpoint) && endpoint.workload === name
+    return hasSandbox && isRecorded(endpoint) && endpoint.workload === name && this.#records.isCurrent(dockerEndpoint)
   }
 
   /** Restores a binding that was not yet saved when the daemon crashed. */

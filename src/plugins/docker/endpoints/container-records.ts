@@ -1,9 +1,11 @@
 /** Records an endpoint's container. Driver calls do not identify it; Docker's API does after Join. */
 import { asOvlError, messageOf } from "../../../base/errors.ts"
+import { withNames } from "../../../cluster/endpoints/rename.ts"
 import type { EndpointOwner } from "../../../model/endpoint.ts"
 import { NAME_PATTERN } from "../../../model/name-rule.ts"
-import { WORKLOAD_ALIASES_MAX } from "../../../model/workload.ts"
+import type { DockerContainer } from "../docker-api.ts"
 import { type PluginContext, PROGRAM } from "../host.ts"
+import { aliasesOn, type LocalContainers } from "../names/local-containers.ts"
 import type { Binding } from "../saved-state.ts"
 import type { AddressLeases } from "./address-leases.ts"
 
@@ -12,18 +14,35 @@ const SHORT_ID_CHARS = 12
 interface ContainerNames {
   name: string
   aliases: string[]
+  isUnhealthy?: boolean
   owner?: EndpointOwner
 }
 
 export class ContainerRecords {
   readonly #c: PluginContext
   readonly #leases: AddressLeases
+  readonly #containers: LocalContainers
   /** Ids of Docker's endpoints that are being recorded. */
   readonly #running = new Set<string>()
 
-  constructor(context: PluginContext, leases: AddressLeases) {
+  constructor(context: PluginContext, leases: AddressLeases, containers: LocalContainers) {
     this.#c = context
     this.#leases = leases
+    this.#containers = containers
+  }
+
+  get areCurrent(): boolean {
+    return this.#c.state.bindings.keys().every((dockerEndpoint) => this.isCurrent(dockerEndpoint))
+  }
+
+  /** False if the container's aliases or health are known to differ from its record. */
+  isCurrent(dockerEndpoint: string): boolean {
+    const { node, state } = this.#c
+    const endpoint = node.catalog.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
+    const container = this.#containers.containerOf(dockerEndpoint)
+    const wanted = container && namesOf(container, dockerEndpoint)
+    if (!endpoint || !wanted) return true
+    return withNames(endpoint, this.#fit(endpoint.id, endpoint.workload, wanted).names) === endpoint
   }
 
   /** Records names, owner and namespace. Never throws: the next comparison finds what is missing. */
@@ -55,35 +74,38 @@ export class ContainerRecords {
     const before = node.catalog.endpoints.get(binding.id)
     const container = await api.container(name)
     if (before) this.#leases.record(before, container)
-    const attachments = Object.values(container.NetworkSettings.Networks)
-    const attachment = attachments.find(({ EndpointID }) => EndpointID === dockerEndpoint)
-    if (!attachment || binding.sandbox === null) return
+    const names = namesOf(container, dockerEndpoint)
+    if (!names || binding.sandbox === null) return
     await endpoints.recordPlacement(binding.id, binding.sandbox)
     const endpoint = node.catalog.endpoints.get(binding.id)
     if (!endpoint) return
-    await this.#rename(binding, {
-      name: container.Name,
-      aliases: [...(attachment.Aliases ?? []), ...(attachment.DNSNames ?? [])],
-      owner: { program: PROGRAM, id: container.Id, ifname: endpoint.ifname },
-    })
+    await this.#rename(binding, { ...names, owner: { program: PROGRAM, id: container.Id, ifname: endpoint.ifname } })
   }
 
   /** Names are unique in the cluster. Where the container's is taken, it becomes an alias of `<name>.<node>`. */
-  async #rename(binding: Binding, { name, aliases, owner }: ContainerNames): Promise<void> {
+  async #rename(binding: Binding, wanted: ContainerNames): Promise<void> {
+    const { name, owner } = wanted
     const { node } = this.#c
     const isValid = (each: string) => NAME_PATTERN.test(each)
     const byId = owner ? [`${PROGRAM}-${owner.id.slice(0, SHORT_ID_CHARS)}`] : []
     for (const workload of [name, `${name}.${node.name}`, ...byId].filter(isValid)) {
       if (this.#isTaken(workload, binding)) continue
-      const others = [...new Set([name, ...aliases])].filter((each) => isValid(each) && each !== workload)
-      const names = { id: binding.id, workload, aliases: others.slice(0, WORKLOAD_ALIASES_MAX) }
+      const { names, recorded } = this.#fit(binding.id, workload, wanted)
       try {
         const { revision } = await node.cluster.renameEndpoint(owner ? { ...names, owner } : names)
-        return await node.waitForRevision(revision)
+        await node.waitForRevision(revision)
+        return recorded(binding.id)
       } catch (error) {
         if (asOvlError(error).code !== "name_taken") throw error
       }
     }
+  }
+
+  #fit(id: string, workload: string, { name, aliases, isUnhealthy }: ContainerNames) {
+    const { containerAliases } = this.#c
+    const { fields, recorded } = containerAliases.fit([name, ...aliases].filter((each) => each !== workload))
+    const health = isUnhealthy && containerAliases.isSupported ? { unhealthy: true as const } : {}
+    return { names: { id, workload, ...fields, ...health }, recorded }
   }
 
   /** The cluster would merge two workloads of one node that have the same name. */
@@ -92,4 +114,12 @@ export class ContainerRecords {
     const isOwn = (id: string) => state.bindings.values().some((each) => each.id === id && each.sandbox === sandbox)
     return [...node.catalog.endpointsOfWorkload(workload)].some(({ id }) => !isOwn(id))
   }
+}
+
+/** Null if the container does not have this endpoint. */
+function namesOf({ Name, State, NetworkSettings }: DockerContainer, dockerEndpoint: string): ContainerNames | null {
+  const attachment = Object.values(NetworkSettings.Networks).find(({ EndpointID }) => EndpointID === dockerEndpoint)
+  return attachment
+    ? { name: Name, aliases: aliasesOn(attachment), isUnhealthy: State.Health?.Status === "unhealthy" }
+    : null
 }

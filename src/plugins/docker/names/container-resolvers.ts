@@ -1,164 +1,135 @@
 /**
- * Names across hosts. A listener in each container answers for the workloads of its ovl networks, and passes every
- * other query unchanged to Docker's resolver, so `--dns`, links and other networks work as without ovl.
+ * Names across hosts. A listener in each container searches the container's networks in Docker's order. It answers
+ * where an ovl network has the name first, and passes every other query unchanged to Docker's resolver, so `--dns` and
+ * other networks work as without ovl.
  *
  * It stands before Docker's resolver, not behind it: that one forwards nothing on internal networks, and since Docker
  * 28 it forwards from the host's namespace, where the container cannot be identified (libnetwork/resolver.go).
  */
-import { type AnswerQuery, openDnsListener } from "../../../agent/dns/dns-listener.ts"
-import { askResolver } from "../../../agent/dns/host-resolvers.ts"
-import { messageOf } from "../../../base/errors.ts"
-import { type DnsTransport, replyTo } from "../../../dns/answer.ts"
-import { DNS_FORWARDS_MAX, DNS_FORWARDS_PER_CLIENT_MAX } from "../../../dns/forwarder.ts"
-import { parseQuery, RCODE } from "../../../dns/message.ts"
-import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
-import { isNamespace } from "../../../linux/namespaces.ts"
-import { systemClock } from "../../../linux/system-clock.ts"
+import { lastAddress, type Query } from "../../../dns/message.ts"
+import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { Problem } from "../../../model/node.ts"
+import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../../containers/names/container-listeners.ts"
 import type { PluginContext } from "../host.ts"
-import { DOCKER_RESOLVER, LISTENER, redirectDns } from "./dns-redirect.ts"
+import { LocalContainers } from "./local-containers.ts"
+import { type Attachment, inLookupOrder, lookups } from "./lookup-order.ts"
 
-/** Up to Docker 27 the namespace appears after Join, some ten milliseconds before the container's command starts. */
-const NAMESPACE_POLL_MS = 5
-/** After this time without a listener it is a problem, and tried less often. */
-const OPEN_WITHIN_MS = 10_000
-const OPEN_RETRY_MS = 500
-/** Docker's resolver tries three servers for 4 s each. */
-const RELAY_TIMEOUT_MS = 12_000
+const DOCKER_RESOLVER = "127.0.0.11"
+/** The first queries of a container wait this long for Docker's API to show it. */
+const DESCRIBED_WITHIN_MS = 2_000
+const DESCRIBED_POLL_MS = 5
+/** Docker's resolver answers for its own containers at once; a later answer is a forwarded one. */
+const OWN_ANSWER_WITHIN_MS = 250
 
 interface Sandbox {
-  networkIds: string[]
-  stop: AbortController
-  /** Queries that wait for Docker's resolver. */
-  relays: number
-  failure: string | null
+  /** Docker's ids of the container's ovl networks. */
+  dockerNetworks: string[]
+  /** On the monotonic clock. */
+  describedBy: number
+  waiting: Promise<void> | null
 }
 
 export class ContainerResolvers {
+  readonly containers: LocalContainers
   readonly #c: PluginContext
+  readonly #listeners: ContainerListeners
   /** By the path of the namespace. */
-  readonly #sandboxes = new Map<string, Sandbox>()
-  /** Tables that are being removed, by the path of the namespace. */
-  readonly #closing = new Map<string, Promise<void>>()
-  #relays = 0
-  #closed = false
+  #sandboxes = new Map<string, Sandbox>()
 
   constructor(context: PluginContext) {
     this.#c = context
+    this.containers = new LocalContainers(context.api, context.log)
+    this.#listeners = new ContainerListeners({
+      dnsRedirects: context.dnsRedirects,
+      isReady: () => context.node.catalog.revision > 0,
+      resolve: async (asked) => (await this.#ownAnswer(asked)) ?? asked.relay(DOCKER_RESOLVER),
+    })
   }
 
   /** Call when bindings have changed. `running`: new containers among them have run without a listener. */
   update({ running } = { running: false }): void {
-    const wanted = this.#closed ? new Map<string, string[]>() : this.#networksBySandbox()
-    for (const [path, { stop }] of this.#sandboxes) {
-      if (wanted.has(path)) continue
-      stop.abort()
-      this.#sandboxes.delete(path)
+    const { bindings, networks } = this.#c.state
+    const joined = bindings.values().filter(({ sandbox, dockerNetwork }) => sandbox && networks.has(dockerNetwork))
+    const sandboxes = new Map<string, Sandbox>()
+    for (const [path, own] of Map.groupBy(joined, ({ sandbox }) => sandbox!)) {
+      const known = this.#sandboxes.get(path) ?? { describedBy: performance.now() + DESCRIBED_WITHIN_MS, waiting: null }
+      sandboxes.set(path, { ...known, dockerNetworks: own.map(({ dockerNetwork }) => dockerNetwork) })
     }
-    for (const [path, networkIds] of wanted) {
-      const known = this.#sandboxes.get(path)
-      const sandbox = known ?? { networkIds, stop: new AbortController(), relays: 0, failure: null }
-      sandbox.networkIds = networkIds
-      this.#sandboxes.set(path, sandbox)
-      if (!known) void this.#serve(path, sandbox, running)
-    }
+    this.#sandboxes = sandboxes
+    this.#listeners.update(new Map(sandboxes.keys().map((path) => [path, [DOCKER_RESOLVER]])), running)
   }
 
   problems(): Problem[] {
-    const failures = [...this.#sandboxes.values()].flatMap(({ failure }) => failure ?? [])
+    const failures = this.#listeners.failures()
     if (failures.length === 0) return []
     const message = `${failures.length} of Docker's containers cannot resolve names of other hosts: ${failures[0]}`
-    const hint = `this needs Linux 5.12 with the module nft_nat, and port ${LISTENER.port} free in the container`
-    return [{ code: "docker_names_failed", message, hint, level: "warning" }]
+    return [{ code: "docker_names_failed", message, hint: LISTENER_HINT, level: "warning" }]
   }
 
   close(): void {
-    this.#closed = true
-    this.update()
+    this.#listeners.close()
   }
 
-  #networksBySandbox(): Map<string, string[]> {
-    const { bindings, networks } = this.#c.state
-    const found = new Map<string, string[]>()
-    for (const { sandbox, dockerNetwork } of bindings.values()) {
-      const networkId = networks.get(dockerNetwork)
-      if (sandbox !== null && networkId) found.set(sandbox, [...(found.get(sandbox) ?? []), networkId])
+  /** Null: Docker's resolver answers. */
+  async #ownAnswer(asked: ContainerQuery): Promise<Uint8Array | null> {
+    const { netns, query } = asked
+    const sandbox = this.#sandboxes.get(netns)
+    if (!sandbox || !query) return null
+    if (!this.#described(netns)) {
+      sandbox.waiting ??= this.#awaitDescription(netns, sandbox)
+      await sandbox.waiting
     }
-    return found
+    const described = this.#described(netns)
+    const answer = this.#search(query, asked, this.#withJoined(described ?? [], sandbox))
+    if (described || !answer || query.labels > 1) return answer
+    return (await this.#answerOfOtherNetwork(asked, sandbox)) ?? answer
   }
 
-  async #serve(path: string, sandbox: Sandbox, running: boolean): Promise<void> {
-    const lateAt = performance.now() + OPEN_WITHIN_MS
-    await this.#closing.get(path)
-    while (!sandbox.stop.signal.aborted) {
-      const isLate = performance.now() > lateAt
-      try {
-        if (isNamespace(path)) return await this.#open(path, sandbox, running)
-      } catch (error) {
-        // The first tries may come before the loopback interface is up.
-        if (isLate) sandbox.failure = messageOf(error)
-      }
-      await Bun.sleep(isLate ? OPEN_RETRY_MS : NAMESPACE_POLL_MS)
+  #described(netns: string): readonly Attachment[] | undefined {
+    return this.containers.isLoaded ? this.containers.attachmentsOf(netns) : undefined
+  }
+
+  async #awaitDescription(netns: string, { describedBy }: Sandbox): Promise<void> {
+    while (!this.#described(netns) && performance.now() < describedBy) await Bun.sleep(DESCRIBED_POLL_MS)
+  }
+
+  /** Adds the ovl networks that Docker's API does not show yet, and leaves out those that the container has left. */
+  #withJoined(described: readonly Attachment[], { dockerNetworks }: Sandbox): readonly Attachment[] {
+    const isOvl = (id: string) => this.#c.state.networks.has(id)
+    const current = described.filter(({ dockerNetwork: id }) => !isOvl(id) || dockerNetworks.includes(id))
+    const added = dockerNetworks.flatMap((dockerNetwork) => {
+      const record = this.#recordOf(dockerNetwork)
+      if (!record || current.some((each) => each.dockerNetwork === dockerNetwork)) return []
+      const { name: network, internal, subnets } = record
+      const gateways = new Set(subnets.map(({ subnet }) => subnet.includes(":"))).size
+      return { dockerNetwork, network, internal, gateways, priority: 0, links: new Map() }
+    })
+    return added.length === 0 ? current : inLookupOrder([...current, ...added])
+  }
+
+  #search(query: Query, { transport }: ContainerQuery, attachments: readonly Attachment[]): Uint8Array | null {
+    const { names, state } = this.#c
+    const ovlIds = (some: readonly Attachment[]) => some.flatMap((each) => state.networks.get(each.dockerNetwork) ?? [])
+    for (const [attachment, name] of lookups(query.name ?? "", attachments)) {
+      const answer = names.answerIfKnown(ovlIds([attachment]), query, transport, name)
+      if (answer || this.containers.has(attachment.dockerNetwork, name)) return answer
     }
+    // Reverse look-ups, and a network's name in the cluster where Docker's differs.
+    return names.answerIfKnown(ovlIds(attachments), query, transport)
   }
 
-  async #open(netns: string, sandbox: Sandbox, running: boolean): Promise<void> {
-    const { signal } = sandbox.stop
-    const answer = this.#answerFor(netns, sandbox)
-    const listener = await openDnsListener({ netns, ...LISTENER, answer, clock: systemClock })
-    try {
-      signal.throwIfAborted()
-      // A client that keeps its socket, such as nginx, would stay with Docker's resolver.
-      if (running) forgetQueries(netns)
-      const redirect = redirectDns(netns)
-      sandbox.failure = null
-      signal.addEventListener("abort", () => {
-        const closed = redirect.close().then(() => {
-          listener.close()
-          this.#closing.delete(netns)
-        })
-        this.#closing.set(netns, closed)
-      })
-    } catch (error) {
-      listener.close()
-      throw error
-    }
+  /**
+   * Docker's API does not answer while the engine starts the containers of a boot, so the container's other networks
+   * are unknown. A name on one of them wins: the cluster's may be another project's.
+   */
+  async #answerOfOtherNetwork({ relay }: ContainerQuery, { dockerNetworks }: Sandbox): Promise<Uint8Array | null> {
+    const answer = await relay(DOCKER_RESOLVER, OWN_ANSWER_WITHIN_MS)
+    const address = answer && lastAddress(answer)
+    const subnets = dockerNetworks.flatMap((id) => this.#recordOf(id)?.subnets ?? [])
+    return address && !subnetOfAddress(subnets, address) ? answer : null
   }
 
-  #answerFor(netns: string, sandbox: Sandbox): AnswerQuery {
-    const resolver = { ...DOCKER_RESOLVER, from: { netns, address: LISTENER.address } }
-    return (_, message, transport, reply) => {
-      const known = this.#c.names.answerIfKnown(sandbox.networkIds, message, transport)
-      if (known) return reply(known)
-      const fail = () => {
-        const failure = serverFailure(message, transport)
-        if (failure) reply(failure)
-      }
-      if (sandbox.relays >= DNS_FORWARDS_PER_CLIENT_MAX || this.#relays >= DNS_FORWARDS_MAX) return fail()
-      const finish = (answer: Uint8Array | null) => {
-        cancel()
-        clearTimeout(timer)
-        sandbox.relays--
-        this.#relays--
-        if (sandbox.stop.signal.aborted) return
-        if (answer) reply(answer)
-        else fail()
-      }
-      sandbox.relays++
-      this.#relays++
-      const timer = setTimeout(finish, RELAY_TIMEOUT_MS, null)
-      const cancel = askResolver(resolver, message, transport, finish)
-    }
+  #recordOf(dockerNetwork: string) {
+    return this.#c.node.catalog.networks.get(this.#c.state.networks.get(dockerNetwork) ?? "")
   }
-}
-
-/** Null for a malformed query. */
-function serverFailure(message: Uint8Array, transport: DnsTransport): Uint8Array | null {
-  const parsed = parseQuery(message)
-  return "query" in parsed ? replyTo(parsed.query, transport, RCODE.serverFailure) : null
-}
-
-function forgetQueries(netns: string): void {
-  const only = { protocol: "udp", port: DOCKER_RESOLVER.port } as const
-  deleteConnections([{ family: 4, only }], () => true, netns)
 }

@@ -1,0 +1,21 @@
+/** The DNS listener on a gateway address, with the rules that let clients wait while the daemon restarts. */
+import { DNS_PORT, type OpenDnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
+import { messageOf } from "../base/errors.ts"
+import type { Log } from "../base/log.ts"
+import { leaseTable } from "../kernel/firewall/listener-lease.ts"
+import { ensureTable } from "../kernel/firewall/nft-table.ts"
+import { familyOf } from "../model/addresses/ip.ts"
+
+export function gatewayListener(log: Log): OpenDnsListener {
+  return async (options) => {
+    const { netns, address } = options
+    const listener = await openDnsListener(options)
+    try {
+      ensureTable(netns, leaseTable(familyOf(address), DNS_PORT))
+      listener.holdLease()
+    } catch (error) {
+      log.warn("DNS queries will be refused while the daemon restarts", { address, why: messageOf(error) })
+    }
+    return listener
+  }
+}

@@ -1,0 +1,51 @@
+/**
+ * Lets clients wait for a DNS listener that restarts. The kernel refuses packets to a closed port, and resolvers then
+ * fail at once; these rules drop the refusals while the listener's lease lasts, so that clients repeat their query.
+ *
+ * The lease is an element with a timeout in a set. A datagram that the listener sends to itself renews it, which costs
+ * no transaction. When the daemon stays down, the element expires and the rules do nothing.
+ */
+import { LISTENER_LEASE_MS } from "../../base/limits.ts"
+import type { Family } from "../../model/addresses/ip.ts"
+import { IP_PRIORITY, updateSet } from "../../netlink/nft-rules.ts"
+import { uint16 } from "../../packets/fields.ts"
+import { dport, icmpType, l4proto, memberOf, oif, payload } from "./matches.ts"
+import type { Chain, Table } from "./nft-table.ts"
+import { type Action, DROP, rule } from "./rule.ts"
+
+/** The name of ovl's tables for DNS, in containers and in hidden namespaces. */
+export const DNS_TABLE = "ovl_dns"
+
+const SET = "lease"
+/** Constant within a table of one address family. */
+const KEY = { meta: "nfproto" } as const
+const RENEW: Action = { text: `update @${SET}`, netlink: () => updateSet(KEY, SET) }
+export const WHILE_LEASED = memberOf(SET, KEY)
+
+/** "Port unreachable" (RFC 792, RFC 4443), and the offset of the destination port in the datagram that it quotes. */
+const UNREACHABLE = { 4: { type: 3, code: 3, portAt: 30 }, 6: { type: 1, code: 4, portAt: 50 } }
+/** A reset that answers a SYN has the sequence number 0 (RFC 9293 3.10.7.1) and the flags RST and ACK. */
+const REFUSED_SYN = [payload("transport", 4, [0, 0, 0, 0]), payload("transport", 13, [0x14])]
+
+/** The table for a listener on `port`. Rules of the further `chains` may match WHILE_LEASED. */
+export function leaseTable(family: Family, port: number, chains: readonly Chain[] = []): Table {
+  const { type, code, portAt } = UNREACHABLE[family]
+  const unreachable = [
+    icmpType(family, type),
+    payload("transport", 1, [code]),
+    payload("transport", portAt, uint16(port)),
+  ]
+  const reset = [l4proto("tcp"), payload("transport", 0, uint16(port)), ...REFUSED_SYN]
+  const rules = [
+    rule([oif("lo"), dport("udp", port)], RENEW, "renew the lease"),
+    rule([...unreachable, WHILE_LEASED], DROP, "no refusal of UDP while leased"),
+    rule([...reset, WHILE_LEASED], DROP, "no refusal of TCP while leased"),
+  ]
+  return {
+    family: family === 4 ? "ip" : "ip6",
+    name: DNS_TABLE,
+    expiringSets: { [SET]: LISTENER_LEASE_MS },
+    // Before NAT, which rewrites the ports of queries and refusals.
+    chains: [{ name: "listener", hook: "output", priority: IP_PRIORITY.raw, rules }, ...chains],
+  }
+}

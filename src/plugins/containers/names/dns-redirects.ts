@@ -1,0 +1,195 @@
+/**
+ * Keeps the tables `ovl_dns` in containers: writes them, restores them when a container has flushed its ruleset, and
+ * removes them. They stay when the daemon ends.
+ */
+import * as z from "zod"
+import type { AgentContext } from "../../../agent/components.ts"
+import { Timer } from "../../../base/clock.ts"
+import { messageOf, tryOr } from "../../../base/errors.ts"
+import { silentLog } from "../../../base/log.ts"
+import { ensureTable, hasTables, type Table } from "../../../kernel/firewall/nft-table.ts"
+import type { Kernel } from "../../../kernel/kernel.ts"
+import { writeSysctl } from "../../../kernel/sysctl.ts"
+import { familyOf } from "../../../model/addresses/ip.ts"
+import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
+import { kindOf } from "../../../model/endpoint-kind.ts"
+import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
+import type { Problem } from "../../../model/node.ts"
+import { ContainerFiles } from "./container-files.ts"
+import { gatewayTables, NO_TABLES } from "./dns-tables.ts"
+
+/** Containers are checked in turn, so that the cost does not grow with their number. */
+const CHECK_INTERVAL_MS = 1_000
+const CHECKS_PER_INTERVAL_MAX = 32
+/** An interface's own setting would be lost when a repair creates it again. */
+const ROUTE_LOCALNET = "net.ipv4.conf.all.route_localnet"
+
+const redirectSchema = z.object({ netns: z.string(), to: z.enum(["gateway", "listener"]) })
+type Redirect = z.infer<typeof redirectSchema>
+
+/** The tables of a listener in the container. `onWritten` is called whenever they were missing. */
+export interface ListenerRedirect {
+  tables: readonly Table[]
+  onWritten: () => void
+}
+
+interface Options extends Pick<AgentContext, "nodeId" | "catalog" | "dataDir" | "clock" | "log"> {
+  kernel: Pick<Kernel, "identify">
+}
+
+export class DnsRedirects {
+  readonly #o: Options
+  /** By the identity of the namespace, as are the other collections. */
+  readonly #redirects: ContainerFiles<Redirect>
+  readonly #listeners = new Map<string, ListenerRedirect>()
+  readonly #failures = new Map<string, string>()
+  /** Those that the current round has not checked yet. */
+  #unchecked: string[] = []
+  /** Repaired at the next check: the container may be in the middle of loading its own rules. */
+  #damaged: string[] = []
+  readonly #timer: Timer
+
+  constructor(options: Options) {
+    this.#o = options
+    this.#redirects = savedRedirects(options)
+    this.#timer = new Timer(options.clock, () => this.#check())
+  }
+
+  start(): void {
+    this.#checkLater()
+  }
+
+  /** Takes over the tables that 0.2.0 has written, which kept no list of them. */
+  catalogSynced(): void {
+    for (const [id, endpoints] of this.#endpointsByNamespace()) {
+      const netns = endpoints.find((each) => kindOf(each) === "container")?.netns
+      if (!netns || id === null || this.#redirects.all.has(id)) continue
+      const tables = gatewayTables(this.#gatewaysOf(endpoints))
+      if (tryOr(false, () => hasTables(netns, tables))) this.#remember(id, { netns, to: "gateway" })
+    }
+  }
+
+  /**
+   * Sends all queries of the endpoint's container to a gateway, for as long as it has an endpoint. Throws `LinuxError`
+   * without nft_nat.
+   */
+  toGateway(endpoint: EndpointRecord): void {
+    const redirect: Redirect = { netns: endpoint.netns!, to: "gateway" }
+    this.#remember(endpoint.netnsId!, redirect)
+    this.#write(endpoint.netnsId!, redirect, [endpoint])
+  }
+
+  /** Returns the function that removes the tables. Throws `LinuxError` without nft_nat. */
+  toListener(netns: string, listener: ListenerRedirect): () => void {
+    const id = this.#o.kernel.identify(netns) ?? ""
+    for (const table of listener.tables) ensureTable(netns, table)
+    this.#listeners.set(id, listener)
+    this.#remember(id, { netns, to: "listener" })
+    return () => {
+      if (this.#listeners.get(id) === listener) this.#remove(id)
+    }
+  }
+
+  problems(): Problem[] {
+    const [first] = this.#failures.values()
+    if (first === undefined) return []
+    const message = `cannot restore the DNS redirect in ${this.#failures.size} containers: ${first}`
+    return [{ code: "container_names_failed", message, hint: "restart the containers", level: "warning" }]
+  }
+
+  close(): void {
+    this.#timer.close()
+  }
+
+  #remember(id: string, redirect: Redirect): void {
+    this.#redirects.set(id, redirect)
+    this.#checkLater()
+  }
+
+  #checkLater(): void {
+    if (this.#redirects.all.size > 0) this.#timer.setUnlessPending(CHECK_INTERVAL_MS)
+  }
+
+  #remove(id: string): void {
+    const redirect = this.#redirects.all.get(id)
+    if (redirect) removeTables(this.#o.kernel, id, redirect)
+    for (const collection of [this.#redirects, this.#listeners, this.#failures]) collection.delete(id)
+  }
+
+  #check(): void {
+    this.#checkLater()
+    if (this.#o.catalog.revision === 0) return
+    const endpoints = this.#endpointsByNamespace()
+    for (const id of this.#damaged) this.#repair(id, endpoints.get(id) ?? [])
+    if (this.#unchecked.length === 0) this.#unchecked = [...this.#redirects.all.keys()]
+    const due = this.#unchecked.splice(0, CHECKS_PER_INTERVAL_MAX)
+    this.#damaged = due.filter((id) => !this.#isIntact(id, endpoints.get(id) ?? []))
+  }
+
+  #isIntact(id: string, endpoints: readonly EndpointRecord[]): boolean {
+    const redirect = this.#redirects.all.get(id)
+    if (!redirect) return true
+    if (this.#isObsolete(id, redirect, endpoints)) return false
+    return tryOr(false, () => hasTables(redirect.netns, this.#tablesOf(id, redirect, endpoints)))
+  }
+
+  #isObsolete(id: string, { netns }: Redirect, endpoints: readonly EndpointRecord[]): boolean {
+    const isUsed = endpoints.length > 0 || this.#listeners.has(id)
+    return !isUsed || tryOr(null, () => this.#o.kernel.identify(netns)) !== id
+  }
+
+  #repair(id: string, endpoints: readonly EndpointRecord[]): void {
+    const redirect = this.#redirects.all.get(id)
+    if (!redirect) return
+    if (this.#isObsolete(id, redirect, endpoints)) return this.#remove(id)
+    try {
+      this.#write(id, redirect, endpoints)
+      this.#failures.delete(id)
+      this.#o.log.info("DNS redirect restored in a container", { netns: redirect.netns })
+    } catch (error) {
+      this.#failures.set(id, `${redirect.netns}: ${messageOf(error)}`)
+    }
+  }
+
+  #write(id: string, redirect: Redirect, endpoints: readonly EndpointRecord[]): void {
+    for (const table of this.#tablesOf(id, redirect, endpoints)) ensureTable(redirect.netns, table)
+    if (redirect.to === "listener") return this.#listeners.get(id)?.onWritten()
+    const hasIpv4 = this.#gatewaysOf(endpoints).some((gateway) => familyOf(gateway) === 4)
+    // Only together with the IPv4 table, which guards the loopback addresses.
+    writeSysctl(redirect.netns, ROUTE_LOCALNET, hasIpv4 ? "1" : "0", null)
+  }
+
+  /** Empty for the listener of an earlier daemon: its tables stay until it is opened again. */
+  #tablesOf(id: string, { to }: Redirect, endpoints: readonly EndpointRecord[]): readonly Table[] {
+    return to === "gateway" ? gatewayTables(this.#gatewaysOf(endpoints)) : (this.#listeners.get(id)?.tables ?? [])
+  }
+
+  /** Those of the oldest endpoint: one network's gateway answers for all networks of a workload. */
+  #gatewaysOf(endpoints: readonly EndpointRecord[]): string[] {
+    const [oldest] = endpoints.toSorted((one, other) => one.created.localeCompare(other.created))
+    const network = oldest && this.#o.catalog.networks.get(oldest.networkId)
+    return network ? addressesOf(oldest).flatMap((each) => subnetOfAddress(network.subnets, each)?.gateway ?? []) : []
+  }
+
+  #endpointsByNamespace(): Map<string | null, EndpointRecord[]> {
+    return Map.groupBy(this.#o.catalog.endpointsOfNode(this.#o.nodeId), ({ netnsId }) => netnsId)
+  }
+}
+
+/** For `ovl down`. The list stays: the next start restores the tables together with the containers' interfaces. */
+export function removeDnsRedirects(dataDir: string, kernel: Options["kernel"]): void {
+  for (const [id, redirect] of savedRedirects({ dataDir, log: silentLog }).all) removeTables(kernel, id, redirect)
+}
+
+function savedRedirects(options: Pick<Options, "dataDir" | "log">): ContainerFiles<Redirect> {
+  return new ContainerFiles(options, "dns-redirects", redirectSchema)
+}
+
+/** The container may end at any moment, and its path may lead to another namespace by now. */
+function removeTables(kernel: Options["kernel"], id: string, { netns, to }: Redirect): void {
+  tryOr(undefined, () => {
+    if (kernel.identify(netns) !== id) return
+    if (to === "gateway") writeSysctl(netns, ROUTE_LOCALNET, "0", null)
+    for (const table of NO_TABLES) ensureTable(netns, table)
+  })
+}

@@ -1,0 +1,100 @@
+/** The nf_tables tables `ovl_dns`, which redirect the DNS queries of a container. Pure. */
+import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
+import { DNS_TABLE, leaseTable, WHILE_LEASED } from "../../../kernel/firewall/listener-lease.ts"
+import { ADDRESS_FIELDS, daddr, dport, iif, not, payload, saddr } from "../../../kernel/firewall/matches.ts"
+import type { Chain, Table } from "../../../kernel/firewall/nft-table.ts"
+import { type Action, dnat, DROP, MASQUERADE, type Match, type Rule, rule } from "../../../kernel/firewall/rule.ts"
+import { type Family, familyOf } from "../../../model/addresses/ip.ts"
+import { IP_PRIORITY } from "../../../netlink/nft-rules.ts"
+
+export const LISTENER_ADDRESSES = { 4: "127.0.0.12", 6: "::1" }
+/**
+ * Not port 53, which a container may bind on all addresses, and above the ephemeral ports. It is fixed, so that
+ * tracked connections stay valid over a restart of the daemon.
+ */
+export const LISTENER_PORT = 61_053
+/** Queries to this port of a name server reach its port 53 without being redirected. */
+const RELAY_PORT = 61_054
+/** Before Docker's own translation, at NF_IP_PRI_NAT_DST (-100). */
+const LISTENER_PRIORITY = -110
+
+const PROTOCOLS = ["udp", "tcp"] as const
+const TO_LOOPBACK = payload("network", ADDRESS_FIELDS.daddr[4].offset, [127])
+/** IPv6 has no route_localnet: a redirected query to ::1 would time out instead of being refused at once. */
+const NOT_TO_IPV6_LOOPBACK = not(daddr("::1"))
+
+/** Both tables, absent. */
+export const NO_TABLES: readonly Table[] = [absent(4), absent(6)]
+
+function absent(family: Family): Table {
+  return { family: family === 4 ? "ip" : "ip6", name: DNS_TABLE, chains: [] }
+}
+
+function byFamily(addresses: readonly string[], tableOf: (family: Family, own: string[]) => Table): Table[] {
+  return ([4, 6] as const).map((family) => {
+    const own = addresses.filter((address) => familyOf(address) === family)
+    return own.length > 0 ? tableOf(family, own) : absent(family)
+  })
+}
+
+/**
+ * Sends all queries to the gateway of their address family. Those to 127.0.0.1, the name server of a container without
+ * resolv.conf, need route_localnet.
+ */
+export function gatewayTables(gateways: readonly string[]): Table[] {
+  return byFamily(gateways, (family, [gateway]) => ({
+    ...absent(family),
+    chains: family === 4 ? [loopbackGuard(), ...natChains(gateway!)] : natChains(gateway!, [NOT_TO_IPV6_LOOPBACK]),
+  }))
+}
+
+/** With route_localnet, other endpoints could otherwise reach what listens on the container's loopback addresses. */
+function loopbackGuard(): Chain {
+  const rules = [rule([not(iif("lo")), TO_LOOPBACK], DROP, "iifname != lo ip daddr 127.0.0.0/8 drop")]
+  return { name: "loopback", hook: "prerouting", priority: IP_PRIORITY.raw, rules }
+}
+
+function natChains(gateway: string, only: Match[] = []): Chain[] {
+  const queries = (action: Action) =>
+    PROTOCOLS.map((name) => rule([dport(name, DNS_PORT), ...only], action, `${name} dport 53 ${action.text}`))
+  return [
+    { name: "destination", type: "nat", hook: "output", priority: IP_PRIORITY.dnat, rules: queries(dnat(gateway)) },
+    { name: "source", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: queries(MASQUERADE) },
+  ]
+}
+
+/** Sends the queries for these name servers to ovl's listener in the container, while its lease lasts. */
+export function listenerTables(servers: readonly string[]): Table[] {
+  return byFamily(servers, (family, own) => {
+    const rules = own.flatMap((server) => PROTOCOLS.flatMap((protocol) => serverRules(server, protocol)))
+    const chain: Chain = { name: "destination", type: "nat", hook: "output", priority: LISTENER_PRIORITY, rules }
+    return leaseTable(family, LISTENER_PORT, [chain])
+  })
+}
+
+function serverRules(server: string, protocol: "udp" | "tcp"): Rule[] {
+  const listener = LISTENER_ADDRESSES[familyOf(server)]
+  const redirect = (...only: Match[]) =>
+    rule(
+      [...only, daddr(server), dport(protocol, DNS_PORT), WHILE_LEASED],
+      dnat(listener, LISTENER_PORT),
+      `${protocol} to ${server}: redirect while leased`,
+    )
+  if (isLoopback(server)) return [redirect(not(saddr(listener)))]
+  const relayed = [daddr(server), dport(protocol, RELAY_PORT)]
+  return [redirect(), rule(relayed, dnat(server, DNS_PORT), `${protocol} to ${server}: relayed by ovl`)]
+}
+
+/**
+ * Where the listener sends a query for `server`, so that `listenerTables` lets it pass. Docker's resolver needs port
+ * 53 for its own translation, and a loopback source address reaches no other server.
+ */
+export function relayTarget(netns: string, hostname: string) {
+  return isLoopback(hostname)
+    ? { hostname, port: DNS_PORT, from: { netns, address: LISTENER_ADDRESSES[4] } }
+    : { hostname, port: RELAY_PORT, from: { netns } }
+}
+
+function isLoopback(address: string): boolean {
+  return address.startsWith("127.")
+}

@@ -1,0 +1,152 @@
+/**
+ * This host's running containers on networks of any driver, as Docker's API shows them. Docker's resolver cannot be
+ * asked whether one network has a name: it forwards what it does not know.
+ */
+import { messageOf, nullIfNotFound } from "../../../base/errors.ts"
+import { KeyedQueue } from "../../../base/keyed-queue.ts"
+import type { Log } from "../../../base/log.ts"
+import { RecordIndex } from "../../../model/endpoint-index.ts"
+import { foldName } from "../../../model/names.ts"
+import { type DockerApi, type DockerContainer, DRIVER } from "../docker-api.ts"
+import { type Attachment, inLookupOrder } from "./lookup-order.ts"
+
+/** Docker's default network has no names. */
+const DEFAULT_NETWORK = "bridge"
+const RETRY_MS = 2_000
+const CACHED_NETWORKS_MAX = 1_024
+
+type Shown = DockerContainer["NetworkSettings"]["Networks"][string]
+
+interface Entry {
+  id: string
+  container: DockerContainer
+  attachments: (Attachment & { dockerEndpoint: string; names: string[] })[]
+}
+
+export class LocalContainers {
+  readonly #api: DockerApi
+  readonly #log: Log
+  readonly #entries = new Map<string, Entry>()
+  /** By `<network id>/<name>`, by the path of the namespace, and by the id of Docker's endpoint. */
+  readonly #byName = new RecordIndex<Entry>()
+  readonly #bySandbox = new RecordIndex<Entry>()
+  readonly #byEndpoint = new RecordIndex<Entry>()
+  /** Driver and `Internal` of a network never change. */
+  readonly #networks = new Map<string, { isOvl: boolean; internal: boolean }>()
+  /** Inspections of one container follow each other, so that the latest is applied last. */
+  readonly #inspections = new KeyedQueue()
+  /** True once all running containers have been inspected. */
+  isLoaded = false
+
+  constructor(api: DockerApi, log: Log) {
+    this.#api = api
+    this.#log = log
+  }
+
+  /** Call when events may have been missed. Never rejects. */
+  async load(): Promise<void> {
+    await this.#retrying(async () => {
+      const running = (await this.#api.containers()).filter(({ State }) => ["running", "paused"].includes(State))
+      for (const id of new Set([...this.#entries.keys(), ...running.map(({ Id }) => Id)])) await this.#inspect(id)
+      this.isLoaded = true
+    })
+  }
+
+  /** Call when a container's networks, name or health have changed. Never rejects. */
+  refresh(id: string): Promise<void> {
+    return this.#retrying(() => this.#inspect(id))
+  }
+
+  /** In the order of look-ups; undefined until the container has been inspected. */
+  attachmentsOf(sandbox: string): readonly Attachment[] | undefined {
+    const [entry] = this.#bySandbox.get(sandbox)
+    return entry?.attachments
+  }
+
+  containerOf(dockerEndpoint: string): DockerContainer | undefined {
+    const [entry] = this.#byEndpoint.get(dockerEndpoint)
+    return entry?.container
+  }
+
+  /** Whether Docker's resolver has this name, in lower case, on the network. */
+  has(dockerNetwork: string, name: string): boolean {
+    return this.#byName.count(`${dockerNetwork}/${name}`) > 0
+  }
+
+  /** Ends with the event stream; the next one loads everything. */
+  async #retrying(read: () => Promise<void>): Promise<void> {
+    while (this.#api.hasEventStream) {
+      try {
+        return await read()
+      } catch (error) {
+        this.#log.debug("cannot inspect Docker's containers, will retry", { why: messageOf(error) })
+        await Bun.sleep(RETRY_MS)
+      }
+    }
+  }
+
+  #inspect(id: string): Promise<void> {
+    return this.#inspections.run(id, async () => {
+      const container = await this.#api.container(id).catch(nullIfNotFound)
+      const entry = container?.State.Running ? await this.#entryOf(container) : null
+      const former = this.#entries.get(id)
+      if (former) this.#index("remove", former)
+      if (entry) this.#index("add", entry)
+    })
+  }
+
+  #index(change: "add" | "remove", entry: Entry): void {
+    if (change === "add") this.#entries.set(entry.id, entry)
+    else this.#entries.delete(entry.id)
+    this.#bySandbox[change](entry.container.NetworkSettings.SandboxKey, entry)
+    for (const { dockerNetwork, dockerEndpoint, names } of entry.attachments) {
+      this.#byEndpoint[change](dockerEndpoint, entry)
+      for (const name of names) this.#byName[change](`${dockerNetwork}/${foldName(name)}`, entry)
+    }
+  }
+
+  async #entryOf(container: DockerContainer): Promise<Entry> {
+    const attachments: Entry["attachments"] = []
+    for (const [network, shown] of Object.entries(container.NetworkSettings.Networks)) {
+      if (network === DEFAULT_NETWORK || shown.EndpointID === "") continue
+      const { isOvl, internal } = await this.#network(shown.NetworkID)
+      attachments.push({
+        ...{ dockerNetwork: shown.NetworkID, dockerEndpoint: shown.EndpointID, network, internal },
+        priority: shown.GwPriority ?? 0,
+        gateways: gatewaysOf(shown, isOvl, internal),
+        links: new Map(shown.Links?.map(parseLink)),
+        names: [container.Name, ...aliasesOn(shown)],
+      })
+    }
+    return { id: container.Id, container, attachments: inLookupOrder(attachments) }
+  }
+
+  async #network(id: string) {
+    const known = this.#networks.get(id)
+    if (known) return known
+    const { Driver, Internal } = await this.#api.network(id)
+    const facts = { isOvl: Driver === DRIVER, internal: Internal ?? false }
+    if (this.#networks.size >= CACHED_NETWORKS_MAX) this.#networks.clear()
+    this.#networks.set(id, facts)
+    return facts
+  }
+}
+
+export function aliasesOn({ Aliases, DNSNames }: Shown): string[] {
+  return [...(Aliases ?? []), ...(DNSNames ?? [])]
+}
+
+/**
+ * ovl gives Docker no gateway, which would put its networks behind all bridge networks. They rank as a bridge network
+ * with the same addresses does. An internal one has no gateway in engines that show `DNSNames`.
+ */
+function gatewaysOf(shown: Shown, isOvl: boolean, internal: boolean): number {
+  if (!isOvl) return [shown.Gateway, shown.IPv6Gateway].filter(Boolean).length
+  return internal && shown.DNSNames ? 0 : [shown.IPAddress, shown.GlobalIPv6Address].filter(Boolean).length
+}
+
+/** `NAME`, `NAME:ALIAS` or `/NAME:/CLIENT/ALIAS`, as alias and name. */
+function parseLink(link: string): [string, string] {
+  const [name = "", alias = name] = foldName(link).split(":")
+  return [alias.split("/").at(-1)!, name.replace(/^\//, "")]
+}
