@@ -78,6 +78,39 @@ test("a name that several workloads have leaves out failed nodes, and means a lo
   expect(addresses("db")).toBe("10.65.10.5")
 })
 
+describe("replicas", () => {
+  const replica = (number: number, given: object = {}) =>
+    endpoint(RED, `web${number}`, `10.65.10.${number}`, { ip6: `fd00::${number}`, aliases: ["web"], ...given })
+  const worldOf = (...replicas: EndpointRecord[]) => {
+    const clients = [endpoint(RED, "client", "10.65.10.2"), replica(9, { aliases: [], owner: { program: "podman" } })]
+    const world = new World([network(RED, "red", "10.65.10.0/24")], [...clients, ...replicas], [RED])
+    world.catalog.alive.add(NODE)
+    return world
+  }
+  const numbers = (answer: string) => answer.match(/(?<=10\.65\.10\.|fd00(?::0000){6}:000)\d/g)?.join("")
+
+  test("come first in turn, also for a client that asks for both address families", () => {
+    const world = worldOf(replica(3), replica(4))
+    const pair = () => (["A", "AAAA"] as const).map((type) => numbers(world.ask("10.65.10.2", "web", type))).join()
+    expect([pair(), pair(), pair()]).toEqual(["34,34", "43,43", "34,34"])
+  })
+
+  test("unhealthy ones are left out while a healthy one runs, and keep their own names", () => {
+    const sick = { unhealthy: true }
+    const world = worldOf(replica(3, sick), replica(4))
+    expect(["web", "web.red", "web3"].map((name) => numbers(world.ask("10.65.10.2", name)))).toEqual(["4", "4", "3"])
+    expect(numbers(worldOf(replica(3, sick), replica(4, sick)).ask("10.65.10.2", "web"))).toBe("34")
+    expect(numbers(worldOf(replica(3, sick), replica(4, { nodeId: "failed" })).ask("10.65.10.2", "web"))).toBe("3")
+  })
+
+  test("only Podman's containers resolve names below dns.podman", () => {
+    const world = worldOf(replica(3))
+    expect(numbers(world.ask("10.65.10.9", "web.dns.podman"))).toBe("3")
+    expect(world.ask("10.65.10.9", "other.dns.podman")).toStartWith("NXDOMAIN")
+    expect(world.ask("10.65.10.2", "web.dns.podman")).toBe("forwarded")
+  })
+})
+
 const WEB = "10.65.10.2"
 const DB = "10.65.10.3"
 

@@ -16,7 +16,7 @@ import {
 
 /** What a rule reads of a packet. */
 export type Field =
-  | { meta: "iifname" | "oifname" | "nfproto" | "l4proto" }
+  | { meta: "iifname" | "oifname" | "protocol" | "nfproto" | "l4proto" }
   /** 0: as the connection's first packet, 1: a reply. A rule with it matches no packet without a tracked connection. */
   | { ct: "direction" }
   | { base: "link" | "network" | "transport"; offset: number; bytes: number }
@@ -44,7 +44,7 @@ const NFT_DYNSET_OP_UPDATE = 1
 const NFT_SET_TIMEOUT = 0x10
 const NFT_SET_EVAL = 0x20
 /** enum nft_meta_keys and nft_payload_bases (include/uapi/linux/netfilter/nf_tables.h). */
-export const META_KEYS = { iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
+export const META_KEYS = { protocol: 1, iif: 4, oif: 5, iifname: 6, oifname: 7, nfproto: 15, l4proto: 16 } as const
 const META_NFTRACE = 12
 /** enum nft_ct_keys. */
 const CT_DIRECTION = 1
@@ -201,16 +201,16 @@ export function newSet(table: string, name: string, key: SetKey, id: number): Nf
   return { type: NEW_SET, attributes }
 }
 
-/** TYPE_NFPROTO of nft. */
-const NFPROTO_TYPE = 2
+/** TYPE_ETHERTYPE of nft. */
+const ETHERTYPE_TYPE = 10
 /** Expired elements match nothing, so freeing them can wait. The default is a second. */
 const GC_INTERVAL_MS = 600_000
 
-/** A set of `meta nfproto` values that rules update, and whose elements expire after `timeoutMs`. */
+/** A set of `meta protocol` values that rules update, and whose elements expire after `timeoutMs`. */
 export function newExpiringSet(table: string, name: string, timeoutMs: number, id: number): NftChange {
   const timeout = Buffer.alloc(8)
   timeout.writeBigUInt64BE(BigInt(timeoutMs))
-  const key = [number(4, NFPROTO_TYPE), number(5, 1)]
+  const key = [number(4, ETHERTYPE_TYPE), number(5, 2)]
   const expiry = [number(3, NFT_SET_TIMEOUT | NFT_SET_EVAL), bytes(11, timeout), number(12, GC_INTERVAL_MS)]
   return { type: NEW_SET, attributes: [text(1, table), text(2, name), ...key, number(10, id), ...expiry] }
 }

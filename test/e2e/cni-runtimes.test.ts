@@ -132,8 +132,12 @@ describeAsRoot("calls of CNI runtimes", () => {
       return inside(container, "nstat -asz IcmpInEchos")
     }
     expect(arrivals()).toMatch(/IcmpInEchos +0 /)
+    // A running daemon would restore the rule.
+    await one.stop()
     inside(container, "nft flush chain ip ovl_dns loopback")
-    expect(arrivals()).toMatch(/IcmpInEchos +1 /)
+    const unguarded = arrivals()
+    await one.resume()
+    expect(unguarded).toMatch(/IcmpInEchos +1 /)
     red.del(neighbour)
     // `ctr run -d` never calls DEL.
     task.signal("SIGKILL")

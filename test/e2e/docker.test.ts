@@ -94,6 +94,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     expect(byTcp("www.example.org")).toContain("192.0.2.77")
     expect(byTcp("namespace_01")).toContain("10.65.10.2")
     await two.node.stop("SIGKILL")
+    await until(() => two.resolves("asker", "namespace_03").length > 0, "the listener's lease ends", 40_000)
     const without = ["www.example.org", "namespace_03"].flatMap((name) => two.resolves("asker", name))
     await two.node.resume()
     expect(without).toEqual(["192.0.2.77", "10.65.10.3"])

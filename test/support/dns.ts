@@ -105,3 +105,25 @@ export async function startResolver(
     },
   }
 }
+
+const PROBE = `import socket, sys
+server, transport, query, seconds = sys.argv[1:]
+client = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_STREAM if transport == "tcp" else socket.SOCK_DGRAM)
+client.settimeout(float(seconds))
+try: client.connect((server, 53)); client.send(bytes.fromhex(query)); client.recv(999); print("answered")
+except ConnectionRefusedError: print("refused")
+except socket.timeout: print("silence")`
+
+/** Tells a refusal from silence: `answered`, `refused` or `silence`, by UDP and by TCP. */
+export function probeServer(machine: TestHost, netns: string, server: string, name: string, seconds: number): string[] {
+  const query = question(name, "A")
+  return Object.entries({ udp: query, tcp: withLengthPrefix(query) }).map(([transport, bytes]) => {
+    const args = [server, transport, Buffer.from(bytes).toString("hex"), `${seconds}`]
+    return machine.run(["nsenter", `--net=${netns}`, "python3", "-Sc", PROBE, ...args]).trim()
+  })
+}
+
+/** The addresses of an answer as `ask` returns it, in their order. */
+export function addressesIn(answer: string): string[] {
+  return [...answer.matchAll(/ \d+ A+ ([^;, ]+)/g)].map((match) => match[1]!)
+}

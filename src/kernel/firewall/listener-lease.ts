@@ -18,7 +18,7 @@ export const DNS_TABLE = "ovl_dns"
 
 const SET = "lease"
 /** Constant within a table of one address family. */
-const KEY = { meta: "nfproto" } as const
+const KEY = { meta: "protocol" } as const
 const RENEW: Action = { text: `update @${SET}`, netlink: () => updateSet(KEY, SET) }
 export const WHILE_LEASED = memberOf(SET, KEY)
 

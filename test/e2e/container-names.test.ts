@@ -1,0 +1,89 @@
+/** Names in CNI containers and at the gateway, over flushed rules, restarts of the daemon and `ovl down`. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { addressesIn, ask, probeServer } from "../support/dns.ts"
+import { CniNetwork } from "../support/libcni.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { eventually, WAIT_TIMEOUT_MS, until } from "../support/wait.ts"
+
+setDefaultTimeout(120_000)
+
+const GATEWAYS = ["10.65.10.1", "fd00:65:10::1"]
+const ADDRESS = "10.65.10.2"
+const NETNS = "/run/netns/box"
+const ALIASES = [...Array.from({ length: 40 }, (_, at) => `site${at}`), "_db._tcp", `${"long.".repeat(40)}example`]
+
+describeAsRoot("names of a CNI container", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"] })
+    node = cluster.node("n1")
+    node.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
+    node.machine.sh("mount -t tmpfs cni /etc/cni && mount -t tmpfs opt /opt && ip netns add box")
+    node.ovl("install cni")
+    const plugin = { type: "ovl", redirectDns: true, capabilities: { aliases: true } }
+    const red = new CniNetwork(node.machine, JSON.stringify({ cniVersion: "1.0.0", name: "red", plugins: [plugin] }))
+    red.add({ id: "box", netns: NETNS, ifname: "eth0", capabilities: { aliases: { red: [...ALIASES, "*.example"] } } })
+  })
+  afterAll(() => cluster.close())
+
+  const inside = (line: string) => node.machine.run(`nsenter --net=${NETNS} ${line}`).trim()
+  const resolve = async (name: string, server = GATEWAYS[0]!) =>
+    addressesIn(await ask(node.machine.file(NETNS), server, name, "A", { timeoutMs: 1_000 }))
+  const isRedirected = () =>
+    eventually(
+      "127.0.0.1",
+      async () => (await resolve("site0", WAIT_TIMEOUT_MS))[0] === ADDRESS,
+      "queries to 127.0.0.1 are answered",
+      40_000,
+    )
+  const probe = (seconds: number) =>
+    GATEWAYS.flatMap((each) => probeServer(node.machine, NETNS, each, "site0", seconds))
+  const omissions = () => node.status().problems.filter(({ code }) => code === "aliases_omitted")
+
+  test("every alias resolves, and status names the one that DNS cannot express", async () => {
+    for (const alias of ALIASES) expect([alias, await resolve(alias)]).toEqual([alias, [ADDRESS]])
+    expect(omissions()).toMatchObject([{ message: expect.stringContaining('1 of its aliases, such as "*.example"') }])
+  })
+
+  test("the gateway refuses no query while the daemon restarts, but does when it stays down", async () => {
+    await until(() => probe(5).every((each) => each === "answered"), "both gateways answer")
+    await node.stop("SIGKILL")
+    const during = probe(0.1)
+    await until(() => probe(0.5).every((each) => each === "refused"), "the lease ends", 40_000)
+    await node.resume()
+    expect(during).toEqual(["silence", "silence", "silence", "silence"])
+    expect(omissions()).toHaveLength(1)
+  })
+
+  test("a later daemon restores a flushed redirect", async () => {
+    const before = inside("nft list ruleset")
+    inside("nft flush ruleset")
+    await isRedirected()
+    expect(inside("nft list ruleset")).toBe(before)
+  })
+
+  test("nft loads the gateway's rules as it prints them", () => {
+    const rules = `ip netns exec ${node.hidden("red")} nft -s list table`
+    expect(
+      node.machine.sh(`{ ${rules} ip ovl_dns; ${rules} ip6 ovl_dns; } | unshare -n nft -f - && echo loaded`),
+    ).toContain("loaded")
+  })
+
+  test("ovl down leaves nothing in the container, and the next start brings the redirect back", async () => {
+    node.ovl("down")
+    expect([inside("nft list ruleset"), inside("sysctl -n net.ipv4.conf.all.route_localnet")]).toEqual(["", "0"])
+    await node.resume()
+    await isRedirected()
+  })
+
+  test("takes over a redirect that is not in its list, as after an upgrade from 0.2.0", async () => {
+    await node.stop()
+    node.machine.run(`rm -r ${node.dataDir}/containers`)
+    await node.resume()
+    await until(() => node.machine.try(`ls ${node.dataDir}/containers/dns-redirects`).stdout !== "", "it is listed")
+    inside("nft flush ruleset")
+    await isRedirected()
+  })
+})

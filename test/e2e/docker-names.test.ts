@@ -1,0 +1,123 @@
+/** Names in Docker's containers on two hosts: the order of networks, replicas, aliases, links and restarts. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { addressesIn, ask, probeServer } from "../support/dns.ts"
+import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
+import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
+import { describeUnless } from "../support/needs.ts"
+import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+
+setDefaultTimeout(DOCKER_TEST_MS)
+
+const RESOLVER = "127.0.0.11"
+const ALIASES = [...Array.from({ length: 40 }, (_, at) => `site${at}`), "_db._tcp", `${"long.".repeat(40)}example`]
+/** On the network `shared`, and those of `local` on the others. */
+const [FIRST, SECOND] = ["10.65.10.11", "10.65.10.12"]
+const LOCAL = { "a-bridge": "10.66.1.9", "z-bridge": "10.66.2.9", own: "10.66.3.9" }
+
+describeUnless(whyNoDocker())("names in Docker's containers", () => {
+  let lab: DockerLab
+  let one: DockerHost
+  let two: DockerHost
+  /** The namespace of the container `client`, as its host and as this process see it. */
+  let netns: string
+  const resolve = async (name: string) =>
+    addressesIn(await ask(two.node.machine.file(netns), RESOLVER, name, "A", { timeoutMs: 3_000 }))
+  const becomes = (name: string, addresses: string[]) =>
+    eventually(
+      `${name} is ${addresses}`,
+      async () => (await resolve(name)).sort().join() === addresses.join(),
+      WAIT_TIMEOUT_MS,
+    )
+  const inClient = (line: string) => two.node.machine.run(`nsenter --net=${netns} ${line}`)
+
+  beforeAll(async () => {
+    lab = await startDockerLab()
+    ;({ one, two } = lab)
+    one.node.ovl("network create shared --subnet 10.65.10.0/24")
+    one.node.ovl("network create own --subnet 10.66.3.0/24")
+    for (const host of [one, two]) for (const name of ["shared", "own"]) await host.hasNetwork(name)
+    two.docker("network create --subnet 10.66.1.0/24 a-bridge")
+    two.docker("network create --subnet 10.66.2.0/24 z-bridge")
+    const aliases = ["web", "db", ...ALIASES].map((alias) => `--network-alias ${alias}`).join(" ")
+    one.run("first", `--network shared --ip ${FIRST} ${aliases}`)
+    const check = "--health-cmd=/bin/true --health-interval 1s --health-retries 1"
+    one.run("second", `--network shared --ip ${SECOND} --network-alias web ${check}`)
+    two.run("local", `--network own --ip ${LOCAL.own} --network-alias db`)
+    for (const network of ["a-bridge", "z-bridge"] as const)
+      two.docker(`network connect --ip ${LOCAL[network]} --alias db ${network} local`)
+    two.run("client", "--network shared --link first:database")
+    netns = two.docker("inspect -f {{.NetworkSettings.SandboxKey}} client").replace("/var/run", "/run")
+    await becomes("web", [FIRST, SECOND])
+  })
+  afterAll(() => lab?.close())
+
+  test("every alias and link reaches the other host", async () => {
+    for (const name of [...ALIASES, "database", "database.shared"])
+      expect([name, await resolve(name)]).toEqual([name, [FIRST]])
+  })
+
+  test("replicas come first in turn", async () => {
+    expect([(await resolve("web"))[0], (await resolve("web"))[0]].sort()).toEqual([FIRST, SECOND])
+  })
+
+  test("an unhealthy replica is left out, and keeps its own name", async () => {
+    one.inside("second", "mv /bin/true /true")
+    await becomes("web", [FIRST])
+    expect(await resolve("second")).toEqual([SECOND])
+    one.inside("second", "mv /true /bin/true")
+    await becomes("web", [FIRST, SECOND])
+    one.docker("rm -f second")
+  })
+
+  test("the first network by name answers alone, whatever its driver", async () => {
+    two.docker("network connect z-bridge client")
+    await becomes("db.z-bridge", [LOCAL["z-bridge"]])
+    expect(await resolve("db")).toEqual([FIRST])
+    two.docker("network connect own client")
+    expect(await resolve("db")).toEqual([LOCAL.own])
+    two.docker("network connect a-bridge client")
+    await becomes("db", [LOCAL["a-bridge"]])
+    expect(await resolve("db.shared")).toEqual([FIRST])
+  })
+
+  test.each(["SIGTERM", "SIGKILL"] as const)(
+    "queries are not refused after %s, and the order stays",
+    async (signal) => {
+      await two.node.stop(signal)
+      const during = probeServer(two.node.machine, netns, RESOLVER, "first", 0.2)
+      await two.node.resume()
+      expect(during).toEqual(["silence", "silence"])
+      expect([await resolve("db"), await resolve("database")]).toEqual([[LOCAL["a-bridge"]], [FIRST]])
+    },
+  )
+
+  test("while Docker's API does not answer, as at a boot, a name on a bridge network still wins", async () => {
+    await two.node.stop()
+    two.node.machine.run("mv /run/docker.sock /run/hidden.sock")
+    try {
+      await two.node.resume()
+      await becomes("first", [FIRST])
+      expect(await resolve("db")).toEqual([LOCAL["a-bridge"]])
+    } finally {
+      two.node.machine.run("mv /run/hidden.sock /run/docker.sock")
+    }
+    await becomes("database", [FIRST])
+  })
+
+  test("a deleted redirect is restored", async () => {
+    inClient("nft delete table ip ovl_dns")
+    await becomes("first", [FIRST])
+  })
+
+  test("nothing stays in a container after its last ovl network, or after ovl down", () => {
+    const local = `nsenter -t ${two.pidOf("local")} -n nft list tables`
+    expect(two.node.machine.run(local)).toContain("ovl_dns")
+    two.docker("network disconnect own local")
+    expect(two.node.machine.run(local)).not.toContain("ovl")
+    two.node.ovl("down")
+    expect(inClient("nft list tables")).not.toContain("ovl")
+    expect(probeServer(two.node.machine, netns, RESOLVER, "local", 5)).toEqual(["answered", "answered"])
+    // Without its driver, Docker would wait for it when it removes the container.
+    return two.node.resume()
+  })
+})
