@@ -200,6 +200,7 @@ function createEndpointParts(common: Common, { cache, withdrawals }: CatalogPart
     ...common,
     localNetworks: () => dataplane.localNetworks(),
     listen: common.listenForNames,
+    synced: common.replica.synced,
     upstreams,
   })
   const searchDomains = () => upstreams.searchDomains()

@@ -7,6 +7,7 @@ import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } fr
 import { aliasesOf } from "../model/aliases.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
+import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import { RecentKeys } from "./recent-keys.ts"
@@ -156,8 +157,15 @@ export class WorkloadNames {
       nodeId === this.#nodeId && owner !== undefined && foldName(workload).startsWith(name)
     const namesakes = named.some(({ nodeId }) => nodeId !== this.#nodeId) ? aliased.filter(isNamesake) : []
     const alive = aliased.filter(isAlive)
-    const candidates = [namesakes, named.filter(isAlive), alive.filter(({ unhealthy }) => !unhealthy), alive, named]
+    const candidates = [namesakes, named.filter(isAlive), this.#healthy(alive), alive, named]
     return candidates.find(({ length }) => length > 0) ?? aliased
+  }
+
+  /** Beside a node of 0.2.0, health is not kept up to date. */
+  #healthy(endpoints: EndpointRecord[]): EndpointRecord[] {
+    const healthy = endpoints.filter(({ unhealthy }) => !unhealthy)
+    if (healthy.length === endpoints.length) return endpoints
+    return nodesWithout(this.#catalog.nodes.values(), "container_names").length === 0 ? healthy : endpoints
   }
 
   #hasEnded(workload: string, networks: readonly NetworkRecord[]): boolean {

@@ -29,6 +29,6 @@ export function splitAliases(all: readonly string[], hasMore: boolean): { fields
   return { fields: moreAliases.length > 0 ? { aliases, moreAliases } : { aliases }, omitted }
 }
 
-function isDomainName(text: string): boolean {
+export function isDomainName(text: string): boolean {
   return text.length <= DOMAIN_NAME_MAX_CHARS && DOMAIN_NAME_PATTERN.test(text)
 }

@@ -33,10 +33,9 @@ describeAsRoot("names of a CNI container", () => {
     addressesIn(await ask(node.machine.file(NETNS), server, name, "A", { timeoutMs: 1_000 }))
   const isRedirected = () =>
     eventually(
-      "127.0.0.1",
-      async () => (await resolve("site0", WAIT_TIMEOUT_MS))[0] === ADDRESS,
       "queries to 127.0.0.1 are answered",
-      40_000,
+      async () => (await resolve("site0", "127.0.0.1"))[0] === ADDRESS,
+      WAIT_TIMEOUT_MS,
     )
   const probe = (seconds: number) =>
     GATEWAYS.flatMap((each) => probeServer(node.machine, NETNS, each, "site0", seconds))

@@ -50,6 +50,7 @@ async function sendByUdp(
 ): Promise<() => void> {
   const socket = await withNamespace(netns, () =>
     Bun.udpSocket({
+      hostname: server.includes(":") ? "::" : "0.0.0.0",
       connect: { hostname: server, port: 53 },
       socket: { data: (_, data) => onResponse(data), error: () => onResponse(null) },
     }),

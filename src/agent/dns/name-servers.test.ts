@@ -5,7 +5,7 @@ import { REPORT_FAILURE_AFTER_MS } from "./name-servers.ts"
 import { question, readable, type TypeName } from "../../dns/test-messages.ts"
 import { catalogOf, endpointRecord, GREEN, NODE_1, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { hiddenNamespace } from "../../model/dataplane.ts"
-import { NameServers } from "./name-servers.ts"
+import { NameServers, type NameServersOptions } from "./name-servers.ts"
 import type { DnsListenerOptions } from "./dns-listener.ts"
 
 const two = [
@@ -20,6 +20,7 @@ let listeners: DnsListenerOptions[]
 let refuse: (address: string) => boolean
 let timers: (() => void)[]
 let now: number
+let options: NameServersOptions
 let names: NameServers
 
 beforeEach(() => {
@@ -30,7 +31,7 @@ beforeEach(() => {
   refuse = () => false
   timers = []
   now = 0
-  names = new NameServers({
+  options = {
     catalog: catalogOf({
       nodes: [nodeRecord(NODE_1, "192.168.1.51")],
       networks: [networkRecord(RED, 256, { name: "red", subnets: two }), networkRecord(GREEN, 257, { name: "green" })],
@@ -60,7 +61,8 @@ beforeEach(() => {
     },
     random: { bytes: (length) => new Uint8Array(length) },
     log: silentLog,
-  })
+  }
+  names = new NameServers(options)
 })
 
 /** Lets pending promises settle. */
@@ -92,6 +94,20 @@ test("reopens the listeners when the namespace was replaced", async () => {
   names.check()
   await settled()
   expect(open.toSorted()).toEqual(["2496-second 10.65.10.1", "2496-second 10.66.0.1", "7ab3-first 10.65.10.1"])
+})
+
+test.each(["the catalog has caught up", "the wait has ended"])("after a start, answers when %s", async (event) => {
+  const synced = Promise.withResolvers<void>()
+  names = new NameServers({ ...options, synced: synced.promise })
+  await serve(RED)
+  const replies: string[] = []
+  listeners[0]!.answer("10.65.10.2", question("web", "A"), "udp", (reply) => replies.push(readable(reply)))
+  await settled()
+  expect(replies).toEqual([])
+  if (event === "the wait has ended") timers.shift()!()
+  else synced.resolve()
+  await settled()
+  expect(replies).toEqual([expect.stringContaining("10.65.10.2")])
 })
 
 test("waits for the namespace", async () => {

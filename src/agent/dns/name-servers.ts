@@ -2,7 +2,7 @@
  * DNS for this node's workloads. Each network with an endpoint here has a listener on its gateway addresses, in its
  * hidden namespace. Answers come from the catalog, which already has a change when the kernel is updated.
  */
-import { Timer } from "../../base/clock.ts"
+import { Timer, waitAtMost } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import { answerIfKnown, answerMessage, type DnsTransport } from "../../dns/answer.ts"
@@ -19,6 +19,8 @@ import type { AgentContext } from "../components.ts"
 import type { AnswerQuery, OpenDnsListener } from "./dns-listener.ts"
 
 const LISTEN_RETRY_MS = 200
+/** After a start, queries wait this long for the cluster's catalog: the cached one may lack the newest names. */
+const CATCH_UP_MAX_MS = 2_000
 /** Failures that last this long are reported: duplicate address detection keeps an IPv6 address unusable for 1 to 2 s. */
 export const REPORT_FAILURE_AFTER_MS = 3_000
 
@@ -29,6 +31,8 @@ export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "catal
   /** Null: DNS is disabled. */
   listen: OpenDnsListener | null
   upstreams: Upstreams
+  /** Resolves when the catalog has caught up with the cluster. Left out: it has. */
+  synced?: Promise<void>
 }
 
 interface ListenFailure {
@@ -56,6 +60,8 @@ export class NameServers {
   readonly #failures = new Map<string, ListenFailure>()
   readonly #counts = new DnsMetrics()
   readonly #retry: Timer
+  /** Await it before `answerIfKnown`. */
+  catchingUp: Promise<void> | null = null
 
   constructor(options: NameServersOptions) {
     this.#o = options
@@ -63,6 +69,10 @@ export class NameServers {
     this.#names = new WorkloadNames(options.catalog, options.nodeId, options.clock)
     this.#search = new SearchListQueries(options.clock, () => options.upstreams.searchDomains())
     this.#forwarder = new Forwarder(options)
+    if (options.synced && options.listen)
+      this.catchingUp = waitAtMost(options.clock, CATCH_UP_MAX_MS, options.synced).then(() => {
+        this.catchingUp = null
+      })
   }
 
   /** Networks without DNS. */
@@ -191,7 +201,9 @@ export class NameServers {
   }
 
   #answerFor(networkId: string): AnswerQuery {
-    return (address, message, transport, reply) => {
+    return async (address, message, transport, reply) => {
+      if (this.catchingUp) await this.catchingUp
+      if (!this.#served.has(networkId)) return
       const counted = (bytes: Uint8Array) => {
         this.#counts.countAnswer(transport, bytes, "forward" in outcome)
         reply(bytes)

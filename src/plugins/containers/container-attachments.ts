@@ -10,6 +10,7 @@ import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Bandwidth } from "../../model/dataplane.ts"
 import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
+import { isDomainName } from "../../model/aliases.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
 import { setLoopbackUp } from "./container-namespace.ts"
@@ -125,9 +126,11 @@ async function attachWithFreeName(
   const { owner, network, netns, ip, ip6, mac, ports, portsAreBound, bandwidth } = request
   const names = known === undefined ? namesFor(request, host.node.id) : [known]
   for (const [at, name] of names.entries()) {
-    // The container's own name is an alias where it is taken, or is no valid name of a workload.
-    const all = [...request.names.filter((each) => !names.slice(at).includes(each)), ...request.aliases]
-    const aliases = host.containerAliases.fit(all.filter((alias) => alias !== name))
+    // Better names that are taken, or too long for a workload, become aliases.
+    const better = request.names.includes(name) ? request.names.slice(0, request.names.indexOf(name)) : request.names
+    const aliases = host.containerAliases.fit(
+      [...better.filter(isDomainName), ...request.aliases].filter((each) => each !== name),
+    )
     const spec = { owner, network, netns, ip, ip6, mac, ports, portsAreBound, bandwidth, ifname: owner.ifname, name }
     try {
       const endpoint = await host.endpoints.attach({ ...spec, ...aliases.fields })

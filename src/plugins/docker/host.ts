@@ -19,7 +19,7 @@ export interface PluginHost {
   dataplane: Pick<DataPlane, "presence" | "egress" | "attachIpv6Egress" | "detachIpv6Egress">
   secureContainers: Pick<SecureContainers, "of" | "forget">
   kernel: Pick<Kernel, "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload">
-  names: Pick<NameServers, "answerIfKnown">
+  names: Pick<NameServers, "answerIfKnown" | "catchingUp">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
   dnsRedirects: Pick<DnsRedirects, "toListener">
   /** Resolves when the catalog has caught up with the cluster. */

@@ -25,7 +25,7 @@ const SETTLE_MS = 2
 const REREAD_INTERVAL_MS = 5_000
 
 interface Options extends Pick<AgentContext, "nodeId" | "catalog" | "clock"> {
-  names: Pick<NameServers, "answerIfKnown">
+  names: Pick<NameServers, "answerIfKnown" | "catchingUp">
   dnsRedirects: Pick<DnsRedirects, "toListener">
 }
 
@@ -124,6 +124,7 @@ export class MixedNetworks {
 
   /** A name on a bridge network wins: it is this host's, and the cluster's may be another project's. */
   async #resolve({ netns, query, transport, relay }: ContainerQuery): Promise<Uint8Array | null> {
+    await this.#o.names.catchingUp
     const { networks = [], bridges = [] } = this.#containers.get(netns) ?? {}
     const name = withoutPodmanDomain(query?.name ?? "")
     const owner = bridges.find(({ names }) => names.has(name))

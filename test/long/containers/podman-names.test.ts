@@ -71,9 +71,9 @@ describeUnless(NOT_ROOT ?? notInstalled("/usr/lib/podman/aardvark-dns"))("Podman
     await node.resume()
     expect(new Set(during)).toEqual(new Set(["silence"]))
     await eventually(
-      "on-red",
-      async () => (await resolve(netns, SERVERS[1]!, WAIT_TIMEOUT_MS))[0] === ON_RED,
       "names are back",
+      async () => (await resolve(netns, SERVERS[1]!, "on-red"))[0] === ON_RED,
+      WAIT_TIMEOUT_MS,
     )
   })
 
@@ -81,15 +81,15 @@ describeUnless(NOT_ROOT ?? notInstalled("/usr/lib/podman/aardvark-dns"))("Podman
     const netns = netnsOf("on-red")
     podman("network connect back on-red")
     await eventually(
-      "on-back",
-      async () => (await resolve(netns, SERVERS[0]!, WAIT_TIMEOUT_MS))[0] === ON_BRIDGE,
       "the bridge's names resolve",
+      async () => (await resolve(netns, SERVERS[0]!, "on-back"))[0] === ON_BRIDGE,
+      WAIT_TIMEOUT_MS,
     )
     podman("network disconnect back on-red")
     await eventually(
-      "db",
-      async () => (await resolve(netns, SERVERS[0]!, WAIT_TIMEOUT_MS))[0] === ON_RED,
       "db is that of the ovl network",
+      async () => (await resolve(netns, SERVERS[0]!, "db"))[0] === ON_RED,
+      WAIT_TIMEOUT_MS,
     )
     podman("network disconnect red client")
     const tables = `nsenter --net=${netnsOf("client")} nft list tables`

@@ -20,6 +20,7 @@ export class ContainerAliases {
   readonly #catalog: Options["catalog"]
   /** By the id of the endpoint. */
   readonly #omissions: ContainerFiles<z.infer<typeof omissionSchema>>
+  #support = { nodesVersion: -1, isSupported: false }
 
   constructor(options: Options) {
     this.#catalog = options.catalog
@@ -28,7 +29,10 @@ export class ContainerAliases {
 
   /** Whether records may have `moreAliases` and `unhealthy`. */
   get isSupported(): boolean {
-    return nodesWithout(this.#catalog.nodes.values(), "container_names").length === 0
+    const { nodes, nodesVersion } = this.#catalog
+    if (this.#support.nodesVersion !== nodesVersion)
+      this.#support = { nodesVersion, isSupported: nodesWithout(nodes.values(), "container_names").length === 0 }
+    return this.#support.isSupported
   }
 
   /** Call `recorded` when the endpoint has the fields. */

@@ -48,6 +48,8 @@ export class DnsRedirects {
   /** Repaired at the next check: the container may be in the middle of loading its own rules. */
   #damaged: string[] = []
   readonly #timer: Timer
+  /** Until then, the cached catalog may lack the newest endpoints. */
+  #isSynced = false
 
   constructor(options: Options) {
     this.#o = options
@@ -61,6 +63,7 @@ export class DnsRedirects {
 
   /** Takes over the tables that 0.2.0 has written, which kept no list of them. */
   catalogSynced(): void {
+    this.#isSynced = true
     for (const [id, endpoints] of this.#endpointsByNamespace()) {
       const netns = endpoints.find((each) => kindOf(each) === "container")?.netns
       if (!netns || id === null || this.#redirects.all.has(id)) continue
@@ -118,7 +121,6 @@ export class DnsRedirects {
 
   #check(): void {
     this.#checkLater()
-    if (this.#o.catalog.revision === 0) return
     const endpoints = this.#endpointsByNamespace()
     for (const id of this.#damaged) this.#repair(id, endpoints.get(id) ?? [])
     if (this.#unchecked.length === 0) this.#unchecked = [...this.#redirects.all.keys()]
@@ -134,7 +136,7 @@ export class DnsRedirects {
   }
 
   #isObsolete(id: string, { netns }: Redirect, endpoints: readonly EndpointRecord[]): boolean {
-    const isUsed = endpoints.length > 0 || this.#listeners.has(id)
+    const isUsed = !this.#isSynced || endpoints.length > 0 || this.#listeners.has(id)
     return !isUsed || tryOr(null, () => this.#o.kernel.identify(netns)) !== id
   }
 
@@ -159,9 +161,10 @@ export class DnsRedirects {
     writeSysctl(redirect.netns, ROUTE_LOCALNET, hasIpv4 ? "1" : "0", null)
   }
 
-  /** Empty for the listener of an earlier daemon: its tables stay until it is opened again. */
+  /** Empty while it is not known what an earlier daemon has written: those tables stay. */
   #tablesOf(id: string, { to }: Redirect, endpoints: readonly EndpointRecord[]): readonly Table[] {
-    return to === "gateway" ? gatewayTables(this.#gatewaysOf(endpoints)) : (this.#listeners.get(id)?.tables ?? [])
+    if (to === "listener") return this.#listeners.get(id)?.tables ?? []
+    return endpoints.length > 0 ? gatewayTables(this.#gatewaysOf(endpoints)) : []
   }
 
   /** Those of the oldest endpoint: one network's gateway answers for all networks of a workload. */

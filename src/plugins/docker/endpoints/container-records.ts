@@ -41,7 +41,8 @@ export class ContainerRecords {
     const endpoint = node.catalog.endpoints.get(state.bindings.get(dockerEndpoint)?.id ?? "")
     const container = this.#containers.containerOf(dockerEndpoint)
     const wanted = container && namesOf(container, dockerEndpoint)
-    if (!endpoint || !wanted) return true
+    // A server that was taken back to 0.2.0 cannot change the fields that it does not know.
+    if (!endpoint || !wanted || !this.#c.containerAliases.isSupported) return true
     return withNames(endpoint, this.#fit(endpoint.id, endpoint.workload, wanted).names) === endpoint
   }
 

@@ -75,6 +75,7 @@ export class ContainerResolvers {
     const { netns, query } = asked
     const sandbox = this.#sandboxes.get(netns)
     if (!sandbox || !query) return null
+    await this.#c.names.catchingUp
     if (!this.#described(netns)) {
       sandbox.waiting ??= this.#awaitDescription(netns, sandbox)
       await sandbox.waiting
