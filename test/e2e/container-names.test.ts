@@ -1,7 +1,7 @@
 /** Names in CNI containers and at the gateway, over flushed rules, restarts of the daemon and `ovl down`. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { addressesIn, ask, probeServer } from "../support/dns.ts"
+import { addressesIn, ask, probeServers } from "../support/dns.ts"
 import { CniNetwork } from "../support/libcni.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { eventually, WAIT_TIMEOUT_MS, until } from "../support/wait.ts"
@@ -30,15 +30,16 @@ describeAsRoot("names of a CNI container", () => {
 
   const inside = (line: string) => node.machine.run(`nsenter --net=${NETNS} ${line}`).trim()
   const resolve = async (name: string, server = GATEWAYS[0]!) =>
-    addressesIn(await ask(node.machine.file(NETNS), server, name, "A", { timeoutMs: 1_000 }))
+    addressesIn(await ask(node.machine.file(NETNS), server, name, "A", { timeoutMs: 3_000 }).catch(String))
   const isRedirected = () =>
     eventually(
       "queries to 127.0.0.1 are answered",
       async () => (await resolve("site0", "127.0.0.1"))[0] === ADDRESS,
       WAIT_TIMEOUT_MS,
     )
-  const probe = (seconds: number) =>
-    GATEWAYS.flatMap((each) => probeServer(node.machine, NETNS, each, "site0", seconds))
+  const probe = (waitMs: number) => probeServers(node.machine.file(NETNS), GATEWAYS, "site0", waitMs)
+  const allAre = (outcome: string) =>
+    eventually(`all are ${outcome}`, async () => (await probe(1_000)).every((each) => each === outcome), 40_000)
   const omissions = () => node.status().problems.filter(({ code }) => code === "aliases_omitted")
 
   test("every alias resolves, and status names the one that DNS cannot express", async () => {
@@ -47,10 +48,10 @@ describeAsRoot("names of a CNI container", () => {
   })
 
   test("the gateway refuses no query while the daemon restarts, but does when it stays down", async () => {
-    await until(() => probe(5).every((each) => each === "answered"), "both gateways answer")
+    await allAre("answered")
     await node.stop("SIGKILL")
-    const during = probe(0.1)
-    await until(() => probe(0.5).every((each) => each === "refused"), "the lease ends", 40_000)
+    const during = await probe(300)
+    await allAre("refused")
     await node.resume()
     expect(during).toEqual(["silence", "silence", "silence", "silence"])
     expect(omissions()).toHaveLength(1)

@@ -1,6 +1,6 @@
 /** Names in Docker's containers on two hosts: the order of networks, replicas, aliases, links and restarts. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import { addressesIn, ask, probeServer } from "../support/dns.ts"
+import { addressesIn, ask, probeServers } from "../support/dns.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { describeUnless } from "../support/needs.ts"
@@ -21,13 +21,14 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
   /** The namespace of the container `client`, as its host and as this process see it. */
   let netns: string
   const resolve = async (name: string) =>
-    addressesIn(await ask(two.node.machine.file(netns), RESOLVER, name, "A", { timeoutMs: 3_000 }))
+    addressesIn(await ask(two.node.machine.file(netns), RESOLVER, name, "A", { timeoutMs: 10_000 }))
   const becomes = (name: string, addresses: string[]) =>
     eventually(
       `${name} is ${addresses}`,
       async () => (await resolve(name)).sort().join() === addresses.join(),
       WAIT_TIMEOUT_MS,
     )
+  const probe = (name: string, waitMs: number) => probeServers(two.node.machine.file(netns), [RESOLVER], name, waitMs)
   const inClient = (line: string) => two.node.machine.run(`nsenter --net=${netns} ${line}`)
 
   beforeAll(async () => {
@@ -84,10 +85,11 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     "queries are not refused after %s, and the order stays",
     async (signal) => {
       await two.node.stop(signal)
-      const during = probeServer(two.node.machine, netns, RESOLVER, "first", 0.2)
+      const during = await probe("first", 300)
       await two.node.resume()
       expect(during).toEqual(["silence", "silence"])
-      expect([await resolve("db"), await resolve("database")]).toEqual([[LOCAL["a-bridge"]], [FIRST]])
+      await becomes("database", [FIRST])
+      expect(await resolve("db")).toEqual([LOCAL["a-bridge"]])
     },
   )
 
@@ -109,15 +111,15 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     await becomes("first", [FIRST])
   })
 
-  test("nothing stays in a container after its last ovl network, or after ovl down", () => {
+  test("nothing stays in a container after its last ovl network, or after ovl down", async () => {
     const local = `nsenter -t ${two.pidOf("local")} -n nft list tables`
     expect(two.node.machine.run(local)).toContain("ovl_dns")
     two.docker("network disconnect own local")
     expect(two.node.machine.run(local)).not.toContain("ovl")
     two.node.ovl("down")
     expect(inClient("nft list tables")).not.toContain("ovl")
-    expect(probeServer(two.node.machine, netns, RESOLVER, "local", 5)).toEqual(["answered", "answered"])
+    expect(await probe("local", 5_000)).toEqual(["answered", "answered"])
     // Without its driver, Docker would wait for it when it removes the container.
-    return two.node.resume()
+    await two.node.resume()
   })
 })

@@ -4,6 +4,8 @@ import { join } from "node:path"
 import { withLengthPrefix, TcpMessageReader } from "../../src/dns/tcp-framing.ts"
 import { type QuestionOptions, question, readable, type TypeName } from "../../src/dns/test-messages.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
+import { waitAtMost } from "../../src/base/clock.ts"
+import { systemClock } from "../../src/linux/system-clock.ts"
 import type { TestHost } from "./host.ts"
 
 export interface AskOptions extends QuestionOptions {
@@ -107,21 +109,14 @@ export async function startResolver(
   }
 }
 
-const PROBE = `import socket, sys
-server, transport, query, seconds = sys.argv[1:]
-client = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_STREAM if transport == "tcp" else socket.SOCK_DGRAM)
-client.settimeout(float(seconds))
-try: client.connect((server, 53)); client.send(bytes.fromhex(query)); client.recv(999); print("answered")
-except ConnectionRefusedError: print("refused")
-except socket.timeout: print("silence")`
-
-/** Tells a refusal from silence: `answered`, `refused` or `silence`, by UDP and by TCP. */
-export function probeServer(machine: TestHost, netns: string, server: string, name: string, seconds: number): string[] {
-  const query = question(name, "A")
-  return Object.entries({ udp: query, tcp: withLengthPrefix(query) }).map(([transport, bytes]) => {
-    const args = [server, transport, Buffer.from(bytes).toString("hex"), `${seconds}`]
-    return machine.run(["nsenter", `--net=${netns}`, "python3", "-Sc", PROBE, ...args]).trim()
-  })
+/** Tells a refusal from silence: `answered`, `refused` or `silence`, for each server by UDP and by TCP. */
+export function probeServers(netns: string, servers: string[], name: string, waitMs: number): Promise<string[]> {
+  const probe = async (server: string, way: "udp" | "tcp") => {
+    const answer = exchange(netns, server, question(name, "A"), { way, timeoutMs: 2 * waitMs }).catch(() => null)
+    const outcome = answer.then((bytes) => (bytes ? "answered" : "refused"))
+    return (await waitAtMost(systemClock, waitMs, outcome)) ?? "silence"
+  }
+  return Promise.all(servers.flatMap((server) => [probe(server, "udp"), probe(server, "tcp")]))
 }
 
 /** The addresses of an answer as `ask` returns it, in their order. */

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
-import { addressesIn, ask, probeServer } from "../../support/dns.ts"
+import { addressesIn, ask, probeServers } from "../../support/dns.ts"
 import { ROOT } from "../../support/environment.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
 import { preparePodman } from "../../support/podman-host.ts"
@@ -60,14 +60,14 @@ describeUnless(NOT_ROOT ?? notInstalled("/usr/lib/podman/aardvark-dns"))("Podman
     for (const server of SERVERS) {
       for (const [name, address] of Object.entries(expected))
         expect([server, name, await resolve(netns, server, name)]).toEqual([server, name, [address]])
-      expect(probeServer(node.machine, netns, server, "on-red", 5)).toEqual(["answered", "answered"])
+      expect(await probeServers(node.machine.file(netns), [server], "on-red", 5_000)).toEqual(["answered", "answered"])
     }
   })
 
   test("a restart of the daemon refuses no query", async () => {
     const netns = netnsOf("client")
     await node.stop("SIGKILL")
-    const during = SERVERS.flatMap((server) => probeServer(node.machine, netns, server, "on-red", 0.1))
+    const during = await probeServers(node.machine.file(netns), SERVERS, "on-red", 300)
     await node.resume()
     expect(new Set(during)).toEqual(new Set(["silence"]))
     await eventually(
