@@ -33,6 +33,8 @@ export const FEATURES = {
   link_local_addresses: "0.3.0",
   /** Endpoints of `attach --container` that know their container by its id. */
   followed_renames: "0.3.0",
+  /** Endpoints that take over the MAC that a later CNI plugin has set. */
+  changed_macs: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

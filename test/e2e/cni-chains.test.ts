@@ -13,10 +13,10 @@ describeAsRoot("CNI chains", () => {
   let cluster: TestCluster
   let node: TestNode
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["n1"] })
+    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
     node = cluster.node("n1")
     node.ovl("network create red --subnet 10.65.10.0/24")
-    node.ovl(`run -d --network red --name peer --ip ${PEER}`)
+    cluster.node("n2").ovl(`run -d --network red --name peer --ip ${PEER}`)
   })
   afterAll(() => cluster.close())
 
@@ -114,6 +114,24 @@ describeAsRoot("CNI chains", () => {
     remove("tuned")
   })
 
+  test("the endpoint takes over the MAC of tuning, unless it is in use", async () => {
+    const tuning = { type: "tuning", mac: "c2:b0:57:49:47:f1", dataDir: "/run/t" }
+    const prevResult = add("first", OVL, tuning)
+    await until(() => pings("first"), "the other node answers")
+    expect(node.endpoint("first").mac).toBe(tuning.mac)
+    succeed("CHECK", "first", { ...OVL, prevResult })
+    const second = { ...OVL, prevResult: add("second", OVL, tuning) }
+    expect(call("CHECK", "second", second).stdout).toContain("in use by first")
+    remove("first")
+    succeed("CHECK", "second", second)
+    await until(() => pings("second"), "the MAC has moved")
+    node.machine.run("ip -n second link set eth0 address c2:00:00:00:00:02")
+    expect(call("CHECK", "second", second).stdout).toContain("not in prevResult")
+    node.machine.run("ip -n second link set eth0 down")
+    expect(call("CHECK", "second", second).stdout).toContain("is down")
+    remove("second")
+  })
+
   const portsOf = (count: number, step: number) =>
     Array.from({ length: count }, (_, n) => 10_000 + n * step).map((port) => {
       return { hostPort: port, containerPort: port, protocol: "udp" }
@@ -125,7 +143,7 @@ describeAsRoot("CNI chains", () => {
   ])("ADD publishes %s, with a list of aliases", (_what, portMappings, ranges) => {
     add("media", { ...OVL, runtimeConfig: { portMappings, aliases: ["www"] } })
     expect(node.endpoint("media").ports).toHaveLength(ranges)
-    expect(node.exec("peer", "getent hosts www")).toContain(node.endpoint("media").ip.split("/")[0]!)
+    expect(cluster.node("n2").exec("peer", "getent hosts www")).toContain(node.endpoint("media").ip.split("/")[0]!)
     remove("media")
   })
 

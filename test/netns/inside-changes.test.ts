@@ -82,4 +82,19 @@ describeAsRoot("changes inside workloads", () => {
     expect(inside("router", "ip route show default")).toMatch(/^default via 10.65.10.254 dev eth0\s*$/)
     expect(node.status().health).toBe("ok")
   })
+
+  test("a new egress subnet reaches the interfaces that have ovl's values", async () => {
+    await node.stop()
+    node.machine.sh("ip link del ovl_gwbridge; ip route add 172.18.0.0/16 via 192.168.1.1")
+    await node.resume()
+    await until(() => inside("plain", "ip route show default").includes("via 172.19.0.1"), "the route has changed")
+    node.exec("plain", `ping -c1 -W2 ${OUTSIDE}`)
+    for (const name of ["plain", "router", "down"]) {
+      expect(stateOf(name)).toContain(node.endpoint(name).egress!.ip)
+      expect(stateOf(name)).not.toContain("172.18.")
+    }
+    expect(inside("router", "ip route show default")).toMatch(/^default via 10.65.10.254 dev eth0\s*$/)
+    expect(stateOf("address")).not.toContain("172.")
+    expect(node.status().kernel.inSync).toBe(true)
+  })
 })

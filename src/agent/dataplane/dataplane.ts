@@ -18,6 +18,7 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { PublishedPort } from "../../model/firewall.ts"
 import type { KernelView } from "../../model/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
+import type { ObservedInterface } from "../../model/observed.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
 import { limitRate } from "../../overlay/operations.ts"
@@ -72,6 +73,8 @@ export class DataPlane {
    * write: such a network has no VXLAN device here before its first attach, which writes the rules first.
    */
   readonly #vniWrite: Timer
+  /** Calls of `applyChangedRecords` that wait. */
+  #pendingChanges = 0
 
   constructor(options: DataPlaneOptions) {
     this.#o = options
@@ -200,7 +203,7 @@ export class DataPlane {
    */
   checkNamespaces(namespaces: ReadonlySet<NamespacePath>, rules: boolean): void {
     // Without a catalog there is no desired state to compare with.
-    if (this.#timer.last === null) return
+    if (this.#timer.last === null || this.#pendingChanges > 0) return
     if (!this.#reconciler.checkNamespaces(namespaces, rules)) return
     this.#timer.requestReconcile()
     this.#o.onReconciled()
@@ -315,6 +318,26 @@ export class DataPlane {
     this.#o.kernel.apply(operations, "best-effort")
     this.#antiSpoof.operationsApplied(operations)
     this.#ensureFirewall()
+  }
+
+  /**
+   * Applies a changed record of a local endpoint by a reconcile, whose differences do not count as repairs. Until
+   * `ready` settles, which must be soon, reported changes are left to that reconcile.
+   */
+  async applyChangedRecords(ready: Promise<unknown>): Promise<void> {
+    this.#pendingChanges++
+    try {
+      await ready
+    } finally {
+      this.#pendingChanges--
+      this.#repairs.unreported(() => this.reconcile())
+    }
+  }
+
+  /** The endpoint's interface on its network; null if it or its namespace is gone. */
+  observeInterface(endpoint: EndpointRecord): ObservedInterface | null {
+    const { netns, ifname } = endpoint
+    return netns && this.presence.hasNamespace(endpoint) ? this.#o.kernel.observeInterface(netns, ifname) : null
   }
 
   /** True if the endpoint's ports and interfaces are in the kernel as desired. */

@@ -22,6 +22,7 @@ export class RepairTracker {
   readonly #o: RepairTrackerOptions
   /** Objects repaired since the start. */
   count = 0
+  #isReporting = true
   /** Failures by step, as a sentence for `status`. */
   readonly #problems = new Map<string, string>()
 
@@ -59,7 +60,18 @@ export class RepairTracker {
     this.#o.kernel.apply(operations, "best-effort")
   }
 
+  /** What `step` writes is a wanted change, and does not count as a repair. */
+  unreported(step: () => void): void {
+    this.#isReporting = false
+    try {
+      step()
+    } finally {
+      this.#isReporting = true
+    }
+  }
+
   record(repair: Repair): void {
+    if (!this.#isReporting) return
     this.count += repair.findings.length
     this.#o.onRepair(repair)
   }

@@ -4,8 +4,8 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { type Family, familyOf, subnetContains } from "../../model/addresses/ip.ts"
-import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { parseIpv4 } from "../../model/addresses/ipv4.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import {
   type AddressPool,
@@ -18,7 +18,7 @@ import {
   reserve,
   withCursor,
 } from "../../model/addresses/ipam.ts"
-import { ipv4OfMac, macInvalid, macOfIpv4, macOfIpv6 } from "../../model/addresses/mac.ts"
+import { macOfIpv4, macOfIpv6 } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
@@ -26,6 +26,7 @@ import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, read, readRecord, readVersioned, writeRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import { addressOutsideSubnets, addressTaken, macTaken, nameTaken, tooManyNetworks } from "./errors.ts"
+import { checkMacNotReserved } from "./macs.ts"
 import { endpointRecord, type WorkloadName } from "./removal.ts"
 import * as keys from "../../model/keys.ts"
 import { memberNode } from "../nodes/nodes.ts"
@@ -215,18 +216,10 @@ export class EndpointCreation {
     this.#compare.push({ key: recordKey("nodes", nodeId), modRevision })
   }
 
-  /** A MAC of the form 02:42:<IPv4 address> is reserved for the endpoint with that address. */
   #reserveMac(endpoint: EndpointRecord): void {
     if (!keys.hasMacKey(endpoint)) return
-    const { network, pools, macs } = this.#allocationFor(endpoint.networkId)
-    const reservedFor = ipv4OfMac(endpoint.mac)
-    if (
-      reservedFor !== null &&
-      pools.some(({ subnet }) => subnetContains(subnet, { family: 4, value: BigInt(reservedFor) }))
-    ) {
-      const hint = `request the address ${formatIpv4(reservedFor)} too, or leave the MAC out`
-      throw macInvalid(endpoint.mac, `belongs to the address ${formatIpv4(reservedFor)}`, hint)
-    }
+    const { network, macs } = this.#allocationFor(endpoint.networkId)
+    checkMacNotReserved(endpoint.mac, network)
     const key = keys.macKey(network.id, endpoint.mac)
     const owner = macs.get(endpoint.mac) ?? read<string>(this.#store, key)
     if (owner !== undefined) throw macTaken(endpoint.mac, network, this.#nameOf(owner))

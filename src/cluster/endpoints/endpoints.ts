@@ -10,12 +10,13 @@ import type { EndpointRecord } from "../../model/endpoint.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { put, readRecord, versionedRecord } from "../records.ts"
+import { put, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, endpointLock, networkLock } from "../transactions.ts"
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
 import { EndpointCreation, type EndpointRequest } from "./creation.ts"
+import { claimMac } from "./macs.ts"
 import { removal } from "./removal.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -74,14 +75,17 @@ function checkAddress(text: string): string {
   throw new OvlError("address_invalid", `address ${text}: not an IP address`, { kind: "usage", hint })
 }
 
-/** Fields that are left out keep their values. Errors: endpoint_not_found, too_many_endpoints. */
+/** Fields that are left out keep their values. Errors: endpoint_not_found, mac_invalid, mac_taken, too_many_endpoints. */
 export async function updateEndpoints(
   context: ClusterContext,
   updates: EndpointUpdate[],
 ): Promise<{ revision: number }> {
   if (updates.length === 0) return { revision: catalogRevision(context.store) }
   checkCount(updates.length)
-  const locks = [...new Set(updates.map((update) => endpointLock(update.id)))]
+  const networks = updates.flatMap(
+    ({ id, mac }) => (mac && readRecord(context.store, "endpoints", id)?.networkId) || [],
+  )
+  const locks = [...new Set([...updates.map((update) => endpointLock(update.id)), ...networks.map(networkLock)])]
   return context.transactions.change(locks, () => decideUpdates(context.store, updates))
 }
 
@@ -94,7 +98,8 @@ function decideUpdates(store: Store, updates: EndpointUpdate[]): Decision<null> 
     const changed = changes.reduce(applyUpdate, endpoint)
     if (JSON.stringify(changed) === JSON.stringify(endpoint)) continue
     compare.push({ key: recordKey("endpoints", id), modRevision })
-    operations.push(put(recordKey("endpoints", id), changed))
+    if (changed.mac !== endpoint.mac) compare.push(...claimMac(store, changed))
+    operations.push(...writeRecord("endpoints", changed, endpoint))
     if (changed.ports !== endpoint.ports)
       for (const mapping of changed.ports ?? [])
         operations.push(put(keys.portKey(changed.nodeId, mapping, id), mapping))
@@ -111,9 +116,21 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     netnsId = endpoint.netnsId,
     linkLocal,
   } = update
+  const mac = update.mac === undefined ? endpoint.mac : parseMac(update.mac)
   const owner = update.owner ? { owner: update.owner } : {}
   const ports = update.ports?.length && !endpoint.ports?.length ? { ports: update.ports } : {}
-  return { ...endpoint, state, egress, ifname, netns, netnsId, ...(linkLocal && { linkLocal }), ...owner, ...ports }
+  return {
+    ...endpoint,
+    mac,
+    state,
+    egress,
+    ifname,
+    netns,
+    netnsId,
+    ...(linkLocal && { linkLocal }),
+    ...owner,
+    ...ports,
+  }
 }
 
 /** Missing endpoints are ignored. More than ENDPOINTS_PER_CALL_MAX are removed in several commits. */

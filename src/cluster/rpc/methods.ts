@@ -64,7 +64,7 @@ export const METHODS = {
     decidedBy: "leader",
     nodes: (specs) => specs.map(({ nodeId }) => nodeId),
   }),
-  /** Errors: endpoint_not_found, too_many_endpoints. */
+  /** Errors: endpoint_not_found, mac_invalid, mac_taken, too_many_endpoints. */
   updateEndpoints: method({
     params: z.array(schemas.endpointUpdateSchema),
     answer: revisionAnswer,

@@ -108,6 +108,8 @@ export const endpointUpdateSchema = z.strictObject({
     .array(z.union([z.ipv4(), z.ipv6()]))
     .max(LINK_LOCAL_ADDRESSES_MAX)
     .optional(),
+  /** Needs the feature `changed_macs`. */
+  mac: textSchema.optional(),
   /** Needs the feature `followed_renames`. */
   owner: endpointOwnerSchema.optional(),
   /** Published ports of a removed endpoint that this one takes over. Only for endpoints with an owner. */

@@ -20,6 +20,7 @@ import {
   endpointsOfContainer,
 } from "../containers/container-attachments.ts"
 import { checkOptions, ignoredOptions } from "../containers/options/option-checks.ts"
+import { adoptMac, watchChainedMac } from "./chained-mac.ts"
 import {
   callSchema,
   type CniConfig,
@@ -108,6 +109,7 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
   )
   if (bandwidth && !storesBandwidth) await limitOrDetach(host, endpoint, bandwidth)
   host.optionWarnings.record(endpoint.id, ignoredOptions("cni", options, settings))
+  watchChainedMac(host, endpoint.id)
   return resultOf(host.node.catalog, endpoint, { ...call, config })
 }
 
@@ -155,11 +157,26 @@ async function check(host: ContainerHost, call: CniCall, config: CniConfig, sign
   const changed = addressesOf(endpoint).find((address) => !before.has(bareIp(address)))
   if (changed !== undefined) throw checkFailed(call, `has the address ${changed}, which is not in prevResult`)
   const end = performance.now() + CHECK_WAIT_MS
-  while (!host.dataplane.isInSync(endpoint)) {
+  while (!host.dataplane.isInSync(host.node.catalog.endpoints.get(endpoint.id) ?? endpoint)) {
     if (performance.now() > end || signal.aborted)
       throw checkFailed(call, `interface ${call.ifname} is missing or was changed`)
     await Bun.sleep(CHECK_PAUSE_MS)
   }
+  await checkInterface(host, call, endpoint, config.prevResult)
+}
+
+/** Fails for the changes inside the container that ovl leaves, and that cut it off its network. */
+async function checkInterface(host: ContainerHost, call: CniCall, endpoint: EndpointRecord, result: CniResult) {
+  const found = host.dataplane.observeInterface(endpoint)
+  if (!found?.up) throw checkFailed(call, `interface ${call.ifname} is down`)
+  const lost = addressesOf(endpoint).find(
+    (each) => !found.addresses.includes(each) && (familyOf(each) === 4 || found.ipv6),
+  )
+  if (lost !== undefined) throw checkFailed(call, `interface ${call.ifname} does not have the address ${lost}`)
+  if (found.mac === endpoint.mac) return
+  const isOfChain = result.interfaces?.some(({ mac }) => typeof mac === "string" && mac.toLowerCase() === found.mac)
+  if (!isOfChain) throw checkFailed(call, `has the MAC ${found.mac}, which is not in prevResult`)
+  await adoptMac(host, endpoint, found.mac)
 }
 
 function checkFailed({ containerId }: CniCall, why: string): OvlError {

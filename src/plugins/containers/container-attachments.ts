@@ -22,7 +22,7 @@ import type { OptionWarnings } from "./options/option-warnings.ts"
 export interface ContainerHost {
   node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
-  dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth">
+  dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth" | "observeInterface" | "applyChangedRecords">
   secureContainers: Pick<SecureContainers, "admit">
   optionWarnings: Pick<OptionWarnings, "record">
   containerAliases: Pick<ContainerAliases, "fit">

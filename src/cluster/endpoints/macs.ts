@@ -1,0 +1,33 @@
+/** The rules for a MAC that does not follow from its endpoint's address. */
+import { parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
+import { formatIpv4 } from "../../model/addresses/ipv4.ts"
+import { ipv4OfMac, macInvalid, macOfAddress } from "../../model/addresses/mac.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import * as keys from "../../model/keys.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import type { Compare, Store } from "../../store/store.ts"
+import { read, readRecord } from "../records.ts"
+import { macTaken } from "./errors.ts"
+import { endpointRecord } from "./removal.ts"
+
+/** A MAC of the form 02:42:<IPv4 address> is reserved for the endpoint with that address. Errors: mac_invalid. */
+export function checkMacNotReserved(mac: string, { subnets }: NetworkRecord): void {
+  const address = ipv4OfMac(mac)
+  if (address === null) return
+  if (!subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), { family: 4, value: BigInt(address) }))) return
+  const hint = `request the address ${formatIpv4(address)} too, or leave the MAC out`
+  throw macInvalid(mac, `belongs to the address ${formatIpv4(address)}`, hint)
+}
+
+/** The conditions under which an endpoint gets this new MAC. Hold the network's lock. Errors: mac_invalid, mac_taken. */
+export function claimMac(store: Store, endpoint: EndpointRecord): Compare[] {
+  if (!keys.hasMacKey(endpoint)) return []
+  const { mac, networkId } = endpoint
+  const network = readRecord(store, "networks", networkId)!
+  checkMacNotReserved(mac, network)
+  if (network.subnets.some(({ gateway }) => macOfAddress(gateway) === mac)) throw macTaken(mac, network, "the gateway")
+  const key = keys.macKey(networkId, mac)
+  const owner = read<string>(store, key)
+  if (owner !== undefined) throw macTaken(mac, network, endpointRecord(store, owner).name)
+  return [{ key, exists: false }]
+}

@@ -1,0 +1,48 @@
+/** Containers over an upgrade from the last release, and beside a node that still has it. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
+import { LAST_RELEASE, releasedProgram } from "./released.ts"
+
+const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: NOT_ROOT }
+
+describeUnless("missing" in released ? released.missing : null)(`containers and ${LAST_RELEASE}`, () => {
+  let cluster: TestCluster
+  let node: TestNode
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["old", "upgraded"], start: false })
+    for (const each of cluster.nodes) each.program = "path" in released ? [released.path] : []
+    node = cluster.node("upgraded")
+    await cluster.node("old").serve()
+    await node.join(cluster.node("old"))
+    node.ovl("network create red")
+  })
+  afterAll(() => cluster.close())
+
+  function add(id: string, fields: object = {}): void {
+    node.machine.run(`ip netns add ${id}`)
+    const env = { CNI_COMMAND: "ADD", CNI_CONTAINERID: id, CNI_NETNS: `/run/netns/${id}`, CNI_IFNAME: "eth0" }
+    node.machine.run([...node.program], { env, input: JSON.stringify({ cniVersion: "1.0.0", name: "red", ...fields }) })
+  }
+
+  const mtuOf = (id: string) => Number(node.machine.run(`ip netns exec ${id} cat /sys/class/net/eth0/mtu`))
+
+  test("an interface of the release gets a new MTU only if it has the former one", async () => {
+    for (const id of ["plain", "tuned"]) add(id)
+    await node.stop()
+    node.machine.sh("ip -n tuned link set eth0 mtu 1300; ip link set eth0 mtu 1400")
+    node.program = ovlCommand()
+    await node.resume()
+    await until(() => mtuOf("plain") === 1350, "the MTU is lower")
+    expect(mtuOf("tuned")).toBe(1300)
+  })
+
+  test("bandwidth is limited although the server cannot store it", async () => {
+    add("slow", { ingressRate: 8e6, egressRate: 4e6 })
+    await node.resume()
+    expect(node.machine.run("tc -n slow qdisc show").match(/rate 4Mbit/g)).toHaveLength(2)
+    expect(node.machine.run("tc qdisc show")).toContain("rate 8Mbit")
+    expect(node.machine.run(`tc -n ${node.hidden("red")} qdisc show`)).toContain("rate 8Mbit")
+  })
+})
