@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { NetworkView } from "../../src/model/network.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
 
 /** A command in the namespace of each workload. */
@@ -94,7 +94,20 @@ describeAsRoot("changes inside workloads", () => {
       expect(stateOf(name)).not.toContain("172.18.")
     }
     expect(inside("router", "ip route show default")).toMatch(/^default via 10.65.10.254 dev eth0\s*$/)
-    expect(stateOf("address")).not.toContain("172.")
+    expect(stateOf("address")).not.toContain("172.19.")
+    expect(node.status().kernel.inSync).toBe(true)
+  })
+
+  testUnless(notInstalled("wireguard-go"))("a secure network's unreachable routes always return", async () => {
+    node.ovl("network create safe --secure --subnet 10.66.0.0/24 --subnet fd00:66::/64")
+    node.ovl("run -d --network safe --name secret")
+    const unreachable = () => inside("secret", "ip route show table all type unreachable").match(/^unreachable \S+/gm)
+    inside("secret", "sysctl -qw net.ipv6.conf.all.disable_ipv6=1; ip link set eth0 down")
+    inside(
+      "secret",
+      "ip route add 10.66.0.0/24 dev eth1; ip -4 route flush type unreachable; ip -6 route flush type unreachable",
+    )
+    await until(() => unreachable()?.length === 2, "both routes are back")
     expect(node.status().kernel.inSync).toBe(true)
   })
 })

@@ -12,9 +12,9 @@ test("nodes of one version are no problem; those that left do not count", () => 
 })
 
 test("older nodes are named, with what waits for them", () => {
-  const [message] = messages(["a", "0.2.0"], ["b", "0.1.0"], ["c", "0.1.0"])
+  const [message] = messages(["a", "9.0.0"], ["b", "0.1.0"], ["c", "0.1.0"])
   expect(message).toStartWith(
-    "nodes run different versions: 0.1.0, 0.2.0; until b, c are upgraded, not in use: workload aliases, ",
+    "nodes run different versions: 0.1.0, 9.0.0; until b, c are upgraded, not in use: workload aliases, ",
   )
 })
 
