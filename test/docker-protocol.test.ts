@@ -85,6 +85,7 @@ function openDriver(): PluginCalls {
   // No engine listens here: names come later.
   context = {
     ...agent,
+    usable: replica.usable,
     kernel,
     node,
     events: { subscribe: () => () => {} },
@@ -122,18 +123,21 @@ describe.each([...ENGINES])("Docker %s", (version) => {
     expect(addressesInUse()).toEqual([])
   })
 
-  test("at a boot, containers get their former addresses where the engine names them, and never each other's", async () => {
-    const engine = new DockerEngine(version, calls)
-    const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
+  test("at a boot, containers get the addresses that 0.2.0 has saved: their own where the engine names them", async () => {
     const lease = { networkId: red.id, endpointId: "gone", restarts: true }
-    state.leases = [
+    const leases = [
       { ...lease, containerId: "1", containerName: "web", ip: "10.65.10.50" },
       { ...lease, containerId: "2", containerName: "db", ip: "10.65.10.60" },
     ]
+    closeDriver()
+    const file = Bun.file(join(dir, "docker.json"))
+    await file.write(JSON.stringify({ ...(await file.json()), leases }))
+    const engine = new DockerEngine(version, openDriver())
+    const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
     const web = await engine.start(DOCKER_NETWORK, pool, "web")
     const db = await engine.start(DOCKER_NETWORK, pool, "db")
-    const expected = version === "29" ? ["10.65.10.50/24", "10.65.10.60/24"] : ["10.65.10.2/24", "10.65.10.3/24"]
-    expect([web.address, db.address]).toEqual(expected)
+    const addresses = [web.address, db.address]
+    expect(version === "29" ? addresses : addresses.sort()).toEqual(["10.65.10.50/24", "10.65.10.60/24"])
   })
 })
 

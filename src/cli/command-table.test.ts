@@ -13,7 +13,7 @@ import { positionalsBeforeCommand, splitLine, optionTablesOf } from "./parse/spl
 const BUILT = `serve, uninstall, install, config show, explain, completion, join, leave, down, status, doctor, node ls, node inspect, node rm,
 node rotate-key, ping, events, wait, graph, metrics, network prune, raft ls, raft transfer, raft rm, raft recover, token create, token ls, token rm,
 network create, network ls, network inspect, network rm, network connect, network disconnect, run, exec, ps, logs, stop, rm, attach, detach,
-endpoint ls, endpoint inspect, version, kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
+endpoint ls, endpoint inspect, reservation ls, version, kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
 snapshot save, snapshot restore, snapshot inspect, trace, capture, ui, backup save, backup inspect, lab up, lab ls, lab exec, lab verify, lab down,
 lab validate, lab link down, lab link up`
 

@@ -11,6 +11,7 @@ import type { CatalogSubscription, Cluster, ClusterInfo, Interest } from "./clus
 import { type ClusterContext, type ClusterRecord, clusterRecord } from "./context.ts"
 import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
 import { renameEndpoint } from "./endpoints/rename.ts"
+import { listReservations, reserveAddresses } from "./endpoints/reservations.ts"
 import { createNetwork, restoreNetwork } from "./networks/creation.ts"
 import { removeNetwork } from "./networks/removal.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
@@ -180,6 +181,8 @@ function storedCalls(context: ClusterContext) {
     updateEndpoints: (updates) => updateEndpoints(context, updates),
     removeEndpoints: (ids) => removeEndpoints(context, ids),
     renameEndpoint: (names) => renameEndpoint(context, names),
+    reserveAddresses: (params) => reserveAddresses(context, params),
+    listReservations: (params) => listReservations(context, params),
     updateNode: (params) => updateNode(context, params),
     updateTunnel: (params) => updateTunnel(context, params),
     requestKeyRotation: (params) => requestKeyRotation(context, params),

@@ -15,6 +15,7 @@ import { OVL_PREFIX } from "../model/keys.ts"
 export const NETWORKS_LOCK = "networks"
 export const NODES_LOCK = "nodes"
 export const TOKENS_LOCK = "tokens"
+export const RESERVATIONS_LOCK = "reservations"
 export const RECOVERY_LOCK = "recovery"
 export const networkLock = (networkId: string): string => `network/${networkId}`
 export const endpointLock = (endpointId: string): string => `endpoint/${endpointId}`

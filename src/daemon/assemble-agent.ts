@@ -9,6 +9,8 @@ import { hostProblems } from "../agent/status/host-problems.ts"
 import { type AgentContext, Components } from "../agent/components.ts"
 import { CatalogCache } from "../agent/catalog/catalog-cache.ts"
 import { CatalogReplica, type CatalogReplicaOptions } from "../agent/catalog/catalog-replica.ts"
+import { KeptRecords } from "../agent/catalog/kept-records.ts"
+import { UnreportedEndpoints } from "../agent/catalog/unreported-endpoints.ts"
 import { LostRecords, type LostRecordsOptions } from "../agent/catalog/lost-records.ts"
 import { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
 import { LoopbackPortProxy } from "../agent/endpoints/loopback-port-proxy.ts"
@@ -31,6 +33,9 @@ import { Pinger } from "../agent/reachability/pinger.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
 import { ProbeCalls } from "../agent/reachability/probe-calls.ts"
 import { Prober } from "../agent/reachability/prober.ts"
+import { FormerAddresses } from "../agent/reservations/former-addresses.ts"
+import { Reservations } from "../agent/reservations/reservations.ts"
+import { LeaderContact } from "../agent/servers/leader-contact.ts"
 import { saveServerAddresses } from "../agent/servers/server-connector.ts"
 import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
@@ -41,7 +46,7 @@ import type { Log } from "../base/log.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
-import type { ChangeBatch } from "../model/catalog.ts"
+import type { Change, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
@@ -67,6 +72,7 @@ export interface AgentOptions {
 
 interface Common extends AgentOptions, AgentContext {
   replica: CatalogReplica
+  requests: NodeRequests
 }
 
 /** Calls from a part to parts that are created after it. */
@@ -100,11 +106,13 @@ export function assembleAgent(options: AgentOptions, components = new Components
       if (source === "cluster") acknowledgeBatch(batch, common, agent)
     },
     isCreating: (id): boolean => agent.endpoints.isCreating(id),
+    alsoNeeded: (): string[] => agent.reservations.networks(),
   })
   const { replica } = catalogParts
   const { catalog, synced } = replica
   const sources = { clock: systemClock, random: systemRandom }
-  const common: Common = { ...options, ...sources, nodeId, clusterId, replica, catalog, events }
+  const context = { ...options, ...sources, nodeId, clusterId, replica, catalog, events }
+  const common: Common = { ...context, requests: new NodeRequests(context) }
   const kernelParts = createKernelParts(common, {
     onReconciled: () => {
       const warn = (error: unknown) =>
@@ -156,6 +164,9 @@ function addComponents(common: Common, agent: Agent): void {
     host: { problems: hostProblems(common.dataDir, common.identity.caPem, common.clock) },
     withdrawals: agent.withdrawals,
     lostRecords: agent.lostRecords,
+    unreported: agent.unreported,
+    former: agent.former,
+    reservations: agent.reservations,
     replica: { close: () => replica.close() },
   })
 }
@@ -193,8 +204,13 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
 }
 
 /** Endpoints, what is attached through them, and their names. */
-function createEndpointParts(common: Common, { cache, withdrawals }: CatalogParts, { dataplane, tunnel }: KernelParts) {
-  const endpoints = new EndpointManager({ ...common, tunnel, dataplane, pendingRemovals: withdrawals })
+function createEndpointParts(common: Common, catalogParts: CatalogParts, { dataplane, tunnel }: KernelParts) {
+  const { cache, contact, unreported, withdrawals: pendingRemovals } = catalogParts
+  const former = new FormerAddresses(common)
+  const reservations = new Reservations({ ...common, former, contact })
+  common.requests.handle("release", (params) => reservations.release(params))
+  const offline = { contact, unreported, pendingRemovals, former, reservations }
+  const endpoints = new EndpointManager({ ...common, ...offline, tunnel, dataplane })
   const upstreams = new HostResolvers(common.clock)
   const names = new NameServers({
     ...common,
@@ -219,13 +235,12 @@ function createEndpointParts(common: Common, { cache, withdrawals }: CatalogPart
   const secureContainers = new SecureContainers(common)
   const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
-  return { endpoints, names, ...containerNames, workloads, guests, secureContainers, connections }
+  return { endpoints, former, reservations, names, ...containerNames, workloads, guests, secureContainers, connections }
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */
 function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: KernelParts, { names }: EndpointParts) {
-  const { replica, log } = common
-  const requests = new NodeRequests(common)
+  const { replica, requests, log } = common
   const prober = new Prober({ ...common, requests, openWire: (onPacket) => openProbeSocket(onPacket, log) })
   const probes = new ProbeCalls({ ...common, prober })
   const paths = new PathMonitor({ ...common, prober })
@@ -254,31 +269,37 @@ function acknowledgeBatch(batch: ChangeBatch, common: Common, { dataplane, withd
   if (batch.snapshot || batch.changes.some((change) => change.type === "node")) saveServerAddresses(common)
 }
 
-/** The node's copy of the catalog; on a client also its cache on disk. */
+/** The node's copy of the catalog, and what it has changed without a server; on a client also its cache on disk. */
 function openCatalog(
   { identity, dataDir, cluster, log }: AgentOptions,
-  { onBatch, isCreating }: Pick<CatalogReplicaOptions, "onBatch"> & Pick<LostRecordsOptions, "isCreating">,
+  {
+    isCreating,
+    ...callbacks
+  }: Pick<CatalogReplicaOptions, "onBatch" | "alsoNeeded"> & Pick<LostRecordsOptions, "isCreating">,
 ) {
   const { nodeId, clusterId } = identity
   const isClient = identity.role === "client"
-  const common = { clusterId, clock: systemClock, log }
-  const withdrawals = new PendingRemovals({ ...common, path: join(dataDir, WITHDRAWALS_FILE), cluster })
-  const lostRecords = isClient
-    ? new LostRecords({
-        ...common,
-        nodeId,
-        cluster,
-        isCreating,
-        withdraw: (ids) => withdrawals.add(ids),
-        amend: (changes) => replica.amend(changes),
-      })
-    : undefined
+  const common = { clusterId, dataDir, cluster, clock: systemClock, log }
+  const withdrawals = new PendingRemovals({ ...common, path: join(dataDir, WITHDRAWALS_FILE) })
+  const contact = new LeaderContact(systemClock, (): boolean => replica.following)
+  const local = {
+    nodeId,
+    withdraw: (ids: string[]) => withdrawals.add(ids),
+    amend: (changes: Change[]) => replica.amend(changes),
+  }
+  const kept = new KeptRecords(local)
+  const waitForRevision = (revision: number): Promise<void> => replica.waitForRevision(revision)
+  const unreported = new UnreportedEndpoints({
+    ...common,
+    ...local,
+    kept,
+    contact,
+    pendingRemovals: withdrawals,
+    waitForRevision,
+  })
+  const lostRecords = isClient ? new LostRecords({ ...common, ...local, kept, unreported, isCreating }) : undefined
   const replica: CatalogReplica = new CatalogReplica({
-    cluster,
-    lostRecords,
-    clock: systemClock,
-    log,
-    onBatch,
+    ...{ ...common, ...callbacks, lostRecords, kept },
     isWithdrawn: (id) => withdrawals.has(id),
     epoch: () => identity.recoveryEpoch,
     // Only a client limits its copy to the networks of its endpoints.
@@ -294,5 +315,5 @@ function openCatalog(
     if (cached) replica.restore(withdrawals.intact ? cached : { ...cached, epoch: NO_EPOCH })
     return cached !== null
   }
-  return { replica, cache, withdrawals, lostRecords, restore }
+  return { replica, cache, withdrawals, unreported, contact, lostRecords, restore }
 }

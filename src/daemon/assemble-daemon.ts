@@ -26,6 +26,7 @@ import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
 import { ociRoute } from "../plugins/oci/route.ts"
 import { podmanRoute } from "../plugins/podman/commands.ts"
 import { MixedNetworks } from "../plugins/podman/mixed-networks.ts"
+import { removedPodmanContainers } from "../plugins/podman/removed-containers.ts"
 import { LabListener } from "../ui/lab-listener.ts"
 import { pageRoutes } from "../ui/routes.ts"
 import { type Agent, assembleAgent } from "./assemble-agent.ts"
@@ -56,7 +57,7 @@ function addComponents(parts: Parts): Services {
   const { options, components, agent, node, identity, kernel, server, http } = parts
   const { dataDir, log, docker = null, secureByDefault } = options
   const socket = socketPath(options.runDir)
-  const plugins = { ...agent, node, kernel, log }
+  const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
   const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker) })
   const backups = backupScheduler(parts)
   const services = servicesOf(parts, followed, backups)
@@ -75,6 +76,7 @@ function addComponents(parts: Parts): Services {
     podman: new MixedNetworks({ ...agent, nodeId: node.id, catalog: node.catalog, clock }),
     followed,
     optionWarnings,
+    removedContainers: removedPodmanContainers({ ...plugins, clock }),
     ...addressMonitors(parts, facts),
     clusterSync: clusterSync({ ...parts, facts, log }),
     facts,

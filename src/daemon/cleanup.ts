@@ -4,7 +4,13 @@
  */
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { CATALOG_CACHE_FILE, TUNNEL_KEY_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
+import {
+  CATALOG_CACHE_FILE,
+  FORMER_ADDRESSES_FILE,
+  TUNNEL_KEY_FILE,
+  UNREPORTED_FILE,
+  WITHDRAWALS_FILE,
+} from "../agent/host/atomic-files.ts"
 import {
   cleanUpFailureFile,
   dataDirFile,
@@ -126,6 +132,8 @@ function removeNodeData(dataDir: string): void {
     "tmp",
     CATALOG_CACHE_FILE,
     WITHDRAWALS_FILE,
+    UNREPORTED_FILE,
+    FORMER_ADDRESSES_FILE,
     SAVED_WORKLOADS_DIRECTORY,
     CONTAINER_FILES_DIRECTORY,
   ]

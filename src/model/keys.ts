@@ -35,6 +35,11 @@ export const addressesPrefix = (networkId: string): string => `ovl/addresses/${n
 export const addressKey = (networkId: string, address: string): string => `${addressesPrefix(networkId)}${address}`
 export const macKey = (networkId: string, mac: string): string => `ovl/macs/${networkId}/${mac}`
 
+export const reservedAddressKey = (networkId: string, address: string): string =>
+  `ovl/reserved-addresses/${networkId}/${address}`
+export const networkReservationsPrefix = (networkId: string): string => `ovl/network-reservations/${networkId}/`
+export const nodeReservationsPrefix = (nodeId: string): string => `ovl/node-reservations/${nodeId}/`
+
 /** Only a MAC that is not derived from the IPv4 address has a key: the others are as unique as the address. */
 export function hasMacKey({ ip, mac }: Pick<EndpointRecord, "ip" | "mac">): boolean {
   const own = parseIpv4(bareIp(ip))

@@ -11,6 +11,7 @@ import * as keys from "./keys.ts"
 import { foldName } from "./names.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
+import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
 
 export interface Identified {
   id: string
@@ -119,6 +120,19 @@ export const RESOURCES = {
       ...(keys.hasMacKey(endpoint) ? [keys.macKey(endpoint.networkId, endpoint.mac)] : []),
     ],
     replicate: "network",
+    rights: USUAL_RIGHTS,
+  }),
+  // Without `since`: no catalog has them, so they keep no older node out.
+  reservations: resource({
+    kind: "reservation",
+    record: reservationRecordSchema,
+    view: reservationViewSchema,
+    indexKeys: ({ id, networkId, nodeId, addresses }) => [
+      keys.nodeReservationsPrefix(nodeId) + id,
+      keys.networkReservationsPrefix(networkId) + id,
+      ...addresses.map((address) => keys.reservedAddressKey(networkId, address)),
+    ],
+    replicate: "none",
     rights: USUAL_RIGHTS,
   }),
   tokens: resource({

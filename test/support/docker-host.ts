@@ -104,9 +104,9 @@ export class DockerHost {
     return until(() => this.networks().includes(name), `${name} is in Docker on ${this.node.name}`)
   }
 
-  /** Starts a container that waits. */
+  /** Starts a container that waits. With a stop timeout of 0, dockerd may handle its exit twice, and so end its next run. */
   run(name: string, options: string): void {
-    this.docker(`run -d --stop-timeout 0 --name ${name} ${options} busybox sleep 3600`)
+    this.docker(`run -d --stop-signal KILL --name ${name} ${options} busybox sleep 3600`)
   }
 
   /** 0 unless the container runs. */

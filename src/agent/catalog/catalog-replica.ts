@@ -13,6 +13,7 @@ import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
 import type { CatalogSubscription, Interest } from "../../cluster/cluster.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { CatalogWaiters } from "./catalog-waiters.ts"
+import type { KeptRecords } from "./kept-records.ts"
 import type { LostRecords } from "./lost-records.ts"
 import { readCatalog } from "./read-catalog.ts"
 
@@ -45,7 +46,10 @@ export interface CatalogReplicaOptions extends Pick<AgentContext, "cluster" | "c
   /** The cluster's recovery epoch, as last received. */
   epoch?: () => number
   /** Keeps what the cluster lost in a recovery or restore. */
-  lostRecords?: Pick<LostRecords, "begin" | "complete">
+  lostRecords?: Pick<LostRecords, "begin">
+  kept?: Pick<KeptRecords, "complete" | "endpoints">
+  /** Further networks that a client follows. */
+  alsoNeeded?: () => readonly string[]
 }
 
 export class CatalogReplica {
@@ -54,8 +58,11 @@ export class CatalogReplica {
   following = false
   /** Resolves when the catalog has caught up with the cluster for the first time. */
   readonly synced: Promise<void>
+  /** Resolves with `synced`, or when no server answers and the catalog from the disk has to do. */
+  readonly usable: Promise<void>
   readonly #options: CatalogReplicaOptions
   readonly #synced = Promise.withResolvers<void>()
+  readonly #givenUp = Promise.withResolvers<void>()
   #follower: CatalogSubscription | null = null
   readonly #retryTimer: Timer
   readonly #narrowing: Timer
@@ -81,6 +88,7 @@ export class CatalogReplica {
     this.#waiters = new CatalogWaiters(options.clock)
     this.#covered = options.nodeId === undefined ? null : new Set()
     this.synced = this.#synced.promise
+    this.usable = Promise.race([this.synced, this.#givenUp.promise])
   }
 
   start(): void {
@@ -99,7 +107,7 @@ export class CatalogReplica {
   /** Loads the cached catalog, before the first connection to a server. */
   restore(known: CatalogSnapshot): void {
     const { revision, networks, epoch } = known
-    const batch = this.#withoutWithdrawn({ revision, snapshot: true, changes: known.changes })
+    const batch = this.#withLocalChanges({ revision, snapshot: true, changes: known.changes })
     this.catalog.apply(batch)
     this.#covered = this.#options.nodeId === undefined || networks === null ? null : new Set(networks)
     this.#epoch = epoch
@@ -204,9 +212,9 @@ export class CatalogReplica {
     return { networks: [...needed], fresh: [...needed].filter((id) => !this.covers(id)) }
   }
 
-  /** Networks that this node has endpoints on, or is attaching to. */
+  /** Networks that this node has endpoints or reservations on, or is attaching to. */
   #neededNetworks(): Set<string> {
-    return new Set([...this.#ownNetworks(), ...this.#holds.keys()])
+    return new Set([...this.#ownNetworks(), ...this.#holds.keys(), ...(this.#options.alsoNeeded?.() ?? [])])
   }
 
   #ownNetworks(): string[] {
@@ -220,10 +228,9 @@ export class CatalogReplica {
     this.#lastError = null
     const epochBefore = this.#epoch
     if (received.opening && !this.#isSameEpoch(received)) return this.#restartStream()
-    const { lostRecords } = this.#options
     if (received.snapshot && epochBefore !== null && epochBefore >= 0 && epochBefore !== this.#epoch)
-      lostRecords?.begin(this.catalog, received)
-    const batch = this.#withoutWithdrawn(this.#withMissedRemovals(lostRecords?.complete(received) ?? received))
+      this.#options.lostRecords?.begin(this.catalog, received)
+    const batch = this.#withLocalChanges(this.#withMissedRemovals(received))
     const { opening } = batch
     if (opening) {
       this.#head = opening.head
@@ -236,7 +243,12 @@ export class CatalogReplica {
     const misses = this.#hasUnfollowedNetwork()
     if (!misses && this.catalog.revision >= this.#head) this.#synced.resolve()
     this.#waiters.check()
-    if (opening || batch.changes.some((change) => change.type === "endpoint" && !change.value))
+    // The end of a reservation is a revision without changes.
+    if (
+      opening ||
+      batch.changes.length === 0 ||
+      batch.changes.some((change) => change.type === "endpoint" && !change.value)
+    )
       this.#scheduleNarrowing()
     if (misses) this.#retryTimer.setUnlessPending(0)
   }
@@ -249,7 +261,7 @@ export class CatalogReplica {
     if (batch.snapshot || !batch.opening?.networks) return batch
     const listed = new Set(batch.changes.map(({ id }) => id))
     const known = this.catalog.changesOn(batch.opening.networks.filter((id) => !this.covers(id)))
-    const removals = known.filter(({ id }) => !listed.has(id)).map(removalOf)
+    const removals = known.filter(({ id }) => !listed.has(id) && !this.#options.kept?.endpoints.has(id)).map(removalOf)
     return { ...batch, changes: [...removals, ...batch.changes] }
   }
 
@@ -280,6 +292,12 @@ export class CatalogReplica {
     this.#follower = null
     this.#retryTimer.set(retryDelayMs(this.#failures++, this.catalog.nodes.size, this.#options.nodeId))
     this.#waiters.streamFailed(error)
+    if (this.catalog.revision > 0) this.#givenUp.resolve()
+  }
+
+  #withLocalChanges(received: ChangeBatch): ChangeBatch {
+    const batch = this.#withoutWithdrawn(received)
+    return this.#options.kept?.complete(batch) ?? batch
   }
 
   #withoutWithdrawn(batch: ChangeBatch): ChangeBatch {

@@ -1,5 +1,8 @@
 /** A client whose cluster continues from an older state. */
-import { beforeEach, expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
@@ -8,7 +11,10 @@ import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
+import { LeaderContact } from "../servers/leader-contact.ts"
+import { KeptRecords } from "./kept-records.ts"
 import { LOST_RECORDS_KEPT_MS, LostRecords } from "./lost-records.ts"
+import { UnreportedEndpoints } from "./unreported-endpoints.ts"
 
 let clock: ManualClock
 let catalog: Catalog
@@ -16,6 +22,9 @@ let reported: string[]
 let withdrawn: string[]
 let refusal: OvlError | null
 let lost: LostRecords
+let kept: KeptRecords
+let unreported: UnreportedEndpoints
+let dataDir: string
 
 const network = (id: string) =>
   ({ type: "network", id, value: { id, name: id, tenant: "default" } as NetworkRecord }) as const
@@ -43,19 +52,26 @@ beforeEach(() => {
     if (refusal) throw refusal
     return { revision: 1, endpoints: [] }
   }
-  lost = new LostRecords({
-    nodeId: "c1",
+  dataDir = mkdtempSync(join(tmpdir(), "ovl-lost-"))
+  const local = {
+    ...{ nodeId: "c1", clock, log: silentLog },
+    withdraw: (ids: string[]) => void withdrawn.push(...ids),
+    amend: (changes: Change[]) => catalog.applyUnversioned(changes),
+  }
+  kept = new KeptRecords(local)
+  unreported = new UnreportedEndpoints({
+    ...{ ...local, kept, dataDir, clusterId: "c" },
+    contact: new LeaderContact(clock, () => true),
+    pendingRemovals: { send: async () => {} },
+    waitForRevision: async () => {},
     cluster: {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
       createEndpoints: (specs: { id?: string; ip: string | null }[]) =>
         call(specs.map(({ id, ip }) => `${id} ${ip}`).join()),
     } as unknown as Cluster,
-    clock,
-    log: silentLog,
-    isCreating: (id) => id === "creating",
-    withdraw: (ids) => void withdrawn.push(...ids),
-    amend: (changes) => catalog.applyUnversioned(changes),
   })
+  unreported.catalogSynced()
+  lost = new LostRecords({ ...local, kept, unreported, isCreating: (id) => id === "creating" })
   const before = [
     ...[network("red"), network("blue"), endpoint("old", "c1", "red", "10.0.0.2")],
     ...[endpoint("late", "c1", "blue", "10.0.1.2"), endpoint("other", "c2", "red", "10.0.0.3")],
@@ -64,21 +80,23 @@ beforeEach(() => {
   catalog.apply({ revision: 9, snapshot: true, changes: [...NODES, ...before] })
 })
 
+afterEach(() => rmSync(dataDir, { recursive: true }))
+
 /** The older state: `late`, `other` and network `blue` are missing, `removed` is there again. */
 function restore(...more: Change[]): void {
   const old = [network("red"), endpoint("old", "c1", "red", "10.0.0.2"), endpoint("removed", "c1", "red", "10.0.0.9")]
   const batch: ChangeBatch = { revision: 1_000_005, snapshot: true, changes: [...NODES, ...old, ...more] }
   lost.begin(catalog, batch)
-  catalog.apply(lost.complete(batch))
+  catalog.apply(kept.complete(batch))
 }
 
 function arrive(...changes: Change[]): void {
-  catalog.apply(lost.complete({ revision: catalog.revision + 1, snapshot: false, changes }))
+  catalog.apply(kept.complete({ revision: catalog.revision + 1, snapshot: false, changes }))
 }
 
 async function pass(ms: number): Promise<void> {
   clock.advance(ms)
-  for (let turn = 0; turn < 20; turn++) await Promise.resolve()
+  for (let turn = 0; turn < 50; turn++) await Promise.resolve()
 }
 
 const endpoints = () => [...catalog.endpoints.keys()].sort().join()
@@ -136,7 +154,7 @@ test("an endpoint that this node removes meanwhile is not reported", async () =>
   refusal = new OvlError("no_server", "no server", { kind: "unavailable" })
   restore()
   await pass(0)
-  catalog.applyUnversioned([{ type: "endpoint", id: "late", value: null }])
+  unreported.forget(["late"])
   await pass(1_000)
   expect(reported).toEqual(["network blue"])
 })

@@ -3,22 +3,40 @@
  * kernel is programmed, then the call waits until every live node of the network has the endpoint's rows. When a step
  * fails, the earlier ones are undone.
  */
-import { OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { readListeningSockets } from "../../linux/listening-sockets.ts"
-import type { Egress, EndpointRecord } from "../../model/endpoint.ts"
+import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
+import { macOfAddress, parseMac } from "../../model/addresses/mac.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
+import { addressesOf, type Egress, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { isIpv6Only, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
+import { addressTaken } from "../../cluster/endpoints/errors.ts"
 import type { AgentContext } from "../components.ts"
+import type { FormerAddress, FormerAddresses } from "../reservations/former-addresses.ts"
+import { reclaim, type ReclaimOptions } from "../reservations/reclaim.ts"
+import type { Reservations } from "../reservations/reservations.ts"
 import { BridgeCapacity } from "./bridge-capacity.ts"
 import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
 import { EgressAddresses } from "./egress-addresses.ts"
 import { PortReservations } from "./port-reservations.ts"
 
-export interface EndpointOptions extends EndpointRecordsOptions, Pick<AgentContext, "nodeId" | "kernel" | "random"> {
+/** Other nodes may take the reclaimed addresses first. */
+const RECLAIMS_MAX = 4
+
+type EgressRequest = { index: number; ifname: string; ipv6: boolean } | null
+type Identified = EndpointSpec & { id: string }
+
+export interface EndpointOptions
+  extends EndpointRecordsOptions,
+    Pick<ReclaimOptions, "requests">,
+    Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "random"> {
+  former: Pick<FormerAddresses, "unused">
+  reservations: Pick<Reservations, "holds">
   /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
   tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
 }
@@ -54,36 +72,128 @@ export class EndpointAllocator {
     return this.ports.reserve(workload, ports, areBound)
   }
 
-  async create(
-    specs: EndpointSpec[],
-    egress: { index: number; ifname: string; ipv6: boolean } | null,
-  ): Promise<EndpointRecord[]> {
-    const { replica, pendingRemovals, random, tunnel } = this.#o
+  /** Reclaims reserved addresses that are in the way. */
+  async create(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
+    for (let reclaims = 0; ; reclaims++) {
+      try {
+        return await this.#createInCluster(specs, egress)
+      } catch (error) {
+        if (reclaims === RECLAIMS_MAX * specs.length) throw error
+        await reclaim(this.#o, specs, asOvlError(error))
+      }
+    }
+  }
+
+  /**
+   * Creates the endpoint of a container, with its `former` addresses if it asks for no others and they are free. Needs
+   * no server for addresses that this node holds.
+   */
+  async createForContainer(spec: EndpointSpec, egress: EgressRequest, former?: FormerAddress): Promise<EndpointRecord> {
+    const requested = [spec.ip, spec.ip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : []))
+    const hasRequested = ({ addresses }: FormerAddress) => requested.every((each) => addresses.includes(each))
+    const isMeant = (each: FormerAddress) => (requested.length > 0 ? hasRequested(each) : each === former)
+    const entry = () => this.#o.former.unused(spec.networkId).find(isMeant)
+    const [ip, ip6 = null] = entry()?.addresses ?? []
+    const isHeld = () => [entry()].some((each) => each && this.#o.reservations.holds(each))
+    const asRequested = async () => (await this.create([spec], egress))[0]!
+    if (this.#o.contact.isOutage && !isHeld()) throw noReservation(spec)
+    if (ip === undefined) return asRequested()
+    const wanted = { ...spec, ip, ip6 }
+    try {
+      if (this.#o.contact.isUp || !isHeld()) return (await this.#createInCluster([wanted], egress))[0]!
+    } catch (error) {
+      const { kind, code } = asOvlError(error)
+      if (code === "address_taken" || code === "mac_taken") return asRequested()
+      if (kind !== "unavailable" || !isHeld()) throw error
+    }
+    await this.#o.tunnel?.prepare([spec.networkId])
+    if (!isHeld()) return asRequested()
+    return this.#withResources([wanted], egress, async ([identified]) => {
+      const { catalog, clock } = this.#o
+      const endpoint = recordOf(identified!, catalog.get("networks", spec.networkId), clock.now())
+      await this.records.createHere(endpoint)
+      return endpoint
+    })
+  }
+
+  async #createInCluster(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
+    const { replica, pendingRemovals, tunnel } = this.#o
     const networkIds = [...new Set(specs.map((spec) => spec.networkId))]
     await tunnel?.prepare(networkIds)
     // All endpoints of the network must be known before its first local endpoint is programmed.
-    const release = await replica.holdNetworks(networkIds)
-    // A pending removal may still hold the requested name.
-    if (pendingRemovals.size > 0) await pendingRemovals.send()
-    let reserved: Egress | null = null
-    let ports: { release: () => void } | null = null
+    const release = await replica
+      .holdNetworks(networkIds)
+      .catch((error) => this.#o.contact.call(() => Promise.reject(error)))
     try {
-      reserved = egress ? this.egress.reserve(egress.ifname, egress.ipv6) : null
-      const wanted = specs.map((spec, index) => ({
-        ...spec,
-        id: randomHex(random, 64),
-        egress: index === egress?.index ? reserved : null,
-      }))
-      ports = this.#capacity.reserve(wanted)
-      const records = await this.records.create(wanted, () => this.egress.reportSubnet(reserved))
+      // A pending removal may still hold the requested name.
+      if (pendingRemovals.size > 0) await pendingRemovals.send()
+      for (const spec of specs) this.#requireNotUnreported(spec)
+      const records = await this.#withResources(specs, egress, (wanted, reserved) =>
+        this.records.create(wanted, () => this.egress.reportSubnet(reserved)),
+      )
       await tunnel?.awaitHandshakes(networkIds)
       return records
     } finally {
-      ports?.release()
-      if (reserved) this.egress.release(reserved)
       release()
     }
   }
+
+  /** The cluster lets a node take its own reserved addresses, and does not know that these are in use. */
+  #requireNotUnreported({ networkId, ip, ip6 }: EndpointSpec): void {
+    const { catalog, nodeId, unreported } = this.#o
+    const requested = [ip, ip6].flatMap((each) => (each && canonicalIp(each)) || [])
+    for (const other of requested.length > 0 ? catalog.endpointsOfNode(nodeId) : []) {
+      const address =
+        other.networkId === networkId &&
+        addressesOf(other)
+          .map(bareIp)
+          .find((each) => requested.includes(each))
+      if (address && unreported.has(other.id))
+        throw addressTaken(address, catalog.get("networks", networkId), other.name)
+    }
+  }
+
+  /** Runs `create` with an id for each endpoint, an egress address and room on the bridges. */
+  async #withResources<T>(
+    specs: EndpointSpec[],
+    egress: EgressRequest,
+    create: (wanted: Identified[], reserved: Egress | null) => Promise<T>,
+  ): Promise<T> {
+    const reserved = egress ? this.egress.reserve(egress.ifname, egress.ipv6) : null
+    let ports: { release: () => void } | null = null
+    try {
+      const wanted = specs.map((spec, index) => ({
+        ...spec,
+        id: randomHex(this.#o.random, 64),
+        egress: index === egress?.index ? reserved : null,
+      }))
+      ports = this.#capacity.reserve(wanted)
+      return await create(wanted, reserved)
+    } finally {
+      ports?.release()
+      if (reserved) this.egress.release(reserved)
+    }
+  }
+}
+
+/** The record that the cluster would make of a request with all its addresses. */
+function recordOf({ ip, ip6, mac, ...rest }: Identified, { subnets }: NetworkRecord, now: number): EndpointRecord {
+  const withPrefix = (address: string) => `${address}/${subnetOfAddress(subnets, address)!.subnet.split("/")[1]}`
+  return {
+    ...rest,
+    ip: withPrefix(ip!),
+    ...(ip6 ? { ip6: withPrefix(ip6) } : {}),
+    mac: mac === null ? macOfAddress(ip!) : parseMac(mac),
+    state: "up",
+    created: new Date(now).toISOString(),
+  }
+}
+
+function noReservation({ workload }: EndpointSpec): OvlError {
+  return new OvlError("no_server", `no server answers, and no address is reserved for ${workload}`, {
+    kind: "unavailable",
+    hint: "check `ovl status`",
+  })
 }
 
 function portsWithoutIpv6(workload: string, networks: readonly NetworkRecord[]): OvlError {

@@ -22,11 +22,13 @@ import {
   resolveNamespace,
   type TargetNamespace,
 } from "./target-namespace.ts"
+import type { FormerAddress } from "../reservations/former-addresses.ts"
 import { EndpointAllocator, type EndpointOptions } from "./endpoint-allocator.ts"
 
 /** An attach for a container runtime. */
 export interface ContainerAttach extends AttachSpec {
   owner?: EndpointOwner
+  former?: FormerAddress
   /** Published ports. They need an egress interface, so the network must not be internal. */
   ports?: PortMapping[]
   /** The runtime listens on the host ports itself, to reserve them. */
@@ -48,6 +50,7 @@ export interface PlacedEndpoint {
   ip?: string
   ip6?: string
   mac?: string
+  former?: FormerAddress
 }
 
 /** Name prefix of interfaces that wait in the host's namespace; 11 random digits follow. */
@@ -191,8 +194,7 @@ export class EndpointCreator {
       egress: null,
       owner: { program: spec.program, id: "", ifname: "" },
     }
-    const [record] = await this.allocator.create([endpoint], null)
-    return record!
+    return this.allocator.createForContainer(endpoint, null, spec.former)
   }
 
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */
@@ -254,11 +256,10 @@ export class EndpointCreator {
       const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])
       const reserved = this.allocator.reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)
       try {
-        const [record] = await this.allocator.create(
-          [endpoint],
-          wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null,
-        )
-        return record!
+        const egress = wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null
+        if (kindOf(endpoint) === "container")
+          return await this.allocator.createForContainer(endpoint, egress, spec.former)
+        return (await this.allocator.create([endpoint], egress))[0]!
       } finally {
         reserved.release()
       }

@@ -7,7 +7,8 @@ import type { ChangeBatch } from "../../model/catalog.ts"
 import { HOST_NAMESPACE, mark } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import { kindOf, rulesOf } from "../../model/endpoint-kind.ts"
-import { foldName } from "../../model/names.ts"
+import { endpointName, foldName } from "../../model/names.ts"
+import { type EndpointNames, withNames } from "../../cluster/endpoints/rename.ts"
 import { EndpointCreator } from "./endpoint-creator.ts"
 import { EgressMover } from "./egress-mover.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -31,19 +32,35 @@ export class EndpointManager extends EndpointCreator {
       (netns === null || this.options.dataplane.presence.hasNamespace(endpoint))
     )
       return true
-    const { kernel, cluster, replica } = this.options
+    const { kernel, cluster } = this.options
     const found = netns === null ? null : kernel.observeMarked(netns, mark(id), endpoint.mac)
     if (netns !== null && found === null) return false
-    const { revision } = await cluster.updateEndpoints([
-      {
-        id,
-        netns: netns ?? HOST_NAMESPACE,
-        netnsId: netns === null ? null : kernel.identify(netns),
-        ...(found ? { ifname: found.name } : {}),
-      },
-    ])
-    await replica.waitForRevision(revision)
+    const placement = {
+      netns: netns ?? HOST_NAMESPACE,
+      netnsId: netns === null ? null : kernel.identify(netns),
+      ...(found ? { ifname: found.name } : {}),
+    }
+    const call = () => cluster.updateEndpoints([{ id, ...placement }])
+    await this.allocator.records.update(id, call, (before) => ({ ...before, ...placement }))
     return true
+  }
+
+  /** Gives a container's endpoint its names. Errors: name_taken (conflict), endpoint_not_found. */
+  rename(names: EndpointNames): Promise<void> {
+    const { catalog, nodeId, cluster } = this.options
+    return this.allocator.records.update(
+      names.id,
+      () => cluster.renameEndpoint(names),
+      (before) => {
+        const others = catalog.endpointsOfWorkloadOn(nodeId, names.workload).filter(({ id }) => id !== names.id)
+        const isFirst = !others.some(({ name }) => foldName(name) === foldName(names.workload))
+        return withNames(
+          before,
+          names,
+          endpointName(names.workload, catalog.nameOf("networks", before.networkId), isFirst),
+        )
+      },
+    )
   }
 
   /**

@@ -7,10 +7,13 @@ import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { kindOf } from "../../model/endpoint-kind.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
+import type { UnreportedEndpoints } from "../catalog/unreported-endpoints.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
+import type { LeaderContact } from "../servers/leader-contact.ts"
 import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
 
@@ -29,6 +32,8 @@ export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "
   replica: CatalogReplica
   dataplane: DataPlane
   pendingRemovals: PendingRemovals
+  unreported: Pick<UnreportedEndpoints, "has" | "put" | "forget">
+  contact: LeaderContact
 }
 
 export class EndpointRecords {
@@ -46,7 +51,7 @@ export class EndpointRecords {
     this.#removals = new RemovalQueue(options.clock, (endpoints) => this.#removeTogether(endpoints))
     this.#commits = new CallBatcher({
       defer: (run) => setImmediate(run),
-      call: (specs) => options.cluster.createEndpoints(specs),
+      call: (specs) => options.contact.call(() => options.cluster.createEndpoints(specs)),
       isIndividual: (error) => asOvlError(error).kind !== "unavailable" && !mayHaveSucceeded(error),
     })
     // The creations of one commit continue in the same turn.
@@ -89,6 +94,43 @@ export class EndpointRecords {
       attaching.settle()
       for (const { id } of wanted) this.#creating.delete(id)
     }
+  }
+
+  /** Creates an endpoint on reserved addresses without a server. Errors: those of the kernel and the disk. */
+  async createHere(endpoint: EndpointRecord): Promise<void> {
+    const { dataplane, unreported, events } = this.#o
+    const { id, name, ip } = endpoint
+    const attaching = dataplane.presence.beginAttach([endpoint])
+    try {
+      unreported.put(endpoint)
+      dataplane.attach([endpoint])
+    } catch (error) {
+      unreported.forget([id])
+      throw error
+    } finally {
+      attaching.settle()
+    }
+    events.emit("endpoint_up", `endpoint ${name} is up at ${ip}`, { endpoint: name, ip })
+  }
+
+  /**
+   * Changes a container's endpoint with `call`. Without a server, it is changed here as `change` says, and the cluster
+   * follows later. Errors: the cluster's refusals.
+   */
+  async update(
+    id: string,
+    call: () => Promise<{ revision: number }>,
+    change: (before: EndpointRecord) => EndpointRecord,
+  ) {
+    const { unreported, contact, replica } = this.#o
+    try {
+      if (contact.isUp && !unreported.has(id)) return await replica.waitForRevision((await contact.call(call)).revision)
+    } catch (error) {
+      if (asOvlError(error).kind !== "unavailable") throw error
+    }
+    const before = replica.catalog.endpoints.get(id)
+    const after = before && change(before)
+    if (after && after !== before) unreported.put(after)
   }
 
   /**
@@ -139,6 +181,7 @@ export class EndpointRecords {
   /** Removes the endpoints here at once and from the cluster when a server answers. */
   #withdraw(ids: readonly string[], delayMs = 0): void {
     this.#o.pendingRemovals.add(ids, delayMs)
+    this.#o.unreported.forget(ids)
     this.#o.replica.removeEndpoints(ids)
   }
 
@@ -162,10 +205,14 @@ export class EndpointRecords {
 
   /** Works without a server: the endpoints are removed here at once, and from the cluster later. */
   async #removeTogether(endpoints: EndpointRecord[]): Promise<void> {
-    const { cluster, replica, log } = this.#o
+    const { cluster, replica, contact, unreported, log } = this.#o
     const ids = endpoints.map((each) => each.id)
+    // A report may be under way.
+    if (ids.some((id) => unreported.has(id))) return this.#withdraw(ids, UNKNOWN_OUTCOME_DELAY_MS)
+    // An engine stops its containers one after the other.
+    if (!contact.isUp && endpoints.every((each) => kindOf(each) === "container")) return this.#withdraw(ids)
     try {
-      const { revision } = await cluster.removeEndpoints(ids)
+      const { revision } = await contact.call(() => cluster.removeEndpoints(ids))
       await replica.waitForRevision(revision)
     } catch (error) {
       const { kind, message } = asOvlError(error)

@@ -62,7 +62,8 @@ export function versionProblems({ nodes }: Pick<Catalog, "nodes">): Problem[] {
   const members = [...nodes.values()].filter(({ state }) => state === "member")
   const versions = [...new Set(members.map(({ version }) => version))].sort()
   if (versions.length < 2) return []
-  const waiting = (Object.keys(FEATURES) as Feature[]).filter((feature) => nodesWithout(members, feature).length > 0)
+  const isWaiting = (feature: Feature) => ![0, members.length].includes(nodesWithout(members, feature).length)
+  const waiting = (Object.keys(FEATURES) as Feature[]).filter(isWaiting)
   const old = members.filter((node) => waiting.some((feature) => nodesWithout([node], feature).length > 0))
   const names = old
     .map(({ name }) => name)

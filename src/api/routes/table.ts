@@ -8,6 +8,7 @@ import { networkRoutes } from "./networks.ts"
 import { nodeRoutes } from "./nodes.ts"
 import { raftRoutes } from "./raft.ts"
 import { statusRoutes } from "./status.ts"
+import { reservationRoutes } from "./reservations.ts"
 import { tokenRoutes } from "./tokens.ts"
 import { workloadRoutes } from "./workloads.ts"
 import type { Route } from "../route.ts"
@@ -18,6 +19,7 @@ export const ROUTES: Route[] = [
   ...networkRoutes,
   ...endpointRoutes,
   ...nodeRoutes,
+  ...reservationRoutes,
   ...tokenRoutes,
   ...plurals().flatMap((plural) => (resourceOf(plural).plainMax === undefined ? [] : plainRoutes(plural))),
   ...workloadRoutes,

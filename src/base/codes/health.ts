@@ -23,6 +23,13 @@ export const HEALTH_CODES = {
     causes: "A tunnel or router in between.",
     remedy: "Set it with `ip route replace ... mtu N`, or lower the MTU of the interface.",
   },
+  endpoints_unreported: {
+    kinds: [],
+    problem: "warning",
+    means: "Endpoints of this node work here, but the cluster lacks them or has an older version.",
+    causes: "Their containers started while no server answered, or the cluster was restored from a backup.",
+    remedy: "None: they are reported when a server answers. Until then other hosts may not reach them.",
+  },
   node_failed: {
     kinds: [],
     problem: "warning",

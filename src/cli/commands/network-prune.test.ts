@@ -7,7 +7,16 @@ function setUp() {
   const removed: unknown[] = []
   const unused = (name: string, labels = {}) => ({ ...RED, id: `id-${name}`, name, labels, endpoints: [] })
   const client = {
-    "list networks": async () => [RED, unused("blue"), unused("green", { project: "shop" }), unused("busy")],
+    "list networks": async () => [
+      RED,
+      unused("blue"),
+      unused("green", { project: "shop" }),
+      unused("busy"),
+      unused("kept"),
+    ],
+    "list reservations": async () => [
+      { id: "1", network: "kept", node: "n", container: "c", addresses: [], fixed: false },
+    ],
     "remove networks": async (id: string, options?: unknown) => {
       if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now", { kind: "conflict" })
       removed.push([id, options])
@@ -80,11 +89,11 @@ test("--label", async () => {
 })
 
 test("nothing to remove: exit 0; an error does not stop the others", async () => {
-  const none = { "list networks": async () => [RED] }
+  const none = { "list networks": async () => [RED], "list reservations": async () => [] }
   expect(await ovl(line("network prune"), { client: none })).toEqual({
     status: 0,
     stdout: "",
-    stderr: "nothing to remove: every network has endpoints\n",
+    stderr: "nothing to remove: every network has endpoints or stopped containers\n",
   })
   const { client } = setUp()
   const removeNetwork = async (id: string) => {

@@ -24,6 +24,7 @@ Usage: ovl COMMAND [options]; \`ovl COMMAND --help\` has options and examples`,
 Networks
   network             create, ls, inspect, rm, prune, connect, disconnect
   endpoint            ls, inspect: workload interfaces on all nodes
+  reservation         ls: addresses of stopped containers
 Workloads on this node
 `)
   expect(stdout).toContain("  leave, down         Leave the cluster; remove ovl's state from this host\n")

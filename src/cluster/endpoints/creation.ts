@@ -14,7 +14,6 @@ import {
   cursorOf,
   type NetworkCursor,
   poolFor,
-  poolWithFreeAddress,
   reserve,
   withCursor,
 } from "../../model/addresses/ipam.ts"
@@ -25,9 +24,17 @@ import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-m
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, read, readRecord, readVersioned, writeRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
-import { addressOutsideSubnets, addressTaken, macTaken, nameTaken, tooManyNetworks } from "./errors.ts"
+import {
+  addressOutsideSubnets,
+  addressTaken,
+  macTaken,
+  nameTaken,
+  stoppedContainer,
+  tooManyNetworks,
+} from "./errors.ts"
 import { checkMacNotReserved } from "./macs.ts"
 import { endpointRecord, type WorkloadName } from "./removal.ts"
+import { reservationAt } from "./reservations.ts"
 import * as keys from "../../model/keys.ts"
 import { memberNode } from "../nodes/nodes.ts"
 import type { EndpointSpec } from "../cluster.ts"
@@ -124,6 +131,9 @@ export class EndpointCreation {
     const reserved = reserve(pool, cursorOf(cursor, pool), address)
     const owner = this.#ownerOf(allocation, address)
     if (owner !== undefined) throw addressTaken(address, network, this.#nameOf(owner))
+    const reservation = reservationAt(this.#store, network.id, address)
+    if (reservation && reservation.nodeId !== request.spec.nodeId)
+      throw addressTaken(address, network, stoppedContainer(this.#store, reservation))
     allocation.cursor = withCursor(cursor, pool, reserved)
     allocation.addresses.set(address, request.id)
   }
@@ -145,10 +155,11 @@ export class EndpointCreation {
 
   #nextAddress(allocation: NetworkAllocation, family: Family, id: string): ChosenAddress {
     const ofFamily = allocation.pools.filter(({ subnet }) => subnet.family === family)
-    const pool = poolWithFreeAddress(ofFamily, allocation.cursor)
-    const isTaken = (address: string) => this.#ownerOf(allocation, address) !== undefined
-    const { address, cursor } = allocate(pool, cursorOf(allocation.cursor, pool), isTaken)
-    allocation.cursor = withCursor(allocation.cursor, pool, cursor)
+    const isTaken = (address: string) =>
+      this.#ownerOf(allocation, address) !== undefined ||
+      reservationAt(this.#store, allocation.network.id, address) !== undefined
+    const { pool, address, cursors } = allocate(ofFamily, allocation.cursor, isTaken)
+    allocation.cursor = cursors
     allocation.addresses.set(address, id)
     return { pool, address }
   }

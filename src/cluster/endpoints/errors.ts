@@ -3,6 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { ReservationRecord } from "../../model/reservation.ts"
 import type { Store } from "../../store/store.ts"
 import { nodeName } from "../nodes/nodes.ts"
 
@@ -23,6 +24,10 @@ export function addressTaken(address: string, network: NetworkRecord, owner: str
     kind: "conflict",
     hint: "leave the address out to get the next free one",
   })
+}
+
+export function stoppedContainer(store: Store, { container, nodeId }: ReservationRecord): string {
+  return `the stopped container ${container} of node ${nodeName(store, nodeId)}`
 }
 
 export function macTaken(mac: string, network: NetworkRecord, owner: string): OvlError {

@@ -53,3 +53,10 @@ export function networkInUse(
     hint: "stop or detach them first, or remove the network with --force",
   })
 }
+
+export function networkReserved(network: NetworkRecord, container: string): OvlError {
+  return new OvlError("network_in_use", `network ${network.name}: ${container} needs it`, {
+    kind: "conflict",
+    hint: `remove that container, or run: ovl network rm ${network.name}`,
+  })
+}

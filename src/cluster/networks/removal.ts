@@ -4,30 +4,35 @@ import type { NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import { endpointRecord, removal } from "../endpoints/removal.ts"
+import { stoppedContainer } from "../endpoints/errors.ts"
+import { removeReservations, reservationsOn } from "../endpoints/reservations.ts"
 import * as keys from "../../model/keys.ts"
 import { type Decision, networkLock, NETWORKS_LOCK } from "../transactions.ts"
 import { decode, deleteRecord, put, readVersioned, remove, versionedRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
-import { networkInUse } from "./errors.ts"
+import { networkInUse, networkReserved } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
 /**
  * With `force`, up to ENDPOINTS_PER_CALL_MAX endpoints are removed in the same commit, and any others in earlier
- * commits. Errors: network_not_found; network_in_use (conflict) unless `force`.
+ * commits. Errors: network_not_found; network_in_use (conflict) unless `force`, and with `prune` for a reservation.
  */
 export async function removeNetwork(
-  { store, transactions }: ClusterContext,
-  { id, force }: Params<"removeNetwork">,
+  context: ClusterContext,
+  params: Params<"removeNetwork">,
 ): Promise<{ revision: number }> {
+  const { store, transactions } = context
   for (;;) {
-    const decided = await transactions.run([NETWORKS_LOCK, networkLock(id)], () => decideRemoval(store, id, force))
-    if (decided.result === "removed") return { revision: decided.revision }
+    const decided = await transactions.run([NETWORKS_LOCK, networkLock(params.id)], () => decideRemoval(store, params))
+    if (decided.result !== "removed") continue
+    await removeReservations(context, keys.networkReservationsPrefix(params.id))
+    return { revision: decided.revision }
   }
 }
 
-function decideRemoval(store: Store, id: string, force: boolean): Decision<"removed" | "more"> {
+function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork">): Decision<"removed" | "more"> {
   const { value: network, modRevision } = versionedRecord(store, "networks", id)
   if (!network) throw notFound("network", id)
   const page = store.range(keys.addressesPrefix(id), { limit: ENDPOINTS_PER_CALL_MAX })
@@ -35,6 +40,8 @@ function decideRemoval(store: Store, id: string, force: boolean): Decision<"remo
   const ids = new Set(page.entries.map((entry) => decode<string>(entry)))
   const endpoints = [...ids].map((endpointId) => endpointRecord(store, endpointId))
   if (endpoints.length > 0 && !force) throw networkInUse(store, network, endpoints, page.more)
+  const reserved = prune && reservationsOn(store, id).find(({ nodeId }) => nodeId !== prune.exceptNode)
+  if (reserved) throw networkReserved(network, stoppedContainer(store, reserved))
   const emptied = removal(store, endpoints, page.more ? [] : [id])
   const compare: Compare[] = [{ key: recordKey("networks", id), modRevision }, ...emptied.compare]
   if (page.more) return { compare, operations: emptied.operations, result: "more" }

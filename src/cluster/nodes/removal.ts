@@ -5,6 +5,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { endpointRecord, removal } from "../endpoints/removal.ts"
+import { removeReservations } from "../endpoints/reservations.ts"
 import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, networkLock, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { decode, read, readRecord, remove, versionedRecord, writeRecord } from "../records.ts"
@@ -30,6 +31,7 @@ export async function removeNode(
   if (known?.role === "server" && hasOtherServer(store, known)) await removeFromRaft(context, id)
   const { result: node } = await transactions.run([NODES_LOCK], () => decideLeaving(store, id))
   await withdrawEndpoints(context, id)
+  await removeReservations(context, keys.nodeReservationsPrefix(id))
   if (!leave) await transactions.run([NODES_LOCK], () => decideDeletion(store, id))
   await store.revokeLease(keys.nodeLease(id)).catch(ignoreUnknownLease)
   context.log.info(leave ? "node left" : "node removed", { node: node.name })

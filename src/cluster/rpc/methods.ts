@@ -9,6 +9,7 @@ import { endpointOwnerSchema, endpointRecordSchema, moreAliasesSchema } from "..
 import { networkRecordSchema } from "../../model/network.ts"
 import { roleSchema, tokenCreatedSchema, tokenViewSchema } from "../../model/node.ts"
 import { raftViewSchema } from "../../model/raft.ts"
+import { RESERVATIONS_PER_CALL_MAX, reservationRecordSchema } from "../../model/reservation.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { JOIN_METHOD } from "../../transport/session/server-session.ts"
@@ -50,7 +51,12 @@ export const METHODS = {
   }),
   /** Errors: network_not_found; network_in_use unless `force`, which removes its endpoints too. */
   removeNetwork: method({
-    params: z.strictObject({ id, force: z.boolean() }),
+    params: z.strictObject({
+      id,
+      force: z.boolean(),
+      /** A reservation of another node than this keeps the network too. Needs the feature `reservations`. */
+      prune: z.strictObject({ exceptNode: id }).optional(),
+    }),
     answer: revisionAnswer,
     decidedBy: "leader",
   }),
@@ -97,6 +103,29 @@ export const METHODS = {
     decidedBy: "leader",
     repeatable: true,
     endpoints: (ids) => ids,
+  }),
+  /**
+   * Changes the reservations of a node. `refused`: those of `add` whose network is gone or whose address another node
+   * has. With `list`, `stored` has the ids of all the node's. This and the next call need the feature `reservations`.
+   */
+  reserveAddresses: method({
+    params: z.strictObject({
+      nodeId: id,
+      add: z.array(reservationRecordSchema.omit({ nodeId: true })).max(RESERVATIONS_PER_CALL_MAX),
+      remove: z.array(id).max(RESERVATIONS_PER_CALL_MAX),
+      list: z.boolean(),
+    }),
+    answer: z.object({ refused: z.array(id), stored: z.array(id), revision }),
+    decidedBy: "leader",
+    repeatable: true,
+    nodes: ({ nodeId }) => [nodeId],
+  }),
+  /** The reservations of stopped containers, of one network or all, by id. `next` is the `after` of the next page. */
+  listReservations: method({
+    params: z.strictObject({ networkId: id.nullable(), after: id.nullable() }),
+    answer: z.object({ reservations: z.array(reservationRecordSchema), next: id.nullable() }),
+    decidedBy: "leader",
+    repeatable: true,
   }),
   /**
    * Resolves when every live node that has one of the networks has programmed `revision` into its kernel; `lagging`

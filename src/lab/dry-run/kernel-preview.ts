@@ -18,7 +18,6 @@ import {
   type NetworkCursor,
   NEW_CURSOR,
   poolFor,
-  poolWithFreeAddress,
   reserve,
   withCursor,
 } from "../../model/addresses/ipam.ts"
@@ -203,9 +202,8 @@ class Addresses {
   #next(network: NetworkRecord, family: Family): string {
     const allocation = this.#allocations.get(network.id)!
     const ofFamily = addressPools(network).filter(({ subnet }) => subnet.family === family)
-    const pool = poolWithFreeAddress(ofFamily, allocation.cursor)
-    const found = allocate(pool, cursorOf(allocation.cursor, pool), (address) => allocation.taken.has(address))
-    allocation.cursor = withCursor(allocation.cursor, pool, found.cursor)
+    const found = allocate(ofFamily, allocation.cursor, (address) => allocation.taken.has(address))
+    allocation.cursor = found.cursors
     allocation.taken.add(found.address)
     return found.address
   }

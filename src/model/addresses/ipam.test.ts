@@ -14,7 +14,6 @@ import {
   type NetworkCursor,
   poolCapacity,
   poolFor,
-  poolWithFreeAddress,
   release,
   reserve,
   withCursor,
@@ -36,8 +35,10 @@ class Pool {
     this.pool = poolOf(subnet, options)
   }
   next(): string {
-    const { address, cursor } = allocate(this.pool, this.cursor, (a) => this.taken.has(a))
-    this.cursor = cursor
+    const { address, cursors } = allocate([this.pool], withCursor(NEW_CURSOR, this.pool, this.cursor), (a) =>
+      this.taken.has(a),
+    )
+    this.cursor = cursorOf(cursors, this.pool)
     this.taken.add(address)
     return address
   }
@@ -135,8 +136,8 @@ describe("allocated addresses", () => {
     let cursor = NEW_CURSOR
     let lookups = 0
     for (let n = 0; n < 20_000; n++) {
-      const given = allocate(pool, cursor, () => ++lookups < 0)
-      cursor = n % 2 === 0 ? release(pool, given.cursor, given.address) : given.cursor
+      const given = allocate([pool], cursor, () => ++lookups < 0)
+      cursor = n % 2 === 0 ? release(pool, given.cursors, given.address) : given.cursors
     }
     expect(lookups).toBe(20_000)
     expect(cursor.freed.length).toBe(FREED_ADDRESSES_MAX)
@@ -195,12 +196,9 @@ test("several subnets are used one after the other, each with its own order and 
   let kept: NetworkCursor = NEW_CURSOR
   const taken = new Set<string>()
   const next = (family: 4 | 6) => {
-    const pool = poolWithFreeAddress(
-      pools.filter(({ subnet }) => subnet.family === family),
-      kept,
-    )
-    const { address, cursor } = allocate(pool, cursorOf(kept, pool), (each) => taken.has(each))
-    kept = withCursor(kept, pool, cursor)
+    const ofFamily = pools.filter(({ subnet }) => subnet.family === family)
+    const { address, cursors } = allocate(ofFamily, kept, (each) => taken.has(each))
+    kept = cursors
     taken.add(address)
     return address
   }

@@ -133,43 +133,36 @@ function lesser(a: bigint, b: bigint): bigint {
   return a < b ? a : b
 }
 
-/**
- * The first of these pools with a free address, released ones included. All pools must be of one family.
- * Errors: `addresses_exhausted` (conflict).
- */
-export function poolWithFreeAddress(pools: readonly AddressPool[], cursors: NetworkCursor): AddressPool {
-  const found = pools.find((pool) => {
-    const { taken, freed } = cursorOf(cursors, pool)
-    return freed.length > 0 || taken < poolCapacity(pool)
-  })
-  if (found === undefined) throw exhaustedError(pools)
-  return found
-}
-
 /** Number of addresses that can be allocated. */
 export function poolCapacity(pool: AddressPool): number {
   return pool.interval.last - pool.interval.first + 1 - (offsetOf(pool, pool.gateway) === null ? 0 : 1)
 }
 
-/** The next address and the cursor after it. Errors: `addresses_exhausted` (conflict). */
+/**
+ * The next address of the first pool that has one, and the cursors after it. All pools must be of one family. `isTaken`
+ * may be true for a released address too. Errors: `addresses_exhausted` (conflict).
+ */
 export function allocate(
-  pool: AddressPool,
-  cursor: AddressCursor,
+  pools: readonly AddressPool[],
+  cursors: NetworkCursor,
   isTaken: (address: string) => boolean,
-): { address: string; cursor: AddressCursor } {
-  const capacity = poolCapacity(pool)
-  const held = new Set(cursor.freed)
-  if (cursor.taken + held.size < capacity) {
-    const gateway = offsetOf(pool, pool.gateway)
-    const refused = (offset: number) => offset === gateway || held.has(offset) || isTaken(addressAt(pool, offset))
-    const offset = nextFit(pool.interval, cursor.last, refused)
-    if (offset !== null) {
-      return { address: addressAt(pool, offset), cursor: { ...cursor, last: offset, taken: cursor.taken + 1 } }
-    }
+): { pool: AddressPool; address: string; cursors: NetworkCursor } {
+  for (const pool of pools) {
+    const cursor = cursorOf(cursors, pool)
+    const last = nextOffset(pool, cursor, (offset) => isTaken(addressAt(pool, offset)))
+    if (last === null) continue
+    const next = { last, taken: cursor.taken + 1, freed: cursor.freed.filter((offset) => offset !== last) }
+    return { pool, address: addressAt(pool, last), cursors: withCursor(cursors, pool, next) }
   }
-  const [oldest, ...freed] = cursor.freed
-  if (oldest === undefined) throw exhaustedError([pool])
-  return { address: addressAt(pool, oldest), cursor: { last: oldest, taken: cursor.taken + 1, freed } }
+  throw exhaustedError(pools)
+}
+
+function nextOffset(pool: AddressPool, cursor: AddressCursor, isTaken: (offset: number) => boolean): number | null {
+  const held = new Set(cursor.freed)
+  const gateway = offsetOf(pool, pool.gateway)
+  const refused = (offset: number) => offset === gateway || held.has(offset) || isTaken(offset)
+  const unused = cursor.taken + held.size < poolCapacity(pool) ? nextFit(pool.interval, cursor.last, refused) : null
+  return unused ?? cursor.freed.find((offset) => !isTaken(offset)) ?? null
 }
 
 /**

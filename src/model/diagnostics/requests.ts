@@ -5,6 +5,7 @@ import { eventSchema } from "../event.ts"
 import type { Feature } from "../features.ts"
 import { networkViewSchema } from "../network.ts"
 import { problemSchema } from "../node.ts"
+import { reservationRecordSchema } from "../reservation.ts"
 import { capturePartSchema } from "./capture.ts"
 import { pingResultSchema, pingTaskSchema } from "./ping.ts"
 import { traceEndSchema, traceTaskSchema, traceTokenSchema } from "./trace.ts"
@@ -66,6 +67,13 @@ export const REQUESTS = {
   finishTrace: { since: "capture", atOnceMax: 32, params: traceTokenSchema, answer: z.array(traceEndSchema) },
   /** The kernel objects of the network with this id. */
   kernel: { since: "capture", atOnceMax: 32, params: idSchema, answer: networkViewSchema.shape.kernel },
+  /** The node gives up a reservation, unless its container has the addresses again. */
+  release: {
+    since: "reservations",
+    atOnceMax: 32,
+    params: reservationRecordSchema.pick({ id: true, networkId: true, addresses: true }),
+    answer: z.null(),
+  },
   activity: {
     since: "capture",
     atOnceMax: 32,

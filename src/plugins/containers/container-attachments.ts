@@ -5,11 +5,13 @@
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
+import type { FormerAddress, FormerAddresses } from "../../agent/reservations/former-addresses.ts"
 import type { LocalMember } from "../../agent/services.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 import type { Bandwidth } from "../../model/dataplane.ts"
-import type { EndpointOwner, EndpointRecord } from "../../model/endpoint.ts"
+import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
 import { isDomainName } from "../../model/aliases.ts"
 import { NAME_MAX_CHARS, NAME_PATTERN } from "../../model/name-rule.ts"
 import { mappingsOverlap, type PortMapping } from "../../model/port-mapping.ts"
@@ -27,6 +29,7 @@ export interface ContainerHost {
   optionWarnings: Pick<OptionWarnings, "record">
   containerAliases: Pick<ContainerAliases, "fit">
   dnsRedirects: Pick<DnsRedirects, "toGateway">
+  former: Pick<FormerAddresses, "unused" | "remember">
   log: Log
 }
 
@@ -52,6 +55,8 @@ export interface ContainerNetwork {
 
 /** Ids are shortened as runtimes show them. */
 const SHORT_ID_CHARS = 12
+/** Podman is recognised by this as a caller of the CNI plugin. */
+const PODMAN_NAMESPACE = /\/netns\/netns-[0-9a-f-]{36}$/
 const RANDOM_ID = /[0-9a-f]{64}$/
 
 /** This node's endpoints of a container, on all networks. */
@@ -99,11 +104,32 @@ export async function attachContainer(
     setLoopbackUp(request.netns)
     // The gateway of one network answers for all networks of a workload.
     if (request.redirectsDns && others.length === 0) host.dnsRedirects.toGateway(endpoint)
+    rememberAddresses(host, request, endpoint)
     return endpoint
   } catch (error) {
     await detachEndpoint(host, endpoint)
     throw error
   }
+}
+
+/** Those of the same container, else of one that had its name. */
+function formerAddresses({ former, endpoints }: ContainerHost, { network, owner, names }: ContainerNetwork) {
+  const unused = former
+    .unused(endpoints.resolveNetworks([network])[0]!.id)
+    .filter(({ manager }) => manager !== "docker")
+  const isNamesake = ({ name, fixed }: FormerAddress) => name === names[0] && !fixed
+  return unused.findLast(({ containerId }) => containerId === owner.id) ?? unused.findLast(isNamesake)
+}
+
+function rememberAddresses({ former }: ContainerHost, request: ContainerNetwork, endpoint: EndpointRecord): void {
+  const { owner, names, netns, ip, ip6 } = request
+  former.remember({
+    ...{ networkId: endpoint.networkId, containerId: owner.id, name: names[0] ?? owner.id },
+    manager: owner.program === "podman" || PODMAN_NAMESPACE.test(netns) ? "podman" : null,
+    addresses: addressesOf(endpoint).map(bareIp),
+    fixed: (ip ?? ip6) !== undefined,
+    restarts: false,
+  })
 }
 
 function attachCancelled({ id }: EndpointOwner): OvlError {
@@ -133,7 +159,11 @@ async function attachWithFreeName(
     )
     const spec = { owner, network, netns, ip, ip6, mac, ports, portsAreBound, bandwidth, ifname: owner.ifname, name }
     try {
-      const endpoint = await host.endpoints.attach({ ...spec, ...aliases.fields })
+      const endpoint = await host.endpoints.attach({
+        ...spec,
+        ...aliases.fields,
+        former: formerAddresses(host, request),
+      })
       aliases.recorded(endpoint.id)
       return endpoint
     } catch (error) {

@@ -54,6 +54,8 @@ const attachmentSchema = z.looseObject({
   DNSNames: z.array(z.string()).nullish(),
   Links: z.array(z.string()).nullish(),
   GwPriority: z.number().nullish(),
+  /** The addresses that the user chose. */
+  IPAMConfig: z.looseObject({ IPv4Address: z.string().nullish(), IPv6Address: z.string().nullish() }).nullish(),
 })
 
 /** By network name. */
@@ -76,11 +78,15 @@ const containerSchema = z.object({
 })
 export type DockerContainer = z.infer<typeof containerSchema>
 
-const listedContainerSchema = z.object({
-  Id: z.string(),
-  State: z.string(),
-  NetworkSettings: z.object({ Networks: attachmentsSchema }),
-})
+const listedContainerSchema = z
+  .object({
+    Id: z.string(),
+    /** With the names of legacy links, such as `/web/db`. */
+    Names: z.array(z.string()).nullish(),
+    State: z.string(),
+    NetworkSettings: z.object({ Networks: attachmentsSchema }),
+  })
+  .transform(({ Names, ...rest }) => ({ ...rest, Name: Names?.find((each) => !each.includes("/", 1))?.slice(1) ?? "" }))
 export type ListedContainer = z.infer<typeof listedContainerSchema>
 
 export function hasRestartPolicy({ HostConfig }: DockerContainer): boolean {
@@ -165,8 +171,9 @@ export class DockerApi {
   }
 
   /** Stopped ones too. Does not wait for containers that are being started or stopped. */
-  async containers(): Promise<ListedContainer[]> {
-    return z.array(listedContainerSchema).parse(await this.#call("GET", "/containers/json?all=1"))
+  async containers(status?: "created"): Promise<ListedContainer[]> {
+    const filters = status ? `&filters=${encodeURIComponent(JSON.stringify({ status: [status] }))}` : ""
+    return z.array(listedContainerSchema).parse(await this.#call("GET", `/containers/json?all=1${filters}`))
   }
 
   async start(container: string): Promise<void> {

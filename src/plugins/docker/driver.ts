@@ -19,6 +19,7 @@ import { StoppedContainers } from "./stopped-containers.ts"
 /** Time between two comparisons while something is unfinished, and otherwise. */
 const UNSETTLED_INTERVAL_MS = 2_000
 const SETTLED_INTERVAL_MS = 30_000
+const STARTED_WITHIN_MS = 1_000
 const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed", "node_changed", "node_removed"]
 
 export class DockerDriver {
@@ -35,6 +36,7 @@ export class DockerDriver {
   #dueAt = 0
   #isComparing = false
   #isRequested = false
+  #isSynced = false
   /** Found by the last comparison. */
   #overlaps: Problem[] = []
   #containers: ListedContainer[] = []
@@ -53,6 +55,10 @@ export class DockerDriver {
       ...endpointCalls(context, this.#mirror, this.#endpoints, { egress: this.#egress, options: this.#options }),
     }
     this.#endpoints.resolvers.update({ running: true })
+    void context.synced.then(() => {
+      this.#isSynced = true
+      void this.#compare()
+    })
     this.#unsubscribe = context.events.subscribe(({ type }) => {
       if (type === "endpoint_gone") this.#endpoints.unbindRemoved()
       if (COMPARED_EVENTS.includes(type)) void this.#compare()
@@ -104,9 +110,10 @@ export class DockerDriver {
     if (Action === "rename" || Action.startsWith("health_status"))
       void containers.refresh(Actor.ID).then(() => this.#tick())
     if (Type === "container" && Action === "destroy") {
-      this.#endpoints.leases.forget(({ containerId }) => containerId === Actor.ID)
+      this.#endpoints.leases.removed(Actor.ID)
       if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()
     }
+    if (Type === "container" && Action === "create") setTimeout(() => this.#created(Actor.ID), STARTED_WITHIN_MS)
     // Removing another driver's network may free a name that ovl needs.
     if (Type === "network" || Action === "rename") void this.#compare()
   }
@@ -119,6 +126,11 @@ export class DockerDriver {
     this.#endpoints.resolvers.close()
   }
 
+  /** A container that is not started makes no call, but needs its networks. */
+  #created(id: string): void {
+    if (!this.#endpoints.leases.entries().some(({ containerId }) => containerId === id)) this.#dueAt = 0
+  }
+
   #tick(): void {
     const isSettled = this.#mirror.isSettled && this.#endpoints.isSettled && !this.#stopped.mayHaveFailed
     if (!isSettled || performance.now() >= this.#dueAt) void this.#compare()
@@ -129,7 +141,7 @@ export class DockerDriver {
     this.#isRequested = true
     if (this.#isComparing) return
     this.#isComparing = true
-    await this.#c.synced
+    await this.#c.usable
     while (this.#isRequested && this.#c.api.hasEventStream) {
       this.#isRequested = false
       this.#dueAt = performance.now() + SETTLED_INTERVAL_MS
@@ -151,8 +163,11 @@ export class DockerDriver {
       const network = await api.network(Id).catch(nullIfNotFound)
       if (network) networks.push(network)
     }
+    const entries = this.#endpoints.leases.entries()
     const containers = await api.containers()
-    await this.#mirror.compare(networks, containers)
+    // The catalog from the disk may lack networks.
+    if (this.#isSynced) await this.#mirror.compare(networks, containers)
+    this.#endpoints.leases.compare(networks, containers, entries)
     await this.#endpoints.compare(networks, listedAt)
     this.#egress.compare()
     await this.#options.compare()

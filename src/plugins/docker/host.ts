@@ -3,6 +3,8 @@ import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
+import type { FormerAddresses } from "../../agent/reservations/former-addresses.ts"
+import type { LeaderContact } from "../../agent/servers/leader-contact.ts"
 import type { Events, LocalMember, Services } from "../../agent/services.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -13,7 +15,9 @@ import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
   node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision">
-  endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement" | "detach" | "allocator">
+  endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement" | "rename" | "detach" | "allocator">
+  former: FormerAddresses
+  contact: Pick<LeaderContact, "isUp" | "isOutage">
   events: Events
   tunnel?: Services["tunnel"]
   dataplane: Pick<DataPlane, "presence" | "egress" | "attachIpv6Egress" | "detachIpv6Egress">
@@ -24,6 +28,8 @@ export interface PluginHost {
   dnsRedirects: Pick<DnsRedirects, "toListener">
   /** Resolves when the catalog has caught up with the cluster. */
   synced: Promise<void>
+  /** Resolves with `synced`, or when no server answers and the catalog from the disk has to do. */
+  usable: Promise<void>
   log: Log
 }
 

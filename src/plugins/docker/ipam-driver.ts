@@ -22,7 +22,7 @@ const addressRequestSchema = z.object({ PoolID: z.string(), Address: z.string().
 const releaseSchema = z.object({ PoolID: z.string(), Address: z.string() })
 
 export function ipamCalls(
-  { node, state, synced }: PluginContext,
+  { node, state, usable }: PluginContext,
   mirror: NetworkMirror,
   endpoints: ContainerEndpoints,
 ): PluginCalls {
@@ -39,7 +39,7 @@ export function ipamCalls(
       const { reference, subnet } = parsePool(PoolID)
       if (Options?.RequestAddressType === GATEWAY_REQUEST)
         return { Address: withPrefix(Address || gatewayOf(networkOf(reference), subnet), subnet), Data: {} }
-      await synced
+      await usable
       const address = await endpoints.reserve(await mirror.networkIdOfPool(reference, subnet), {
         address: Address ? bareIp(Address) : null,
         family: familyOf(subnet),

@@ -80,7 +80,7 @@ function newNetwork({ NetworkID, Options, IPv4Data, IPv6Data }: z.infer<typeof c
 }
 
 export function endpointCalls(
-  { node, state, synced }: PluginContext,
+  { node, state, usable }: PluginContext,
   mirror: NetworkMirror,
   endpoints: ContainerEndpoints,
   { egress, options }: { egress: ContainerEgress; options: ContainerOptions },
@@ -88,7 +88,7 @@ export function endpointCalls(
   return {
     "NetworkDriver.CreateEndpoint": async (params) => {
       const { NetworkID, EndpointID, Interface } = endpointCreationSchema.parse(params)
-      await synced
+      await usable
       const { mac } = await endpoints.bind({
         networkId: await mirror.networkIdOf(NetworkID),
         dockerNetwork: NetworkID,

@@ -30,7 +30,7 @@ const leaseSchema = z.object({
   ip: z.string(),
   ip6: z.string().optional(),
 })
-export type Lease = z.infer<typeof leaseSchema>
+type Lease = z.infer<typeof leaseSchema>
 
 const reconnectionSchema = z.object({
   container: z.string(),
@@ -77,8 +77,7 @@ export class SavedState {
   readonly chosen: Map<string, ChosenSubnet[]>
   /** By the id of Docker's endpoint. */
   readonly bindings: Map<string, Binding>
-  /** The last addresses of each container on each network, oldest first. */
-  leases: Lease[]
+  #leases: Lease[]
   readonly #onFailure: (error: unknown) => void
   #timer: ReturnType<typeof setTimeout> | null = null
   #closed = false
@@ -96,7 +95,13 @@ export class SavedState {
     this.pools = new Map(Object.entries(data?.pools ?? {}))
     this.chosen = new Map(Object.entries(data?.chosen ?? {}))
     this.bindings = new Map(Object.entries(data?.bindings ?? {}))
-    this.leases = data?.leases ?? []
+    this.#leases = data?.leases ?? []
+  }
+
+  /** The last addresses of containers as version 0.2 has saved them, oldest first. They leave this file. */
+  takeLeases(): Lease[] {
+    if (this.#leases.length > 0) this.save()
+    return this.#leases.splice(0)
   }
 
   /** Ignored for a removed network, which an outdated answer of Docker may still show. */
@@ -140,7 +145,7 @@ export class SavedState {
       pools: Object.fromEntries(this.pools),
       chosen: Object.fromEntries(this.chosen),
       bindings: Object.fromEntries(this.bindings),
-      leases: this.leases,
+      leases: this.#leases,
     }
     try {
       writeFileAtomic(this.#path, JSON.stringify(content), 0o600)

@@ -1,4 +1,4 @@
-import { asOvlError } from "../../../base/errors.ts"
+import { asOvlError, nullIfNotFound } from "../../../base/errors.ts"
 import type { NetworkView } from "../../../model/network.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
@@ -12,7 +12,7 @@ export const networkPrune = defineCommand({
   task: "Networks",
   summary: "Remove all networks without endpoints from the whole cluster",
   details:
-    "Lists the networks and asks before it removes them; in a script, --yes is required. A network with an endpoint on any node stays.",
+    "Lists the networks and asks before it removes them; in a script, --yes is required. A network with an endpoint or a stopped container on any node stays.",
   examples: [
     { what: "List them, then ask", line: "ovl network prune" },
     { what: "Those with a label, without confirmation", line: "ovl network prune --yes --label project=shop" },
@@ -30,6 +30,9 @@ export const networkPrune = defineCommand({
   async run(context) {
     const { yes, force, label } = context.options
     const client = await context.client()
+    // An older daemon has no reservations.
+    const reserved = new Set((await client.list("reservations").catch(nullIfNotFound))?.map(({ network }) => network))
+    const isUnused = ({ name, endpoints }: NetworkView) => endpoints.length === 0 && !reserved.has(name)
     const unused = (await client.list("networks")).filter((network) => isUnused(network) && hasLabels(network, label))
     if (unused.length > 0 && !yes && !force && !askConfirmation(context, unused)) {
       context.notice("nothing was removed")
@@ -51,14 +54,11 @@ export const networkPrune = defineCommand({
       }
     }
     if (context.settings.json) context.writeJson({ removed })
-    else if (removed.length === 0 && failed === null) context.notice("nothing to remove: every network has endpoints")
+    else if (removed.length === 0 && failed === null)
+      context.notice("nothing to remove: every network has endpoints or stopped containers")
     return failed?.exitStatus ?? 0
   },
 })
-
-function isUnused({ endpoints }: NetworkView): boolean {
-  return endpoints.length === 0
-}
 
 /** `KEY` matches any value, `KEY=VALUE` that value. */
 function hasLabels({ labels }: NetworkView, wanted: readonly string[]): boolean {

@@ -1,20 +1,19 @@
 /**
- * Gives a container that starts again its former addresses. They are not reserved meanwhile, but the cluster gives out
- * a freed address only after all others.
+ * Tells the node's `FormerAddresses` about Docker's containers, and finds the entry that a request for an address means.
  *
- * Before Docker 29 a request for an address does not name its container. The engine holds a container's lock while it
- * starts it (containerStart in daemon/start.go), so the request is from the one container that cannot be inspected now.
+ * Before Docker 29 a request does not name its container. The engine holds a container's lock while it starts it
+ * (containerStart in daemon/start.go), so the request is from a container that cannot be inspected now.
  */
+import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
 import { nullIfNotFound } from "../../../base/errors.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
-import type { EndpointRecord } from "../../../model/endpoint.ts"
-import { type DockerContainer, hasRestartPolicy } from "../docker-api.ts"
-import type { PluginContext } from "../host.ts"
-import type { Lease } from "../saved-state.ts"
+import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
+import { type DockerContainer, type DockerNetwork, hasRestartPolicy, type ListedContainer } from "../docker-api.ts"
+import { type PluginContext, PROGRAM } from "../host.ts"
 
-const LEASES_MAX = 4_096
-/** Stopped containers of a network that are inspected for one request: those that ran last. */
+/** Stopped containers of a network that are inspected for one request, those that ran last; and without a server. */
 const INSPECTED_MAX = 32
+const INSPECTED_WITHOUT_SERVER_MAX = 512
 /**
  * An inspection counts as blocked after this many pings of the engine, so a busy engine gets more time. If several are
  * blocked, more rounds follow, since some of the containers may only be stopping.
@@ -24,6 +23,11 @@ const ROUNDS_FOR_SEVERAL = 24
 const ROUND_PAUSE_MS = 4
 /** An engine without an open event stream that does not answer in this time is booting. */
 const BOOTING_AFTER_MS = 500
+/** Compose puts the short id before the name of a container that it is replacing. */
+const TEMPORARY_NAME = /^[0-9a-f]{12}_/
+
+/** A container that may be starting, and the entry that it would get. */
+type Candidate = [containerId: string, entry: FormerAddress]
 
 export class AddressLeases {
   readonly #c: PluginContext
@@ -32,59 +36,108 @@ export class AddressLeases {
 
   constructor(context: PluginContext) {
     this.#c = context
-  }
-
-  record({ id, networkId, ip, ip6 }: EndpointRecord, container: DockerContainer): void {
-    const { state } = this.#c
-    const lease: Lease = {
-      networkId,
-      endpointId: id,
-      containerId: container.Id,
-      containerName: container.Name,
-      restarts: hasRestartPolicy(container),
-      ip: bareIp(ip),
-      ...(ip6 ? { ip6: bareIp(ip6) } : {}),
+    for (const { networkId, containerId, containerName: name, restarts, ip, ip6 } of context.state.takeLeases()) {
+      const addresses = addressesOf({ ip, ip6 })
+      context.former.remember({ networkId, containerId, name, manager: PROGRAM, addresses, fixed: false, restarts })
     }
-    this.forget((each) => each.networkId === networkId && (each.containerId === container.Id || each.ip === lease.ip))
-    state.leases = [...state.leases.slice(1 - LEASES_MAX), lease]
-    state.save()
   }
 
-  forget(isMeant: (lease: Lease) => boolean): void {
-    const { state } = this.#c
-    if (!state.leases.some(isMeant)) return
-    state.leases = state.leases.filter((each) => !isMeant(each))
-    state.save()
+  record(endpoint: EndpointRecord, container: DockerContainer): void {
+    const { networkId } = endpoint
+    const addresses = addressesOf(endpoint).map(bareIp)
+    const chosen = Object.values(container.NetworkSettings.Networks).flatMap(({ IPAMConfig }) => [
+      IPAMConfig?.IPv4Address,
+      IPAMConfig?.IPv6Address,
+    ])
+    this.#c.former.remember({
+      ...{ networkId, addresses, containerId: container.Id, name: container.Name, manager: PROGRAM },
+      fixed: addresses.some((each) => chosen.includes(each)),
+      restarts: hasRestartPolicy(container),
+    })
+  }
+
+  /** The entries of the containers that exist, as far as this node knows. */
+  entries(): FormerAddress[] {
+    return this.#c.former.all.filter(({ manager }) => manager === PROGRAM)
+  }
+
+  /** Call when a container was removed. */
+  removed(id: string): void {
+    this.#c.former.orphan(({ containerId }) => containerId === id)
+  }
+
+  /**
+   * Takes Docker's networks of this driver, all containers, and `entries` from before they were listed. A container
+   * that has never run gets an entry too, because it needs its network.
+   */
+  compare(
+    networks: readonly DockerNetwork[],
+    containers: readonly ListedContainer[],
+    before: readonly FormerAddress[],
+  ): void {
+    const { former, state, node } = this.#c
+    const networkIds = new Map(networks.map(({ Name, Id }) => [Name, state.networks.get(Id)]))
+    const networksOf = ({ NetworkSettings }: ListedContainer) =>
+      Object.entries(NetworkSettings.Networks).flatMap(
+        ([name, { NetworkID }]) =>
+          state.networks.get(NetworkID) ?? networkIds.get(name) ?? node.catalog.findNetwork(name)?.id ?? [],
+      )
+    const listed = new Map(containers.map((each) => [each.Id, networksOf(each)]))
+    const known = new Set(before)
+    former.orphan((entry) => known.has(entry) && !listed.has(entry.containerId))
+    former.forget((entry) => known.has(entry) && listed.get(entry.containerId)?.includes(entry.networkId) === false)
+    const present = new Set(former.all.map(({ containerId, networkId }) => `${containerId} ${networkId}`))
+    const mirrored = new Set(networkIds.values())
+    for (const { Id: containerId, Name: name, State } of containers) {
+      if (!TEMPORARY_NAME.test(name)) former.rename(containerId, name)
+      for (const networkId of ["created", "exited"].includes(State) ? listed.get(containerId)! : [])
+        if (mirrored.has(networkId) && !present.has(`${containerId} ${networkId}`))
+          former.remember({
+            networkId,
+            containerId,
+            name,
+            manager: PROGRAM,
+            addresses: [],
+            fixed: false,
+            restarts: false,
+          })
+    }
   }
 
   /**
    * Call while Docker deletes an endpoint; the inspection waits until it is done. A container that runs on without the
    * network was disconnected, and keeps no claim there. Never throws.
    */
-  async forgetIfDisconnected(endpointId: string): Promise<void> {
-    const { api, state } = this.#c
-    const lease = state.leases.find((each) => each.endpointId === endpointId)
-    const container = lease && (await api.container(lease.containerId).catch(() => null))
-    if (!lease || !container?.State.Running) return
-    const networkIds = Object.values(container.NetworkSettings.Networks).map(({ NetworkID }) =>
-      state.networks.get(NetworkID),
-    )
-    if (!networkIds.includes(lease.networkId)) this.forget((each) => each === lease)
+  async forgetIfDisconnected({ networkId, owner }: EndpointRecord): Promise<void> {
+    const { api, state, former } = this.#c
+    const container = owner?.id ? await api.container(owner.id).catch(() => null) : null
+    if (!container?.State.Running) return
+    const attachments = Object.values(container.NetworkSettings.Networks)
+    if (attachments.some(({ NetworkID }) => state.networks.get(NetworkID) === networkId)) return
+    former.forget((each) => each.containerId === container.Id && each.networkId === networkId)
   }
 
-  /** Null for a new container, and where several containers start together on an engine that does not name them. */
-  async ofRequest(networkId: string, containerName: string | null): Promise<Lease | null> {
-    const { state, node } = this.#c
-    const stopped = state.leases.filter(
-      (each) => each.networkId === networkId && !node.catalog.endpoints.has(each.endpointId),
-    )
-    if (containerName !== null) return stopped.findLast((each) => each.containerName === containerName) ?? null
-    if (stopped.length === 0) return null
-    const starting = (await this.#isBooting())
-      ? stopped.filter(({ restarts }) => restarts)
-      : await this.#locked(stopped.slice(-INSPECTED_MAX)).catch(() => [])
-    // A guess could swap the addresses of two containers, which is worse than new ones.
-    return starting.length === 1 ? starting[0]! : null
+  /** Undefined for a new container. Where several start together and the engine does not name them, it is one of theirs. */
+  async ofRequest(networkId: string, containerName: string | null): Promise<FormerAddress | undefined> {
+    const unused = this.#c.former.unused(networkId).filter(({ manager }) => manager !== "podman")
+    if (containerName !== null) return unused.findLast(({ name }) => name === containerName)
+    // A container with a chosen address asks for it.
+    const entries = unused.filter(({ fixed }) => !fixed)
+    if (entries.length === 0) return undefined
+    if (await this.#isBooting()) return entries.findLast(({ manager, restarts }) => manager !== null && restarts)
+    const candidates = await this.#candidates(entries).catch(() => [])
+    return (await this.#locked(candidates).catch(() => [])).at(-1)?.[1]
+  }
+
+  /** Stopped containers, and new ones that have the name of a former one. */
+  async #candidates(entries: readonly FormerAddress[]): Promise<Candidate[]> {
+    const { api, contact } = this.#c
+    const stopped = entries.filter(({ manager }) => manager !== null).map((each): Candidate => [each.containerId, each])
+    const recreated = (await api.containers("created")).flatMap(({ Id, Name }): Candidate[] => {
+      const entry = entries.findLast(({ name }) => name === Name)
+      return entry ? [[Id, entry]] : []
+    })
+    return [...stopped, ...recreated].slice(contact.isUp ? -INSPECTED_MAX : -INSPECTED_WITHOUT_SERVER_MAX)
   }
 
   async #isBooting(): Promise<boolean> {
@@ -102,16 +155,16 @@ export class AddressLeases {
     return this.#booting
   }
 
-  async #locked(leases: Lease[]): Promise<Lease[]> {
+  async #locked(candidates: Candidate[]): Promise<Candidate[]> {
     const { api } = this.#c
-    const blocked = new Set(leases)
+    const blocked = new Set(candidates)
     const done = new AbortController()
-    const inspect = async (lease: Lease) => {
-      const container = await api.container(lease.containerId, done.signal).catch(nullIfNotFound)
-      if (container === null) this.forget((each) => each === lease)
-      blocked.delete(lease)
+    const inspect = async (candidate: Candidate) => {
+      const container = await api.container(candidate[0], done.signal).catch(nullIfNotFound)
+      if (container === null) this.removed(candidate[0])
+      blocked.delete(candidate)
     }
-    const answered = Promise.allSettled(leases.map(inspect))
+    const answered = Promise.allSettled(candidates.map(inspect))
     try {
       for (
         let round = 0;

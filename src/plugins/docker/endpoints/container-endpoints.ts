@@ -2,6 +2,7 @@
  * The endpoints of containers. Docker requests an address, creates its endpoint and joins it to a container; at the end
  * it calls Leave, deletes the endpoint and releases the address. After a crash any of these calls may be missing.
  */
+import type { PlacedEndpoint } from "../../../agent/endpoints/endpoint-creator.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts"
 import { kindOf } from "../../../model/endpoint-kind.ts"
@@ -53,7 +54,7 @@ export class ContainerEndpoints {
     this.leases = new AddressLeases(context)
     this.resolvers = new ContainerResolvers(context)
     this.#records = new ContainerRecords(context, this.leases, this.resolvers.containers)
-    void context.synced.then(() => {
+    void context.usable.then(() => {
       this.#inherited = new Set(this.#own().map(({ id }) => id))
     })
   }
@@ -65,24 +66,10 @@ export class ContainerEndpoints {
     this.#awaitingIpv6.delete(networkId)
     if (family === 6 && first?.ip6) return address ?? first.ip6
     await this.#freeVanished(networkId)
-    const { id, ip, ip6 } = await (address
-      ? this.#create(networkId, { ip: address })
-      : this.#createLeased(networkId, container))
+    const wanted = address ? { ip: address } : { former: await this.leases.ofRequest(networkId, container) }
+    const { id, ip, ip6 } = await this.#create(networkId, wanted)
     if (family === 4 && ip6) this.#awaitingIpv6.set(networkId, id)
     return family === 6 ? (ip6 ?? ip) : ip
-  }
-
-  async #createLeased(networkId: string, container: string | null): Promise<EndpointRecord> {
-    const lease = await this.leases.ofRequest(networkId, container)
-    if (!lease) return this.#create(networkId, {})
-    try {
-      const endpoint = await this.#create(networkId, { ip: lease.ip, ip6: lease.ip6 })
-      lease.endpointId = endpoint.id
-      return endpoint
-    } catch (error) {
-      if (asOvlError(error).kind !== "conflict") throw error
-      return this.#create(networkId, {})
-    }
   }
 
   /** Frees an address that got no endpoint in Docker. Unknown ones, such as the gateway's, are no error. */
@@ -139,7 +126,7 @@ export class ContainerEndpoints {
     this.#unbind(dockerEndpoint)
     if (!endpoint) return
     await this.#detach([endpoint])
-    void this.leases.forgetIfDisconnected(endpoint.id)
+    void this.leases.forgetIfDisconnected(endpoint)
   }
 
   /** Call when endpoints may have been removed without Docker: an open listener would keep the namespace alive. */
@@ -170,7 +157,10 @@ export class ContainerEndpoints {
     const now = performance.now()
     const missing = this.#own().filter(({ id }) => !shown.has(id))
     this.#missingSince = new Map(missing.map(({ id }) => [id, this.#missingSince.get(id) ?? now]))
-    await this.#detach(missing.filter(({ id }) => listedAt - this.#missingSince.get(id)! >= ORPHAN_AFTER_MS))
+    const orphans = missing.filter(({ id }) => listedAt - this.#missingSince.get(id)! >= ORPHAN_AFTER_MS)
+    for (const { name } of orphans)
+      this.#c.log.info("Docker no longer has an endpoint, which is freed", { endpoint: name })
+    await this.#detach(orphans)
   }
 
   #isComplete(dockerEndpoint: string, endpoint: EndpointRecord, name: string): boolean {
@@ -235,13 +225,14 @@ export class ContainerEndpoints {
   }
 
   /** Docker does not repeat a refused call, so a short election or a slow server must not fail the start. */
-  async #create(network: string, wanted: { ip?: string; ip6?: string; mac?: string }): Promise<EndpointRecord> {
+  async #create(network: string, wanted: Omit<PlacedEndpoint, "program" | "network">): Promise<EndpointRecord> {
     const lastTryAt = performance.now() + CREATE_RETRIED_MS
     for (;;) {
       try {
         return await this.#c.endpoints.createPlaced({ program: PROGRAM, network, ...wanted })
       } catch (error) {
-        if (asOvlError(error).kind !== "unavailable" || performance.now() > lastTryAt) throw error
+        if (asOvlError(error).kind !== "unavailable" || this.#c.contact.isOutage || performance.now() > lastTryAt)
+          throw error
         await Bun.sleep(CREATE_PAUSE_MS)
       }
     }

@@ -86,15 +86,14 @@ export class ContainerRecords {
   /** Names are unique in the cluster. Where the container's is taken, it becomes an alias of `<name>.<node>`. */
   async #rename(binding: Binding, wanted: ContainerNames): Promise<void> {
     const { name, owner } = wanted
-    const { node } = this.#c
+    const { node, endpoints } = this.#c
     const isValid = (each: string) => NAME_PATTERN.test(each)
     const byId = owner ? [`${PROGRAM}-${owner.id.slice(0, SHORT_ID_CHARS)}`] : []
     for (const workload of [name, `${name}.${node.name}`, ...byId].filter(isValid)) {
       if (this.#isTaken(workload, binding)) continue
       const { names, recorded } = this.#fit(binding.id, workload, wanted)
       try {
-        const { revision } = await node.cluster.renameEndpoint(owner ? { ...names, owner } : names)
-        await node.waitForRevision(revision)
+        await endpoints.rename(owner ? { ...names, owner } : names)
         return recorded(binding.id)
       } catch (error) {
         if (asOvlError(error).code !== "name_taken") throw error

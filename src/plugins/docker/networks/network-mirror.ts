@@ -2,6 +2,7 @@
  * Keeps Docker's networks equal to the cluster's: each one is a Docker network of the same name, with ovl's IPAM.
  * A network that a user created with Docker's own IPAM, which knows one host only, is replaced by such a one.
  */
+import { usesReservations } from "../../../agent/reservations/reclaim.ts"
 import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { nodesWithout } from "../../../model/features.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
@@ -152,8 +153,9 @@ export class NetworkMirror {
 
   async #removeFromCluster(network: NetworkRecord): Promise<void> {
     const { node, log } = this.#c
+    const prune = usesReservations(node) && { prune: { exceptNode: node.id } }
     try {
-      const removal = node.cluster.removeNetwork({ id: network.id, force: false })
+      const removal = node.cluster.removeNetwork({ id: network.id, force: false, ...prune })
       const applied = removal.then(({ revision }) => node.waitForRevision(revision))
       // A comparison must not create it again meanwhile.
       void this.#turns.run(network.name, () => applied).catch(() => {})

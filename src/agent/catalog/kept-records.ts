@@ -1,0 +1,117 @@
+/**
+ * Records that this node's catalog has although the cluster lacks them, or has an older version: after a restore, and
+ * for containers that started without a server. They are laid over each batch of the change stream.
+ */
+import type { Change, ChangeBatch } from "../../model/catalog.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+
+export interface KeptRecordsOptions {
+  nodeId: string
+  /** Removes endpoints of this node from the cluster. */
+  withdraw: (ids: string[]) => void
+  /** Changes the catalog and the kernel. */
+  amend: (changes: Change[]) => void
+}
+
+export class KeptRecords {
+  readonly endpoints = new Map<string, EndpointRecord>()
+  readonly networks = new Map<string, NetworkRecord>()
+  readonly #o: KeptRecordsOptions
+  /** The cluster's versions of this node's kept endpoints. */
+  readonly #stored = new Map<string, EndpointRecord>()
+  /** Endpoints of other nodes whose address or MAC a kept one has. After a restore they are about to be withdrawn again. */
+  readonly #hidden = new Map<string, EndpointRecord>()
+
+  constructor(options: KeptRecordsOptions) {
+    this.#o = options
+  }
+
+  isOwn({ nodeId }: EndpointRecord): boolean {
+    return nodeId === this.#o.nodeId
+  }
+
+  /** The batch as this node applies it. */
+  complete(batch: ChangeBatch): ChangeBatch {
+    if (this.endpoints.size + this.networks.size + this.#hidden.size === 0) return batch
+    const listed = new Set(batch.changes.map(({ id }) => id))
+    if (batch.snapshot) for (const id of this.#hidden.keys()) if (!listed.has(id)) this.#hidden.delete(id)
+    const changes = batch.changes.flatMap((change) => this.#accept(change, batch.snapshot))
+    if (!batch.snapshot) return { ...batch, changes: [...changes, ...this.#reveal()] }
+    this.#forget(
+      [...this.endpoints.values()].filter(({ networkId }) => !listed.has(networkId) && !this.networks.has(networkId)),
+    )
+    const networks = [...this.networks.values()].map((value): Change => ({ type: "network", id: value.id, value }))
+    return {
+      ...batch,
+      changes: [...networks, ...changes, ...[...this.endpoints.values()].map(presenceOf), ...this.#reveal()],
+    }
+  }
+
+  /** Call when the cluster has one of this node's endpoints as it is kept. */
+  settle(id: string): void {
+    const stored = this.#stored.get(id)
+    this.#forget([{ id }])
+    this.#o.amend([...(stored ? [presenceOf(stored)] : []), ...this.#reveal()])
+  }
+
+  /** Takes kept endpoints out of the catalog, and the kept networks that no other one is on. */
+  drop(endpoints: readonly Pick<EndpointRecord, "id">[]): void {
+    const changes = [...this.#forget(endpoints), ...this.#reveal()]
+    const used = new Set([...this.endpoints.values()].map(({ networkId }) => networkId))
+    for (const id of [...this.networks.keys()].filter((each) => !used.has(each))) {
+      this.networks.delete(id)
+      changes.push({ type: "network", id, value: null })
+    }
+    this.#o.amend(changes)
+  }
+
+  #forget(endpoints: readonly Pick<EndpointRecord, "id">[]): Change[] {
+    for (const { id } of endpoints) for (const records of [this.endpoints, this.#stored]) records.delete(id)
+    return endpoints.map(({ id }) => ({ type: "endpoint", id, value: null }))
+  }
+
+  /** The changes that a change of the cluster makes in this node's catalog. */
+  #accept(change: Change, isSnapshot: boolean): Change[] {
+    if (change.type === "network") {
+      this.networks.delete(change.id)
+      const removed = change.value
+        ? []
+        : [...this.endpoints.values()].filter(({ networkId }) => networkId === change.id)
+      return [...this.#forget(removed), change]
+    }
+    if (change.type !== "endpoint") return [change]
+    const { id, value } = change
+    if (value && this.isOwn(value) && this.endpoints.has(id)) {
+      this.#stored.set(id, value)
+      return []
+    }
+    this.#forget([{ id }])
+    const wasHidden = this.#hidden.delete(id)
+    const conflicts = value ? this.#keptLike(value) : []
+    if (!value || conflicts.length === 0) return [change]
+    // A new endpoint shows that another node's kept one is gone.
+    if (!isSnapshot && !wasHidden && !conflicts.some((each) => this.isOwn(each)))
+      return [...this.#forget(conflicts), change]
+    if (this.isOwn(value)) this.#o.withdraw([id])
+    else this.#hidden.set(id, value)
+    return []
+  }
+
+  /** Kept endpoints that cannot be in one kernel with this one. */
+  #keptLike({ networkId, ip, ip6, mac }: EndpointRecord): EndpointRecord[] {
+    const isLike = (kept: EndpointRecord) => kept.ip === ip || kept.mac === mac || (ip6 && kept.ip6 === ip6)
+    return [...this.endpoints.values()].filter((kept) => kept.networkId === networkId && isLike(kept))
+  }
+
+  /** Hidden endpoints that no kept one is in the way of any more. */
+  #reveal(): Change[] {
+    const free = [...this.#hidden.values()].filter((each) => this.#keptLike(each).length === 0)
+    for (const { id } of free) this.#hidden.delete(id)
+    return free.map(presenceOf)
+  }
+}
+
+export function presenceOf(value: EndpointRecord): Change {
+  return { type: "endpoint", id: value.id, value }
+}

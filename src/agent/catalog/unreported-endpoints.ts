@@ -1,0 +1,217 @@
+/**
+ * This node's endpoints that the cluster lacks or has an older version of. They work here at once, are kept on disk, and
+ * are reported until a server has answered for each.
+ */
+import { rmSync } from "node:fs"
+import { join } from "node:path"
+import * as z from "zod"
+import { Timer } from "../../base/clock.ts"
+import { asOvlError, messageOf, type OvlError } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
+import { SharedTasks } from "../../base/keyed-queue.ts"
+import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
+import { endpointSpecSchema } from "../../cluster/rpc/schemas.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import type { Change } from "../../model/catalog.ts"
+import { type EndpointRecord, endpointRecordSchema } from "../../model/endpoint.ts"
+import { kindOf } from "../../model/endpoint-kind.ts"
+import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
+import { foldName } from "../../model/names.ts"
+import { networkRecordSchema } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
+import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
+import type { AgentContext } from "../components.ts"
+import type { PendingRemovals } from "../endpoints/pending-removals.ts"
+import { readTextIfExists, UNREPORTED_FILE, writeFileAtomic } from "../host/atomic-files.ts"
+import type { LeaderContact } from "../servers/leader-contact.ts"
+import { type KeptRecords, presenceOf } from "./kept-records.ts"
+
+/** After a restore, a name or an address may belong to an endpoint that its node withdraws again within this time. */
+export const TAKEN_RETRIED_MS = 30_000
+const REPORT_RETRY_MS = 500
+const TAKEN_CODES = ["name_taken", "address_taken", "mac_taken", "port_taken"]
+const NAME_SUFFIX_CHARS = 12
+
+const fileSchema = z.object({
+  clusterId: z.string(),
+  endpoints: z.array(endpointRecordSchema),
+  networks: z.array(networkRecordSchema),
+})
+
+export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterId" | "dataDir" | "clock" | "log"> {
+  cluster: Pick<Cluster, "restoreNetwork" | "createEndpoints" | "updateEndpoints" | "renameEndpoint">
+  kept: KeptRecords
+  contact: LeaderContact
+  pendingRemovals: Pick<PendingRemovals, "send">
+  waitForRevision: (revision: number) => Promise<void>
+  /** Changes the catalog and the kernel. */
+  amend: (changes: Change[]) => void
+}
+
+export class UnreportedEndpoints {
+  readonly #o: UnreportedEndpointsOptions
+  readonly #path: string
+  readonly #timer: Timer
+  readonly #reporting = new SharedTasks<void>()
+  /** By endpoint: when the cluster first said that its name or address is taken, on the monotonic clock. */
+  readonly #takenSince = new WeakMap<EndpointRecord, number>()
+  #isSynced = false
+
+  constructor(options: UnreportedEndpointsOptions) {
+    this.#o = options
+    this.#path = join(options.dataDir, UNREPORTED_FILE)
+    this.#timer = new Timer(options.clock, () => this.#reporting.run("", () => this.#reportAll()))
+    const file = parseJson(fileSchema, readTextIfExists(this.#path))
+    if (file?.clusterId !== options.clusterId) return
+    for (const each of file.endpoints) options.kept.endpoints.set(each.id, each)
+    for (const each of file.networks) options.kept.networks.set(each.id, each)
+  }
+
+  has(id: string): boolean {
+    return this.#o.kept.endpoints.has(id)
+  }
+
+  /** Adds or changes an endpoint here; the cluster follows. Throws the system's error, and then nothing has changed. */
+  put(endpoint: EndpointRecord): void {
+    const { kept, amend } = this.#o
+    this.#write([...this.#own().filter(({ id }) => id !== endpoint.id), endpoint])
+    kept.endpoints.set(endpoint.id, endpoint)
+    amend([presenceOf(endpoint)])
+    this.#timer.setUnlessPending(0)
+  }
+
+  /** Call when endpoints of this node were withdrawn. */
+  forget(ids: readonly string[]): void {
+    const known = ids.filter((id) => this.has(id))
+    if (known.length === 0) return
+    this.#o.kept.drop(known.map((id) => ({ id })))
+    this.#save()
+  }
+
+  /** Call when endpoints were added to the kept records. */
+  keptMore(): void {
+    this.#save()
+    this.#timer.set(0)
+  }
+
+  /** Reports wait for this: the cluster may have removed a network or an endpoint meanwhile. */
+  catalogSynced(): void {
+    this.#isSynced = true
+    if (this.#own().length > 0) this.#timer.set(0)
+    else this.#save()
+  }
+
+  problems(): Problem[] {
+    const names = this.#own().map(({ name }) => name)
+    if (names.length === 0) return []
+    const listed = `${names.slice(0, 3).join(", ")}${names.length > 3 ? `, and ${names.length - 3} more` : ""}`
+    const message = `no server knows these endpoints as they are now, so other hosts may not reach them: ${listed}`
+    return [{ code: "endpoints_unreported", level: "warning", message, hint: "ovl reports them when a server answers" }]
+  }
+
+  close(): void {
+    this.#timer.close()
+  }
+
+  #own(): EndpointRecord[] {
+    const { kept } = this.#o
+    return [...kept.endpoints.values()].filter((each) => kept.isOwn(each))
+  }
+
+  /** A workload's endpoints are reported together. Never rejects. */
+  async #reportAll(): Promise<void> {
+    // The former endpoint of a container that started again has its name and address.
+    if (this.#isSynced) await this.#o.pendingRemovals.send()
+    for (const endpoints of this.#isSynced
+      ? Map.groupBy(this.#own(), ({ workload }) => foldName(workload)).values()
+      : []) {
+      const error = await this.#o.contact.call(() => this.#report(endpoints)).then(() => null, asOvlError)
+      if (this.#timer.isClosed) return
+      if (error?.kind === "unavailable") break
+      const unchanged = endpoints.filter((each) => this.#o.kept.endpoints.get(each.id) === each)
+      if (error === null) for (const { id } of unchanged) this.#o.kept.settle(id)
+      else if (unchanged.length === endpoints.length) this.#refused(endpoints, error)
+      this.#save()
+    }
+    if (this.#own().length > 0) this.#timer.setUnlessPending(REPORT_RETRY_MS)
+    else this.#save()
+  }
+
+  async #report(endpoints: EndpointRecord[]): Promise<void> {
+    const { cluster, kept, waitForRevision } = this.#o
+    for (const id of new Set(endpoints.map(({ networkId }) => networkId))) {
+      const network = kept.networks.get(id)
+      if (network) await cluster.restoreNetwork({ network })
+    }
+    for (const endpoint of endpoints) {
+      // One that was withdrawn meanwhile would stay in the cluster.
+      if (!this.has(endpoint.id)) continue
+      const { revision } = await cluster.createEndpoints([specOf(endpoint)]).catch((error) => {
+        if (asOvlError(error).code !== "id_taken") throw error
+        return this.#update(endpoint)
+      })
+      // A new record is healthy.
+      await waitForRevision(endpoint.unhealthy ? (await this.#update(endpoint)).revision : revision)
+    }
+  }
+
+  /** Only containers change without a server. */
+  async #update(endpoint: EndpointRecord): Promise<{ revision: number }> {
+    if (kindOf(endpoint) !== "container") return { revision: 0 }
+    const { id, netns, netnsId, ifname, workload, aliases = [], moreAliases, unhealthy, owner } = endpoint
+    await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname }])
+    return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, unhealthy, owner })
+  }
+
+  #refused(endpoints: EndpointRecord[], { code, message: why }: OvlError): void {
+    const { kept, clock, log } = this.#o
+    const first = endpoints[0]!
+    // The older state may lack this node's tunnel too, which is reported at the same time.
+    if (code === "tunnel_missing") return
+    if (code === "name_taken" && kindOf(first) === "container" && !first.workload.endsWith(suffixOf(first))) {
+      for (const each of endpoints) kept.endpoints.set(each.id, withFreeName(each, suffixOf(first)))
+      return this.#o.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
+    }
+    if (!this.#takenSince.has(first)) this.#takenSince.set(first, clock.monotonic())
+    if (TAKEN_CODES.includes(code) && clock.monotonic() - this.#takenSince.get(first)! < TAKEN_RETRIED_MS) return
+    log.error("endpoints removed: the cluster refused them", {
+      endpoints: endpoints.map(({ name }) => name).join(", "),
+      why,
+    })
+    kept.drop(endpoints)
+  }
+
+  #save(): void {
+    try {
+      this.#write(this.#own())
+    } catch (error) {
+      this.#o.log.warn("cannot save the unreported endpoints", { why: messageOf(error) })
+    }
+  }
+
+  #write(endpoints: EndpointRecord[]): void {
+    const { clusterId, kept } = this.#o
+    if (endpoints.length === 0) return rmSync(this.#path, { force: true })
+    const networks = [...kept.networks.values()].filter(({ id }) => endpoints.some(({ networkId }) => networkId === id))
+    writeFileAtomic(this.#path, JSON.stringify({ clusterId, endpoints, networks }), 0o600)
+  }
+}
+
+function suffixOf({ id }: EndpointRecord): string {
+  return `-${id.slice(0, NAME_SUFFIX_CHARS)}`
+}
+
+/** As when a container starts with a name that is taken: the name becomes an alias. */
+function withFreeName(endpoint: EndpointRecord, suffix: string): EndpointRecord {
+  const workload = endpoint.workload.slice(0, NAME_MAX_CHARS - suffix.length) + suffix
+  const name = workload + endpoint.name.slice(endpoint.workload.length)
+  const aliases = [endpoint.workload, ...(endpoint.aliases ?? [])].slice(0, WORKLOAD_ALIASES_MAX)
+  return { ...endpoint, workload, name, aliases }
+}
+
+/** The request that creates the same endpoint. */
+function specOf(endpoint: EndpointRecord): EndpointSpec {
+  const fields = Object.entries(endpoint).filter(([field]) => field in endpointSpecSchema.shape)
+  const { ip, ip6 } = endpoint
+  return { ...(Object.fromEntries(fields) as EndpointSpec), ip: bareIp(ip), ip6: ip6 ? bareIp(ip6) : null }
+}

@@ -1,0 +1,159 @@
+/**
+ * The last addresses of each container on each network, in a file of the data directory. A container that starts again,
+ * or is created again with its name, gets them back.
+ */
+import { rmSync } from "node:fs"
+import { join } from "node:path"
+import * as z from "zod"
+import { Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import { addressesOf } from "../../model/endpoint.ts"
+import type { AgentContext } from "../components.ts"
+import { FORMER_ADDRESSES_FILE, readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+
+/** Beyond these, the oldest entries go: of all containers, and of those that may no longer exist. */
+const ENTRIES_MAX = 4_096
+const UNMANAGED_MAX = 256
+const SAVE_DELAY_MS = 200
+
+const entrySchema = z.object({
+  networkId: z.string(),
+  containerId: z.string(),
+  name: z.string(),
+  /** The program that can be asked whether the container exists. Null if there is none, or the container was removed. */
+  manager: z.enum(["docker", "podman"]).nullable(),
+  /** Canonical text, IPv4 first. Empty for a container that has never run. */
+  addresses: z.array(z.string()),
+  /** The user chose the address. */
+  fixed: z.boolean(),
+  /** The container has a restart policy, so Docker may start it at boot. */
+  restarts: z.boolean(),
+  /** `isHeld`: a server has confirmed the addresses. `isAddressless`: they were refused or reclaimed. */
+  reservation: z.object({ id: z.string(), isHeld: z.boolean(), isAddressless: z.boolean() }).nullable(),
+})
+export type FormerAddress = z.infer<typeof entrySchema>
+export type ContainerAddress = Omit<FormerAddress, "reservation">
+
+const fileSchema = z.object({ clusterId: z.string(), entries: z.array(entrySchema) })
+
+export type FormerAddressesOptions = Pick<
+  AgentContext,
+  "nodeId" | "clusterId" | "dataDir" | "catalog" | "clock" | "log"
+>
+
+export class FormerAddresses {
+  readonly #o: FormerAddressesOptions
+  readonly #path: string
+  readonly #saving: Timer
+  /** Oldest first. */
+  #entries: FormerAddress[]
+  /** Called after each change by a runtime. */
+  onChange = () => {}
+
+  /** A damaged file counts as empty: the cluster's reservations for this node are then removed. */
+  constructor(options: FormerAddressesOptions) {
+    this.#o = options
+    this.#path = join(options.dataDir, FORMER_ADDRESSES_FILE)
+    this.#saving = new Timer(options.clock, () => this.#trySave())
+    const file = parseJson(fileSchema, readTextIfExists(this.#path))
+    this.#entries = file?.clusterId === options.clusterId ? file.entries : []
+  }
+
+  get all(): readonly FormerAddress[] {
+    return this.#entries
+  }
+
+  /** The entries of a network with addresses that no endpoint of this node has. */
+  unused(networkId: string): FormerAddress[] {
+    const isInUse = this.usage()
+    return this.#entries.filter((each) => each.networkId === networkId && each.addresses.length > 0 && !isInUse(each))
+  }
+
+  /** A test whether an endpoint of this node has an address of an entry, as of now. */
+  usage(): (entry: Pick<FormerAddress, "networkId" | "addresses">) => boolean {
+    const { catalog, nodeId } = this.#o
+    const used = new Set(
+      catalog
+        .endpointsOfNode(nodeId)
+        .flatMap((each) => addressesOf(each).map((ip) => `${each.networkId} ${bareIp(ip)}`)),
+    )
+    return ({ networkId, addresses }) => addresses.some((address) => used.has(`${networkId} ${address}`))
+  }
+
+  /**
+   * The entry takes over the reservation of its addresses. A container that had them gets the former ones of this one
+   * instead, if there are any: an engine that does not name its containers may swap them.
+   */
+  remember(given: ContainerAddress): void {
+    const onNetwork = this.#entries.filter(({ networkId }) => networkId === given.networkId)
+    const own = onNetwork.find(({ containerId }) => containerId === given.containerId)
+    const displaced = onNetwork.filter(
+      (each) => each !== own && each.addresses.some((ip) => given.addresses.includes(ip)),
+    )
+    const same = [own, ...displaced].find((each) => each?.addresses.join() === given.addresses.join())
+    const reservation = same?.reservation?.isAddressless ? null : (same?.reservation ?? null)
+    for (const other of displaced) {
+      const isSwap = own && other === same && other.manager !== null && !other.fixed && !own.fixed
+      Object.assign(other, { addresses: isSwap ? own.addresses : [], reservation: isSwap ? own.reservation : null })
+    }
+    const isKept = (each: FormerAddress) => each !== own && (each.manager !== null || each.addresses.length > 0)
+    this.#entries = [...this.#entries.filter(isKept), { ...given, reservation }].slice(-ENTRIES_MAX)
+    this.#changed()
+  }
+
+  /** Call for containers that were removed. Their addresses are remembered by name, but not reserved. */
+  orphan(isMeant: (entry: FormerAddress) => boolean): void {
+    const meant = this.#entries.filter((each) => each.manager !== null && isMeant(each))
+    for (const entry of meant) entry.manager = null
+    if (meant.length > 0) this.#changed()
+  }
+
+  /** Call for containers that have left a network, and for networks that were removed. */
+  forget(isMeant: (entry: FormerAddress) => boolean): void {
+    if (!this.#entries.some(isMeant)) return
+    this.#entries = this.#entries.filter((each) => !isMeant(each))
+    this.#changed()
+  }
+
+  rename(containerId: string, name: string): void {
+    const meant = this.#entries.filter((each) => each.containerId === containerId && each.name !== name)
+    for (const entry of meant) entry.name = name
+    if (meant.length > 0) this.#changed()
+  }
+
+  /** Changes that follow each other are written together, as a write waits for the disk. */
+  saveSoon(): void {
+    this.#saving.setUnlessPending(SAVE_DELAY_MS)
+  }
+
+  /** Throws the system's error. */
+  save(): void {
+    this.#saving.cancel()
+    if (this.#entries.length === 0) return rmSync(this.#path, { force: true })
+    writeFileAtomic(this.#path, JSON.stringify({ clusterId: this.#o.clusterId, entries: this.#entries }), 0o600)
+  }
+
+  close(): void {
+    if (this.#saving.isPending) this.#trySave()
+    this.#saving.close()
+  }
+
+  #changed(): void {
+    const isInUse = this.usage()
+    const unmanaged = this.#entries.filter((each) => each.manager === null && !isInUse(each))
+    const dropped = new Set(unmanaged.slice(0, -UNMANAGED_MAX))
+    this.#entries = this.#entries.filter((each) => !dropped.has(each))
+    this.saveSoon()
+    this.onChange()
+  }
+
+  #trySave(): void {
+    try {
+      this.save()
+    } catch (error) {
+      this.#o.log.warn("cannot save the addresses of containers", { why: messageOf(error) })
+    }
+  }
+}

@@ -1,0 +1,82 @@
+/** Gets a reserved address back from the node that holds it. That node may be using it without a server, so it must agree. */
+import { OvlError } from "../../base/errors.ts"
+import { canonicalIp } from "../../model/addresses/ip.ts"
+import type { EndpointSpec } from "../../cluster/cluster.ts"
+import { nodesWithout } from "../../model/features.ts"
+import type { ReservationRecord } from "../../model/reservation.ts"
+import type { AgentContext } from "../components.ts"
+import type { NodeRequests } from "../requests/node-requests.ts"
+
+/** Live nodes that are asked for one address, one after the other. */
+const NODES_ASKED_MAX = 3
+/** All of them answer within the time that a runtime waits. */
+const ANSWER_TIMEOUT_MS = 2_000
+
+type Member = Pick<AgentContext, "catalog" | "cluster">
+
+export interface ReclaimOptions extends Member {
+  requests: Pick<NodeRequests, "call">
+}
+
+export function usesReservations({ catalog }: Pick<Member, "catalog">): boolean {
+  return catalog.nodes.size > 0 && nodesWithout(catalog.nodes.values(), "reservations").length === 0
+}
+
+/** Those of stopped containers, on one network or all. Errors: those of the cluster. */
+export async function unusedReservations(member: Member, networkId: string | null): Promise<ReservationRecord[]> {
+  const found: ReservationRecord[] = []
+  for (let after: string | null = null, more = usesReservations(member); more; more = after !== null) {
+    const page = await member.cluster.listReservations({ networkId, after })
+    found.push(...page.reservations)
+    after = page.next
+  }
+  return found
+}
+
+/**
+ * Call when the cluster has refused these endpoints. Resolves when a reservation that was in their way has ended.
+ * Otherwise rejects with `refusal`, which then names the nodes that did not agree.
+ */
+export async function reclaim(
+  options: ReclaimOptions,
+  specs: readonly EndpointSpec[],
+  refusal: OvlError,
+): Promise<void> {
+  const { catalog, requests } = options
+  const obstacles = await obstaclesOf(options, specs, refusal)
+  const byNode = Map.groupBy(obstacles, ({ nodeId }) => nodeId)
+  const failures = new Map([...byNode.keys()].map((id) => [id, catalog.alive.has(id) ? "not asked" : "it is down"]))
+  for (const [nodeId, [first]] of [...byNode].filter(([id]) => catalog.alive.has(id)).slice(0, NODES_ASKED_MAX)) {
+    const { id, networkId, addresses } = first!
+    const results = await requests.call(
+      [nodeId],
+      "release",
+      { id, networkId, addresses },
+      { timeoutMs: ANSWER_TIMEOUT_MS },
+    )
+    const result = results.get(nodeId)!
+    if ("answer" in result) return
+    failures.set(nodeId, result.failure)
+  }
+  if (failures.size === 0) throw refusal
+  const nodes = [...failures].slice(0, NODES_ASKED_MAX).map(([id, why]) => `${catalog.nameOf("nodes", id)}: ${why}`)
+  throw new OvlError(refusal.code, `${refusal.message}; no node gives up a reserved address (${nodes.join("; ")})`, {
+    kind: refusal.kind,
+    hint: "start the daemon there, or remove that node with `ovl node rm`; `ovl reservation ls` lists the addresses",
+  })
+}
+
+/** Addresses that a user has chosen come last. */
+async function obstaclesOf(member: Member, specs: readonly EndpointSpec[], { code, message }: OvlError) {
+  const found: ReservationRecord[] = []
+  for (const { networkId, nodeId, ip, ip6 } of specs) {
+    const requested = [ip, ip6].map((each) => each && canonicalIp(each))
+    const isObstacle = (each: ReservationRecord) =>
+      code === "address_taken"
+        ? each.nodeId !== nodeId && each.addresses.some((address) => requested.includes(address))
+        : each.addresses.length > 0 && message.includes(`network ${member.catalog.nameOf("networks", networkId)}:`)
+    if (code === "addresses_exhausted" || (code === "address_taken" && requested.some(Boolean)))
+      found.push(...(await unusedReservations(member, networkId)).filter(isObstacle))
+  }
+  return found.sort((a, b) => Number(a.fixed) - Number(b.fixed))
+}

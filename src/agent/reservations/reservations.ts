@@ -1,0 +1,163 @@
+/**
+ * Keeps this node's reservations in the store equal to its containers. The node may use an address without a server
+ * while it holds it: from the server's confirmation until, on disk, it has given it up. Only then does it ask for the
+ * removal, so the store never lacks what the node holds.
+ */
+import { Timer } from "../../base/clock.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
+import { SharedTasks } from "../../base/keyed-queue.ts"
+import { gauge, type Measure } from "../../base/measures.ts"
+import { randomHex } from "../../base/random.ts"
+import type { Params } from "../../cluster/rpc/methods.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import type { RequestParams } from "../../model/diagnostics/requests.ts"
+import { containerNameOf, RESERVATIONS_PER_CALL_MAX } from "../../model/reservation.ts"
+import type { AgentContext } from "../components.ts"
+import type { LeaderContact } from "../servers/leader-contact.ts"
+import type { FormerAddress, FormerAddresses } from "./former-addresses.ts"
+import { usesReservations } from "./reclaim.ts"
+
+/** Lets the runtime's call return first, and changes that follow each other share a commit. */
+const SYNC_DELAY_MS = 20
+const SYNC_RETRY_MS = 1_000
+
+type Claim = Params<"reserveAddresses">["add"][number]
+
+export interface ReservationsOptions
+  extends Pick<AgentContext, "nodeId" | "catalog" | "cluster" | "clock" | "random" | "log"> {
+  former: FormerAddresses
+  contact: LeaderContact
+}
+
+export class Reservations {
+  readonly #o: ReservationsOptions
+  readonly #timer: Timer
+  readonly #syncing = new SharedTasks<void>()
+  /** What the store may have, by id: the claim as JSON if a server has answered for it. */
+  readonly #sent = new Map<string, string | null>()
+  /** The store may differ from `#sent`: at the start, and after a restore. */
+  #isUnsure = true
+  #isSynced = false
+
+  constructor(options: ReservationsOptions) {
+    this.#o = options
+    this.#timer = new Timer(options.clock, () => this.#sync().catch((error) => this.#retry(asOvlError(error))))
+    options.former.onChange = () => this.#timer.setUnlessPending(SYNC_DELAY_MS)
+  }
+
+  /** True if no other node gets these addresses, also while no server answers. */
+  holds({ reservation }: FormerAddress): boolean {
+    return reservation?.isHeld === true && usesReservations(this.#o)
+  }
+
+  /** A client follows these networks, so that a container which starts without a server finds its peers. */
+  networks(): string[] {
+    return this.#o.former.all.flatMap(({ networkId, reservation }) => (reservation?.isHeld ? networkId : []))
+  }
+
+  catalogSynced(): void {
+    this.#isSynced = true
+    this.#timer.setUnlessPending(SYNC_DELAY_MS)
+  }
+
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    this.#isUnsure ||= snapshot
+    const isRelevant = changes.some(({ type, value }) => type === "node" || (type !== "alive" && value === null))
+    if (snapshot || (isRelevant && this.#o.former.all.length > 0)) this.#timer.setUnlessPending(SYNC_DELAY_MS)
+  }
+
+  measures(): Measure[] {
+    const held = this.#o.former.all.filter((each) => this.holds(each) && each.addresses.length > 0)
+    return [
+      gauge("ovl_reservations", "Reservations on which this node's containers can start without a server", held.length),
+    ]
+  }
+
+  /** Gives addresses up for another endpoint. Errors: address_taken (conflict), and those of the cluster. */
+  async release({ id, networkId, addresses }: RequestParams<"release">): Promise<null> {
+    const { former } = this.#o
+    if (former.usage()({ networkId, addresses }))
+      throw new OvlError("address_taken", `its container has ${addresses[0]} again`, { kind: "conflict" })
+    for (const entry of former.all)
+      if (entry.networkId === networkId && entry.addresses.some((each) => addresses.includes(each)))
+        entry.reservation = this.#newReservation(true)
+    this.#sent.set(id, null)
+    // One in progress may have begun before this change.
+    await this.#sync()
+    await this.#sync()
+    if (this.#sent.has(id)) throw new OvlError("no_server", "it has no server", { kind: "unavailable" })
+    return null
+  }
+
+  close(): void {
+    this.#timer.close()
+  }
+
+  #sync(): Promise<void> {
+    return this.#syncing.run("", async () => {
+      if (!this.#isSynced) return
+      if (!this.#o.contact.isUp) return this.#timer.setUnlessPending(SYNC_RETRY_MS)
+      while (!this.#timer.isClosed && (await this.#sendChanges()));
+    })
+  }
+
+  #retry({ code, message: why }: OvlError): void {
+    // A leader that was taken back to 0.2.0. Its entry in the catalog ends the use of reservations.
+    if (code === "method_unknown") this.#sent.clear()
+    this.#isUnsure = true
+    this.#o.log.debug("cannot update the reservations, will retry", { why })
+    this.#timer.setUnlessPending(SYNC_RETRY_MS)
+  }
+
+  /** False if nothing was left to send. */
+  async #sendChanges(): Promise<boolean> {
+    const { nodeId, cluster, contact, former } = this.#o
+    const claims = this.#claims()
+    const list = this.#isUnsure && usesReservations(this.#o)
+    if (list) for (const id of this.#sent.keys()) this.#sent.set(id, null)
+    const add = [...claims.values()]
+      .filter((each) => this.#sent.get(each.id) !== JSON.stringify(each))
+      .slice(0, RESERVATIONS_PER_CALL_MAX)
+    const remove = [...this.#sent.keys()].filter((id) => !claims.has(id)).slice(0, RESERVATIONS_PER_CALL_MAX)
+    if (add.length + remove.length === 0 && !list) return false
+    if (remove.length > 0) former.save()
+    for (const { id } of add) this.#sent.set(id, null)
+    if (list) this.#isUnsure = false
+    const { refused, stored } = await contact.call(() => cluster.reserveAddresses({ nodeId, add, remove, list }))
+    for (const id of remove) this.#sent.delete(id)
+    for (const id of stored) if (!this.#sent.has(id)) this.#sent.set(id, null)
+    for (const claim of add) this.#answered(claim, !refused.includes(claim.id))
+    if (add.length > 0) former.saveSoon()
+    return true
+  }
+
+  #answered(claim: Claim, isAccepted: boolean): void {
+    this.#sent.set(claim.id, JSON.stringify(claim))
+    const entry = this.#o.former.all.find(({ reservation }) => reservation?.id === claim.id)
+    if (!entry?.reservation) return
+    entry.reservation.isHeld = isAccepted && claim.addresses.length > 0
+    if (!isAccepted && claim.addresses.length > 0) entry.reservation = this.#newReservation(true)
+  }
+
+  /** What the store should have, by id. Gives up the rest, in memory. */
+  #claims(): Map<string, Claim> {
+    const { catalog, former } = this.#o
+    former.forget(({ networkId }) => !catalog.networks.has(networkId))
+    const [isEnabled, isInUse] = [usesReservations(this.#o), former.usage()]
+    const claims = new Map<string, Claim>()
+    for (const entry of former.all) {
+      const isWanted = isEnabled && (entry.manager !== null || isInUse(entry))
+      if (!isWanted && entry.reservation) former.saveSoon()
+      entry.reservation = isWanted ? (entry.reservation ?? this.#newReservation(false)) : null
+      if (!entry.reservation) continue
+      const { networkId, name, fixed, reservation } = entry
+      const addresses = reservation.isAddressless ? [] : entry.addresses
+      claims.set(reservation.id, { id: reservation.id, networkId, container: containerNameOf(name), addresses, fixed })
+    }
+    return claims
+  }
+
+  #newReservation(isAddressless: boolean): FormerAddress["reservation"] {
+    return { id: randomHex(this.#o.random, 32), isHeld: false, isAddressless }
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * The reservations in the store. Only its node ends a reservation, unless the node or the network is removed.
+ * Servers of 0.2.0 ignore them, and leave them behind when they remove a node or a network: those have no effect.
+ */
+import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import * as keys from "../../model/keys.ts"
+import type { ReservationRecord } from "../../model/reservation.ts"
+import { recordKey, recordsPrefix } from "../../model/resources.ts"
+import type { Store } from "../../store/store.ts"
+import type { ClusterContext } from "../context.ts"
+import { isMember, memberNode } from "../nodes/nodes.ts"
+import {
+  decode,
+  deleteRecord,
+  entriesWithPrefix,
+  put,
+  readRecord,
+  readVersioned,
+  recordByIndex,
+  writeRecord,
+} from "../records.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
+import { type Decision, networkLock, RESERVATIONS_LOCK } from "../transactions.ts"
+
+const LIST_PAGE_MAX = 1_024
+
+type Request = Params<"reserveAddresses">
+
+/** Errors: node_not_found, not_member. */
+export async function reserveAddresses(
+  { store, transactions }: ClusterContext,
+  request: Request,
+): Promise<Answer<"reserveAddresses">> {
+  const locks = [RESERVATIONS_LOCK, ...new Set(request.add.map(({ networkId }) => networkLock(networkId)))]
+  const { result: refused, revision } = await transactions.run(locks, () => decideReserving(store, request))
+  const stored = request.list ? idsBelow(store, keys.nodeReservationsPrefix(request.nodeId)) : []
+  return { refused, stored, revision }
+}
+
+/** A reservation replaces those of its node that have its id or one of its addresses. */
+function decideReserving(store: Store, { nodeId, add, remove }: Request): Decision<string[]> {
+  const { modRevision } = memberNode(store, nodeId)
+  const wanted = add.map((each): ReservationRecord => ({ ...each, nodeId }))
+  const refused = wanted.filter((each) => !mayReserve(store, each))
+  const added = wanted.filter((each) => !refused.includes(each) && !isStored(store, each))
+  const own = [...remove, ...[...added, ...refused].map(({ id }) => id)]
+    .flatMap((id) => readRecord(store, "reservations", id) ?? [])
+    .filter((each) => each.nodeId === nodeId)
+  const removed = new Map(
+    [...own, ...added.flatMap((each) => withAddressesOf(store, each))].map((each) => [each.id, each]),
+  )
+  // Rewritten, because the creation of an endpoint and the removal of a network compare it.
+  const cursors = [...new Set(added.map(({ networkId }) => keys.addressCursorKey(networkId)))].map((key) => ({
+    key,
+    ...readVersioned(store, key),
+  }))
+  return {
+    compare: [
+      { key: recordKey("nodes", nodeId), modRevision },
+      ...cursors.map(({ key, modRevision }) => ({ key, modRevision })),
+    ],
+    operations: [
+      ...[...removed.values()].flatMap((each) => deleteRecord("reservations", each)),
+      ...added.flatMap((each) => writeRecord("reservations", each)),
+      ...cursors.map(({ key, value }) => put(key, value)),
+    ],
+    result: refused.map(({ id }) => id),
+  }
+}
+
+function isStored(store: Store, reservation: ReservationRecord): boolean {
+  return Bun.deepEquals(readRecord(store, "reservations", reservation.id), reservation)
+}
+
+function mayReserve(store: Store, reservation: ReservationRecord): boolean {
+  const { id, networkId, nodeId } = reservation
+  const others = [
+    readRecord(store, "reservations", id),
+    ...withAddressesOf(store, reservation),
+    ...endpointsAt(store, reservation),
+  ]
+  const isOfOtherNode = others.some((each) => each && each.nodeId !== nodeId && isMember(store, each.nodeId))
+  return !isOfOtherNode && store.get(recordKey("networks", networkId)) !== undefined
+}
+
+function withAddressesOf(store: Store, { networkId, addresses }: ReservationRecord): ReservationRecord[] {
+  return addresses.flatMap(
+    (each) => recordByIndex(store, "reservations", keys.reservedAddressKey(networkId, each)) ?? [],
+  )
+}
+
+function endpointsAt(store: Store, { networkId, addresses }: ReservationRecord) {
+  return addresses.flatMap((each) => recordByIndex(store, "endpoints", keys.addressKey(networkId, each)) ?? [])
+}
+
+/** The reservation of a member that has this address. */
+export function reservationAt(store: Store, networkId: string, address: string): ReservationRecord | undefined {
+  const found = recordByIndex(store, "reservations", keys.reservedAddressKey(networkId, address))
+  return found && isMember(store, found.nodeId) ? found : undefined
+}
+
+/** The reservations of members on a network. */
+export function reservationsOn(store: Store, networkId: string): ReservationRecord[] {
+  return idsBelow(store, keys.networkReservationsPrefix(networkId))
+    .flatMap((id) => readRecord(store, "reservations", id) ?? [])
+    .filter(({ nodeId }) => isMember(store, nodeId))
+}
+
+/** One page of the reservations whose addresses no endpoint has. */
+export async function listReservations(
+  { store }: ClusterContext,
+  { networkId, after }: Params<"listReservations">,
+): Promise<Answer<"listReservations">> {
+  await store.barrier()
+  const prefix = networkId === null ? recordsPrefix("reservations") : keys.networkReservationsPrefix(networkId)
+  const page = store.range(prefix, { after: after === null ? undefined : prefix + after, limit: LIST_PAGE_MAX })
+  const ids = page.entries.map(({ key }) => keys.idOf(key, prefix))
+  const reservations = ids
+    .flatMap((id) => readRecord(store, "reservations", id) ?? [])
+    .filter((each) => mayReserve(store, each) && isMember(store, each.nodeId) && endpointsAt(store, each).length === 0)
+  return { reservations, next: page.more ? (ids.at(-1) ?? null) : null }
+}
+
+/** Call after the removal of a node or a network, with the prefix of its index. */
+export async function removeReservations({ store, transactions }: ClusterContext, prefix: string): Promise<void> {
+  const page = () => store.range(prefix, { limit: ENDPOINTS_PER_CALL_MAX }).entries
+  while (page().length > 0)
+    await transactions.change([RESERVATIONS_LOCK], () => {
+      const found = page().map((entry) => readRecord(store, "reservations", decode<string>(entry))!)
+      const compare = found.map(({ id }) => ({ key: recordKey("reservations", id), exists: true }))
+      return { compare, operations: found.flatMap((each) => deleteRecord("reservations", each)), result: null }
+    })
+}
+
+function idsBelow(store: Store, prefix: string): string[] {
+  return Array.from(entriesWithPrefix(store, prefix), (entry) => decode<string>(entry))
+}

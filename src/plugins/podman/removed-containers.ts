@@ -1,0 +1,73 @@
+/** Ends the reservations of Podman's containers. Its calls are the same for a container that stops and one that is removed. */
+import * as z from "zod"
+import type { AgentContext, Component } from "../../agent/components.ts"
+import type { FormerAddresses } from "../../agent/reservations/former-addresses.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
+import { messageOf } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
+import type { Catalog } from "../../model/catalog.ts"
+
+/** Podman is asked this long after a container's teardown, and then at this interval while one is stopped. */
+const AFTER_TEARDOWN_MS = 2_000
+const INTERVAL_MS = 60_000
+const LIST_TIMEOUT_MS = 10_000
+
+const listSchema = z.array(z.object({ Id: z.string(), Networks: z.array(z.string()).nullish() }))
+
+export interface RemovedContainersOptions extends Pick<AgentContext, "log"> {
+  node: { catalog: Catalog }
+  former: FormerAddresses
+  clock: Clock
+}
+
+export function removedPodmanContainers({ node, former, clock, log }: RemovedContainersOptions): Component {
+  const stopped = () => {
+    const isInUse = former.usage()
+    return former.all.filter((each) => each.manager === "podman" && !isInUse(each))
+  }
+  let known = new Set(stopped())
+  const compare = async () => {
+    known = new Set(stopped())
+    if (known.size === 0) return
+    timer.set(INTERVAL_MS)
+    const networks = new Map((await listContainers()).map(({ Id, Networks }) => [Id, Networks ?? []]))
+    const entries = new Set(stopped().filter((each) => known.has(each)))
+    former.orphan((each) => entries.has(each) && !networks.has(each.containerId))
+    former.forget((each) => {
+      const names = (entries.has(each) && networks.get(each.containerId)) || []
+      // A CNI configuration may have another name than its network.
+      return (
+        names.length > 0 &&
+        names.every((name) => (node.catalog.findNetwork(name)?.id ?? each.networkId) !== each.networkId)
+      )
+    })
+  }
+  const timer = new Timer(clock, () =>
+    compare().catch((error) => log.warn("cannot list Podman's containers, will retry", { why: messageOf(error) })),
+  )
+  return {
+    catalogSynced: () => timer.set(AFTER_TEARDOWN_MS),
+    applyBatch({ changes }) {
+      const mayHaveStopped = changes.some(({ type, value }) => type === "endpoint" && value === null)
+      if (!mayHaveStopped || !former.all.some(({ manager }) => manager === "podman")) return
+      const added = stopped().filter((each) => !known.has(each))
+      for (const each of added) known.add(each)
+      if (added.length > 0) timer.set(AFTER_TEARDOWN_MS)
+    },
+    close: () => timer.close(),
+  }
+}
+
+/** Root's containers, stopped ones too. None without Podman. */
+async function listContainers(): Promise<z.infer<typeof listSchema>> {
+  if (Bun.which("podman") === null) return []
+  const child = Bun.spawn(["podman", "ps", "--all", "--format", "json"], { stderr: "pipe", timeout: LIST_TIMEOUT_MS })
+  const [status, out, said] = await Promise.all([
+    child.exited,
+    new Response(child.stdout).text(),
+    new Response(child.stderr).text(),
+  ])
+  const list = status === 0 ? parseJson(listSchema, out) : null
+  if (!list) throw new Error(`podman ps: ${said.trim().split("\n").at(-1) || `status ${status}`}`)
+  return list
+}
