@@ -103,6 +103,14 @@ describe("replicas", () => {
     expect(numbers(worldOf(replica(3, sick), replica(4, { nodeId: "failed" })).ask("10.65.10.2", "web"))).toBe("3")
   })
 
+  test("a container's name is answered together with the healthy ones that have it as an alias", () => {
+    const owner = { program: "docker" }
+    const named = endpoint(RED, "web", "10.65.10.5", { owner, unhealthy: true })
+    const namesake = replica(6, { workload: "web.n2", owner })
+    const world = worldOf(named, replica(3, { owner }), replica(4, { owner, unhealthy: true }), namesake)
+    expect(numbers(world.ask("10.65.10.2", "web"))).toBe("53")
+  })
+
   test("only Podman's containers resolve names below dns.podman", () => {
     const world = worldOf(replica(3))
     expect(numbers(world.ask("10.65.10.9", "web.dns.podman"))).toBe("3")

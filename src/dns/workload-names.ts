@@ -6,6 +6,7 @@ import type { Clock } from "../base/clock.ts"
 import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import { aliasesOf } from "../model/aliases.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
+import { kindOf } from "../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
@@ -144,21 +145,24 @@ export class WorkloadNames {
   }
 
   /**
-   * A workload's name wins over the aliases of others, except over a container of this node that has the same name in
-   * its runtime. Workloads of failed nodes are left out where others have the name, and unhealthy ones where a healthy
-   * one has the alias.
+   * A workload's name wins over the aliases of others; a container's is answered with those of containers, as by
+   * its runtime. Of containers with the same name in their runtimes, this node's is meant. Workloads of failed nodes
+   * are left out where others have the name, and unhealthy ones where a healthy one has the alias.
    */
   #onNetworks(name: string, networks: readonly NetworkRecord[]): EndpointRecord[] {
     const named = onNetworks(this.#catalog.endpointsOfWorkload(name), networks)
     const aliased = onNetworks(this.#catalog.endpointsOfAlias(name), networks)
     if (aliased.length === 0) return named
     const isAlive = ({ nodeId }: EndpointRecord) => this.#catalog.alive.has(nodeId)
-    const isNamesake = ({ nodeId, owner, workload }: EndpointRecord) =>
-      nodeId === this.#nodeId && owner !== undefined && foldName(workload).startsWith(name)
-    const namesakes = named.some(({ nodeId }) => nodeId !== this.#nodeId) ? aliased.filter(isNamesake) : []
+    const isLocal = ({ nodeId }: EndpointRecord) => nodeId === this.#nodeId
     const alive = aliased.filter(isAlive)
-    const candidates = [namesakes, named.filter(isAlive), this.#healthy(alive), alive, named]
-    return candidates.find(({ length }) => length > 0) ?? aliased
+    const local = named.every(isLocal) ? [] : aliased.filter((each) => isLocal(each) && isNamesake(each, name))
+    const owners = local.length > 0 ? local : named.filter(isAlive)
+    if (owners.length === 0) return [this.#healthy(alive), alive, named].find(({ length }) => length > 0) ?? aliased
+    const isContainer = (each: EndpointRecord) => kindOf(each) === "container"
+    if (!owners.every(isContainer)) return owners
+    const replicas = alive.filter((each) => isContainer(each) && !isNamesake(each, name))
+    return onNetworks([...owners, ...this.#healthy(replicas)], networks)
   }
 
   /** Beside a node of 0.2.0, health is not kept up to date. */
@@ -212,6 +216,12 @@ export class WorkloadNames {
     for (const name of [endpoint.workload, ...aliasesOf(endpoint)])
       this.#ended.add(`${endpoint.networkId}/${foldName(name)}`)
   }
+}
+
+/** A container whose name is taken in the cluster is called `<name>.<qualifier>` or `<name>-<short id>`. */
+function isNamesake({ owner, workload }: EndpointRecord, name: string): boolean {
+  const folded = foldName(workload)
+  return owner !== undefined && folded.startsWith(name) && /^(\.|-[0-9a-f]{12}$)/.test(folded.slice(name.length))
 }
 
 export function withoutPodmanDomain(name: string): string {

@@ -65,10 +65,10 @@ describeAsRoot("names of a CNI container", () => {
   })
 
   test("nft loads the gateway's rules as it prints them", () => {
-    const rules = `ip netns exec ${node.hidden("red")} nft -s list table`
-    expect(
-      node.machine.sh(`{ ${rules} ip ovl_dns; ${rules} ip6 ovl_dns; } | unshare -n nft -f - && echo loaded`),
-    ).toContain("loaded")
+    const list = (family: string) =>
+      node.machine.run(`ip netns exec ${node.hidden("red")} nft -s list table ${family} ovl_dns`)
+    const load = `echo '${list("ip")}${list("ip6")}' | nft -f - && nft list sets`
+    expect(node.machine.run(["unshare", "-n", "sh", "-c", load]).match(/set lease/g)).toHaveLength(2)
   })
 
   test("ovl down leaves nothing in the container, and the next start brings the redirect back", async () => {
