@@ -76,6 +76,26 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
     node.ovl("rm -f user")
   })
 
+  test("a network that was offered the subnet of another one is kept, with the cluster's addresses", async () => {
+    host.docker(`network create -d ovl --ipam-driver ovl ${OF_COMPOSE} former`)
+    await inCluster("former")
+    node.ovl("run -d --network former --name user")
+    recreate("former", { Name: "other", Internal: true, IPAM: { Driver: "ovl" } })
+    const shown = host.get<{ Id: string }>("/networks/other")
+    host.run("first", "--network other")
+    expect(shown).toMatchObject({ IPAM: { Config: [{ Subnet: subnetsOf("former")[0] }] } })
+    expect(subnetsOf("other")).not.toEqual(subnetsOf("former"))
+    expect(host.inside("first", "ip route").stdout).toContain(subnetsOf("other")[0]!)
+    expect(host.get("/networks/other")).toMatchObject({ Id: shown!.Id })
+    await host.hasNetwork("former")
+    // A rename starts a comparison.
+    host.docker("rename first renamed")
+    await until(() => problems().join().includes("Docker shows another subnet"), "status reports it")
+    host.docker("rm -f renamed")
+    host.docker("network rm other")
+    node.ovl("rm -f user")
+  })
+
   test("ovl's IPAM chooses subnets of a given size", async () => {
     host.docker("network create -d ovl --ipam-driver ovl --ipv6 --subnet 0.0.0.0/26 --subnet ::/80 sized")
     await inCluster("sized")

@@ -26,6 +26,7 @@ const dockerNetworkSchema = z.object({
   Id: z.string(),
   Name: z.string(),
   Driver: z.string(),
+  Created: z.string().nullish(),
   EnableIPv6: z.boolean().nullish(),
   Internal: z.boolean().nullish(),
   IPAM: z.object({
@@ -100,7 +101,9 @@ const eventSchema = z.object({
 })
 export type DockerEvent = z.infer<typeof eventSchema>
 
-export type NetworkCreation = Partial<Omit<DockerNetwork, "Id" | "Driver" | "Containers">> & { EnableIPv4?: boolean }
+export type NetworkCreation = Partial<Omit<DockerNetwork, "Id" | "Driver" | "Created" | "Containers">> & {
+  EnableIPv4?: boolean
+}
 
 export function isPodmanError(error: unknown): boolean {
   return asOvlError(error).code === "docker_is_podman"

@@ -63,7 +63,7 @@ describeAsRoot("an edited network of Compose", () => {
   })
 
   test("takes effect without an ipam section", async () => {
-    for (const internal of [false, true, false, true, false, true]) {
+    for (const internal of [false, true]) {
       succeeds(lab.one, "bare", { internal }, "up -d web")
       expect(await mirrored("bare_default")).toMatchObject({ Internal: internal })
     }

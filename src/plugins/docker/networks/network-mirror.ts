@@ -8,7 +8,7 @@ import { nodesWithout } from "../../../model/features.ts"
 import type { NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
-import { DRIVER, type DockerNetwork, type ListedContainer } from "../docker-api.ts"
+import { DRIVER, type DockerApi, type DockerNetwork, type ListedContainer } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import type { PoolRequest } from "./free-subnets.ts"
 import { NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
@@ -28,6 +28,8 @@ const COMPOSE_LABEL = "com.docker.compose.network"
 /** How long a network that Docker is creating is waited for, and the pause between two requests. */
 const SHOWN_TIMEOUT_MS = 2_000
 const SHOWN_PAUSE_MS = 2
+/** The first container of a new network is expected within this time. */
+const UNUSED_AFTER_MS = 15_000
 
 export class NetworkMirror {
   readonly adoption: NetworkAdoption
@@ -70,11 +72,13 @@ export class NetworkMirror {
 
   /** The id of the cluster's network. Errors: docker_network_unknown, and those of a network's creation. */
   async networkIdOf(dockerId: string): Promise<string> {
-    const known = this.#c.state.networks.get(dockerId)
-    if (known !== undefined) return known
-    const network = await this.#c.api.network(dockerId).catch(() => null)
-    if (network) return (await this.adoption.networkOf(network)).id
-    throw networkUnknown(dockerId)
+    const { api, node, state } = this.#c
+    const id = state.networks.get(dockerId) ?? (await this.adoption.networkOf(await shown(api, dockerId))).id
+    const record = node.catalog.networks.get(id)
+    // Docker's own IPAM takes the container's address from a subnet that it chose.
+    const hasOwnIpam = !state.pools.values().some((each) => each === dockerId)
+    if (record && hasOwnIpam && !hasSubnets(record, this.adoption.chosenFor(dockerId))) throw beingReplaced(record.name)
+    return id
   }
 
   /** The id of the cluster's network for an address pool. Errors: those of `networkIdOf`. */
@@ -125,7 +129,9 @@ export class NetworkMirror {
         const network = await this.#c.api.network(dockerId).catch(nullIfNotFound)
         if (!network) continue
         this.#recent.created(network.Id, network.Name)
-        return await this.#adopt(network)
+        if (this.#isManaged(network)) await this.adoption.networkOf(network)
+        else await this.#turns.run(network.Name, () => this.#replace(network))
+        return
       }
     } catch (error) {
       this.#c.log.warn("cannot adopt a new network of Docker", { why: messageOf(error) })
@@ -189,8 +195,9 @@ export class NetworkMirror {
     if (isPrinted && !this.#printed.has(Name) && !containers.some((each) => refersTo(each, Name)))
       return this.#remove(Id)
     try {
-      await this.adoption.networkOf(network)
-      await this.#adopt(network)
+      const record = await this.adoption.networkOf(network)
+      if (!this.#isManaged(network) || this.#isDueForSubnets(network, record, containers))
+        await this.#turns.run(Name, () => this.#replace(network))
     } catch (error) {
       if (asOvlError(error).code !== "network_not_found") throw error
       if (this.#c.state.removed.has(Id)) return
@@ -200,14 +207,14 @@ export class NetworkMirror {
     }
   }
 
-  /** Makes Docker's network one of the cluster, and replaces it unless it has ovl's IPAM and the cluster's subnets. */
-  async #adopt(network: DockerNetwork): Promise<void> {
-    if (this.#isManaged(network)) {
-      const { subnets } = await this.adoption.networkOf(network)
-      const isShared = (chosen: string) => subnets.some(({ subnet }) => subnet === chosen)
-      if (this.adoption.chosenFor(network.Id).every(isShared)) return
-    }
-    await this.#turns.run(network.Name, () => this.#replace(network))
+  /**
+   * RequestPool does not name its network, so ovl may have offered another subnet than the cluster's network has.
+   * Containers get the cluster's addresses all the same, so the replacement waits until it disturbs none.
+   */
+  #isDueForSubnets(network: DockerNetwork, record: NetworkRecord, containers: readonly ListedContainer[]): boolean {
+    if (hasSubnets(record, this.adoption.chosenFor(network.Id))) return false
+    if (containers.some((each) => refersTo(each, network.Name))) throw otherSubnets(record)
+    return Date.now() - Date.parse(network.Created ?? "") > UNUSED_AFTER_MS
   }
 
   /** True if the cluster assigns the network's addresses. Without NETWORK_OPTION, a subnet identifies one network. */
@@ -288,14 +295,38 @@ export class NetworkMirror {
   }
 }
 
-function refersTo({ NetworkSettings }: ListedContainer, printedId: string): boolean {
-  return Object.entries(NetworkSettings.Networks).some(([name, { NetworkID }]) => [name, NetworkID].includes(printedId))
+/** Errors: docker_network_unknown. */
+function shown(api: DockerApi, dockerId: string): Promise<DockerNetwork> {
+  return api.network(dockerId).catch(() => Promise.reject(networkUnknown(dockerId)))
+}
+
+function hasSubnets({ subnets }: NetworkRecord, wanted: readonly string[]): boolean {
+  return wanted.every((each) => subnets.some(({ subnet }) => subnet === each))
+}
+
+function refersTo({ NetworkSettings }: ListedContainer, network: string): boolean {
+  return Object.entries(NetworkSettings.Networks).some(([name, { NetworkID }]) => [name, NetworkID].includes(network))
 }
 
 function stillUnmanaged(name: string): OvlError {
   return new OvlError("docker_network_unknown", `a container joined ${name} before ovl managed its addresses`, {
     kind: "unavailable",
     hint: "further containers of this host may be refused an address; stop those on the network once for 5 s",
+  })
+}
+
+function otherSubnets({ subnets }: NetworkRecord): OvlError {
+  const real = subnets.map(({ subnet }) => subnet).join(" and ")
+  return new OvlError("docker_network_conflict", `Docker shows another subnet than its containers have (${real})`, {
+    kind: "conflict",
+    hint: "traffic is not affected; ovl corrects it when this host has no container on the network",
+  })
+}
+
+function beingReplaced(name: string): OvlError {
+  return new OvlError("docker_network_unknown", `ovl is replacing the new network ${name}`, {
+    kind: "unavailable",
+    hint: "start the container again; a network with --ipam-driver ovl is ready at once",
   })
 }
 

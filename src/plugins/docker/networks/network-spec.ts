@@ -80,7 +80,7 @@ export function specOf(network: DockerNetwork, chosen: readonly string[]): Netwo
 
 /** The creation that a user made, without the `chosen` subnets. */
 export function recreationOf(network: DockerNetwork, chosen: readonly string[]): NetworkCreation {
-  const { Id: _id, Driver: _driver, Containers: _containers, IPAM, ...settings } = network
+  const { Id: _id, Driver: _driver, Created: _created, Containers: _containers, IPAM, ...settings } = network
   const Config = (IPAM.Config ?? []).filter((config) => isTyped(config, chosen))
   return { ...settings, IPAM: { ...IPAM, Config } }
 }
