@@ -1,4 +1,5 @@
 /** The real hosts of a walk, and what can be done to them. */
+import { existsSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { inventory } from "../support/inventory.ts"
@@ -17,6 +18,9 @@ export interface Programs {
 /** The kernel's id is that of the real machine. */
 const NEW_BOOT_ID =
   "cat /proc/sys/kernel/random/uuid > /run/boot-id; mount --bind /run/boot-id /proc/sys/kernel/random/boot_id"
+
+/** A change is written within a second, if the machine is not busy. */
+const OLD_CATALOG_WAIT_MS = 2_500
 
 export class Site {
   readonly hasLimits = mayUseControlGroups()
@@ -68,8 +72,18 @@ export class Site {
   }
 
   async stopDaemon(host: string, signal: NodeJS.Signals): Promise<void> {
+    await this.#awaitOldCatalog(host)
     const ended = await this.node(host).stop(signal)
     if (ended !== null) this.#logs.set(host, `${this.#logs.get(host) ?? ""}${ended.stderr}--- exit ${ended.status}\n`)
+  }
+
+  /** The old release restores workloads wrongly from a cached catalog that lacks the changes of the last second. */
+  async #awaitOldCatalog(host: string): Promise<void> {
+    const { program, daemon, dataDir } = this.node(host)
+    const file = join(dataDir, "catalog.json")
+    if (program === this.programs.new || !daemon?.running || !existsSync(file)) return
+    const began = Date.now()
+    while (statSync(file).mtimeMs < began && Date.now() < began + OLD_CATALOG_WAIT_MS) await Bun.sleep(50)
   }
 
   isPowered(host: string): boolean {
@@ -77,6 +91,7 @@ export class Site {
   }
 
   async powerOff(host: string): Promise<void> {
+    await this.#awaitOldCatalog(host)
     await this.cluster.powerOff(this.node(host))
     await this.stopDaemon(host, "SIGKILL")
     this.#powered.delete(host)
