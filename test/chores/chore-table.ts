@@ -3,6 +3,8 @@ import { type Chore, EXIT, type Situation } from "./chore.ts"
 import { emptyModel, hostOf, type Model } from "./model.ts"
 import type { Step } from "./step.ts"
 import { BACKUP_CHORES } from "./steps/backups.ts"
+import { CONTAINER_CHORES } from "./steps/containers.ts"
+import { DOCKER_NETWORK_CHORES } from "./steps/docker-networks.ts"
 import { FAULT_CHORES } from "./steps/faults.ts"
 import { HOST_CHORES } from "./steps/hosts.ts"
 import { KEY_CHORES } from "./steps/keys.ts"
@@ -22,7 +24,16 @@ export const CHORES: readonly Chore[] = [
   ...BACKUP_CHORES,
   ...FAULT_CHORES,
   ...LISTING_CHORES,
+  ...CONTAINER_CHORES,
+  ...DOCKER_NETWORK_CHORES,
 ]
+
+/** Those whose command contains none of the texts. */
+export function choresWithout(texts: readonly string[]): Chore[] {
+  const unknown = texts.find((text) => !CHORES.some(({ command }) => command.includes(text)))
+  if (unknown !== undefined) throw new Error(`--without: no command contains ${unknown}`)
+  return CHORES.filter(({ command }) => !texts.some((text) => command.includes(text)))
+}
 
 const LONGEST_FIRST = CHORES.toSorted((a, b) => b.command.length - a.command.length)
 

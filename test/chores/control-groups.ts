@@ -34,7 +34,9 @@ export class HostGroup {
   constructor(machine: TestHost) {
     mkdirSync(this.#path)
     process.on("exit", this.remove)
-    machine.run(`mount --bind ${this.#path} ${HIERARCHY}`)
+    // In place of the former mount, not on top: runc takes the hierarchy's root from the first line of mountinfo.
+    machine.sh(`set -e; mkdir /run/group; mount --bind ${this.#path} /run/group
+      umount -l ${HIERARCHY}; mount --move /run/group ${HIERARCHY}; rmdir /run/group`)
   }
 
   /** The groups of workloads. */

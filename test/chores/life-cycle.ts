@@ -3,6 +3,7 @@ import {
   endpointsOf,
   type Host,
   hostOf,
+  isContainer,
   isRunning,
   type Link,
   type Model,
@@ -22,6 +23,9 @@ export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
     isConnected: false,
     isAwaited: false,
     wasRemoved: false,
+    isFixed: false,
+    isRemembered: false,
+    choices: null,
     ...chosen,
   }
 }
@@ -36,6 +40,7 @@ export function addWorkload(model: Model, given: Pick<Workload, "name" | "host" 
     egressNetwork: given.links?.find(({ network }) => !network.internal)?.network.name ?? null,
     mayLackPort: false,
     mayRun: false,
+    isUnreported: false,
     pidsLimit: null,
     changedAt: model.now,
     exempt: [],
@@ -79,13 +84,15 @@ export function endDaemon(model: Model, host: Host, state: Exclude<Host["state"]
   host.state = state
   if (state !== "off") return
   // Its namespaces are gone, but their endpoints stay in the store like those of commands without a policy.
-  for (const workload of workloadsOn(model, host)) workload.kind = "command"
+  for (const workload of workloadsOn(model, host)) if (workload.kind === "namespace") workload.kind = "command"
 }
 
 export function startDaemon(model: Model, host: Host): void {
   const hasLostKernelState = host.state !== "stopped" && host.state !== "running"
   host.state = "running"
-  for (const workload of workloadsOn(model, host))
+  for (const workload of model.workloads.filter((each) => each.isUnreported))
+    Object.assign(workload, { isUnreported: false, changedAt: model.now })
+  for (const workload of workloadsOn(model, host).filter((each) => !isContainer(each)))
     if (hasLostKernelState || (workload.policy === "always" && workload.state === "exited")) comeBack(model, workload)
   startWaiting(model)
 }
@@ -133,9 +140,10 @@ export function startWaiting(model: Model): void {
   }
 }
 
-/** The host is no longer a member. Namespaces of `ip netns` stay, without interfaces. */
+/** The host is no longer a member. Containers and namespaces of `ip netns` stay, without interfaces. */
 export function endMembership(model: Model, host: Host): void {
   host.role = null
+  host.formerLinks = {}
   model.membersChangedAt = model.now
   const workloads = workloadsOn(model, host)
   for (const workload of workloads) workload.links = []

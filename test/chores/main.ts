@@ -2,13 +2,14 @@
 import { readFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { messageOf } from "../../src/base/errors.ts"
-import { CHORES, simulate } from "./chore-table.ts"
+import { choresWithout, simulate } from "./chore-table.ts"
 import { mayUseControlGroups } from "./control-groups.ts"
 import { planSteps } from "./plan.ts"
 import { programsOf } from "./programs.ts"
 import { describeFailure, listOf, saveFailure, shorten } from "./report.ts"
 import { parseSteps, type Step } from "./step.ts"
 import { walk } from "./walk.ts"
+import { whyNoDocker } from "../support/docker-host.ts"
 import {
   count,
   flag,
@@ -44,12 +45,6 @@ function plansOf({ seed, seeds, steps, without, replay }: Settings): [string, St
   } catch (error) {
     throw new UsageError(messageOf(error))
   }
-}
-
-function choresWithout(texts: readonly string[]) {
-  const unknown = texts.find((text) => !CHORES.some(({ command }) => command.includes(text)))
-  if (unknown !== undefined) throw new Error(`--without: no command contains ${unknown}`)
-  return CHORES.filter(({ command }) => !texts.some((text) => command.includes(text)))
 }
 
 function readSteps(file: string): Step[] {
@@ -99,6 +94,8 @@ async function main(values: Settings): Promise<boolean> {
     return true
   }
   requireRoot("chores")
+  const noDocker = plans.some(([, plan]) => plan.some(({ line }) => line.includes("docker"))) ? whyNoDocker() : null
+  if (noDocker !== null) throw new UsageError(`the steps need Docker (${noDocker}); --without docker leaves them out`)
   if (!mayUseControlGroups())
     console.log("chores: limits are left out: control groups are read-only, or need OVL_TEST_CGROUPS=1")
   return runEach("chores", plans, ([name, plan]) => run({ ...values, program }, name, plan))

@@ -20,6 +20,10 @@ export interface Host {
   stoppedAt: number
   /** How often the command of each workload name has started here; null if that is open. */
   starts: Record<string, number | null>
+  /** dockerd runs whenever the host has power. */
+  hasDocker: boolean
+  /** The links of its removed containers, by their name. */
+  formerLinks: Record<string, Link[]>
 }
 
 export interface Network {
@@ -31,6 +35,8 @@ export interface Network {
   subnet6: string | null
   secure: boolean
   internal: boolean
+  /** Made by `docker network create`. */
+  isOfDocker: boolean
 }
 
 /** A network that a workload is on, or returns to at its next start. */
@@ -47,17 +53,25 @@ export interface Link {
   isAwaited: boolean
   /** Its endpoint was removed with the network, and with it the claim to its address, also if a backup brings that network back. */
   wasRemoved: boolean
+  /** Of a container: `ip` was chosen with `--ip`. */
+  isFixed: boolean
+  /** Of a container: its node has recorded the addresses as this container's. */
+  isRemembered: boolean
+  /** Of a container: the addresses from which ovl may choose `ip`; null for any. */
+  choices: string[] | null
 }
 
 export interface Workload {
   name: string
   host: string
-  /** A command of `ovl run`, or a namespace of `ip netns`. */
-  kind: "command" | "namespace"
+  /** A command of `ovl run`, a namespace of `ip netns`, or a container of Docker. */
+  kind: "command" | "namespace" | "container"
   /** On a host that is down or off, the state before that. */
   state: "running" | "exited" | "waiting"
   /** While it waits: it may have started before a server told its node that the network is gone. */
   mayRun: boolean
+  /** A container that has started while no server answered, and that other hosts do not know yet. */
+  isUnreported: boolean
   policy: string
   links: Link[]
   alias: string | null
@@ -106,6 +120,8 @@ export function emptyModel(): Model {
       isOld: false,
       stoppedAt: 0,
       starts: {},
+      hasDocker: false,
+      formerLinks: {},
     })),
     networks: [],
     workloads: [],
@@ -132,6 +148,8 @@ export const isRunning = (host: Host) => host.state === "running"
 export const members = (model: Model) => model.hosts.filter((host) => host.role !== null)
 export const servers = (model: Model) => model.hosts.filter((host) => host.role === "server")
 export const workloadsOn = (model: Model, host: Host) => model.workloads.filter((each) => each.host === host.name)
+export const isContainer = (workload: Workload) => workload.kind === "container"
+export const containersOn = (model: Model, host: Host) => workloadsOn(model, host).filter(isContainer)
 export const endpointsOf = (workload: Workload) => workload.links.filter((link) => link.hasEndpoint)
 export const hasEgress = (workload: Workload) => endpointsOf(workload).some((link) => !link.network.internal)
 export const linkTo = (workload: Workload, network: string | undefined) =>

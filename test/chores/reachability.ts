@@ -3,6 +3,7 @@ import {
   endpointsOf,
   hostOf,
   isBlocked,
+  isContainer,
   isCurrentOn,
   isOn,
   isRunning,
@@ -10,6 +11,7 @@ import {
   liveWorkloads,
   type Model,
   type Network,
+  named,
   type Workload,
 } from "./model.ts"
 
@@ -29,7 +31,9 @@ export function receiverOf(model: Model, from: Workload, address: string): Workl
   for (const { network } of endpointsOf(from)) {
     const hasAddress = (link: Link) => link.network.name === network.name && addressesOf(link).includes(address)
     const to = holders.find((each) => endpointsOf(each).some(hasAddress))
-    if (to !== undefined) return !network.secure && isBlocked(model, from.host, to.host) ? undefined : to
+    if (to === undefined) continue
+    const isUnknown = from.host !== to.host && (from.isUnreported || to.isUnreported)
+    return isUnknown || (!network.secure && isBlocked(model, from.host, to.host)) ? undefined : to
   }
   return null
 }
@@ -40,14 +44,30 @@ export function isSecret(from: Workload, address: string): boolean {
   return links.length > 0 && links.every((link) => link.network.secure)
 }
 
+/** The order in which a container of Docker searches its networks: docs/integrations/container-names.md. */
+function searchOrder(one: Network, other: Network): number {
+  const rank = ({ internal, subnet6 }: Network) => (internal ? 2 : 0) + (subnet6 === null ? 1 : 0)
+  return rank(one) - rank(other) || one.name.localeCompare(other.name)
+}
+
 /** The addresses that `from` must get for a name or an alias, and further ones that it may get. */
 export function answersTo(model: Model, from: Workload, name: string): { must: string[]; may: string[] } {
-  const shared = (workload: Workload) =>
-    endpointsOf(workload)
-      .filter((link) => isOn(from, link.network.name))
-      .flatMap(addressesOf)
   const holders = model.workloads.filter((each) => each.name === name || each.alias === name)
   // Workloads of failed nodes are left out where others have the alias.
-  const isCertain = (each: Workload) => each.name === name || isRunning(hostOf(model, each))
-  return { must: holders.filter(isCertain).flatMap(shared), may: holders.flatMap(shared) }
+  const isCertain = (each: Workload) =>
+    (each.name === name || isRunning(hostOf(model, each))) && !(each.isUnreported && each.host !== from.host)
+  const addressesOn = (networks: Network[], workloads: Workload[]) =>
+    workloads
+      .flatMap(endpointsOf)
+      .filter((link) => named(networks, link.network.name))
+      .flatMap(addressesOf)
+  const networks = endpointsOf(from)
+    .map((link) => link.network)
+    .filter((network) => holders.some((each) => isOn(each, network.name)))
+  if (!isContainer(from) || networks.length < 2)
+    return { must: addressesOn(networks, holders.filter(isCertain)), may: addressesOn(networks, holders) }
+  // The old release has no order.
+  if (hostOf(model, from).isOld || !holders.every(isCertain)) return { must: [], may: addressesOn(networks, holders) }
+  const first = addressesOn(networks.sort(searchOrder).slice(0, 1), holders)
+  return { must: first, may: first }
 }

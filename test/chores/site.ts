@@ -2,6 +2,7 @@
 import { existsSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { DockerHost } from "../support/docker-host.ts"
 import { inventory } from "../support/inventory.ts"
 import type { CommandResult } from "../support/host.ts"
 import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
@@ -27,6 +28,7 @@ export class Site {
   /** The output of daemons that have ended. */
   readonly #logs = new Map<string, string>()
   readonly #groups = new Map<string, HostGroup>()
+  readonly #dockers = new Map<string, DockerHost>()
   readonly #powered = new Set<string>()
 
   private constructor(
@@ -63,6 +65,23 @@ export class Site {
 
   install(host: string, program: keyof Programs): void {
     this.node(host).program = program === "new" ? this.programs.new : this.programs.old()
+  }
+
+  docker(host: string): DockerHost | undefined {
+    return this.#dockers.get(host)
+  }
+
+  async installDocker(host: string): Promise<void> {
+    const docker = new DockerHost(this.node(host))
+    this.#dockers.set(host, docker)
+    await docker.start()
+    docker.importImage()
+  }
+
+  /** Call while dockerd and its containers do not run. */
+  removeDocker(host: string): void {
+    this.docker(host)?.discard()
+    this.#dockers.delete(host)
   }
 
   /** Runs the words of the step, and further ones. */
@@ -137,11 +156,13 @@ export class Site {
   /** What the daemons of each host have logged. */
   logs(): Record<string, string> {
     const logOf = ({ name, daemon }: TestNode) => [name, (this.#logs.get(name) ?? "") + (daemon?.stderr ?? "")]
-    return Object.fromEntries(this.cluster.nodes.map(logOf))
+    const ofDocker = [...this.#dockers].map(([name, docker]) => [`${name}-dockerd`, docker.log()])
+    return Object.fromEntries([...this.cluster.nodes.map(logOf), ...ofDocker])
   }
 
   async close(): Promise<void> {
     await this.cluster.close()
     for (const group of this.#groups.values()) group.remove()
+    for (const docker of this.#dockers.values()) docker.discard()
   }
 }

@@ -1,5 +1,6 @@
 /** The short form of `make chores`. */
 import { expect } from "bun:test"
+import { choresWithout } from "./chore-table.ts"
 import { OLD_RELEASE } from "./model.ts"
 import { planSteps } from "./plan.ts"
 import { programsOf } from "./programs.ts"
@@ -7,6 +8,7 @@ import { describeFailure, saveFailure } from "./report.ts"
 import { parseSteps, type Step } from "./step.ts"
 import { walk } from "./walk.ts"
 import { releasedProgram } from "../compat/released.ts"
+import { whyNoDocker } from "../support/docker-host.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
 
 const SEED = 71
@@ -16,6 +18,7 @@ const TIMEOUT_MS = 600_000
 const release = isRoot ? releasedProgram(OLD_RELEASE) : null
 
 const test = testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)
+const testWithDocker = testUnless(whyNoDocker())
 
 async function expectToPass(name: string, plan: Step[]): Promise<void> {
   const { steps, failure } = await walk(plan, { programs: programsOf() })
@@ -30,7 +33,7 @@ async function expectToPass(name: string, plan: Step[]): Promise<void> {
 test(
   `${STEPS} steps of seed ${SEED} agree with the model`,
   async () => {
-    const plan = planSteps(SEED, STEPS)
+    const plan = planSteps(SEED, STEPS, choresWithout(["docker"]))
     // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
     expect(plan.filter((step) => step.has("server"))).toEqual([])
     await expectToPass(`seed-${SEED}`, plan)
@@ -69,3 +72,25 @@ test("a workload comes back with its interface names, and without its ports if i
       h1: ovl network create gold --subnet=10.65.3.0/24 --secure --internal
       h1: reboot`),
   ))
+
+testWithDocker(
+  "a container keeps its address over a stop, a prune, a start without a server and a reboot",
+  () =>
+    expectToPass(
+      "containers",
+      parseSteps(`
+        h1: ovl serve
+        h2: ovl join
+        h2: start-dockerd
+        h2: docker network create -d ovl --ipam-driver ovl red --subnet=10.65.1.0/24 --opt=encrypted
+        h1: ovl run -d --name=w1 --network=red -- chores-service w1
+        h2: docker run -d --name=c1 --network=red --restart=always --publish=8001:7 --publish=8001:7/udp --network-alias=db
+        h2: docker stop c1
+        h2: docker network prune -f
+        h1: stop-daemon
+        h2: docker start c1
+        h1: start-daemon
+        h2: reboot`),
+    ),
+  TIMEOUT_MS,
+)

@@ -4,6 +4,7 @@ import { join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
 import { type Background, type CommandResult, scratchDirectory, words } from "./host.ts"
+import { requestSync } from "./socket-request.ts"
 import { until } from "./wait.ts"
 import { NOT_ROOT, notInstalled } from "./needs.ts"
 
@@ -48,7 +49,7 @@ export class DockerHost {
     const own = `--data-root ${this.#files.path}/data --exec-root /run/docker --pidfile /run/docker.pid`
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
     // Not a pipe: nobody reads it during synchronous commands, and the engine stops when it is full.
-    this.#daemon = machine.start(["sh", "-c", `exec dockerd ${own} ${options} ${extra} >${this.#log} 2>&1`])
+    this.#daemon = machine.start(["sh", "-c", `exec dockerd ${own} ${options} ${extra} >>${this.#log} 2>&1`])
     return this.#daemon
   }
 
@@ -57,9 +58,14 @@ export class DockerHost {
     this.launch(extra)
     await until(
       () => this.node.machine.try("docker version", { timeoutMs: START_TIMEOUT_MS }).status === 0,
-      () => `dockerd answers; it said: ${readFileSync(this.#log, "utf8").slice(-2_000)}`,
+      () => `dockerd answers; it said: ${this.log().slice(-2_000)}`,
       START_TIMEOUT_MS,
     )
+  }
+
+  /** What dockerd has said, in all its runs. */
+  log(): string {
+    return readFileSync(this.#log, "utf8")
   }
 
   importImage(): void {
@@ -90,8 +96,13 @@ export class DockerHost {
 
   /** Docker's answer to a GET, which costs less than its command line; null for an error. */
   get<T>(path: string): T | null {
-    const { status, stdout } = this.node.machine.try(`curl -sf --unix-socket /run/docker.sock http://docker${path}`)
-    return status === 0 ? (JSON.parse(stdout) as T) : null
+    try {
+      const { status, body } = requestSync(this.node.machine.file("/run/docker.sock"), "GET", path)
+      return status === 200 ? (JSON.parse(body) as T) : null
+    } catch {
+      // dockerd does not run.
+      return null
+    }
   }
 
   /** Sorted names of the networks whose addresses ovl manages. */
@@ -157,8 +168,18 @@ export class DockerHost {
   async close(): Promise<void> {
     this.removeContainers()
     await this.stop()
-    // Control groups are the kernel's and would outlive the test machine.
-    this.node.machine.try(["find", "/sys/fs/cgroup", "-depth", "-path", `*/${this.#group}*`, "-type", "d", "-delete"])
+    this.node.machine.try(this.#removeGroups)
     this.#files.remove()
+  }
+
+  /** In place of `close`, when the machine has lost its power. */
+  discard(): void {
+    Bun.spawnSync(this.#removeGroups)
+    this.#files.remove()
+  }
+
+  /** Control groups are the kernel's and would outlive the test machine. */
+  get #removeGroups(): string[] {
+    return ["find", "/sys/fs/cgroup", "-depth", "-path", `*/${this.#group}*`, "-type", "d", "-delete"]
   }
 }

@@ -25,14 +25,14 @@ export function differences(kind: string, where: string, expected: string[], fou
 }
 
 /** For this process: /proc/PID of the workload's command. */
-export function processDirectory(site: Site, { host, name }: Workload): string {
-  const pid = site.services(host).get(name)
-  if (pid === undefined) throw new Error(`the command of ${name} does not run on ${host}`)
+export function processDirectory(site: Site, { host, name, kind }: Workload): string {
+  const pid = kind === "container" ? site.docker(host)?.pidOf(name) : site.services(host).get(name)
+  if (!pid) throw new Error(`the command of ${name} does not run on ${host}`)
   return site.node(host).machine.file(`/proc/${pid}`)
 }
 
 /** For this process: the network namespace of a live workload. */
 export function namespaceOf(site: Site, workload: Workload): string {
-  if (workload.kind === "command") return `${processDirectory(site, workload)}/ns/net`
+  if (workload.kind !== "namespace") return `${processDirectory(site, workload)}/ns/net`
   return site.node(workload.host).machine.file(`/run/netns/${workload.name}`)
 }

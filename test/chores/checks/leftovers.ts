@@ -1,10 +1,25 @@
 /** After `ovl down --all`, every host is as it was before the walk. */
+import type { DockerHost } from "../../support/docker-host.ts"
 import type { Site } from "../site.ts"
 import type { Step } from "../step.ts"
 import { differences, type Problem } from "./check.ts"
+import { networksIn } from "./docker.ts"
 
 /** The namespaces of `ip netns add` are the operator's. A test host starts with /run/netns, which ovl removes if it is empty. */
 const TIDY = "mkdir -p /run/netns; cd /run/netns; for name in n[0-9]; do [ ! -e $name ] || ip netns del $name; done"
+
+/** What dockerd leaves: its own objects, the tables of iptables, and what it takes to forward packets. */
+const OF_DOCKER = /docker|containerd|^[*:](?!OVL)|^COMMIT$|^net\..*(forward|accept_redirects)|\/ovl-test-/i
+/** ovl's own among those. */
+const OF_DRIVER = /ovl\.sock|OVL-|\/docker\.json/
+
+/** Ends dockerd and its containers, and reports the networks of ovl that it still had. */
+async function endDocker(docker: DockerHost): Promise<Problem[]> {
+  const networks = networksIn(docker).map(({ Name }) => `network ${Name} in Docker`)
+  docker.removeContainers()
+  await docker.stop()
+  return differences("leftovers", docker.node.name, [], networks)
+}
 
 export function inventories(site: Site): Map<string, string[]> {
   return new Map(site.cluster.nodes.map(({ name }) => [name, site.inventory(name)]))
@@ -14,15 +29,23 @@ export function inventories(site: Site): Map<string, string[]> {
 export async function leftovers(site: Site, before: Map<string, string[]>, steps: readonly Step[]): Promise<Problem[]> {
   const problems: Problem[] = []
   for (const [host, expected] of before) {
+    const docker = site.isPowered(host) ? site.docker(host) : undefined
     if (!site.isPowered(host)) await site.powerOn(host)
     const node = site.node(host)
     const { status, stderr } = node.try("down --all")
     if (status !== 0) problems.push({ kind: "exit status", text: `${host}: ovl down --all: ${status}: ${stderr}` })
+    if (docker !== undefined) problems.push(...(await endDocker(docker)))
     node.machine.sh(TIDY)
     // That command makes the directory a mount point.
     const hasAdded = steps.some(({ line }) => line.startsWith(`${host}: ip netns add`))
     const found = site.inventory(host).filter((line) => !(hasAdded && line.startsWith("/netns /run/netns ")))
-    problems.push(...differences("leftovers", host, expected, found))
+    const isOfDocker = (line: string) => docker !== undefined && OF_DOCKER.test(line) && !OF_DRIVER.test(line)
+    // The list of containers that were on a secure network stays, as they do.
+    const kept = found.some((line) => line.includes("/secure-containers.json "))
+      ? [node.dataDir, `${node.dataDir}/secure-containers.json`]
+      : []
+    const counts = (line: string) => !isOfDocker(line) && !kept.includes(line.split(" ")[0]!)
+    problems.push(...differences("leftovers", host, expected.filter(counts), found.filter(counts)))
   }
   return problems
 }

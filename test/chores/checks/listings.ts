@@ -1,10 +1,24 @@
-/** Every running node lists the networks, nodes, endpoints, workloads and keys of the model. */
+/** Every running node lists the networks, nodes, endpoints, reservations, workloads and keys of the model. */
 import type { EndpointView } from "../../../src/model/endpoint.ts"
 import type { NetworkView } from "../../../src/model/network.ts"
+import type { ReservationView } from "../../../src/model/reservation.ts"
 import type { WorkloadView } from "../../../src/model/workload.ts"
 import type { TestNode } from "../../support/cluster.ts"
 import { requestSync } from "../../support/socket-request.ts"
-import { endpointsOf, type Host, hasQuorum, isRunning, type Model, members, named, workloadsOn } from "../model.ts"
+import { hasReservations } from "../container-life.ts"
+import {
+  endpointsOf,
+  type Host,
+  hasQuorum,
+  isContainer,
+  linkTo,
+  isRunning,
+  type Model,
+  members,
+  named,
+  workloadsOn,
+} from "../model.ts"
+import { addressesOf } from "../reachability.ts"
 import { KEY_PREFIX } from "../steps/keys.ts"
 import { type Check, differences, type Problem } from "./check.ts"
 
@@ -46,6 +60,8 @@ const endpoints: Listing = (node, model) => {
   const listed = node.get<EndpointView[]>("endpoints").map((each) => ({
     ...each,
     workload: each.name.split(".")[0],
+    // Docker numbers the interfaces at each start.
+    ifname: each.owner?.program === "docker" ? null : each.ifname,
     ip: withoutLength(each.ip),
     ip6: withoutLength(each.ip6),
   }))
@@ -59,11 +75,15 @@ const endpoints: Listing = (node, model) => {
         (each) => each !== own && (each.ip === own?.ip || (each.ip6 && each.ip6 === own?.ip6)),
       )
       if (own?.state === "up" && isUnique) {
-        if (own.ip?.startsWith(subnet.replace("0/24", ""))) link.ip ??= own.ip
+        if (own.ip?.startsWith(subnet.replace("0/24", "")) && (link.choices?.includes(own.ip) ?? true))
+          link.ip ??= own.ip
         if (subnet6 !== null && own.ip6?.startsWith(subnet6.replace("/64", ""))) link.ip6 ??= own.ip6
         link.ifname ??= own.ifname
       }
-      const addresses = [link.ip ?? `(free in ${subnet})`, subnet6 && (link.ip6 ?? `(free in ${subnet6})`)]
+      const addresses = [
+        link.ip ?? `(free in ${link.choices ?? subnet})`,
+        subnet6 && (link.ip6 ?? `(free in ${subnet6})`),
+      ]
       return line(workload.name, workload.host, name, ...addresses, link.ifname, runs(workload.host) && "up")
     }),
   )
@@ -72,6 +92,27 @@ const endpoints: Listing = (node, model) => {
     listed.map((each) =>
       line(each.workload, each.node, each.network, each.ip, each.ip6, each.ifname, runs(each.node) && each.state),
     ),
+  ]
+}
+
+/** A stopped container may have one also where its addresses are not remembered. */
+const reservations: Listing = (node, model) => {
+  if (!hasReservations(model)) return [[], []]
+  const stopped = model.workloads.filter((each) => isContainer(each) && each.state === "exited")
+  const isOpen = ({ container, network }: ReservationView) => {
+    const owner = named(stopped, container)
+    return owner !== undefined && linkTo(owner, network)?.isRemembered === false
+  }
+  return [
+    stopped.flatMap(({ name, host, links }) =>
+      links
+        .filter((link) => link.isRemembered && !link.wasRemoved)
+        .map((link) => line(name, host, link.network.name, ...addressesOf(link), link.isFixed && "fixed")),
+    ),
+    node
+      .get<ReservationView[]>("reservations")
+      .filter((each) => !isOpen(each))
+      .map((each) => line(each.container, each.node, each.network, ...each.addresses, each.fixed && "fixed")),
   ]
 }
 
@@ -97,7 +138,7 @@ const keys: Listing = (node, model) => {
 
 export const listings: Check = (site, model) => {
   const wanted: Record<string, Listing> = hasQuorum(model)
-    ? { networks, nodes, endpoints, workloads, keys }
+    ? { networks, nodes, endpoints, reservations, workloads, keys }
     : { workloads }
   return model.hosts.filter(isRunning).flatMap((host) =>
     Object.entries(wanted).flatMap(([name, listing]): Problem[] => {

@@ -2,14 +2,16 @@
 import { readFileSync } from "node:fs"
 import { canonicalIp } from "../../../src/model/addresses/ip.ts"
 import { ask } from "../../support/dns.ts"
-import { endpointsOf, hostOf, isRunning, liveWorkloads, type Model, type Workload } from "../model.ts"
+import { endpointsOf, hostOf, isContainer, isRunning, liveWorkloads, type Model, type Workload } from "../model.ts"
 import { answersTo } from "../reachability.ts"
 import type { Site } from "../site.ts"
+import { CONTAINER_NAMES } from "../steps/containers.ts"
 import { NAMESPACE_NAMES } from "../steps/namespaces.ts"
 import { ALIASES, WORKLOAD_NAMES } from "../steps/workloads.ts"
 import { type Check, namespaceOf, type Problem, processDirectory } from "./check.ts"
 
-const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...ALIASES]
+const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...CONTAINER_NAMES, ...ALIASES]
+const DOCKER_RESOLVER = "127.0.0.11"
 const TIMEOUT_MS = 2_000
 
 /**
@@ -17,6 +19,7 @@ const TIMEOUT_MS = 2_000
  * network there. An attached namespace has no such file.
  */
 function nameServerOf(site: Site, model: Model, workload: Workload): string | undefined {
+  if (isContainer(workload)) return DOCKER_RESOLVER
   const gateways = endpointsOf(workload).map(({ network }) => network.subnet.replace("0/24", "1"))
   if (workload.kind === "namespace") return gateways[0]
   const text = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8")
@@ -39,7 +42,9 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
     const isRight = expected.every((each) => found.includes(each)) && found.every((each) => may.includes(each))
     // A name with addresses of the other family only has an empty answer (RFC 2308 2.2).
     const isEmpty = answer.includes("NXDOMAIN") ? must.length === 0 : answer.includes("NOERROR") && !may.every(isOfType)
-    if (isRight && (found.length > 0 || isEmpty)) return []
+    // Docker's resolver answers the names that ovl does not have, with a code of its choice.
+    const isLeftToDocker = isContainer(from) && answer !== "silence"
+    if (isRight && (found.length > 0 || isEmpty || isLeftToDocker)) return []
     const text = `${from.name} asks ${server} for ${type} of ${name}: expected ${expected.join(" ") || "NXDOMAIN"}, got ${answer}`
     return [{ kind: "name", text }]
   }

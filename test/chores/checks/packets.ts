@@ -2,7 +2,17 @@
 import type { WorkloadView } from "../../../src/model/workload.ts"
 import { OUTSIDE } from "../../support/cluster.ts"
 import { SECRET } from "../../support/tunnel.ts"
-import { hasEgress, hostOf, isCurrentOn, isRunning, liveWorkloads, type Model, named, type Workload } from "../model.ts"
+import {
+  hasEgress,
+  hostOf,
+  isContainer,
+  isCurrentOn,
+  isRunning,
+  liveWorkloads,
+  type Model,
+  named,
+  type Workload,
+} from "../model.ts"
 import { type Outcome, type Probe, PUBLIC, sendProbes, Tap } from "../probes.ts"
 import { addressesOf, isSecret, receiverOf } from "../reachability.ts"
 import { SERVICE_PORT } from "../service.ts"
@@ -36,7 +46,7 @@ function overlay(model: Model, from: Workload): Expectation[] {
 }
 
 function loopback(from: Workload): Expectation[] {
-  if (from.kind !== "command" || from.exempt.includes("loopback")) return []
+  if (from.kind === "namespace" || from.exempt.includes("loopback")) return []
   return [{ ...udp(from, "127.0.0.1"), kind: "loopback", receiver: from.name }]
 }
 
@@ -53,7 +63,7 @@ function portReceiver(site: Site, model: Model, owner: Workload | undefined): st
   if (owner === undefined) return null
   if (!hasKnownEgress(model, owner)) return undefined
   if (!owner.mayLackPort) return owner.name
-  if (!isRunning(hostOf(model, owner))) return undefined
+  if (isContainer(owner) || !isRunning(hostOf(model, owner))) return undefined
   const node = site.node(owner.host)
   const isListed = named(node.get<WorkloadView[]>("workloads"), owner.name)?.ports.length !== 0
   const warns = node.status().problems.some(({ message }) => message.includes(owner.name))

@@ -2,9 +2,11 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { Chore } from "../chore.ts"
+import { isLinkTo, removeDocker } from "../container-life.ts"
 import { endDaemon, forget, startDaemon } from "../life-cycle.ts"
 import {
   type Host,
+  isContainer,
   isOn,
   isReady,
   isRunning,
@@ -47,7 +49,13 @@ const restoreBackup: Chore = {
     if (backup === null || backup.savedAt < model.membersChangedAt) return false
     const wasReplaced = ({ name, createdAt }: Network) =>
       (named(backup.networks, name)?.createdAt ?? createdAt) !== createdAt
+    // The documentation does not say whether a stopped container brings its network back.
+    const kept = [...backup.networks, ...usedByOthers(model, host)]
+    const links = model.workloads
+      .filter((each) => isContainer(each) && each.host !== host.name)
+      .flatMap((each) => each.links)
     return (
+      links.every((link) => link.wasRemoved || kept.some((network) => isLinkTo(link, network))) &&
       host.role === "server" &&
       servers(model).length === 1 &&
       members(model).every(isRunning) &&
@@ -59,6 +67,7 @@ const restoreBackup: Chore = {
     model.networks = [...networks, ...usedByOthers(model, host).filter(({ name }) => !named(networks, name))]
     model.keys = { ...keys }
     forget(model, workloadsOn(model, host))
+    removeDocker(model, host)
     endDaemon(model, host, "off")
     startDaemon(model, host)
   },
@@ -66,6 +75,7 @@ const restoreBackup: Chore = {
   async perform(site, { host }) {
     const node = site.node(host.name)
     await site.powerOff(host.name)
+    site.removeDocker(host.name)
     rmSync(node.dataDir, { recursive: true })
     mkdirSync(node.dataDir, { mode: 0o700 })
     await site.powerOn(host.name)

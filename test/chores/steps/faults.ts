@@ -30,11 +30,11 @@ const unblock: Chore = {
   perform: async (site) => site.cluster.underlay.try("nft delete table bridge blocked"),
 }
 
-/** As the reload of a firewall does. The daemon restores its rules. */
+/** As the reload of a firewall does. The daemon restores its rules; Docker does not. */
 const flushFirewall: Chore = {
   command: "nft flush ruleset",
   weight: 1,
-  possible: ({ model, host }) => isReady(model, host),
+  possible: ({ model, host }) => isReady(model, host) && !host.hasDocker,
   isAsynchronous: true,
 }
 

@@ -3,10 +3,12 @@
  * the servers is lost, so that one start always restores it.
  */
 import type { Chore, Situation } from "../chore.ts"
+import { canRestartDockerd, removeDocker, restartDockerd } from "../container-life.ts"
 import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
-import { hasQuorum, isReady, isRunning, OLD_RELEASE, servers } from "../model.ts"
+import { containersOn, endpointsOf, hasQuorum, isReady, isRunning, OLD_RELEASE, servers } from "../model.ts"
 
 const isReadyHost = ({ model, host }: Situation) => isReady(model, host)
+const canLosePower = ({ model, host }: Situation) => isReady(model, host) && canRestartDockerd(model, host)
 const signalOf = ({ step }: Situation) => (step.has("kill") ? "SIGKILL" : "SIGTERM")
 const drawSignal: NonNullable<Chore["draw"]> = (random) => [random.happens(0.5) && "--kill"]
 
@@ -52,7 +54,10 @@ const down: Chore = {
   command: "ovl down",
   weight: 1.5,
   possible: ({ model, host }) =>
-    hasQuorum(model) && host.role !== null && (isRunning(host) || host.state === "stopped"),
+    hasQuorum(model) &&
+    host.role !== null &&
+    (isRunning(host) || host.state === "stopped") &&
+    containersOn(model, host).flatMap(endpointsOf).length === 0,
   apply({ model, host }) {
     terminateCommands(model, host)
     endDaemon(model, host, "down")
@@ -62,24 +67,28 @@ const down: Chore = {
 const powerOff: Chore = {
   command: "power-off",
   weight: 2,
-  possible: isReadyHost,
+  possible: canLosePower,
   apply: ({ model, host }) => endDaemon(model, host, "off"),
   perform: (site, { host }) => site.powerOff(host.name),
 }
 
-/** The daemon starts too, unless the node was removed meanwhile. */
+/** The daemon starts too, and then dockerd, unless the node was removed meanwhile. */
 const powerOn: Chore = {
   command: "power-on",
   weight: 8,
   possible: (situation) => situation.host.state === "off" && (situation.host.role === null || canStart(situation)),
   apply({ model, host }) {
     host.state = "down"
-    if (host.role !== null) startDaemon(model, host)
+    if (host.role === null) return removeDocker(model, host)
+    startDaemon(model, host)
+    restartDockerd(model, host)
   },
   isAsynchronous: true,
   async perform(site, { host }) {
     await site.powerOn(host.name)
-    if (host.role !== null) await site.node(host.name).resume()
+    if (host.role === null) return site.removeDocker(host.name)
+    await site.node(host.name).resume()
+    await site.docker(host.name)?.start()
   },
 }
 
@@ -87,10 +96,10 @@ const reboot: Chore = {
   command: "reboot",
   weight: 3,
   isFavoured: ({ workloads }) => workloads.some(({ state, policy }) => state === "exited" && policy === "always"),
-  possible: isReadyHost,
-  apply({ model, host }) {
-    endDaemon(model, host, "off")
-    startDaemon(model, host)
+  possible: canLosePower,
+  apply(situation) {
+    powerOff.apply!(situation)
+    powerOn.apply!(situation)
   },
   isAsynchronous: true,
   async perform(site, situation) {
@@ -116,6 +125,7 @@ const upgrade: Chore = {
   apply(situation) {
     restart.apply!(situation)
     situation.host.isOld = false
+    for (const link of containersOn(situation.model, situation.host).flatMap(endpointsOf)) link.isRemembered = true
   },
   isAsynchronous: true,
   async perform(site, situation) {

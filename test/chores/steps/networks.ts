@@ -1,11 +1,12 @@
 /** Creates and removes networks, and moves workloads between them: docs/guide/networks.md. */
 import type { SeededRandom } from "../../support/seeded-random.ts"
-import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
+import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
 import { newLink, noteChange, startWaiting } from "../life-cycle.ts"
 import {
   endpointsOf,
   hasQuorum,
   hostOf,
+  isContainer,
   isOn,
   isReady,
   isRunning,
@@ -36,38 +37,48 @@ export function overlap(networks: readonly Network[]): boolean {
   return new Set(networks.map((each) => each.subnet)).size < networks.length
 }
 
+export function drawNetwork(random: SeededRandom): Words {
+  const name = random.pick(NAMES)
+  return [
+    name,
+    `--subnet=10.65.${SUBNET_NUMBERS[name]}.0/24`,
+    random.happens(0.3) && `--subnet=fd00:65:${SUBNET_NUMBERS[name]}::/64`,
+    random.happens(0.35) && "--secure",
+    random.happens(0.2) && "--internal",
+  ]
+}
+
+export function addNetwork(situation: Situation, kind: Pick<Network, "secure" | "isOfDocker">): void {
+  const { model, step, operands } = situation
+  const [subnet = "", subnet6 = null] = step.values("subnet")
+  const internal = step.has("internal")
+  model.networks.push({ name: operands[0] ?? "", createdAt: model.now, subnet, subnet6, internal, ...kind })
+  startWaiting(model)
+}
+
 const create: Chore = {
   command: "ovl network create",
   weight: 9,
   isFavoured: ({ networks, workloads }) =>
     networks.length < 2 || workloads.some(({ links }) => links.some(({ network }) => !named(networks, network.name))),
-  draw(random) {
-    const name = random.pick(NAMES)
-    return [
-      name,
-      `--subnet=10.65.${SUBNET_NUMBERS[name]}.0/24`,
-      random.happens(0.3) && `--subnet=fd00:65:${SUBNET_NUMBERS[name]}::/64`,
-      random.happens(0.35) && "--secure",
-      random.happens(0.2) && "--internal",
-    ]
-  },
+  draw: drawNetwork,
   optional: ["secure", "internal"],
   possible: ({ host }) => isRunning(host),
   status({ model, operands: [name] }) {
     if (!hasQuorum(model)) return EXIT.unavailable
     return named(model.networks, name) ? EXIT.conflict : EXIT.done
   },
-  apply({ model, step, operands: [name = ""] }) {
-    const [subnet = "", subnet6 = null] = step.values("subnet")
-    const [secure, internal] = [step.has("secure"), step.has("internal")]
-    model.networks.push({ name, createdAt: model.now, subnet, subnet6, secure, internal })
-    startWaiting(model)
-  },
+  apply: (situation) => addNetwork(situation, { secure: situation.step.has("secure"), isOfDocker: false }),
 }
 
-/** The old release does not bring such a workload back reliably once it has lost a network. */
-const isStoredOnOldNode = (model: Model, workload: Workload) =>
-  hostOf(model, workload).isOld && workload.policy !== "no"
+/**
+ * Whether the documentation says what becomes of a workload that loses a network. The old release does not bring one with a
+ * policy back reliably.
+ */
+function canLoseNetwork(model: Model, workload: Workload): boolean {
+  const host = hostOf(model, workload)
+  return isContainer(workload) ? isRunning(host) : !host.isOld || workload.policy === "no"
+}
 
 const remove: Chore = {
   command: "ovl network rm",
@@ -75,16 +86,18 @@ const remove: Chore = {
   isFavoured: (model) => model.workloads.some((each) => each.policy !== "no" && !isRunning(hostOf(model, each))),
   draw: (random) => [random.pick(NAMES), random.happens(0.7) && "--force"],
   possible: ({ model, host, operands: [name] }) =>
-    isReady(model, host) && !model.workloads.some((each) => linkTo(each, name) && isStoredOnOldNode(model, each)),
+    isReady(model, host) && !model.workloads.some((each) => linkTo(each, name) && !canLoseNetwork(model, each)),
   status({ model, step, operands: [name = ""] }) {
     if (!named(model.networks, name)) return EXIT.notFound
     return !step.has("force") && model.workloads.some((each) => isOn(each, name)) ? EXIT.conflict : EXIT.done
   },
   apply({ model, operands: [name = ""] }) {
     model.networks = model.networks.filter((each) => each.name !== name)
+    for (const container of model.workloads.filter((each) => isContainer(each) && linkTo(each, name)))
+      linkTo(container, name)!.wasRemoved = true
     for (const workload of model.workloads.filter((each) => isOn(each, name))) {
       Object.assign(linkTo(workload, name)!, { hasEndpoint: false, wasRemoved: true })
-      if (hostOf(model, workload).isOld) workload.exempt.push("egress")
+      if (hostOf(model, workload).isOld && !isContainer(workload)) workload.exempt.push("egress")
       noteChange(model, workload)
     }
   },
@@ -94,13 +107,14 @@ const remove: Chore = {
 function operandsOf({ model, host, operands }: Situation): { network: Network; workload: Workload } | null {
   const network = named(model.networks, operands[0])
   const workload = named(workloadsOn(model, host), operands[1])
-  if (!isReady(model, host) || network === undefined || workload?.state !== "running") return null
+  if (!isReady(model, host) || network === undefined || workload?.state !== "running" || isContainer(workload))
+    return null
   // A namespace without an endpoint is unknown to ovl.
   return workload.kind === "namespace" && endpointsOf(workload).length === 0 ? null : { network, workload }
 }
 
 /** Drops the link to the network, and those to removed networks that were not secure. */
-function dropLinks(model: Model, workload: Workload, { name }: Network): void {
+export function dropLinks(model: Model, workload: Workload, { name }: Network): void {
   const isLostSecure = (network: Network) =>
     network.secure && named(model.networks, network.name)?.createdAt !== network.createdAt
   workload.links = workload.links.filter(

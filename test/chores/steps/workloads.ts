@@ -1,7 +1,7 @@
 /** Runs, ends and removes commands: docs/guide/workloads.md. Each runs the script of `service.ts`. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { addWorkload, countStart, exit, forget, newLink } from "../life-cycle.ts"
-import { endpointsOf, isReady, liveWorkloads, named, type Workload, workloadsOn } from "../model.ts"
+import { endpointsOf, isContainer, isReady, liveWorkloads, named, type Workload, workloadsOn } from "../model.ts"
 import { SERVICE, SERVICE_PORT } from "../service.ts"
 import { drawAddress, isAddressFree, overlap } from "./networks.ts"
 
@@ -10,8 +10,8 @@ export const ALIASES = ["db", "web"]
 export const HOST_PORTS = [8001, 8002, 8003]
 const POLICIES = ["always", "always", "unless-stopped", "on-failure"]
 
-/** What `ovl run` asks for, and the workloads that have its name or its port already. */
-function requestOf({ model, host, step }: Situation) {
+/** What `ovl run` or `docker run` asks for, and the workloads that have its name or its port already. */
+export function requestOf({ model, host, step }: Situation) {
   const name = step.value("name") ?? ""
   const port = step.value("publish") === null ? null : Number.parseInt(step.value("publish")!, 10)
   const networks = step.values("network").flatMap((each) => named(model.networks, each) ?? [])
@@ -51,7 +51,7 @@ const run: Chore = {
       !overlap(networks) &&
       isAddressFree(model, step.value("ip")) &&
       (port === null || networks.some((each) => !each.internal)) &&
-      rivals.every((each) => holdsItsNameAndPort(each) && each.exempt.length === 0)
+      rivals.every((each) => !isContainer(each) && holdsItsNameAndPort(each) && each.exempt.length === 0)
     )
   },
   status: (situation) => (requestOf(situation).rivals.length > 0 ? EXIT.conflict : EXIT.done),
