@@ -41,12 +41,19 @@ export class DockerHost {
     this.#group = `ovl-test-${process.pid}-${node.name}`
   }
 
+  /** They name its data directory. Call it on a machine that has booted, before ovl reads them. */
+  writeSettings(): void {
+    const { machine } = this.node
+    machine.sh("mkdir -p /etc/docker && { mountpoint -q /etc/docker || mount -t tmpfs docker /etc/docker; }")
+    writeFileSync(machine.file("/etc/docker/daemon.json"), JSON.stringify({ "data-root": `${this.#files.path}/data` }))
+  }
+
   /** Starts dockerd without waiting for it. `extra`: further options. */
   launch(extra = ""): Background {
     const { machine } = this.node
-    machine.sh("mkdir -p /etc/docker && { mountpoint -q /etc/docker || mount -t tmpfs docker /etc/docker; }")
+    this.writeSettings()
     machine.sh(MOUNT_CONTROLLERS)
-    const own = `--data-root ${this.#files.path}/data --exec-root /run/docker --pidfile /run/docker.pid`
+    const own = "--exec-root /run/docker --pidfile /run/docker.pid"
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
     // Not a pipe: nobody reads it during synchronous commands, and the engine stops when it is full.
     this.#daemon = machine.start(["sh", "-c", `exec dockerd ${own} ${options} ${extra} >>${this.#log} 2>&1`])

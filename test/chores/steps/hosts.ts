@@ -8,7 +8,9 @@ import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
 import { containersOn, endpointsOf, hasQuorum, isReady, isRunning, OLD_RELEASE, servers } from "../model.ts"
 
 const isReadyHost = ({ model, host }: Situation) => isReady(model, host)
-const canLosePower = ({ model, host }: Situation) => isReady(model, host) && canRestartDockerd(model, host)
+/** At a boot, the old release may give its egress bridge the subnet of `docker_gwbridge`. */
+const canLosePower = ({ model, host }: Situation) =>
+  isReady(model, host) && !(host.isOld && host.hasDocker) && canRestartDockerd(model, host)
 const signalOf = ({ step }: Situation) => (step.has("kill") ? "SIGKILL" : "SIGTERM")
 const drawSignal: NonNullable<Chore["draw"]> = (random) => [random.happens(0.5) && "--kill"]
 
@@ -87,6 +89,7 @@ const powerOn: Chore = {
   async perform(site, { host }) {
     await site.powerOn(host.name)
     if (host.role === null) return site.removeDocker(host.name)
+    site.docker(host.name)?.writeSettings()
     await site.node(host.name).resume()
     await site.docker(host.name)?.start()
   },
