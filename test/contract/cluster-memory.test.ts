@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
+import { entriesWithPrefix } from "../../src/cluster/records.ts"
 import { clusterHandler } from "../../src/cluster/rpc/peer-handler.ts"
 import { remoteCluster } from "../../src/cluster/rpc/remote-cluster.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
@@ -161,3 +162,25 @@ describe("a client without a server", () => {
     expect(ends).toEqual(["no_server"])
   })
 })
+
+test.each(["endpoints", "network", "node"] as const)(
+  "endpoints with more ports than one transaction takes are removed with their %s",
+  async (removed) => {
+    const { local, store, otherNode, close } = await onMemory()
+    const { network } = await local.createNetwork(networkSpec("red"))
+    const ids: string[] = []
+    for (const at of [1, 2, 3]) {
+      const ports = Array.from({ length: 1_500 }, (_, n) => {
+        return { protocol: "tcp" as const, address: null, hostPort: at * 10_000 + n, port: 80, count: 1 }
+      })
+      const { endpoints } = await local.createEndpoints([endpointSpec(network.id, otherNode, `w${at}`, { ports })])
+      ids.push(endpoints[0]!.id)
+    }
+    if (removed === "endpoints") await local.removeEndpoints(ids)
+    if (removed === "network") await local.removeNetwork({ id: network.id, force: true })
+    if (removed === "node") await local.removeNode({ id: otherNode, leave: true })
+    const left = [...entriesWithPrefix(store, "ovl/")].filter(({ key }) => ids.some((id) => key.includes(id)))
+    expect(left).toEqual([])
+    await close()
+  },
+)

@@ -17,7 +17,7 @@ import { catalogRevision, type Decision, endpointLock, networkLock } from "../tr
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
 import { EndpointCreation, type EndpointRequest } from "./creation.ts"
 import { claimMac } from "./macs.ts"
-import { removal } from "./removal.ts"
+import { removableAtOnce, removal } from "./removal.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
@@ -133,7 +133,7 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
   }
 }
 
-/** Missing endpoints are ignored. More than ENDPOINTS_PER_CALL_MAX are removed in several commits. */
+/** Missing endpoints are ignored. Many endpoints or ports are removed in several commits. */
 export async function removeEndpoints(context: ClusterContext, ids: string[]): Promise<{ revision: number }> {
   const unique = [...new Set(ids)]
   // A missing endpoint may have been removed, or be too new for this server's store.
@@ -150,6 +150,12 @@ async function removeSome({ store, transactions }: ClusterContext, ids: string[]
     ids.map((id) => readRecord(store, "endpoints", id)).filter((endpoint) => endpoint !== undefined)
   const locks = [...new Set(existing().map((endpoint) => networkLock(endpoint.networkId)))]
   if (locks.length === 0) return catalogRevision(store)
-  const { revision } = await transactions.run(locks, () => ({ ...removal(store, existing()), result: null }))
-  return revision
+  for (;;) {
+    const { result: isDone, revision } = await transactions.run(locks, () => {
+      const all = existing()
+      const first = removableAtOnce(all)
+      return { ...removal(store, first), result: first.length === all.length }
+    })
+    if (isDone) return revision
+  }
 }

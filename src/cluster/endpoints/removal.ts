@@ -30,6 +30,18 @@ export function endpointRecord(store: Store, id: string): EndpointRecord {
   return endpoint
 }
 
+/** Of TRANSACTION_PARTS_MAX, ENDPOINTS_PER_CALL_MAX endpoints leave 1,280. Each port or range takes one. */
+const PORTS_PER_REMOVAL_MAX = 1_024
+
+/** The first of up to ENDPOINTS_PER_CALL_MAX endpoints that one transaction can remove; at least one. */
+export function removableAtOnce(endpoints: EndpointRecord[]): EndpointRecord[] {
+  let ports = 0
+  return endpoints.filter((endpoint, at) => {
+    ports += endpoint.ports?.length ?? 0
+    return at === 0 || ports <= PORTS_PER_REMOVAL_MAX
+  })
+}
+
 /** The endpoints must exist. Address cursors of `removedNetworks` are not updated: the caller deletes them. */
 export function removal(store: Store, endpoints: EndpointRecord[], removedNetworks: string[] = []): Changes {
   const changes: Changes = { compare: [], operations: [] }

@@ -3,7 +3,7 @@ import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
-import { endpointRecord, removal } from "../endpoints/removal.ts"
+import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.ts"
 import { stoppedContainer } from "../endpoints/errors.ts"
 import { removeReservations, reservationsOn } from "../endpoints/reservations.ts"
 import * as keys from "../../model/keys.ts"
@@ -16,8 +16,8 @@ import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
 /**
- * With `force`, up to ENDPOINTS_PER_CALL_MAX endpoints are removed in the same commit, and any others in earlier
- * commits. Errors: network_not_found; network_in_use (conflict) unless `force`, and with `prune` for a reservation.
+ * With `force`, as many endpoints as fit are removed in the same commit, and any others in earlier commits.
+ * Errors: network_not_found; network_in_use (conflict) unless `force`, and with `prune` for a reservation.
  */
 export async function removeNetwork(
   context: ClusterContext,
@@ -42,9 +42,11 @@ function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork
   if (endpoints.length > 0 && !force) throw networkInUse(store, network, endpoints, page.more)
   const reserved = prune && reservationsOn(store, id).find(({ nodeId }) => nodeId !== prune.exceptNode)
   if (reserved) throw networkReserved(network, stoppedContainer(store, reserved))
-  const emptied = removal(store, endpoints, page.more ? [] : [id])
+  const first = removableAtOnce(endpoints)
+  const more = page.more || first.length < endpoints.length
+  const emptied = removal(store, first, more ? [] : [id])
   const compare: Compare[] = [{ key: recordKey("networks", id), modRevision }, ...emptied.compare]
-  if (page.more) return { compare, operations: emptied.operations, result: "more" }
+  if (more) return { compare, operations: emptied.operations, result: "more" }
   const removed = networkRemoval(store, network)
   return {
     compare: [...compare, ...removed.compare],

@@ -4,7 +4,7 @@ import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import { endpointRecord, removal } from "../endpoints/removal.ts"
+import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.ts"
 import { removeReservations } from "../endpoints/reservations.ts"
 import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, networkLock, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
@@ -74,7 +74,8 @@ function hasOtherServer(store: Store, than: NodeRecord): boolean {
 export async function withdrawEndpoints({ store, transactions }: ClusterContext, nodeId: string): Promise<void> {
   const page = () => {
     const { entries, more } = store.range(keys.nodeEndpointsPrefix(nodeId), { limit: ENDPOINTS_PER_CALL_MAX })
-    return { endpoints: entries.map((entry) => endpointRecord(store, decode<string>(entry))), more }
+    const endpoints = removableAtOnce(entries.map((entry) => endpointRecord(store, decode<string>(entry))))
+    return { endpoints, more: more || endpoints.length < entries.length }
   }
   for (let more = true; more; ) {
     const locks = [...new Set(page().endpoints.map((endpoint) => networkLock(endpoint.networkId)))]
