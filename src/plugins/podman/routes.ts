@@ -48,8 +48,9 @@ export function addRoutes(network: NetworkRecord, container: RoutedContainer): v
   if (routes.length === 0) return
   using socket = NetlinkSocket.open({ namespace: container.netns })
   for (const each of routes) {
-    const { ifname, via } = nextHop(each.gateway, network, container)
-    const index = link.get(socket, ifname)?.index
+    const hop = nextHop(each.gateway, network, container)
+    if (hop === null) continue
+    const [index, via] = [link.get(socket, hop.ifname)?.index, hop.via]
     try {
       route.append(socket, { dst: each.destination, via, index, metric: each.metric ?? DEFAULT_METRIC })
     } catch (cause) {
@@ -59,9 +60,12 @@ export function addRoutes(network: NetworkRecord, container: RoutedContainer): v
   }
 }
 
-/** On a bridge network the gateway is the host. Here it does not forward, and the host is behind the egress interface. */
+/**
+ * On a bridge network the gateway is the host. Here it does not forward, and the host is behind the egress interface.
+ * Null without that interface: another network's default route leads to the host.
+ */
 function nextHop(gateway: string, { subnets, internal }: NetworkRecord, { ifname, egress }: RoutedContainer) {
+  if (internal || !subnets.some((each) => each.gateway === gateway)) return { ifname, via: gateway }
   const host = familyOf(gateway) === 4 ? egress?.gateway : egress?.gateway6
-  if (!egress || !host || internal || !subnets.some((each) => each.gateway === gateway)) return { ifname, via: gateway }
-  return { ifname: egress.ifname, via: bareIp(host) }
+  return egress && host ? { ifname: egress.ifname, via: bareIp(host) } : null
 }
