@@ -129,14 +129,14 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
 }
 
 /** A server answers forwarded requests from here on. */
-function createApi({ options, agent, node, server, http, auditOutputs }: Parts, services: Services) {
+function createApi({ options, agent, kernel, node, server, http, auditOutputs }: Parts, services: Services) {
   const { log, consul, dataDir, docker } = options
   const audit = new Audit({ ...auditOutputs, node: node.name })
   const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
   const page = pageRoutes({ http, lab: labPage, requests: agent.requests, now: () => clock.now() })
   const hasRuntime = (name: string) => (name === "podman" ? isInstalled(PODMAN_FILES) : existsSync(docker ?? ""))
   const optionWarnings = new OptionWarnings({ nodeId: node.id, catalog: node.catalog, dataDir, log, hasRuntime })
-  const containers = { ...agent, node, optionWarnings, log }
+  const containers = { ...agent, kernel, node, optionWarnings, log }
   const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
   const app = createApp(services, { log, consul, audit, pluginRoutes })
   server?.serve(answerForwarded.bind(null, app), audit)

@@ -8,6 +8,7 @@ import { link, NetlinkSocket, neigh, route } from "../netlink/index.ts"
 import { NftTrace } from "../netlink/nft-trace.ts"
 import { payload } from "./firewall/matches.ts"
 import { creationOf } from "./firewall/nft-table.ts"
+import { hasPortmapRules } from "./firewall/portmap.ts"
 import { rule, TRACE } from "./firewall/rule.ts"
 import type { Diagnostics } from "./kernel.ts"
 
@@ -31,6 +32,8 @@ export const linuxDiagnostics: Diagnostics = {
   listeningPorts: (ns) => (ns === HOST_NAMESPACE ? readListeningSockets() : withNamespace(ns, readListeningSockets)),
 
   listeningProcesses,
+
+  hasPortmapRules,
 
   trackedConnections() {
     const read = (name: string) => Number(readFileSync(`${CONNTRACK}_${name}`, "latin1"))

@@ -128,7 +128,15 @@ export interface TransportMark {
 export type RuleTrace = Pick<NftTrace, "read" | "close">
 export type RuleVerdict = ReturnType<RuleTrace["read"]>[number]
 
-/** What a trace reads besides ovl's own objects. */
+export interface CniAttachment {
+  /** The `name` of the CNI configuration. */
+  configName: string
+  containerId: string
+  /** Without prefix length. */
+  address: string
+}
+
+/** What traces and warnings read besides ovl's own objects. */
 export interface Diagnostics {
   /** As `ip route get`; null if there is no route. */
   route(ns: NamespacePath, to: string, from: string | null): ObservedRoute | null
@@ -139,6 +147,8 @@ export interface Diagnostics {
   listeningProcesses(protocol: "tcp" | "udp", port: number): ListeningProcess[]
   /** The use of the host's table of tracked connections; null if it has none. */
   trackedConnections(): { count: number; max: number } | null
+  /** True if the CNI plugin `portmap` forwards ports of the host to this attachment. */
+  hasPortmapRules(attachment: CniAttachment): boolean
   /** Follows packets with one of the marks through the rules, by a table `name`. Null where the kernel cannot. */
   traceRules(ns: NamespacePath, name: string, marks: readonly TransportMark[]): RuleTrace | null
 }

@@ -53,17 +53,18 @@ describeAsRoot("CNI chains", () => {
   }
 
   const names = () => node.json<{ name: string }[]>("endpoint ls").map(({ name }) => name)
+  const warnings = () => node.status().problems.filter(({ code }) => code === "container_option_ignored")
+  const isWarned = (text: string) => warnings().some(({ message }) => message.includes(text))
   const pings = (id: string) => node.machine.try(`ip netns exec ${id} ping -c1 -W2 ${PEER}`).status === 0
 
-  test("a field without effect is reported over a restart until DEL, and one for other addresses is refused", async () => {
-    const warnings = () => node.status().problems.filter(({ code }) => code === "container_option_ignored")
+  test("a field without effect is reported over a restart until DEL, and one for isolation is refused", async () => {
     add("odd", { ...OVL, mtu: 1300 })
     await node.stop()
     await node.resume()
     expect(warnings()).toMatchObject([{ message: expect.stringContaining("container odd: option mtu=1300") }])
     succeed("DEL", "odd", OVL)
     expect(warnings()).toEqual([])
-    expect(call("ADD", "odd", { ...OVL, ipam: { subnet: "10.2.0.0/24" } }).stdout).toContain("option ipam.subnet")
+    expect(call("ADD", "odd", { ...OVL, portIsolation: true }).stdout).toContain("option portIsolation")
     remove("odd")
   })
 
@@ -122,14 +123,39 @@ describeAsRoot("CNI chains", () => {
     succeed("CHECK", "first", { ...OVL, prevResult })
     const second = { ...OVL, prevResult: add("second", OVL, tuning) }
     expect(call("CHECK", "second", second).stdout).toContain("in use by first")
+    await until(() => isWarned("container second: option MAC of a later plugin"), "the status names the container")
     remove("first")
     succeed("CHECK", "second", second)
+    expect(warnings()).toEqual([])
     await until(() => pings("second"), "the MAC has moved")
     node.machine.run("ip -n second link set eth0 address c2:00:00:00:00:02")
     expect(call("CHECK", "second", second).stdout).toContain("not in prevResult")
     node.machine.run("ip -n second link set eth0 down")
     expect(call("CHECK", "second", second).stdout).toContain("is down")
     remove("second")
+  })
+
+  test("the ports of portmap are reported, with either of its back ends", async () => {
+    const portmap = {
+      type: "portmap",
+      runtimeConfig: { portMappings: [{ hostPort: 81, containerPort: 80, protocol: "tcp" }] },
+    }
+    const addressOf = (id: string) => node.endpoint(id).ip.split("/")[0]
+    add("closed", OVL, { type: "portmap" })
+    add("native", OVL)
+    // As the nftables back end of portmap 1.6 writes them. The second rule is for another interface of the container.
+    node.machine.run("nft -f -", {
+      input: `table ip cni_hostport { chain hostports {
+        tcp dport 82 dnat to ${addressOf("native")}:80 comment "native"
+        tcp dport 83 dnat to 10.88.0.2:80 comment "closed"
+      }; }`,
+    })
+    const prevResult = add("mapped", OVL, portmap)
+    await until(() => isWarned("container mapped") && isWarned("container native"), "both are reported")
+    expect(warnings()).toMatchObject(Array(2).fill({ message: expect.stringContaining("`portMappings`") }))
+    succeed("DEL", "mapped", { ...portmap, prevResult })
+    node.machine.run("nft delete table ip cni_hostport")
+    for (const id of ["closed", "native", "mapped"]) remove(id)
   })
 
   const portsOf = (count: number, step: number) =>

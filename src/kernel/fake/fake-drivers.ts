@@ -137,6 +137,7 @@ export function fakeDiagnostics(host: FakeHost): Diagnostics {
     listeningPorts: () => [],
     listeningProcesses: () => [],
     trackedConnections: () => null,
+    hasPortmapRules: () => false,
     traceRules: () => null,
   }
 }

@@ -20,7 +20,6 @@ import {
   endpointsOfContainer,
 } from "../containers/container-attachments.ts"
 import { checkOptions, ignoredOptions } from "../containers/options/option-checks.ts"
-import { adoptMac, watchChainedMac } from "./chained-mac.ts"
 import {
   callSchema,
   type CniConfig,
@@ -36,6 +35,7 @@ import {
   requestedBandwidth,
 } from "./config.ts"
 import { givenOptions } from "./given-options.ts"
+import { adoptMac, watchLaterPlugins } from "./later-plugins.ts"
 import { CNI_CONFIG_MAX_BYTES, CNI_PATH, type CniCall } from "./program.ts"
 import type { CniEnvironment, CniVersion } from "./protocol.ts"
 
@@ -109,7 +109,7 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
   )
   if (bandwidth && !storesBandwidth) await limitOrDetach(host, endpoint, bandwidth)
   host.optionWarnings.record(endpoint.id, ignoredOptions("cni", options, settings))
-  watchChainedMac(host, endpoint.id)
+  watchLaterPlugins(host, endpoint, config.name)
   return resultOf(host.node.catalog, endpoint, { ...call, config })
 }
 

@@ -72,6 +72,8 @@ const configSchema = z.object({
   redirectDns: z.boolean().nullish(),
   /** CONVENTIONS.md of the specification; `cni-args` of Multus. */
   args: z.object({ cni: z.object({ ips: texts, mac: z.string().nullish() }).nullish() }).nullish(),
+  /** As for the IPAM plugin `static`. */
+  ipam: z.object({ addresses: z.array(z.object({ address: z.string() })).nullish() }).nullish(),
   ...BANDWIDTH_FIELDS,
   prevResult: resultSchema.nullish(),
   runtimeConfig: z
@@ -138,6 +140,7 @@ export function requestedAddresses(config: CniConfig, args: ReadonlyMap<string, 
   const mac = capabilities?.mac || conventional?.mac || args.get("MAC")
   // nerdctl passes --ip as an argument and --ip6 as a capability.
   return {
+    ...byFamily(config.ipam?.addresses?.map(({ address }) => address)),
     ...byFamily(args.get("IP")?.split(",")),
     ...byFamily(conventional?.ips),
     ...byFamily(capabilities?.ips),

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test"
 import type { NetworkRecord } from "../../model/network.ts"
 import { CNI_FILES } from "../containers/integrations.ts"
 import { checkOptions, ignoredOptions } from "../containers/options/option-checks.ts"
+import { parseConfig, requestedAddresses } from "./config.ts"
 import { givenOptions } from "./given-options.ts"
 
 const RED = { name: "red", mtu: 1450, subnets: [{ subnet: "10.1.0.0/24", gateway: "10.1.0.1" }] } as NetworkRecord
@@ -29,16 +30,26 @@ test.each([
     { ipam: { type: "host-local", ranges: [[RED.subnets[0]]], routes: [{ dst: "0.0.0.0/0" }] } },
     "ipam.type=host-local",
   ],
+  [{ ipam: { type: "dhcp" } }, "ipam.type=dhcp"],
+  [{ ipam: { subnet: "10.2.0.0/24" } }, "ipam.subnet=10.2.0.0/24"],
+  [{ ipam: { subnet: "10.1.0.0/24", rangeStart: "10.1.0.2" } }, "ipam.rangeStart=10.1.0.2"],
+  [{ ipam: { routes: [{ dst: "10.9.0.0/24", gw: "10.1.0.1" }] } }, "ipam.routes=10.9.0.0/24 10.1.0.1"],
+  [{ ipam: { routes: [{ dst: "0.0.0.0/0", gw: "10.2.0.1" }] } }, "ipam.routes=0.0.0.0/0 10.2.0.1"],
+  [{ runtimeConfig: { ipRanges: [[{ subnet: "10.2.0.0/24" }]] } }, "runtimeConfig.ipRanges=10.2.0.0/24"],
 ])("%j is accepted with a warning", (config, option) => {
   expect(ignoredIn(config)).toEqual([option])
 })
 
+test("a static address is requested, unless the runtime passes one", () => {
+  const ipam = { type: "static", addresses: [{ address: "10.1.0.9/24" }], routes: [{ dst: "0.0.0.0/0", gw: "" }] }
+  const requested = (fields: object) => requestedAddresses(parseConfig({ name: "red", ipam, ...fields }), new Map())
+  expect(ignoredIn({ ipam })).toEqual([])
+  expect(requested({})).toEqual({ ip: "10.1.0.9" })
+  expect(requested({ runtimeConfig: { ips: ["10.1.0.8"] } })).toEqual({ ip: "10.1.0.8" })
+})
+
 test.each([
-  [{ ipam: { type: "dhcp" } }, "ipam.type=dhcp"],
-  [{ ipam: { type: "host-local", subnet: "10.2.0.0/24" } }, "ipam.subnet=10.2.0.0/24"],
-  [{ ipam: { type: "static", addresses: [{ address: "10.1.0.9/24" }] } }, "ipam.addresses"],
-  [{ ipam: { routes: [{ dst: "10.9.0.0/24", gw: "10.1.0.9" }] } }, "ipam.routes"],
-  [{ runtimeConfig: { ipRanges: [[{ subnet: "10.2.0.0/24" }]] } }, "runtimeConfig.ipRanges"],
+  [{ ipam: { routes: [{ dst: "10.8.0.0/24" }, { dst: "10.9.0.0/24", gw: "10.1.0.9" }] } }, "ipam.routes.gw=10.1.0.9"],
   [{ portIsolation: true }, "portIsolation"],
   [{ vlan: 7 }, "vlan=7"],
 ])("%j is refused", (config, option) => {

@@ -1,5 +1,6 @@
 /** The fields of a configuration by the names of the table of options. Pure. */
 import type { GivenOptions } from "../containers/options/option-checks.ts"
+import { ROUTE_GATEWAYS } from "../containers/options/option-table.ts"
 
 /** Objects whose fields have rows of their own. */
 const NESTED: readonly string[] = ["ipam", "runtimeConfig", "runtimeConfig.bandwidth"]
@@ -11,14 +12,20 @@ const ITEMS_MAX = 64
 export function givenOptions(config: unknown, prefix = ""): GivenOptions {
   const fields = Object.entries(Object(config) as object).flatMap(([key, value]: [string, unknown]) => {
     if (NESTED.includes(prefix + key)) return Object.entries(givenOptions(value, `${prefix}${key}.`))
-    const text = valuesIn(value, DEPTH_MAX).join(" ")
-    return text === "" ? [] : [[prefix + key, text] as const]
+    const isRoutes = prefix + key === "ipam.routes" && Array.isArray(value)
+    const gateways = isRoutes ? value.map((route) => Object(route).gw) : null
+    return [...field(prefix + key, value), ...field(ROUTE_GATEWAYS, gateways)]
   })
   return Object.fromEntries(fields)
 }
 
+function field(name: string, value: unknown): [string, string][] {
+  const text = valuesIn(value, DEPTH_MAX).join(" ")
+  return text === "" ? [] : [[name, text]]
+}
+
 function valuesIn(value: unknown, depth: number): string[] {
-  if (value == null || depth < 0) return []
+  if (value == null || value === "" || depth < 0) return []
   if (typeof value !== "object") return [String(value)]
   return Object.values(value)
     .slice(0, ITEMS_MAX)

@@ -9,6 +9,7 @@ import type { FormerAddress, FormerAddresses } from "../../agent/reservations/fo
 import type { LocalMember } from "../../agent/services.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { Bandwidth } from "../../model/dataplane.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
@@ -25,8 +26,9 @@ export interface ContainerHost {
   node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth" | "observeInterface" | "applyChangedRecords">
+  kernel: Pick<Kernel, "diagnostics">
   secureContainers: Pick<SecureContainers, "admit">
-  optionWarnings: Pick<OptionWarnings, "record">
+  optionWarnings: Pick<OptionWarnings, "record" | "replace">
   containerAliases: Pick<ContainerAliases, "fit">
   dnsRedirects: Pick<DnsRedirects, "toGateway">
   former: Pick<FormerAddresses, "unused" | "remember">

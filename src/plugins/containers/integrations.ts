@@ -1,10 +1,13 @@
 /** The runtimes for which `ovl install` can put files in place, and the file of a network for each. */
+import * as z from "zod"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { CNI_VERSIONS } from "../cni/protocol.ts"
 import { SOCKET_OPTION } from "../podman/program.ts"
 import { routesOf } from "../podman/routes.ts"
 import type { DescribedNetwork, NetworkFiles } from "./network-files.ts"
-import { parseJsonOrNull } from "../../base/json.ts"
+import { ignoredOptions, optionProblem } from "./options/option-checks.ts"
+import { DNS_ADD } from "./options/option-table.ts"
+import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 
 /** Runtimes take the first file of the directory for their default network: the host's own files must sort before. */
 const PREFIX = "99-ovl-"
@@ -46,14 +49,31 @@ export function podmanNetwork({ id, name, subnets, internal, labels, created }: 
   }
 }
 
+const updatedSchema = z.object({ driver: z.literal(DRIVER), network_dns_servers: z.array(z.string()).min(1) })
+
+/** `podman network update` writes them into the file and calls no plugin. They stay there, so that the warning does. */
+function addedNameServers(text: string | undefined): string[] | undefined {
+  return parseJson(updatedSchema, text ?? null)?.network_dns_servers
+}
+
 /** A network as Podman keeps it on each host. */
 export const PODMAN_FILES: NetworkFiles = {
   runtime: "podman",
   link: "/usr/local/libexec/netavark/ovl",
   directory: "/etc/containers/networks",
   nameOf: (network) => `${network}.json`,
-  textOf: (network, socket) =>
-    `${JSON.stringify({ ...podmanNetwork(network), options: socket === undefined ? {} : { [SOCKET_OPTION]: socket } }, null, 2)}\n`,
+  textOf(network, socket, present) {
+    const options = socket === undefined ? {} : { [SOCKET_OPTION]: socket }
+    const file = { ...podmanNetwork(network), options, network_dns_servers: addedNameServers(present) }
+    return `${JSON.stringify(file, null, 2)}\n`
+  },
+  problemsOf({ name }, text) {
+    const servers = addedNameServers(text)?.join(",")
+    return (servers ? ignoredOptions("podmanNetwork", { [DNS_ADD]: servers }, {}) : []).map((ignored) => ({
+      ...optionProblem(`network ${name}`, ignored),
+      hint: `podman network update --dns-drop ${servers} ${name}`,
+    }))
+  },
   isOurs(name, text) {
     return name.endsWith(".json") && (parseJsonOrNull(text) as { driver?: unknown } | null)?.driver === DRIVER
   },

@@ -2,10 +2,10 @@
 import { afterAll, describe, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { dirname, join } from "node:path"
 import { networkRecord, RED } from "../../overlay/fixture.ts"
 import { CNI_FILES, PODMAN_FILES } from "./integrations.ts"
-import { syncNetworkFiles } from "./network-files.ts"
+import { fileProblems, syncNetworkFiles } from "./network-files.ts"
 
 const FOREIGN = '{ "driver": "bridge" }\n'
 const red = networkRecord(RED, 256, { name: "red" })
@@ -38,4 +38,15 @@ describe.each([CNI_FILES, PODMAN_FILES])("files of $runtime", (files) => {
     expect(sync(red)).toEqual(["kept"])
     expect(texts()).toEqual([FOREIGN])
   })
+})
+
+test("the name servers of `podman network update` stay in the file, and are reported", () => {
+  const options = { socket: "/run/other.sock", root: mkdtempSync(join(dir, "host-")) }
+  const path = join(options.root, PODMAN_FILES.directory, "red.json")
+  mkdirSync(dirname(path), { recursive: true })
+  writeFileSync(path, JSON.stringify({ driver: "ovl", network_dns_servers: ["192.0.2.53"] }))
+  expect([1, 2].map(() => syncNetworkFiles(PODMAN_FILES, [red], options).length)).toEqual([1, 0])
+  expect(fileProblems(PODMAN_FILES, [red], options.root)).toMatchObject([
+    { code: "container_option_ignored", hint: "podman network update --dns-drop 192.0.2.53 red" },
+  ])
 })

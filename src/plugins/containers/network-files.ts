@@ -4,11 +4,13 @@
  */
 import { lstatSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import type { Component } from "../../agent/components.ts"
+import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import type { Events, LocalMember } from "../../agent/services.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
 import { DEFAULT_SOCKET } from "./plugin-program.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 
@@ -22,8 +24,10 @@ export interface NetworkFiles {
   link: string
   directory: string
   nameOf: (network: string) => string
-  /** `socket` is omitted if it is the default one. */
-  textOf: (network: DescribedNetwork, socket?: string) => string
+  /** `socket` is omitted if it is the default one. `present` is the text that the file has now. */
+  textOf: (network: DescribedNetwork, socket?: string, present?: string) => string
+  /** Warnings for what the runtime has written into a network's file without effect. */
+  problemsOf?: (network: DescribedNetwork, text: string) => Problem[]
   /** True for files that ovl, or the runtime for ovl's driver, has written. Others are never changed. */
   isOurs: (name: string, text: string) => boolean
 }
@@ -55,8 +59,13 @@ export function syncNetworkFiles(
 ): ChangedFile[] {
   const directory = join(root, files.directory)
   const other = socket === DEFAULT_SOCKET ? undefined : socket
-  const wanted = new Map([...networks].map((network) => [files.nameOf(network.name), files.textOf(network, other)]))
   const present = new Map(namesIn(directory).map((name) => [name, readFileSync(join(directory, name), "utf8")]))
+  const wanted = new Map(
+    [...networks].map((network) => {
+      const name = files.nameOf(network.name)
+      return [name, files.textOf(network, other, present.get(name))]
+    }),
+  )
   const changes: ChangedFile[] = []
   for (const name of new Set([...present.keys(), ...wanted.keys()])) {
     const action = actionFor(files, name, { present: present.get(name), wanted: wanted.get(name) })
@@ -68,6 +77,16 @@ export function syncNetworkFiles(
     else writeFileAtomic(join(directory, name), wanted.get(name)!, FILE_MODE)
   }
   return changes
+}
+
+/** Throws the system's errors. */
+export function fileProblems(files: NetworkFiles, networks: Iterable<DescribedNetwork>, root = ""): Problem[] {
+  const { problemsOf } = files
+  if (!problemsOf) return []
+  return [...networks].flatMap((network) => {
+    const path = join(root, files.directory, files.nameOf(network.name))
+    return problemsOf(network, readTextIfExists(path) ?? "")
+  })
 }
 
 /** Null: nothing to do. */
@@ -104,14 +123,16 @@ export interface NetworkFilesSyncOptions {
 }
 
 /** Keeps the files of installed integrations in step with the cluster's networks. */
-export function startNetworkFilesSync(options: NetworkFilesSyncOptions): { close: () => void } {
+export function startNetworkFilesSync(options: NetworkFilesSyncOptions): Component {
   const { node, synced, integrations, socket, log } = options
   let closed = false
   /** By runtime, so that a lasting failure is logged once. */
   const failures = new Map<string, string>()
+  let problems: Problem[] = []
   const compare = () => {
     // Without a catalog, all files would be removed.
     if (closed || node.catalog.revision === 0) return
+    problems = []
     for (const files of integrations.filter((each) => isInstalled(each))) {
       try {
         mkdirSync(files.directory, { recursive: true })
@@ -122,6 +143,7 @@ export function startNetworkFilesSync(options: NetworkFilesSyncOptions): { close
             failures.set(path, why!)
             log.warn("a network has another program's file", { path })
           }
+        problems.push(...fileProblems(files, node.catalog.networks.values()))
         failures.delete(files.runtime)
       } catch (error) {
         const why = messageOf(error)
@@ -136,6 +158,7 @@ export function startNetworkFilesSync(options: NetworkFilesSyncOptions): { close
   })
   const interval = setInterval(() => void synced.then(compare), COMPARE_INTERVAL_MS)
   return {
+    problems: () => problems,
     close: () => {
       closed = true
       clearInterval(interval)

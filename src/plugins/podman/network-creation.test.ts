@@ -12,13 +12,11 @@ const ranged = (net: string) => ({ subnet: `${net}.0/24`, lease_range: { start_i
 
 test.each([
   ["--dns 192.0.2.53", { network_dns_servers: ["192.0.2.53"] }],
-  ["--ipam-driver dhcp", { ipam_options: { driver: "dhcp" } }],
   ["host bits are set", route("10.9.0.1/24", "10.1.0.9")],
   ["without a gateway on the network", route("10.9.0.0/24", "10.2.0.9")],
   ["without a gateway on the network", route("fd00:9::/64", "10.1.0.9")],
   ["without a gateway on the network", route("10.9.0.0/24")],
   ["--route to everywhere", route("0.0.0.0/0", "10.1.0.9")],
-  ["second --ip-range", { subnets: [ranged("10.1.0"), ranged("10.2.0")] }],
   ["enable_icc=false", { options: { "com.docker.network.bridge.enable_icc": "false" } }],
   ["no_default_route=1", { options: { no_default_route: "1" } }],
 ])("refused before the cluster has the network: %s", (message, fields) => {
@@ -26,6 +24,9 @@ test.each([
 })
 
 test.each([
+  ["--ipam-driver none", { ipam_options: { driver: "none" } }],
+  ["second --ip-range", { subnets: [ranged("10.1.0"), ranged("10.2.0")] }],
+  ["isolate=false", { options: { isolate: "false" } }],
   ["--disable-dns", { dns_enabled: false }],
   ["--interface-name br7", { network_interface: "br7" }],
   ["bridge.name=br7", { options: { "com.docker.network.bridge.name": "br7" } }],
@@ -35,7 +36,8 @@ test.each([
 })
 
 test("what ovl does anyway leaves no label", () => {
-  expect(recordOf({ ipam_options: { driver: "host-local" }, options: { isolate: "strict" } }).labels).toEqual({})
+  const options = { isolate: "strict", no_default_route: "false", mode: "managed", vlan: "0" }
+  expect(recordOf({ ipam_options: { driver: "host-local" }, options }).labels).toEqual({})
 })
 
 test("routes are read back from the network's label", () => {

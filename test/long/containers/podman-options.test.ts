@@ -55,8 +55,25 @@ describeAsRoot("Podman's options", () => {
     expect(warnings()).toEqual([])
   })
 
+  test("a route through the host does not cut off a container whose way out is a bridge network", () => {
+    podman("run -d --name bridged --network podman --cap-add NET_RAW box sleep 1000")
+    podman("network connect routed bridged")
+    expect(podman("exec bridged ip route")).toContain("10.1.0.0/24 via 10.65.10.9")
+    podman(`exec bridged ping -c1 -W5 ${OUTSIDE}`)
+    podman("rm -f -t0 bridged")
+  })
+
   test("a second address of one family is refused", () => {
     expect(refusal("run --rm --network routed:ip=10.65.10.20,ip=10.65.10.21 box ip addr")).toContain("10.65.10.21")
+  })
+
+  test("the name servers of network update are reported until they are dropped", async () => {
+    podman("network update --dns-add 192.0.2.53 routed")
+    await until(() => warnings().length > 0, "the warning appears", 30_000)
+    expect(warnings()).toEqual([expect.stringContaining("network routed: option network update --dns-add 192.0.2.53")])
+    podman("run --rm --network routed box ip addr")
+    podman("network update --dns-drop 192.0.2.53 routed")
+    await until(() => warnings().length === 0, "the warning ends", 30_000)
   })
 
   test("ignored options are reported over a restart, and end with their container or network", async () => {

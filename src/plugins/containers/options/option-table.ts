@@ -3,7 +3,7 @@
  * and docs/reference/container-options.md follow from it. An option is refused only if ignoring it would expose traffic
  * or give a wrong address or route, or if no release has accepted it.
  */
-import { familyOf } from "../../../model/addresses/ip.ts"
+import { canonicalIp, familyOf, parseIp, parseSubnet, subnetContains } from "../../../model/addresses/ip.ts"
 import { LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoint.ts"
 import type { NetworkSpec } from "../../../model/network.ts"
 
@@ -152,6 +152,7 @@ const DOCKER_CONTAINER = [
     compose: "link_local_ips",
   }),
   warning("--link-local-ip in use", "another endpoint of the network has the address"),
+  warning("--link-local-ip of the network", "it is the gateway's, or in a subnet of the network"),
   warning("--link-local-ip beyond the limit", `an endpoint has at most ${LINK_LOCAL_ADDRESSES_MAX}`),
   warning("--link-local-ip of IPv6", "the network has no IPv6 subnet"),
   warning("--link-local-ip of IPv6 across hosts", "only containers of the same host reach it", { unless: [MULTICAST] }),
@@ -167,11 +168,14 @@ const DOCKER_CONTAINER = [
   warning("*", "ovl has no driver options for a container", { compose: "driver_opts" }),
 ]
 
+const FIRST_HAS_DEFAULT_ROUTE = "the first network that is not `--internal` has the default route"
+export const DNS_ADD = "network update --dns-add"
+
 const PODMAN_NETWORK = [
   honoured(["--subnet", "--gateway", "--internal", "--label"], "as for Docker"),
   honoured("--ipv6", "needs an IPv6 `--subnet`"),
   honoured("--ip-range", "must be a whole subnet, such as 10.65.10.128/25"),
-  refused("second --ip-range", ONE_RANGE),
+  warning("second --ip-range", ONE_RANGE),
   honoured(
     "--route",
     "Podman's containers on every host get it; a route by the network's gateway leads to the outside",
@@ -186,11 +190,15 @@ const PODMAN_NETWORK = [
   refused("--dns", "Podman allows it only with its own name server; ovl asks the host's servers"),
   warning("--disable-dns", "containers resolve names at the network's gateway"),
   warning("--interface-name", NO_HOST_BRIDGE),
-  refused("--ipam-driver", "the cluster assigns the addresses", { unless: [is("`host-local`", /^host-local$/)] }),
+  warning("--ipam-driver", "the cluster assigns the addresses", { unless: [is("`host-local`", /^host-local$/)] }),
   honoured("--ignore", "by Podman"),
-  refused("isolate", "networks never reach each other", { unless: [is("true or `strict`", /^(1|t|true|strict)$/i)] }),
-  refused(["metric", "no_default_route"], "the first network that is not `--internal` has the default route"),
-  refused(["vlan", "vrf", "mode", "parent", "bclim"], NO_HOST_BRIDGE),
+  warning("isolate", "networks never reach each other", { unless: [is("true or `strict`", /^(1|t|true|strict)$/i)] }),
+  refused("metric", FIRST_HAS_DEFAULT_ROUTE),
+  refused("no_default_route", FIRST_HAS_DEFAULT_ROUTE, { unless: [FALSE, INTERNAL] }),
+  refused("mode", NO_HOST_BRIDGE, { unless: [is("`managed`", /^managed$/)] }),
+  refused("vlan", NO_HOST_BRIDGE, { unless: [is("0", /^0$/)] }),
+  refused(["vrf", "parent", "bclim"], NO_HOST_BRIDGE),
+  warning(DNS_ADD, "ovl asks the host's name servers"),
   warning(["ovl.network", INTERFACE_PREFIX_OPTION, `${DOCKER}.advertise_addr_*`], "it applies to Docker only"),
 ]
 
@@ -212,7 +220,19 @@ const OF_THE_NETWORK: Exception = {
     return value.split(" ").every((each) => own.includes(each))
   },
 }
-const IPAM_ADDRESSES = ["addresses", "subnet", "gateway", "range*", "exclude", "routes"].map((name) => `ipam.${name}`)
+const NO_ROUTER: Exception = {
+  text: "it is the network's gateway, or outside the network",
+  applies: (value, { subnets = [] }) =>
+    !value.split(" ").some((text) => {
+      const ip = parseIp(text)
+      return subnets.some(
+        ({ subnet, gateway }) => ip && subnetContains(parseSubnet(subnet), ip) && canonicalIp(text) !== gateway,
+      )
+    }),
+}
+export const ROUTE_GATEWAYS = "ipam.routes.gw"
+export const CHAINED_MAC = "MAC of a later plugin"
+export const CHAINED_PORTS = "ports of portmap"
 
 const CNI = [
   honoured(["cniVersion", "cniVersions", "name", "type", "prevResult", "cni.dev/*"], "as in the specification"),
@@ -227,11 +247,14 @@ const CNI = [
     "a limit applies to all packets",
   ),
   honoured(["ingressRate", "ingressBurst", "egressRate", "egressBurst", "runtimeConfig.bandwidth.*"], "limits"),
-  refused("ipam.type=dhcp", "the cluster assigns the addresses"),
-  refused([...IPAM_ADDRESSES, "runtimeConfig.ipRanges"], "addresses and routes are the network's; see `args.cni.ips`", {
-    unless: [OF_THE_NETWORK],
-  }),
-  warning("ipam.*", "the cluster assigns the addresses"),
+  honoured(
+    ["ipam.type=static", "ipam.addresses"],
+    "one address of each family; refused if it is in use or outside the network",
+  ),
+  refused(ROUTE_GATEWAYS, "ovl sets no route by another container", { unless: [NO_ROUTER] }),
+  warning(["ipam.*", "runtimeConfig.ipRanges"], "addresses and routes are the network's", { unless: [OF_THE_NETWORK] }),
+  honoured(CHAINED_MAC, "the endpoint takes it over; a warning says why if it cannot"),
+  warning(CHAINED_PORTS, "the host has no route to the network; move the capability `portMappings` to ovl"),
   warning("mtu", "the interface has the network's MTU; the `tuning` plugin can lower it", {
     unless: [UNSET, { text: "the network has that MTU", applies: (value, { mtu }) => Number(value) === mtu }],
   }),

@@ -47,6 +47,12 @@ export class OptionWarnings {
     }
   }
 
+  /** Sets or, with null, ends the warning for one option of a running container. Never throws. */
+  replace(endpointId: string, option: string, why: string | null): void {
+    const others = (this.#byEndpoint.get(endpointId) ?? []).filter((each) => each.option !== option)
+    this.record(endpointId, why === null ? others : [{ option, why }, ...others])
+  }
+
   problems(): Problem[] {
     const { catalog, nodeId, hasRuntime } = this.#o
     const own = catalog.endpointsOfNode(nodeId)

@@ -5,15 +5,16 @@ import type { EndpointUpdate } from "../../../cluster/rpc/schemas.ts"
 import type { PluginContext } from "../host.ts"
 import { ContainerOptions } from "./container-options.ts"
 
+const IPV4 = [{ subnet: "10.1.0.0/24", gateway: "10.1.0.1" }]
 const WEB = { id: "b", networkId: "red", workload: "web", ifname: "eth0", mac: "02:42:0a:01:00:02", owner: { id: "c" } }
 const OTHER = { id: "a", networkId: "red", mac: "02:42:0a:01:00:03", linkLocal: ["169.254.0.3"] }
 
-async function started(attachment: object, { plain = {}, version = "0.3.0" } = {}) {
+async function started(attachment: object, { plain = {}, version = "0.3.0", subnets = IPV4 } = {}) {
   const updates: EndpointUpdate[] = []
   const Networks = { red: { EndpointID: "e", ...attachment }, plain: { EndpointID: "p", ...plain } }
   const catalog = {
     endpoints: new Map([[WEB.id, WEB]]),
-    networks: new Map([["red", { subnets: [{ subnet: "10.1.0.0/24" }] }]]),
+    networks: new Map([["red", { subnets }]]),
     nodes: new Map([["n", { state: "member", version }]]),
     endpointsOf: () => [WEB, OTHER],
   }
@@ -50,5 +51,17 @@ test("only free link-local addresses are stored, and none beside an older node",
   expect(await started(attachment, { version: "0.2.0" })).toEqual({
     updates: [],
     ignored: [expect.stringContaining("with older nodes")],
+  })
+})
+
+test("a link-local address of the network's subnet or of its gateway is not stored", async () => {
+  const subnets = [
+    { subnet: "169.254.170.0/24", gateway: "169.254.170.1" },
+    { subnet: "fd00:1::/64", gateway: "fd00:1::1" },
+  ]
+  const LinkLocalIPs = ["169.254.170.2", "fe80::42:a9ff:fefe:aa01", "169.254.0.2"]
+  expect(await started({ IPAMConfig: { LinkLocalIPs } }, { subnets })).toEqual({
+    updates: [{ id: WEB.id, linkLocal: ["169.254.0.2"] }],
+    ignored: ["--link-local-ip of the network 169.254.170.2 fe80::42:a9ff:fefe:aa01"],
   })
 })

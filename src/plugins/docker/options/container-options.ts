@@ -5,7 +5,8 @@
 import * as z from "zod"
 import { messageOf } from "../../../base/errors.ts"
 import { bareIp, canonicalIp, familyOf } from "../../../model/addresses/ip.ts"
-import { linkLocalOf } from "../../../model/addresses/mac.ts"
+import { linkLocalOf, macOfAddress } from "../../../model/addresses/mac.ts"
+import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { Catalog } from "../../../model/catalog.ts"
 import { type EndpointRecord, LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoint.ts"
 import { nodesWithout } from "../../../model/features.ts"
@@ -119,12 +120,16 @@ function linkLocal(catalog: Catalog, endpoint: EndpointRecord, { IPAMConfig }: A
   const holds = (other: EndpointRecord, address: string) =>
     bareIp(linkLocalOf(other.mac)) === address ||
     (other.linkLocal?.includes(address) && (other.id < endpoint.id || !endpoint.linkLocal?.includes(address)))
+  const network = catalog.networks.get(endpoint.networkId)
+  const subnets = network?.subnets ?? []
+  const ofGateway = subnets.map(({ gateway }) => bareIp(linkLocalOf(macOfAddress(gateway))))
   const rowOf = (address: string, at: number) => {
     if (nodesWithout(catalog.nodes.values(), "link_local_addresses").length > 0)
       return "--link-local-ip with older nodes"
     if (at >= LINK_LOCAL_ADDRESSES_MAX) return "--link-local-ip beyond the limit"
-    if (familyOf(address) === 6 && !hasIpv6Subnet(catalog.networks.get(endpoint.networkId)))
-      return "--link-local-ip of IPv6"
+    if (familyOf(address) === 6 && !hasIpv6Subnet(network)) return "--link-local-ip of IPv6"
+    // A subnet may lie in 169.254.0.0/16, and its addresses are the cluster's to assign.
+    if (subnetOfAddress(subnets, address) || ofGateway.includes(address)) return "--link-local-ip of the network"
     const others = [...catalog.endpointsOf(endpoint.networkId)].filter(({ id }) => id !== endpoint.id)
     return others.some((other) => holds(other, address)) ? "--link-local-ip in use" : "usable"
   }

@@ -1,0 +1,41 @@
+/** Finds the rules of the CNI plugin `portmap` (plugins/meta/portmap of containernetworking/plugins). */
+import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { HOST_NAMESPACE } from "../../model/dataplane.ts"
+import {
+  attributesOf,
+  FAMILY_IPV4,
+  FAMILY_IPV6,
+  GET_RULE,
+  NetfilterSocket,
+  text,
+  textOf,
+} from "../../netlink/nfnetlink.ts"
+import { commentText } from "../../netlink/nft-rules.ts"
+import type { CniAttachment } from "../kernel.ts"
+import { saveRules, usesNfTables } from "./iptables.ts"
+import { RULE } from "./nft-backend.ts"
+
+/** With iptables, each attachment has a chain (MustFormatChainNameWithPrefix in pkg/utils/utils.go). */
+const CHAIN_PREFIX = "CNI-DN-"
+const CHAIN_NAME_CHARS = 28
+/** With nftables, each rule has the container's id as its comment. */
+const NATIVE_TABLE = "cni_hostport"
+
+/** Errors: no_iptables, iptables_failed. */
+export function hasPortmapRules({ configName, containerId, address }: CniAttachment): boolean {
+  const family = familyOf(address)
+  const rulesOf = (table: string, chain?: string) => readRules(family === 4 ? FAMILY_IPV4 : FAMILY_IPV6, table, chain)
+  const native = rulesOf(NATIVE_TABLE).filter((rule) => commentText(rule.get(RULE.comment)) === containerId)
+  if (native.some((rule) => rule.get(RULE.expressions)?.includes(ipBytes(address)))) return true
+  const chain = (CHAIN_PREFIX + Bun.SHA512.hash(configName + containerId, "hex")).slice(0, CHAIN_NAME_CHARS)
+  return usesNfTables(family) ? rulesOf("nat", chain).length > 0 : saveRules(family).includes(`-A ${chain} `)
+}
+
+function readRules(family: number, table: string, chain?: string): Map<number, Buffer>[] {
+  const place = [text(RULE.table, table), ...(chain ? [text(RULE.chain, chain)] : [])]
+  const rules = NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => socket.dump(GET_RULE, place, family)) ?? []
+  // Older kernels list the whole family.
+  return rules
+    .map(attributesOf)
+    .filter((rule) => textOf(rule.get(RULE.table)) === table && (!chain || textOf(rule.get(RULE.chain)) === chain))
+}
