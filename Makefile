@@ -82,6 +82,7 @@ containers:
 	$(call need-root,container engines in namespaces of their own)
 	@$(INSTALL) test
 	@sh scripts/unpack-packages.sh .cache/container-managers lxc systemd-container dbus-daemon
+	@sh scripts/unpack-packages.sh .cache/images nginx redis-server
 	@[ -d .cache/conda-containers ] || micromamba create -q -y -p "$(CURDIR)/.cache/conda-containers" -c conda-forge docker-compose podman netavark
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/containers/

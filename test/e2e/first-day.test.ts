@@ -5,7 +5,7 @@
 import { describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { type PageCommand, parsePage, readPages, withOutputs } from "../support/console-page.ts"
+import { DOCKER_PAGE, type PageCommand, parsePage, readPages, withOutputs } from "../support/console-page.ts"
 import { MASKS, masked } from "../support/masks.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { differences, runPages } from "../support/page-runner.ts"
@@ -39,6 +39,13 @@ describe("a page of commands", () => {
       "```",
     ])
     expect(withOutputs(page, new Map())).toBe(page.lines.join("\n"))
+  })
+
+  test("names the host of a command in its prompt", () => {
+    expect(pageOf("```console", "n1$ one", "costs 5$ each", "swarm-02$ two", "```").steps).toMatchObject([
+      { host: "n1", text: "one", output: ["costs 5$ each"] },
+      { host: "swarm-02", text: "two", output: [] },
+    ])
   })
 
   test("has no block that is not run, unless it gives a reason", () => {
@@ -103,7 +110,7 @@ test("the pages have commands, and all are run", () => {
   expect(pages.flatMap(({ notRun }) => notRun)).toEqual([])
   const all = [...new Bun.Glob("docs/**/*.md").scanSync({ cwd: ROOT })]
   const withCommands = all.filter((path) => readFileSync(join(ROOT, path), "utf8").includes("```console"))
-  expect(withCommands.sort()).toEqual([...PAGES.keys()].sort())
+  expect(withCommands.sort()).toEqual([...PAGES.keys(), DOCKER_PAGE].sort())
 })
 
 describeAsRoot("the first day", () => {

@@ -1,6 +1,7 @@
 /**
  * Parses a documentation page with commands that can be run. A `console` block has `$ command`, its output, and `(exit 2)` if the
- * exit status is not 0. A block such as ` ```yaml mine.yaml ` is a file that the reader creates. In a tutorial,
+ * exit status is not 0. On a page with several hosts, the prompt names one: `n1$ command`.
+ * A block such as ` ```yaml mine.yaml ` is a file that the reader creates. In a tutorial,
  * every other block needs `<!-- not run: why -->` before it, so that no command on the page is untested.
  */
 import { readFileSync } from "node:fs"
@@ -10,6 +11,8 @@ export interface PageCommand {
   kind: "command"
   /** Line of `$ command`, from 1. */
   line: number
+  /** The host that the prompt names. */
+  host?: string
   text: string
   /** The output below it, `(exit N)` included. */
   output: string[]
@@ -39,13 +42,16 @@ interface Block {
 }
 
 const FENCE = /^```(.*)$/
-const PROMPT = "$ "
+const COMMAND = /^([\w-]+)?\$ (.*)$/
 const NOT_RUN = /^<!-- not run: (\S.*) -->$/
 const FILE_BLOCK = /^yaml ([\w.-]+)$/
 
 type PageKind = "tutorial" | "examples"
 
-/** The pages with `console` blocks. They run in one shell in this order, so a page may use the lab of an earlier one. */
+/** The page with `console` blocks that needs container engines: `make containers` runs it. */
+export const DOCKER_PAGE = "docs/integrations/docker.md"
+
+/** The other pages with `console` blocks. They run in one shell in this order, so a page may use the lab of an earlier one. */
 const PAGES: Record<string, PageKind> = {
   "docs/guide/first-day.md": "tutorial",
   "docs/guide/labs.md": "tutorial",
@@ -100,8 +106,9 @@ function commandsOf(block: Block): PageCommand[] {
   const commands: PageCommand[] = []
   for (const [at, text] of block.lines.entries()) {
     const line = block.start + at + 1
-    if (text.startsWith(PROMPT)) {
-      commands.push({ kind: "command", line, text: text.slice(PROMPT.length), output: [] })
+    const command = COMMAND.exec(text)
+    if (command) {
+      commands.push({ kind: "command", line, host: command[1], text: command[2]!, output: [] })
       continue
     }
     const last = commands.at(-1)

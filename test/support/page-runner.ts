@@ -49,15 +49,13 @@ export async function runPages(pages: ReadonlyMap<string, ConsolePage>): Promise
   const machine = await TestHost.start("laptop")
   try {
     prepare(machine, scratch.path)
-    const shell = machine.start(["bash", "--norc"])
-    shell.write(`cd ${CLONE}\n`)
+    const shell = new PageShell(machine, CLONE)
     const results = new Map<string, PageResult[]>()
-    let commands = 0
     for (const [path, { steps }] of pages) {
       const ofPage: PageResult[] = []
       for (const step of steps) {
         if (step.kind === "file") writeFileSync(join(scratch.path, "ovl", step.name), step.text)
-        else ofPage.push(resultOf(step, await runCommand(machine, shell, step, commands++)))
+        else ofPage.push(await shell.run(step))
       }
       results.set(path, ofPage)
     }
@@ -77,17 +75,33 @@ function prepare(machine: TestHost, home: string): void {
   machine.run(["bash", "--norc", "-c", AFTER_MAKE_LAB, home])
 }
 
-async function runCommand(machine: TestHost, shell: Background, command: PageCommand, at: number): Promise<string[]> {
-  writeFileSync(machine.file(SCRIPT), `${command.text}\n`)
-  // Sourced, so that variables and functions persist.
-  shell.write(`. ${SCRIPT} > ${OUTPUT} 2>&1 < /dev/null; echo "ended ${at} $?"\n`)
-  const ended = new RegExp(`^ended ${at} (\\d+)$`, "m")
-  await shell.waitForOutput(ended, COMMAND_TIMEOUT_MS).catch((error: Error) => {
-    throw new Error(`line ${command.line}: ${command.text}: ${error.message}: ${machine.read(OUTPUT)}`)
-  })
-  const status = ended.exec(shell.stdout)![1]!
-  const printed = machine.read(OUTPUT).trimEnd()
-  return [...(printed === "" ? [] : printed.split("\n").map((line) => line.trimEnd())), ...exitLine(status)]
+/** The reader's shell on one machine. It ends with the machine. */
+export class PageShell {
+  readonly #machine: TestHost
+  readonly #bash: Background
+  #commands = 0
+
+  constructor(machine: TestHost, directory: string) {
+    this.#machine = machine
+    this.#bash = machine.start(["bash", "--norc"])
+    this.#bash.write(`cd ${directory}\n`)
+  }
+
+  async run(command: PageCommand, timeoutMs = COMMAND_TIMEOUT_MS): Promise<PageResult> {
+    const machine = this.#machine
+    const at = this.#commands++
+    writeFileSync(machine.file(SCRIPT), `${command.text}\n`)
+    // Sourced, so that variables and functions persist.
+    this.#bash.write(`. ${SCRIPT} > ${OUTPUT} 2>&1 < /dev/null; echo "ended ${at} $?"\n`)
+    const ended = new RegExp(`^ended ${at} (\\d+)$`, "m")
+    await this.#bash.waitForOutput(ended, timeoutMs).catch((error: Error) => {
+      throw new Error(`line ${command.line}: ${command.text}: ${error.message}: ${machine.read(OUTPUT)}`)
+    })
+    const status = ended.exec(this.#bash.stdout)![1]!
+    const printed = machine.read(OUTPUT).trimEnd()
+    const lines = printed === "" ? [] : printed.split("\n").map((line) => line.trimEnd())
+    return resultOf(command, [...lines, ...exitLine(status)])
+  }
 }
 
 function exitLine(status: string): string[] {
