@@ -123,7 +123,7 @@ describe.each([...ENGINES])("Docker %s", (version) => {
     expect(addressesInUse()).toEqual([])
   })
 
-  test("at a boot, containers get the addresses that 0.2.0 has saved: their own where the engine names them", async () => {
+  test("at a boot, the addresses that 0.2.0 has saved are not guessed: one may have been chosen with --ip", async () => {
     const lease = { networkId: red.id, endpointId: "gone", restarts: true }
     const leases = [
       { ...lease, containerId: "1", containerName: "web", ip: "10.65.10.50" },
@@ -133,6 +133,25 @@ describe.each([...ENGINES])("Docker %s", (version) => {
     const file = Bun.file(join(dir, "docker.json"))
     await file.write(JSON.stringify({ ...(await file.json()), leases }))
     const engine = new DockerEngine(version, openDriver())
+    const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
+    const web = await engine.start(DOCKER_NETWORK, pool, "web")
+    const db = await engine.start(DOCKER_NETWORK, pool, "db")
+    const expected = version === "29" ? ["10.65.10.50/24", "10.65.10.60/24"] : ["10.65.10.2/24", "10.65.10.3/24"]
+    expect([web.address, db.address]).toEqual(expected)
+  })
+
+  test("at a boot, containers get the addresses of those that ran last, their own where the engine names them", async () => {
+    const entry = { networkId: red.id, manager: "docker", fixed: false, restarts: true } as const
+    for (const [name, ip] of Object.entries({ web: 50, db: 60, stopped: 70, fixed: 80 }))
+      agent.former.remember({
+        ...entry,
+        containerId: name,
+        name,
+        addresses: [`10.65.10.${ip}`],
+        fixed: name === "fixed",
+      })
+    agent.former.stopped({ networkId: red.id, addresses: ["10.65.10.70"] })
+    const engine = new DockerEngine(version, calls)
     const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
     const web = await engine.start(DOCKER_NETWORK, pool, "web")
     const db = await engine.start(DOCKER_NETWORK, pool, "db")

@@ -164,6 +164,7 @@ function addComponents(common: Common, agent: Agent): void {
     host: { problems: hostProblems(common.dataDir, common.identity.caPem, common.clock) },
     withdrawals: agent.withdrawals,
     lostRecords: agent.lostRecords,
+    contact: agent.contact,
     unreported: agent.unreported,
     former: agent.former,
     reservations: agent.reservations,

@@ -78,6 +78,21 @@ describeUnless(whyNoDocker())("the life of containers", () => {
     expect(one.node.get<{ name: string }[]>("networks").map(({ name }) => name)).toEqual(["red"])
   })
 
+  test("a container that is renamed while no server answers keeps its endpoint", async () => {
+    const { id } = await two.endpoint("db")
+    await one.node.stop("SIGKILL")
+    two.docker("rename db renamed")
+    await until(
+      () => two.node.status().problems.some(({ code }) => code === "endpoints_unreported"),
+      "it is renamed here",
+    )
+    await one.node.resume()
+    await onlyLeft("peer,renamed,web")
+    two.docker("rename renamed db")
+    await onlyLeft("db,peer,web")
+    expect((await two.endpoint("db")).id).toBe(id)
+  })
+
   test("without a server, a container restarts, and so does the engine with its containers", async () => {
     two.run("fixed", "--network red --restart always --ip 10.65.10.53")
     await until(() => two.node.ovl("metrics").split("\n").includes("ovl_reservations 3"), "all are reserved")

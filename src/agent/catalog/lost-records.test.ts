@@ -62,12 +62,13 @@ beforeEach(() => {
   unreported = new UnreportedEndpoints({
     ...{ ...local, kept, dataDir, clusterId: "c" },
     contact: new LeaderContact(clock, () => true),
-    pendingRemovals: { send: async () => {} },
+    pendingRemovals: { send: async () => {}, add: () => {} },
     waitForRevision: async () => {},
     cluster: {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
       createEndpoints: (specs: { id?: string; ip: string | null }[]) =>
         call(specs.map(({ id, ip }) => `${id} ${ip}`).join()),
+      updateEndpoints: () => Promise.reject(new OvlError("endpoint_not_found", "none", { kind: "not_found" })),
     } as unknown as Cluster,
   })
   unreported.catalogSynced()

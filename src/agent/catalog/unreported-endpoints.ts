@@ -6,7 +6,7 @@ import { rmSync } from "node:fs"
 import { join } from "node:path"
 import * as z from "zod"
 import { Timer } from "../../base/clock.ts"
-import { asOvlError, messageOf, type OvlError } from "../../base/errors.ts"
+import { asOvlError, messageOf, type OvlError, tryOr } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
 import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
@@ -29,7 +29,7 @@ import { type KeptRecords, presenceOf } from "./kept-records.ts"
 /** After a restore, a name or an address may belong to an endpoint that its node withdraws again within this time. */
 export const TAKEN_RETRIED_MS = 30_000
 const REPORT_RETRY_MS = 500
-const TAKEN_CODES = ["name_taken", "address_taken", "mac_taken", "port_taken"]
+const TAKEN_CODES = ["name_taken", "address_taken", "mac_taken", "port_taken", "id_taken"]
 const NAME_SUFFIX_CHARS = 12
 
 const fileSchema = z.object({
@@ -42,7 +42,7 @@ export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterI
   cluster: Pick<Cluster, "restoreNetwork" | "createEndpoints" | "updateEndpoints" | "renameEndpoint">
   kept: KeptRecords
   contact: LeaderContact
-  pendingRemovals: Pick<PendingRemovals, "send">
+  pendingRemovals: Pick<PendingRemovals, "send" | "add">
   waitForRevision: (revision: number) => Promise<void>
   /** Changes the catalog and the kernel. */
   amend: (changes: Change[]) => void
@@ -147,18 +147,21 @@ export class UnreportedEndpoints {
       // One that was withdrawn meanwhile would stay in the cluster.
       if (!this.has(endpoint.id)) continue
       const { revision } = await cluster.createEndpoints([specOf(endpoint)]).catch((error) => {
-        if (asOvlError(error).code !== "id_taken") throw error
-        return this.#update(endpoint)
+        if (!TAKEN_CODES.includes(asOvlError(error).code)) throw error
+        // The endpoint itself may be what has the name or the address.
+        return this.#update(endpoint).catch((next) =>
+          Promise.reject(asOvlError(next).kind === "not_found" ? error : next),
+        )
       })
       // A new record is healthy.
       await waitForRevision(endpoint.unhealthy ? (await this.#update(endpoint)).revision : revision)
     }
   }
 
-  /** Only containers change without a server. */
+  /** Only containers change without a server. Errors: endpoint_not_found. */
   async #update(endpoint: EndpointRecord): Promise<{ revision: number }> {
-    if (kindOf(endpoint) !== "container") return { revision: 0 }
     const { id, netns, netnsId, ifname, workload, aliases = [], moreAliases, unhealthy, owner } = endpoint
+    if (kindOf(endpoint) !== "container") return this.#o.cluster.updateEndpoints([{ id }])
     await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname }])
     return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, unhealthy, owner })
   }
@@ -178,6 +181,8 @@ export class UnreportedEndpoints {
       endpoints: endpoints.map(({ name }) => name).join(", "),
       why,
     })
+    // The cluster may have an older version, or some of them.
+    tryOr(null, () => this.#o.pendingRemovals.add(endpoints.map(({ id }) => id)))
     kept.drop(endpoints)
   }
 

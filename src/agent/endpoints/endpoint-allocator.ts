@@ -4,6 +4,7 @@
  * fails, the earlier ones are undone.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
 import { readListeningSockets } from "../../linux/listening-sockets.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
@@ -26,7 +27,7 @@ import { EgressAddresses } from "./egress-addresses.ts"
 import { PortReservations } from "./port-reservations.ts"
 
 /** Other nodes may take the reclaimed addresses first. */
-const RECLAIMS_MAX = 4
+const RECLAIMS_MAX = 32
 
 type EgressRequest = { index: number; ifname: string; ipv6: boolean } | null
 type Identified = EndpointSpec & { id: string }
@@ -35,7 +36,7 @@ export interface EndpointOptions
   extends EndpointRecordsOptions,
     Pick<ReclaimOptions, "requests">,
     Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "random"> {
-  former: Pick<FormerAddresses, "unused">
+  former: Pick<FormerAddresses, "unused" | "update">
   reservations: Pick<Reservations, "holds">
   /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
   tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
@@ -46,6 +47,7 @@ export class EndpointAllocator {
   readonly egress: EgressAddresses
   readonly ports: PortReservations
   readonly #capacity: BridgeCapacity
+  readonly #reclaiming = new KeyedQueue()
   readonly #o: EndpointOptions
 
   constructor(options: EndpointOptions) {
@@ -74,14 +76,20 @@ export class EndpointAllocator {
 
   /** Reclaims reserved addresses that are in the way. */
   async create(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
-    for (let reclaims = 0; ; reclaims++) {
-      try {
-        return await this.#createInCluster(specs, egress)
-      } catch (error) {
-        if (reclaims === RECLAIMS_MAX * specs.length) throw error
-        await reclaim(this.#o, specs, asOvlError(error))
-      }
-    }
+    const create = () => this.#createInCluster(specs, egress)
+    return create().catch((first) => {
+      if (!["address_taken", "addresses_exhausted"].includes(asOvlError(first).code)) throw first
+      // In turn, so that each gets the address that it has reclaimed.
+      return this.#reclaiming.run(specs[0]!.networkId, async () => {
+        for (let [refusal, reclaims] = [asOvlError(first), 0]; reclaims < RECLAIMS_MAX * specs.length; reclaims++) {
+          await reclaim(this.#o, specs, refusal)
+          const created = await create().catch(asOvlError)
+          if (!(created instanceof OvlError)) return created
+          refusal = created
+        }
+        throw first
+      })
+    })
   }
 
   /**
@@ -103,6 +111,9 @@ export class EndpointAllocator {
       if (this.#o.contact.isUp || !isHeld()) return (await this.#createInCluster([wanted], egress))[0]!
     } catch (error) {
       const { kind, code } = asOvlError(error)
+      const lost = code === "address_taken" && requested.length === 0 && !isHeld() && entry()
+      // Otherwise the next container of an engine that does not name them would be sent here too.
+      if (lost) this.#o.former.update(lost, { addresses: [], reservation: null })
       if (code === "address_taken" || code === "mac_taken") return asRequested()
       if (kind !== "unavailable" || !isHeld()) throw error
     }

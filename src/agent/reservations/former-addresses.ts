@@ -13,7 +13,7 @@ import { addressesOf } from "../../model/endpoint.ts"
 import type { AgentContext } from "../components.ts"
 import { FORMER_ADDRESSES_FILE, readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
 
-/** Beyond these, the oldest entries go: of all containers, and of those that may no longer exist. */
+/** Beyond these, the oldest entries without an endpoint go: of all containers, and of those that may no longer exist. */
 const ENTRIES_MAX = 4_096
 const UNMANAGED_MAX = 256
 const SAVE_DELAY_MS = 200
@@ -30,6 +30,8 @@ const entrySchema = z.object({
   fixed: z.boolean(),
   /** The container has a restart policy, so Docker may start it at boot. */
   restarts: z.boolean(),
+  /** When its endpoint was removed, in milliseconds since the epoch. Left out while it runs, also after a power cut. */
+  stoppedAt: z.number().optional(),
   /** `isHeld`: a server has confirmed the addresses. `isAddressless`: they were refused or reclaimed. */
   reservation: z.object({ id: z.string(), isHeld: z.boolean(), isAddressless: z.boolean() }).nullable(),
 })
@@ -63,6 +65,10 @@ export class FormerAddresses {
 
   get all(): readonly FormerAddress[] {
     return this.#entries
+  }
+
+  get isFull(): boolean {
+    return this.#entries.length >= ENTRIES_MAX
   }
 
   /** The entries of a network with addresses that no endpoint of this node has. */
@@ -99,7 +105,19 @@ export class FormerAddresses {
       Object.assign(other, { addresses: isSwap ? own.addresses : [], reservation: isSwap ? own.reservation : null })
     }
     const isKept = (each: FormerAddress) => each !== own && (each.manager !== null || each.addresses.length > 0)
-    this.#entries = [...this.#entries.filter(isKept), { ...given, reservation }].slice(-ENTRIES_MAX)
+    this.#entries = [...this.#entries.filter(isKept), { ...given, reservation }]
+    this.#changed()
+  }
+
+  /** Call when the endpoint with these addresses is removed. */
+  stopped({ networkId, addresses }: Pick<FormerAddress, "networkId" | "addresses">): void {
+    const entry = this.#entries.find((each) => each.networkId === networkId && each.addresses[0] === addresses[0])
+    if (entry) this.update(entry, { stoppedAt: this.#o.clock.now() })
+  }
+
+  update(entry: FormerAddress, fields: Partial<FormerAddress>): void {
+    if (Bun.deepMatch(fields, entry) && fields.addresses === undefined) return
+    Object.assign(entry, fields)
     this.#changed()
   }
 
@@ -115,12 +133,6 @@ export class FormerAddresses {
     if (!this.#entries.some(isMeant)) return
     this.#entries = this.#entries.filter((each) => !isMeant(each))
     this.#changed()
-  }
-
-  rename(containerId: string, name: string): void {
-    const meant = this.#entries.filter((each) => each.containerId === containerId && each.name !== name)
-    for (const entry of meant) entry.name = name
-    if (meant.length > 0) this.#changed()
   }
 
   /** Changes that follow each other are written together, as a write waits for the disk. */
@@ -142,8 +154,10 @@ export class FormerAddresses {
 
   #changed(): void {
     const isInUse = this.usage()
-    const unmanaged = this.#entries.filter((each) => each.manager === null && !isInUse(each))
-    const dropped = new Set(unmanaged.slice(0, -UNMANAGED_MAX))
+    const unused = this.#entries.filter((each) => !isInUse(each))
+    const unmanaged = unused.filter(({ manager }) => manager === null)
+    const excess = Math.max(this.#entries.length - ENTRIES_MAX, unmanaged.length - UNMANAGED_MAX, 0)
+    const dropped = new Set([...unmanaged, ...unused.filter(({ manager }) => manager !== null)].slice(0, excess))
     this.#entries = this.#entries.filter((each) => !dropped.has(each))
     this.saveSoon()
     this.onChange()

@@ -1,5 +1,6 @@
 /** Gets a reserved address back from the node that holds it. That node may be using it without a server, so it must agree. */
 import { OvlError } from "../../base/errors.ts"
+import { randomHex } from "../../base/random.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { nodesWithout } from "../../model/features.ts"
@@ -7,14 +8,14 @@ import type { ReservationRecord } from "../../model/reservation.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
-/** Live nodes that are asked for one address, one after the other. */
-const NODES_ASKED_MAX = 3
-/** All of them answer within the time that a runtime waits. */
+/** No further node is asked after this time, so that the answer comes while a runtime waits. */
+const RECLAIM_TIMEOUT_MS = 4_000
 const ANSWER_TIMEOUT_MS = 2_000
+const NODES_NAMED_MAX = 3
 
 type Member = Pick<AgentContext, "catalog" | "cluster">
 
-export interface ReclaimOptions extends Member {
+export interface ReclaimOptions extends Member, Pick<AgentContext, "nodeId" | "clock" | "random"> {
   requests: Pick<NodeRequests, "call">
 }
 
@@ -42,12 +43,14 @@ export async function reclaim(
   specs: readonly EndpointSpec[],
   refusal: OvlError,
 ): Promise<void> {
-  const { catalog, requests } = options
+  const { catalog, requests, clock } = options
   const obstacles = await obstaclesOf(options, specs, refusal)
-  const byNode = Map.groupBy(obstacles, ({ nodeId }) => nodeId)
-  const failures = new Map([...byNode.keys()].map((id) => [id, catalog.alive.has(id) ? "not asked" : "it is down"]))
-  for (const [nodeId, [first]] of [...byNode].filter(([id]) => catalog.alive.has(id)).slice(0, NODES_ASKED_MAX)) {
-    const { id, networkId, addresses } = first!
+  const failures = new Map(
+    obstacles.flatMap(({ nodeId }) => (catalog.alive.has(nodeId) ? [] : [[nodeId, "it is down"]])),
+  )
+  const end = clock.monotonic() + RECLAIM_TIMEOUT_MS
+  for (const { id, nodeId, networkId, addresses } of obstacles) {
+    if (failures.has(nodeId) || clock.monotonic() > end) continue
     const results = await requests.call(
       [nodeId],
       "release",
@@ -55,19 +58,19 @@ export async function reclaim(
       { timeoutMs: ANSWER_TIMEOUT_MS },
     )
     const result = results.get(nodeId)!
-    if ("answer" in result) return
-    failures.set(nodeId, result.failure)
+    if ("failure" in result) failures.set(nodeId, result.failure)
+    else if (result.answer) return
   }
   if (failures.size === 0) throw refusal
-  const nodes = [...failures].slice(0, NODES_ASKED_MAX).map(([id, why]) => `${catalog.nameOf("nodes", id)}: ${why}`)
+  const nodes = [...failures].slice(0, NODES_NAMED_MAX).map(([id, why]) => `${catalog.nameOf("nodes", id)}: ${why}`)
   throw new OvlError(refusal.code, `${refusal.message}; no node gives up a reserved address (${nodes.join("; ")})`, {
     kind: refusal.kind,
     hint: "start the daemon there, or remove that node with `ovl node rm`; `ovl reservation ls` lists the addresses",
   })
 }
 
-/** Addresses that a user has chosen come last. */
-async function obstaclesOf(member: Member, specs: readonly EndpointSpec[], { code, message }: OvlError) {
+/** This node's own come first, those that a user has chosen last; otherwise at random, as other nodes may reclaim too. */
+async function obstaclesOf(member: ReclaimOptions, specs: readonly EndpointSpec[], { code, message }: OvlError) {
   const found: ReservationRecord[] = []
   for (const { networkId, nodeId, ip, ip6 } of specs) {
     const requested = [ip, ip6].map((each) => each && canonicalIp(each))
@@ -78,5 +81,7 @@ async function obstaclesOf(member: Member, specs: readonly EndpointSpec[], { cod
     if (code === "addresses_exhausted" || (code === "address_taken" && requested.some(Boolean)))
       found.push(...(await unusedReservations(member, networkId)).filter(isObstacle))
   }
-  return found.sort((a, b) => Number(a.fixed) - Number(b.fixed))
+  const start = Number.parseInt(randomHex(member.random, 8), 16) % (found.length || 1)
+  const rank = ({ fixed, nodeId }: ReservationRecord) => 2 * Number(fixed) + Number(nodeId !== member.nodeId)
+  return [...found.slice(start), ...found.slice(0, start)].sort((a, b) => rank(a) - rank(b))
 }

@@ -12,6 +12,7 @@ import type { Params } from "../../cluster/rpc/methods.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { RequestParams } from "../../model/diagnostics/requests.ts"
 import { containerNameOf, RESERVATIONS_PER_CALL_MAX } from "../../model/reservation.ts"
+import { TAKEN_RETRIED_MS } from "../catalog/unreported-endpoints.ts"
 import type { AgentContext } from "../components.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import type { FormerAddress, FormerAddresses } from "./former-addresses.ts"
@@ -38,6 +39,10 @@ export class Reservations {
   /** The store may differ from `#sent`: at the start, and after a restore. */
   #isUnsure = true
   #isSynced = false
+  /** Every member knows reservations. */
+  #isEnabled = false
+  /** When claims were first refused, on the monotonic clock, by id. */
+  readonly #refusedSince = new Map<string, number>()
 
   constructor(options: ReservationsOptions) {
     this.#o = options
@@ -47,7 +52,7 @@ export class Reservations {
 
   /** True if no other node gets these addresses, also while no server answers. */
   holds({ reservation }: FormerAddress): boolean {
-    return reservation?.isHeld === true && usesReservations(this.#o)
+    return reservation?.isHeld === true && this.#isEnabled
   }
 
   /** A client follows these networks, so that a container which starts without a server finds its peers. */
@@ -61,9 +66,19 @@ export class Reservations {
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    this.#isUnsure ||= snapshot
-    const isRelevant = changes.some(({ type, value }) => type === "node" || (type !== "alive" && value === null))
-    if (snapshot || (isRelevant && this.#o.former.all.length > 0)) this.#timer.setUnlessPending(SYNC_DELAY_MS)
+    const { former } = this.#o
+    const wasEnabled = this.#isEnabled
+    if (snapshot || changes.some(({ type }) => type === "node")) this.#isEnabled = usesReservations(this.#o)
+    this.#isUnsure ||= snapshot || this.#isEnabled !== wasEnabled
+    // Others may have got the addresses while this node, or the leader, ran an older version.
+    if (!this.#isEnabled && (snapshot || wasEnabled))
+      for (const entry of former.all) if (entry.reservation) former.update(entry, { reservation: null })
+    const hasRemoved = (kind: string) => changes.some(({ type, value }) => type === kind && value === null)
+    const endsWithEndpoint = ({ manager, reservation }: FormerAddress) => manager === null && reservation !== null
+    const mayEnd = hasRemoved("network")
+      ? former.all.length > 0
+      : hasRemoved("endpoint") && former.all.some(endsWithEndpoint)
+    if (snapshot || this.#isEnabled !== wasEnabled || mayEnd) this.#timer.setUnlessPending(SYNC_DELAY_MS)
   }
 
   measures(): Measure[] {
@@ -73,11 +88,10 @@ export class Reservations {
     ]
   }
 
-  /** Gives addresses up for another endpoint. Errors: address_taken (conflict), and those of the cluster. */
-  async release({ id, networkId, addresses }: RequestParams<"release">): Promise<null> {
+  /** Gives addresses up for another endpoint. False if a container has them. Errors: those of the cluster. */
+  async release({ id, networkId, addresses }: RequestParams<"release">): Promise<boolean> {
     const { former } = this.#o
-    if (former.usage()({ networkId, addresses }))
-      throw new OvlError("address_taken", `its container has ${addresses[0]} again`, { kind: "conflict" })
+    if (former.usage()({ networkId, addresses })) return false
     for (const entry of former.all)
       if (entry.networkId === networkId && entry.addresses.some((each) => addresses.includes(each)))
         entry.reservation = this.#newReservation(true)
@@ -86,7 +100,7 @@ export class Reservations {
     await this.#sync()
     await this.#sync()
     if (this.#sent.has(id)) throw new OvlError("no_server", "it has no server", { kind: "unavailable" })
-    return null
+    return true
   }
 
   close(): void {
@@ -97,13 +111,15 @@ export class Reservations {
     return this.#syncing.run("", async () => {
       if (!this.#isSynced) return
       if (!this.#o.contact.isUp) return this.#timer.setUnlessPending(SYNC_RETRY_MS)
+      for (const id of this.#refusedSince.keys()) this.#sent.set(id, null)
       while (!this.#timer.isClosed && (await this.#sendChanges()));
+      if (this.#refusedSince.size > 0) this.#timer.setUnlessPending(SYNC_RETRY_MS)
     })
   }
 
   #retry({ code, message: why }: OvlError): void {
     // A leader that was taken back to 0.2.0. Its entry in the catalog ends the use of reservations.
-    if (code === "method_unknown") this.#sent.clear()
+    if (code === "method_unknown") for (const byId of [this.#sent, this.#refusedSince]) byId.clear()
     this.#isUnsure = true
     this.#o.log.debug("cannot update the reservations, will retry", { why })
     this.#timer.setUnlessPending(SYNC_RETRY_MS)
@@ -113,7 +129,7 @@ export class Reservations {
   async #sendChanges(): Promise<boolean> {
     const { nodeId, cluster, contact, former } = this.#o
     const claims = this.#claims()
-    const list = this.#isUnsure && usesReservations(this.#o)
+    const list = this.#isUnsure && this.#isEnabled
     if (list) for (const id of this.#sent.keys()) this.#sent.set(id, null)
     const add = [...claims.values()]
       .filter((each) => this.#sent.get(each.id) !== JSON.stringify(each))
@@ -124,7 +140,7 @@ export class Reservations {
     for (const { id } of add) this.#sent.set(id, null)
     if (list) this.#isUnsure = false
     const { refused, stored } = await contact.call(() => cluster.reserveAddresses({ nodeId, add, remove, list }))
-    for (const id of remove) this.#sent.delete(id)
+    for (const id of remove) for (const byId of [this.#sent, this.#refusedSince]) byId.delete(id)
     for (const id of stored) if (!this.#sent.has(id)) this.#sent.set(id, null)
     for (const claim of add) this.#answered(claim, !refused.includes(claim.id))
     if (add.length > 0) former.saveSoon()
@@ -136,17 +152,21 @@ export class Reservations {
     const entry = this.#o.former.all.find(({ reservation }) => reservation?.id === claim.id)
     if (!entry?.reservation) return
     entry.reservation.isHeld = isAccepted && claim.addresses.length > 0
-    if (!isAccepted && claim.addresses.length > 0) entry.reservation = this.#newReservation(true)
+    const now = this.#o.clock.monotonic()
+    if (isAccepted) this.#refusedSince.delete(claim.id)
+    else if (!this.#refusedSince.has(claim.id)) this.#refusedSince.set(claim.id, now)
+    // After a restore, a lost network comes back and a removed endpoint goes again within this time.
+    else if (now - this.#refusedSince.get(claim.id)! > TAKEN_RETRIED_MS) entry.reservation = this.#newReservation(true)
   }
 
   /** What the store should have, by id. Gives up the rest, in memory. */
   #claims(): Map<string, Claim> {
     const { catalog, former } = this.#o
     former.forget(({ networkId }) => !catalog.networks.has(networkId))
-    const [isEnabled, isInUse] = [usesReservations(this.#o), former.usage()]
+    const isInUse = former.usage()
     const claims = new Map<string, Claim>()
     for (const entry of former.all) {
-      const isWanted = isEnabled && (entry.manager !== null || isInUse(entry))
+      const isWanted = this.#isEnabled && (entry.manager !== null || isInUse(entry))
       if (!isWanted && entry.reservation) former.saveSoon()
       entry.reservation = isWanted ? (entry.reservation ?? this.#newReservation(false)) : null
       if (!entry.reservation) continue

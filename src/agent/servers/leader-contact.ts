@@ -1,6 +1,8 @@
 /** Whether a call to the leader is worth its timeout. Work that can be done without a server does not wait for one. */
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import type { BatchSource } from "../components.ts"
 
 /** After a call without an answer, the leader counts as lost for this long. */
 const LOST_FOR_MS = 5_000
@@ -26,6 +28,11 @@ export class LeaderContact {
   get isOutage(): boolean {
     const { first = 0, last = 0 } = this.#failures ?? {}
     return !this.isUp && this.#sinceFailureMs() < SERIES_GAP_MS && last - first >= OUTAGE_AFTER_MS
+  }
+
+  /** A new stream, or a change, shows that a server answers again. */
+  applyBatch({ opening, changes }: ChangeBatch, source: BatchSource): void {
+    if (source === "cluster" && (opening || changes.length > 0)) this.#failures = null
   }
 
   /** Makes a call of the cluster, and notes whether it was answered. */

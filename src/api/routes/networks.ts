@@ -1,5 +1,6 @@
 /** `/api/v1/networks`: networks with the endpoints of all nodes, and connecting workloads to them. */
 import * as z from "zod"
+import { usesReservations } from "../../agent/reservations/reclaim.ts"
 import type { Services } from "../../agent/services.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
@@ -52,12 +53,13 @@ export const networkRoutes: Route[] = [
   }),
   route({
     ...remove,
-    summary: "Remove a network; with force, its endpoints too",
-    query: z.strictObject({ force: flagSchema }),
+    summary: "Remove a network; with force, its endpoints too; with prune, only if no stopped container needs it",
+    query: z.strictObject({ force: flagSchema, prune: flagSchema }),
     async handle({ node, params, query, waitFor }) {
       const { revision } = await node.cluster.removeNetwork({
         id: node.catalog.get("networks", params.ref!).id,
         force: query.force,
+        ...(query.prune && usesReservations(node) && { prune: { exceptNode: null } }),
       })
       await waitFor(revision)
     },

@@ -30,8 +30,8 @@ test("removes and lists networks without endpoints; one that got an endpoint mea
     const { client, removed } = setUp()
     expect(await ovl(["network", "prune", yes], { client })).toEqual({ status: 0, stdout: "blue\ngreen\n", stderr: "" })
     expect(removed).toEqual([
-      ["id-blue", undefined],
-      ["id-green", undefined],
+      ["id-blue", { prune: true }],
+      ["id-green", { prune: true }],
     ])
   }
   const { client } = setUp()

@@ -3,12 +3,14 @@
  * Servers of 0.2.0 ignore them, and leave them behind when they remove a node or a network: those have no effect.
  */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import { knowsFeature } from "../../model/features.ts"
 import * as keys from "../../model/keys.ts"
 import type { ReservationRecord } from "../../model/reservation.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import { isMember, memberNode } from "../nodes/nodes.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
+import { memberNode } from "../nodes/nodes.ts"
 import {
   decode,
   deleteRecord,
@@ -74,12 +76,9 @@ function isStored(store: Store, reservation: ReservationRecord): boolean {
 
 function mayReserve(store: Store, reservation: ReservationRecord): boolean {
   const { id, networkId, nodeId } = reservation
-  const others = [
-    readRecord(store, "reservations", id),
-    ...withAddressesOf(store, reservation),
-    ...endpointsAt(store, reservation),
-  ]
-  const isOfOtherNode = others.some((each) => each && each.nodeId !== nodeId && isMember(store, each.nodeId))
+  const reserved = [readRecord(store, "reservations", id) ?? [], withAddressesOf(store, reservation)].flat()
+  const others = [...reserved.filter((each) => isHolder(store, each.nodeId)), ...endpointsAt(store, reservation)]
+  const isOfOtherNode = others.some((each) => each.nodeId !== nodeId)
   return !isOfOtherNode && store.get(recordKey("networks", networkId)) !== undefined
 }
 
@@ -96,14 +95,14 @@ function endpointsAt(store: Store, { networkId, addresses }: ReservationRecord) 
 /** The reservation of a member that has this address. */
 export function reservationAt(store: Store, networkId: string, address: string): ReservationRecord | undefined {
   const found = recordByIndex(store, "reservations", keys.reservedAddressKey(networkId, address))
-  return found && isMember(store, found.nodeId) ? found : undefined
+  return found && isHolder(store, found.nodeId) ? found : undefined
 }
 
 /** The reservations of members on a network. */
 export function reservationsOn(store: Store, networkId: string): ReservationRecord[] {
   return idsBelow(store, keys.networkReservationsPrefix(networkId))
     .flatMap((id) => readRecord(store, "reservations", id) ?? [])
-    .filter(({ nodeId }) => isMember(store, nodeId))
+    .filter(({ nodeId }) => isHolder(store, nodeId))
 }
 
 /** One page of the reservations whose addresses no endpoint has. */
@@ -117,7 +116,7 @@ export async function listReservations(
   const ids = page.entries.map(({ key }) => keys.idOf(key, prefix))
   const reservations = ids
     .flatMap((id) => readRecord(store, "reservations", id) ?? [])
-    .filter((each) => mayReserve(store, each) && isMember(store, each.nodeId) && endpointsAt(store, each).length === 0)
+    .filter((each) => mayReserve(store, each) && isHolder(store, each.nodeId) && endpointsAt(store, each).length === 0)
   return { reservations, next: page.more ? (ids.at(-1) ?? null) : null }
 }
 
@@ -134,4 +133,10 @@ export async function removeReservations({ store, transactions }: ClusterContext
 
 function idsBelow(store: Store, prefix: string): string[] {
   return Array.from(entriesWithPrefix(store, prefix), (entry) => decode<string>(entry))
+}
+
+/** A node that was taken back to an older release can neither use nor give up its reservations. */
+function isHolder(store: Store, nodeId: string): boolean {
+  const node = nodeRecords(store).get(nodeId)
+  return node?.state === "member" && knowsFeature(node.version, "reservations")
 }

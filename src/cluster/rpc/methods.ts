@@ -55,7 +55,7 @@ export const METHODS = {
       id,
       force: z.boolean(),
       /** A reservation of another node than this keeps the network too. Needs the feature `reservations`. */
-      prune: z.strictObject({ exceptNode: id }).optional(),
+      prune: z.strictObject({ exceptNode: id.nullable() }).optional(),
     }),
     answer: revisionAnswer,
     decidedBy: "leader",

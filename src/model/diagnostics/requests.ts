@@ -67,12 +67,12 @@ export const REQUESTS = {
   finishTrace: { since: "capture", atOnceMax: 32, params: traceTokenSchema, answer: z.array(traceEndSchema) },
   /** The kernel objects of the network with this id. */
   kernel: { since: "capture", atOnceMax: 32, params: idSchema, answer: networkViewSchema.shape.kernel },
-  /** The node gives up a reservation, unless its container has the addresses again. */
+  /** The node gives up a reservation; false if its container has the addresses again. */
   release: {
     since: "reservations",
     atOnceMax: 32,
     params: reservationRecordSchema.pick({ id: true, networkId: true, addresses: true }),
-    answer: z.null(),
+    answer: z.boolean(),
   },
   activity: {
     since: "capture",

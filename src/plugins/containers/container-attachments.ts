@@ -31,7 +31,7 @@ export interface ContainerHost {
   optionWarnings: Pick<OptionWarnings, "record" | "replace">
   containerAliases: Pick<ContainerAliases, "fit">
   dnsRedirects: Pick<DnsRedirects, "toGateway">
-  former: Pick<FormerAddresses, "unused" | "remember">
+  former: Pick<FormerAddresses, "all" | "unused" | "remember">
   log: Log
 }
 
@@ -123,7 +123,11 @@ function formerAddresses({ former, endpoints }: ContainerHost, { network, owner,
   return unused.findLast(({ containerId }) => containerId === owner.id) ?? unused.findLast(isNamesake)
 }
 
-function rememberAddresses({ former }: ContainerHost, request: ContainerNetwork, endpoint: EndpointRecord): void {
+function rememberAddresses(
+  { former }: ContainerHost,
+  request: Pick<ContainerNetwork, "owner" | "names" | "netns" | "ip" | "ip6">,
+  endpoint: EndpointRecord,
+): void {
   const { owner, names, netns, ip, ip6 } = request
   former.remember({
     ...{ networkId: endpoint.networkId, containerId: owner.id, name: names[0] ?? owner.id },
@@ -190,6 +194,10 @@ function isName(text: string): boolean {
 
 /** Detaches a container that may keep running: its other networks take over the default route and ports. */
 export async function disconnectEndpoint(host: ContainerHost, endpoint: EndpointRecord): Promise<void> {
+  const { owner, workload, netns, networkId } = endpoint
+  // A container that was started by version 0.2.
+  if (owner && !host.former.all.some((each) => each.containerId === owner.id && each.networkId === networkId))
+    rememberAddresses(host, { owner, names: [workload], netns: netns ?? "" }, endpoint)
   if (!host.dataplane.presence.hasNamespace(endpoint)) return detachEndpoint(host, endpoint)
   await host.endpoints.disconnect(endpoint).catch((error) => {
     if (host.node.catalog.endpoints.has(endpoint.id)) throw error

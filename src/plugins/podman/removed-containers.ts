@@ -26,7 +26,9 @@ export function removedPodmanContainers({ node, former, clock, log }: RemovedCon
     return former.all.filter((each) => each.manager === "podman" && !isInUse(each))
   }
   let known = new Set(stopped())
+  let isDueSoon = false
   const compare = async () => {
+    isDueSoon = false
     known = new Set(stopped())
     if (known.size === 0) return
     timer.set(INTERVAL_MS)
@@ -52,7 +54,9 @@ export function removedPodmanContainers({ node, former, clock, log }: RemovedCon
       if (!mayHaveStopped || !former.all.some(({ manager }) => manager === "podman")) return
       const added = stopped().filter((each) => !known.has(each))
       for (const each of added) known.add(each)
-      if (added.length > 0) timer.set(AFTER_TEARDOWN_MS)
+      if (added.length === 0 || isDueSoon) return
+      isDueSoon = true
+      timer.set(AFTER_TEARDOWN_MS)
     },
     close: () => timer.close(),
   }

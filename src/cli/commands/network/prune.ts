@@ -31,7 +31,8 @@ export const networkPrune = defineCommand({
     const { yes, force, label } = context.options
     const client = await context.client()
     // An older daemon has no reservations.
-    const reserved = new Set((await client.list("reservations").catch(nullIfNotFound))?.map(({ network }) => network))
+    const reservations = await client.list("reservations").catch(nullIfNotFound)
+    const reserved = new Set(reservations?.map(({ network }) => network))
     const isUnused = ({ name, endpoints }: NetworkView) => endpoints.length === 0 && !reserved.has(name)
     const unused = (await client.list("networks")).filter((network) => isUnused(network) && hasLabels(network, label))
     if (unused.length > 0 && !yes && !force && !askConfirmation(context, unused)) {
@@ -42,7 +43,7 @@ export const networkPrune = defineCommand({
     let failed: { exitStatus: number } | null = null
     for (const { id, name } of unused) {
       try {
-        await client.remove("networks", id)
+        await client.remove("networks", id, reservations ? { prune: true } : {})
         removed.push({ id, name })
         if (!context.settings.json) context.writeLine(name)
       } catch (thrown) {

@@ -6,7 +6,7 @@
  */
 import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
 import { nullIfNotFound } from "../../../base/errors.ts"
-import { bareIp } from "../../../model/addresses/ip.ts"
+import { bareIp, canonicalIp } from "../../../model/addresses/ip.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import { type DockerContainer, type DockerNetwork, hasRestartPolicy, type ListedContainer } from "../docker-api.ts"
 import { type PluginContext, PROGRAM } from "../host.ts"
@@ -36,22 +36,22 @@ export class AddressLeases {
 
   constructor(context: PluginContext) {
     this.#c = context
-    for (const { networkId, containerId, containerName: name, restarts, ip, ip6 } of context.state.takeLeases()) {
+    const leases = context.state.takeLeases()
+    const restarting = Map.groupBy(leases, ({ networkId, restarts }) => restarts && networkId)
+    for (const { networkId, containerId, containerName: name, restarts, ip, ip6 } of leases) {
+      // Until `compare` knows, each of several may have been chosen with --ip.
+      const fixed = (restarting.get(networkId)?.length ?? 0) > 1
       const addresses = addressesOf({ ip, ip6 })
-      context.former.remember({ networkId, containerId, name, manager: PROGRAM, addresses, fixed: false, restarts })
+      context.former.remember({ networkId, containerId, name, manager: PROGRAM, addresses, fixed, restarts })
     }
   }
 
   record(endpoint: EndpointRecord, container: DockerContainer): void {
     const { networkId } = endpoint
     const addresses = addressesOf(endpoint).map(bareIp)
-    const chosen = Object.values(container.NetworkSettings.Networks).flatMap(({ IPAMConfig }) => [
-      IPAMConfig?.IPv4Address,
-      IPAMConfig?.IPv6Address,
-    ])
     this.#c.former.remember({
       ...{ networkId, addresses, containerId: container.Id, name: container.Name, manager: PROGRAM },
-      fixed: addresses.some((each) => chosen.includes(each)),
+      fixed: hasChosen(container, addresses),
       restarts: hasRestartPolicy(container),
     })
   }
@@ -86,30 +86,36 @@ export class AddressLeases {
     const known = new Set(before)
     former.orphan((entry) => known.has(entry) && !listed.has(entry.containerId))
     former.forget((entry) => known.has(entry) && listed.get(entry.containerId)?.includes(entry.networkId) === false)
-    const present = new Set(former.all.map(({ containerId, networkId }) => `${containerId} ${networkId}`))
+    const entries = Map.groupBy(this.entries(), ({ containerId }) => containerId)
     const mirrored = new Set(networkIds.values())
-    for (const { Id: containerId, Name: name, State } of containers) {
-      if (!TEMPORARY_NAME.test(name)) former.rename(containerId, name)
-      for (const networkId of ["created", "exited"].includes(State) ? listed.get(containerId)! : [])
-        if (mirrored.has(networkId) && !present.has(`${containerId} ${networkId}`))
-          former.remember({
-            networkId,
-            containerId,
-            name,
-            manager: PROGRAM,
-            addresses: [],
-            fixed: false,
-            restarts: false,
-          })
+    for (const container of containers) {
+      const missing = (networkId: string) => !entries.get(container.Id)?.some((each) => each.networkId === networkId)
+      const unknown = listed.get(container.Id)!.filter((each) => mirrored.has(each) && missing(each))
+      this.#describe(container, entries.get(container.Id) ?? [], unknown)
     }
+  }
+
+  /** `unknown`: the container's networks without an entry. */
+  #describe(container: ListedContainer, entries: readonly FormerAddress[], unknown: readonly string[]): void {
+    const { former } = this.#c
+    const { Id: containerId, Name: name, State } = container
+    for (const entry of entries)
+      former.update(entry, {
+        fixed: hasChosen(container, entry.addresses),
+        ...(!TEMPORARY_NAME.test(name) && { name }),
+      })
+    for (const networkId of ["created", "exited"].includes(State) && !former.isFull ? unknown : [])
+      former.remember({ networkId, containerId, name, manager: PROGRAM, addresses: [], fixed: false, restarts: false })
   }
 
   /**
    * Call while Docker deletes an endpoint; the inspection waits until it is done. A container that runs on without the
    * network was disconnected, and keeps no claim there. Never throws.
    */
-  async forgetIfDisconnected({ networkId, owner }: EndpointRecord): Promise<void> {
+  async ended(endpoint: EndpointRecord): Promise<void> {
     const { api, state, former } = this.#c
+    const { networkId, owner } = endpoint
+    former.stopped({ networkId, addresses: addressesOf(endpoint).map(bareIp) })
     const container = owner?.id ? await api.container(owner.id).catch(() => null) : null
     if (!container?.State.Running) return
     const attachments = Object.values(container.NetworkSettings.Networks)
@@ -122,9 +128,9 @@ export class AddressLeases {
     const unused = this.#c.former.unused(networkId).filter(({ manager }) => manager !== "podman")
     if (containerName !== null) return unused.findLast(({ name }) => name === containerName)
     // A container with a chosen address asks for it.
-    const entries = unused.filter(({ fixed }) => !fixed)
+    const entries = unused.filter(({ fixed, reservation }) => !fixed && !reservation?.isAddressless)
     if (entries.length === 0) return undefined
-    if (await this.#isBooting()) return entries.findLast(({ manager, restarts }) => manager !== null && restarts)
+    if (await this.#isBooting()) return likeliestAtBoot(entries)
     const candidates = await this.#candidates(entries).catch(() => [])
     return (await this.#locked(candidates).catch(() => [])).at(-1)?.[1]
   }
@@ -179,4 +185,23 @@ export class AddressLeases {
       done.abort()
     }
   }
+}
+
+/** True if the user has chosen one of these addresses for the container. */
+function hasChosen(
+  { NetworkSettings }: Pick<ListedContainer, "NetworkSettings">,
+  addresses: readonly string[],
+): boolean {
+  return Object.values(NetworkSettings.Networks)
+    .flatMap(({ IPAMConfig }) => [IPAMConfig?.IPv4Address, IPAMConfig?.IPv6Address])
+    .some((chosen) => chosen && addresses.includes(canonicalIp(chosen) ?? chosen))
+}
+
+/** Docker starts the containers that ran until its end, and others only with the policy `always`. */
+function likeliestAtBoot(entries: readonly FormerAddress[]): FormerAddress | undefined {
+  const lastRun = ({ stoppedAt }: FormerAddress) => stoppedAt ?? Number.MAX_SAFE_INTEGER
+  return entries
+    .filter(({ manager, restarts }) => manager !== null && restarts)
+    .sort((a, b) => lastRun(a) - lastRun(b))
+    .at(-1)
 }

@@ -126,7 +126,7 @@ export class ContainerEndpoints {
     this.#unbind(dockerEndpoint)
     if (!endpoint) return
     await this.#detach([endpoint])
-    void this.leases.forgetIfDisconnected(endpoint)
+    void this.leases.ended(endpoint)
   }
 
   /** Call when endpoints may have been removed without Docker: an open listener would keep the namespace alive. */

@@ -158,8 +158,10 @@ export class NetworkMirror {
   }
 
   async #removeFromCluster(network: NetworkRecord): Promise<void> {
-    const { node, log } = this.#c
-    const prune = usesReservations(node) && { prune: { exceptNode: node.id } }
+    const { node, former, log } = this.#c
+    // Docker's own stopped containers keep no network, as with its bridges.
+    const hasOthers = former.all.some(({ networkId, manager }) => networkId === network.id && manager === "podman")
+    const prune = usesReservations(node) && { prune: { exceptNode: hasOthers ? null : node.id } }
     try {
       const removal = node.cluster.removeNetwork({ id: network.id, force: false, ...prune })
       const applied = removal.then(({ revision }) => node.waitForRevision(revision))
