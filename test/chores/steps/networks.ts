@@ -140,8 +140,9 @@ const connect: Chore = {
   possible(situation) {
     const { network, workload } = operandsOf(situation) ?? {}
     if (!network || !workload || !isAddressFree(situation.model, situation.step.value("ip"))) return false
-    // The old release records the new namespace of a restored workload only if a server answers at that moment.
-    if (situation.host.isOld && workload.exempt.includes("loopback")) return false
+    // The old release does not describe a workload by its connections: it may come back without its egress or refuse the
+    // next connect, and the first one after the loss of all networks has no aliases.
+    if (situation.host.isOld && (workload.policy !== "no" || endpointsOf(workload).length === 0)) return false
     const others = workload.links.map((link) => link.network).filter((each) => each.name !== network.name)
     return !overlap([network, ...others])
   },
