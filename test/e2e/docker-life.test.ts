@@ -95,7 +95,10 @@ describeUnless(whyNoDocker())("the life of containers", () => {
 
   test("without a server, a container restarts, and so does the engine with its containers", async () => {
     two.run("fixed", "--network red --restart always --ip 10.65.10.53")
-    await until(() => two.node.ovl("metrics").split("\n").includes("ovl_reservations 3"), "all are reserved")
+    const more = ["cache", "queue"]
+    for (const name of more) two.run(name, "--network red --restart always")
+    const before = await Promise.all(["web", ...more].map(ipOf))
+    await until(() => two.node.ovl("metrics").split("\n").includes("ovl_reservations 5"), "all are reserved")
     await one.node.stop("SIGKILL")
     two.docker("restart db")
     await until(() => two.resolves("web", "db").join() === "10.65.10.4", "db has its name")
@@ -103,11 +106,15 @@ describeUnless(whyNoDocker())("the life of containers", () => {
     await two.stop()
     await two.node.resume()
     await two.start()
-    expect([two.pings("web", "10.65.10.53"), two.pings("fixed", "10.65.10.3")]).toEqual([true, true])
+    // Other hosts still have the names on these addresses.
+    const addresses = () => ["web", ...more].flatMap((name) => two.resolves("fixed", name))
+    await until(() => addresses().length === before.length, "all have started")
+    expect(addresses()).toEqual(before)
+    expect([two.pings("web", "10.65.10.53"), one.pings("peer", "10.65.10.3")]).toEqual([true, true])
     await one.node.resume()
-    await onlyLeft("fixed,peer,web")
+    await onlyLeft("cache,fixed,peer,queue,web")
     expect(one.pings("peer", "fixed")).toBe(true)
-    two.docker("rm -f fixed")
+    two.docker("rm -f fixed cache queue")
     two.docker("start db")
     await onlyLeft("db,peer,web")
   })

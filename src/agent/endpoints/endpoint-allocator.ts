@@ -96,22 +96,26 @@ export class EndpointAllocator {
    * Creates the endpoint of a container, with its `former` addresses if it asks for no others and they are free. Needs
    * no server for addresses that this node holds.
    */
-  async createForContainer(spec: EndpointSpec, egress: EgressRequest, former?: FormerAddress): Promise<EndpointRecord> {
+  async createForContainer(
+    spec: EndpointSpec,
+    egress: EgressRequest,
+    { former, needsServer = false }: { former?: FormerAddress; needsServer?: boolean },
+  ): Promise<EndpointRecord> {
     const requested = [spec.ip, spec.ip6].flatMap((each) => (each ? (canonicalIp(each) ?? each) : []))
     const hasRequested = ({ addresses }: FormerAddress) => requested.every((each) => addresses.includes(each))
     const isMeant = (each: FormerAddress) => (requested.length > 0 ? hasRequested(each) : each === former)
     const entry = () => this.#o.former.unused(spec.networkId).find(isMeant)
     const [ip, ip6 = null] = entry()?.addresses ?? []
-    const isHeld = () => [entry()].some((each) => each && this.#o.reservations.holds(each))
+    const isHeld = () => !needsServer && [entry()].some((each) => each && this.#o.reservations.holds(each))
     const asRequested = async () => (await this.create([spec], egress))[0]!
-    if (this.#o.contact.isOutage && !isHeld()) throw noReservation(spec)
+    if (needsServer ? !this.#o.contact.isUp : this.#o.contact.isOutage && !isHeld()) throw noReservation()
     if (ip === undefined) return asRequested()
     const wanted = { ...spec, ip, ip6 }
     try {
       if (this.#o.contact.isUp || !isHeld()) return (await this.#createInCluster([wanted], egress))[0]!
     } catch (error) {
       const { kind, code } = asOvlError(error)
-      const lost = code === "address_taken" && requested.length === 0 && !isHeld() && entry()
+      const lost = code === "address_taken" && requested.length === 0 && entry()
       // Otherwise the next container of an engine that does not name them would be sent here too.
       if (lost) this.#o.former.update(lost, { addresses: [], reservation: null })
       if (code === "address_taken" || code === "mac_taken") return asRequested()
@@ -200,8 +204,8 @@ function recordOf({ ip, ip6, mac, ...rest }: Identified, { subnets }: NetworkRec
   }
 }
 
-function noReservation({ workload }: EndpointSpec): OvlError {
-  return new OvlError("no_server", `no server answers, and no address is reserved for ${workload}`, {
+function noReservation(): OvlError {
+  return new OvlError("no_server", "no server answers, and no address is known to be reserved for the container", {
     kind: "unavailable",
     hint: "check `ovl status`",
   })

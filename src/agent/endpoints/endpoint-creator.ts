@@ -51,6 +51,8 @@ export interface PlacedEndpoint {
   ip6?: string
   mac?: string
   former?: FormerAddress
+  /** The former addresses may be another container's, so they are not used without a server. */
+  needsServer?: boolean
 }
 
 /** Name prefix of interfaces that wait in the host's namespace; 11 random digits follow. */
@@ -194,7 +196,7 @@ export class EndpointCreator {
       egress: null,
       owner: { program: spec.program, id: "", ifname: "" },
     }
-    return this.allocator.createForContainer(endpoint, null, spec.former)
+    return this.allocator.createForContainer(endpoint, null, spec)
   }
 
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */
@@ -257,8 +259,7 @@ export class EndpointCreator {
       const reserved = this.allocator.reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)
       try {
         const egress = wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null
-        if (kindOf(endpoint) === "container")
-          return await this.allocator.createForContainer(endpoint, egress, spec.former)
+        if (kindOf(endpoint) === "container") return await this.allocator.createForContainer(endpoint, egress, spec)
         return (await this.allocator.create([endpoint], egress))[0]!
       } finally {
         reserved.release()

@@ -4,6 +4,7 @@
  * Before Docker 29 a request does not name its container. The engine holds a container's lock while it starts it
  * (containerStart in daemon/start.go), so the request is from a container that cannot be inspected now.
  */
+import type { PlacedEndpoint } from "../../../agent/endpoints/endpoint-creator.ts"
 import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
 import { nullIfNotFound } from "../../../base/errors.ts"
 import { bareIp, canonicalIp } from "../../../model/addresses/ip.ts"
@@ -123,16 +124,26 @@ export class AddressLeases {
     former.forget((each) => each.containerId === container.Id && each.networkId === networkId)
   }
 
-  /** Undefined for a new container. Where several start together and the engine does not name them, it is one of theirs. */
-  async ofRequest(networkId: string, containerName: string | null): Promise<FormerAddress | undefined> {
+  /**
+   * No `former` for a new container. Where several start together and the engine does not name them, it is one of theirs.
+   * At a boot such a guess needs a server, or other hosts would keep a name on an address that another container has now.
+   * `StoppedContainers` then starts them one at a time.
+   */
+  async ofRequest(
+    networkId: string,
+    containerName: string | null,
+  ): Promise<Pick<PlacedEndpoint, "former" | "needsServer">> {
     const unused = this.#c.former.unused(networkId).filter(({ manager }) => manager !== "podman")
-    if (containerName !== null) return unused.findLast(({ name }) => name === containerName)
+    if (containerName !== null) return { former: unused.findLast(({ name }) => name === containerName) }
     // A container with a chosen address asks for it.
     const entries = unused.filter(({ fixed, reservation }) => !fixed && !reservation?.isAddressless)
-    if (entries.length === 0) return undefined
-    if (await this.#isBooting()) return likeliestAtBoot(entries)
+    if (entries.length === 0) return {}
+    if (await this.#isBooting()) {
+      const starting = startingAtBoot(entries)
+      return { former: starting.at(-1), needsServer: starting.length > 1 }
+    }
     const candidates = await this.#candidates(entries).catch(() => [])
-    return (await this.#locked(candidates).catch(() => [])).at(-1)?.[1]
+    return { former: (await this.#locked(candidates).catch(() => [])).at(-1)?.[1] }
   }
 
   /** Stopped containers, and new ones that have the name of a former one. */
@@ -197,11 +208,8 @@ function hasChosen(
     .some((chosen) => chosen && addresses.includes(canonicalIp(chosen) ?? chosen))
 }
 
-/** Docker starts the containers that ran until its end, and others only with the policy `always`. */
-function likeliestAtBoot(entries: readonly FormerAddress[]): FormerAddress | undefined {
+/** The likeliest last: Docker starts the containers that ran until its end, and others only with the policy `always`. */
+function startingAtBoot(entries: readonly FormerAddress[]): FormerAddress[] {
   const lastRun = ({ stoppedAt }: FormerAddress) => stoppedAt ?? Number.MAX_SAFE_INTEGER
-  return entries
-    .filter(({ manager, restarts }) => manager !== null && restarts)
-    .sort((a, b) => lastRun(a) - lastRun(b))
-    .at(-1)
+  return entries.filter(({ manager, restarts }) => manager !== null && restarts).sort((a, b) => lastRun(a) - lastRun(b))
 }

@@ -66,7 +66,7 @@ export class ContainerEndpoints {
     this.#awaitingIpv6.delete(networkId)
     if (family === 6 && first?.ip6) return address ?? first.ip6
     await this.#freeVanished(networkId)
-    const wanted = address ? { ip: address } : { former: await this.leases.ofRequest(networkId, container) }
+    const wanted = address ? { ip: address } : await this.leases.ofRequest(networkId, container)
     const { id, ip, ip6 } = await this.#create(networkId, wanted)
     if (family === 4 && ip6) this.#awaitingIpv6.set(networkId, id)
     return family === 6 ? (ip6 ?? ip) : ip
@@ -226,7 +226,8 @@ export class ContainerEndpoints {
 
   /** Docker does not repeat a refused call, so a short election or a slow server must not fail the start. */
   async #create(network: string, wanted: Omit<PlacedEndpoint, "program" | "network">): Promise<EndpointRecord> {
-    const lastTryAt = performance.now() + CREATE_RETRIED_MS
+    // ovl itself starts those again that fail at a boot.
+    const lastTryAt = performance.now() + (wanted.needsServer ? 0 : CREATE_RETRIED_MS)
     for (;;) {
       try {
         return await this.#c.endpoints.createPlaced({ program: PROGRAM, network, ...wanted })
