@@ -142,6 +142,30 @@ describe("packets and names", () => {
   })
 })
 
+describe("containers", () => {
+  const container = (name: string, options = "") => `h2: docker run -d --name=${name} --network=red ${options}`
+  const lines = [RED, "h2: start-dockerd", container("c1"), container("c2", "--restart=unless-stopped")]
+
+  test("a reboot starts those with a policy, and keeps the others", () => {
+    const all = [...lines, container("c3", "--restart=always"), "h2: docker stop c3", "h2: reboot"]
+    expect(states(after(...all))).toEqual(["c1 exited", "c2 running", "c3 running"])
+  })
+
+  test("without a server one starts only while every node knows reservations", () => {
+    const canStart = (...more: string[]) =>
+      isPossible(after(...lines, ...more, "h2: docker stop c1", "h1: stop-daemon"), new Step("h2: docker start c1"))
+    expect([canStart(), canStart("h3: install-0.2.0", "h3: ovl join")]).toEqual([true, false])
+  })
+
+  test("a prune removes a network of Docker unless a container of another host has it", () => {
+    const create = "h2: docker network create -d ovl --ipam-driver ovl red --subnet=10.65.1.0/24"
+    const stopped = ["h1: start-dockerd", "h2: start-dockerd", BLUE, create, container("c1"), "h2: docker stop c1"]
+    const left = (...more: string[]) =>
+      after(...stopped, ...more, "h1: docker network prune -f").networks.map(({ name }) => name)
+    expect([left(), left("h2: docker rm -f c1")]).toEqual([["blue", "red"], ["blue"]])
+  })
+})
+
 describe("a restored backup", () => {
   test("has its keys and networks, and what clients still use", () => {
     const saved = ["h1: ovl kv put a 1", "h2: ovl backup save", "h1: ovl kv put a 2", RED, BLUE]

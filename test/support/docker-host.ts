@@ -32,6 +32,7 @@ export class DockerHost {
   readonly node: TestNode
   readonly #files = scratchDirectory()
   readonly #log = join(this.#files.path, "dockerd.log")
+  readonly dataRoot = join(this.#files.path, "data")
   #daemon: Background | null = null
 
   readonly #group: string
@@ -45,7 +46,7 @@ export class DockerHost {
   writeSettings(): void {
     const { machine } = this.node
     machine.sh("mkdir -p /etc/docker && { mountpoint -q /etc/docker || mount -t tmpfs docker /etc/docker; }")
-    writeFileSync(machine.file("/etc/docker/daemon.json"), JSON.stringify({ "data-root": `${this.#files.path}/data` }))
+    writeFileSync(machine.file("/etc/docker/daemon.json"), JSON.stringify({ "data-root": this.dataRoot }))
   }
 
   /** Starts dockerd without waiting for it. `extra`: further options. */

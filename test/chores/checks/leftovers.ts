@@ -9,9 +9,20 @@ import { networksIn } from "./docker.ts"
 const TIDY = "mkdir -p /run/netns; cd /run/netns; for name in n[0-9]; do [ ! -e $name ] || ip netns del $name; done"
 
 /** What dockerd leaves: its own objects, the tables of iptables, and what it takes to forward packets. */
-const OF_DOCKER = /docker|containerd|^[*:](?!OVL)|^COMMIT$|^net\..*(forward|accept_redirects)|\/ovl-test-/i
+const OF_DOCKER = /docker|containerd|^[*:](?!OVL)|^COMMIT$|^net\..*(forward|accept_redirects)/i
 /** ovl's own among those. */
 const OF_DRIVER = /ovl\.sock|OVL-|\/docker\.json/
+
+/**
+ * Whether a line of a host that has had Docker may differ. docs/operate/host.md names the files that stay, and with them
+ * the data directory.
+ */
+function mayStay(line: string, found: string[], dataDir: string, running: DockerHost | undefined): boolean {
+  const files = ["secure-containers.json", ...(running ? [] : ["docker.json"])].map((name) => `${dataDir}/${name} `)
+  const isKept = (each: string) => files.some((file) => each.startsWith(file))
+  if (isKept(line) || (line.startsWith(`${dataDir} `) && found.some(isKept))) return true
+  return (OF_DOCKER.test(line) && !OF_DRIVER.test(line)) || (running !== undefined && line.includes(running.dataRoot))
+}
 
 /** Ends dockerd and its containers, and reports the networks of ovl that it still had. */
 async function endDocker(docker: DockerHost): Promise<Problem[]> {
@@ -39,12 +50,8 @@ export async function leftovers(site: Site, before: Map<string, string[]>, steps
     // That command makes the directory a mount point.
     const hasAdded = steps.some(({ line }) => line.startsWith(`${host}: ip netns add`))
     const found = site.inventory(host).filter((line) => !(hasAdded && line.startsWith("/netns /run/netns ")))
-    const isOfDocker = (line: string) => docker !== undefined && OF_DOCKER.test(line) && !OF_DRIVER.test(line)
-    // The list of containers that were on a secure network stays, as they do.
-    const kept = found.some((line) => line.includes("/secure-containers.json "))
-      ? [node.dataDir, `${node.dataDir}/secure-containers.json`]
-      : []
-    const counts = (line: string) => !isOfDocker(line) && !kept.includes(line.split(" ")[0]!)
+    const hadDocker = steps.some(({ line }) => line === `${host}: start-dockerd`)
+    const counts = (line: string) => !(hadDocker && mayStay(line, found, node.dataDir, docker))
     problems.push(...differences("leftovers", host, expected.filter(counts), found.filter(counts)))
   }
   return problems

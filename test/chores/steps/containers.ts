@@ -134,7 +134,7 @@ function canStart(situation: Situation, state: Workload["state"]): boolean {
 const stop: Chore = {
   ...onContainer,
   command: "docker stop",
-  weight: 5,
+  weight: 7,
   possible: (situation) => hasQuorum(situation.model) && containerOf(situation)?.state === "running",
   apply: (situation) => stopContainer(situation.model, containerOf(situation)!),
 }
@@ -142,7 +142,7 @@ const stop: Chore = {
 const start: Chore = {
   ...onContainer,
   command: "docker start",
-  weight: 4,
+  weight: 7,
   isFavoured: (model) => !hasQuorum(model),
   possible: (situation) => canStart(situation, "exited"),
   apply: (situation) => startContainer(situation.model, containerOf(situation)!),
@@ -167,7 +167,7 @@ const restart: Chore = {
 const remove: Chore = {
   ...onContainer,
   command: "docker rm -f",
-  weight: 3,
+  weight: 2,
   isFavoured: ({ workloads }) => workloads.filter(isContainer).some(isStranded),
   possible: (situation) => hasQuorum(situation.model) && containerOf(situation) !== undefined,
   apply(situation) {
