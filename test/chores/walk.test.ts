@@ -74,7 +74,7 @@ test("a workload comes back with its interface names, and without its ports if i
   ))
 
 testWithDocker(
-  "a container keeps its address over a stop, a prune, a start without a server and a reboot",
+  "a container keeps its address over a stop, a prune, a start without a server and a reboot, but no removed network",
   () =>
     expectToPass(
       "containers",
@@ -85,6 +85,11 @@ testWithDocker(
         h2: docker network create -d ovl --ipam-driver ovl red --subnet=10.65.1.0/24 --opt=encrypted
         h1: ovl run -d --name=w1 --network=red -- chores-service w1
         h2: docker run -d --name=c1 --network=red --restart=always --publish=8001:7 --publish=8001:7/udp --network-alias=db
+        h1: ovl network create blue --subnet=10.65.2.0/24
+        h2: docker run -d --name=c2 --network=blue
+        h2: docker stop c2
+        h1: ovl network rm blue
+        h1: ovl network create blue --subnet=10.65.2.0/24
         h2: docker stop c1
         h2: docker network prune -f
         h1: stop-daemon

@@ -8,8 +8,8 @@ import { networksIn } from "./docker.ts"
 /** The namespaces of `ip netns add` are the operator's. A test host starts with /run/netns, which ovl removes if it is empty. */
 const TIDY = "mkdir -p /run/netns; cd /run/netns; for name in n[0-9]; do [ ! -e $name ] || ip netns del $name; done"
 
-/** What dockerd leaves: its own objects, the tables of iptables, and what it takes to forward packets. */
-const OF_DOCKER = /docker|containerd|^[*:](?!OVL)|^COMMIT$|^net\..*(forward|accept_redirects)/i
+/** What dockerd leaves: its own objects and control groups, the tables of iptables, and what it takes to forward packets. */
+const OF_DOCKER = /docker|containerd|\/ovl-test-|^[*:](?!OVL)|^COMMIT$|^net\..*(forward|accept_redirects)/i
 /** ovl's own among those. */
 const OF_DRIVER = /ovl\.sock|OVL-|\/docker\.json/
 

@@ -78,11 +78,14 @@ export class AddressLeases {
   ): void {
     const { former, state, node } = this.#c
     const networkIds = new Map(networks.map(({ Name, Id }) => [Name, state.networks.get(Id)]))
+    // A container refers to a network by its id, if it has one, and does not start on a later network of that name.
+    const networkOf = (name: string, id: string) => {
+      const recorded = state.networks.get(id) ?? state.removed.get(id)
+      const isByName = id === "" || recorded === "" || networks.some(({ Id }) => Id === id)
+      return isByName ? recorded || (networkIds.get(name) ?? node.catalog.findNetwork(name)?.id) : recorded
+    }
     const networksOf = ({ NetworkSettings }: ListedContainer) =>
-      Object.entries(NetworkSettings.Networks).flatMap(
-        ([name, { NetworkID }]) =>
-          state.networks.get(NetworkID) ?? networkIds.get(name) ?? node.catalog.findNetwork(name)?.id ?? [],
-      )
+      Object.entries(NetworkSettings.Networks).flatMap(([name, { NetworkID }]) => networkOf(name, NetworkID) ?? [])
     const listed = new Map(containers.map((each) => [each.Id, networksOf(each)]))
     const known = new Set(before)
     former.orphan((entry) => known.has(entry) && !listed.has(entry.containerId))
