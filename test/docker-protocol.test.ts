@@ -285,6 +285,17 @@ describe("the driver", () => {
     expect(addressesInUse()).toEqual([])
   })
 
+  test("does not take the host's eth0 for an interface that has left its container", async () => {
+    const engine = new DockerEngine("26", calls)
+    const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
+    const one = await engine.start(DOCKER_NETWORK, pool, "one")
+    const { id } = state.bindings.get(one.id)!
+    const { revision } = await cluster.updateEndpoints([{ id, netns: "/run/docker/netns/one", ifname: "eth0" }])
+    await agent.replica.waitForRevision(revision)
+    await engine.call("NetworkDriver.Leave", { NetworkID: DOCKER_NETWORK, EndpointID: one.id })
+    expect(agent.replica.catalog.endpoints.get(id)).toMatchObject({ netns: "", ifname: one.source })
+  })
+
   test("reports a call that it does not know, a broken body and an unknown network", async () => {
     const engine = new DockerEngine("29", calls)
     expect(engine.call("NetworkDriver.AllocateNetwork", {})).rejects.toThrow("not implemented")

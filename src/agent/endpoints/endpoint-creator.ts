@@ -189,7 +189,7 @@ export class EndpointCreator {
       ip: requestedOn(network, spec.ip),
       ip6: requestedOn(network, spec.ip6),
       mac: spec.mac ?? null,
-      ifname: `${PLACED_IFNAME_PREFIX}${randomHex(this.options.random, 11)}`,
+      ifname: this.newPlacedIfname(),
       netns: HOST_NAMESPACE,
       netnsId: null,
       origin: "attach",
@@ -197,6 +197,10 @@ export class EndpointCreator {
       owner: { program: spec.program, id: "", ifname: "" },
     }
     return this.allocator.createForContainer(endpoint, null, spec)
+  }
+
+  protected newPlacedIfname(): string {
+    return `${PLACED_IFNAME_PREFIX}${randomHex(this.options.random, 11)}`
   }
 
   /** Adds an interface to a workload of this node. Errors: those of `attach`. */

@@ -22,27 +22,32 @@ export class EndpointManager extends EndpointCreator {
 
   /**
    * Records where the interface of `createPlaced` is: from then on it is repaired there, and the endpoint is freed when
-   * the namespace ends. Null: another program is about to move it. False if the interface is not there (yet).
+   * the namespace ends. False if the interface is not there (yet).
    */
-  async recordPlacement(id: string, netns: string | null): Promise<boolean> {
+  async recordPlacement(id: string, netns: string): Promise<boolean> {
+    const { kernel, dataplane } = this.options
     const endpoint = this.catalog.endpoints.get(id)
     if (!endpoint) return false
-    if (
-      endpoint.netns === (netns ?? HOST_NAMESPACE) &&
-      (netns === null || this.options.dataplane.presence.hasNamespace(endpoint))
-    )
-      return true
-    const { kernel, cluster } = this.options
-    const found = netns === null ? null : kernel.observeMarked(netns, mark(id), endpoint.mac)
-    if (netns !== null && found === null) return false
-    const placement = {
-      netns: netns ?? HOST_NAMESPACE,
-      netnsId: netns === null ? null : kernel.identify(netns),
-      ...(found ? { ifname: found.name } : {}),
-    }
-    const call = () => cluster.updateEndpoints([{ id, ...placement }])
-    await this.allocator.records.update(id, call, (before) => ({ ...before, ...placement }))
+    if (endpoint.netns === netns && dataplane.presence.hasNamespace(endpoint)) return true
+    const found = kernel.observeMarked(netns, mark(id), endpoint.mac)
+    if (found === null) return false
+    await this.#place(id, { netns, netnsId: kernel.identify(netns), ifname: found.name })
     return true
+  }
+
+  /**
+   * Records that another program is about to move the interface back to the host, where it was called `ifname`. The
+   * record must not keep the name that it has in the container: on the host, `eth0` is another interface.
+   */
+  async recordReturn(id: string, ifname = this.newPlacedIfname()): Promise<void> {
+    const endpoint = this.catalog.endpoints.get(id)
+    if (endpoint && endpoint.netns !== HOST_NAMESPACE)
+      await this.#place(id, { netns: HOST_NAMESPACE, netnsId: null, ifname })
+  }
+
+  #place(id: string, placement: Pick<EndpointRecord, "netns" | "netnsId" | "ifname">): Promise<void> {
+    const call = () => this.options.cluster.updateEndpoints([{ id, ...placement }])
+    return this.allocator.records.update(id, call, (before) => ({ ...before, ...placement }))
   }
 
   /** Gives a container's endpoint its names. Errors: name_taken (conflict), endpoint_not_found. */

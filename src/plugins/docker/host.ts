@@ -15,7 +15,10 @@ import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
   node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision">
-  endpoints: Pick<EndpointManager, "createPlaced" | "recordPlacement" | "rename" | "detach" | "allocator">
+  endpoints: Pick<
+    EndpointManager,
+    "createPlaced" | "recordPlacement" | "recordReturn" | "rename" | "detach" | "allocator"
+  >
   former: FormerAddresses
   contact: Pick<LeaderContact, "isUp" | "isOutage">
   events: Events

@@ -95,7 +95,7 @@ export class ContainerEndpoints {
       endpoint = await this.#create(networkId, { ip, ip6, mac: mac ?? undefined })
     }
     this.#missingSince.delete(endpoint.id)
-    state.bindings.set(dockerEndpoint, { id: endpoint.id, dockerNetwork, sandbox: null })
+    state.bindings.set(dockerEndpoint, { id: endpoint.id, dockerNetwork, sandbox: null, ifname: endpoint.ifname })
     state.save()
     return endpoint
   }
@@ -115,9 +115,9 @@ export class ContainerEndpoints {
 
   /** Docker takes the interface out of the container next: it must not be repaired there. */
   async leave(dockerEndpoint: string): Promise<void> {
-    const endpoint = this.#endpointOf(dockerEndpoint)
+    const binding = this.#c.state.bindings.get(dockerEndpoint)
     this.#setSandbox(dockerEndpoint, null)
-    if (endpoint) await this.#c.endpoints.recordPlacement(endpoint.id, null)
+    if (binding) await this.#c.endpoints.recordReturn(binding.id, binding.ifname)
   }
 
   /** Idempotent. */
