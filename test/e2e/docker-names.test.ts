@@ -1,6 +1,6 @@
 /** Names in Docker's containers on two hosts: the order of networks, replicas, aliases, links and restarts. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import { addressesIn, ask, probeServers } from "../support/dns.ts"
+import { addressesIn, ask, type AskOptions, probeServers, startResolver } from "../support/dns.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { describeUnless } from "../support/needs.ts"
@@ -9,6 +9,7 @@ import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 setDefaultTimeout(DOCKER_TEST_MS)
 
 const RESOLVER = "127.0.0.11"
+const KEPT_SOCKET = { port: 5_300 }
 const ALIASES = [...Array.from({ length: 40 }, (_, at) => `site${at}`), "_db._tcp", `${"long.".repeat(40)}example`]
 /** On the network `shared`, and those of `local` on the others. */
 const [FIRST, SECOND] = ["10.65.10.11", "10.65.10.12"]
@@ -20,12 +21,12 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
   let two: DockerHost
   /** The namespace of the container `client`, as its host and as this process see it. */
   let netns: string
-  const resolve = async (name: string) =>
-    addressesIn(await ask(two.node.machine.file(netns), RESOLVER, name, "A", { timeoutMs: 10_000 }))
-  const becomes = (name: string, addresses: string[]) =>
+  const resolve = async (name: string, options: AskOptions = {}) =>
+    addressesIn(await ask(two.node.machine.file(netns), RESOLVER, name, "A", { timeoutMs: 10_000, ...options }))
+  const becomes = (name: string, addresses: string[], options: AskOptions = {}) =>
     eventually(
       `${name} is ${addresses}`,
-      async () => (await resolve(name)).sort().join() === addresses.join(),
+      async () => (await resolve(name, { timeoutMs: 1_000, ...options })).sort().join() === addresses.join(),
       WAIT_TIMEOUT_MS,
     )
   const probe = (name: string, waitMs: number) => probeServers(two.node.machine.file(netns), [RESOLVER], name, waitMs)
@@ -93,15 +94,29 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     },
   )
 
-  test("while Docker's API does not answer, as at a boot, a name on a bridge network still wins", async () => {
+  test("a kept socket returns to ovl after the daemon was blocked for longer than its lease", async () => {
+    two.node.daemon!.signal("SIGSTOP")
+    try {
+      await becomes("local", [LOCAL["a-bridge"]])
+      expect(await resolve("local", KEPT_SOCKET)).toEqual([LOCAL["a-bridge"]])
+    } finally {
+      two.node.daemon!.signal("SIGCONT")
+    }
+    await becomes("first", [FIRST], KEPT_SOCKET)
+  })
+
+  test("while Docker's API does not answer, a bridge network still wins, and the host's resolver does not", async () => {
+    const upstream = await startResolver(two.node.machine, lab.cluster.scratch, "127.0.0.1")
     await two.node.stop()
     two.node.machine.run("mv /run/docker.sock /run/hidden.sock")
     try {
       await two.node.resume()
       await becomes("first", [FIRST])
       expect(await resolve("db")).toEqual([LOCAL["a-bridge"]])
+      expect([await resolve("first"), await resolve("printer")]).toEqual([[FIRST], ["192.0.2.77"]])
     } finally {
       two.node.machine.run("mv /run/hidden.sock /run/docker.sock")
+      await upstream.close()
     }
     await becomes("database", [FIRST])
   })
@@ -116,7 +131,9 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     expect(two.node.machine.run(local)).toContain("ovl_dns")
     two.docker("network disconnect own local")
     expect(two.node.machine.run(local)).not.toContain("ovl")
+    await becomes("first", [FIRST], { port: KEPT_SOCKET.port + 1 })
     two.node.ovl("down")
+    expect(await resolve("local", { port: KEPT_SOCKET.port + 1 })).toEqual([LOCAL["a-bridge"]])
     expect(inClient("nft list tables")).not.toContain("ovl")
     expect(await probe("local", 5_000)).toEqual(["answered", "answered"])
     // Without its driver, Docker would wait for it when it removes the container.

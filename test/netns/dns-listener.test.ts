@@ -69,6 +69,22 @@ describeAsRoot("DNS listener in a namespace", () => {
     expect(space.run("ss -Hlntu").trim().split("\n")).toHaveLength(2)
   })
 
+  test("a reply that comes after the listener was closed is dropped", async () => {
+    const space = await startHost("late")
+    const replies: ((message: Uint8Array) => void)[] = []
+    const listener = await openDnsListener({
+      netns: space.netns,
+      address: "127.0.0.1",
+      clock: systemClock,
+      answer: (_address, _message, _transport, reply) => replies.push(reply),
+    })
+    close = listener.close
+    await exchange(space.netns, "127.0.0.1", Buffer.from("hello"), { timeoutMs: 1 })
+    await until(() => replies.length > 0, "the query is heard")
+    close()
+    expect(() => replies[0]!(Buffer.from("late"))).not.toThrow()
+  })
+
   test("limits the connections of one address without affecting others", async () => {
     const { space } = await echo("connections")
     let closed = 0

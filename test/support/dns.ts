@@ -11,6 +11,8 @@ import type { TestHost } from "./host.ts"
 export interface AskOptions extends QuestionOptions {
   way?: "udp" | "tcp"
   timeoutMs?: number
+  /** The source port by UDP. To the kernel, queries from one port are those of a client that keeps its socket. */
+  port?: number
 }
 
 /** Sends a query from a namespace; returns the response as text (`readable`), or `silence` after a timeout. */
@@ -30,12 +32,12 @@ export async function exchange(
   netns: string,
   server: string,
   message: Uint8Array,
-  { way = "udp", timeoutMs = 5_000 }: Pick<AskOptions, "way" | "timeoutMs"> = {},
+  { way = "udp", timeoutMs = 5_000, port = 0 }: Pick<AskOptions, "way" | "timeoutMs" | "port"> = {},
 ): Promise<Uint8Array | null> {
   const { promise, resolve } = Promise.withResolvers<Uint8Array | null>()
   const timer = setTimeout(() => resolve(null), timeoutMs)
   const close =
-    way === "udp" ? await sendByUdp(netns, server, message, resolve) : sendByTcp(netns, server, message, resolve)
+    way === "udp" ? await sendByUdp(netns, server, port, message, resolve) : sendByTcp(netns, server, message, resolve)
   const answer = await promise
   clearTimeout(timer)
   close()
@@ -47,12 +49,14 @@ type OnResponse = (message: Uint8Array | null) => void
 async function sendByUdp(
   netns: string,
   server: string,
+  port: number,
   message: Uint8Array,
   onResponse: OnResponse,
 ): Promise<() => void> {
   const socket = await withNamespace(netns, () =>
     Bun.udpSocket({
       hostname: server.includes(":") ? "::" : "0.0.0.0",
+      port,
       connect: { hostname: server, port: 53 },
       socket: { data: (_, data) => onResponse(data), error: () => onResponse(null) },
     }),

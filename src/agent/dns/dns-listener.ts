@@ -4,7 +4,7 @@
  */
 import { type Clock, Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
-import { LISTENER_RENEWAL_MS } from "../../base/limits.ts"
+import { LISTENER_LEASE_MS, LISTENER_RENEWAL_MS } from "../../base/limits.ts"
 import type { DnsTransport } from "../../dns/answer.ts"
 import { withLengthPrefix, TcpMessageReader } from "../../dns/tcp-framing.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
@@ -57,8 +57,8 @@ export interface DnsListenerOptions {
 }
 
 export interface DnsListener {
-  /** Renews the lease of `leaseTable` now, and regularly until `close`. */
-  holdLease: () => void
+  /** Renews the lease of `leaseTable` now, and regularly until `close`. `onLapsed` follows a renewal that was late. */
+  holdLease: (onLapsed?: () => void) => void
   close: () => void
 }
 
@@ -81,7 +81,8 @@ export async function openDnsListener(options: DnsListenerOptions): Promise<DnsL
         socket: {
           data: (socket, message, fromPort, from) => {
             if ((from === address && fromPort === port) || !limit.admits(from)) return
-            answer(from, message, "udp", (reply) => void socket.send(reply, fromPort, from))
+            // A firewall in the namespace may refuse the reply, and the socket may be closed by then.
+            answer(from, message, "udp", (reply) => void tryOr(false, () => socket.send(reply, fromPort, from)))
           },
           error: () => {},
         },
@@ -93,9 +94,9 @@ export async function openDnsListener(options: DnsListenerOptions): Promise<DnsL
     }
   })
   const udp = await opened.udp
-  const renewal = leaseRenewal(clock, () => udp.send(RENEWAL, port, address))
+  const renewal = new LeaseRenewal(clock, () => udp.send(RENEWAL, port, address))
   return {
-    holdLease: renewal.start,
+    holdLease: (onLapsed = () => {}) => renewal.start(onLapsed),
     close: () => {
       if (renewal.timer.isClosed) return
       renewal.timer.close()
@@ -107,14 +108,34 @@ export async function openDnsListener(options: DnsListenerOptions): Promise<DnsL
 }
 
 /** All listeners renew at the same moments, so that hundreds of them wake the daemon once. */
-function leaseRenewal(clock: Clock, send: () => void): { start: () => void; timer: Timer } {
-  const start = () => {
-    // A firewall in the namespace may refuse the datagram.
-    tryOr(undefined, send)
-    timer.set(LISTENER_RENEWAL_MS - (Math.floor(clock.monotonic()) % LISTENER_RENEWAL_MS))
+class LeaseRenewal {
+  readonly timer: Timer
+  readonly #clock: Clock
+  readonly #send: () => void
+  #onLapsed = () => {}
+  #renewedAt = 0
+
+  constructor(clock: Clock, send: () => void) {
+    this.#clock = clock
+    this.#send = send
+    this.timer = new Timer(clock, () => {
+      const hasLapsed = clock.monotonic() - this.#renewedAt >= LISTENER_LEASE_MS
+      this.#renew()
+      if (hasLapsed) this.#onLapsed()
+    })
   }
-  const timer = new Timer(clock, start)
-  return { start, timer }
+
+  start(onLapsed: () => void): void {
+    this.#onLapsed = onLapsed
+    this.#renew()
+  }
+
+  #renew(): void {
+    this.#renewedAt = this.#clock.monotonic()
+    // A firewall in the namespace may refuse the datagram.
+    tryOr(undefined, this.#send)
+    this.timer.set(LISTENER_RENEWAL_MS - (Math.floor(this.#renewedAt) % LISTENER_RENEWAL_MS))
+  }
 }
 
 /** Limits UDP queries per client address and window, so that one client cannot occupy the daemon. */

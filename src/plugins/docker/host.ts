@@ -25,7 +25,10 @@ export interface PluginHost {
   tunnel?: Services["tunnel"]
   dataplane: Pick<DataPlane, "presence" | "egress" | "attachIpv6Egress" | "detachIpv6Egress">
   secureContainers: Pick<SecureContainers, "of" | "forget">
-  kernel: Pick<Kernel, "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload">
+  kernel: Pick<
+    Kernel,
+    "diagnostics" | "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload"
+  >
   names: Pick<NameServers, "answerIfKnown" | "catchingUp">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
   dnsRedirects: Pick<DnsRedirects, "toListener">

@@ -4,7 +4,7 @@
  */
 import { type AnswerQuery, DNS_PORT, type DnsListener, openDnsListener } from "../../../agent/dns/dns-listener.ts"
 import { askResolver } from "../../../agent/dns/host-resolvers.ts"
-import { messageOf } from "../../../base/errors.ts"
+import { messageOf, tryOr } from "../../../base/errors.ts"
 import { type DnsTransport, replyTo } from "../../../dns/answer.ts"
 import { DNS_FORWARDS_MAX, DNS_FORWARDS_PER_CLIENT_MAX } from "../../../dns/forwarder.ts"
 import { parseQuery, type Query, RCODE } from "../../../dns/message.ts"
@@ -118,7 +118,7 @@ export class ContainerListeners {
       listeners.push(await openDnsListener({ ...options, address: LISTENER_ADDRESSES[family] }))
     if (container.isEnded) return closeListeners(container)
     const takeQueries = (hasRun: boolean) => {
-      for (const listener of listeners) listener.holdLease()
+      for (const listener of listeners) listener.holdLease(() => tryOr(undefined, () => forgetQueries(netns, servers)))
       if (hasRun) forgetQueries(netns, servers)
     }
     const redirect = { tables: listenerTables(servers), onWritten: () => takeQueries(true) }

@@ -4,9 +4,11 @@
  */
 import * as z from "zod"
 import type { AgentContext } from "../../../agent/components.ts"
+import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { Timer } from "../../../base/clock.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
 import { silentLog } from "../../../base/log.ts"
+import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
 import { ensureTable, hasTables, type Table } from "../../../kernel/firewall/nft-table.ts"
 import type { Kernel } from "../../../kernel/kernel.ts"
 import { writeSysctl } from "../../../kernel/sysctl.ts"
@@ -16,7 +18,7 @@ import { kindOf } from "../../../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
 import { ContainerFiles } from "./container-files.ts"
-import { gatewayTables, NO_TABLES } from "./dns-tables.ts"
+import { gatewayTables, LISTENER_PORT, NO_TABLES } from "./dns-tables.ts"
 
 /** Containers are checked in turn, so that the cost does not grow with their number. */
 const CHECK_INTERVAL_MS = 1_000
@@ -181,7 +183,17 @@ export class DnsRedirects {
 
 /** For `ovl down`. The list stays: the next start restores the tables together with the containers' interfaces. */
 export function removeDnsRedirects(dataDir: string, kernel: Options["kernel"]): void {
-  for (const [id, redirect] of savedRedirects({ dataDir, log: silentLog }).all) removeTables(kernel, id, redirect)
+  for (const [id, redirect] of savedRedirects({ dataDir, log: silentLog }).all) {
+    removeTables(kernel, id, redirect)
+    if (redirect.to === "listener" && tryOr(null, () => kernel.identify(redirect.netns)) === id)
+      tryOr(undefined, () => forgetRedirectedQueries(redirect.netns))
+  }
+}
+
+/** A client that keeps its socket would go on sending to the closed listener. */
+function forgetRedirectedQueries(netns: string): void {
+  const filters = ([4, 6] as const).map((family) => ({ family, only: { protocol: "udp", port: DNS_PORT } as const }))
+  deleteConnections(filters, ({ replyPort }) => replyPort === LISTENER_PORT, netns)
 }
 
 function savedRedirects(options: Pick<Options, "dataDir" | "log">): ContainerFiles<Redirect> {

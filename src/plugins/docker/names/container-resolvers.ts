@@ -6,6 +6,7 @@
  * It stands before Docker's resolver, not behind it: that one forwards nothing on internal networks, and since Docker
  * 28 it forwards from the host's namespace, where the container cannot be identified (libnetwork/resolver.go).
  */
+import { tryOr } from "../../../base/errors.ts"
 import { lastAddress, type Query } from "../../../dns/message.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { Problem } from "../../../model/node.ts"
@@ -18,7 +19,7 @@ const DOCKER_RESOLVER = "127.0.0.11"
 /** The first queries of a container wait this long for Docker's API to show it. */
 const DESCRIBED_WITHIN_MS = 2_000
 const DESCRIBED_POLL_MS = 5
-/** Docker's resolver answers for its own containers at once; a later answer is a forwarded one. */
+/** Docker's resolver answers for its own containers at once. */
 const OWN_ANSWER_WITHIN_MS = 250
 
 interface Sandbox {
@@ -123,11 +124,14 @@ export class ContainerResolvers {
    * Docker's API does not answer while the engine starts the containers of a boot, so the container's other networks
    * are unknown. A name on one of them wins: the cluster's may be another project's.
    */
-  async #answerOfOtherNetwork({ relay }: ContainerQuery, { dockerNetworks }: Sandbox): Promise<Uint8Array | null> {
-    const answer = await relay(DOCKER_RESOLVER, OWN_ANSWER_WITHIN_MS)
+  async #answerOfOtherNetwork(asked: ContainerQuery, { dockerNetworks }: Sandbox): Promise<Uint8Array | null> {
+    const answer = await asked.relay(DOCKER_RESOLVER, OWN_ANSWER_WITHIN_MS)
     const address = answer && lastAddress(answer)
     const subnets = dockerNetworks.flatMap((id) => this.#recordOf(id)?.subnets ?? [])
-    return address && !subnetOfAddress(subnets, address) ? answer : null
+    if (!address || subnetOfAddress(subnets, address)) return null
+    // Docker forwards what it does not know, and the host's resolver may have the name too.
+    const route = tryOr(null, () => this.#c.kernel.diagnostics.route(asked.netns, address, null))
+    return route?.via === null && route.device !== "lo" ? answer : null
   }
 
   #recordOf(dockerNetwork: string) {

@@ -35,7 +35,7 @@ export class LocalContainers {
   readonly #networks = new Map<string, { isOvl: boolean; internal: boolean }>()
   /** Inspections of one container follow each other, so that the latest is applied last. */
   readonly #inspections = new KeyedQueue()
-  /** True once all running containers have been inspected. */
+  /** True once the inspection of each running container has been tried. */
   isLoaded = false
 
   constructor(api: DockerApi, log: Log) {
@@ -47,7 +47,9 @@ export class LocalContainers {
   async load(): Promise<void> {
     await this.#retrying(async () => {
       const running = (await this.#api.containers()).filter(({ State }) => ["running", "paused"].includes(State))
-      for (const id of new Set([...this.#entries.keys(), ...running.map(({ Id }) => Id)])) await this.#inspect(id)
+      // A container that Docker cannot show, such as one that hangs, must not hold back the others.
+      for (const id of new Set([...this.#entries.keys(), ...running.map(({ Id }) => Id)]))
+        await this.#inspect(id).catch(() => void this.refresh(id))
       this.isLoaded = true
     })
   }

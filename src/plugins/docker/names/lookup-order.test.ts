@@ -4,7 +4,7 @@ import { silentLog } from "../../../base/log.ts"
 import { replyTo } from "../../../dns/answer.ts"
 import { lastAddress, parseQuery, type Query, RCODE, TYPE } from "../../../dns/message.ts"
 import { question } from "../../../dns/test-messages.ts"
-import { DockerApi, type DockerContainer } from "../docker-api.ts"
+import { DockerApi, type DockerContainer, type ListedContainer } from "../docker-api.ts"
 import { LocalContainers } from "./local-containers.ts"
 import { lookups } from "./lookup-order.ts"
 
@@ -54,6 +54,21 @@ test("links come before names, and the whole name before <name>.<network>", asyn
     Array.from(lookups(query, attachments), ([{ network }, name]) => `${name}@${network}`)
   expect(tried("db")).toEqual(["pg@ovl", "db@a"])
   expect(tried("cache.ovl")).toEqual(["cache.ovl@a", "cache.ovl@ovl", "redis@ovl"])
+})
+
+test("a container that Docker cannot show does not hide the others", async () => {
+  const api = new DockerApi("/nonexistent")
+  api.hasEventStream = true
+  const listed = ["broken", "web"].map((Id) => ({ Id, State: "running" }) as ListedContainer)
+  spyOn(api, "containers").mockResolvedValue(listed)
+  spyOn(api, "container").mockImplementation(async (Id) => {
+    if (Id === "broken") throw new Error("timeout")
+    return { Id, State: { Running: true }, NetworkSettings: { SandboxKey: Id, Networks: {} } } as DockerContainer
+  })
+  const containers = new LocalContainers(api, silentLog)
+  await containers.load()
+  api.hasEventStream = false
+  expect([containers.isLoaded, containers.attachmentsOf("web")]).toEqual([true, []])
 })
 
 test("reads the address of an answer of Docker's resolver", () => {
