@@ -44,7 +44,7 @@ export function startContainer(model: Model, container: Workload): void {
     if (!link.isRemembered) forgetAddresses(link)
     Object.assign(link, { hasEndpoint: true, isRemembered: !hostOf(model, container).isOld })
   }
-  Object.assign(container, { state: "running", mayLackPort: false, isUnreported: !hasQuorum(model) })
+  Object.assign(container, { state: "running", isUnreported: !hasQuorum(model) })
   noteChange(model, container)
 }
 

@@ -62,8 +62,9 @@ function egress(model: Model, from: Workload): Expectation[] {
 function portReceiver(site: Site, model: Model, owner: Workload | undefined): string | null | undefined {
   if (owner === undefined) return null
   if (!hasKnownEgress(model, owner)) return undefined
+  if (isContainer(owner)) return hasEgress(owner) ? owner.name : null
   if (!owner.mayLackPort) return owner.name
-  if (isContainer(owner) || !isRunning(hostOf(model, owner))) return undefined
+  if (!isRunning(hostOf(model, owner))) return undefined
   const node = site.node(owner.host)
   const isListed = named(node.get<WorkloadView[]>("workloads"), owner.name)?.ports.length !== 0
   const warns = node.status().problems.some(({ message }) => message.includes(owner.name))
