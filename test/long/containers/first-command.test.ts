@@ -32,6 +32,6 @@ describeAsRoot("the first command on a new network", () => {
 
   test("with Docker's IPAM, fails only where it meets the replacement", () => {
     const failed = failures("", "{driver: ovl}")
-    expect(failed.filter((line) => !/not found|no such network|ovl is replacing/i.test(line))).toEqual([])
+    expect(failed.filter((line) => !/not found|no such network|is being replaced/i.test(line))).toEqual([])
   })
 })

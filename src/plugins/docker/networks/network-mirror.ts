@@ -326,7 +326,7 @@ function otherSubnets({ subnets }: NetworkRecord): OvlError {
 }
 
 function beingReplaced(name: string): OvlError {
-  return new OvlError("docker_network_unknown", `ovl is replacing the new network ${name}`, {
+  return new OvlError("docker_network_unknown", `the new network ${name} is being replaced`, {
     kind: "unavailable",
     hint: "start the container again; a network with --ipam-driver ovl is ready at once",
   })
