@@ -22,6 +22,8 @@ const NEW_BOOT_ID =
 
 /** A change is written within a second, if the machine is not busy. */
 const OLD_CATALOG_WAIT_MS = 2_500
+const OLD_READY_MS = 3_000
+const OLD_RESUME_WAIT_MS = 5_000
 
 export class Site {
   readonly hasLimits = mayUseControlGroups()
@@ -88,6 +90,14 @@ export class Site {
   run({ host, words }: Step, further: string[] = []): CommandResult {
     const node = this.node(host)
     return words[0] === "ovl" ? node.try([...words.slice(1), ...further]) : node.machine.try([...words, ...further])
+  }
+
+  /** The old release is ready after 3 s also if it has not resumed its workloads, and then ends those that were run meanwhile. */
+  async startDaemon(host: string): Promise<void> {
+    const began = performance.now()
+    await this.node(host).resume()
+    const isOld = this.node(host).program !== this.programs.new
+    if (isOld && performance.now() - began > OLD_READY_MS) await Bun.sleep(OLD_RESUME_WAIT_MS)
   }
 
   async stopDaemon(host: string, signal: NodeJS.Signals): Promise<void> {

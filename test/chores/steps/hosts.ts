@@ -33,7 +33,7 @@ const start: Chore = {
   possible: (situation) => canStart(situation) && ["stopped", "down"].includes(situation.host.state),
   apply: ({ model, host }) => startDaemon(model, host),
   isAsynchronous: true,
-  perform: (site, { host }) => site.node(host.name).resume(),
+  perform: (site, { host }) => site.startDaemon(host.name),
 }
 
 const restart: Chore = {
@@ -48,7 +48,7 @@ const restart: Chore = {
   isAsynchronous: true,
   async perform(site, situation) {
     await site.stopDaemon(situation.host.name, signalOf(situation))
-    await site.node(situation.host.name).resume()
+    await site.startDaemon(situation.host.name)
   },
 }
 
@@ -90,7 +90,7 @@ const powerOn: Chore = {
     await site.powerOn(host.name)
     if (host.role === null) return site.removeDocker(host.name)
     site.docker(host.name)?.writeSettings()
-    await site.node(host.name).resume()
+    await site.startDaemon(host.name)
     await site.docker(host.name)?.start()
   },
 }
