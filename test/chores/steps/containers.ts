@@ -55,7 +55,13 @@ const restartEngine: Chore = {
   weight: 2,
   draw: (random) => [random.happens(0.3) && "--kill"],
   optional: ["kill"],
-  possible: (situation) => hasReadyDocker(situation) && canRestartDockerd(situation.model, situation.host),
+  possible(situation) {
+    const { model, host, step } = situation
+    // After a crash, dockerd 20.10 ends the containers that still run, and may then leave these stopped.
+    const isOpen = ({ policy, state }: Workload) => policy === "unless-stopped" && state === "running"
+    if (step.has("kill") && containersOn(model, host).some(isOpen)) return false
+    return hasReadyDocker(situation) && canRestartDockerd(model, host)
+  },
   apply: ({ model, host }) => restartDockerd(model, host),
   isAsynchronous: true,
   async perform(site, { host, step }) {
