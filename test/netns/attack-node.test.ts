@@ -8,7 +8,7 @@ import { type Frame, PacketSocket } from "../../src/linux/packet-socket.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { echoRequest, ethernet, ipv4, tcpSyn, udp } from "../support/frames.ts"
 import { links } from "../support/kernel-view.ts"
-import { until } from "../support/wait.ts"
+import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 /** MAC of the egress bridge: 02:42 and its address. */
@@ -242,6 +242,9 @@ describeAsRoot("a workload that looks for a way into its node", () => {
     ])
     expect(await answered(loopback(), underlay)).toEqual(Object.keys(loopback()))
     expect(removeAntiSpoofTable(one.machine.file(`/run/netns/${hidden}`))).toBe(true)
+    // For some seconds after the daemon's end, queries are dropped instead of refused.
+    const isRefused = async () => (await answered({ DNS: syn("10.65.10.1", 53, inside) }, inside)).length > 0
+    await eventually("queries are refused", isRefused, WAIT_TIMEOUT_MS)
     expect(await hiddenAnswers()).toEqual([
       "an echo",
       "its DNS",
