@@ -81,6 +81,7 @@ export class DockerDriver {
   /** Call when the event stream opens: earlier events may have been missed. */
   connected(): void {
     this.#stopped.mayHaveFailed = true
+    this.#endpoints.leases.forgetCreated()
     void this.#compare()
     void this.#endpoints.resolvers.containers.load()
     this.#saveDataRoot().catch((error) =>
@@ -113,7 +114,7 @@ export class DockerDriver {
       this.#endpoints.leases.removed(Actor.ID)
       if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()
     }
-    if (Type === "container" && Action === "create") setTimeout(() => this.#created(Actor.ID), STARTED_WITHIN_MS)
+    if (Type === "container" && Action === "create") this.#created(Actor.ID, Actor.Attributes?.name ?? "")
     // Removing another driver's network may free a name that ovl needs.
     if (Type === "network" || Action === "rename") void this.#compare()
   }
@@ -126,9 +127,13 @@ export class DockerDriver {
     this.#endpoints.resolvers.close()
   }
 
-  /** A container that is not started makes no call, but needs its networks. */
-  #created(id: string): void {
-    if (!this.#endpoints.leases.entries().some(({ containerId }) => containerId === id)) this.#dueAt = 0
+  #created(id: string, name: string): void {
+    const { leases } = this.#endpoints
+    leases.created(id, name)
+    // A container that is not started makes no call, but needs its networks.
+    setTimeout(() => {
+      if (leases.isUnstarted(id)) this.#dueAt = 0
+    }, STARTED_WITHIN_MS)
   }
 
   #tick(): void {

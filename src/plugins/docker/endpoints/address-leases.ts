@@ -34,6 +34,8 @@ export class AddressLeases {
   readonly #c: PluginContext
   /** Shared by the requests of a boot, so that only the first one waits. */
   #booting: Promise<boolean> | null = null
+  /** The names of the containers that have never run, by id. */
+  readonly #created = new Map<string, string>()
 
   constructor(context: PluginContext) {
     this.#c = context
@@ -48,6 +50,7 @@ export class AddressLeases {
   }
 
   record(endpoint: EndpointRecord, container: DockerContainer): void {
+    this.#created.delete(container.Id)
     const { networkId } = endpoint
     const addresses = addressesOf(endpoint).map(bareIp)
     this.#c.former.remember({
@@ -62,8 +65,23 @@ export class AddressLeases {
     return this.#c.former.all.filter(({ manager }) => manager === PROGRAM)
   }
 
+  /** Call when a container was created. */
+  created(id: string, name: string): void {
+    this.#created.set(id, name)
+  }
+
+  /** Call when events may have been missed. */
+  forgetCreated(): void {
+    this.#created.clear()
+  }
+
+  isUnstarted(id: string): boolean {
+    return this.#created.has(id)
+  }
+
   /** Call when a container was removed. */
   removed(id: string): void {
+    this.#created.delete(id)
     this.#c.former.orphan(({ containerId }) => containerId === id)
   }
 
@@ -103,6 +121,8 @@ export class AddressLeases {
   #describe(container: ListedContainer, entries: readonly FormerAddress[], unknown: readonly string[]): void {
     const { former } = this.#c
     const { Id: containerId, Name: name, State } = container
+    if (State === "created") this.#created.set(containerId, name)
+    else this.#created.delete(containerId)
     for (const entry of entries)
       former.update(entry, {
         fixed: hasChosen(container, entry.addresses),
@@ -153,9 +173,14 @@ export class AddressLeases {
   async #candidates(entries: readonly FormerAddress[]): Promise<Candidate[]> {
     const { api, contact } = this.#c
     const stopped = entries.filter(({ manager }) => manager !== null).map((each): Candidate => [each.containerId, each])
-    const recreated = (await api.containers("created")).flatMap(({ Id, Name }): Candidate[] => {
-      const entry = entries.findLast(({ name }) => name === Name)
-      return entry ? [[Id, entry]] : []
+    // The list takes several milliseconds, so it is only asked for where no event has told of a new container.
+    const created =
+      this.#created.size > 0
+        ? [...this.#created]
+        : (await api.containers("created")).map(({ Id, Name }) => [Id, Name] as const)
+    const recreated = created.flatMap(([id, name]): Candidate[] => {
+      const entry = entries.findLast((each) => each.name === name.replace(TEMPORARY_NAME, ""))
+      return entry ? [[id, entry]] : []
     })
     return [...stopped, ...recreated].slice(contact.isUp ? -INSPECTED_MAX : -INSPECTED_WITHOUT_SERVER_MAX)
   }
