@@ -120,7 +120,7 @@ async function startAndPing(
     console.error(stderr.trim())
     return "failed"
   }
-  return (await isAnswered(pinger, bareIp(host.node.endpoint(name).ip), PING_TIMEOUT_MS)) ? "answered" : "lost"
+  return (await isAnswered(pinger, bareIp(host.node.endpoint(name).ip!), PING_TIMEOUT_MS)) ? "answered" : "lost"
 }
 
 export const docker: Benchmark = {

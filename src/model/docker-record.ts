@@ -23,7 +23,7 @@ export function dockerRecordKey(kvPrefix: string, networkId: string): string {
 export function dockerRecordValue(network: Pick<NetworkRecord, "mtu" | "secure" | "subnets" | "vni">): Uint8Array {
   const subnets = network.subnets.map(({ subnet, gateway }) => ({
     SubnetIP: subnet,
-    GwIP: `${gateway}/${subnet.split("/")[1]}`,
+    GwIP: gateway === null ? "" : `${gateway}/${subnet.split("/")[1]}`,
     Vni: network.vni,
   }))
   return new TextEncoder().encode(JSON.stringify({ mtu: network.mtu, secure: network.secure, subnets }))

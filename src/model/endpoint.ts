@@ -8,6 +8,7 @@ import { CONTAINER_PATTERN } from "./name-rule.ts"
 import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { foldName, nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"
+import { bareIp } from "./addresses/ip.ts"
 
 export const egressSchema = z.object({
   ifname: z.string(),
@@ -63,8 +64,8 @@ export const endpointRecordSchema = z.object({
   workload: nameSchema,
   /** The endpoint's own name: `<workload>` for the first, `<workload>.<network>` for the others. */
   name: z.string(),
-  /** Address with the subnet's prefix length, such as `10.65.10.2/24`. IPv6 only on an IPv6-only network. */
-  ip: z.string(),
+  /** Address with the subnet's prefix length, such as `10.65.10.2/24`. IPv6 only on an IPv6-only network. Null on a wire. */
+  ip: z.string().nullable(),
   /** The IPv6 address on a dual-stack network, otherwise null. Old records do not have the field. */
   ip6: z.string().nullish(),
   /** Link-local addresses that the runtime has added, without prefix length. Needs the feature `link_local_addresses`. */
@@ -127,9 +128,15 @@ export function isOfWorkload(endpoint: Pick<EndpointRecord, "workload">, workloa
   return foldName(endpoint.workload) === foldName(workload)
 }
 
-/** The addresses of an endpoint with their prefix lengths, IPv4 first. */
+/** The addresses of an endpoint with their prefix lengths, IPv4 first. Empty on a wire. */
 export function addressesOf({ ip, ip6 }: Pick<EndpointRecord, "ip" | "ip6">): string[] {
+  if (ip === null) return []
   return ip6 ? [ip, ip6] : [ip]
+}
+
+/** `ip` and `ip6` without prefix lengths, as a request for the same addresses has them. */
+export function bareAddresses({ ip, ip6 }: Pick<EndpointRecord, "ip" | "ip6">): Record<"ip" | "ip6", string | null> {
+  return { ip: ip && bareIp(ip), ip6: ip6 ? bareIp(ip6) : null }
 }
 
 const egressViewSchema = egressSchema.extend({ ip6: z.string().nullable(), gateway6: z.string().nullable() })
@@ -140,8 +147,8 @@ export const endpointViewSchema = z.object({
   network: z.string(),
   node: z.string(),
   vtep: z.string(),
-  /** On an IPv6-only network the same as `ip6`. */
-  ip: z.string(),
+  /** On an IPv6-only network the same as `ip6`. Null on a network without subnets. */
+  ip: z.string().nullable(),
   ip6: z.string().nullable(),
   mac: z.string(),
   ifname: z.string(),

@@ -42,7 +42,7 @@ export const nodeReservationsPrefix = (nodeId: string): string => `ovl/node-rese
 
 /** Only a MAC that is not derived from the IPv4 address has a key: the others are as unique as the address. */
 export function hasMacKey({ ip, mac }: Pick<EndpointRecord, "ip" | "mac">): boolean {
-  const own = parseIpv4(bareIp(ip))
+  const own = ip === null ? null : parseIpv4(bareIp(ip))
   return own === null || ipv4OfMac(mac) !== own
 }
 

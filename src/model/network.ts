@@ -9,7 +9,8 @@ import { KERNEL_OBJECTS, KERNEL_STATES, type KernelView } from "./kernel-view.ts
 import { nameSchema } from "./names.ts"
 import { problemSchema } from "./node.ts"
 
-const subnetSchema = z.object({ subnet: z.string(), gateway: z.string() })
+/** `gateway` is null in all subnets of a network or in none. */
+const subnetSchema = z.object({ subnet: z.string(), gateway: z.string().nullable() })
 export const labelsSchema = z
   .record(z.string().min(1).max(LABEL_MAX_CHARS), z.string().max(LABEL_MAX_CHARS))
   .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`)
@@ -17,6 +18,7 @@ export const labelsSchema = z
 /** The body of `POST /api/v1/networks`. Fields that are left out are chosen by ovl. */
 export const networkSpecSchema = z.strictObject({
   name: nameSchema,
+  /** The subnet `none` makes a wire. The gateway `none` applies to all subnets. */
   subnets: z.array(z.strictObject({ subnet: z.string(), gateway: z.string().optional() })).optional(),
   ipRange: z.string().optional(),
   vni: z.int().optional(),
@@ -25,6 +27,7 @@ export const networkSpecSchema = z.strictObject({
   secure: z.boolean().optional(),
   multicast: z.boolean().optional(),
   allowSpoof: z.boolean().optional(),
+  noDhcp: z.boolean().optional(),
   tenant: z.string().optional(),
   driver: z.string().optional(),
   labels: labelsSchema.optional(),
@@ -37,6 +40,7 @@ export const networkRecordSchema = z.object({
   name: nameSchema,
   tenant: z.string(),
   vni: z.int().min(1).max(VNI_MAX),
+  /** Empty for a wire. */
   subnets: z.array(subnetSchema),
   ipRange: z.string().nullable(),
   mtu: z.int().min(0).max(MTU_MAX_BYTES),
@@ -45,10 +49,22 @@ export const networkRecordSchema = z.object({
   multicast: z.boolean(),
   /** Endpoints may send with source addresses other than their own. Old records do not have the field. */
   allowSpoof: z.boolean().optional(),
+  /** ovl does not answer the DHCP requests and router solicitations of guests. */
+  noDhcp: z.literal(true).optional(),
   labels: labelsSchema,
   created: z.string(),
 })
 export type NetworkRecord = z.infer<typeof networkRecordSchema>
+
+/** A wire has no subnet: its endpoints have no address, and every frame passes. */
+export function isWire({ subnets }: Pick<NetworkRecord, "subnets">): boolean {
+  return subnets.length === 0
+}
+
+/** ovl's own addresses on the network, in the order of the subnets. Empty for a wire and with `--gateway none`. */
+export function gatewaysOf({ subnets }: Pick<NetworkRecord, "subnets">): string[] {
+  return subnets.flatMap(({ gateway }) => gateway ?? [])
+}
 
 const kernelViewSchema: z.ZodType<KernelView> = z.object({
   netns: z.string(),
@@ -81,6 +97,8 @@ export const networkViewSchema = z.object({
   internal: z.boolean(),
   multicast: z.boolean(),
   allowSpoof: z.boolean(),
+  /** Left out unless true. */
+  noDhcp: z.boolean().optional(),
   labels: z.record(z.string(), z.string()),
   created: z.string(),
   endpoints: z.array(endpointViewSchema),

@@ -41,7 +41,7 @@ function addressOf(endpoint: EndpointRecord, network: NetworkRecord, family: Fam
   if (address === undefined) return null
   const subnets = network.subnets.filter(({ subnet }) => familyOf(subnet) === family)
   const own = subnetOfAddress(subnets, address)
-  if (!own) return null
+  if (!own?.gateway) return null
   return {
     address,
     subnet: own.subnet,

@@ -9,7 +9,7 @@ import {
   type PortState,
 } from "../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
-import { linkLocalOf, macOfAddress, hostVethMac, vxlanMac } from "../model/addresses/mac.ts"
+import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import type { NetworkRecord } from "../model/network.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
@@ -75,7 +75,7 @@ export function networkBase(
   const gateways = gatewayAddresses(network)
   const first = gateways[0]
   const vtep = vtepOf(network, node, node)
-  if (first === undefined || vtep === null) return null
+  if (vtep === null) return null
   return {
     networkId,
     netns: hiddenNamespace(networkId),
@@ -84,15 +84,15 @@ export function networkBase(
     port: vxlanPortOf(network),
     mtu: networkMtu(catalog, network, nodeId),
     // The same MAC on every node, so that a workload that moves keeps its gateway.
-    bridge: { mac: macOfAddress(bareIp(first)), addresses: gateways },
+    bridge: { mac: first ? macOfAddress(bareIp(first)) : bridgeMac(networkId, nodeId), addresses: gateways },
     vxlan: { mac: vxlanMac(networkId, nodeId) },
-    ipv6: gateways.some(isIpv6Text),
+    ipv6: network.subnets.some(({ subnet }) => isIpv6Text(subnet)),
     multicast: network.multicast,
   }
 }
 
 function gatewayAddresses(network: NetworkRecord): string[] {
-  return network.subnets.map(({ subnet, gateway }) => `${gateway}/${subnet.split("/")[1]}`)
+  return network.subnets.flatMap(({ subnet, gateway }) => (gateway ? [`${gateway}/${subnet.split("/")[1]}`] : []))
 }
 
 export function isLocalPort(endpoint: EndpointRecord, view: NodeView): boolean {
@@ -108,8 +108,8 @@ export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecor
   if (node?.state !== "member" || !self || !network) return null
   const vtep = vtepOf(network, self, node)
   if (vtep === null) return null
-  const { ip, ip6, mac, linkLocal } = endpoint
-  const ips = ip6 ? [bareIp(ip), bareIp(ip6)] : [bareIp(ip)]
+  const { mac, linkLocal } = endpoint
+  const ips = addressesOf(endpoint).map(bareIp)
   return { ips: linkLocal ? [...ips, ...linkLocal] : ips, mac, vtep, pinned: network.multicast }
 }
 

@@ -24,12 +24,12 @@ function isOf(subnet: string, address: string): boolean {
 }
 
 /**
- * A user-chosen address may have too large an offset in its subnet to serve as a number; the name then uses the
- * endpoint's id.
+ * A user-chosen address may have too large an offset in its subnet to serve as a number, and an endpoint on a wire
+ * has no address. The name then uses the endpoint's id.
  */
 export function portName({ id, ip }: EndpointRecord, subnets: readonly string[]): Pick<PortState, "device" | "index"> {
-  const offset = offsetInSubnet(ip)
-  if (offset <= IPV6_POOL_MAX_ADDRESSES) {
+  const offset = ip === null ? Number.POSITIVE_INFINITY : offsetInSubnet(ip)
+  if (ip !== null && offset <= IPV6_POOL_MAX_ADDRESSES) {
     const number = Number(offset) + offsetsBefore(ip, subnets)
     return { device: `veth${number}`, index: OVERLAY_PORT_INDEX_BASE + number }
   }

@@ -25,13 +25,13 @@ export function propertiesContract(harness: () => Harness): void {
     const red = networks[0]!
     const specs = Array.from({ length: 48 }, (_, n) => {
       const spec = endpointSpec(red.id, n % 2 ? node : otherNode, `w${n % 40}`)
-      return n % 8 === 0 ? { ...spec, ip: red.subnets[0]!.gateway.replace(/\.1$/, ".9") } : spec
+      return n % 8 === 0 ? { ...spec, ip: red.subnets[0]!.gateway!.replace(/\.1$/, ".9") } : spec
     })
     const created = await Promise.allSettled(
       specs.map((spec, n) => ports[spec.nodeId === node ? n % 3 : (n % 2) + 1]!.createEndpoints([spec])),
     )
     const endpoints = created.flatMap((result) => (result.status === "fulfilled" ? result.value.endpoints : []))
-    expect(endpoints.filter((endpoint) => endpoint.ip.endsWith(".9/24")).length).toBe(1)
+    expect(endpoints.filter((endpoint) => endpoint.ip!.endsWith(".9/24")).length).toBe(1)
     expect(new Set(endpoints.map((endpoint) => endpoint.ip)).size).toBe(endpoints.length)
     expect(new Set(endpoints.map((endpoint) => endpoint.mac)).size).toBe(endpoints.length)
     expect(new Set(endpoints.map((endpoint) => endpoint.name)).size).toBe(endpoints.length)

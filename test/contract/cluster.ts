@@ -380,7 +380,7 @@ function endpointsContract(harness: () => Harness): void {
     const first = await create("a")
     await cluster.removeEndpoints([first.id])
     const given: string[] = []
-    for (const name of ["b", "c", "d", "e", "f"]) given.push((await create(name)).ip)
+    for (const name of ["b", "c", "d", "e", "f"]) given.push((await create(name)).ip!)
     expect(given).toEqual(["10.65.10.3/29", "10.65.10.4/29", "10.65.10.5/29", "10.65.10.6/29", "10.65.10.2/29"])
     expect(await said("g")).toBe(
       "conflict addresses_exhausted: network red: no free address in 10.65.10.1 to 10.65.10.6",

@@ -136,7 +136,7 @@ describeAsRoot("a cluster in one file", () => {
     writeFileSync(key, identity)
     s9.ovl("run -d --network red --name own")
     s9.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])
-    const ip = s9.endpoint("own").ip.split("/")[0]!
+    const ip = s9.endpoint("own").ip!.split("/")[0]!
     ping = c2.machine.start(`ip netns exec ovl-w2 ping -q -i 0.02 -W1 ${ip}`)
     await s9.stop("SIGKILL")
     rmSync(s9.dataDir, { recursive: true })

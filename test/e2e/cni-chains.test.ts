@@ -110,7 +110,7 @@ describeAsRoot("CNI chains", () => {
     for (const plugin of chain) succeed("CHECK", "tuned", { ...plugin, prevResult })
     expect(state()).toBe(before)
     expect(node.status()).toMatchObject({ health: "ok", kernel: { repairs: 0 } })
-    const address = node.endpoint("tuned").ip.split("/")[0]
+    const address = node.endpoint("tuned").ip!.split("/")[0]
     node.machine.run(`ip netns exec tuned ping -c1 -W2 -I ${address} ${PEER}`)
     remove("tuned")
   })
@@ -140,7 +140,7 @@ describeAsRoot("CNI chains", () => {
       type: "portmap",
       runtimeConfig: { portMappings: [{ hostPort: 81, containerPort: 80, protocol: "tcp" }] },
     }
-    const addressOf = (id: string) => node.endpoint(id).ip.split("/")[0]
+    const addressOf = (id: string) => node.endpoint(id).ip!.split("/")[0]
     add("closed", OVL, { type: "portmap" })
     add("native", OVL)
     // As the nftables back end of portmap 1.6 writes them. The second rule is for another interface of the container.
@@ -169,7 +169,7 @@ describeAsRoot("CNI chains", () => {
   ])("ADD publishes %s, with a list of aliases", (_what, portMappings, ranges) => {
     add("media", { ...OVL, runtimeConfig: { portMappings, aliases: ["www"] } })
     expect(node.endpoint("media").ports).toHaveLength(ranges)
-    expect(cluster.node("n2").exec("peer", "getent hosts www")).toContain(node.endpoint("media").ip.split("/")[0]!)
+    expect(cluster.node("n2").exec("peer", "getent hosts www")).toContain(node.endpoint("media").ip!.split("/")[0]!)
     remove("media")
   })
 

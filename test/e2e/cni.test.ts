@@ -140,7 +140,7 @@ describeAsRoot("the CNI plugin", () => {
     expect(result.dns.nameservers).toEqual(["10.65.10.1"])
     expect(addresses(one, "c1")).toContain(`eth0 ${result.ips[0]!.address}`)
     expect(one.machine.run("ip -n c1 route show default")).toContain(`via ${result.routes[0]!.gw} dev egress0`)
-    one.machine.run(`ip netns exec c1 ping -c1 -W2 ${two.endpoint("peer").ip.split("/")[0]}`)
+    one.machine.run(`ip netns exec c1 ping -c1 -W2 ${two.endpoint("peer").ip!.split("/")[0]}`)
 
     if (cniVersion !== "0.3.1") succeed("CHECK", { config: { cniVersion, prevResult: result } })
     succeed("DEL", { config: { cniVersion, prevResult: result } })

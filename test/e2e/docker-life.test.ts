@@ -12,7 +12,7 @@ describeUnless(whyNoDocker())("the life of containers", () => {
   let lab: DockerLab
   let one: DockerHost
   let two: DockerHost
-  const ipOf = async (name: string) => bareIp((await two.endpoint(name)).ip)
+  const ipOf = async (name: string) => bareIp((await two.endpoint(name)).ip!)
   const names = () =>
     one.node
       .network("red")
@@ -172,7 +172,7 @@ describeUnless(whyNoDocker())("the life of containers", () => {
     await two.node.stop("SIGKILL")
     one.run("web", "--network red")
     const { ip } = await one.endpoint("web.n1")
-    expect(one.resolves("peer", "web")).toEqual([bareIp(ip)])
+    expect(one.resolves("peer", "web")).toEqual([bareIp(ip!)])
   })
 
   test("a killed daemon leaves no socket in the folder of plugins (pain 49)", async () => {

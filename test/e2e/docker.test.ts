@@ -104,7 +104,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
   test("docker rename changes the name on other hosts", async () => {
     two.docker("rename asker renamed")
     const { ip } = await one.endpoint("renamed")
-    expect(one.resolves("namespace_01", "renamed")).toEqual([bareIp(ip)])
+    expect(one.resolves("namespace_01", "renamed")).toEqual([bareIp(ip!)])
   })
 
   test("a published port is reachable from this host, from another node and from outside", async () => {
@@ -142,7 +142,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     expect(one.node.network("dual").endpoints.map(({ name }) => name)).toEqual(["fixed"])
     expect(one.pings("web", "namespace_03")).toBe(true)
     const saved = () => one.node.machine.read(`${one.node.dataDir}/docker.json`)
-    await until(() => !saved().includes(`"${ip.split("/")[0]}"`), "the disconnect has ended the lease")
+    await until(() => !saved().includes(`"${ip!.split("/")[0]}"`), "the disconnect has ended the lease")
     one.docker("network connect dual web")
     expect((await one.endpoint("web.dual")).ip).not.toBe(ip)
     one.docker("network disconnect dual web")

@@ -188,7 +188,7 @@ describeAsRoot("the red/green networks on two nodes", () => {
   })
 
   test("a released address is assigned again only after all others", () => {
-    const addressOf = (name: string) => two.endpoint(name).ip
+    const addressOf = (name: string) => two.endpoint(name).ip!
     two.ovl("run -d --network red --name again")
     expect(addressOf("again")).toBe("10.65.10.5/24")
     two.ovl("rm --force again")
@@ -240,7 +240,7 @@ describeAsRoot("as soon as an attach returns", () => {
       node.machine.try(`ip netns exec ${netns} ping -c1 -W1 ${target}`).status === 0
     for (let n = 0; n < 15; n++) {
       two.ovl("attach --network red --netns /run/netns/guest --name guest")
-      const ip = two.endpoint("guest").ip.split("/")[0]!
+      const ip = two.endpoint("guest").ip!.split("/")[0]!
       // Alternates the direction of the first ping.
       const tries =
         n % 2 === 0

@@ -107,7 +107,7 @@ describeAsRoot("reserved addresses", () => {
     await isListed("small", ["any n2 10.65.20.2", "fixed n2 10.65.20.6"])
     const run = (name: string) => {
       one.ovl(`run -d --network small --name ${name}`)
-      return bareIp(one.endpoint(name).ip).split(".")[3]
+      return bareIp(one.endpoint(name).ip!).split(".")[3]
     }
     const jobs = Array.from({ length: 5 }, () => [run("job"), one.ovl("rm -f job")][0])
     expect([...jobs, run("a"), run("b"), run("c")].join("")).toBe("34534534")

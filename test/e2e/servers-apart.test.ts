@@ -87,7 +87,7 @@ describeAsRoot("servers without contact", () => {
     expect(crowd.map(({ name, ip, node }) => `${name} ${ip} ${node}`)).toEqual(expect.arrayContaining(acknowledged))
     const inKernel = ([netns, { node }]: [string, EndpointView]) =>
       cluster.node(node).machine.run(`ip -n ${netns} -br -4 addr show eth0`).trim().split(/\s+/)[2]
-    expect([...given].map(inKernel)).toEqual([...given.values()].map(({ ip }) => ip))
+    expect([...given].map(inKernel)).toEqual([...given.values()].map(({ ip }) => ip!))
     for (const node of places)
       node.ovl(["detach", ...[...given.values()].filter((each) => each.node === node.name).map(({ name }) => name)])
   })

@@ -59,19 +59,19 @@ describeAsRoot("stale state", () => {
     one.ovl("run -d --network red --name short")
     const hidden = two.hidden("red")
     const rows = () => [...remoteRows(two, hidden), ...neighbourRows(two, hidden)].join("\n")
-    const [ip, mac] = [one.endpoint("short").ip.split("/")[0]!, one.endpoint("short").mac]
+    const [ip, mac] = [one.endpoint("short").ip!.split("/")[0]!, one.endpoint("short").mac]
     expect([rows().includes(ip), rows().includes(mac)]).toEqual([true, true])
     await two.stop("SIGKILL")
     one.ovl("rm --force short")
     expect(rows()).toContain(mac)
     await two.resume()
     expect([rows().includes(ip), rows().includes(mac)]).toEqual([false, false])
-    expect(pinged(two, one.endpoint("w_n1").ip.split("/")[0]!)).toBe(true)
+    expect(pinged(two, one.endpoint("w_n1").ip!.split("/")[0]!)).toBe(true)
   })
 
   test("a removed node does not replace the endpoint that has its former address (pain 4)", async () => {
     const { ip } = one.endpoint("w_n3")
-    const address = ip.split("/")[0]!
+    const address = ip!.split("/")[0]!
     const theirs = () => fdbRows(one, one.hidden("red")).filter((row) => row.includes(three.address))
     await three.stop("SIGKILL")
     one.ovl("node rm n3")

@@ -111,7 +111,7 @@ describeAsRoot("workloads come back", () => {
     expect(seen).toContain("1.2.3.4\tx")
     expect(seen).toContain(" db")
     expect(two.ovl("logs full")).toBe("secret /usr 1234:5")
-    expect(two.machine.run("ip -n ovl-full -4 -o addr show eth0")).toContain(before.ip)
+    expect(two.machine.run("ip -n ovl-full -4 -o addr show eth0")).toContain(before.ip!)
 
     cluster.underlay.run("ip link set p51 up")
     await isRunning("stopped_always")
@@ -255,7 +255,7 @@ describeAsRoot("workloads come back", () => {
     await until(() => find("ports")?.networks.length === 1, "is removed")
     // Not read by `exec`, which updates the file itself.
     const servers = two.machine.read(`/proc/${find("ports")!.pid}/root/etc/resolv.conf`).match(/(?<=nameserver ).*/g)
-    expect([...servers!]).toEqual([two.network("second").subnets[0]!.gateway])
+    expect([...servers!]).toEqual([two.network("second").subnets[0]!.gateway!])
     await until(answers, "the port answers through the second network")
     await until(() => two.machine.try(`ip netns exec own ping -c1 -W1 ${OUTSIDE}`).status === 0, "own has egress")
     one.ovl("network rm --force second")
@@ -281,7 +281,7 @@ describeAsRoot("workloads come back", () => {
     for (const name of ["keeps", "loses"]) run(`--name ${name} --restart always`, "exec sleep 1000")
     const [kept, lost] = [two.endpoint("keeps").ip, two.endpoint("loses").ip]
     two.ovl("stop keeps loses")
-    one.ovl(`run -d --network red --name taker --ip ${lost.split("/")[0]}`)
+    one.ovl(`run -d --network red --name taker --ip ${lost!.split("/")[0]}`)
     await two.stop()
     await two.resume()
     for (const name of ["keeps", "loses"]) await isRunning(name)
@@ -337,7 +337,7 @@ describeAsRoot("a server without a majority", () => {
       () => pid() != null,
       () => `web runs: ${two.daemon?.stderr}`,
     )
-    expect(two.machine.run("ip -n ovl-web -4 -o addr show eth0")).toContain(ip)
+    expect(two.machine.run("ip -n ovl-web -4 -o addr show eth0")).toContain(ip!)
     await one.resume()
     await until(() => two.try("status").status === 0, "has a leader")
     expect(two.endpoint("web").ip).toBe(ip)

@@ -201,7 +201,7 @@ describeAsRoot("workloads", () => {
     expect(inside("web", "hostname; cat /etc/hostname; echo $HOSTNAME").stdout).toBe("www\nwww\nwww\n")
     expect(inside("home", "hostname").stdout).toBe("home\n")
     expect(one.machine.run("hostname")).toBe("n1\n")
-    const own = one.endpoint("web").ip.split("/")[0]
+    const own = one.endpoint("web").ip!.split("/")[0]
     for (const [name, ip] of [
       ["web", own],
       ["web.red", own],
@@ -217,7 +217,7 @@ describeAsRoot("workloads", () => {
 
   test("names of workloads on all nodes appear and disappear in running commands", async () => {
     two.ovl("run -d --network red --name distant")
-    expect(one.exec("home", "getent ahostsv4 distant.red")).toContain(two.endpoint("distant").ip.split("/")[0]!)
+    expect(one.exec("home", "getent ahostsv4 distant.red")).toContain(two.endpoint("distant").ip!.split("/")[0]!)
     one.exec("home", "ping -c1 -W1 distant")
     two.ovl("run -d --network green --name foreign")
     const command = "while :; do getent hosts distant >/dev/null && echo there || echo gone; sleep 0.05; done"

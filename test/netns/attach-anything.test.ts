@@ -51,7 +51,7 @@ describeAsRoot("attach", () => {
     const child = node.machine.run(`pgrep -P ${container.innerPid}`).trim()
     expect(node.ovl(`attach --network red --pid ${child} --name box`)).toBe("box")
     expect(node.endpoint("box")).toMatchObject({ netns: `/proc/${child}/ns/net`, state: "up", ifname: "eth0" })
-    expect(reaches(node, "h1", node.endpoint("box").ip.split("/")[0]!)).toBe(true)
+    expect(reaches(node, "h1", node.endpoint("box").ip!.split("/")[0]!)).toBe(true)
   })
 
   test("rejects missing namespaces and the host's own", () => {
@@ -69,7 +69,7 @@ describeAsRoot("attach", () => {
   test("connects a running workload, whose new network works at once", () => {
     expect(node.ovl("network connect green web")).toBe("web.green")
     expect(node.endpoint("web.green")).toMatchObject({ network: "green", ifname: "eth2", egress: null })
-    expect(reaches(node, "ovl-web", node.endpoint("h1.green").ip.split("/")[0]!)).toBe(true)
+    expect(reaches(node, "ovl-web", node.endpoint("h1.green").ip!.split("/")[0]!)).toBe(true)
     expect(node.json<{ networks: string[] }[]>("ps")[0]!.networks).toEqual(["red", "green"])
     expect(refusal(node, "network connect green web")).toBe("4 ovl: workload web: on network green already")
     expect(refusal(node, "network connect green nobody")).toBe("3 ovl: no workload nobody on this node")
@@ -100,14 +100,14 @@ describeAsRoot("attach", () => {
     await until(() => events().includes("interface eth0 of endpoint h1 was renamed to lan0"), "the event")
     expect(inside(node, "h1").map((line) => line.split(" ")[0])).toEqual(["eth1", "eth2", "lan0"])
     expect(node.status().kernel.repairs - before).toBeLessThanOrEqual(1)
-    expect(reaches(node, "h1", node.endpoint("box").ip.split("/")[0]!)).toBe(true)
+    expect(reaches(node, "h1", node.endpoint("box").ip!.split("/")[0]!)).toBe(true)
   })
 
   test("an interface deleted by its owner is restored under its old name", async () => {
     node.machine.run("ip -n h1 link del lan0")
     await until(() => inside(node, "h1").some((line) => line.startsWith("lan0 ")), "lan0 is back")
     await until(() => /repaired .*lan0/.test(events()), "the event")
-    expect(reaches(node, "h1", node.endpoint("box").ip.split("/")[0]!)).toBe(true)
+    expect(reaches(node, "h1", node.endpoint("box").ip!.split("/")[0]!)).toBe(true)
   })
 
   test("detaches one network by its endpoint's name, and all by the workload's", () => {

@@ -59,7 +59,7 @@ describeAsRoot("a workload that looks for a way into its node", () => {
       return { mac, ip: ip.split("/")[0]!, asked, open: () => at(one, "a", device) }
     }
     own = place("eth1", one.endpoint("a").egress!.ip, HOST)
-    inside = place("eth0", one.endpoint("a").ip, GATEWAY)
+    inside = place("eth0", one.endpoint("a").ip!, GATEWAY)
     const eth0 = (node: TestNode) => links(node, null).find(({ ifname }) => ifname === "eth0")!.address
     underlay = {
       mac: eth0(two),

@@ -51,7 +51,7 @@ describeAsRoot("names", () => {
   const netns = (node: TestNode, workload: string) => node.machine.file(`/run/netns/ovl-${workload}`)
   const from = (workload: string, name: string, type: TypeName = "A", options: AskOptions & { at?: string } = {}) =>
     ask(netns(one, workload), options.at ?? RED_GATEWAY, name, type, options)
-  const address = (node: TestNode, name: string) => node.endpoint(name).ip.split("/")[0]!
+  const address = (node: TestNode, name: string) => node.endpoint(name).ip!.split("/")[0]!
   const inside = (workload: string, command: string) => one.try(["exec", workload, "sh", "-c", command])
   const resolves = (workload: string, name: string) => {
     const { status, stdout } = inside(workload, `getent ahostsv4 ${name}`)

@@ -44,7 +44,7 @@ describeAsRoot("the first packet", () => {
   const attach = async (node: TestNode, spec: AttachSpec) =>
     (await (await call(node, "POST", "/api/v1/endpoints", spec)).json()) as EndpointView
   const bare = (ip: string) => ip.split("/")[0]!
-  const address = (node: TestNode, name: string) => bare(node.endpoint(name).ip)
+  const address = (node: TestNode, name: string) => bare(node.endpoint(name).ip!)
 
   /** Runs `use` for each, ATTACHES_AT_ONCE at a time on each node. */
   const onAll = <T>(node: TestNode, each: readonly T[], act: (node: TestNode, one: T) => Promise<void>) => {
@@ -85,7 +85,7 @@ describeAsRoot("the first packet", () => {
         const view = await attach(node, { network: "red", name, netns: `/run/netns/${name}` })
         const newPinger = new Pinger(node.machine.file(`/run/netns/${name}`))
         for (const other of keepers.filter((each) => each.node !== node)) {
-          other.pinger.ping(bare(view.ip))
+          other.pinger.ping(bare(view.ip!))
           newPinger.ping(other.address)
           pings += 2
         }

@@ -47,7 +47,7 @@ const TUN_F_CSUM_TSO4 = 3
  * named like their devices. Describes the first frame that arrives.
  */
 export function sendSegment(machine: TestHost, ends: EndpointView[], sent: { bytes: number; offloads: boolean }) {
-  const guests = ends.flatMap(({ name, mac, ip }) => [name, mac, bareIp(ip)])
+  const guests = ends.flatMap(({ name, mac, ip }) => [name, mac, bareIp(ip!)])
   const args = [`${sent.offloads ? TUN_F_CSUM_TSO4 : 0}`, `${sent.bytes}`, ...guests]
   const [bytes, needsChecksum] = machine
     .run(["python3", "-Sc", SEND_SEGMENT, ...args])

@@ -71,7 +71,7 @@ export class PingStream {
 }
 
 export function addressOf(node: TestNode, workload: string): string {
-  return node.endpoint(workload).ip.split("/")[0]!
+  return node.endpoint(workload).ip!.split("/")[0]!
 }
 
 /** One marked ping of `mtu` bytes that must not be fragmented. */

@@ -100,7 +100,7 @@ export class KeptRecords {
 
   /** Kept endpoints that cannot be in one kernel with this one. */
   #keptLike({ networkId, ip, ip6, mac }: EndpointRecord): EndpointRecord[] {
-    const isLike = (kept: EndpointRecord) => kept.ip === ip || kept.mac === mac || (ip6 && kept.ip6 === ip6)
+    const isLike = (kept: EndpointRecord) => (ip && kept.ip === ip) || kept.mac === mac || (ip6 && kept.ip6 === ip6)
     return [...this.endpoints.values()].filter((kept) => kept.networkId === networkId && isLike(kept))
   }
 

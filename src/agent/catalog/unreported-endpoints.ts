@@ -11,9 +11,8 @@ import { parseJson } from "../../base/json.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
 import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
 import { endpointSpecSchema } from "../../cluster/rpc/schemas.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import type { Change } from "../../model/catalog.ts"
-import { type EndpointRecord, endpointRecordSchema } from "../../model/endpoint.ts"
+import { bareAddresses, type EndpointRecord, endpointRecordSchema } from "../../model/endpoint.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
 import { foldName } from "../../model/names.ts"
@@ -217,6 +216,5 @@ function withFreeName(endpoint: EndpointRecord, suffix: string): EndpointRecord 
 /** The request that creates the same endpoint. */
 function specOf(endpoint: EndpointRecord): EndpointSpec {
   const fields = Object.entries(endpoint).filter(([field]) => field in endpointSpecSchema.shape)
-  const { ip, ip6 } = endpoint
-  return { ...(Object.fromEntries(fields) as EndpointSpec), ip: bareIp(ip), ip6: ip6 ? bareIp(ip6) : null }
+  return { ...(Object.fromEntries(fields) as EndpointSpec), ...bareAddresses(endpoint) }
 }

@@ -17,6 +17,7 @@ import { hiddenNamespace } from "../../model/dataplane.ts"
 import type { Problem } from "../../model/node.ts"
 import type { AgentContext } from "../components.ts"
 import type { AnswerQuery, OpenDnsListener } from "./dns-listener.ts"
+import { gatewaysOf } from "../../model/network.ts"
 
 const LISTEN_RETRY_MS = 200
 /** After a start, queries wait this long for the cluster's catalog: the cached one may lack the newest names. */
@@ -146,7 +147,7 @@ export class NameServers {
     const served: ServedNetwork = { namespace, listeners: new Map() }
     this.#served.set(networkId, served)
     this.#names.serveNetwork(networkId)
-    for (const { gateway } of network.subnets) void this.#listen(networkId, served, gateway)
+    for (const gateway of gatewaysOf(network)) void this.#listen(networkId, served, gateway)
   }
 
   #identify(networkId: string): string | null {
@@ -196,7 +197,7 @@ export class NameServers {
   /** The gateway address may not exist yet, or be unusable during IPv6 duplicate address detection. */
   #listenAgain(): void {
     for (const [id, served] of this.#served)
-      for (const { gateway } of this.#o.catalog.networks.get(id)?.subnets ?? [])
+      for (const gateway of gatewaysOf(this.#o.catalog.networks.get(id) ?? { subnets: [] }))
         if (!served.listeners.has(gateway)) void this.#listen(id, served, gateway)
   }
 

@@ -72,7 +72,7 @@ export class EndpointRecords {
    * the cluster, the kernel and `alongside`.
    */
   async create(wanted: (EndpointSpec & { id: string })[], alongside: () => Promise<void>): Promise<EndpointRecord[]> {
-    const { replica, dataplane, events } = this.#o
+    const { replica, dataplane } = this.#o
     const attaching = dataplane.presence.beginAttach(wanted)
     for (const { id } of wanted) this.#creating.add(id)
     let created = false
@@ -82,8 +82,7 @@ export class EndpointRecords {
       await replica.waitForRevision(revision)
       await this.#attaches.add(endpoints)
       await Promise.all([this.#awaitOtherNodes(endpoints, revision), alongside()])
-      for (const { name, ip } of endpoints)
-        events.emit("endpoint_up", `endpoint ${name} is up at ${ip}`, { endpoint: name, ip })
+      for (const endpoint of endpoints) this.#emitUp(endpoint)
       return endpoints
     } catch (error) {
       const ids = wanted.map((each) => each.id)
@@ -98,8 +97,8 @@ export class EndpointRecords {
 
   /** Creates an endpoint on reserved addresses without a server. Errors: those of the kernel and the disk. */
   async createHere(endpoint: EndpointRecord): Promise<void> {
-    const { dataplane, unreported, events } = this.#o
-    const { id, name, ip } = endpoint
+    const { dataplane, unreported } = this.#o
+    const { id } = endpoint
     const attaching = dataplane.presence.beginAttach([endpoint])
     try {
       unreported.put(endpoint)
@@ -110,7 +109,14 @@ export class EndpointRecords {
     } finally {
       attaching.settle()
     }
-    events.emit("endpoint_up", `endpoint ${name} is up at ${ip}`, { endpoint: name, ip })
+    this.#emitUp(endpoint)
+  }
+
+  #emitUp({ name, ip }: EndpointRecord): void {
+    this.#o.events.emit("endpoint_up", `endpoint ${name} is up${ip ? ` at ${ip}` : ""}`, {
+      endpoint: name,
+      ...(ip && { ip }),
+    })
   }
 
   /**
@@ -199,8 +205,8 @@ export class EndpointRecords {
     // Endpoints withdrawn without a server are only gone here, so there is nothing to wait for.
     if (!endpoints.some((each) => this.#o.pendingRemovals.has(each.id)))
       await this.#awaitOtherNodes(endpoints, revision)
-    for (const each of endpoints)
-      this.#o.events.emit("endpoint_gone", `endpoint ${each.name} removed`, { endpoint: each.name, ip: each.ip })
+    for (const { name, ip } of endpoints)
+      this.#o.events.emit("endpoint_gone", `endpoint ${name} removed`, { endpoint: name, ...(ip && { ip }) })
   }
 
   /** Works without a server: the endpoints are removed here at once, and from the cluster later. */

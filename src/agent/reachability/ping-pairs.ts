@@ -127,7 +127,7 @@ function pairToAddress(
       from: {
         name: source.name,
         node: catalog.nameOf("nodes", source.nodeId),
-        ip: addressOf(source, ip.family) ?? bareIp(source.ip),
+        ip: addressOf(source, ip.family) ?? bareIp(source.ip ?? ""),
       },
       to: { name: owner?.name ?? null, node: owner ? catalog.nameOf("nodes", owner.nodeId) : null, ip: address },
     },

@@ -59,7 +59,7 @@ function pairOrTwin(catalog: Catalog, request: TraceRequest): { pair: PingPair; 
   } catch (error) {
     const isApart = error instanceof OvlError && error.code === "no_shared_network"
     const named = isApart ? catalog.findEndpoint(request.to) : undefined
-    const pair = named && pairOf(catalog, { ...request, to: bareIp(named.ip) })
+    const pair = named?.ip ? pairOf(catalog, { ...request, to: bareIp(named.ip) }) : undefined
     if (named && pair?.onLink) return { pair, named }
     if (error instanceof OvlError) error.message = error.message.replace("cannot ping", "cannot trace")
     throw error

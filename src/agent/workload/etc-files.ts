@@ -68,7 +68,7 @@ export function resolvConfText(catalog: Catalog, workload: EtcWorkload, search: 
   for (const { id } of workload.networks) {
     const own = parseIp(bareIp(endpointOn(catalog, workload, id)?.ip ?? ""))
     const near = catalog.networks.get(id)?.subnets.find(({ subnet }) => own && subnetContains(parseSubnet(subnet), own))
-    if (near) gateways.push(near.gateway)
+    if (near?.gateway) gateways.push(near.gateway)
   }
   return gateways.length === 0 ? null : workloadResolvConf(gateways, search)
 }

@@ -2,7 +2,7 @@
 import type { OvlError } from "../../base/errors.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
+import { addressesOf, bareAddresses, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { networkNotSecure, plainSuccessor } from "../endpoints/secure-successor.ts"
@@ -48,7 +48,7 @@ export function setNetworks(record: WorkloadRecord, networks: readonly NetworkRe
 export function rememberAddresses({ networks }: WorkloadRecord, endpoints: readonly EndpointRecord[]): void {
   for (const reference of networks) {
     const endpoint = endpoints.find(({ networkId }) => networkId === reference.id)
-    if (endpoint) reference.last = { ip: bareIp(endpoint.ip), ip6: endpoint.ip6 ? bareIp(endpoint.ip6) : null }
+    if (endpoint) reference.last = bareAddresses(endpoint)
   }
 }
 

@@ -67,7 +67,7 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
   endpoint: async ({ client }) =>
     (await (await client()).list("endpoints")).map(({ name, network, node, ip }) => ({
       word: name,
-      description: `${ip.split("/")[0]} on ${network}, ${node}`,
+      description: `${ip?.split("/")[0] ?? "no address"} on ${network}, ${node}`,
     })),
   node: async ({ client }) =>
     (await (await client()).list("nodes")).map(({ name, address, role, state }) => ({

@@ -63,7 +63,7 @@ function workloadsOf(endpoints: readonly EndpointView[]): GraphWorkload[] {
     const workload = names.has(first) ? first : name
     const known = workloads.get(workload) ?? { name: workload, interfaces: [] }
     workloads.set(workload, known)
-    const addresses = ip6 === null || ip6 === ip ? [ip] : [ip, ip6]
+    const addresses = [...new Set([ip, ip6])].filter((each) => each !== null)
     known.interfaces.push({ network, address: addresses.map(bareIp).join(" "), state })
   }
   return [...workloads.values()].sort((a, b) => (a.name < b.name ? -1 : 1))

@@ -4,7 +4,7 @@ import { formatIpv4 } from "../../model/addresses/ipv4.ts"
 import { ipv4OfMac, macInvalid, macOfAddress } from "../../model/addresses/mac.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import * as keys from "../../model/keys.ts"
-import type { NetworkRecord } from "../../model/network.ts"
+import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import { read, readRecord } from "../records.ts"
 import { macTaken } from "./errors.ts"
@@ -25,7 +25,7 @@ export function claimMac(store: Store, endpoint: EndpointRecord): Compare[] {
   const { mac, networkId } = endpoint
   const network = readRecord(store, "networks", networkId)!
   checkMacNotReserved(mac, network)
-  if (network.subnets.some(({ gateway }) => macOfAddress(gateway) === mac)) throw macTaken(mac, network, "the gateway")
+  if (gatewaysOf(network).some((gateway) => macOfAddress(gateway) === mac)) throw macTaken(mac, network, "the gateway")
   const key = keys.macKey(networkId, mac)
   const owner = read<string>(store, key)
   if (owner !== undefined) throw macTaken(mac, network, endpointRecord(store, owner).name)

@@ -155,7 +155,8 @@ export async function restoreNetwork(
   context: ClusterContext,
   { network }: Params<"restoreNetwork">,
 ): Promise<{ revision: number }> {
-  const { name, vni, mtu, subnets, ipRange, labels } = network
+  const { name, vni, mtu, ipRange, labels } = network
+  const subnets = network.subnets.map(({ subnet, gateway }) => ({ subnet, gateway: gateway ?? "none" }))
   checkNetworkSpec({ name, vni, mtu: mtu || undefined, subnets, ipRange: ipRange ?? undefined, labels })
   return context.transactions.change([NETWORKS_LOCK, NODES_LOCK], () => decideRestoring(context.store, network))
 }

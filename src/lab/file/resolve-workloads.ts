@@ -32,7 +32,7 @@ type WorkloadEntry = NonNullable<LabFile["workloads"]>[string]
 /** The addresses of a network. */
 interface AddressSpace {
   spec: NetworkSpec
-  subnets: { subnet: Subnet; gateway: string }[]
+  subnets: { subnet: Subnet; gateway: string | null }[]
   /** Ranges for automatic addresses, in order; empty if the cluster chooses the subnet. */
   pools: Subnet[]
   taken: UniqueValues
@@ -75,7 +75,7 @@ function addressSpaceOf(spec: NetworkSpec): AddressSpace {
   try {
     const requested = validateSubnets(spec)
     const subnets = (requested?.subnets ?? []).map(({ subnet, gateway }) => ({ subnet: parseSubnet(subnet), gateway }))
-    for (const { gateway } of subnets) taken.claim(gateway, "the gateway")
+    for (const { gateway } of subnets) if (gateway !== null) taken.claim(gateway, "the gateway")
     const range = requested?.ipRange ? parseSubnet(requested.ipRange) : null
     const pools = subnets
       .map(({ subnet }) => (range !== null && subnetContainsSubnet(subnet, range) ? range : subnet))

@@ -21,7 +21,7 @@ export interface VerifiedWorkload {
   endpoints: { network: NetworkView; endpoint: EndpointView }[]
   /** Its egress interface; it belongs to one of the endpoints. */
   egress: Egress | null
-  /** Address without prefix length. */
+  /** Address without prefix length. Empty on a wire. */
   ip: string
   mac: string
   /** Path of the workload's network namespace for this process. */
@@ -84,7 +84,7 @@ function workloadOf({ name, host: hostName, networks }: LabWorkload, hosts: Veri
     endpoint,
     endpoints,
     egress,
-    ip: bareIp(endpoint.ip),
+    ip: bareIp(endpoint.ip ?? ""),
     mac: endpoint.mac,
     netns,
   }

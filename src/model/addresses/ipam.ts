@@ -52,8 +52,8 @@ export interface AddressPool {
   subnet: Subnet
   /** The first subnet of its family in the network. */
   isFirst: boolean
-  /** Canonical text. */
-  gateway: string
+  /** Canonical text. Null with `--gateway none`. */
+  gateway: string | null
   /** The address at offset 0. */
   origin: bigint
   /** Offsets from which addresses are allocated: the subnet, or `--ip-range`. The gateway may be among them. */
@@ -95,7 +95,7 @@ export function withCursor(cursors: NetworkCursor, pool: AddressPool, cursor: Ad
 export interface PoolSource {
   /** The network's name, for messages. */
   name?: string
-  subnets: readonly { subnet: string; gateway: string }[]
+  subnets: readonly { subnet: string; gateway: string | null }[]
   ipRange: string | null
 }
 
@@ -113,7 +113,7 @@ export function addressPools({ name = "", subnets, ipRange }: PoolSource): Addre
 /** An `ipRange` outside the subnet does not apply to this pool. */
 function addressPool(
   subnet: Subnet,
-  gateway: string,
+  gateway: string | null,
   ipRange: string | null,
 ): Omit<AddressPool, "isFirst" | "network"> {
   const requested = ipRange === null ? subnet : parseSubnet(ipRange)
@@ -135,7 +135,11 @@ function lesser(a: bigint, b: bigint): bigint {
 
 /** Number of addresses that can be allocated. */
 export function poolCapacity(pool: AddressPool): number {
-  return pool.interval.last - pool.interval.first + 1 - (offsetOf(pool, pool.gateway) === null ? 0 : 1)
+  return pool.interval.last - pool.interval.first + 1 - (gatewayOffset(pool) === null ? 0 : 1)
+}
+
+function gatewayOffset(pool: AddressPool): number | null {
+  return pool.gateway === null ? null : offsetOf(pool, pool.gateway)
 }
 
 /**
@@ -159,7 +163,7 @@ export function allocate(
 
 function nextOffset(pool: AddressPool, cursor: AddressCursor, isTaken: (offset: number) => boolean): number | null {
   const held = new Set(cursor.freed)
-  const gateway = offsetOf(pool, pool.gateway)
+  const gateway = gatewayOffset(pool)
   const refused = (offset: number) => offset === gateway || held.has(offset) || isTaken(offset)
   const unused = cursor.taken + held.size < poolCapacity(pool) ? nextFit(pool.interval, cursor.last, refused) : null
   return unused ?? cursor.freed.find((offset) => !isTaken(offset)) ?? null

@@ -92,6 +92,11 @@ export function vxlanMac(networkId: string, nodeId: string): string {
   return hiddenMac(`vxlan/${networkId}/${nodeId}`)
 }
 
+/** For the bridge of a network without a gateway. */
+export function bridgeMac(networkId: string, nodeId: string): string {
+  return hiddenMac(`bridge/${networkId}/${nodeId}`)
+}
+
 function hiddenMac(seed: string): string {
   return hashedMac(HIDDEN_MAC_PREFIX, seed)
 }

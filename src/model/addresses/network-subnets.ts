@@ -17,7 +17,7 @@ import {
   whyNotAssignable,
 } from "./ip.ts"
 import { type Cidr, cidrSize, containsAddress, overlaps, parseCidr } from "./ipv4.ts"
-import { addressPools, nextFit, poolCapacity, poolFor } from "./ipam.ts"
+import { addressPools, nextFit, poolCapacity } from "./ipam.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
 
 /** Default subnets: /24 of 10.0.0.0/8 as in Docker, starting at 10.0.1.0/24. */
@@ -108,7 +108,7 @@ export function checkIpRange(subnets: NetworkRecord["subnets"], requested: strin
     })
   const own = subnets.find(({ subnet }) => subnetContainsSubnet(parseSubnet(subnet), range))
   if (!own) throw refuse(`outside the ${near.length > 1 ? "subnets" : "subnet"} ${near.join(", ")}`)
-  const pool = poolFor(addressPools({ subnets, ipRange: text }), own.gateway)
+  const [pool] = addressPools({ subnets: [own], ipRange: text })
   if (!pool || poolCapacity(pool) < 1) throw refuse("has no address for an endpoint")
   return text
 }

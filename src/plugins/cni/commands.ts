@@ -38,6 +38,7 @@ import { givenOptions } from "./given-options.ts"
 import { adoptMac, watchLaterPlugins } from "./later-plugins.ts"
 import { CNI_CONFIG_MAX_BYTES, CNI_PATH, type CniCall } from "./program.ts"
 import type { CniEnvironment, CniVersion } from "./protocol.ts"
+import { gatewaysOf } from "../../model/network.ts"
 
 export function cniRoute(host: ContainerHost): Route {
   // A DEL, or the next ADD, waits for an ADD whose caller was killed.
@@ -225,7 +226,7 @@ function resultOf(
   const network = catalog.networks.get(endpoint.networkId)
   const before: CniResult = config.prevResult ?? {}
   const interfaces = before.interfaces ?? []
-  const gateways = (network?.subnets ?? []).map(({ gateway }) => gateway)
+  const gateways = network ? gatewaysOf(network) : []
   const isOld = version === "0.3.1" || version === "0.4.0"
   const mtu = network ? networkMtu(catalog, network) : undefined
   return {

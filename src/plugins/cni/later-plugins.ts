@@ -59,6 +59,7 @@ export async function adoptMac(host: ContainerHost, { id, networkId }: EndpointR
 }
 
 function reportPortmap({ kernel, optionWarnings }: ContainerHost, endpoint: EndpointRecord, configName: string) {
+  if (endpoint.ip === null) return false
   const attachment = { configName, containerId: endpoint.owner!.id, address: bareIp(endpoint.ip) }
   if (!kernel.diagnostics.hasPortmapRules(attachment)) return false
   for (const { option, why } of ignoredOptions("cni", { [CHAINED_PORTS]: "" }, {}))

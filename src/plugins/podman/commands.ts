@@ -17,7 +17,7 @@ import {
 import { checkEncryption, hostAddress, protocolOf } from "../containers/network-options.ts"
 import { checkOptions, type GivenOptions, ignoredOptions } from "../containers/options/option-checks.ts"
 import { createNetwork, networkSchema } from "./network-creation.ts"
-import { nameServerOf } from "./mixed-networks.ts"
+import { nameServersOf } from "./mixed-networks.ts"
 import { PODMAN_PATH } from "./program.ts"
 import { addRoutes } from "./routes.ts"
 
@@ -106,7 +106,7 @@ async function setup(
   })
   return {
     interfaces: { [options.interface_name]: { mac_address: endpoint.mac, subnets } },
-    dns_server_ips: [nameServerOf(record)],
+    dns_server_ips: nameServersOf(record),
     dns_search_domains: [],
   }
 }

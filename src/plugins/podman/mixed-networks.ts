@@ -12,7 +12,7 @@ import { tryOr } from "../../base/errors.ts"
 import { reversedAddress, withoutPodmanDomain } from "../../dns/workload-names.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import { endpointsOfKind } from "../../model/endpoint-kind.ts"
-import type { NetworkRecord } from "../../model/network.ts"
+import { gatewaysOf, type NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
 import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../containers/names/container-listeners.ts"
 import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
@@ -36,9 +36,9 @@ interface MixedContainer {
   servers: string[]
 }
 
-/** The address that Podman gets as the network's name server. */
-export function nameServerOf({ subnets }: NetworkRecord): string {
-  return subnets[0]!.gateway
+/** The address that Podman gets as the network's name server; none without a gateway. */
+export function nameServersOf(network: NetworkRecord): string[] {
+  return gatewaysOf(network).slice(0, 1)
 }
 
 export class MixedNetworks {
@@ -104,7 +104,11 @@ export class MixedNetworks {
       const former = this.#containers.get(netns)?.servers ?? []
       if (bridges.length === 0 && former.length === 0) continue
       const networks = own.flatMap(({ networkId }) => catalog.networks.get(networkId) ?? [])
-      const servers = new Set([...former, ...networks.map(nameServerOf), ...bridges.flatMap((each) => each.servers)])
+      const servers = new Set([
+        ...former,
+        ...networks.flatMap(nameServersOf),
+        ...bridges.flatMap((each) => each.servers),
+      ])
       containers.set(netns, { networks, bridges, servers: [...servers].sort() })
     }
     this.#containers = containers
@@ -134,7 +138,7 @@ export class MixedNetworks {
     if (known) return known
     // aardvark-dns forwards to the servers of `--dns`, and has the reverse names of its networks.
     const forwarder = bridges.find(({ internal }) => !internal || reversedAddress(name) !== null)
-    const server = forwarder?.servers[0] ?? networks.map(nameServerOf)[0]
+    const server = forwarder?.servers[0] ?? networks.flatMap(nameServersOf)[0]
     return server === undefined ? null : relay(server)
   }
 }

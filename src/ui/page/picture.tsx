@@ -135,7 +135,7 @@ function Endpoint({
       {...selecting(view, { kind: "endpoint", name, network })}
     >
       <b>{name}</b>
-      {state === "up" ? <small>{ip.split("/")[0]}</small> : <em>{state}</em>}
+      {state === "up" ? <small>{ip?.split("/")[0] ?? "no address"}</small> : <em>{state}</em>}
       {ports[0] && <span class="pill">{`:${ports[0].hostPort}${ports.length > 1 ? " …" : ""}`}</span>}
     </button>
   )

@@ -84,6 +84,6 @@ describeAsRoot("an edited network of Compose", () => {
     succeeds(one, "both", edited, "up -d web")
     expect(one.node.network("both_default").labels).toMatchObject({ team: "a" })
     const { ip } = await one.endpoint("both-db-1")
-    expect(one.pings("both-web-1", bareIp(ip))).toBe(true)
+    expect(one.pings("both-web-1", bareIp(ip!))).toBe(true)
   })
 })

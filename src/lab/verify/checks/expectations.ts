@@ -86,7 +86,7 @@ function addressFor(workload: VerifiedWorkload, source: VerifiedWorkload | undef
   const shared = workload.endpoints.find(({ network }) =>
     source?.endpoints.some((each) => each.network.id === network.id),
   )
-  return bareIp((shared ?? workload.endpoints[0]!).endpoint.ip)
+  return bareIp((shared ?? workload.endpoints[0]!).endpoint.ip ?? "")
 }
 
 /** Several workloads may have the address on different networks: this picks the one on a network of `source`. */
@@ -191,7 +191,7 @@ async function checkHear(
   const senderCapture = captures.open(sender.netns, own.ifname)
   const receiverCapture = captures.open(receiver.netns, destination.ifname)
   const marker = newMarkers("hear")(`${to}>${from}`)
-  const source = familyOf(own.ip) === 4 ? bareIp(own.ip) : "0.0.0.0"
+  const source = own.ip && familyOf(own.ip) === 4 ? bareIp(own.ip) : "0.0.0.0"
   const addresses = { mac: groupMac(group), sourceMac: own.mac, source, destination: group }
   senderCapture.send(udpFrame({ ...addresses, port: ECHO_PORT, text: marker }))
   if (!holds) await Bun.sleep(SILENCE_MS - SETTLE_MS)
@@ -205,7 +205,7 @@ async function checkAllPairs(context: VerifyContext, network: string, findings: 
   const members = context.workloads.flatMap((workload) =>
     workload.endpoints
       .filter((each) => each.network.name === network)
-      .map(({ endpoint }) => ({ workload, ip: bareIp(endpoint.ip) })),
+      .flatMap(({ endpoint: { ip } }) => (ip === null ? [] : [{ workload, ip: bareIp(ip) }])),
   )
   const marker = newMarkers("all")
   const pairs = members.flatMap((from) => members.filter((to) => to !== from).map((to) => ({ from, to })))

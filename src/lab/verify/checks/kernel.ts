@@ -49,7 +49,7 @@ function interfaces(context: VerifyContext, workload: VerifiedWorkload, findings
     return interfaceText(each.name, each.mac ?? "no MAC", each.mtu, own, each.up)
   })
   const expected = wanted.map(({ name, address, mac, mtu }) =>
-    interfaceText(name, mac, mtu, isIpv4(address) ? [address] : [], true),
+    interfaceText(name, mac, mtu, address && isIpv4(address) ? [address] : [], true),
   )
   findings.expectRows("interfaces", actual, expected)
   findings.expectRows("routes", routesOf(socket, links), expectedRoutes(workload))
@@ -57,7 +57,7 @@ function interfaces(context: VerifyContext, workload: VerifiedWorkload, findings
 
 /** Expected MAC: 02:42 and the IPv4 address, unless the endpoint has no IPv4 address or a requested MAC. */
 function macOf({ ip, mac }: EndpointView): string {
-  const derived = isIpv4(ip) ? macOfIpv4(parseInterfaceAddress(ip).address) : mac
+  const derived = ip && isIpv4(ip) ? macOfIpv4(parseInterfaceAddress(ip).address) : mac
   return mac.startsWith(OVERLAY_MAC_PREFIX) ? derived : mac
 }
 

@@ -7,7 +7,9 @@ import { canonicalIp, familyOf, parseIp, parseSubnet, subnetContains } from "../
 import { LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoint.ts"
 import type { NetworkSpec } from "../../../model/network.ts"
 
-export type NetworkSettings = Pick<NetworkSpec, "subnets" | "internal" | "allowSpoof" | "multicast" | "mtu">
+export type NetworkSettings = Pick<NetworkSpec, "internal" | "allowSpoof" | "multicast" | "mtu"> & {
+  subnets?: readonly { subnet: string; gateway?: string | null }[]
+}
 
 /** Where an option asks for what ovl does anyway. */
 interface Exception {

@@ -13,6 +13,7 @@ import { type PluginContext, PROGRAM } from "../host.ts"
 import { ContainerResolvers } from "../names/container-resolvers.ts"
 import { AddressLeases } from "./address-leases.ts"
 import { ContainerRecords } from "./container-records.ts"
+import { assert } from "../../../base/assert.ts"
 
 /** An endpoint that Docker does not show for this long is freed. Docker shows a new one after CreateEndpoint. */
 const ORPHAN_AFTER_MS = 4_000
@@ -68,6 +69,7 @@ export class ContainerEndpoints {
     await this.#freeVanished(networkId)
     const wanted = address ? { ip: address } : await this.leases.ofRequest(networkId, container)
     const { id, ip, ip6 } = await this.#create(networkId, wanted)
+    assert(ip, "Docker has no mirror of a wire")
     if (family === 4 && ip6) this.#awaitingIpv6.set(networkId, id)
     return family === 6 ? (ip6 ?? ip) : ip
   }

@@ -15,6 +15,7 @@ import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { type GivenOptions, ignoredOptions, optionProblem } from "../../containers/options/option-checks.ts"
 import { INTERFACE_NAME_OPTION } from "../../containers/options/option-table.ts"
 import type { PluginContext } from "../host.ts"
+import { gatewaysOf } from "../../../model/network.ts"
 
 /** An endpoint gets the id of its container shortly after the container's start. */
 const JOINING_POLL_MS = 50
@@ -122,7 +123,7 @@ function linkLocal(catalog: Catalog, endpoint: EndpointRecord, { IPAMConfig }: A
     (other.linkLocal?.includes(address) && (other.id < endpoint.id || !endpoint.linkLocal?.includes(address)))
   const network = catalog.networks.get(endpoint.networkId)
   const subnets = network?.subnets ?? []
-  const ofGateway = subnets.map(({ gateway }) => bareIp(linkLocalOf(macOfAddress(gateway))))
+  const ofGateway = gatewaysOf({ subnets }).map((gateway) => bareIp(linkLocalOf(macOfAddress(gateway))))
   const rowOf = (address: string, at: number) => {
     if (nodesWithout(catalog.nodes.values(), "link_local_addresses").length > 0)
       return "--link-local-ip with older nodes"
