@@ -32,6 +32,7 @@ export const NETWORKS_PER_WORKLOAD_MAX = 32
 export const SUBNETS_PER_NETWORK_MAX = 8
 /** Published port mappings of one workload. */
 export const PORT_MAPPINGS_PER_WORKLOAD_MAX = 64
+export const ROUTES_PER_WORKLOAD_MAX = 256
 export const PORT_MAX = 65_535
 
 /** Default of Consul's kv_max_value_size. */

@@ -15,7 +15,7 @@ export type ValueFormat =
   | `new ${KindOf<Plural> | "workload"}`
   | (KindOf<Plural> | "workload" | "lab" | "host")
   | ("address" | "ipv6" | "mac" | "ifname" | "ports" | "key" | "uint64" | "code")
-  | ("restart policy" | "memory" | "cpus")
+  | ("restart policy" | "memory" | "cpus" | "route" | "sysctl")
 
 interface OptionCommon {
   /** One letter: `d` for `-d`. */
@@ -142,4 +142,10 @@ export function configKeyOf(command: { path: readonly string[] } | null, name: s
   if (option.commandLineOnly) return null
   if (option.config !== undefined) return option.config === NO_CONFIG_KEY ? null : option.config
   return [...(command?.path ?? []), name].join(".")
+}
+
+/** Key and value of an option of the kind `pair`. */
+export function splitPair(pair: string): [string, string] {
+  const at = pair.indexOf("=")
+  return [pair.slice(0, at), pair.slice(at + 1)]
 }

@@ -1,6 +1,6 @@
 /** The client of ovl's API, with generic methods for the resources. Every command loads it, so it imports nothing large. */
 import type { AttachSpec, ConnectSpec, EndpointView } from "../model/endpoint.ts"
-import type { StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
+import type { Problem, StatusView, TokenCreated, TokenSpec } from "../model/node.ts"
 import type { PingLine, PingNetworkView, PingNetworkOptions, PingView, PingOptions } from "../model/diagnostics/ping.ts"
 import type { CaptureOptions } from "../model/diagnostics/capture.ts"
 import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
@@ -161,7 +161,7 @@ export class Client {
   }
 
   /** Creates a workload. With `detach` the daemon starts its command; otherwise the caller does, with `enter`. */
-  run(spec: RunSpec): Promise<{ workload: WorkloadView; enter: EnterSpec }> {
+  run(spec: RunSpec): Promise<{ workload: WorkloadView; enter: EnterSpec; problems?: Problem[] }> {
     return this.#post("/api/v1/workloads", spec)
   }
 

@@ -86,6 +86,8 @@ export interface RouteState {
   via: string | null
   /** Left out: the kernel's default. Not observed. */
   metric?: number
+  /** In the table `local` instead of `main`. Not observed. */
+  isLocal?: true
 }
 
 /** A default route has no family in `dst`, so the gateway decides. */
@@ -116,6 +118,8 @@ export interface InterfaceState {
   routes: RouteState[]
   /** Another program, such as Docker, is moving and configuring the interface: it may be anywhere and is left alone. */
   unmanaged?: true
+  /** The workload may be a router: after the interface's creation, ovl restores none of its addresses and routes. */
+  isSelfConfigured?: true
 }
 
 /** The bridge port of a local endpoint, and the workload's interface behind it. */
@@ -135,6 +139,8 @@ export interface PortState {
   workload: InterfaceState
   /** Addresses that the port may send from besides those of `workload`, and that another program has set. */
   linkLocal?: readonly string[]
+  /** The network's `--router`, which may send from any address. */
+  isRouter?: true
   /** Each end of the pair limits what it sends. */
   bandwidth?: Bandwidth
 }

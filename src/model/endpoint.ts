@@ -5,7 +5,7 @@
 import * as z from "zod"
 import type { Bandwidth } from "./dataplane.ts"
 import { CONTAINER_PATTERN } from "./name-rule.ts"
-import { PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
+import { PORT_MAPPINGS_PER_WORKLOAD_MAX, ROUTES_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import { foldName, nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"
 import { bareIp } from "./addresses/ip.ts"
@@ -47,6 +47,12 @@ export const bandwidthSchema: z.ZodType<Bandwidth> = z.object({
   egress: rateLimitSchema.optional(),
 })
 
+/** `dst` is `default` or a prefix of the family of `via`. */
+const routeSchema = z.object({ dst: z.string().max(64), via: z.string().max(64) })
+export type Route = z.infer<typeof routeSchema>
+/** Those of `--route`, and the default routes of `--router`. */
+export const routesSchema = z.array(routeSchema).max(ROUTES_PER_WORKLOAD_MAX + 2)
+
 export const LINK_LOCAL_ADDRESSES_MAX = 16
 /** Of one endpoint of a container, in `aliases` and `moreAliases`. */
 export const CONTAINER_ALIASES_MAX = 1_024
@@ -79,6 +85,8 @@ export const endpointRecordSchema = z.object({
   /** `run`: the namespace was created by ovl. `attach`: by another program. */
   origin: z.enum(["run", "attach"]),
   egress: egressSchema.nullable(),
+  /** Routes by a router on this network. Needs the feature `routes`. */
+  routes: routesSchema.optional(),
   /** Only written when every node knows the feature `bandwidth`. */
   bandwidth: bandwidthSchema.optional(),
   /** Published ports. Old records do not have the field. */
@@ -155,6 +163,8 @@ export const endpointViewSchema = z.object({
   netns: z.string().nullable(),
   egress: egressViewSchema.nullable(),
   ports: z.array(portMappingSchema),
+  /** Left out without routes by a router. */
+  routes: routesSchema.optional(),
   /** Left out without aliases. */
   aliases: z.array(z.string()).optional(),
   /** Left out unless the container fails its health check. */

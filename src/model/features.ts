@@ -35,6 +35,8 @@ export const FEATURES = {
   followed_renames: "0.3.0",
   /** Endpoints that take over the MAC that a later CNI plugin has set. */
   changed_macs: "0.3.0",
+  /** `network create --router`, and endpoints with routes by a router. */
+  routes: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

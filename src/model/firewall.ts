@@ -16,11 +16,19 @@ export interface AntiSpoofPort {
   mac: string
   /** Without prefix length, of both families. */
   addresses: readonly string[]
+  /** It may use any addresses. */
+  isRouter?: true
 }
 
 export type AntiSpoofState =
   /** A hidden namespace: all ports but vxlan1 are workloads'. */
-  | { place: "overlay"; gateways: readonly string[]; allowSpoof: boolean; ports: readonly AntiSpoofPort[] }
+  | {
+      place: "overlay"
+      gateways: readonly string[]
+      allowSpoof: boolean
+      hasRouter?: true
+      ports: readonly AntiSpoofPort[]
+    }
   /** The host's namespace, which also has other programs' bridges: only the listed ports are filtered. */
   | {
       place: "egress"

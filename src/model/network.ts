@@ -28,6 +28,7 @@ export const networkSpecSchema = z.strictObject({
   multicast: z.boolean().optional(),
   allowSpoof: z.boolean().optional(),
   noDhcp: z.boolean().optional(),
+  routers: z.array(z.string()).optional(),
   tenant: z.string().optional(),
   driver: z.string().optional(),
   labels: labelsSchema.optional(),
@@ -51,6 +52,8 @@ export const networkRecordSchema = z.object({
   allowSpoof: z.boolean().optional(),
   /** ovl does not answer the DHCP requests and router solicitations of guests. */
   noDhcp: z.literal(true).optional(),
+  /** The default routes of the endpoints, in place of the egress interface. At most one of each family. */
+  routers: z.array(z.string()).optional(),
   labels: labelsSchema,
   created: z.string(),
 })
@@ -99,6 +102,8 @@ export const networkViewSchema = z.object({
   allowSpoof: z.boolean(),
   /** Left out unless true. */
   noDhcp: z.boolean().optional(),
+  /** Left out without `--router`. */
+  routers: z.array(z.string()).optional(),
   labels: z.record(z.string(), z.string()),
   created: z.string(),
   endpoints: z.array(endpointViewSchema),

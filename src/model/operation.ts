@@ -11,6 +11,7 @@ import {
   NETNS_DIRECTORY,
   type PortFlags,
   type RateLimit,
+  type RouteState,
 } from "./dataplane.ts"
 
 /** The workload's end of a pair. */
@@ -70,21 +71,14 @@ export type Operation =
   | ({ op: "tbf-replace"; ns: NamespacePath; name: string; limitBytes: number } & RateLimit)
   | { op: "addr-add" | "addr-del"; ns: NamespacePath; name: string; address: string }
   /** `route-append` adds a route after existing ones to the same destination, which stay preferred. */
-  | {
-      op: "route-replace" | "route-append" | "route-del"
-      ns: NamespacePath
-      name: string
-      dst: string
-      via: string | null
-      metric?: number
-    }
+  | ({ op: "route-replace" | "route-append" | "route-del"; ns: NamespacePath; name: string } & RouteState)
   /** `dst` null: a static entry of the bridge itself, on the port `name`. */
   | { op: "fdb-replace" | "fdb-del"; ns: NamespacePath; name: string; mac: string; dst: string | null }
   /** Adds or removes one destination of the default entry (FLOOD_MAC) of a vxlan device's FDB. */
   | { op: "flood-add" | "flood-del"; ns: NamespacePath; name: string; dst: string }
   | { op: "neigh-replace" | "neigh-del"; ns: NamespacePath; name: string; ip: string; mac: string }
   /** `remember`: saves the previous value first, so that `ovl down` can restore it. */
-  | { op: "sysctl"; ns: NamespacePath; key: string; value: string; remember: boolean }
+  | { op: "sysctl"; ns: NamespacePath; key: string; value: string; remember: boolean; mustExist?: true }
   /** Restores saved values, except where forwarding was enabled for the whole host meanwhile. */
   | { op: "sysctl-restore"; ns: NamespacePath }
 
@@ -167,7 +161,7 @@ function renderIp(o: IpOperation): string {
     case "route-replace":
     case "route-append":
     case "route-del":
-      return `route ${o.op.slice(6)} ${o.dst}${o.via === null ? "" : ` via ${o.via}`} dev ${o.name}${o.metric === undefined ? "" : ` metric ${o.metric}`}`
+      return `route ${o.op.slice(6)} ${o.dst}${o.via === null ? "" : ` via ${o.via}`} dev ${o.name}${o.metric === undefined ? "" : ` metric ${o.metric}`}${o.isLocal ? " table local" : ""}`
     case "neigh-replace":
       return `neigh replace ${o.ip} lladdr ${o.mac} dev ${o.name} nud permanent`
     case "neigh-del":
@@ -202,7 +196,7 @@ export function undoOperation(operation: Operation): Operation | null {
       return { op: "addr-del", ns, name: operation.name, address: operation.address }
     case "route-replace":
     case "route-append":
-      return { op: "route-del", ns, name: operation.name, dst: operation.dst, via: operation.via }
+      return { ...operation, op: "route-del" }
     case "fdb-replace":
       return { op: "fdb-del", ns, name: operation.name, mac: operation.mac, dst: operation.dst }
     case "flood-add":

@@ -1,7 +1,7 @@
 /** A workload of `ovl run`: a network namespace with endpoints, with or without a command. */
 import * as z from "zod"
 import { tryOr } from "../base/errors.ts"
-import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX } from "../base/limits.ts"
+import { NETWORKS_PER_WORKLOAD_MAX, PORT_MAPPINGS_PER_WORKLOAD_MAX, ROUTES_PER_WORKLOAD_MAX } from "../base/limits.ts"
 import {
   CPUS_MAX,
   CPUS_MIN,
@@ -12,6 +12,7 @@ import {
 } from "./workload-options.ts"
 import { nameSchema } from "./names.ts"
 import { portMappingSchema } from "./port-mapping.ts"
+import { SYSCTLS_PER_WORKLOAD_MAX } from "./sysctls.ts"
 
 export const WORKLOAD_ALIASES_MAX = 32
 const ADDED_HOSTS_MAX = 256
@@ -32,6 +33,8 @@ export const limitsSchema = z.strictObject({
   pids: z.int().min(1).max(PIDS_MAX).nullish(),
 })
 
+const addressesSchema = z.strictObject({ ip: z.string(), ip6: z.string(), mac: z.string() }).partial()
+
 /** The body of `POST /api/v1/workloads`. */
 export const runSpecSchema = z.strictObject({
   networks: z.array(z.string()).min(1).max(NETWORKS_PER_WORKLOAD_MAX),
@@ -44,6 +47,15 @@ export const runSpecSchema = z.strictObject({
   ip: z.string().optional(),
   ip6: z.string().optional(),
   mac: z.string().optional(),
+  /** The addresses on each of `networks`. On the first one, `ip`, `ip6` and `mac` win. */
+  addresses: z.array(addressesSchema).max(NETWORKS_PER_WORKLOAD_MAX).optional(),
+  /** In the form of `--route`: `default=VIA` or `CIDR=VIA`. */
+  routes: z.array(z.string()).max(ROUTES_PER_WORKLOAD_MAX).optional(),
+  /** Settings below `net`, set in this order before the command starts. */
+  sysctls: z
+    .record(z.string(), z.string())
+    .refine((all) => Object.keys(all).length <= SYSCTLS_PER_WORKLOAD_MAX, `at most ${SYSCTLS_PER_WORKLOAD_MAX} sysctls`)
+    .optional(),
   /** In the form of `-p`: `[ADDR:]HOST:PORT[/udp|tcp]`. */
   publish: z.array(z.string()).max(PORT_MAPPINGS_PER_WORKLOAD_MAX).optional(),
   env: z.array(z.string()).optional(),

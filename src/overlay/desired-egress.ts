@@ -18,7 +18,7 @@ import { ANY_IPV6, isOnLoopback } from "../model/port-mapping.ts"
 import { forwardingDevices } from "./egress-ipv4.ts"
 import { egressIpv6OfId } from "./egress-ipv6.ts"
 import { EGRESS_PORT_FLAGS, PUBLISHED_PORT_FLAGS } from "./operations.ts"
-import { type NodeView, isLocalPort } from "./desired-network.ts"
+import { type NodeView, isLocalPort, selfConfiguration } from "./desired-network.ts"
 
 /** First interface index of the egress ports: far above those that the kernel assigns itself. */
 const EGRESS_PORT_INDEX_BASE = 1_000_000
@@ -28,7 +28,12 @@ const IPV6_ONLY_PORT_INDEX_BASE = 1_073_741_824
 const IPV6_ONLY_ROUTE_METRIC = 2_048
 
 /** The egress port of a local endpoint; null if it has no egress. `bridgesFiltered` is that of HostFacts. */
-export function egressPort(endpoint: EndpointRecord, mtu: number, bridgesFiltered: boolean): PortState | null {
+export function egressPort(
+  catalog: Catalog,
+  endpoint: EndpointRecord,
+  mtu: number,
+  bridgesFiltered: boolean,
+): PortState | null {
   const { egress } = endpoint
   if (egress === null) return null
   const address = parseInterfaceAddress(egress.ip)
@@ -45,6 +50,7 @@ export function egressPort(endpoint: EndpointRecord, mtu: number, bridgesFiltere
       mac: macOfIpv4(address.address),
       mtu,
       ...egressInterface(egress, macOfIpv4(address.address)),
+      ...selfConfiguration(catalog, endpoint),
     },
   }
 }
@@ -100,7 +106,8 @@ export function desiredEgress(
   const ports = new Map<string, PortState>()
   for (const endpoint of catalog.endpointsOfNode(view.nodeId)) {
     if (!isLocalPort(endpoint, view)) continue
-    const port = egressPort(endpoint, node.underlayMtu, facts.bridgesFiltered ?? false) ?? ipv6Only(endpoint.id)
+    const port =
+      egressPort(catalog, endpoint, node.underlayMtu, facts.bridgesFiltered ?? false) ?? ipv6Only(endpoint.id)
     if (port) ports.set(endpoint.id, port)
   }
   if (ports.size === 0) return null

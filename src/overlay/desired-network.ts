@@ -4,13 +4,17 @@ import { bareIp } from "../model/addresses/ip.ts"
 import {
   HOST_NAMESPACE,
   hiddenNamespace,
+  type InterfaceState,
   type NetworkState,
   type PeerState,
   type PortState,
+  type RouteState,
 } from "../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import type { NetworkRecord } from "../model/network.ts"
+import { isGuest } from "../model/endpoint-kind.ts"
+import { isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
 import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS } from "./operations.ts"
@@ -39,10 +43,9 @@ export function localNetworkIds(catalog: Catalog, view: NodeView): Set<string> {
 export function desiredNetwork(catalog: Catalog, view: NodeView, networkId: string): NetworkState | null {
   const network = networkWithoutPorts(catalog, view.nodeId, networkId)
   if (network === null) return null
-  const subnets = subnetsOf(catalog, networkId)
   const ports = new Map<string, PortState>()
   for (const endpoint of catalog.endpointsOf(networkId))
-    if (isLocalPort(endpoint, view)) ports.set(endpoint.id, overlayPort(endpoint, network, subnets))
+    if (isLocalPort(endpoint, view)) ports.set(endpoint.id, overlayPort(catalog, endpoint, network))
   return ports.size === 0 ? null : { ...network, ports }
 }
 
@@ -119,15 +122,17 @@ export function subnetsOf(catalog: Catalog, networkId: string): string[] {
 }
 
 /**
- * The port of a local endpoint; `subnets` are the network's. N in `vethN` is the address's position in its subnet,
+ * The port of a local endpoint. N in `vethN` is the address's position in its subnet,
  * counted through all subnets of its family, so it is unique and the same after a restart. The network's other subnets
  * are on the same segment and get link routes.
  */
 export function overlayPort(
+  catalog: Catalog,
   endpoint: EndpointRecord,
   { mtu, multicast }: Pick<NetworkState, "mtu" | "multicast">,
-  subnets: readonly string[],
 ): PortState {
+  const network = catalog.networks.get(endpoint.networkId)
+  const subnets = subnetsOf(catalog, endpoint.networkId)
   const addresses = addressesOf(endpoint)
   const isUnmanaged = endpoint.netns === HOST_NAMESPACE
   return {
@@ -136,6 +141,7 @@ export function overlayPort(
     mac: hostVethMac(endpoint.id),
     flags: multicast ? MULTICAST_PORT_FLAGS : OVERLAY_PORT_FLAGS,
     ...(endpoint.linkLocal && { linkLocal: endpoint.linkLocal }),
+    ...(network?.routers && isRouter(network, addresses) && { isRouter: true }),
     bandwidth: endpoint.bandwidth,
     workload: {
       netns: endpoint.netns ?? "",
@@ -145,8 +151,35 @@ export function overlayPort(
       // Neighbour discovery needs a link-local source address. This one is derived from the MAC, so it needs no
       // duplicate address detection.
       addresses: addresses.some(isIpv6Text) ? [...addresses, linkLocalOf(endpoint.mac)] : addresses,
-      routes: subnetsWithoutAddress(addresses, subnets).map((dst) => ({ dst, via: null })),
+      routes: [
+        ...subnetsWithoutAddress(addresses, subnets).map((dst) => ({ dst, via: null })),
+        ...(multicast && !isGuest(endpoint) ? multicastRoutes(addresses) : []),
+        ...(endpoint.routes ?? []),
+      ],
+      ...selfConfiguration(catalog, endpoint),
       ...(isUnmanaged ? { unmanaged: true } : {}),
     },
   }
+}
+
+/**
+ * For programs that choose no interface; they would use that of the default route. Every IPv6 interface has ff00::/8 in
+ * the table `local`, with the metric 256.
+ */
+export function multicastRoutes(addresses: readonly string[]): RouteState[] {
+  return addresses.flatMap((address): RouteState[] =>
+    isIpv6Text(address)
+      ? [{ dst: "ff00::/8", via: null, metric: 255, isLocal: true }]
+      : ["224.0.0.0/4", "255.255.255.255/32"].map((dst) => ({ dst, via: null })),
+  )
+}
+
+/** One network with `--allow-spoof` counts for all interfaces of the workload. The relay of a guest is ovl's own. */
+export function selfConfiguration(
+  catalog: Catalog,
+  endpoint: EndpointRecord,
+): Pick<InterfaceState, "isSelfConfigured"> {
+  const own = [endpoint, ...catalog.endpointsOfWorkloadOn(endpoint.nodeId, endpoint.workload)]
+  const allowsSpoof = own.some(({ networkId }) => catalog.networks.get(networkId)?.allowSpoof)
+  return allowsSpoof && !isGuest(endpoint) ? { isSelfConfigured: true } : {}
 }

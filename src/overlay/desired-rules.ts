@@ -14,9 +14,15 @@ export function networkAntiSpoof(
   catalog: Catalog,
   state: Pick<NetworkState, "networkId" | "bridge" | "ports">,
 ): AntiSpoofState {
-  const allowSpoof = catalog.networks.get(state.networkId)?.allowSpoof ?? false
+  const { allowSpoof = false, routers } = catalog.networks.get(state.networkId) ?? {}
   const ports = [...state.ports.values()].map(antiSpoofPort)
-  return { place: "overlay", gateways: state.bridge.addresses.map(bareIp), allowSpoof, ports }
+  return {
+    place: "overlay",
+    gateways: state.bridge.addresses.map(bareIp),
+    allowSpoof,
+    ...(routers && { hasRouter: true }),
+    ports,
+  }
 }
 
 /** The frames that the egress bridge's ports may send. */
@@ -25,8 +31,9 @@ export function egressAntiSpoof({ ports, ipv6 }: Pick<EgressState, "ports" | "ip
   return { place: "egress", ...filtered, ports: [...ports.values()].map(antiSpoofPort) }
 }
 
-export function antiSpoofPort({ device, workload, linkLocal = [] }: PortState): AntiSpoofPort {
-  return { device, mac: workload.mac, addresses: [...new Set([...workload.addresses.map(bareIp), ...linkLocal])] }
+export function antiSpoofPort({ device, workload, linkLocal = [], isRouter }: PortState): AntiSpoofPort {
+  const addresses = [...new Set([...workload.addresses.map(bareIp), ...linkLocal])]
+  return { device, mac: workload.mac, addresses, ...(isRouter && { isRouter }) }
 }
 
 /** The VXLAN filter exists while a network is on this node, the egress chains while the egress bridge does. */

@@ -46,7 +46,12 @@ export function addNamespace(network: Pick<NetworkState, "netns" | "networkId">)
 }
 
 /** `remember`: the host's former value is saved, to be restored. */
-export function setSysctl(ns: NamespacePath, key: string, value: string, remember = false): Operation {
+export function setSysctl(
+  ns: NamespacePath,
+  key: string,
+  value: string,
+  remember = false,
+): Extract<Operation, { op: "sysctl" }> {
   return { op: "sysctl", ns, key, value, remember }
 }
 
@@ -250,10 +255,14 @@ export function limitRate(ns: NamespacePath, name: string, limit: RateLimit | un
 export function configureInterface(port: PortState): Operation[] {
   const { netns: ns, ifname: name, addresses, routes, unmanaged } = port.workload
   if (unmanaged) return [{ op: "link-set", ns, name, alias: mark(port.endpointId), quietIpv6: true }]
+  const hasIpv6 = addresses.some(isIpv6Text)
+  // Nothing is restored there, so the addresses must outlast a link that goes down, and the kernel makes the link-local one.
+  const keepsIpv6 = hasIpv6 && port.workload.isSelfConfigured === true
   return [
-    ...(addresses.some(isIpv6Text) ? ipv6Switches(ns, name) : []),
+    ...(hasIpv6 ? ipv6Switches(ns, name) : []),
+    ...(keepsIpv6 ? [setSysctl(ns, deviceSysctl(6, name, "keep_addr_on_down"), "1")] : []),
     ...limitRate(ns, name, port.bandwidth?.egress),
-    { op: "link-set", ns, name, alias: mark(port.endpointId), quietIpv6: true, up: true },
+    { op: "link-set", ns, name, alias: mark(port.endpointId), ...(!keepsIpv6 && { quietIpv6: true }), up: true },
     ...addresses.map((address): Operation => ({ op: "addr-add", ns, name, address })),
     ...routes.map((route) => addRoute(ns, name, route)),
   ]

@@ -33,18 +33,30 @@ export function planInterface(wanted: PortState, port: ObservedPort, observed: O
   planLink(plan, wanted, observed, { mtu: port.mtu, macs: formerMacs })
   const former = formerAddresses(wanted.workload, observed, formerMacs)
   const current = removeAddresses(plan, wanted.workload, observed, former)
-  const addresses = planAddresses(plan, wanted.workload, current, former)
-  if (observed.up) planRoutes(plan, wanted.workload, current, addresses)
+  const isLeftAlone = wanted.workload.isSelfConfigured && former.length === 0 && !gainsIpv6(wanted.workload, observed)
+  const restoring = isLeftAlone ? { repairs: plan.withheld, withheld: plan.withheld } : plan
+  const addresses = planAddresses(restoring, wanted.workload, current, former)
+  if (observed.up) planRoutes(restoring, wanted.workload, current, addresses)
   return plan
+}
+
+/** An egress interface gets IPv6 when its workload is connected to a first network with IPv6. */
+function gainsIpv6({ addresses }: InterfaceState, observed: ObservedInterface): boolean {
+  const hasOnlyIpv4 = observed.addresses.length > 0 && !observed.addresses.some(isIpv6Text)
+  return hasOnlyIpv4 && addresses.some((address) => isIpv6Text(address) && isOfEgressPool(address))
 }
 
 /** For a pair that is created again: default routes that the workload has got meanwhile stay. A metric does that too. */
 export function yieldDefaultRoutes(port: PortState, observed: ObservedWorkload | null): PortState {
+  return { ...port, workload: { ...port.workload, routes: withoutTakenDefaults(port.workload.routes, observed) } }
+}
+
+export function withoutTakenDefaults(routes: readonly RouteState[], observed: ObservedWorkload | null): RouteState[] {
   const isTaken = (route: RouteState) =>
     route.dst === "default" &&
     route.metric === undefined &&
     (familyOfRoute(route) === 6 ? observed?.defaultRoute6 : observed?.defaultRoute)
-  return { ...port, workload: { ...port.workload, routes: port.workload.routes.filter((route) => !isTaken(route)) } }
+  return routes.filter((route) => !isTaken(route))
 }
 
 function planLink(
@@ -140,7 +152,7 @@ function planRoutes(
     if (address === undefined) continue
     // The kernel refuses a gateway without the route to its subnet, and adds that route only with the address.
     const onLink = { dst: formatSubnet(subnetOfInterface(address)), via: null }
-    const found = route.via !== null && observed.addresses.includes(address) ? routesTo(onLink) : null
+    const found = isOnLink(address, route.via) && observed.addresses.includes(address) ? routesTo(onLink) : null
     const isDiverted = found !== null && found.length > 0 && !found.some(({ isMain, isOwn }) => isMain && isOwn)
     if (isDiverted || routesTo(route).length > 0) withheld.push(addRoute(ns, name, route))
     else repairs.push(...(found?.length === 0 ? [onLink, route] : [route]).map((each) => addRoute(ns, name, each)))

@@ -11,7 +11,7 @@ import { type EgressState, HOST_NAMESPACE, type NamespacePath } from "../../mode
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../model/firewall.ts"
 import type { Operation } from "../../model/operation.ts"
-import { desiredNetwork, networkBase, type NodeView, overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
+import { desiredNetwork, networkBase, type NodeView, overlayPort } from "../../overlay/desired-network.ts"
 import { antiSpoofPort, egressAntiSpoof, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import type { AgentContext } from "../components.ts"
 import type { AttachPlan } from "./plan-attach.ts"
@@ -183,7 +183,7 @@ export class AntiSpoofSync {
     const { catalog, repairs } = this.#o
     const network = networkBase(catalog, endpoint.nodeId, endpoint.networkId)
     if (!network) return
-    const port = antiSpoofPort(overlayPort(endpoint, network, subnetsOf(catalog, endpoint.networkId)))
+    const port = antiSpoofPort(overlayPort(catalog, endpoint, network))
     repairs.attempt(`endpoint ${endpoint.name}`, () => this.#rules.allowPorts(network.netns, [port]))
   }
 

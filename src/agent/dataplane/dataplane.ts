@@ -12,6 +12,7 @@ import {
   hiddenNamespace,
   HOST_NAMESPACE,
   type NamespacePath,
+  type RouteState,
   VXLAN_NAME,
 } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
@@ -21,7 +22,8 @@ import type { NetworkView } from "../../model/network.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
-import { limitRate } from "../../overlay/operations.ts"
+import { withoutTakenDefaults } from "../../overlay/plan-interface.ts"
+import { addRoute, limitRate } from "../../overlay/operations.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
@@ -298,6 +300,16 @@ export class DataPlane {
         : [],
     )
     this.#o.kernel.apply(operations, "all-or-nothing")
+  }
+
+  /** Adds routes that are new in the endpoint's record. Another default route stays. Errors: kernel_refused. */
+  addRoutes({ netns, ifname }: EndpointRecord, routes: readonly RouteState[]): void {
+    if (!netns) return
+    const free = withoutTakenDefaults(routes, this.#o.kernel.observeWorkload(netns))
+    this.#o.kernel.apply(
+      free.map((route) => addRoute(netns, ifname, route)),
+      "all-or-nothing",
+    )
   }
 
   /** Gives an attached endpoint a way out by IPv6 only, in `netns`. Needs no server. Errors: those of `attach`. */

@@ -61,7 +61,7 @@ export class EgressBridge {
   /** Null if the endpoint has no egress. */
   portOf(endpoint: EndpointRecord): PortState | null {
     const isFiltered = (endpoint.ports && this.#o.kernel.hostFacts().bridgesFiltered) ?? false
-    return egressPort(endpoint, this.#mtu(), isFiltered) ?? this.#ipv6OnlyPort(endpoint.id)
+    return egressPort(this.#o.catalog, endpoint, this.#mtu(), isFiltered) ?? this.#ipv6OnlyPort(endpoint.id)
   }
 
   #ipv6OnlyPort(id: string): PortState | null {

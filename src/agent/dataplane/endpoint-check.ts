@@ -5,7 +5,7 @@
 import type { Kernel } from "../../kernel/kernel.ts"
 import { BRIDGE_NAME, EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type PortState } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
+import { overlayPort } from "../../overlay/desired-network.ts"
 import { addEgressPort, addPort } from "../../overlay/operations.ts"
 import { type PortBridge, planPorts } from "../../overlay/plan-links.ts"
 import type { AgentContext } from "../components.ts"
@@ -29,7 +29,7 @@ export function isEndpointInSync(endpoint: EndpointRecord, options: EndpointChec
   if (!network) return false
   const ns = network.netns
   const portBridge = { ns, master: BRIDGE_NAME, add: addPort.bind(null, ns) }
-  const port = overlayPort(endpoint, network, subnetsOf(catalog, endpoint.networkId))
+  const port = overlayPort(catalog, endpoint, network)
   if (!isPortInSync(kernel, portBridge, port)) return false
   const egress = options.egress.portOf(endpoint)
   return egress === null || isPortInSync(kernel, EGRESS_PLACE, egress)

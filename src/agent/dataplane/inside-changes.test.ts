@@ -4,6 +4,7 @@ import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import { EGRESS_BRIDGE_NAME, type PortState } from "../../model/dataplane.ts"
 import type { Egress } from "../../model/endpoint.ts"
 import { type Operation, renderOperation } from "../../model/operation.ts"
+import { Catalog } from "../../model/catalog.ts"
 import { egressPort } from "../../overlay/desired-egress.ts"
 import { endpointRecord, NODE_1, RED } from "../../overlay/fixture.ts"
 import { addEgress, addEgressPort, disableIpv6 } from "../../overlay/operations.ts"
@@ -16,7 +17,7 @@ const DUAL = { ...EGRESS, ip6: "fd6f:766c:6777:12::2/64", gateway6: "fd6f:766c:6
 const MOVED = { ...EGRESS, ip: "172.19.0.2/16", gateway: "172.19.0.1" }
 
 const portOf = (egress: Egress, mtu = 1500) =>
-  egressPort(endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress }), mtu, false)!
+  egressPort(new Catalog(), endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress }), mtu, false)!
 
 /** The plan for `wanted` after `before` was attached and another program has made `changes`. */
 function planAfter(before: PortState, changes: Operation[], wanted = before) {

@@ -16,7 +16,7 @@ import type { HostFacts } from "../../model/observed.ts"
 import type { Operation } from "../../model/operation.ts"
 import { isOnLoopback } from "../../model/port-mapping.ts"
 import { desiredEgress, egressBase, publishedPorts } from "../../overlay/desired-egress.ts"
-import { desiredNetwork, networkBase, overlayPort, subnetsOf } from "../../overlay/desired-network.ts"
+import { desiredNetwork, networkBase, overlayPort } from "../../overlay/desired-network.ts"
 import { egressAntiSpoof, antiSpoofPort, networkAntiSpoof } from "../../overlay/desired-rules.ts"
 import { addEgressIpv6, egressIpv6, enableIpv6Forwarding } from "../../overlay/egress-ipv6.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
@@ -125,7 +125,7 @@ function planEgressChanges(task: AttachTask, mtu: number, { operations, guards, 
 function planPorts(task: AttachTask, endpoint: EndpointRecord, plan: PlanInProgress): void {
   const network = networkOf(task, endpoint)
   const { netns } = network
-  const port = overlayPort(endpoint, network, subnetsOf(task.catalog, endpoint.networkId))
+  const port = overlayPort(task.catalog, endpoint, network)
   const egress = task.egress.portOf(endpoint)
   const hasOverlayPort = task.programmed.networks.get(endpoint.networkId)?.ports.has(endpoint.id)
   if (!hasOverlayPort) plan.ports.push([netns, antiSpoofPort(port)])

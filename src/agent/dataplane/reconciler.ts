@@ -180,6 +180,7 @@ export class Reconciler {
     const { ports } = desired
     const observed = kernel.observeNetwork(hiddenNamespace(id))
     const ends = this.#observeEnds(ports, observed?.ports, workloads)
+    for (const [id, end] of ends) if (end === null) this.#keepDefaultRoutes(ports.get(id)!)
     const observedState = { network: observed, workloadInterfaces: endsOf(ports, ends) }
     this.#carryOut(planNetwork(desired, observed, ends), observedState, desired.netns, ports)
     projection.recordNetwork(desired)
@@ -203,8 +204,9 @@ export class Reconciler {
     projection.recordEgress(desired)
   }
 
-  /** Call for a missing egress interface. Only a followed container's new namespace is treated as in an attach. */
+  /** Call for a missing interface. Only a followed container's new namespace is treated as in an attach. */
   #keepDefaultRoutes(port: PortState): void {
+    if (!port.workload.routes.some(({ dst }) => dst === "default")) return
     const { kernel, catalog, programmed } = this.#o
     const endpoint = catalog.endpoints.get(port.endpointId)
     if (endpoint && kindOf(endpoint) === "followed" && !programmed.egressPorts.has(endpoint.id)) return

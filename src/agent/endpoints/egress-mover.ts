@@ -3,7 +3,9 @@ import { asOvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Catalog, ChangeBatch } from "../../model/catalog.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
-import type { EndpointRecord } from "../../model/endpoint.ts"
+import { CONTAINER_EGRESS_IFNAME } from "../../model/dataplane.ts"
+import type { EndpointRecord, Route } from "../../model/endpoint.ts"
+import { hasDefaultRoute, isDefaultRoute, isWayOut, routerRoutes } from "../../model/routes.ts"
 import { foldName } from "../../model/names.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
 import type { AgentContext } from "../components.ts"
@@ -62,12 +64,15 @@ export class EgressMover {
   }
 
   /** Call when the endpoint has been removed. */
-  async passOn({ workload, egress, ports = [] }: EndpointRecord): Promise<void> {
-    if (egress) await this.restore(workload, { ifname: egress.ifname, ports, areBound: true })
+  async passOn({ workload, networkId, egress, routes = [], ports = [] }: EndpointRecord): Promise<void> {
+    const routers = this.#catalog.networks.get(networkId)?.routers ?? []
+    const wasRouted = routes.some((route) => isDefaultRoute(route) && routers.includes(route.via))
+    if (egress || wasRouted)
+      await this.restore(workload, { ifname: egress?.ifname ?? CONTAINER_EGRESS_IFNAME, ports, areBound: true })
   }
 
   /**
-   * Gives a workload the egress interface `ifname` and the ports that it lacks, if one of its networks is not internal.
+   * Gives a workload the egress interface `ifname` and the ports that it lacks, or the default route of a `--router`.
    * `ifname` null: only an existing interface is used. Errors: port_taken, address_not_here, and those of the cluster.
    */
   restore(workload: string, wanted: WantedEgress): Promise<void> {
@@ -76,7 +81,7 @@ export class EgressMover {
 
   async #restore(workload: string, { ifname, ports, areBound }: WantedEgress): Promise<void> {
     const own = this.#ownOf(workload)
-    if (ifname !== null && !own.some((each) => each.egress)) await this.#addEgress(workload, own, ifname)
+    if (ifname !== null && !own.some(hasDefaultRoute)) await this.#addEgress(workload, own, ifname)
     const carrier = this.#ownOf(workload).find((each) => each.egress)
     if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
     const reserved = this.#ports.reserve(workload, ports, areBound)
@@ -90,9 +95,15 @@ export class EgressMover {
   }
 
   async #addEgress(workload: string, own: readonly EndpointRecord[], ifname: string): Promise<void> {
-    const successor = own.find((each) => this.#catalog.networks.get(each.networkId)?.internal === false)
+    const connections = own.flatMap((each) => {
+      const network = this.#catalog.networks.get(each.networkId)
+      return network ? { ...each, network } : []
+    })
+    const successor = connections.find(isWayOut)
     if (!successor) return
-    const networks = own.flatMap((each) => this.#catalog.networks.get(each.networkId) ?? [])
+    const byRouter = routerRoutes(successor)
+    if (byRouter.length > 0) return this.#addRoutes(successor, byRouter)
+    const networks = connections.map(({ network }) => network)
     await this.#egress.reassign([{ id: successor.id, ifname, ipv6: this.#egress.getsIpv6(networks, workload) }])
     const changed = this.#catalog.endpoints.get(successor.id)
     try {
@@ -101,6 +112,13 @@ export class EgressMover {
       this.#o.log.warn("cannot move egress to another endpoint, will reconcile", { why: asOvlError(error).message })
       this.#o.dataplane.reconcile()
     }
+  }
+
+  async #addRoutes(endpoint: EndpointRecord, added: readonly Route[]): Promise<void> {
+    const routes = [...(endpoint.routes ?? []), ...added]
+    const { revision } = await this.#o.cluster.updateEndpoints([{ id: endpoint.id, routes }])
+    this.#o.dataplane.addRoutes(endpoint, added)
+    await this.#o.replica.waitForRevision(revision)
   }
 
   #ownOf(workload: string): EndpointRecord[] {

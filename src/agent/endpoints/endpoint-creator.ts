@@ -9,10 +9,25 @@ import { familyOf, withoutPrefix } from "../../model/addresses/ip.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { type Bandwidth, CONTAINER_EGRESS_IFNAME, HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { addressesOf, type AttachSpec, type EndpointOwner, type EndpointRecord } from "../../model/endpoint.ts"
+import {
+  addressesOf,
+  type AttachSpec,
+  type EndpointOwner,
+  type EndpointRecord,
+  type Route,
+} from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
+import {
+  hasDefaultRoute,
+  isDefaultRoute,
+  isWayOut,
+  portsBehindRouter,
+  routerRoutes,
+  routesOn,
+} from "../../model/routes.ts"
+import type { ObservedWorkload } from "../../model/observed.ts"
 import { requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import {
@@ -35,6 +50,8 @@ export interface ContainerAttach extends AttachSpec {
   portsAreBound?: boolean
   /** Needs the feature `bandwidth`. */
   bandwidth?: Bandwidth
+  /** Routes by routers on this network. */
+  routes?: Route[]
   /** Additional DNS names of the workload. */
   aliases?: string[]
   /** As in the record. */
@@ -75,6 +92,8 @@ export interface WorkloadEndpoints {
   interfaces: WorkloadInterface[]
   netns: string
   egressIfname?: string | null
+  /** Of all its networks. */
+  routes?: readonly Route[]
   ports: PortMapping[]
   /** Additional DNS names of the workload. */
   aliases: string[]
@@ -126,10 +145,9 @@ export class EndpointCreator {
     const interfaces = request.interfaces.filter(({ network }) => !own.some((each) => each.networkId === network.id))
     if (interfaces.length === 0) return
     const networks = interfaces.map(({ network }) => network)
-    const hasEgress = own.some((each) => each.egress)
-    const egress = interfaces.findIndex((each) => !each.network.internal && (each.egress ?? !hasEgress))
+    const { egress, routes } = planRoutes(interfaces, own, request.routes ?? [])
     const ports = own.length === 0 ? request.ports : []
-    if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks)
+    if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks, routes.flat())
     const taken = own.length === 0 ? [] : [...(this.options.kernel.observeWorkload(netns)?.interfaces ?? [])]
     const named = [...interfaces.map(({ ifname }) => ifname), request.egressIfname].flatMap((each) => each ?? [])
     const claim = (wanted: string | null | undefined) => {
@@ -152,6 +170,7 @@ export class EndpointCreator {
         origin: "run",
         egress: null,
         ports: index === egress ? ports : [],
+        ...routesField(routes[index]!),
         ...aliasesField(request.aliases),
       }),
     )
@@ -230,14 +249,18 @@ export class EndpointCreator {
     return this.#queues.run(namespace.id, async () => {
       const network = this.resolveNetworks([spec.network])[0]!
       if (owner) requireFeature(this.catalog, "endpoint_owners", `endpoint of ${owner.program}`)
-      if (ports.length > 0 && network.internal) throw portsWithoutEgress(workload, [network])
       if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)
       const seen = this.options.kernel.observeWorkload(namespace.path)
       if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`, { kind: "not_found" })
       this.#requireNotConnected(workload, namespace.id, network)
       const ifname =
         spec.ifname === undefined ? nextFreeIfname(seen.interfaces) : requireFreeIfname(spec.ifname, seen.interfaces)
-      const wantsEgress = !network.internal && (spec.egress ?? (ports.length > 0 || !seen.defaultRoute))
+      const routes = [...(spec.routes ?? []), ...routerRoutesOfAttach(network, spec, seen)]
+      const mayHaveEgress = !network.internal && (spec.egress || routerRoutes({ ...spec, network }).length === 0)
+      const needsEgress = ports.length > 0 || (!seen.defaultRoute && !routes.some(isDefaultRoute))
+      const wantsEgress = mayHaveEgress && (spec.egress ?? needsEgress)
+      if (ports.length > 0 && !wantsEgress)
+        throw portsWithoutEgress(workload, [network], routerRoutes({ ...spec, network }))
       const wantsIpv6 = wantsEgress && (spec.egress === true || !seen.defaultRoute6)
       const ipv6 = wantsIpv6 && this.allocator.egress.getsIpv6([network], workload)
       const endpoint: EndpointSpec = {
@@ -254,6 +277,7 @@ export class EndpointCreator {
         origin,
         egress: null,
         ports,
+        ...routesField(routes),
         ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
         ...(spec.moreAliases ? { moreAliases: spec.moreAliases } : {}),
         ...(owner ? { owner } : {}),
@@ -308,7 +332,38 @@ function aliasesField(aliases: string[]): Pick<EndpointSpec, "aliases"> {
   return aliases.length > 0 ? { aliases } : {}
 }
 
-function portsWithoutEgress(workload: string, networks: readonly NetworkRecord[]): OvlError {
+function routesField(routes: Route[]): Pick<EndpointSpec, "routes"> {
+  return routes.length > 0 ? { routes } : {}
+}
+
+/** The routes of each new interface of a workload, and the position of the one with the egress interface, or -1. */
+function planRoutes(interfaces: readonly WorkloadInterface[], own: readonly EndpointRecord[], given: readonly Route[]) {
+  const hasDefault = own.some(hasDefaultRoute) || given.some(isDefaultRoute)
+  const wayOut = interfaces.find((each) =>
+    each.egress ? !each.network.internal : each.egress === undefined && !hasDefault && isWayOut(each),
+  )
+  const byRouter = wayOut && !wayOut.egress ? routerRoutes(wayOut) : []
+  const networks = interfaces.map(({ network }) => network)
+  const missing = given.filter(({ via }) => !own.some(({ routes }) => routes?.some((each) => each.via === via)))
+  return {
+    egress: wayOut && byRouter.length === 0 ? interfaces.indexOf(wayOut) : -1,
+    routes: interfaces.map((each) => [
+      ...routesOn(each.network, networks, missing),
+      ...(each === wayOut ? byRouter : []),
+    ]),
+  }
+}
+
+/** Like the egress interface, they do not replace a default route. */
+function routerRoutesOfAttach(network: NetworkRecord, spec: ContainerAttach, seen: ObservedWorkload): Route[] {
+  if (spec.egress !== undefined || spec.routes?.some(isDefaultRoute)) return []
+  const isFree = ({ via }: Route) => !(familyOf(via) === 4 ? seen.defaultRoute : seen.defaultRoute6)
+  return routerRoutes({ ...spec, network }).filter(isFree)
+}
+
+function portsWithoutEgress(workload: string, networks: readonly NetworkRecord[], routes: readonly Route[]): OvlError {
+  const router = routes.find(isDefaultRoute)?.via
+  if (router) return portsBehindRouter(workload, router)
   const why = `${networks.map(({ name }) => name).join(", ")} ${networks.length > 1 ? "are" : "is"} internal`
   return new OvlError("port_without_egress", `cannot publish ports of ${workload}: ${why}`, {
     kind: "invalid",

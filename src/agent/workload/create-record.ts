@@ -7,6 +7,9 @@ import type { Catalog } from "../../model/catalog.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import { foldName } from "../../model/names.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import { isDefaultRoute, isWayOut, parseRoutes, routerRoutes } from "../../model/routes.ts"
+import { checkSysctl } from "../../model/sysctls.ts"
 import type { RunSpec } from "../../model/workload.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
@@ -23,7 +26,7 @@ export interface CreateRecordOptions extends Pick<AgentContext, "catalog" | "clo
 
 /**
  * The record of a new workload, with the defaults filled in. Errors: network_not_found, network_repeated,
- * port_mapping_invalid, address_invalid, nodes_too_old, user_unknown, workdir_not_found.
+ * port_mapping_invalid, address_invalid, route_invalid, sysctl_invalid, nodes_too_old, user_unknown, workdir_not_found.
  */
 export function createRecord(
   spec: RunSpec,
@@ -32,6 +35,7 @@ export function createRecord(
   const id = randomHex(random, 64)
   const name = spec.name ?? `w${id.slice(0, 8)}`
   const networks = endpoints.resolveNetworks(spec.networks)
+  const connections = connectionsOf(spec, networks, catalog)
   return {
     id,
     name,
@@ -42,8 +46,8 @@ export function createRecord(
     callerEnv: spec.callerEnv,
     aliases: aliasesOf(spec, name, catalog),
     addedHosts: (spec.addHosts ?? []).map(parseAddedHost),
-    networks: networks.map((network, index) => ({ ...referenceTo(network), ifname: `eth${index}` })),
-    egressIfname: networks.some(({ internal }) => !internal) ? `eth${networks.length}` : null,
+    ...connections,
+    sysctls: spec.sysctls && sysctlsOf(spec.sysctls),
     ports: (spec.publish ?? []).map(parsePortMapping),
     netns: join(NETNS_DIRECTORY, `ovl-${name}`),
     status: "running",
@@ -57,10 +61,39 @@ export function createRecord(
     cgroups: [],
     user: spec.user === undefined ? null : resolveUser(spec.user),
     workdir: existingDirectory(spec.workdir),
-    requested: { ip: spec.ip ?? null, ip6: spec.ip6 ?? null, mac: spec.mac ?? null },
     foreground: !spec.detach,
     created: new Date(clock.now()).toISOString(),
   }
+}
+
+function connectionsOf(
+  spec: RunSpec,
+  networks: readonly NetworkRecord[],
+  catalog: Catalog,
+): Pick<WorkloadRecord, "networks" | "requested" | "routes" | "egressIfname"> {
+  const routes = parseRoutes(spec.routes ?? [], networks)
+  if (routes.length > 0) requireFeature(catalog, "routes", "--route")
+  const interfaces = networks.map((network, index) => {
+    const [first, own] = [index === 0 ? spec : undefined, spec.addresses?.[index]]
+    const given = (field: "ip" | "ip6" | "mac") => first?.[field] ?? own?.[field] ?? null
+    return { network, ip: given("ip"), ip6: given("ip6"), mac: given("mac") }
+  })
+  const references = interfaces.map(({ network, ...requested }, index) => ({
+    ...referenceTo(network),
+    ifname: `eth${index}`,
+    requested,
+  }))
+  const wayOut = routes.some(isDefaultRoute) ? undefined : interfaces.find(isWayOut)
+  return {
+    networks: references,
+    requested: references[0]!.requested,
+    egressIfname: wayOut && routerRoutes(wayOut).length === 0 ? `eth${networks.length}` : null,
+    ...(routes.length > 0 && { routes }),
+  }
+}
+
+function sysctlsOf(given: Readonly<Record<string, string>>): Record<string, string> {
+  return Object.fromEntries(Object.entries(given).map(([key, value]) => [checkSysctl(key, value), value.trim()]))
 }
 
 function existingDirectory(path: string | undefined): string | null {

@@ -5,6 +5,8 @@ import type { Catalog } from "../../model/catalog.ts"
 import { addressesOf, bareAddresses, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import type { Problem } from "../../model/node.ts"
+import { isRouter, routesOn } from "../../model/routes.ts"
 import { networkNotSecure, plainSuccessor } from "../endpoints/secure-successor.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
 
@@ -120,6 +122,19 @@ export function lostSecureSubnets(record: WorkloadRecord, catalog: Catalog): str
   return lostSecureNetworks(record, catalog).flatMap(
     ({ name, subnets }) => subnets ?? catalog.findNetwork(name)?.subnets.map(({ subnet }) => subnet) ?? [],
   )
+}
+
+/** Routes of `--route` by a workload whose forwarded packets anti-spoofing drops. */
+export function unforwardedRoutes({ name, networks, routes }: WorkloadRecord, catalog: Catalog): Problem[] {
+  if (!routes) return []
+  const joined = networks.flatMap(({ id }) => catalog.networks.get(id) ?? [])
+  return joined.flatMap((network): Problem[] => {
+    const dropped = routesOn(network, joined, routes).find(({ via }) => !isRouter(network, [via]))
+    if (!dropped || network.allowSpoof) return []
+    const message = `workload ${name}: network ${network.name} drops what ${dropped.via} forwards, so the route to ${dropped.dst} gets no answers`
+    const hint = `create the network with --allow-spoof, or with --router ${dropped.via}`
+    return [{ code: "route_not_forwarded", level: "warning", message, hint }]
+  })
 }
 
 export function refusalOf({ name }: WorkloadRecord, network: NetworkReference): OvlError {

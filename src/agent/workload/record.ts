@@ -14,6 +14,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs"
 import { basename, join } from "node:path"
 import * as z from "zod"
 import { parseJson } from "../../base/json.ts"
+import { routesSchema } from "../../model/endpoint.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
 import { limitsSchema, workloadUserSchema } from "../../model/workload.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
@@ -60,6 +61,11 @@ export const recordSchema = z.object({
   /** Name of the egress interface; null: it has none. Versions before 0.3 do not write it. */
   egressIfname: z.string().nullable().optional(),
   ports: z.array(portMappingSchema).default([]),
+  /** Of `--route`. Each applies while the workload is on the network of its router. */
+  routes: routesSchema.optional(),
+  sysctls: z.record(z.string(), z.string()).optional(),
+  /** Left out until the sysctls have been set in this namespace. Later changes are the workload's own. */
+  sysctlFailures: z.array(z.string()).optional(),
   netns: z.string(),
   status: z.enum(["running", "exited"]),
   /** The process of the command; null while it waits for a restart. */

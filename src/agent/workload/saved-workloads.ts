@@ -106,5 +106,12 @@ export function restorable(
   })
 }
 
-/** Processes and control groups do not survive. */
-const NOT_STARTED = { process: null, supervisor: null, cgroups: [], restartCount: 0, reason: null }
+/** Processes, control groups and the namespace do not survive. */
+const NOT_STARTED = {
+  process: null,
+  supervisor: null,
+  cgroups: [],
+  restartCount: 0,
+  reason: null,
+  sysctlFailures: undefined,
+}

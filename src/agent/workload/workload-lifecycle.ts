@@ -235,6 +235,10 @@ export class WorkloadLifecycle {
     this.#up.add(record)
     if (options.restored) await this.networks.repair(record)
     if (!this.#isWanted(record)) return
+    if (record.sysctls && (isNew || !record.sysctlFailures)) {
+      this.namespaces.setSysctls(record, options)
+      saveRecord(runDir, record)
+    }
     record.reason = null
     // Without a process inside, the files are not read yet; `exec` writes them.
     if (record.command.length > 0) this.#etcFiles.write(record)

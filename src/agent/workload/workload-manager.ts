@@ -8,6 +8,7 @@ import { findByIdPrefix } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
+import { routesOn } from "../../model/routes.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/target-namespace.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
@@ -20,6 +21,7 @@ import {
   lostSecureNetworks,
   requestedOn,
   setNetworks,
+  unforwardedRoutes,
 } from "./network-references.ts"
 import { loadRecords, readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { WorkloadLifecycle, type WorkloadOptions } from "./workload-lifecycle.ts"
@@ -53,7 +55,7 @@ export class WorkloadManager {
   }
 
   /** Errors: name_taken (conflict), and those of creating endpoints. A failed call leaves nothing behind. */
-  async run(spec: RunSpec): Promise<{ workload: WorkloadView; enter: EnterSpec }> {
+  async run(spec: RunSpec): Promise<{ workload: WorkloadView; enter: EnterSpec; problems?: Problem[] }> {
     if (!spec.detach && !spec.command?.length)
       throw new OvlError("command_missing", "cannot run: a command is required unless -d is given", {
         kind: "usage",
@@ -67,7 +69,9 @@ export class WorkloadManager {
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
     await this.lifecycle.start(record)
-    return { workload: workloadView(record, this.#options), enter: enterSpec(record, this.#options.runDir) }
+    const problems = unforwardedRoutes(record, this.#options.catalog)
+    const enter = enterSpec(record, this.#options.runDir)
+    return { workload: workloadView(record, this.#options), enter, ...(problems.length > 0 && { problems }) }
   }
 
   enter(name: string): EnterSpec {
@@ -124,17 +128,18 @@ export class WorkloadManager {
   }
 
   /**
-   * What an explicit connect takes from the workload's description: its aliases, and on the successor of a secure network
+   * What an explicit connect takes from the workload's description: its aliases and routes, and on the successor of a secure network
    * the requested addresses that the network has.
    */
   settingsOn(name: string, network: NetworkRecord): Partial<ContainerAttach> {
     const record = this.#records.get(foldName(name))
     if (!record) return {}
     const lost = lostSecureNetworks(record, this.#options.catalog).find((each) => isNamed(each, network.name))
-    if (!lost) return { aliases: record.aliases }
+    const described = { aliases: record.aliases, routes: routesOn(network, [network], record.routes ?? []) }
+    if (!lost) return described
     const inside = (ip: string | null) => (ip && subnetOfAddress(network.subnets, bareIp(ip)) ? ip : undefined)
     const { ip, ip6, mac } = requestedOn(record, lost)
-    return { aliases: record.aliases, ip: inside(ip), ip6: inside(ip6), mac: mac ?? undefined }
+    return { ...described, ip: inside(ip), ip6: inside(ip6), mac: mac ?? undefined }
   }
 
   /** Call when the workload was connected to a network or disconnected from one. Ports that it had lost are published. */
@@ -164,10 +169,16 @@ export class WorkloadManager {
     return true
   }
 
-  /** Running workloads that lack a network, their egress or their ports. */
+  /** Running workloads that lack a network, their egress, their ports or a setting. */
   problems(): Problem[] {
     const running = [...this.#records.values()].filter(({ status }) => status === "running")
-    return running.flatMap((record) => this.lifecycle.networks.problems(record))
+    const { networks, namespaces } = this.lifecycle
+    const { catalog } = this.#options
+    return running.flatMap((each) => [
+      ...networks.problems(each),
+      ...namespaces.problems(each),
+      ...unforwardedRoutes(each, catalog),
+    ])
   }
 
   logPath(name: string): string {

@@ -4,6 +4,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
+import { isWayOut, routerRoutes } from "../../model/routes.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
@@ -168,8 +169,9 @@ export class WorkloadNetworks {
       })
       this.#hooks.save(record)
     }
-    // A workload that comes back starts without its ports if its networks are internal now; `repair` reports them.
-    const hasNoEgress = this.#awaited.has(record) && interfaces.every(({ network }) => network.internal)
+    // A workload that comes back starts without its ports if its networks have no egress now; `repair` reports them.
+    const wayOut = interfaces.find(isWayOut)
+    const hasNoEgress = this.#awaited.has(record) && (!wayOut || routerRoutes(wayOut).length > 0)
     const ports = hasNoEgress ? [] : record.ports
     const create = (wanted: typeof interfaces) =>
       endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted, ports })

@@ -1,5 +1,6 @@
 /** `/api/v1/workloads`: the workloads of this node, for `ovl run`, `exec`, `ps`, `logs`, `stop` and `rm`. */
 import { basename } from "node:path"
+import { problemSchema } from "../../model/node.ts"
 import * as z from "zod"
 import type { LocalMember } from "../../agent/services.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -9,7 +10,11 @@ import { logStream } from "../log-stream.ts"
 import { type Route, route, flagSchema } from "../route.ts"
 
 /** The response to `run`: the workload, and what a program needs to enter its namespaces. */
-const runAnswerSchema = z.object({ workload: workloadViewSchema, enter: enterSpecSchema })
+const runAnswerSchema = z.object({
+  workload: workloadViewSchema,
+  enter: enterSpecSchema,
+  problems: z.array(problemSchema).optional(),
+})
 
 const stopSchema = z.strictObject({ graceMs: z.int().min(0).max(STOP_GRACE_MAX_MS).default(STOP_GRACE_MS) })
 const startedSchema = z.strictObject({ pid: z.int().positive() })

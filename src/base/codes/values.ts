@@ -32,6 +32,18 @@ export const VALUE_CODES = {
     causes: "It is outside the subnet, or its first or last address.",
     remedy: "Leave out --gateway to get the first usable address.",
   },
+  route_invalid: {
+    kinds: ["usage"],
+    means: "A value of --route or --router is malformed, or its router cannot be reached.",
+    causes: "The router's address is in no subnet of the networks, or is that of ovl's gateway.",
+    remedy: "Write it as default=ROUTER or CIDR=ROUTER, with the address of a workload or guest that forwards.",
+  },
+  sysctl_invalid: {
+    kinds: ["usage", "invalid"],
+    means: "A setting of --sysctl is malformed, or the kernel refuses it.",
+    causes: "The key does not begin with net, is not one of a network namespace, or does not take the value.",
+    remedy: "`ovl exec NAME sysctl net` lists the keys of a workload.",
+  },
   ip_range_invalid: {
     kinds: ["invalid", "usage"],
     means: "The address range is not a usable part of the network's subnets.",

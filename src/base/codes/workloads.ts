@@ -118,10 +118,18 @@ export const WORKLOAD_CODES = {
     causes: "Another workload with the same -p, or a program on the host.",
     remedy: "Choose another port, or a single address of the node: -p ADDR:HOST:PORT. `ss -tulnp` shows the programs.",
   },
+  route_not_forwarded: {
+    kinds: [],
+    problem: "warning",
+    means: "A route of --route leads to a workload whose forwarded packets the network drops.",
+    causes: "Anti-spoofing admits only a workload's own source addresses.",
+    remedy: "Create the network with --allow-spoof, or name the router with --router.",
+  },
   port_without_egress: {
     kinds: ["invalid"],
     means: "The workload has no egress, so its ports cannot be published.",
-    causes: "All its networks are --internal, or none has the requested address family.",
+    causes:
+      "All its networks are --internal, none has the requested address family, or its default route is a router's.",
     remedy: "Connect it to a network that is not --internal.",
   },
   address_not_here: {

@@ -8,13 +8,14 @@ import {
   parseMemory,
   type WorkloadLimits,
 } from "../../model/workload-options.ts"
+import type { Problem } from "../../model/node.ts"
 import type { RunSpec } from "../../model/workload.ts"
 import { defineCommand, NOT_STARTED } from "../command.ts"
 import type { Context } from "../context.ts"
 import { withProgress } from "../render/progress.ts"
 import { requireRoot, requireTerminal } from "../preconditions.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
-import type { OptionTable, OptionValues } from "../option.ts"
+import { type OptionTable, type OptionValues, splitPair } from "../option.ts"
 
 /** Exit status after SIGKILL. */
 const KILLED = 137
@@ -84,6 +85,21 @@ const OPTIONS = {
     description: "Publish a port: [ADDR:]HOST:PORT[/udp|tcp], or two ranges of the same length",
     format: "ports",
   },
+  route: {
+    kind: "list",
+    value: "DEST=VIA",
+    description:
+      "Route by a router on one of the networks; DEST is a CIDR, or default in place of the egress interface",
+    format: "route",
+    variable: "OVL_RUN_ROUTE",
+  },
+  sysctl: {
+    kind: "pair",
+    value: "KEY=VALUE",
+    description: "Network setting of the workload, such as net.ipv4.ip_forward=1",
+    format: "sysctl",
+    variable: "OVL_RUN_SYSCTL",
+  },
   restart: {
     kind: "text",
     value: "POLICY",
@@ -147,14 +163,16 @@ export const run = defineCommand({
     const spec = await specOf(context)
     if (!options.detach) requireRoot(io, "run", "to enter a namespace")
     if (options.detach) {
-      const { workload } = await withProgress(context, runDetached(context, spec), "creating the workload")
+      const { workload, problems } = await withProgress(context, runDetached(context, spec), "creating the workload")
+      warnOf(context, problems)
       context.writeResult(workload, () => `${workload.name}\n`)
       return 0
     }
     const client = await context.client()
     const { runForeground } = await import("../../agent/workload/enter.ts")
     const { countOomKills } = await import("../../agent/workload/cgroup.ts")
-    const { workload, enter } = await withProgress(context, client.run(spec), "creating the workload")
+    const { workload, enter, problems } = await withProgress(context, client.run(spec), "creating the workload")
+    warnOf(context, problems)
     let exitStatus = NOT_STARTED
     try {
       exitStatus = await runForeground(enter, command, {
@@ -174,6 +192,10 @@ export const run = defineCommand({
     return exitStatus
   },
 })
+
+function warnOf({ notice, settings }: Pick<Context, "notice" | "settings">, problems: readonly Problem[] = []): void {
+  if (!settings.json) for (const { message, hint } of problems) notice(`warning: ${message}\nhint: ${hint}`)
+}
 
 type RunContext = Pick<Context, "io" | "origins"> & {
   options: OptionValues<typeof OPTIONS>
@@ -224,6 +246,8 @@ async function specOf({ options, io, arguments: { command } }: RunContext): Prom
     ip6: options.ip6,
     mac: options.mac,
     publish: options.publish.length === 0 ? undefined : options.publish,
+    routes: options.route.length === 0 ? undefined : options.route,
+    sysctls: options.sysctl.length === 0 ? undefined : Object.fromEntries(options.sysctl.map(splitPair)),
     env: options.env,
     command,
     detach: options.detach,

@@ -11,7 +11,9 @@ import type { NetworkSpec } from "../../model/network.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { parseCpus, parseMemory, parseRestartPolicy } from "../../model/workload-options.ts"
 import { validateSubnets } from "../../model/addresses/network-subnets.ts"
-import type { ArgumentTable, ValueFormat, OptionTable } from "../option.ts"
+import { parseRoute } from "../../model/routes.ts"
+import { checkSysctl } from "../../model/sysctls.ts"
+import { type ArgumentTable, type OptionTable, splitPair, type ValueFormat } from "../option.ts"
 import { checkKey, checkUint64 } from "../kv/checks.ts"
 import { usageError } from "../usage-error.ts"
 
@@ -55,6 +57,8 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => void>> = {
   "restart policy": (text) => void parseRestartPolicy(text),
   memory: (text) => void parseMemory(text),
   cpus: (text) => void parseCpus(text),
+  route: (text) => void parseRoute(text),
+  sysctl: (text) => void checkSysctl(...splitPair(text)),
 }
 
 function checkValue(format: ValueFormat, text: string): void {

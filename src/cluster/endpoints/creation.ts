@@ -21,6 +21,7 @@ import { macOfIpv4, macOfIpv6 } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
+import { isRouter } from "../../model/routes.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, read, readRecord, readVersioned, writeRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
@@ -156,6 +157,7 @@ export class EndpointCreation {
   #nextAddress(allocation: NetworkAllocation, family: Family, id: string): ChosenAddress {
     const ofFamily = allocation.pools.filter(({ subnet }) => subnet.family === family)
     const isTaken = (address: string) =>
+      isRouter(allocation.network, [address]) ||
       this.#ownerOf(allocation, address) !== undefined ||
       reservationAt(this.#store, allocation.network.id, address) !== undefined
     const { pool, address, cursors } = allocate(ofFamily, allocation.cursor, isTaken)
@@ -185,6 +187,7 @@ export class EndpointCreation {
       netnsId: spec.netnsId,
       origin: spec.origin,
       egress: spec.egress,
+      ...(spec.routes?.length ? { routes: spec.routes } : {}),
       ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       ...(spec.ports?.length ? { ports: spec.ports } : {}),
       ...(spec.aliases?.length ? { aliases: spec.aliases } : {}),

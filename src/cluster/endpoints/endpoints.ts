@@ -115,6 +115,7 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     netns = endpoint.netns,
     netnsId = endpoint.netnsId,
     linkLocal,
+    routes,
   } = update
   const mac = update.mac === undefined ? endpoint.mac : parseMac(update.mac)
   const owner = update.owner ? { owner: update.owner } : {}
@@ -128,6 +129,7 @@ function applyUpdate(endpoint: EndpointRecord, update: EndpointUpdate): Endpoint
     netns,
     netnsId,
     ...(linkLocal && { linkLocal }),
+    ...(routes && { routes }),
     ...owner,
     ...ports,
   }

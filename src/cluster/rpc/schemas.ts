@@ -6,6 +6,7 @@ import * as z from "zod"
 import { INTEREST_MAX_NETWORKS, UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
 import {
   bandwidthSchema,
+  routesSchema,
   egressSchema,
   endpointOwnerSchema,
   endpointStateSchema,
@@ -83,6 +84,8 @@ export const endpointSpecSchema = z.strictObject({
   egress: egressSchema.nullable(),
   /** An older server rejects the call. */
   bandwidth: bandwidthSchema.optional(),
+  /** Needs the feature `routes`. */
+  routes: routesSchema.optional(),
   /** Published ports of the node. */
   ports: z.array(portMappingSchema).optional(),
   /** Further names of the workload; an older server rejects the call. */
@@ -108,6 +111,8 @@ export const endpointUpdateSchema = z.strictObject({
     .array(z.union([z.ipv4(), z.ipv6()]))
     .max(LINK_LOCAL_ADDRESSES_MAX)
     .optional(),
+  /** Needs the feature `routes`. */
+  routes: routesSchema.optional(),
   /** Needs the feature `changed_macs`. */
   mac: textSchema.optional(),
   /** Needs the feature `followed_renames`. */

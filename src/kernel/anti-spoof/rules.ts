@@ -24,13 +24,17 @@ import type { Chain } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, type Match, type Rule, rule } from "../firewall/rule.ts"
 import { ETHERTYPE } from "../../packets/fields.ts"
 
-export type SetName = "ports" | "macs" | "ipv4" | "ipv6"
+export type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers"
 
-export const SETS: Readonly<Record<SetName, SetKey>> = {
+const SETS: Readonly<Record<string, SetKey>> = {
   ports: ["ifname"],
   macs: ["ifname", "ether_addr"],
   ipv4: ["ifname", "ether_addr", "ipv4_addr"],
   ipv6: ["ifname", "ether_addr", "ipv6_addr"],
+}
+
+export function setsOf(state: AntiSpoofState): Readonly<Record<string, SetKey>> {
+  return state.place === "overlay" && state.hasRouter ? { ...SETS, routers: ["ifname"] } : SETS
 }
 
 const IIFNAME: Field = { meta: "iifname" }
@@ -77,7 +81,8 @@ const OWN_ADDRESSES: readonly Rule[] = [
 
 export function antiSpoofChains(state: AntiSpoofState): Chain[] {
   if (state.place === "egress") return egressChains(state.ipv6Filtered ?? false)
-  const foreign = [rule([iif(VXLAN_NAME)], ACCEPT), ...OWN_ADDRESSES]
+  const routers = state.hasRouter ? [rule([own("routers")], ACCEPT)] : []
+  const foreign = [rule([iif(VXLAN_NAME)], ACCEPT), ...routers, ...OWN_ADDRESSES]
   return [
     chain("spoofing", "prerouting", state.allowSpoof ? [] : foreign),
     chain("host", "input", hostRules(state.gateways)),
@@ -125,6 +130,7 @@ export function elementsOf(port: AntiSpoofPort): [SetName, Buffer][] {
     ["ports", name],
     ["macs", Buffer.concat([name, mac])],
   ]
+  if (port.isRouter) elements.push(["routers", name])
   for (const address of port.addresses) {
     const ip = parseIp(address)
     if (ip === null) continue

@@ -21,13 +21,12 @@ import {
 } from "../../netlink/nfnetlink.ts"
 import { LIST_ELEMENT } from "../../netlink/nft-rules.ts"
 import { hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
-import { antiSpoofChains, elementsOf, SETS, type SetName } from "./rules.ts"
+import { antiSpoofChains, elementsOf, setsOf } from "./rules.ts"
 
 const TABLE = "ovl"
 /** Identifies the table in the kernel's notifications. */
 export const ANTI_SPOOF_TABLE = { family: FAMILY_BRIDGE, table: TABLE }
 const ELEMENTS_PER_MESSAGE_MAX = 512
-const SET_NAMES = Object.keys(SETS) as SetName[]
 
 /** Replaces the table in one transaction. Errors: `guard_refused` if the kernel has no nf_tables for bridges. */
 export function writeAntiSpoofTable(ns: NamespacePath, state: AntiSpoofState): void {
@@ -47,7 +46,7 @@ function refusal(error: unknown): unknown {
 }
 
 function tableOf(state: AntiSpoofState): Table {
-  return { family: "bridge", name: TABLE, sets: SETS, chains: antiSpoofChains(state) }
+  return { family: "bridge", name: TABLE, sets: setsOf(state), chains: antiSpoofChains(state) }
 }
 
 /** Removes and adds ports of an existing table. Throws `LinuxError` ENOENT if the table or an element is missing. */
@@ -70,13 +69,13 @@ export function antiSpoofTableMatches(ns: NamespacePath, state: AntiSpoofState):
   if (ns !== HOST_NAMESPACE && !isNamespace(ns)) return false
   return NetfilterSocket.use(ns, (socket) => {
     if (!hasRules(socket, tableOf(state))) return false
-    const elements = new Map<SetName, Set<string>>()
+    const elements = new Map<string, Set<string>>()
     for (const port of state.ports) {
       for (const [set, key] of elementsOf(port)) {
         elements.set(set, (elements.get(set) ?? new Set()).add(key.toString("hex")))
       }
     }
-    return SET_NAMES.every((name) => sameElements(socket, name, elements.get(name) ?? new Set()))
+    return Object.keys(setsOf(state)).every((name) => sameElements(socket, name, elements.get(name) ?? new Set()))
   })
 }
 
@@ -91,7 +90,7 @@ export function removeAntiSpoofTable(ns: NamespacePath): boolean {
   }
 }
 
-function sameElements(socket: NetfilterSocket, set: SetName, wanted: ReadonlySet<string>): boolean {
+function sameElements(socket: NetfilterSocket, set: string, wanted: ReadonlySet<string>): boolean {
   const found = socket.dump(GET_ELEMENT, [text(1, TABLE), text(2, set)]).flatMap((object) => {
     const elements = attributesOf(object).get(3)
     return elements === undefined ? [] : attributeList(elements).map(([, element]) => keyOf(element))

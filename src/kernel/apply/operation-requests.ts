@@ -1,8 +1,9 @@
 /** The netlink requests of each operation. */
 import { unreachable } from "../../base/assert.ts"
-import { FLOOD_MAC, HOST_NAMESPACE } from "../../model/dataplane.ts"
+import { FLOOD_MAC, type RouteState, HOST_NAMESPACE } from "../../model/dataplane.ts"
 import type { Operation } from "../../model/operation.ts"
 import { addr, type Batch, fdb, link, neigh, qdisc, route } from "../../netlink/index.ts"
+import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 
 /** Operations that consist of requests to one namespace, and so can share a batch. */
 export type NetlinkOperation = Exclude<
@@ -62,11 +63,11 @@ export function request(batch: Batch, o: NetlinkOperation, index: number, descri
     case "addr-del":
       return addr.del(batch, { index, address: o.address })
     case "route-replace":
-      return route.replace(batch, { index, dst: o.dst, via: o.via ?? undefined, metric: o.metric })
+      return route.replace(batch, routeSpec(index, o))
     case "route-append":
-      return route.append(batch, { index, dst: o.dst, via: o.via ?? undefined, metric: o.metric })
+      return route.append(batch, routeSpec(index, o))
     case "route-del":
-      return route.del(batch, { index, dst: o.dst, via: o.via ?? undefined })
+      return route.del(batch, routeSpec(index, o))
     case "fdb-replace":
       return fdb.replace(batch, fdbRow(index, o))
     case "fdb-del":
@@ -99,6 +100,10 @@ function addVeth(batch: Batch, o: Extract<Operation, { op: "veth-add" }>, master
   // In hidden namespaces IPv6 is off by default.
   if (o.ns === HOST_NAMESPACE) link.disableAddressGeneration(batch, name)
   link.set(batch, name, { alias: o.alias, up: true })
+}
+
+function routeSpec(index: number, { dst, via, metric, isLocal }: RouteState): route.RouteSpec {
+  return { index, dst, via: via ?? undefined, metric, table: isLocal && RT_TABLE_LOCAL }
 }
 
 function fdbRow(index: number, { mac, dst }: { mac: string; dst: string | null }): fdb.FdbSpec {

@@ -19,7 +19,7 @@ import {
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import { LAST_METRIC } from "../tunnel/containment.ts"
 import { addressText, observedLink } from "./links.ts"
-import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
+import { RT_TABLE_LOCAL, RT_TABLE_MAIN } from "../../netlink/constants.ts"
 
 /** A workload without reported changes is still re-read once in this many reconciles. */
 const WORKLOAD_REUSES_MAX = 6
@@ -125,9 +125,6 @@ export class WorkloadInterfaces {
 /** RTPROT_KERNEL (include/uapi/linux/rtnetlink.h): routes that the kernel adds with addresses. */
 const RTPROT_KERNEL = 2
 
-/** RT_TABLE_LOCAL: the routes to the namespace's own addresses. */
-const RT_TABLE_LOCAL = 255
-
 /** One interface with its addresses and the routes that were added explicitly. */
 export function readInterface(socket: NetlinkSocket, ifname: string): ObservedInterface | null {
   const one = link.get(socket, ifname)
@@ -144,9 +141,15 @@ export function interfacesOf(dump: NamespaceDump): Map<string, ObservedInterface
   return found
 }
 
+/** Before Linux 5.11, the kernel's own route to ff00::/8 had the protocol `boot` and the metric 256. */
+function isAdded({ protocol, dst, metric }: route.Route): boolean {
+  return protocol !== RTPROT_KERNEL && !(dst === "ff00::/8" && metric === 256)
+}
+
 function observedInterface(one: Link, { addresses, routes }: Omit<NamespaceDump, "links">): ObservedInterface {
   const isOwn = ({ index }: { index: number | null }) => index === one.index
-  const added = routes.filter((each) => isOwn(each) && each.table === RT_TABLE_MAIN && each.protocol !== RTPROT_KERNEL)
+  const tables = [RT_TABLE_MAIN, RT_TABLE_LOCAL]
+  const added = routes.filter((each) => isOwn(each) && tables.includes(each.table) && isAdded(each))
   return {
     ...observedLink(one, () => null),
     addresses: addresses.filter(isOwn).map(addressText),

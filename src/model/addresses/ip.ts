@@ -10,7 +10,7 @@ import { formatIpv4, isIpv6, parseIpv4 } from "./ipv4.ts"
 export type Family = 4 | 6
 
 /** Codes for a text that is not a subnet, by what the subnet is for. */
-type SubnetCode = "subnet_invalid" | "ip_range_invalid"
+type SubnetCode = "subnet_invalid" | "ip_range_invalid" | "route_invalid"
 
 export interface Ip {
   family: Family

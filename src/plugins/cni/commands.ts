@@ -258,8 +258,8 @@ function resultOf(
   }
 }
 
-function defaultRoutes({ egress }: EndpointRecord): { dst: string; gw: string }[] {
-  if (!egress) return []
+function defaultRoutes({ egress, routes = [] }: EndpointRecord): { dst: string; gw: string }[] {
+  if (!egress) return routes.map(({ via }) => ({ dst: familyOf(via) === 4 ? "0.0.0.0/0" : "::/0", gw: via }))
   const ipv6 = egress.gateway6 ? [{ dst: "::/0", gw: bareIp(egress.gateway6) }] : []
   return [{ dst: "0.0.0.0/0", gw: bareIp(egress.gateway) }, ...ipv6]
 }

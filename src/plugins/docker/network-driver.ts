@@ -4,7 +4,11 @@
  */
 import * as z from "zod"
 import { subnetsWithoutAddress } from "../../overlay/port-name.ts"
-import { addressesOf } from "../../model/endpoint.ts"
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
+import type { NetworkRecord } from "../../model/network.ts"
+import { portsBehindRouter, routerRoutes } from "../../model/routes.ts"
+import { multicastRoutes } from "../../overlay/desired-network.ts"
 import { OPTION_LABELS } from "../containers/options/option-checks.ts"
 import { INTERFACE_PREFIX_OPTION } from "../containers/options/option-table.ts"
 import { ADDRESS_SPACE, type PluginCalls } from "./plugin-socket.ts"
@@ -44,6 +48,10 @@ const endpointCreationSchema = endpointSchema.extend({
   Interface: z
     .object({ Address: z.string().nullish(), AddressIPv6: z.string().nullish(), MacAddress: z.string().nullish() })
     .nullish(),
+})
+const PORTS_OPTION = "com.docker.network.portmap"
+const connectivitySchema = networkSchema.extend({
+  Options: z.object({ [PORTS_OPTION]: z.array(z.unknown()).nullish() }).nullish(),
 })
 const joinSchema = endpointSchema.extend({ SandboxKey: z.string() })
 
@@ -108,14 +116,17 @@ export function endpointCalls(
       const endpoint = endpoints.join(EndpointID, SandboxKey)
       egress.joined(SandboxKey)
       void options.joined(EndpointID)
-      const network = node.catalog.networks.get(endpoint.networkId)
-      const subnets = network?.subnets.map(({ subnet }) => subnet) ?? []
-      const DstPrefix = network?.labels[OPTION_LABELS.driver + INTERFACE_PREFIX_OPTION] || "eth"
-      const others = subnetsWithoutAddress(addressesOf(endpoint), subnets)
-      return {
-        InterfaceName: { SrcName: endpoint.ifname, DstPrefix },
-        StaticRoutes: others.map((Destination) => ({ Destination, RouteType: CONNECTED_ROUTE })),
-      }
+      const network = node.catalog.get("networks", endpoint.networkId)
+      const others = endpoints.inSandbox(SandboxKey).filter(({ id }) => id !== endpoint.id)
+      const hasMulticast = others.some(({ networkId }) => node.catalog.networks.get(networkId)?.multicast)
+      return joinAnswer(endpoint, network, hasMulticast)
+    },
+    // Docker calls it for the endpoint with the default route, which is only ovl's with `--router`.
+    "NetworkDriver.ProgramExternalConnectivity": (params) => {
+      const { NetworkID, Options } = connectivitySchema.parse(params)
+      const [router] = node.catalog.networks.get(state.networks.get(NetworkID) ?? "")?.routers ?? []
+      if (router && Options?.[PORTS_OPTION]?.length) throw portsBehindRouter("the container", router)
+      return {}
     },
     "NetworkDriver.Leave": async (params) => {
       const { EndpointID } = endpointSchema.parse(params)
@@ -123,5 +134,25 @@ export function endpointCalls(
       await endpoints.leave(EndpointID).finally(() => sandbox && egress.left(sandbox))
       return {}
     },
+  }
+}
+
+/** `hasMulticast`: another interface of the container has the multicast routes, and Docker fails on a second one. */
+function joinAnswer(endpoint: EndpointRecord, network: NetworkRecord, hasMulticast: boolean) {
+  const addresses = addressesOf(endpoint)
+  const subnets = network.subnets.map(({ subnet }) => subnet)
+  const multicast = network.multicast && !hasMulticast ? multicastRoutes(addresses) : []
+  const onLink = [
+    ...subnetsWithoutAddress(addresses, subnets),
+    ...multicast.flatMap((each) => (each.isLocal ? [] : each.dst)),
+  ]
+  const router = (family: Family) =>
+    routerRoutes({ ...endpoint, network }).find(({ via }) => familyOf(via) === family)?.via
+  const DstPrefix = network.labels[OPTION_LABELS.driver + INTERFACE_PREFIX_OPTION] || "eth"
+  return {
+    InterfaceName: { SrcName: endpoint.ifname, DstPrefix },
+    StaticRoutes: onLink.map((Destination) => ({ Destination, RouteType: CONNECTED_ROUTE })),
+    Gateway: router(4),
+    GatewayIPv6: router(6),
   }
 }

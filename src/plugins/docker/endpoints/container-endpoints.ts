@@ -115,6 +115,11 @@ export class ContainerEndpoints {
     return endpoint
   }
 
+  inSandbox(sandbox: string): EndpointRecord[] {
+    const bindings = [...this.#c.state.bindings].filter(([, each]) => each.sandbox === sandbox)
+    return bindings.flatMap(([dockerEndpoint]) => this.#endpointOf(dockerEndpoint) ?? [])
+  }
+
   /** Docker takes the interface out of the container next: it must not be repaired there. */
   async leave(dockerEndpoint: string): Promise<void> {
     const binding = this.#c.state.bindings.get(dockerEndpoint)

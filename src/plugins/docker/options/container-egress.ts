@@ -9,6 +9,7 @@ import { familyOf } from "../../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, mark } from "../../../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoint.ts"
 import type { Problem } from "../../../model/node.ts"
+import { routerRoutes } from "../../../model/routes.ts"
 import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { GWBRIDGE, type PluginContext } from "../host.ts"
 
@@ -107,8 +108,10 @@ export class ContainerEgress {
   /** The endpoint, if its network has a way out by IPv6. */
   #wanting(id: string): EndpointRecord | undefined {
     const { endpoints, networks } = this.#c.node.catalog
-    const network = networks.get(endpoints.get(id)?.networkId ?? "")
-    return hasIpv6Subnet(network) && !network?.internal ? endpoints.get(id) : undefined
+    const endpoint = endpoints.get(id)
+    const network = networks.get(endpoint?.networkId ?? "")
+    if (!network || network.internal || !hasIpv6Subnet(network)) return undefined
+    return routerRoutes({ ...endpoint, network }).length === 0 ? endpoint : undefined
   }
 
   /**

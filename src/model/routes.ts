@@ -1,0 +1,97 @@
+/** Routes of workloads by a router on one of their networks. Without zod, because the command line checks them too. */
+import { OvlError } from "../base/errors.ts"
+import {
+  ADDRESS_BITS,
+  canonicalIp,
+  familyOf,
+  formatSubnet,
+  parseIp,
+  parseSubnet,
+  whyNotAssignable,
+} from "./addresses/ip.ts"
+import { subnetOfAddress } from "./addresses/network-subnets.ts"
+import type { EndpointRecord, Route } from "./endpoint.ts"
+import type { NetworkRecord } from "./network.ts"
+
+/** `default=VIA`, `CIDR=VIA` or `ADDRESS=VIA`. Errors: route_invalid (usage). */
+export function parseRoute(text: string): Route {
+  const [destination = "", gateway = "", ...rest] = text.split("=").map((part) => part.trim())
+  const via = canonicalIp(gateway)
+  if (via === null || rest.length > 0) throw routeInvalid(text, "not a destination and a router's address")
+  if (destination === "default") return { dst: "default", via }
+  if (familyOf(destination) !== familyOf(via) && parseIp(destination.split("/")[0]!))
+    throw routeInvalid(text, "destination and router are of different address families")
+  const prefix = destination.includes("/") ? destination : `${destination}/${ADDRESS_BITS[familyOf(via)]}`
+  const subnet = parseSubnet(prefix, "route_invalid")
+  return { dst: subnet.prefix === 0 ? "default" : formatSubnet(subnet), via }
+}
+
+function routeInvalid(text: string, why: string, hint = "for example: default=10.1.0.254 or 10.2.0.0/24=10.1.0.254") {
+  return new OvlError("route_invalid", `route ${text}: ${why}`, { kind: "usage", hint })
+}
+
+/** The routes of a workload on these networks. Errors: route_invalid (usage). */
+export function parseRoutes(texts: readonly string[], networks: readonly NetworkRecord[]): Route[] {
+  const subnets = networks.flatMap((network) => network.subnets)
+  const routes = new Map<string, Route>()
+  for (const text of texts) {
+    const route = parseRoute(text)
+    const { dst, via } = route
+    const onLink = subnetOfAddress(subnets, via)
+    const inSubnets = `name a workload's address in ${subnets.map(({ subnet }) => subnet).join(" or ") || "a subnet"}`
+    if (!onLink) throw routeInvalid(text, `${via} is on none of the workload's networks`, inSubnets)
+    const unusable = whyNotAssignable(parseSubnet(onLink.subnet), parseIp(via)!)
+    if (unusable) throw routeInvalid(text, `${via}: ${unusable}`, inSubnets)
+    if (onLink.gateway === via) throw routeInvalid(text, `${via} is ovl's gateway, which forwards nothing`, inSubnets)
+    if (subnets.some(({ subnet }) => subnet === dst))
+      throw routeInvalid(text, `the workload is on ${dst} itself`, "leave the route out")
+    const key = `${familyOf(via)} ${dst}`
+    if ((routes.get(key) ?? route).via !== via) throw routeInvalid(text, `a second route to ${dst}`, "leave one out")
+    routes.set(key, route)
+  }
+  return [...routes.values()]
+}
+
+/** Those of a workload's routes that belong to its endpoint on `network`: the first one with the router's subnet. */
+export function routesOn(network: NetworkRecord, all: readonly NetworkRecord[], routes: readonly Route[]): Route[] {
+  return routes.filter(({ via }) => all.find(({ subnets }) => subnetOfAddress(subnets, via))?.id === network.id)
+}
+
+/** True for the endpoint with one of the addresses of `--router`. They are only given out on request. */
+export function isRouter({ routers = [] }: NetworkRecord, addresses: readonly (string | null | undefined)[]): boolean {
+  return addresses.some((address) => routers.includes(canonicalIp(address?.split("/")[0] ?? "") ?? ""))
+}
+
+/** An interface with its addresses, or those that were requested for it. */
+interface Connection {
+  network: NetworkRecord
+  ip?: string | null
+  ip6?: string | null
+}
+
+/** The default routes by the network's `--router`; none for the router itself. */
+export function routerRoutes({ network, ip, ip6 }: Connection): Route[] {
+  return isRouter(network, [ip, ip6]) ? [] : (network.routers ?? []).map((via) => ({ dst: "default", via }))
+}
+
+/** A workload's default route is that of its first such network: by the router, else by an egress interface. */
+export function isWayOut(connection: Connection): boolean {
+  return !connection.network.internal || routerRoutes(connection).length > 0
+}
+
+export function isDefaultRoute({ dst }: Route): boolean {
+  return dst === "default"
+}
+
+/** The endpoint carries its workload's default route, by the egress interface or by a router. */
+export function hasDefaultRoute({ egress, routes = [] }: EndpointRecord): boolean {
+  return egress !== null || routes.some(isDefaultRoute)
+}
+
+/** The answers would leave by the router. */
+export function portsBehindRouter(workload: string, router: string): OvlError {
+  return new OvlError("port_without_egress", `cannot publish ports of ${workload}: its default route is ${router}`, {
+    kind: "invalid",
+    hint: "publish the port at the router, and let that forward it",
+  })
+}

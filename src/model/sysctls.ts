@@ -1,0 +1,20 @@
+/** The settings of `--sysctl`. Without zod, because the command line checks them too. */
+import { OvlError } from "../base/errors.ts"
+
+export const SYSCTLS_PER_WORKLOAD_MAX = 256
+const VALUE_MAX_CHARS = 4_096
+/** As in sysctl(8), a slash stands for a dot in an interface's name. No part is empty, so none is `..`. */
+const KEY_PATTERN = /^net(\.[\w@:+-]+(\/[\w@:+-]+)*)+$/
+
+/** Returns the key with dots between its parts. Errors: sysctl_invalid (usage). */
+export function checkSysctl(given: string, value: string): string {
+  const trimmed = given.trim()
+  const key = trimmed.startsWith("net/") ? trimmed.replace(/[./]/g, (each) => (each === "/" ? "." : "/")) : trimmed
+  const refuse = (why: string, hint: string) =>
+    new OvlError("sysctl_invalid", `sysctl ${JSON.stringify(given)}: ${why}`, { kind: "usage", hint })
+  if (!KEY_PATTERN.test(key))
+    throw refuse("not a key below net", "a workload has only network settings of its own, such as net.ipv4.ip_forward")
+  if (value.trim() === "" || value.length > VALUE_MAX_CHARS || /[\n\0]/.test(value))
+    throw refuse(`the value must be one line of at most ${VALUE_MAX_CHARS} characters`, `for example: ${key}=1`)
+  return key
+}
