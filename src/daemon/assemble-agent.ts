@@ -51,6 +51,7 @@ import type { TraceRequest } from "../model/diagnostics/trace.ts"
 import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
 import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
+import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
 
 /** Matches no cluster's recovery epoch. */
 const NO_EPOCH = -1
@@ -142,6 +143,7 @@ function addComponents(common: Common, agent: Agent): void {
       applyBatch: ({ snapshot, changes }) => (snapshot || changes.length > 0 ? cache.changed() : undefined),
       close: () => cache.close(),
     },
+    downgradeGuard: downgradeGuard(common),
     tunnel: agent.tunnel,
     // Closed after the data plane, whose last write of the rules may update it.
     loopbackPorts: agent.loopbackPorts,

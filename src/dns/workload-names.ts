@@ -10,7 +10,7 @@ import { kindOf } from "../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
-import type { NetworkRecord } from "../model/network.ts"
+import { hasGateway, type NetworkRecord } from "../model/network.ts"
 import { RecentKeys } from "./recent-keys.ts"
 
 /** How long queries for an ended workload's name are not forwarded, and how many such names are kept. */
@@ -24,7 +24,7 @@ const PODMAN_DOMAIN = ".dns.podman"
 /** The workload that sent a query: an endpoint of this node, found by its address on the network of the query. */
 export interface DnsClient {
   workload: string
-  /** The network of the query first, then the workload's others. */
+  /** The network of the query first, then the workload's others that have a gateway. */
   networks: NetworkRecord[]
   /** The runtime of a container. */
   program?: string
@@ -88,7 +88,7 @@ export class WorkloadNames {
     const networks = [through]
     for (const { networkId: id, nodeId, netns } of this.#catalog.endpointsOfWorkload(own.workload)) {
       const network = id === networkId ? undefined : this.#catalog.networks.get(id)
-      if (network && nodeId === own.nodeId && netns === own.netns) networks.push(network)
+      if (network && hasGateway(network) && nodeId === own.nodeId && netns === own.netns) networks.push(network)
     }
     return { workload: own.workload, networks, program: own.owner?.program }
   }

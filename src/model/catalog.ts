@@ -10,6 +10,7 @@ import { findByIdPrefix, notFound } from "./lookup.ts"
 import { DEFAULT_TENANT, foldName } from "./names.ts"
 import type { NetworkRecord } from "./network.ts"
 import {
+  featureOfRecord,
   type Identified,
   type KindOf,
   type Plural,
@@ -19,7 +20,7 @@ import {
   replicated,
   resourceOf,
 } from "./resources.ts"
-import type { Feature } from "./features.ts"
+import type { FeatureUse } from "./features.ts"
 
 /** The change of one record. `value` null: the record was removed. */
 export type Change =
@@ -32,9 +33,9 @@ export function changeOf(plural: Plural, id: string, value: Identified | null): 
 }
 
 /** The feature that a node needs to apply the change; undefined where every release can. */
-export function featureOf({ type }: Change): Feature | undefined {
+export function featureOf({ type, value }: Change): FeatureUse | undefined {
   const plural = pluralOf(type)
-  return plural && resourceOf(plural).since
+  return plural && featureOfRecord(plural, value as Identified | null)
 }
 
 /** A record that is replicated by network. */

@@ -71,12 +71,19 @@ export interface PortFlags {
   isolated: boolean
   /** Frames may leave by the port on which they came in. Left out: no. */
   hairpin?: boolean
+  /** Bit N: frames to the reserved group address 01:80:c2:00:00:0N are forwarded. Left out: 0. */
+  groupFwdMask?: number
+}
+
+/** Only the flags of an operation or a link, without those that are left out by default. */
+export function portFlagsOf({ learning, flood, isolated, hairpin, groupFwdMask }: PortFlags): PortFlags {
+  return { learning, flood, isolated, ...(hairpin && { hairpin }), ...(groupFwdMask ? { groupFwdMask } : {}) }
 }
 
 export function sameFlags(a: PortFlags | null, b: PortFlags): boolean {
   if (a === null) return false
   const same = a.learning === b.learning && a.flood === b.flood && a.isolated === b.isolated
-  return same && (a.hairpin ?? false) === (b.hairpin ?? false)
+  return same && (a.hairpin ?? false) === (b.hairpin ?? false) && (a.groupFwdMask ?? 0) === (b.groupFwdMask ?? 0)
 }
 
 export interface RouteState {
@@ -137,12 +144,19 @@ export interface PortState {
   mac: string
   flags: PortFlags
   workload: InterfaceState
+  /** On a wire: the bridge has no static row for the workload's MAC, so its frames reach all ports. */
+  flooded?: true
   /** Addresses that the port may send from besides those of `workload`, and that another program has set. */
   linkLocal?: readonly string[]
   /** The network's `--router`, which may send from any address. */
   isRouter?: true
   /** Each end of the pair limits what it sends. */
   bandwidth?: Bandwidth
+}
+
+/** The MACs for which the bridge has a static row on the port. */
+export function staticMacsOf({ workload, flooded }: PortState): string[] {
+  return flooded ? [] : [workload.mac]
 }
 
 /** A remote endpoint: one FDB entry (MAC -> VTEP), and a neighbour entry for each address (address -> MAC). */
@@ -174,6 +188,8 @@ export interface NetworkState {
    * vxlan device does not answer ARP for endpoints.
    */
   multicast: boolean
+  /** A hub: no MAC has a row, so `peers` is empty and every frame is flooded. Left out: no. */
+  wire?: true
   /** By endpoint id. */
   ports: ReadonlyMap<string, PortState>
   /** By MAC. */

@@ -37,9 +37,17 @@ export const FEATURES = {
   changed_macs: "0.3.0",
   /** `network create --router`, and endpoints with routes by a router. */
   routes: "0.3.0",
+  /** Networks without a subnet, a gateway or DHCP. */
+  plain_segments: "0.3.0",
 } as const
 
 export type Feature = keyof typeof FEATURES
+
+/** A feature that a record needs. `what` names it for the user, such as `--no-dhcp`. */
+export interface FeatureUse {
+  feature: Feature
+  what: string
+}
 
 /** The members that do not support the feature. Nodes that have left do not count. */
 export function nodesWithout(nodes: Iterable<NodeRecord>, feature: Feature): NodeRecord[] {

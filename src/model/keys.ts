@@ -33,7 +33,8 @@ export const addressCursorKey = (networkId: string): string => `ovl/cursors/addr
 export const addressesPrefix = (networkId: string): string => `ovl/addresses/${networkId}/`
 /** `address` is canonical text, without a prefix length. */
 export const addressKey = (networkId: string, address: string): string => `${addressesPrefix(networkId)}${address}`
-export const macKey = (networkId: string, mac: string): string => `ovl/macs/${networkId}/${mac}`
+export const macsPrefix = (networkId: string): string => `ovl/macs/${networkId}/`
+export const macKey = (networkId: string, mac: string): string => `${macsPrefix(networkId)}${mac}`
 
 export const reservedAddressKey = (networkId: string, address: string): string =>
   `ovl/reserved-addresses/${networkId}/${address}`

@@ -18,8 +18,9 @@ export const labelsSchema = z
 /** The body of `POST /api/v1/networks`. Fields that are left out are chosen by ovl. */
 export const networkSpecSchema = z.strictObject({
   name: nameSchema,
-  /** The subnet `none` makes a wire. The gateway `none` applies to all subnets. */
+  /** The subnet `none` makes a wire. The gateway `none` is the same as `noGateway`. */
   subnets: z.array(z.strictObject({ subnet: z.string(), gateway: z.string().optional() })).optional(),
+  noGateway: z.boolean().optional(),
   ipRange: z.string().optional(),
   vni: z.int().optional(),
   mtu: z.int().optional(),
@@ -62,6 +63,11 @@ export type NetworkRecord = z.infer<typeof networkRecordSchema>
 /** A wire has no subnet: its endpoints have no address, and every frame passes. */
 export function isWire({ subnets }: Pick<NetworkRecord, "subnets">): boolean {
   return subnets.length === 0
+}
+
+/** Without a gateway, a network has neither names nor egress. */
+export function hasGateway({ subnets }: Pick<NetworkRecord, "subnets">): boolean {
+  return subnets.some(({ gateway }) => gateway !== null)
 }
 
 /** ovl's own addresses on the network, in the order of the subnets. Empty for a wire and with `--gateway none`. */

@@ -97,7 +97,12 @@ export function renderOperation(operation: Operation): string {
       const { ns, name, rateBytes, burstBytes, limitBytes } = operation
       return `tc ${at(ns)}qdisc replace dev ${name} root tbf rate ${rateBytes * 8}bit burst ${burstBytes} limit ${limitBytes}`
     }
-    case "port-set":
+    case "port-set": {
+      const { ns, name, groupFwdMask } = operation
+      // `bridge link` has no word for the mask.
+      const mask = groupFwdMask ? `; ip ${at(ns)}link set ${name} type bridge_slave group_fwd_mask ${groupFwdMask}` : ""
+      return `bridge ${at(ns)}${renderBridge(operation)}${mask}`
+    }
     case "fdb-replace":
     case "fdb-del":
     case "flood-add":

@@ -6,12 +6,13 @@ import * as z from "zod"
 import type { EventType } from "../base/event-types.ts"
 import { bareIp } from "./addresses/ip.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoint.ts"
-import type { Feature } from "./features.ts"
+import type { Feature, FeatureUse } from "./features.ts"
 import * as keys from "./keys.ts"
 import { foldName } from "./names.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
+import { featureOfNetwork } from "./network-settings.ts"
 
 export interface Identified {
   id: string
@@ -22,6 +23,8 @@ export interface Resource<Stored extends Identified = Identified, View = unknown
   kind: string
   /** Older nodes do not know the kind. Left out: every release does. */
   since?: Feature
+  /** Older nodes know the kind, but not a record for which this returns a feature. */
+  needs?(record: Stored): FeatureUse | undefined
   record: z.ZodType<Stored>
   /** The JSON of the API. */
   view: z.ZodType<View>
@@ -80,6 +83,10 @@ export function plainResource<const Kind extends string, Spec extends { name: st
 export const RESOURCES = {
   networks: resource({
     kind: "network",
+    needs(network) {
+      const use = featureOfNetwork(network)
+      return use && { ...use, what: `network ${network.name} with ${use.what}` }
+    },
     record: networkRecordSchema,
     view: networkViewSchema,
     spec: networkSpecSchema,
@@ -155,6 +162,13 @@ export type SpecOf<P extends Plural> = z.output<NonNullable<(typeof RESOURCES)[P
 /** The row of a resource, for code that works with any of them. */
 export function resourceOf<P extends Plural>(plural: P): Resource<RecordOf<P>, ViewOf<P>, SpecOf<P>> {
   return RESOURCES[plural] as unknown as Resource<RecordOf<P>, ViewOf<P>, SpecOf<P>>
+}
+
+/** What a node must know to have the record, or with null its removal, in its catalog. Undefined: every release can. */
+export function featureOfRecord(plural: Plural, record: Identified | null): FeatureUse | undefined {
+  const { kind, since, needs } = RESOURCES[plural] as Resource
+  if (since) return { feature: since, what: `a ${kind}` }
+  return record ? needs?.(record) : undefined
 }
 
 export function plurals(): Plural[] {

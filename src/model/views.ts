@@ -199,6 +199,19 @@ function vniInUse(members: readonly NodeRecord[], { name, vni }: NetworkRecord):
   ]
 }
 
+/** For the answer to a creation only: a router that forwards with its own MAC needs no multicast. */
+export function spoofWithoutMulticast({ name, allowSpoof, multicast }: NetworkRecord): Problem[] {
+  if (!allowSpoof || multicast) return []
+  return [
+    {
+      code: "spoof_without_multicast",
+      message: `network ${name}: floating addresses and further MACs reach other hosts only with --multicast`,
+      hint: "create the network again with --multicast if it needs them; plain routing works without",
+      level: "warning",
+    },
+  ]
+}
+
 function formatList(names: readonly string[]): string {
   const others = names.length - NAMED_MAX
   return others > 0 ? `${names.slice(0, NAMED_MAX).join(", ")} and ${others} more` : names.join(", ")

@@ -1,6 +1,7 @@
 /** Reads and sets the flags of a bridge port, like `bridge link`. */
 import {
   AF_BRIDGE,
+  IFLA_BRPORT_GROUP_FWD_MASK,
   IFLA_BRPORT_ISOLATED,
   IFLA_BRPORT_LEARNING,
   IFLA_BRPORT_MODE,
@@ -19,15 +20,19 @@ export interface BridgePort {
   flood: boolean
   /** Frames may leave by the port that they came in by. */
   hairpin: boolean
+  /** The reserved group addresses that are forwarded from this port. Decoded only if it is not 0. */
+  groupFwdMask?: number
 }
 
-const ATTRIBUTES: Record<keyof BridgePort, number> = {
+type Flag = Exclude<keyof BridgePort, "groupFwdMask">
+
+const ATTRIBUTES: Record<Flag, number> = {
   isolated: IFLA_BRPORT_ISOLATED,
   learning: IFLA_BRPORT_LEARNING,
   flood: IFLA_BRPORT_UNICAST_FLOOD,
   hairpin: IFLA_BRPORT_MODE,
 }
-const FLAGS = Object.keys(ATTRIBUTES) as (keyof BridgePort)[]
+const FLAGS = Object.keys(ATTRIBUTES) as Flag[]
 const FLAG_OF = new Map(FLAGS.map((flag) => [ATTRIBUTES[flag], flag]))
 
 /** Changes the given flags of a port. EOPNOTSUPP if the interface is not a bridge port. */
@@ -43,6 +48,7 @@ export function setPort(target: RequestTarget, index: number, flags: Partial<Bri
     const value = flags[flag]
     if (value !== undefined) writer.attributeU8(ATTRIBUTES[flag], value ? 1 : 0)
   }
+  if (flags.groupFwdMask !== undefined) writer.attributeU16(IFLA_BRPORT_GROUP_FWD_MASK, flags.groupFwdMask)
   writer.endNest(nest)
   target.end()
 }
@@ -53,6 +59,7 @@ export function decodePort(attributes: AttributeReader): BridgePort {
   while (attributes.next()) {
     const flag = FLAG_OF.get(attributes.type)
     if (flag !== undefined) port[flag] = attributes.u8() === 1
+    if (attributes.type === IFLA_BRPORT_GROUP_FWD_MASK && attributes.u16() !== 0) port.groupFwdMask = attributes.u16()
   }
   return port
 }

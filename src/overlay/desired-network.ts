@@ -12,12 +12,12 @@ import {
 } from "../model/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
-import type { NetworkRecord } from "../model/network.ts"
+import { isWire, type NetworkRecord } from "../model/network.ts"
 import { isGuest } from "../model/endpoint-kind.ts"
 import { isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
-import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS } from "./operations.ts"
+import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS, WIRE_PORT_FLAGS } from "./operations.ts"
 import { vtepOf, vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /**
@@ -60,7 +60,7 @@ export function networkWithoutPorts(catalog: Catalog, nodeId: string, networkId:
   }
   const flood = new Set<string>()
   if (base.multicast) for (const { vtep } of peers.values()) flood.add(vtep)
-  return { ...base, ports: new Map(), peers, flood }
+  return { ...base, ports: new Map(), peers: base.wire ? new Map() : peers, flood }
 }
 
 /**
@@ -91,6 +91,7 @@ export function networkBase(
     vxlan: { mac: vxlanMac(networkId, nodeId) },
     ipv6: network.subnets.some(({ subnet }) => isIpv6Text(subnet)),
     multicast: network.multicast,
+    ...(isWire(network) && { wire: true }),
   }
 }
 
@@ -140,6 +141,7 @@ export function overlayPort(
     ...portName(endpoint, subnets),
     mac: hostVethMac(endpoint.id),
     flags: multicast ? MULTICAST_PORT_FLAGS : OVERLAY_PORT_FLAGS,
+    ...(endpoint.ip === null && { flags: WIRE_PORT_FLAGS, flooded: true }),
     ...(endpoint.linkLocal && { linkLocal: endpoint.linkLocal }),
     ...(network?.routers && isRouter(network, addresses) && { isRouter: true }),
     bandwidth: endpoint.bandwidth,

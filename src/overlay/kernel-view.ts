@@ -10,12 +10,13 @@ import {
   type NetworkState,
   type PortFlags,
   type PortState,
+  staticMacsOf,
   VXLAN_NAME,
 } from "../model/dataplane.ts"
 import type { EndpointRecord } from "../model/endpoint.ts"
 import { KERNEL_OBJECTS, type KernelRow, type KernelView } from "../model/kernel-view.ts"
 import type { FdbRow, NeighbourRow, ObservedLink, ObservedNetwork, ObservedPort } from "../model/observed.ts"
-import { VXLAN_PORT_FLAGS } from "./operations.ts"
+import { vxlanPortFlags } from "./operations.ts"
 
 /** An object's wanted and observed state; null where it does not exist. */
 type Sides = Pick<KernelRow, "object" | "device"> & {
@@ -115,7 +116,7 @@ function portSides(
     const location = { device: port.device, endpoint: nameOf(port.endpointId) }
     sides.push({ object: "link", ...location, wanted: wantedPort(port), found: isIts ? observedPort(existing) : null })
     sides.push(
-      ...staticSides(location.device, [port.workload.mac], isIts ? existing.staticMacs : [], () => location.endpoint),
+      ...staticSides(location.device, staticMacsOf(port), isIts ? existing.staticMacs : [], () => location.endpoint),
     )
   }
   for (const port of left.values()) {
@@ -267,7 +268,7 @@ function wantedVxlan(desired: NetworkState): LinkText {
   const { networkId, mtu, vxlan, vni, vtep, port, multicast, ipv6 } = desired
   const link = { mtu, mac: vxlan.mac, up: true, master: BRIDGE_NAME, alias: mark(networkId) }
   const tunnel = { kind: "vxlan", vni, local: vtep, port, learning: false, proxy: !multicast }
-  return vxlanText(link, tunnel, VXLAN_PORT_FLAGS, ipv6)
+  return vxlanText(link, tunnel, vxlanPortFlags(desired), ipv6)
 }
 
 function observedVxlan(observed: ObservedNetwork | null): LinkText | null {
@@ -299,7 +300,8 @@ function vxlanText(
 function flagText(flags: PortFlags | null): LinkText {
   if (flags === null) return [["no bridge port"]]
   const word = (name: "learning" | "flood" | "isolated") => `${name} ${flags[name] ? "on" : "off"}`
-  return [[`${word("learning")} ${word("flood")} ${word("isolated")}`]]
+  const mask = flags.groupFwdMask ? ` group_fwd_mask 0x${flags.groupFwdMask.toString(16)}` : ""
+  return [[`${word("learning")} ${word("flood")} ${word("isolated")}${mask}`]]
 }
 
 function ipv6Text(device: string, on: boolean): LinkText[number] {

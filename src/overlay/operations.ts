@@ -18,6 +18,7 @@ import {
   type PortState,
   type RateLimit,
   type RouteState,
+  staticMacsOf,
   VXLAN_NAME,
 } from "../model/dataplane.ts"
 import type { Operation } from "../model/operation.ts"
@@ -38,7 +39,16 @@ export const PUBLISHED_PORT_FLAGS: PortFlags = { learning: false, flood: false, 
  * vxlan1 is the only port that unknown unicast leaves by. An FDB row leads to the VTEP; frames without a row are
  * dropped, and ARP requests are answered from the neighbour rows.
  */
-export const VXLAN_PORT_FLAGS: PortFlags = { learning: false, flood: true, isolated: false }
+const VXLAN_PORT_FLAGS: PortFlags = { learning: false, flood: true, isolated: false }
+/**
+ * All ports of a wire also forward the reserved group addresses: STP, LACP, 802.1X, LLDP. The kernel refuses the bit for
+ * pause frames, and on the bridge's own mask also those for STP and LACP (BR_GROUPFWD_* in net/bridge/br_private.h).
+ */
+export const WIRE_PORT_FLAGS: PortFlags = { ...MULTICAST_PORT_FLAGS, groupFwdMask: 0xfffd }
+
+export function vxlanPortFlags({ wire }: Pick<NetworkState, "wire">): PortFlags {
+  return wire ? WIRE_PORT_FLAGS : VXLAN_PORT_FLAGS
+}
 
 /** Creates the namespace, disables IPv6 in it, so that it sends no unsolicited packets, and sets the mark. */
 export function addNamespace(network: Pick<NetworkState, "netns" | "networkId">): Operation[] {
@@ -109,7 +119,7 @@ export function addVxlan(network: NetworkBase): Operation[] {
       proxy: !network.multicast,
     },
     ...(network.ipv6 ? enableIpv6(ns, VXLAN_NAME) : []),
-    { op: "port-set", ns, name: VXLAN_NAME, ...VXLAN_PORT_FLAGS },
+    { op: "port-set", ns, name: VXLAN_NAME, ...vxlanPortFlags(network) },
   ]
 }
 
@@ -236,7 +246,7 @@ function addPair(ns: NamespacePath, master: string, port: PortState): Operation[
   return [
     { op: "veth-add", ns, name, index, mac: port.mac, mtu: workload.mtu, master, alias, peer },
     { op: "port-set", ns, name, ...flags },
-    { op: "fdb-replace", ns, name, mac: workload.mac, dst: null },
+    ...staticMacsOf(port).map((mac): Operation => ({ op: "fdb-replace", ns, name, mac, dst: null })),
     ...limitRate(ns, name, port.bandwidth?.ingress),
   ]
 }
@@ -258,11 +268,13 @@ export function configureInterface(port: PortState): Operation[] {
   const hasIpv6 = addresses.some(isIpv6Text)
   // Nothing is restored there, so the addresses must outlast a link that goes down, and the kernel makes the link-local one.
   const keepsIpv6 = hasIpv6 && port.workload.isSelfConfigured === true
+  // An interface on a wire keeps the kernel's defaults.
+  const isQuiet = !(port.workload.isSelfConfigured && (hasIpv6 || addresses.length === 0))
   return [
     ...(hasIpv6 ? ipv6Switches(ns, name) : []),
     ...(keepsIpv6 ? [setSysctl(ns, deviceSysctl(6, name, "keep_addr_on_down"), "1")] : []),
     ...limitRate(ns, name, port.bandwidth?.egress),
-    { op: "link-set", ns, name, alias: mark(port.endpointId), ...(!keepsIpv6 && { quietIpv6: true }), up: true },
+    { op: "link-set", ns, name, alias: mark(port.endpointId), ...(isQuiet && { quietIpv6: true }), up: true },
     ...addresses.map((address): Operation => ({ op: "addr-add", ns, name, address })),
     ...routes.map((route) => addRoute(ns, name, route)),
   ]

@@ -1,5 +1,5 @@
 /** Plans the repairs of links, addresses and bridge ports, for hidden namespaces and the egress bridge. */
-import { mark, type NamespacePath, type PortState, sameFlags } from "../model/dataplane.ts"
+import { mark, type NamespacePath, type PortState, sameFlags, staticMacsOf } from "../model/dataplane.ts"
 import type { ObservedInterface, ObservedLink, ObservedPort } from "../model/observed.ts"
 import type { LinkChange, Operation } from "../model/operation.ts"
 import { limitRate } from "./operations.ts"
@@ -63,12 +63,9 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
   const rejoined = change?.master !== undefined
   if (rejoined || !sameFlags(observed.flags, wanted.flags))
     operations.push({ op: "port-set", ns, name, ...wanted.flags })
-  for (const mac of observed.staticMacs) {
-    if (!rejoined && mac !== wanted.workload.mac) operations.push({ op: "fdb-del", ns, name, mac, dst: null })
-  }
-  if (rejoined || !observed.staticMacs.includes(wanted.workload.mac)) {
-    operations.push({ op: "fdb-replace", ns, name, mac: wanted.workload.mac, dst: null })
-  }
+  const [present, macs] = [rejoined ? [] : observed.staticMacs, staticMacsOf(wanted)]
+  for (const mac of present) if (!macs.includes(mac)) operations.push({ op: "fdb-del", ns, name, mac, dst: null })
+  for (const mac of macs) if (!present.includes(mac)) operations.push({ op: "fdb-replace", ns, name, mac, dst: null })
   return operations
 }
 

@@ -2,7 +2,7 @@
  * Plans the changes of a network: compares the wanted and the observed state and returns operations. It repairs instead
  * of recreating where the kernel allows it, and returns nothing if both states are equal.
  */
-import { BRIDGE_NAME, FLOOD_MAC, mark, type NetworkState, VXLAN_NAME } from "../model/dataplane.ts"
+import { BRIDGE_NAME, FLOOD_MAC, mark, type NetworkState, sameFlags, VXLAN_NAME } from "../model/dataplane.ts"
 import type { ObservedNetwork, ObservedVxlan } from "../model/observed.ts"
 import type { Operation } from "../model/operation.ts"
 import {
@@ -13,12 +13,12 @@ import {
   addPort,
   addVxlan,
   disableIpv6,
+  disableIpv6ByDefault,
   enableIpv6,
   markLoopback,
   removeFlood,
   removeNetwork,
-  disableIpv6ByDefault,
-  VXLAN_PORT_FLAGS,
+  vxlanPortFlags,
 } from "./operations.ts"
 import { changeOf, NOT_OBSERVED, type ObservedInterfaces, planAddresses, planPorts } from "./plan-links.ts"
 
@@ -87,17 +87,13 @@ function planVxlan(desired: NetworkState, observed: ObservedNetwork): { operatio
   const master = isBridgeRecreated(observed) ? null : vxlan.master
   const wanted = { alias: mark(desired.networkId), mac: desired.vxlan.mac, mtu: desired.mtu, master: BRIDGE_NAME }
   const change = changeOf({ ...vxlan, master }, wanted)
-  const flags = vxlan.flags
+  const flags = vxlanPortFlags(desired)
   const flagsWrong =
-    change?.master !== undefined ||
-    flags === null ||
-    flags.learning !== VXLAN_PORT_FLAGS.learning ||
-    flags.flood !== VXLAN_PORT_FLAGS.flood ||
-    flags.isolated !== VXLAN_PORT_FLAGS.isolated
+    change?.master !== undefined || !sameFlags(vxlan.flags && { ...vxlan.flags, hairpin: false }, flags)
   const operations: Operation[] = []
   if (change) operations.push({ op: "link-set", ns, name: VXLAN_NAME, ...change })
   operations.push(...planIpv6(ns, VXLAN_NAME, desired.ipv6, vxlan.ipv6))
-  if (flagsWrong) operations.push({ op: "port-set", ns, name: VXLAN_NAME, ...VXLAN_PORT_FLAGS })
+  if (flagsWrong) operations.push({ op: "port-set", ns, name: VXLAN_NAME, ...flags })
   return { operations, kept: true }
 }
 

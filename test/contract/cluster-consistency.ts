@@ -77,7 +77,7 @@ function expectEndpoint(expected: Map<string, string>, endpoint: EndpointRecord)
     expected.set(`ovl/addresses/${endpoint.networkId}/${bareIp(address)}`, id)
   }
   expected.set(`ovl/node-endpoints/${endpoint.nodeId}/${endpoint.id}`, id)
-  const ipv4 = parseIpv4(bareIp(endpoint.ip!))
+  const ipv4 = parseIpv4(bareIp(endpoint.ip ?? ""))
   const listed = ipv4 === null || endpoint.mac !== macOfIpv4(ipv4)
   if (listed) expected.set(`ovl/macs/${endpoint.networkId}/${endpoint.mac}`, id)
 }

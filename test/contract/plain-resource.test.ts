@@ -99,7 +99,7 @@ test("is refused while a member is older, and an older node cannot join while on
   await setVersion("0.3.0")
   await create("red")
   const joining = async () => outcome(cluster.join(await joinRequest(cluster, { version: "0.2.0" })))
-  expect(await joining()).toContain("nodes_too_old: cannot join: colours: needs version 0.3.0")
+  expect(await joining()).toContain("nodes_too_old: cannot join: the cluster has a colour: needs version 0.3.0")
   await fixture.client.remove(COLOURS, "red")
   expect(await joining()).toBe("ok")
 })

@@ -45,6 +45,21 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
     await cluster?.close()
   })
 
+  test("a network without a gateway is left out of Docker, and refused there", async () => {
+    for (const line of ["wire --subnet none", "bare --gateway none", "usual"]) node.ovl(`network create ${line}`)
+    const names = () => node.machine.run("docker network ls --format {{.Name}}")
+    await until(() => names().includes("usual"), "the last network is in Docker")
+    expect(names()).not.toMatch(/wire|bare/)
+    for (const options of [
+      "--subnet 10.9.0.0/31",
+      "--ipam-driver ovl --ipam-opt ovl.network=bare",
+      "-o ovl.network=wire",
+    ])
+      expect(node.machine.try(`docker network create -d ovl ${options} other`).stderr).toContain("without a gateway")
+    expect(problems()).toEqual([])
+    node.ovl("network rm wire bare usual")
+  })
+
   test("with ovl's IPAM, a container starts directly after the creation", () => {
     expect(failedRounds(host, createAndRun("--ipam-driver ovl --internal"), 3)).toEqual([])
   })

@@ -33,6 +33,19 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     expect(one.machine.run("podman network ls")).toMatch(/ red +ovl/)
   })
 
+  test("podman run on a wire and on a network without a gateway", async () => {
+    one.ovl("network create wire --subnet none")
+    one.ovl("network create bare --subnet 10.65.30.0/31")
+    await until(() => one.machine.run("podman network ls").includes("bare"), "Podman has the networks")
+    const shown = one.machine.run("podman run --rm --network wire,bare box ip address")
+    expect(shown.match(/inet \S+|link\/ether 0a/g)?.sort()).toEqual([
+      "inet 10.65.30.0/31",
+      "inet 127.0.0.1/8",
+      "link/ether 0a",
+    ])
+    one.ovl("network rm wire bare")
+  })
+
   test("podman run: names, a published port, a second network, a restart", () => {
     const { machine } = one
     machine.run(["sh", "-c", "echo from podman > /run/index.html"])

@@ -32,6 +32,8 @@ interface ProgrammedNetwork {
   netns: string
   mtu: number
   multicast: boolean
+  /** Its `peers` have no rows, and only count for `flood`. */
+  wire?: true
   /** Number of endpoints behind each VTEP that receives flooded frames; empty unless `multicast`. */
   flood: Map<string, number>
   /** Port device of each local endpoint. */
@@ -74,12 +76,13 @@ export class ProgrammedState {
     const flood = new Map<string, number>()
     for (const endpoint of this.#catalog.endpointsOf(state.networkId)) {
       // An endpoint of this node may have the same MAC as a remote one.
-      const peer = endpoint.nodeId === this.#nodeId ? null : (state.peers.get(endpoint.mac) ?? null)
+      const rows = endpoint.nodeId === this.#nodeId ? null : (state.peers.get(endpoint.mac) ?? null)
+      const peer = state.wire ? peerOf(this.#catalog, this.#nodeId, endpoint) : rows
       if (peer) peers.set(endpoint.id, peer)
       if (state.multicast) changeFlood(state.netns, flood, null, peer)
     }
-    const { netns, mtu, multicast } = state
-    this.networks.set(state.networkId, { netns, mtu, multicast, ports, peers, flood })
+    const { netns, mtu, multicast, wire } = state
+    this.networks.set(state.networkId, { netns, mtu, multicast, wire, ports, peers, flood })
   }
 
   recordEgress(state: EgressState | null): void {
@@ -259,6 +262,6 @@ interface ResizedBridge {
  * of flooded VTEPs.
  */
 function changePeers(network: ProgrammedNetwork, before: PeerState | null, after: PeerState | null): Operation[] {
-  const rows = changePeer(network.netns, before, after)
+  const rows = network.wire ? [] : changePeer(network.netns, before, after)
   return network.multicast ? [...rows, ...changeFlood(network.netns, network.flood, before, after)] : rows
 }

@@ -8,6 +8,7 @@ import {
   HOST_NAMESPACE,
   type NamespacePath,
   NETNS_DIRECTORY,
+  portFlagsOf,
   type RouteState,
 } from "../../model/dataplane.ts"
 import type {
@@ -99,11 +100,10 @@ function findingOf(o: Operation, link: ObservedLinkDetails | undefined, observed
     case "link-set":
       return { object: linkIn(o.ns, o.name), ...changeOf(o, link) }
     case "port-set": {
-      const { learning, flood, isolated, hairpin } = o
       const found = link?.flags ? flagsText({ ...link.flags }) : "other flags"
       return {
         object: `port ${o.name} in ${namespaceText(o.ns)}`,
-        expected: flagsText({ learning, flood, isolated, ...(hairpin ? { hairpin } : {}) }),
+        expected: flagsText(portFlagsOf(o)),
         found,
       }
     }
@@ -199,7 +199,7 @@ function foundKind(link: ObservedLinkDetails, { network }: ObservedState): strin
 
 function flagsText(flags: object): string {
   return Object.entries(flags)
-    .map(([flag, on]) => `${flag} ${on ? "on" : "off"}`)
+    .map(([flag, on]) => (flag === "groupFwdMask" ? `group_fwd_mask ${on}` : `${flag} ${on ? "on" : "off"}`))
     .join(" ")
 }
 

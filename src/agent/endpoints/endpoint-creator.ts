@@ -17,7 +17,7 @@ import {
   type Route,
 } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
-import type { NetworkRecord } from "../../model/network.ts"
+import { hasGateway, type NetworkRecord } from "../../model/network.ts"
 import { parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
 import {
   hasDefaultRoute,
@@ -364,10 +364,10 @@ function routerRoutesOfAttach(network: NetworkRecord, spec: ContainerAttach, see
 function portsWithoutEgress(workload: string, networks: readonly NetworkRecord[], routes: readonly Route[]): OvlError {
   const router = routes.find(isDefaultRoute)?.via
   if (router) return portsBehindRouter(workload, router)
-  const why = `${networks.map(({ name }) => name).join(", ")} ${networks.length > 1 ? "are" : "is"} internal`
+  const why = networks.map((each) => `${each.name} ${hasGateway(each) ? "is internal" : "has no gateway"}`).join(", ")
   return new OvlError("port_without_egress", `cannot publish ports of ${workload}: ${why}`, {
     kind: "invalid",
-    hint: "connect it to a network that is not --internal",
+    hint: "connect it to a network that has a gateway and is not --internal",
   })
 }
 

@@ -13,9 +13,18 @@ import { writeFileAtomic } from "./atomic-files.ts"
 
 const IDENTITY_FILE = "node.json"
 
+/** Bits that keep older versions from starting, which reject a `format` that they do not know. */
+const MARKS = {
+  /** The cluster uses the tunnel. Version 0.1 would send secure networks in plain. */
+  tunnel: 1,
+  /** The cluster has a network that needs a feature. Version 0.2 would program it wrongly, and damage it as the leader. */
+  networks: 2,
+}
+type Mark = keyof typeof MARKS
+
 const identitySchema = z.object({
-  /** 2 while the cluster uses the tunnel. Version 0.1 refuses to start then: it would send secure networks in plain. */
-  format: z.literal([1, 2]),
+  /** 1, plus the `MARKS` that are set. */
+  format: z.literal([1, 2, 3, 4]),
   nodeId: z.string(),
   name: z.string(),
   role: roleSchema,
@@ -56,8 +65,13 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
   }
 }
 
-export function setIdentityFormat(dataDir: string, identity: Identity, format: Identity["format"]): void {
-  if (identity.format === format) return
+export function hasMark({ format }: Identity, mark: Mark): boolean {
+  return ((format - 1) & MARKS[mark]) !== 0
+}
+
+export function setMark(dataDir: string, identity: Identity, mark: Mark, isSet: boolean): void {
+  if (hasMark(identity, mark) === isSet) return
+  const format = (identity.format + (isSet ? MARKS[mark] : -MARKS[mark])) as Identity["format"]
   saveIdentity(dataDir, { ...identity, format })
   identity.format = format
 }

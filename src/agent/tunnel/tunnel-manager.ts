@@ -15,7 +15,7 @@ import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
-import { type Identity, setIdentityFormat } from "../host/identity.ts"
+import { hasMark, type Identity, setMark } from "../host/identity.ts"
 import { type AskDaemons, Outages, pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
 import { Tunnel } from "./tunnel.ts"
 
@@ -191,23 +191,23 @@ export class TunnelManager {
   }
 
   #contain(): void {
-    setIdentityFormat(this.#o.dataDir, this.#o.identity, 2)
+    setMark(this.#o.dataDir, this.#o.identity, "tunnel", true)
     const written = this.#o.kernel.tunnel.contain()
     if (this.#isContained) this.#repaired(written)
     this.#isContained = true
   }
 
-  /** Removes the tunnel. The identity's format is reset last, since format 2 also marks unfinished cleanup. */
+  /** Removes the tunnel. The identity's mark is reset last, since it also stands for unfinished cleanup. */
   #remove(): number | null {
     const { identity, dataDir, catalog } = this.#o
     const isRecorded = catalog.nodes.get(identity.nodeId)?.tunnel != null
-    if (identity.format === 1 && !isRecorded) return null
+    if (!hasMark(identity, "tunnel") && !isRecorded) return null
     this.#tunnel?.close()
     this.#tunnel = this.#applied = this.#failure = null
     this.#isContained = false
     this.#o.kernel.tunnel.remove()
     if (isRecorded) this.#report(null)
-    else setIdentityFormat(dataDir, identity, 1)
+    else setMark(dataDir, identity, "tunnel", false)
     return isRecorded ? this.#backOff() : null
   }
 

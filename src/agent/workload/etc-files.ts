@@ -4,9 +4,10 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { AgentContext } from "../components.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { workloadResolvConf } from "../../dns/resolv-conf.ts"
-import { bareIp, subnetContains, parseIp, parseSubnet } from "../../model/addresses/ip.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { readTextIfExists, rewriteInPlace } from "../host/atomic-files.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 
 export interface EtcFilesOptions extends Pick<AgentContext, "runDir" | "catalog"> {
   /** The host's search domains. */
@@ -40,6 +41,8 @@ export class EtcFiles {
  * others are resolved by the DNS listeners on the gateways of its networks.
  */
 const LOCALHOST = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
+/** As in Debian, for a host without a permanent address. */
+const HOSTNAME_LOOPBACK = "127.0.1.1"
 
 type EtcWorkload = Pick<WorkloadRecord, "name" | "hostname" | "networks" | "netns"> &
   Partial<Pick<WorkloadRecord, "aliases" | "addedHosts">>
@@ -47,30 +50,30 @@ type EtcWorkload = Pick<WorkloadRecord, "name" | "hostname" | "networks" | "netn
 /** Localhost, and a line for each address of the workload: its names. The lines of `--add-host` follow. */
 export function hostsText(catalog: Catalog, workload: EtcWorkload): string {
   let own = ""
+  let withoutAddress = ""
   for (const network of workload.networks) {
     const endpoint = endpointOn(catalog, workload, network.id)
     if (!endpoint) continue
     const qualified = `${endpoint.workload}.${network.name}`
     const names = new Set([workload.hostname, endpoint.workload, qualified, ...(workload.aliases ?? [])])
     for (const address of addressesOf(endpoint)) own += `${bareIp(address)}\t${[...names].join(" ")}\n`
+    withoutAddress ||= `${HOSTNAME_LOOPBACK}\t${[...names].join(" ")}\n`
   }
   const added = (workload.addedHosts ?? []).map(({ name, address }) => `${address}\t${name}\n`)
-  return LOCALHOST + own + added.join("")
+  return LOCALHOST + (own || withoutAddress) + added.join("")
 }
 
 /**
  * Names the gateways of the workload's networks, in order, and the host's search domains. A network with several
- * subnets counts with the gateway of the workload's own subnet, which is reachable directly. Null if no gateway is
- * known; then keep the existing file.
+ * subnets counts with the gateway of the workload's own subnet, which is reachable directly. Networks without a
+ * gateway add no name server. Null if no endpoint is known; then keep the existing file.
  */
 export function resolvConfText(catalog: Catalog, workload: EtcWorkload, search: readonly string[]): string | null {
-  const gateways: string[] = []
-  for (const { id } of workload.networks) {
-    const own = parseIp(bareIp(endpointOn(catalog, workload, id)?.ip ?? ""))
-    const near = catalog.networks.get(id)?.subnets.find(({ subnet }) => own && subnetContains(parseSubnet(subnet), own))
-    if (near?.gateway) gateways.push(near.gateway)
-  }
-  return gateways.length === 0 ? null : workloadResolvConf(gateways, search)
+  const endpoints = workload.networks.flatMap(({ id }) => endpointOn(catalog, workload, id) ?? [])
+  const gateways = endpoints.flatMap(
+    ({ networkId, ip }) => (ip && subnetOfAddress(catalog.networks.get(networkId)?.subnets ?? [], ip)?.gateway) || [],
+  )
+  return endpoints.length === 0 ? null : workloadResolvConf(gateways, search)
 }
 
 function endpointOn(catalog: Catalog, { name, netns }: EtcWorkload, networkId: string): EndpointRecord | undefined {

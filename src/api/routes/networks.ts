@@ -6,10 +6,12 @@ import type { Catalog } from "../../model/catalog.ts"
 import { connectSpecSchema, endpointViewSchema } from "../../model/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"
 import type { NetworkRecord, NetworkView } from "../../model/network.ts"
-import { endpointView, networkProblems, networkView } from "../../model/views.ts"
+import { endpointView, networkProblems, networkView, spoofWithoutMulticast } from "../../model/views.ts"
 import { type Route, route, flagSchema } from "../route.ts"
 import { requireFeature } from "../../model/features.ts"
 import { standardRoutes } from "./resource.ts"
+import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
+import { featureOfNetwork, networkSettings } from "../../model/network-settings.ts"
 
 const { list, create, get, remove } = standardRoutes("networks")
 
@@ -29,14 +31,16 @@ export const networkRoutes: Route[] = [
     summary: "Create a network; omitted fields get defaults",
     object: ({ body }) => body.name,
     async handle({ node, dataplane, tunnel, body, waitFor }) {
+      // The leader checks the features too, but an older one would not name the nodes.
+      const use = featureOfNetwork(networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body)))
+      if (use) requireFeature(node.catalog, use.feature, `network ${body.name} with ${use.what}`)
       if (body.secure) {
-        // The leader checks too, but an older one would not name the nodes.
         requireFeature(node.catalog, "tunnel", "--secure")
         tunnel?.requireWireguard("--secure")
       }
       const { network, revision } = await node.cluster.createNetwork(body)
       await waitFor(revision)
-      const problems = networkProblems(node.catalog, network)
+      const problems = [...networkProblems(node.catalog, network), ...spoofWithoutMulticast(network)]
       return { ...show(dataplane, node.catalog, network), ...(problems.length > 0 && { problems }) }
     },
   }),

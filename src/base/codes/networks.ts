@@ -51,6 +51,14 @@ export const NETWORK_CODES = {
     causes: "Workloads reach addresses of their own subnet through the overlay only, so these hosts are out of reach.",
     remedy: "Create the network again with another --subnet, unless that is intended.",
   },
+  spoof_without_multicast: {
+    kinds: [],
+    problem: "warning",
+    means: "Addresses and MACs that ovl has not assigned are reachable on their own host only.",
+    causes:
+      "The network has --allow-spoof without --multicast, so ARP requests and unknown unicast stay on their host.",
+    remedy: "For VRRP, bridges or nested containers, create the network again with both options.",
+  },
   vni_used_on_node: {
     kinds: [],
     problem: "warning",

@@ -29,7 +29,7 @@ export const VALUE_CODES = {
   gateway_invalid: {
     kinds: ["usage", "invalid"],
     means: "The gateway is not an address of the subnet that an interface can have.",
-    causes: "It is outside the subnet, or its first or last address.",
+    causes: "It is outside the subnet, or its first or last address; or the network has no gateway, as with a /31.",
     remedy: "Leave out --gateway to get the first usable address.",
   },
   route_invalid: {

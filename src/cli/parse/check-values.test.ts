@@ -17,7 +17,7 @@ test.each([
   [`${CREATE} --subnet 10.0.0.0`, "subnet 10.0.0.0: the prefix length must be a number from 0 to 32"],
   [`${CREATE} --subnet 10.0.0.0/33`, "subnet 10.0.0.0/33: the prefix length must be"],
   [`${CREATE} --subnet 10.0.0.1/24`, "subnet 10.0.0.1/24: host bits are set"],
-  [`${CREATE} --subnet 10.0.0.0/31`, "subnet 10.0.0.0/31: too small for a gateway and an endpoint"],
+  [`${CREATE} --subnet 10.0.0.0/32`, "subnet 10.0.0.0/32: too small for two endpoints"],
   [`${CREATE} --subnet 127.0.0.0/24`, "subnet 127.0.0.0/24: overlaps 127.0.0.0/8"],
   [`${CREATE} --subnet 10.0.0.0/24 --gateway 10.0.1.1`, "gateway 10.0.1.1: outside the subnet 10.0.0.0/24"],
   [

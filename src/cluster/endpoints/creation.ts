@@ -17,7 +17,7 @@ import {
   reserve,
   withCursor,
 } from "../../model/addresses/ipam.ts"
-import { macOfIpv4, macOfIpv6 } from "../../model/addresses/mac.ts"
+import { macOfIpv4, macOfIpv6, macOfName } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
@@ -179,9 +179,9 @@ export class EndpointCreation {
       nodeId: spec.nodeId,
       workload: spec.workload,
       name: spec.name,
-      ip: withPrefix(chosen[0]!),
+      ip: chosen[0] ? withPrefix(chosen[0]) : null,
       ...(chosen[1] ? { ip6: withPrefix(chosen[1]) } : {}),
-      mac: request.mac ?? this.#macFor(allocation, chosen),
+      mac: request.mac ?? this.#macFor(allocation, spec.workload, chosen[0]?.address),
       ifname: spec.ifname,
       netns: spec.netns,
       netnsId: spec.netnsId,
@@ -205,16 +205,15 @@ export class EndpointCreation {
     return endpoint
   }
 
-  /** 02:42 and the IPv4 address; without an IPv4 address, a hash of the IPv6 address that is free in the network. */
-  #macFor({ network, macs }: NetworkAllocation, chosen: readonly ChosenAddress[]): string {
-    const first = chosen[0]!.address
-    const ipv4 = parseIpv4(first)
+  /** 02:42 and the IPv4 address; else a hash of the IPv6 address, or of the names, that is free in the network. */
+  #macFor({ network, macs }: NetworkAllocation, workload: string, address: string | undefined): string {
+    const ipv4 = address ? parseIpv4(address) : null
     if (ipv4 !== null) return macOfIpv4(ipv4)
     for (let attempt = 0; attempt < MAC_ATTEMPTS_MAX; attempt++) {
-      const mac = macOfIpv6(first, attempt)
+      const mac = address ? macOfIpv6(address, attempt) : macOfName(workload, network.name, attempt)
       if (!macs.has(mac) && !this.#store.get(keys.macKey(network.id, mac))) return mac
     }
-    throw new OvlError("macs_exhausted", `address ${first}: no free MAC found`, { hint: "choose one with --mac" })
+    throw new OvlError("macs_exhausted", `workload ${workload}: no free MAC found`, { hint: "choose one with --mac" })
   }
 
   #checkTunnel({ networkId, nodeId }: EndpointSpec): void {

@@ -2,12 +2,17 @@
 import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { NetworkRecord } from "../../model/network.ts"
+import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { ReservationRecord } from "../../model/reservation.ts"
 import type { Store } from "../../store/store.ts"
 import { nodeName } from "../nodes/nodes.ts"
 
 export function addressOutsideSubnets(address: string, network: NetworkRecord): OvlError {
+  if (isWire(network))
+    return new OvlError("address_invalid", `address ${address}: network ${network.name} has no subnet`, {
+      kind: "invalid",
+      hint: "leave it out, and set it inside the workload with `ip address add`",
+    })
   const own = network.subnets.map(({ subnet }) => subnet).filter((subnet) => familyOf(subnet) === familyOf(address))
   const why =
     own.length === 0
@@ -33,7 +38,7 @@ export function stoppedContainer(store: Store, { container, nodeId }: Reservatio
 export function macTaken(mac: string, network: NetworkRecord, owner: string): OvlError {
   return new OvlError("mac_taken", `MAC ${mac}: in use by ${owner} on network ${network.name}`, {
     kind: "conflict",
-    hint: "leave the MAC out to get the one that belongs to the address",
+    hint: "leave the MAC out to get a free one",
   })
 }
 

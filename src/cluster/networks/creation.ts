@@ -1,14 +1,15 @@
 /** Creating a network: one commit decides its name, VNI and subnets, and writes Docker's record of it. */
 import { NETWORKS_MAX } from "../limits.ts"
 import { randomHex } from "../../base/random.ts"
-import { familyOf, parseSubnet } from "../../model/addresses/ip.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import { NEW_CURSOR, skipAhead } from "../../model/addresses/ipam.ts"
-import { type Cidr, formatCidr, parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
+import { type Cidr, parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import {
-  chooseGateway,
   nextDefaultSubnet,
+  NONE,
   type SubnetSettings,
   validateSubnets,
+  withDefaultSubnet,
 } from "../../model/addresses/network-subnets.ts"
 import { checkEgressClash, checkMtuFits, checkNetworkSpec, nextVni } from "./validate.ts"
 import { DOCKER_RECORD_FLAGS, dockerRecordValue } from "../../model/docker-record.ts"
@@ -24,6 +25,9 @@ import { networkNameTaken, networksExhausted, vnisExhausted, vniTaken } from "./
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import type { Params } from "../rpc/methods.ts"
+import { networkSettings } from "../../model/network-settings.ts"
+import { featureOfRecord } from "../../model/resources.ts"
+import { requireFeature } from "../../model/features.ts"
 
 /** The allocation cursor for new networks: the last VNI and the number of the last default subnet. */
 export interface NetworksCursor {
@@ -36,7 +40,8 @@ export interface NetworksCursor {
 export const NEW_NETWORKS_CURSOR: NetworksCursor = { vni: null, subnet: null, count: 0 }
 
 /**
- * Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large, and those of checkNetworkSpec.
+ * Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large, nodes_too_old, and those of
+ * checkNetworkSpec.
  */
 export async function createNetwork(
   context: ClusterContext,
@@ -64,22 +69,19 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
   const nodes = [...nodeRecords(store).values()]
   checkMtuFits(spec.mtu, nodes, secure)
   const { addresses, number } = chooseSubnets(store, spec, cursor, nodes)
-  checkEgressClash(spec, addresses.subnets, nodes)
+  const settings = networkSettings(spec, addresses)
+  checkEgressClash(settings, addresses.subnets, nodes)
   const { vni, last } = chooseVni(store, spec, cursor, nodes)
   const network: NetworkRecord = {
     id,
     name: spec.name,
     tenant: DEFAULT_TENANT,
     vni,
-    ...addresses,
-    mtu: spec.mtu ?? 0,
-    internal: spec.internal ?? false,
+    ...settings,
     secure,
-    multicast: spec.multicast ?? false,
-    ...(spec.allowSpoof ? { allowSpoof: true } : {}),
-    labels: spec.labels ?? {},
     created,
   }
+  requireNetworkFeature(store, network)
   return {
     compare: [...absent("networks", network), { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
     operations: [
@@ -89,6 +91,12 @@ function decideNetwork(store: Store, spec: NetworkSpec, id: string, created: str
     ],
     result: network,
   }
+}
+
+/** Call under NODES_LOCK, so that no older node joins meanwhile. Errors: `nodes_too_old` (conflict). */
+function requireNetworkFeature(store: Store, network: NetworkRecord): void {
+  const use = featureOfRecord("networks", network)
+  if (use) requireFeature({ nodes: nodeRecords(store) }, use.feature, use.what)
 }
 
 /** Writes the network's record, its index entries and Docker's record of it. */
@@ -120,9 +128,7 @@ function chooseSubnets(
   for (const node of nodes) if (node.egressSubnet) used.push(parseCidr(node.egressSubnet))
   const underlay = nodes.map((node) => parseIpv4(node.address)).filter((address) => address !== null)
   const { subnet, number } = nextDefaultSubnet(cursor.subnet, used, underlay)
-  const text = formatCidr(subnet)
-  const gateway = chooseGateway(parseSubnet(text), undefined)
-  return { addresses: { subnets: [{ subnet: text, gateway }], ipRange: null }, number }
+  return { addresses: withDefaultSubnet(spec, subnet), number }
 }
 
 /**
@@ -156,7 +162,7 @@ export async function restoreNetwork(
   { network }: Params<"restoreNetwork">,
 ): Promise<{ revision: number }> {
   const { name, vni, mtu, ipRange, labels } = network
-  const subnets = network.subnets.map(({ subnet, gateway }) => ({ subnet, gateway: gateway ?? "none" }))
+  const subnets = network.subnets.map(({ subnet, gateway }) => ({ subnet, gateway: gateway ?? NONE }))
   checkNetworkSpec({ name, vni, mtu: mtu || undefined, subnets, ipRange: ipRange ?? undefined, labels })
   return context.transactions.change([NETWORKS_LOCK, NODES_LOCK], () => decideRestoring(context.store, network))
 }
@@ -164,6 +170,7 @@ export async function restoreNetwork(
 function decideRestoring(store: Store, network: NetworkRecord): Decision<null> {
   if (readRecord(store, "networks", network.id)) return NO_CHANGE
   if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
+  requireNetworkFeature(store, network)
   if (store.get(keys.networkNameKey(network.tenant, network.name))) throw networkNameTaken(network.name)
   if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni)
   const { value = NEW_NETWORKS_CURSOR, modRevision } = readVersioned<NetworksCursor>(store, keys.NETWORKS_CURSOR_KEY)

@@ -1,6 +1,6 @@
 /** Removes a network's record and index entries, and with `force` its endpoints. */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
-import type { NetworkRecord } from "../../model/network.ts"
+import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.ts"
@@ -35,8 +35,9 @@ export async function removeNetwork(
 function decideRemoval(store: Store, { id, force, prune }: Params<"removeNetwork">): Decision<"removed" | "more"> {
   const { value: network, modRevision } = versionedRecord(store, "networks", id)
   if (!network) throw notFound("network", id)
-  const page = store.range(keys.addressesPrefix(id), { limit: ENDPOINTS_PER_CALL_MAX })
-  // An endpoint has an address of each family that the network has.
+  // An endpoint has an address of each family that the network has. On a wire, each MAC has a key.
+  const index = isWire(network) ? keys.macsPrefix(id) : keys.addressesPrefix(id)
+  const page = store.range(index, { limit: ENDPOINTS_PER_CALL_MAX })
   const ids = new Set(page.entries.map((entry) => decode<string>(entry)))
   const endpoints = [...ids].map((endpointId) => endpointRecord(store, endpointId))
   if (endpoints.length > 0 && !force) throw networkInUse(store, network, endpoints, page.more)

@@ -64,7 +64,7 @@ export function checkMtuFits(mtu: number | undefined, nodes: Iterable<NodeRecord
  * meets the subnet of the egress bridge. Errors: `subnet_overlap` (conflict).
  */
 export function checkEgressClash(
-  spec: NetworkSpec,
+  spec: Pick<NetworkSpec, "internal">,
   subnets: NetworkRecord["subnets"],
   nodes: Iterable<NodeRecord>,
 ): void {

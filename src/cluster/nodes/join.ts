@@ -13,7 +13,7 @@ import { type NodeRecord, raftIdOf } from "../../model/node.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
-import { recordByIndex, remove, writeRecord } from "../records.ts"
+import { allRecords, recordByIndex, remove, writeRecord } from "../records.ts"
 import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
 import { type Decision, NODES_LOCK } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
@@ -23,7 +23,7 @@ import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, validToken } from "./tokens.ts"
 import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels.ts"
 import { nodeRecords, serverRecords } from "./node-records.ts"
-import { recordKey, recordsPrefix, resourceOf, plurals } from "../../model/resources.ts"
+import { featureOfRecord, plurals, recordKey, resourceOf } from "../../model/resources.ts"
 
 /** Attempts to find a free id for a new node. A conflict has never been seen. */
 const MEMBER_ID_ATTEMPTS_MAX = 8
@@ -152,9 +152,12 @@ function checkFree(store: Store, node: NodeRecord): void {
 /** An older node could not follow the catalog. Errors: `nodes_too_old` (conflict). */
 function checkKnowsRecords(store: Store, node: NodeRecord): void {
   for (const plural of plurals()) {
-    const { since } = resourceOf(plural)
-    if (since && store.range(recordsPrefix(plural), { limit: 1 }).entries.length > 0)
-      requireFeature({ nodes: new Map([[node.id, node]]) }, since, `cannot join: ${plural}`)
+    const { since, needs } = resourceOf(plural)
+    for (const record of since || needs ? allRecords(store, plural) : []) {
+      const use = featureOfRecord(plural, record)
+      if (use)
+        requireFeature({ nodes: new Map([[node.id, node]]) }, use.feature, `cannot join: the cluster has ${use.what}`)
+    }
   }
 }
 

@@ -97,7 +97,7 @@ async function authorise(cluster: LocalCluster, name: MethodName, params: AnyPar
 type Follower = PeerIdentity & { version: string }
 
 /**
- * The stream of changes to one peer. It ends when the peer's membership does, and before a kind of record that the peer
+ * The stream of changes to one peer. It ends when the peer's membership does, and before a record that the peer
  * does not know: that happens to a node that was taken back to an older release.
  */
 function publishChanges(cluster: LocalCluster, params: FollowParams, peer: Follower, publisher: Publisher): void {
@@ -106,7 +106,7 @@ function publishChanges(cluster: LocalCluster, params: FollowParams, peer: Follo
   const sender = new BatchSender(cluster.clock, (message) => publisher.send(message))
   const paced = cluster.pacer.open(peer.nodeId, (batch) => {
     const unknown = batch.changes.find((change) => !knowsChange(peer, change))
-    if (unknown) return publisher.end(kindUnknown(peer, unknown))
+    if (unknown) return publisher.end(changeUnknown(peer, unknown))
     sender.push(batch, () => {
       if (batch.changes.some(endsMembership)) publisher.end(notMember(peer.name))
     })
@@ -124,12 +124,13 @@ function publishChanges(cluster: LocalCluster, params: FollowParams, peer: Follo
 }
 
 function knowsChange({ version }: Follower, change: Change): boolean {
-  const feature = featureOf(change)
-  return feature === undefined || knowsFeature(version, feature)
+  const use = featureOf(change)
+  return use === undefined || knowsFeature(version, use.feature)
 }
 
-function kindUnknown({ name }: Follower, change: Change): OvlError {
-  const why = `the cluster has a ${change.type}, which needs version ${FEATURES[featureOf(change)!]}`
+function changeUnknown({ name }: Follower, change: Change): OvlError {
+  const { feature, what } = featureOf(change)!
+  const why = `the cluster has ${what}, which needs version ${FEATURES[feature]}`
   return new OvlError("nodes_too_old", `node ${name}: ${why}`, { kind: "conflict", hint: `upgrade ${name}` })
 }
 

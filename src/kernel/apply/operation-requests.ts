@@ -53,8 +53,8 @@ export function request(batch: Batch, o: NetlinkOperation, index: number, descri
     case "link-del":
       return link.del(batch, o.name)
     case "port-set": {
-      const { learning, flood, isolated, hairpin = false } = o
-      return link.setPort(batch, index, { learning, flood, isolated, hairpin })
+      const { learning, flood, isolated, hairpin = false, groupFwdMask = 0 } = o
+      return link.setPort(batch, index, { learning, flood, isolated, hairpin, groupFwdMask })
     }
     case "tbf-replace":
       return qdisc.replace(batch, { ...o, index })

@@ -9,6 +9,7 @@ import {
   HOST_NAMESPACE,
   type NamespacePath,
   type PortFlags,
+  portFlagsOf,
   type RouteState,
 } from "../../model/dataplane.ts"
 import { type Operation, renderOperation } from "../../model/operation.ts"
@@ -216,8 +217,7 @@ export class FakeHost {
         return this.changeLink(link, operation)
       case "port-set": {
         if (link.master === null) throw new LinuxError(renderOperation(operation), EOPNOTSUPP)
-        const { learning, flood, isolated, hairpin } = operation
-        link.flags = { learning, flood, isolated, ...(hairpin ? { hairpin } : {}) }
+        link.flags = portFlagsOf(operation)
         return
       }
       case "tbf-replace":

@@ -1,5 +1,5 @@
 /** Links, ports and addresses of a namespace as the values that plans compare. */
-import { markedId, type PortFlags } from "../../model/dataplane.ts"
+import { markedId, type PortFlags, portFlagsOf } from "../../model/dataplane.ts"
 import type { ObservedBridge, ObservedLink, ObservedPort } from "../../model/observed.ts"
 import { type Address, addr, type FdbEntry, type Link, type NetlinkSocket } from "../../netlink/index.ts"
 import { readSysctl } from "../sysctl.ts"
@@ -17,9 +17,7 @@ export function observedLink(one: Link, nameOf: NameOf): ObservedLink {
 }
 
 export function flagsOf(one: Link): PortFlags | null {
-  if (one.port === null) return null
-  const { learning, flood, isolated, hairpin } = one.port
-  return { learning, flood, isolated, ...(hairpin ? { hairpin } : {}) }
+  return one.port && portFlagsOf(one.port)
 }
 
 /** With prefix length. */

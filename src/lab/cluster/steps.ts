@@ -56,6 +56,8 @@ function networkWords(spec: NetworkSpec): string[] {
   const words = [spec.name]
   for (const { subnet, gateway } of spec.subnets ?? [])
     words.push("--subnet", subnet, ...(gateway === undefined ? [] : ["--gateway", gateway]))
+  if (spec.noGateway) words.push("--gateway", "none")
+  for (const router of spec.routers ?? []) words.push("--router", router)
   if (spec.ipRange !== undefined) words.push("--ip-range", spec.ipRange)
   if (spec.vni !== undefined) words.push("--vni", String(spec.vni))
   if (spec.mtu !== undefined) words.push("--mtu", String(spec.mtu))
@@ -63,6 +65,7 @@ function networkWords(spec: NetworkSpec): string[] {
   if (spec.secure) words.push("--secure")
   if (spec.multicast) words.push("--multicast")
   if (spec.allowSpoof) words.push("--allow-spoof")
+  if (spec.noDhcp) words.push("--no-dhcp")
   for (const [key, value] of Object.entries(spec.labels ?? {})) words.push("--label", `${key}=${value}`)
   return words
 }

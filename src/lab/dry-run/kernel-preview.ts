@@ -8,7 +8,7 @@ import { restoreText } from "../../kernel/firewall/installed-rules.ts"
 import { wantedTables } from "../../kernel/firewall/rules.ts"
 import { type Family, familyOf, subnetContains, parseIp, parseSubnet, bareIp } from "../../model/addresses/ip.ts"
 import { Catalog } from "../../model/catalog.ts"
-import { formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
+import { parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
 import {
@@ -28,7 +28,7 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import { renderOperation } from "../../model/operation.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
-import { validateSubnets, nextDefaultSubnet } from "../../model/addresses/network-subnets.ts"
+import { nextDefaultSubnet, validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import { desiredEgress, publishedPorts } from "../../overlay/desired-egress.ts"
 import { desiredFirewall } from "../../overlay/desired-rules.ts"
 import { desiredNetwork, localNetworkIds } from "../../overlay/desired-network.ts"
@@ -38,6 +38,7 @@ import { planNetwork } from "../../overlay/plan-network.ts"
 import type { LabHost, Topology } from "../topology.ts"
 import { HOST_LINK } from "../underlay/desired.ts"
 import { tunnelAddress } from "../../model/tunnel/addresses.ts"
+import { networkSettings } from "../../model/network-settings.ts"
 
 const EGRESS_BRIDGE_ADDRESS = "172.18.0.1/16"
 const CREATED = "1970-01-01T00:00:00Z"
@@ -104,20 +105,15 @@ function networkRecords(topology: Topology): NetworkRecord[] {
     if (chosen === null) {
       const { subnet, number } = nextDefaultSubnet(last, used, underlay)
       last = number
-      chosen = { subnets: [{ subnet: formatCidr(subnet), gateway: formatIpv4(subnet.address + 1) }], ipRange: null }
+      chosen = withDefaultSubnet(spec, subnet)
     }
     return {
       id: idOf("network", `${topology.name} ${spec.name}`),
       name: spec.name,
       tenant: DEFAULT_TENANT,
       vni: spec.vni ?? vni++,
-      ...chosen,
-      mtu: spec.mtu ?? 0,
-      internal: spec.internal ?? false,
+      ...networkSettings(spec, chosen),
       secure: spec.secure ?? false,
-      multicast: spec.multicast ?? false,
-      allowSpoof: spec.allowSpoof ?? false,
-      labels: spec.labels ?? {},
       created: CREATED,
     }
   })

@@ -9,7 +9,7 @@ import type { LabFile } from "./schema.ts"
 import { type Path, YamlSource } from "./yaml-source.ts"
 import type { NetworkSpec } from "../../model/network.ts"
 import { parseIp, bareIp } from "../../model/addresses/ip.ts"
-import { validateSubnets, assignGateways } from "../../model/addresses/network-subnets.ts"
+import { NONE, subnetRequest, validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { EXPECTATION_FORMS, type Expectation, parseExpectation } from "../expectation.ts"
 import text from "../../../labs/red-green.yaml" with { type: "text" }
@@ -74,10 +74,22 @@ function resolveNetworks(file: LabFile, report: MistakeReport): NetworkSpec[] {
     if (other !== null) report.addForKey(path, `the name is used by ${other}: case is ignored`)
     const owner = entry.vni === undefined ? null : vnis.claim(String(entry.vni), `network ${name}`)
     if (owner !== null) report.add([...path, "vni"], `VNI ${entry.vni} is used by ${owner}`)
+    checkSwitches(path, entry, report)
     const spec = specOf(name, entry, report)
     report.validate([...path, entry.subnet === undefined ? "ip-range" : "subnet"], () => validateSubnets(spec))
     return spec
   })
+}
+
+/** The values that `subnet: none` implies. */
+const WIRE_SWITCHES = { internal: true, multicast: true, "allow-spoof": true, dhcp: false, "no-dhcp": true } as const
+
+/** Reports switches that contradict another key. */
+function checkSwitches(path: Path, entry: NetworkEntry, report: MistakeReport): void {
+  if (entry.dhcp !== undefined && entry.dhcp === entry["no-dhcp"]) report.add([...path, "dhcp"], "contradicts no-dhcp")
+  if (![entry.subnet].flat().includes(NONE)) return
+  for (const [key, implied] of Object.entries(WIRE_SWITCHES))
+    if (entry[key as keyof NetworkEntry] === !implied) report.add([...path, key], `always ${implied} with subnet: none`)
 }
 
 /** Keys that the file does not have are left out: saved and new requests are compared as JSON. */
@@ -85,15 +97,16 @@ function specOf(name: string, entry: NetworkEntry, report: MistakeReport): Netwo
   const path = ["networks", name]
   const requested = entry.subnet === undefined ? [] : [entry.subnet].flat()
   const gateways = entry.gateway === undefined ? [] : [entry.gateway].flat()
-  const malformed = gateways.filter((gateway) => parseIp(gateway) === null)
+  const malformed = gateways.filter((gateway) => gateway !== NONE && parseIp(gateway) === null)
   for (const gateway of malformed) report.add([...path, "gateway"], `${gateway}: not an IP address`)
   const wellFormed = gateways.filter((gateway) => !malformed.includes(gateway))
   const subnets =
-    report.validate([...path, "gateway"], () => assignGateways(requested, wellFormed)) ?? assignGateways(requested, [])
+    report.validate([...path, "gateway"], () => subnetRequest(requested, wellFormed)) ?? subnetRequest(requested, [])
   const labels = Object.keys(entry.labels ?? {}).map((key) => [key, report.text([...path, "labels", key])])
   return {
     name,
-    ...(subnets.length > 0 && { subnets }),
+    ...subnets,
+    ...(entry.router !== undefined && { routers: [entry.router].flat() }),
     ...(entry["ip-range"] !== undefined && { ipRange: entry["ip-range"] }),
     ...(entry.vni !== undefined && { vni: entry.vni }),
     ...(entry.mtu !== undefined && { mtu: entry.mtu }),
@@ -101,6 +114,7 @@ function specOf(name: string, entry: NetworkEntry, report: MistakeReport): Netwo
     ...(entry.secure && { secure: true }),
     ...(entry.multicast && { multicast: true }),
     ...(entry["allow-spoof"] && { allowSpoof: true }),
+    ...((entry["no-dhcp"] || entry.dhcp === false) && { noDhcp: true }),
     ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
   }
 }

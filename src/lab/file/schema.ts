@@ -77,11 +77,15 @@ const nodeSchema = z.strictObject({
 const networkSchema = z.strictObject({
   subnet: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
-    "One subnet or several, IPv4 or IPv6; default: chosen by the cluster",
+    "One subnet or several, IPv4 or IPv6; none for a wire without addresses; default: chosen by the cluster",
   ).optional(),
   gateway: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
-    "Gateway address, the same on every node; default: the first address of its subnet",
+    "Gateway address, the same on every node, or none; default: the first address of its subnet",
+  ).optional(),
+  router: described(
+    z.union([text, z.array(text).min(1).max(2)]),
+    "Address of the workload that is the default route of the others; one for each family",
   ).optional(),
   "ip-range": described(text, "Part of a subnet from which addresses are assigned").optional(),
   vni: described(
@@ -96,6 +100,8 @@ const networkSchema = z.strictObject({
   secure: described(z.boolean(), "Encrypt between nodes with WireGuard").optional(),
   multicast: described(z.boolean(), "Forward multicast and broadcast between nodes").optional(),
   "allow-spoof": described(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
+  dhcp: described(z.boolean(), "Answer the DHCP requests of guests; default: true").optional(),
+  "no-dhcp": described(z.boolean(), "The opposite of dhcp, as on the command line").optional(),
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
 })
 

@@ -111,6 +111,16 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     ["6:10 networks.red.subnet: subnet 10.65.0.0/16: overlaps 10.65.10.0/24 of the same network"],
   ],
   [
+    "a wire without multicast",
+    withLine(7, "  blue: { subnet: none, multicast: false }"),
+    ["7:36 networks.blue.multicast: always true with subnet: none"],
+  ],
+  [
+    "DHCP on and off",
+    withLine(7, "  blue: { dhcp: true, no-dhcp: true }"),
+    ["7:17 networks.blue.dhcp: contradicts no-dhcp"],
+  ],
+  [
     "a VNI twice",
     withLine(6, "  red: { subnet: 10.65.10.0/24, vni: 300 }").replace("blue: {", "blue: { vni: 300,"),
     ["7:16 networks.blue.vni: VNI 300 is used by network red"],

@@ -157,20 +157,26 @@ export function subnetsOverlap(a: Subnet, b: Subnet): boolean {
 
 /**
  * The first and last address that an interface may have. IPv4: without the network and broadcast addresses. IPv6 has no
- * broadcast; its first address is the subnet-router anycast address (RFC 4291 section 2.6.1).
+ * broadcast; its first address is the subnet-router anycast address (RFC 4291 section 2.6.1). A point-to-point subnet
+ * reserves no address.
  */
 export function firstHostIp(subnet: Subnet): bigint {
-  return subnet.address + 1n
+  return subnet.address + (isPointToPoint(subnet) ? 0n : 1n)
 }
 
 export function lastHostIp(subnet: Subnet): bigint {
-  return lastAddress(subnet) - (subnet.family === 4 ? 1n : 0n)
+  return lastAddress(subnet) - (subnet.family === 4 && !isPointToPoint(subnet) ? 1n : 0n)
+}
+
+/** A /31 (RFC 3021) or a /127 (RFC 6164). */
+export function isPointToPoint({ family, prefix }: Subnet): boolean {
+  return prefix === ADDRESS_BITS[family] - 1
 }
 
 /** Why an interface in the subnet cannot have the address; null if it can. */
 export function whyNotAssignable(subnet: Subnet, ip: Ip): string | null {
   if (!subnetContains(subnet, ip)) return `outside the subnet ${formatSubnet(subnet)}`
-  if (ip.value === subnet.address) {
+  if (ip.value < firstHostIp(subnet)) {
     return subnet.family === 4 ? "it is the network address" : "it is the subnet's router anycast address"
   }
   return ip.value > lastHostIp(subnet) ? "it is the broadcast address" : null

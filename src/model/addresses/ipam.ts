@@ -14,14 +14,15 @@ import {
   firstHostIp,
   formatIp,
   formatSubnet,
-  subnetContains,
-  subnetContainsSubnet,
   type Ip,
   lastAddress,
   lastHostIp,
   parseIp,
   parseSubnet,
   type Subnet,
+  subnetContains,
+  subnetContainsSubnet,
+  subnetSize,
   whyNotAssignable,
 } from "./ip.ts"
 import { assert } from "../../base/assert.ts"
@@ -228,9 +229,10 @@ function exhaustedError(pools: readonly AddressPool[]): OvlError {
     return `${first} to ${last}`
   })
   const network = pools[0]?.network
+  const isTransit = pools.some(({ subnet, gateway }) => gateway !== null && subnetSize(subnet) === 4n)
   return new OvlError("addresses_exhausted", `network ${network}: no free address in ${ranges.join(", ")}`, {
     kind: "conflict",
-    hint: "detach an endpoint, or create a network with a larger subnet",
+    hint: `detach an endpoint, or create a network with a larger subnet${isTransit ? " or with --gateway none" : ""}`,
   })
 }
 

@@ -1,7 +1,7 @@
 /**
  * Ethernet addresses. An endpoint's MAC is 02:42 and its IPv4 address: cached neighbour entries of peers stay correct
- * when the address is reused. With only an IPv6 address it is 0a and a hash of that. Devices inside ovl's own
- * namespaces have 06 and a hash, so that they never conflict with an endpoint's.
+ * when the address is reused. With only an IPv6 address it is 0a and a hash of that, on a wire of its name. Devices
+ * inside ovl's own namespaces have 06 and a hash, so that they never conflict with an endpoint's.
  */
 import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "./ip.ts"
@@ -13,7 +13,7 @@ const MAC_PATTERN =
 /** Docker's prefix: locally administered (IEEE 802c), unicast. */
 const ENDPOINT_MAC_PREFIX = "02:42"
 /** For endpoints without an IPv4 address; locally administered, unicast. */
-const IPV6_MAC_PREFIX = "0a"
+const NO_IPV4_MAC_PREFIX = "0a"
 /** For devices that are not endpoints; locally administered, unicast. */
 const HIDDEN_MAC_PREFIX = "06"
 
@@ -58,7 +58,12 @@ export function ipv4OfMac(mac: string): number | null {
  * collide: increase `attempt` until the MAC is unique in its network.
  */
 export function macOfIpv6(address: string, attempt = 0): string {
-  return hashedMac(IPV6_MAC_PREFIX, attempt === 0 ? address : `${address}/${attempt}`)
+  return hashedMac(NO_IPV4_MAC_PREFIX, attempt === 0 ? address : `${address}/${attempt}`)
+}
+
+/** The MAC of an endpoint on a wire: the same for the same names. `attempt` is as for `macOfIpv6`. */
+export function macOfName(workload: string, network: string, attempt = 0): string {
+  return hashedMac(NO_IPV4_MAC_PREFIX, `${attempt}/${workload}.${network}/wire`.toLowerCase())
 }
 
 /** The MAC for an address of either family, without a prefix length. */

@@ -9,6 +9,8 @@ import {
   chooseGateway,
   nextDefaultSubnet,
   assignGateways,
+  subnetRequest,
+  withDefaultSubnet,
 } from "./network-subnets.ts"
 
 const subnet = parseSubnet("10.65.10.0/24")
@@ -51,9 +53,9 @@ test("address ranges", () => {
 
 test("invalid subnets", () => {
   const check = (text: string) => outcome(() => checkSubnet(parseSubnet(text)))
-  expect(["10.0.0.0/30", "10.0.0.0/31", "0.0.0.0/0", "127.1.0.0/16", "224.0.0.0/24"].map(check)).toEqual([
+  expect(["10.0.0.0/30", "10.0.0.0/32", "0.0.0.0/0", "127.1.0.0/16", "224.0.0.0/24"].map(check)).toEqual([
     "ok undefined",
-    "usage subnet_invalid: subnet 10.0.0.0/31: too small for a gateway and an endpoint",
+    "usage subnet_invalid: subnet 10.0.0.0/32: too small for two endpoints",
     "usage subnet_invalid: subnet 0.0.0.0/0: overlaps 0.0.0.0/8, which has no host addresses",
     "usage subnet_invalid: subnet 127.1.0.0/16: overlaps 127.0.0.0/8, which has no host addresses",
     "usage subnet_invalid: subnet 224.0.0.0/24: overlaps 224.0.0.0/3, which has no host addresses",
@@ -69,8 +71,8 @@ test("subnets of both families: IPv4 first, a range applies to its family", () =
   expect(both(["fd00::/64"], "10.1.0.0/25")).toBe(
     "invalid ip_range_invalid: ip range 10.1.0.0/25: outside the subnet fd00::/64",
   )
-  expect(["fd00::/127", "ff02::/64", "fe80::/64", "::/0", "fd00::1/64"].map((text) => both([text]))).toEqual([
-    "usage subnet_invalid: subnet fd00::/127: too small for a gateway and an endpoint",
+  expect(["fd00::/128", "ff02::/64", "fe80::/64", "::/0", "fd00::1/64"].map((text) => both([text]))).toEqual([
+    "usage subnet_invalid: subnet fd00::/128: too small for two endpoints",
     "usage subnet_invalid: subnet ff02::/64: overlaps ff00::/8, which has no host addresses",
     "usage subnet_invalid: subnet fe80::/64: overlaps fe80::/10, which has no host addresses",
     "usage subnet_invalid: subnet ::/0: overlaps ::/8, which has no host addresses",
@@ -158,4 +160,38 @@ test("the default subnet is the next free one of 10.0.0.0/8", () => {
   expect(next(null, ["10.0.0.0/16"], ["10.1.0.7"])).toBe("10.1.1.0/24")
   expect(next(65_535, [])).toBe("10.0.1.0/24")
   expect(() => next(null, ["10.0.0.0/8"])).toThrow("no free subnet")
+})
+
+test("a network has a gateway in all subnets or in none", () => {
+  const of = (subnets: string[], gateways: string[] = [], ipRange?: string) =>
+    outcome(() => {
+      const request = { ...subnetRequest(subnets, gateways), ipRange }
+      const found = validateSubnets(request) ?? withDefaultSubnet(request, parseCidr("10.0.1.0/24"))
+      return found.subnets.map((each) => `${each.subnet} by ${each.gateway}`).join(", ")
+    })
+  expect([
+    of(["none"]),
+    of(["none"], ["none"]),
+    of([], ["none"]),
+    of(["10.1.0.0/24", "fd00::/64"], ["none"], "10.1.0.1/32"),
+    of(["10.1.0.0/31", "fd00::/64"]),
+    of(["10.1.0.0/30"]),
+    of(["none", "10.1.0.0/24"]),
+    of(["none"], ["10.1.0.1"]),
+    of(["none"], [], "10.1.0.0/25"),
+    of(["10.1.0.0/31"], ["10.1.0.1"]),
+    of(["10.1.0.0/24", "fd00::/64"], ["none", "fd00::1"]),
+  ]).toEqual([
+    "ok ",
+    "ok ",
+    "ok 10.0.1.0/24 by null",
+    "ok 10.1.0.0/24 by null, fd00::/64 by null",
+    "ok 10.1.0.0/31 by null, fd00::/64 by null",
+    "ok 10.1.0.0/30 by 10.1.0.1",
+    "usage subnet_invalid: subnet none: cannot be combined with another subnet",
+    "invalid gateway_invalid: gateway 10.1.0.1: the subnet is none",
+    "usage ip_range_invalid: ip range 10.1.0.0/25: requires a subnet",
+    "invalid gateway_invalid: gateway 10.1.0.1: both addresses of 10.1.0.0/31 are for endpoints",
+    "invalid gateway_invalid: gateway fd00::1: cannot be combined with the gateway none",
+  ])
 })

@@ -8,6 +8,7 @@ import {
   firstHostIp,
   formatIp,
   formatSubnet,
+  isPointToPoint,
   parseIp,
   parseSubnet,
   type Subnet,
@@ -16,9 +17,12 @@ import {
   subnetsOverlap,
   whyNotAssignable,
 } from "./ip.ts"
-import { type Cidr, cidrSize, containsAddress, overlaps, parseCidr } from "./ipv4.ts"
+import { type Cidr, cidrSize, containsAddress, formatCidr, overlaps, parseCidr } from "./ipv4.ts"
 import { addressPools, nextFit, poolCapacity } from "./ipam.ts"
 import type { NetworkRecord, NetworkSpec } from "../network.ts"
+
+/** In place of a subnet or a gateway. */
+export const NONE = "none"
 
 /** Default subnets: /24 of 10.0.0.0/8 as in Docker, starting at 10.0.1.0/24. */
 const DEFAULT_POOL = parseCidr("10.0.0.0/8")
@@ -59,16 +63,16 @@ export function nextDefaultSubnet(
 const NOT_UNICAST = ["0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3", "::/8", "fe80::/10", "ff00::/8"].map((text) =>
   parseSubnet(text),
 )
-/** The smallest subnets that hold a gateway and an endpoint. */
-const LONGEST_PREFIX: Record<Family, number> = { 4: 30, 6: 126 }
+/** The smallest subnets that hold two endpoints. */
+const LONGEST_PREFIX: Record<Family, number> = { 4: 31, 6: 127 }
 const PRIVATE_EXAMPLES: Record<Family, string> = { 4: "10.65.10.0/24", 6: "fd00:65:10::/64" }
 
-/** Errors: `subnet_invalid` for a subnet that is too small for an endpoint, or not unicast. */
+/** Errors: `subnet_invalid` for a subnet that is a single address, or not unicast. */
 export function checkSubnet(subnet: Subnet): void {
   const text = formatSubnet(subnet)
   const longest = LONGEST_PREFIX[subnet.family]
   if (subnet.prefix > longest) {
-    throw new OvlError("subnet_invalid", `subnet ${text}: too small for a gateway and an endpoint`, {
+    throw new OvlError("subnet_invalid", `subnet ${text}: too small for two endpoints`, {
       kind: "usage",
       hint: `the smallest has the prefix length ${longest}`,
     })
@@ -113,14 +117,29 @@ export function checkIpRange(subnets: NetworkRecord["subnets"], requested: strin
   return text
 }
 
+type SubnetRequest = Pick<NetworkSpec, "subnets" | "noGateway" | "ipRange">
+
+/** For a request without a subnet: `subnet` is the one that was chosen for it. */
+export function withDefaultSubnet({ noGateway }: SubnetRequest, subnet: Cidr = DEFAULT_POOL): SubnetSettings {
+  return validateSubnets({ subnets: [{ subnet: formatCidr(subnet) }], noGateway })!
+}
+
 /**
- * The requested subnets with their gateways, IPv4 first, otherwise in the given order. Null where none was requested.
+ * The requested subnets with their gateways, IPv4 first, otherwise in the given order. Null where the request leaves the
+ * subnet to ovl.
  * Errors: subnet_invalid, subnets_too_many, subnet_overlap (conflict), gateway_invalid, ip_range_invalid.
  */
-export function validateSubnets(spec: Pick<NetworkSpec, "subnets" | "ipRange">): SubnetSettings | null {
+export function validateSubnets(spec: SubnetRequest): SubnetSettings | null {
   const requested = spec.subnets ?? []
-  if (requested.length === 0) {
-    if (spec.ipRange === undefined) return null
+  const isWire = requested.some(({ subnet }) => subnet === NONE)
+  if (isWire && requested.length > 1)
+    throw new OvlError("subnet_invalid", "subnet none: cannot be combined with another subnet", {
+      kind: "usage",
+      hint: "for addresses without a gateway of ovl, use --gateway none",
+    })
+  if (isWire) refuseGateways(requested, "the subnet is none")
+  if (requested.length === 0 || isWire) {
+    if (spec.ipRange === undefined) return isWire ? { subnets: [], ipRange: null } : null
     throw new OvlError("ip_range_invalid", `ip range ${spec.ipRange}: requires a subnet`, {
       kind: "usage",
       hint: "add the subnet that contains it: --subnet",
@@ -132,15 +151,33 @@ export function validateSubnets(spec: Pick<NetworkSpec, "subnets" | "ipRange">):
       `${requested.length} subnets: a network can have at most ${SUBNETS_PER_NETWORK_MAX}`,
       { kind: "usage", hint: "use larger subnets, or several networks" },
     )
-  const chosen = requested.map(({ subnet: text, gateway }) => {
-    const subnet = parseSubnet(text)
-    checkSubnet(subnet)
-    return { subnet, gateway: chooseGateway(subnet, gateway) }
-  })
+  const chosen = withGateways(requested, spec.noGateway ?? false)
   checkApart(chosen.map(({ subnet }) => subnet))
   chosen.sort((a, b) => a.subnet.family - b.subnet.family)
   const subnets = chosen.map(({ subnet, gateway }) => ({ subnet: formatSubnet(subnet), gateway }))
   return { subnets, ipRange: spec.ipRange === undefined ? null : checkIpRange(subnets, spec.ipRange) }
+}
+
+/** All subnets of a network have a gateway, or none has. A point-to-point subnet has no address left for one. */
+function withGateways(requested: readonly RequestedSubnet[], noGateway: boolean) {
+  const parsed = requested.map(({ subnet, gateway }) => ({ subnet: parseSubnet(subnet), gateway }))
+  for (const { subnet } of parsed) checkSubnet(subnet)
+  const link = parsed.find(({ subnet }) => isPointToPoint(subnet))?.subnet
+  const isOff = noGateway || parsed.some(({ gateway }) => gateway === NONE)
+  if (isOff) refuseGateways(requested, "cannot be combined with the gateway none")
+  if (link) refuseGateways(requested, `both addresses of ${formatSubnet(link)} are for endpoints`)
+  return parsed.map(({ subnet, gateway }) => ({
+    subnet,
+    gateway: isOff || link ? null : chooseGateway(subnet, gateway),
+  }))
+}
+
+/** Errors: `gateway_invalid` if one of the subnets has a gateway address. */
+function refuseGateways(requested: readonly RequestedSubnet[], why: string): void {
+  const gateway = requested.find((each) => (each.gateway ?? NONE) !== NONE)?.gateway
+  if (gateway === undefined) return
+  const hint = "leave it out: ovl has no address on such a network"
+  throw new OvlError("gateway_invalid", `gateway ${gateway}: ${why}`, { kind: "invalid", hint })
 }
 
 /**
@@ -178,6 +215,13 @@ export function assignGateways(subnets: readonly string[], gateways: readonly st
     own.gateway = gateway
   }
   return requested
+}
+
+/** The fields of a request for the values of `--subnet` and `--gateway`. Errors: those of `assignGateways`. */
+export function subnetRequest(subnets: readonly string[], gateways: readonly string[]): SubnetRequest {
+  const addresses = gateways.filter((gateway) => gateway !== NONE)
+  const requested = assignGateways(subnets, addresses)
+  return { ...(requested.length > 0 && { subnets: requested }), ...(gateways.includes(NONE) && { noGateway: true }) }
 }
 
 /** Ignores malformed subnets: `validateSubnets` reports them. */

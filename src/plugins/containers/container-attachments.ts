@@ -20,6 +20,7 @@ import { setLoopbackUp } from "./container-namespace.ts"
 import type { ContainerAliases } from "./names/container-aliases.ts"
 import type { DnsRedirects } from "./names/dns-redirects.ts"
 import type { OptionWarnings } from "./options/option-warnings.ts"
+import { hasGateway } from "../../model/network.ts"
 
 /** The node's services that runtime calls depend on. */
 export interface ContainerHost {
@@ -105,7 +106,9 @@ export async function attachContainer(
     if (signal.aborted) throw attachCancelled(request.owner)
     setLoopbackUp(request.netns)
     // The gateway of one network answers for all networks of a workload.
-    if (request.redirectsDns && others.length === 0) host.dnsRedirects.toGateway(endpoint)
+    const isFirstGateway =
+      hasGateway(network) && !others.some((each) => hasGateway(host.node.catalog.get("networks", each.networkId)))
+    if (request.redirectsDns && isFirstGateway) host.dnsRedirects.toGateway(endpoint)
     rememberAddresses(host, request, endpoint)
     return endpoint
   } catch (error) {
@@ -128,6 +131,7 @@ function rememberAddresses(
   request: Pick<ContainerNetwork, "owner" | "names" | "netns" | "ip" | "ip6">,
   endpoint: EndpointRecord,
 ): void {
+  if (endpoint.ip === null) return
   const { owner, names, netns, ip, ip6 } = request
   former.remember({
     ...{ networkId: endpoint.networkId, containerId: owner.id, name: names[0] ?? owner.id },

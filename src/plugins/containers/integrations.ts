@@ -39,7 +39,7 @@ export function podmanNetwork({ id, name, subnets, internal, labels, created }: 
     id,
     driver: DRIVER,
     created,
-    subnets: subnets.map(({ subnet, gateway }) => ({ subnet, gateway })),
+    subnets: subnets.map(({ subnet, gateway }) => ({ subnet, gateway: gateway ?? undefined })),
     ...(routes.length > 0 && { routes }),
     ipv6_enabled: subnets.some(({ subnet }) => familyOf(subnet) === 6),
     internal,

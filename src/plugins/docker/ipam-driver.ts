@@ -9,7 +9,7 @@ import type { NetworkRecord } from "../../model/network.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginContext } from "./host.ts"
 import type { NetworkMirror } from "./networks/network-mirror.ts"
-import { NETWORK_OPTION } from "./networks/network-spec.ts"
+import { NETWORK_OPTION, requireGateway } from "./networks/network-spec.ts"
 import type { PluginCalls } from "./plugin-socket.ts"
 
 const GATEWAY_REQUEST = "com.docker.network.gateway"
@@ -31,7 +31,9 @@ export function ipamCalls(
     "IpamDriver.RequestPool": async (params) => {
       const { Pool, Options, V6 } = poolRequestSchema.parse(params)
       const reference = Options?.[NETWORK_OPTION] ?? ""
-      const subnet = await mirror.offerPool({ pool: Pool ?? "", family: V6 ? 6 : 4, network: networkOf(reference) })
+      const network = networkOf(reference)
+      if (network) requireGateway(network, `network ${network.name}`)
+      const subnet = await mirror.offerPool({ pool: Pool ?? "", family: V6 ? 6 : 4, network })
       return { PoolID: `${reference}/${subnet}`, Pool: subnet, Data: {} }
     },
     "IpamDriver.RequestAddress": async (params) => {

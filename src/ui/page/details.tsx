@@ -132,8 +132,8 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
       <Facts
         rows={[
           ["VNI", String(network.vni)],
-          ["Subnet", network.subnets.map(({ subnet }) => subnet).join(", ")],
-          ["Gateway", network.subnets.map(({ gateway }) => gateway).join(", ")],
+          ["Subnet", network.subnets.map(({ subnet }) => subnet).join(", ") || "none"],
+          ["Gateway", network.subnets.flatMap(({ gateway }) => gateway ?? []).join(", ") || "none"],
           ["MTU", String(network.mtu)],
           ["Endpoints", String(network.endpoints.length)],
           ["Internal", network.internal ? "yes" : "no"],
@@ -181,7 +181,10 @@ function EndpointDetails({ view, network, endpoint }: { view: View; network: Net
       <Facts
         rows={[
           ["State", state(endpoint.state)],
-          ["Address", `${[...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ")} on ${endpoint.ifname}`],
+          [
+            "Address",
+            `${[...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ") || "none"} on ${endpoint.ifname}`,
+          ],
           ["Attached by", endpoint.owner && `${endpoint.owner.program} ${endpoint.owner.id.slice(0, 15)}`],
           ["MAC", endpoint.mac],
           ["Network", link(view, "network", network.name)],

@@ -40,7 +40,7 @@ function RemovableRows<Item extends { id: string; name: string }>(props: Removab
 }
 
 function networkCells({ subnets, secure, endpoints }: NetworkView): [string, string] {
-  const description = subnets.map(({ subnet }) => subnet).join(", ") + (secure ? " · encrypted" : "")
+  const description = (subnets.map(({ subnet }) => subnet).join(", ") || "no subnet") + (secure ? " · encrypted" : "")
   return [description, countOf(endpoints.length, "endpoint")]
 }
 

@@ -84,7 +84,7 @@ export function Legend({
           <button type="button" class="network" {...selecting(view, { kind: "network", name })}>
             <i class="dot" />
             <b>{name}</b>
-            <small>{`${subnets[0]?.subnet} · VNI ${vni}${secure ? " · encrypted" : ""}`}</small>
+            <small>{`${subnets[0]?.subnet ?? "no subnet"} · VNI ${vni}${secure ? " · encrypted" : ""}`}</small>
           </button>
           {onOnly && networks.length > 1 && (
             <button type="button" class="only" aria-label={`Show only ${name}`} onClick={() => onOnly(name)}>

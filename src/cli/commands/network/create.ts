@@ -27,6 +27,7 @@ export const networkCreate = defineCommand({
       what: "A second subnet, used when the first is full",
       line: "ovl network create wide --subnet 10.65.12.0/24 --subnet 10.65.13.0/24",
     },
+    { what: "A wire between routers that set their own addresses", line: "ovl network create link --subnet none" },
   ],
   arguments: {
     name: { name: "NAME", description: "The network's name", format: "new network" },
@@ -35,13 +36,13 @@ export const networkCreate = defineCommand({
     subnet: {
       kind: "list",
       value: "CIDR",
-      description: `Subnet, such as 10.65.10.0/24 or fd00:65:10::/64; at most ${SUBNETS_PER_NETWORK_MAX}`,
+      description: `Subnet, such as 10.65.10.0/24 or fd00:65:10::/64; at most ${SUBNETS_PER_NETWORK_MAX}. none: a wire without addresses, on which every frame passes`,
     },
     gateway: {
       kind: "list",
       value: "IP",
       description:
-        "Gateway address of the subnet that contains it, the same on every node (default: the first address)",
+        "Gateway address of the subnet that contains it, the same on every node (default: the first address). none: ovl takes no address, and gives neither names nor egress",
     },
     "ip-range": { kind: "text", value: "CIDR", description: "Part of a subnet from which endpoints get addresses" },
     vni: {
@@ -76,17 +77,18 @@ export const networkCreate = defineCommand({
     multicast: { kind: "flag", description: "Forward multicast and broadcast between nodes" },
     "allow-spoof": {
       kind: "flag",
-      description: "Allow endpoints to send from other MAC and IP addresses than their own, as routers and VRRP do",
+      description:
+        "Allow endpoints to send from other MAC and IP addresses than their own, as routers do; VRRP also needs --multicast",
     },
+    "no-dhcp": { kind: "flag", description: "Do not answer the DHCP requests of guests; leave them to another server" },
   },
   async run(context) {
     const { options } = context
     if (options.tenant !== undefined && options.tenant !== "default") throw notAvailable("network create --tenant")
-    const { assignGateways } = await import("../../../model/addresses/network-subnets.ts")
-    const subnets = assignGateways(options.subnet, options.gateway)
+    const { subnetRequest } = await import("../../../model/addresses/network-subnets.ts")
     const spec: NetworkSpec = {
       name: context.arguments.name,
-      subnets: subnets.length > 0 ? subnets : undefined,
+      ...subnetRequest(options.subnet, options.gateway),
       ipRange: options["ip-range"],
       vni: options.vni,
       mtu: options.mtu,
@@ -94,6 +96,7 @@ export const networkCreate = defineCommand({
       secure: context.origins.secure === "default" ? undefined : options.secure,
       multicast: options.multicast,
       allowSpoof: options["allow-spoof"] || undefined,
+      noDhcp: options["no-dhcp"] || undefined,
       driver: options.driver,
       labels: labelsOf(options.label),
     }

@@ -13,7 +13,7 @@ const COLUMNS: readonly Column<NetworkView>[] = [
   { title: "DRIVER", text: (network) => network.driver },
   { title: "SCOPE", text: (network) => network.scope },
   { title: "VNI", text: (network) => String(network.vni) },
-  { title: "SUBNET", text: (network) => network.subnets.map((subnet) => subnet.subnet).join(", ") },
+  { title: "SUBNET", text: (network) => network.subnets.map((subnet) => subnet.subnet).join(", ") || "none" },
   { title: "ENDPOINTS", text: (network) => String(network.endpoints.length) },
   { title: "SECURE", text: (network) => (network.secure ? "yes" : "no") },
 ]

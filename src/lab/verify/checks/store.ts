@@ -90,7 +90,7 @@ async function records(context: VerifyContext, host: VerifiedHost, findings: Fin
     const [entry] = await entries(host, `/v1/kv/${keyOf(network.id)}`)
     const subnets = network.subnets.map(({ subnet, gateway }) => ({
       SubnetIP: subnet,
-      GwIP: `${gateway}/${subnet.split("/")[1]}`,
+      GwIP: gateway === null ? "" : `${gateway}/${subnet.split("/")[1]}`,
       Vni: network.vni,
     }))
     const { mtu = 0, secure = false } = context.topology.networks.find((each) => each.name === network.name) ?? {}

@@ -169,11 +169,14 @@ export class DnsRedirects {
     return endpoints.length > 0 ? gatewayTables(this.#gatewaysOf(endpoints)) : []
   }
 
-  /** Those of the oldest endpoint: one network's gateway answers for all networks of a workload. */
+  /** Those of the oldest endpoint that has any: one network's gateway answers for all networks of a workload. */
   #gatewaysOf(endpoints: readonly EndpointRecord[]): string[] {
-    const [oldest] = endpoints.toSorted((one, other) => one.created.localeCompare(other.created))
-    const network = oldest && this.#o.catalog.networks.get(oldest.networkId)
-    return network ? addressesOf(oldest).flatMap((each) => subnetOfAddress(network.subnets, each)?.gateway ?? []) : []
+    for (const endpoint of endpoints.toSorted((one, other) => one.created.localeCompare(other.created))) {
+      const subnets = this.#o.catalog.networks.get(endpoint.networkId)?.subnets ?? []
+      const gateways = addressesOf(endpoint).flatMap((each) => subnetOfAddress(subnets, each)?.gateway ?? [])
+      if (gateways.length > 0) return gateways
+    }
+    return []
   }
 
   #endpointsByNamespace(): Map<string | null, EndpointRecord[]> {

@@ -19,8 +19,9 @@ import type { ChosenSubnet } from "../saved-state.ts"
 import { DefaultSubnets } from "./default-subnets.ts"
 import { DEFAULT_PREFIX, FreeSubnets } from "./free-subnets.ts"
 import { checkSameSettings } from "./network-differences.ts"
-import { NETWORK_OPTION, specOf } from "./network-spec.ts"
+import { NETWORK_OPTION, requireGateway, specOf } from "./network-spec.ts"
 import { notFound } from "../../../model/lookup.ts"
+import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
 
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
@@ -57,6 +58,9 @@ export class NetworkAdoption {
     const spec = { name: "docker", subnets, internal, ...specOfOptions(options) }
     if (pools.some(({ hasAuxAddresses }) => hasAuxAddresses)) throw auxAddressesRefused()
     checkOptions("dockerNetwork", options, spec)
+    for (const { subnet } of pools) requireGateway(validateSubnets({ subnets: [{ subnet }] })!, `subnet ${subnet}`)
+    const named = node.catalog.findNetwork(options[NETWORK_OPTION] ?? "")
+    if (named) requireGateway(named, `network ${named.name}`)
     checkNetworkSpec(spec)
     await this.#checkCluster(spec)
     const clashes = (subnet: string) => this.#clashes(subnet, internal)
@@ -108,6 +112,7 @@ export class NetworkAdoption {
     const id = state.networks.get(network.Id) ?? network.IPAM.Options?.[NETWORK_OPTION] ?? ""
     const record = NETWORK_ID.test(id) ? node.catalog.networks.get(id) : await this.#adoptOnce(network)
     if (!record) throw notFound("network", network.Name)
+    requireGateway(record, `network ${record.name}`)
     checkEncryption(network.Options ?? {}, record)
     state.setNetwork(network.Id, record.id)
     this.#requested.delete(network.Id)

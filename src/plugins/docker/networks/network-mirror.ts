@@ -1,18 +1,26 @@
 /**
- * Keeps Docker's networks equal to the cluster's: each one is a Docker network of the same name, with ovl's IPAM.
- * A network that a user created with Docker's own IPAM, which knows one host only, is replaced by such a one.
+ * Keeps Docker's networks equal to the cluster's: each one with a gateway is a Docker network of the same name, with
+ * ovl's IPAM. A network that a user created with Docker's own IPAM, which knows one host only, is replaced by such a
+ * one.
  */
 import { usesReservations } from "../../../agent/reservations/reclaim.ts"
 import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { nodesWithout } from "../../../model/features.ts"
-import type { NetworkRecord } from "../../../model/network.ts"
+import { hasGateway, type NetworkRecord } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
 import { DRIVER, type DockerApi, type DockerNetwork, type ListedContainer } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import type { PoolRequest } from "./free-subnets.ts"
 import { NetworkAdoption, type NewNetwork } from "./network-adoption.ts"
-import { creationOf, isCreatedByDocker, isUnspecified, NETWORK_OPTION, recreationOf } from "./network-spec.ts"
+import {
+  creationOf,
+  isCreatedByDocker,
+  isUnspecified,
+  NETWORK_OPTION,
+  recreationOf,
+  requireGateway,
+} from "./network-spec.ts"
 import { disconnectAll } from "./network-removal.ts"
 import { RecentRemovals } from "./recent-removals.ts"
 import { KeyedQueue } from "../../../base/keyed-queue.ts"
@@ -88,6 +96,7 @@ export class NetworkMirror {
     if (find() === undefined) await this.adoptionsDone()
     const id = find()
     if (id === undefined) throw networkUnknown(reference || subnet)
+    if (reference !== "") requireGateway(node.catalog.get("networks", id), `network ${reference}`)
     return reference === "" ? this.networkIdOf(id) : id
   }
 
@@ -267,6 +276,7 @@ export class NetworkMirror {
     const record = networks.get(networkId)
     // In a mixed-version cluster containers cannot use the networks, and a downgraded node cannot remove them.
     if (!record || nodesWithout(nodes.values(), "placed_endpoints").length > 0) return
+    if (!hasGateway(record)) return
     // Docker also finds a network by the beginning of its id.
     const present = await this.#c.api.network(record.name).catch(() => null)
     if (present?.Name === record.name && present.Driver === DRIVER) return

@@ -1,10 +1,11 @@
 /** Translates between a network of the cluster and a network of Docker. Pure. */
 import { bareIp, familyOf, parseSubnet, subnetContainsSubnet } from "../../../model/addresses/ip.ts"
-import type { NetworkRecord, NetworkSpec } from "../../../model/network.ts"
+import { hasGateway, type NetworkRecord, type NetworkSpec } from "../../../model/network.ts"
 import { optionsOfNetwork, specOfOptions } from "../../containers/network-options.ts"
 import { OPTION_LABELS } from "../../containers/options/option-checks.ts"
 import { DRIVER, type DockerNetwork, type NetworkCreation } from "../docker-api.ts"
 import { ignoredFlagLabels } from "../options/network-flags.ts"
+import { OvlError } from "../../../base/errors.ts"
 
 /** The IPAM option by which a Docker network names its network of ovl. */
 export const NETWORK_OPTION = "ovl.network"
@@ -88,4 +89,13 @@ export function recreationOf(network: DockerNetwork, chosen: readonly string[]):
 /** Before Docker 29 a gateway is shown only if it was typed, or chosen together with the subnet. */
 function isTyped({ Subnet, Gateway, IPRange }: IpamConfig, chosen: readonly string[]): boolean {
   return !!Subnet && !isUnspecified(Subnet) && !(Gateway && !IPRange && chosen.includes(Subnet))
+}
+
+/** Docker's IPAM gives every subnet a gateway, and its containers resolve names there. Errors: container_option_unsupported. */
+export function requireGateway(network: Pick<NetworkRecord, "subnets">, name: string): void {
+  if (hasGateway(network)) return
+  throw new OvlError("container_option_unsupported", `${name}: Docker cannot use a network without a gateway`, {
+    kind: "invalid",
+    hint: "create it with `ovl network create`, and connect containers with `ovl attach --container`",
+  })
 }
