@@ -18,7 +18,7 @@ import { ConvergenceTracker } from "./nodes/convergence.ts"
 import { RequestRelay } from "./requests/adapter.ts"
 import { Heartbeats } from "./nodes/heartbeat.ts"
 import { admitInstance, NodeInstances } from "./nodes/instances.ts"
-import { join, serverAddresses } from "./nodes/join.ts"
+import { featureUnknownTo, join, serverAddresses } from "./nodes/join.ts"
 import { isMember, nodeName, updateNode } from "./nodes/nodes.ts"
 import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
@@ -31,6 +31,7 @@ import { CatalogStream } from "./stream/catalog-stream.ts"
 import { StreamPacer } from "./stream/stream-pacer.ts"
 import { OptimisticTransactions } from "./transactions.ts"
 import { createRecord, removeRecord } from "./plain-records.ts"
+import type { FeatureUse } from "../model/features.ts"
 
 /** Ids of removed nodes that a server remembers, to refuse their connections without asking the leader. */
 const REMOVED_NODES_MAX = 1_024
@@ -61,6 +62,8 @@ export interface LocalCluster extends Cluster {
   mayConnect(nodeId: string): boolean
   /** As far as this server's store says. */
   isSecureByDefault(): boolean
+  /** What keeps a node of this version from following the catalog, as far as this server's store says. */
+  featureUnknownTo(version: string): FeatureUse | undefined
   /** The node of an endpoint; undefined where this server's store has no such endpoint. */
   nodeOfEndpoint(endpointId: string): string | undefined
   /**
@@ -119,6 +122,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const cluster: LocalCluster = {
     record,
     isSecureByDefault: () => clusterRecord(store).secureByDefault ?? false,
+    featureUnknownTo: (version) => featureUnknownTo(store, version),
     clock,
     pacer: new StreamPacer(clock),
     ...storedCalls(context),

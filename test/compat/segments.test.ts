@@ -44,10 +44,12 @@ testUnless("missing" in released ? released.missing : null)(
       server.ovl("network create plain --no-dhcp")
       client.program = before
       await resume(client)
-      expect(client.ovl("network ls -q")).toBe("")
+      await until(() => client.daemon!.stderr.includes("network plain with --no-dhcp"), "the stream is refused")
+      expect(client.try("network create red").stderr).toContain("with --no-dhcp, which needs version 0.3.0")
       server.ovl("network rm plain")
       server.ovl("network create red")
-      await until(() => client.try("run -d --network red --name web").status === 0, "the old client works", 30_000)
+      await until(() => client.try("network inspect red").status === 0, "the client follows")
+      client.ovl("run -d --network red --name web")
     }),
   180_000,
 )

@@ -51,7 +51,7 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
     await until(() => names().includes("usual"), "the last network is in Docker")
     expect(names()).not.toMatch(/wire|bare/)
     for (const options of [
-      "--subnet 10.9.0.0/31",
+      "--ipam-driver ovl --subnet 10.9.0.0/31",
       "--ipam-driver ovl --ipam-opt ovl.network=bare",
       "-o ovl.network=wire",
     ])

@@ -117,6 +117,8 @@ function wireTests(): void {
     inside("b", `ip link set eth0 address ${ofD}`, "ip address add 10.9.0.0/31 dev eth0")
     inside("d", `ip link set eth0 address ${ofB}`, "ip address add 10.9.0.1/31 dev eth0")
     expect(pings("b", "10.9.0.1")).toBe(true)
+    expect(one.try("ping -c 1 b d").stderr).toContain("d has no address from ovl on the wire wire")
+    expect(one.try("ping -c 1 b 10.9.0.1").status).toBe(0)
   })
 }
 
@@ -135,6 +137,7 @@ function subnetTests(): void {
       ["10.1.0.1/31", "fd00:1::1/127"],
     ])
     expect([pings("d", "10.1.0.0"), pings("d", "fd00:1::")]).toEqual([true, true])
+    expect(one.try("ping -c 1 a d").status).toBe(0)
     expect(one.try("network connect link b").stderr).toContain("no free address in 10.1.0.0 to 10.1.0.1")
   })
 

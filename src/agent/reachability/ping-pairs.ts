@@ -43,7 +43,8 @@ export function pairOf(catalog: Catalog, request: Pick<PingRequest, "from" | "to
     if (address === null) throw unknown(catalog, request.to)
     return pairToAddress(catalog, sources, address, family)
   }
-  for (const source of sources) {
+  // Wires last: ovl knows no address there.
+  for (const source of sources.toSorted((a, b) => Number(a.ip === null) - Number(b.ip === null))) {
     const target = targets.find((each) => each.networkId === source.networkId)
     if (target) return pairBetween(catalog, source, target, family ?? null)
   }
@@ -85,6 +86,7 @@ function pairBetween(
   target: EndpointRecord,
   family: Family | null,
 ): PingPair {
+  if (target.ip === null) throw noAddress(target.name, catalog.nameOf("networks", target.networkId))
   const common = ([4, 6] as const).filter(
     (each) => addressOf(source, each) !== null && addressOf(target, each) !== null,
   )
@@ -143,6 +145,13 @@ function familyMissing(endpointName: string, family: Family): OvlError {
   return new OvlError("family_missing", `cannot ping: ${endpointName} has no IPv${family} address on the network`, {
     kind: "invalid",
     hint: `omit -${family}, or create the network with an IPv${family} subnet`,
+  })
+}
+
+function noAddress(endpointName: string, network: string): OvlError {
+  return new OvlError("family_missing", `cannot ping: ${endpointName} has no address from ovl on the wire ${network}`, {
+    kind: "invalid",
+    hint: "name the address that the workload has set itself",
   })
 }
 

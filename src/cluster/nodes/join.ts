@@ -6,7 +6,7 @@ import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
-import { nodesWithout, requireFeature } from "../../model/features.ts"
+import { type FeatureUse, knowsFeature, nodesWithout, requireFeature } from "../../model/features.ts"
 import { isTranslated } from "../../model/tunnel/usage.ts"
 import { checkName } from "../../model/names.ts"
 import { type NodeRecord, raftIdOf } from "../../model/node.ts"
@@ -151,14 +151,18 @@ function checkFree(store: Store, node: NodeRecord): void {
 
 /** An older node could not follow the catalog. Errors: `nodes_too_old` (conflict). */
 function checkKnowsRecords(store: Store, node: NodeRecord): void {
-  for (const plural of plurals()) {
-    const { since, needs } = resourceOf(plural)
-    for (const record of since || needs ? allRecords(store, plural) : []) {
-      const use = featureOfRecord(plural, record)
-      if (use)
-        requireFeature({ nodes: new Map([[node.id, node]]) }, use.feature, `cannot join: the cluster has ${use.what}`)
-    }
-  }
+  const use = featureUnknownTo(store, node.version)
+  if (use)
+    requireFeature({ nodes: new Map([[node.id, node]]) }, use.feature, `cannot join: the cluster has ${use.what}`)
+}
+
+/** What a record of the store needs and the version lacks. Reads all networks. */
+export function featureUnknownTo(store: Store, version: string): FeatureUse | undefined {
+  const restricted = plurals().filter((plural) => resourceOf(plural).since ?? resourceOf(plural).needs)
+  const uses = restricted.flatMap((plural) =>
+    [...allRecords(store, plural)].map((each) => featureOfRecord(plural, each)),
+  )
+  return uses.find((use) => use && !knowsFeature(version, use.feature))
 }
 
 /** The record of a node that has left, which is kept until another node takes its name. */

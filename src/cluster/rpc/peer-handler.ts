@@ -10,13 +10,15 @@ import { notMember } from "../nodes/errors.ts"
 import { BatchSender } from "./batch-messages.ts"
 import { FOLLOW_METHOD, METHODS, type MethodName, methodNamed, type Params, wireName } from "./methods.ts"
 import { type FollowParams, followParamsSchema } from "./schemas.ts"
-import { FEATURES, knowsFeature } from "../../model/features.ts"
+import { FEATURES, type FeatureUse, knowsFeature } from "../../model/features.ts"
+import { Timer } from "../../base/clock.ts"
 
 /**
  * Errors besides those of the method: forbidden, not_member (forbidden), params_invalid (usage), method_unknown
  * (not_found), not_leader (unavailable).
  */
 export function clusterHandler(cluster: LocalCluster): PeerHandler {
+  const outdated: OutdatedNodes = new Map()
   return {
     call: async (method, params, context) => {
       const name = methodNamed(method)
@@ -29,6 +31,8 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       if (name === "join")
         return target.join({ ...parseParams(name, params), ...(!isForwarded && { source: sourceOf(context) }) })
       const peer = await currentMember(cluster, context)
+      const use = outdated.get(peer.nodeId)
+      if (use && !knowsFeature(versionOf(context), use.feature)) throw nodeTooOld(peer, use)
       if (name === "sourceAddress") return { address: sourceOf(context) }
       const parsed = parseParams(name, params)
       await authorise(cluster, name, parsed, peer)
@@ -41,12 +45,17 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       const parsed = followParamsSchema.safeParse(params)
       if (!parsed.success) throw paramsInvalid(method, parsed.error.issues[0]?.message)
       const publish = (peer: PeerIdentity) =>
-        publishChanges(cluster, parsed.data, { ...peer, version: context.version ?? "0.2.0" }, publisher)
+        publishChanges(cluster, parsed.data, { ...peer, version: versionOf(context) }, publisher, outdated)
       // At once where possible, so that the first batch is sent before this returns.
       if (isCurrent(cluster, context)) return publish(member(cluster, context))
       currentMember(cluster, context).then(publish, (error) => publisher.end(asOvlError(error)))
     },
   }
+}
+
+/** Releases before 0.3 do not send theirs. */
+function versionOf({ version }: CallContext): string {
+  return version ?? "0.2.0"
 }
 
 function sourceOf({ address }: CallContext): string | null {
@@ -97,16 +106,42 @@ async function authorise(cluster: LocalCluster, name: MethodName, params: AnyPar
 type Follower = PeerIdentity & { version: string }
 
 /**
+ * Nodes whose stream has ended before a record that they do not know, by id. Their calls are refused too, so that they
+ * count as failed instead of working with an outdated catalog.
+ */
+type OutdatedNodes = Map<string, FeatureUse>
+
+/** An older node subscribes again at once after each refusal. */
+const REFUSAL_DELAY_MS = 2_000
+
+/**
  * The stream of changes to one peer. It ends when the peer's membership does, and before a record that the peer
  * does not know: that happens to a node that was taken back to an older release.
  */
-function publishChanges(cluster: LocalCluster, params: FollowParams, peer: Follower, publisher: Publisher): void {
+function publishChanges(
+  cluster: LocalCluster,
+  params: FollowParams,
+  peer: Follower,
+  publisher: Publisher,
+  outdated: OutdatedNodes,
+): void {
+  const remaining = outdated.has(peer.nodeId) && cluster.featureUnknownTo(peer.version)
+  if (remaining) {
+    const refusal = new Timer(cluster.clock, () => publisher.end(nodeTooOld(peer, remaining)))
+    refusal.set(REFUSAL_DELAY_MS)
+    return publisher.onClose(() => refusal.close())
+  }
+  // The record is gone, but still among the changes since the node's revision. A snapshot skips them.
+  const fromRevision = outdated.delete(peer.nodeId) ? 0 : params.fromRevision
   const endsMembership = (change: Change) =>
     change.type === "node" && change.id === peer.nodeId && change.value?.state !== "member"
   const sender = new BatchSender(cluster.clock, (message) => publisher.send(message))
   const paced = cluster.pacer.open(peer.nodeId, (batch) => {
-    const unknown = batch.changes.find((change) => !knowsChange(peer, change))
-    if (unknown) return publisher.end(changeUnknown(peer, unknown))
+    const unknown = batch.changes.map(featureOf).find((use) => use && !knowsFeature(peer.version, use.feature))
+    if (unknown) {
+      outdated.set(peer.nodeId, unknown)
+      return publisher.end(nodeTooOld(peer, unknown))
+    }
     sender.push(batch, () => {
       if (batch.changes.some(endsMembership)) publisher.end(notMember(peer.name))
     })
@@ -114,7 +149,7 @@ function publishChanges(cluster: LocalCluster, params: FollowParams, peer: Follo
   publisher.onClose(paced.close)
   publisher.onClose(() => sender.close())
   const subscription = cluster.follow(
-    params.fromRevision,
+    fromRevision,
     paced.push,
     (error) => publisher.end(error),
     params.interest,
@@ -123,13 +158,7 @@ function publishChanges(cluster: LocalCluster, params: FollowParams, peer: Follo
   publisher.onClose(() => subscription.close())
 }
 
-function knowsChange({ version }: Follower, change: Change): boolean {
-  const use = featureOf(change)
-  return use === undefined || knowsFeature(version, use.feature)
-}
-
-function changeUnknown({ name }: Follower, change: Change): OvlError {
-  const { feature, what } = featureOf(change)!
+function nodeTooOld({ name }: PeerIdentity, { feature, what }: FeatureUse): OvlError {
   const why = `the cluster has ${what}, which needs version ${FEATURES[feature]}`
   return new OvlError("nodes_too_old", `node ${name}: ${why}`, { kind: "conflict", hint: `upgrade ${name}` })
 }
