@@ -13,7 +13,7 @@ export interface Repair {
 }
 
 export interface RepairTrackerOptions {
-  kernel: Pick<Kernel, "apply">
+  kernel: Pick<Kernel, "apply" | "hasChangedSysctl">
   log: Log
   onRepair: (repair: Repair) => void
 }
@@ -56,8 +56,15 @@ export class RepairTracker {
   /** Reports and carries out a repair. Throws the first refusal, after everything possible was done. */
   apply(operations: readonly Operation[], observed: ObservedState): void {
     if (operations.length === 0) return
-    this.record({ findings: [...findingsByOperation(operations, observed).values()], plan: renderPlan(operations) })
+    const repairs = operations.filter((each) => !this.#isFirstSetting(each))
+    if (repairs.length > 0)
+      this.record({ findings: [...findingsByOperation(repairs, observed).values()], plan: renderPlan(repairs) })
     this.#o.kernel.apply(operations, "best-effort")
+  }
+
+  /** A device that is new on the host, such as a container's, gets its settings. Nothing was damaged. */
+  #isFirstSetting(operation: Operation): boolean {
+    return operation.op === "sysctl" && operation.remember && !this.#o.kernel.hasChangedSysctl(operation.key)
   }
 
   /** What `step` writes is a wanted change, and does not count as a repair. */
