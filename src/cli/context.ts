@@ -147,6 +147,11 @@ export class BaseContext {
     this.notice(`warning: ${message}`)
   }
 
+  /** The problems in the answer to a request that has succeeded. */
+  warnOf(problems: readonly { message: string; hint: string }[] = []): void {
+    for (const { message, hint } of problems) this.warn(`${message}\nhint: ${hint}`)
+  }
+
   /** Warns about those of the options that are on the command line. Variables and the file also serve other calls. */
   warnIgnored(names: readonly string[], why: string): void {
     for (const name of names) if (this.origins[name] === "line") this.warn(`--${name} has no effect: ${why}`)

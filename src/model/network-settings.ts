@@ -2,6 +2,7 @@
 import type { SubnetSettings } from "./addresses/network-subnets.ts"
 import type { FeatureUse } from "./features.ts"
 import { hasGateway, isWire, type NetworkRecord, type NetworkSpec } from "./network.ts"
+import { parseRouters } from "./routes.ts"
 
 type NetworkSettings = Omit<NetworkRecord, "id" | "name" | "tenant" | "vni" | "secure" | "created">
 
@@ -15,6 +16,7 @@ export function networkSettings(spec: NetworkSpec, addresses: SubnetSettings): N
     multicast: spec.multicast || wire,
     ...((spec.allowSpoof || wire) && { allowSpoof: true }),
     ...((spec.noDhcp || wire) && { noDhcp: true }),
+    ...(spec.routers?.length ? { routers: parseRouters(spec.routers, addresses.subnets) } : {}),
     labels: spec.labels ?? {},
   }
 }
@@ -23,6 +25,7 @@ export function networkSettings(spec: NetworkSpec, addresses: SubnetSettings): N
 export function featureOfNetwork(network: NetworkSettings): FeatureUse | undefined {
   if (isWire(network)) return { feature: "plain_segments", what: "--subnet none" }
   if (!hasGateway(network)) return { feature: "plain_segments", what: "--gateway none" }
+  if (network.routers) return { feature: "routes", what: "--router" }
   if (network.noDhcp) return { feature: "plain_segments", what: "--no-dhcp" }
   return undefined
 }

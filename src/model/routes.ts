@@ -8,6 +8,7 @@ import {
   parseIp,
   parseSubnet,
   whyNotAssignable,
+  withoutPrefix,
 } from "./addresses/ip.ts"
 import { subnetOfAddress } from "./addresses/network-subnets.ts"
 import type { EndpointRecord, Route } from "./endpoint.ts"
@@ -37,12 +38,7 @@ export function parseRoutes(texts: readonly string[], networks: readonly Network
   for (const text of texts) {
     const route = parseRoute(text)
     const { dst, via } = route
-    const onLink = subnetOfAddress(subnets, via)
-    const inSubnets = `name a workload's address in ${subnets.map(({ subnet }) => subnet).join(" or ") || "a subnet"}`
-    if (!onLink) throw routeInvalid(text, `${via} is on none of the workload's networks`, inSubnets)
-    const unusable = whyNotAssignable(parseSubnet(onLink.subnet), parseIp(via)!)
-    if (unusable) throw routeInvalid(text, `${via}: ${unusable}`, inSubnets)
-    if (onLink.gateway === via) throw routeInvalid(text, `${via} is ovl's gateway, which forwards nothing`, inSubnets)
+    checkRouter(via, subnets, `route ${text}`)
     if (subnets.some(({ subnet }) => subnet === dst))
       throw routeInvalid(text, `the workload is on ${dst} itself`, "leave the route out")
     const key = `${familyOf(via)} ${dst}`
@@ -50,6 +46,33 @@ export function parseRoutes(texts: readonly string[], networks: readonly Network
     routes.set(key, route)
   }
   return [...routes.values()]
+}
+
+/** The canonical addresses of `--router`, IPv4 first. Errors: route_invalid (usage). */
+export function parseRouters(texts: readonly string[], subnets: NetworkRecord["subnets"]): string[] {
+  const routers = texts.map((text) => checkRouter(withoutPrefix(text, subnets), subnets, "router"))
+  if (new Set(routers.map(familyOf)).size === routers.length) return routers.sort((a, b) => familyOf(a) - familyOf(b))
+  throw new OvlError("route_invalid", `routers ${routers.join(", ")}: a network has one of each address family`, {
+    kind: "usage",
+    hint: "let the routers share one address, with --allow-spoof and --multicast",
+  })
+}
+
+/** Returns the canonical address. */
+function checkRouter(text: string, subnets: NetworkRecord["subnets"], subject: string): string {
+  const listed = subnets.map(({ subnet }) => subnet).join(" or ")
+  const hint = listed
+    ? `name the address of a workload or guest in ${listed}`
+    : "a router needs a network with --subnet"
+  const refuse = (why: string) => new OvlError("route_invalid", `${subject}: ${text}: ${why}`, { kind: "usage", hint })
+  const address = canonicalIp(text)
+  if (address === null) throw refuse("not an IP address")
+  const own = subnetOfAddress(subnets, address)
+  if (!own) throw refuse("on none of the subnets")
+  const unusable = whyNotAssignable(parseSubnet(own.subnet), parseIp(address)!)
+  if (unusable) throw refuse(unusable)
+  if (own.gateway === address) throw refuse("it is ovl's gateway, which forwards nothing")
+  return address
 }
 
 /** Those of a workload's routes that belong to its endpoint on `network`: the first one with the router's subnet. */

@@ -98,6 +98,22 @@ describeUnless(whyNoDocker())("Docker's options", () => {
     host.docker("rm -f web")
   })
 
+  test("a container takes the network's router, where it cannot publish, and the routes for multicast", async () => {
+    node.ovl("network create lan --subnet 10.65.40.0/24 --subnet fd00:65:40::/64 --router 10.65.40.9 --multicast")
+    node.ovl("network create groups --subnet 10.65.41.0/24 --multicast --internal")
+    for (const name of ["lan", "groups"]) await host.hasNetwork(name)
+    const routes = host.docker("run --rm --network lan busybox ip route")
+    expect(routes).toContain("default via 10.65.40.9 dev eth0")
+    expect(routes).toContain("224.0.0.0/4 dev eth0")
+    host.run("routed", "--network lan")
+    host.docker("network connect groups routed")
+    await host.endpoint("routed")
+    expect(host.inside("routed", "ip -o link").stdout.match(/(?<=^\d+: )\w+/gm)).toEqual(["lo", "eth0", "eth1"])
+    const { status, stderr } = node.machine.try("docker run --rm --network lan -p 8081:80 busybox true")
+    expect([status, stderr]).toEqual([125, expect.stringContaining("its default route is 10.65.40.9")])
+    host.docker("rm -f routed")
+  })
+
   test("an option that would leave ports open is refused", () => {
     const option = "com.docker.network.bridge.host_binding_ipv4=127.0.0.1"
     expect(host.refusal(`${CREATE} -o ${option} bound`)).toContain(option)

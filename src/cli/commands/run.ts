@@ -8,7 +8,6 @@ import {
   parseMemory,
   type WorkloadLimits,
 } from "../../model/workload-options.ts"
-import type { Problem } from "../../model/node.ts"
 import type { RunSpec } from "../../model/workload.ts"
 import { defineCommand, NOT_STARTED } from "../command.ts"
 import type { Context } from "../context.ts"
@@ -164,7 +163,7 @@ export const run = defineCommand({
     if (!options.detach) requireRoot(io, "run", "to enter a namespace")
     if (options.detach) {
       const { workload, problems } = await withProgress(context, runDetached(context, spec), "creating the workload")
-      warnOf(context, problems)
+      context.warnOf(problems)
       context.writeResult(workload, () => `${workload.name}\n`)
       return 0
     }
@@ -172,7 +171,7 @@ export const run = defineCommand({
     const { runForeground } = await import("../../agent/workload/enter.ts")
     const { countOomKills } = await import("../../agent/workload/cgroup.ts")
     const { workload, enter, problems } = await withProgress(context, client.run(spec), "creating the workload")
-    warnOf(context, problems)
+    context.warnOf(problems)
     let exitStatus = NOT_STARTED
     try {
       exitStatus = await runForeground(enter, command, {
@@ -192,10 +191,6 @@ export const run = defineCommand({
     return exitStatus
   },
 })
-
-function warnOf({ notice, settings }: Pick<Context, "notice" | "settings">, problems: readonly Problem[] = []): void {
-  if (!settings.json) for (const { message, hint } of problems) notice(`warning: ${message}\nhint: ${hint}`)
-}
 
 type RunContext = Pick<Context, "io" | "origins"> & {
   options: OptionValues<typeof OPTIONS>

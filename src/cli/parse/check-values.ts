@@ -11,7 +11,7 @@ import type { NetworkSpec } from "../../model/network.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { parseCpus, parseMemory, parseRestartPolicy } from "../../model/workload-options.ts"
 import { validateSubnets } from "../../model/addresses/network-subnets.ts"
-import { parseRoute } from "../../model/routes.ts"
+import { parseRoute, parseRouters } from "../../model/routes.ts"
 import { checkSysctl } from "../../model/sysctls.ts"
 import { type ArgumentTable, type OptionTable, splitPair, type ValueFormat } from "../option.ts"
 import { checkKey, checkUint64 } from "../kv/checks.ts"
@@ -104,7 +104,7 @@ function withSource(source: string | undefined, check: () => void): void {
  */
 export function checkNetwork(spec: NetworkSpec): void {
   checkLabels(spec)
-  validateSubnets(spec)
+  parseRouters(spec.routers ?? [], validateSubnets(spec)?.subnets ?? [])
 }
 
 function checkLabels({ name, labels = {} }: NetworkSpec): void {

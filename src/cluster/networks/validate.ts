@@ -6,6 +6,7 @@ import { formatSubnet, parseSubnet, subnetsOverlap } from "../../model/addresses
 import { checkName, DEFAULT_TENANT } from "../../model/names.ts"
 import { labelsSchema, type NetworkRecord, type NetworkSpec } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
+import { parseRouters } from "../../model/routes.ts"
 import { narrowestMember, overlayMtu, vxlanOverhead } from "../../model/views.ts"
 import { assert } from "../../base/assert.ts"
 import { nextFit } from "../../model/addresses/ipam.ts"
@@ -24,7 +25,7 @@ export function checkNetworkSpec(spec: NetworkSpec): void {
     const why = labels.error.issues[0]?.message ?? "malformed"
     throw new OvlError("labels_invalid", `network ${spec.name}: labels: ${why}`, { kind: "usage" })
   }
-  validateSubnets(spec)
+  parseRouters(spec.routers ?? [], validateSubnets(spec)?.subnets ?? [])
 }
 
 /** Errors: `not_available` for options that this version lacks; `driver_unknown` (usage). */

@@ -3,11 +3,13 @@ import { OvlError, tryOr } from "../../base/errors.ts"
 import { SUBNETS_PER_NETWORK_MAX } from "../../base/limits.ts"
 import {
   bareIp,
+  canonicalIp,
   type Family,
   familyOf,
   firstHostIp,
   formatIp,
   formatSubnet,
+  lastHostIp,
   isPointToPoint,
   parseIp,
   parseSubnet,
@@ -117,7 +119,7 @@ export function checkIpRange(subnets: NetworkRecord["subnets"], requested: strin
   return text
 }
 
-type SubnetRequest = Pick<NetworkSpec, "subnets" | "noGateway" | "ipRange">
+type SubnetRequest = Pick<NetworkSpec, "subnets" | "noGateway" | "ipRange" | "routers">
 
 /** For a request without a subnet: `subnet` is the one that was chosen for it. */
 export function withDefaultSubnet({ noGateway }: SubnetRequest, subnet: Cidr = DEFAULT_POOL): SubnetSettings {
@@ -151,7 +153,7 @@ export function validateSubnets(spec: SubnetRequest): SubnetSettings | null {
       `${requested.length} subnets: a network can have at most ${SUBNETS_PER_NETWORK_MAX}`,
       { kind: "usage", hint: "use larger subnets, or several networks" },
     )
-  const chosen = withGateways(requested, spec.noGateway ?? false)
+  const chosen = withGateways(requested, spec.noGateway ?? false, spec.routers ?? [])
   checkApart(chosen.map(({ subnet }) => subnet))
   chosen.sort((a, b) => a.subnet.family - b.subnet.family)
   const subnets = chosen.map(({ subnet, gateway }) => ({ subnet: formatSubnet(subnet), gateway }))
@@ -159,7 +161,7 @@ export function validateSubnets(spec: SubnetRequest): SubnetSettings | null {
 }
 
 /** All subnets of a network have a gateway, or none has. A point-to-point subnet has no address left for one. */
-function withGateways(requested: readonly RequestedSubnet[], noGateway: boolean) {
+function withGateways(requested: readonly RequestedSubnet[], noGateway: boolean, routers: readonly string[]) {
   const parsed = requested.map(({ subnet, gateway }) => ({ subnet: parseSubnet(subnet), gateway }))
   for (const { subnet } of parsed) checkSubnet(subnet)
   const link = parsed.find(({ subnet }) => isPointToPoint(subnet))?.subnet
@@ -168,8 +170,15 @@ function withGateways(requested: readonly RequestedSubnet[], noGateway: boolean)
   if (link) refuseGateways(requested, `both addresses of ${formatSubnet(link)} are for endpoints`)
   return parsed.map(({ subnet, gateway }) => ({
     subnet,
-    gateway: isOff || link ? null : chooseGateway(subnet, gateway),
+    gateway: isOff || link ? null : chooseGateway(subnet, gateway ?? besideRouter(subnet, routers)),
   }))
+}
+
+/** Routers often have the first address. The gateway then takes the last one. */
+function besideRouter(subnet: Subnet, routers: readonly string[]): string | undefined {
+  const addressAt = (value: bigint) => formatIp({ family: subnet.family, value })
+  const isTaken = routers.some((router) => canonicalIp(bareIp(router)) === addressAt(firstHostIp(subnet)))
+  return isTaken ? addressAt(lastHostIp(subnet)) : undefined
 }
 
 /** Errors: `gateway_invalid` if one of the subnets has a gateway address. */

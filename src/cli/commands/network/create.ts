@@ -2,6 +2,7 @@ import { notAvailable } from "../../../base/errors.ts"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../../base/limits.ts"
 import type { NetworkSpec } from "../../../model/network.ts"
 import { defineCommand } from "../../command.ts"
+import { splitPair } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 
 export const networkCreate = defineCommand({
@@ -43,6 +44,14 @@ export const networkCreate = defineCommand({
       value: "IP",
       description:
         "Gateway address of the subnet that contains it, the same on every node (default: the first address). none: ovl takes no address, and gives neither names nor egress",
+    },
+    router: {
+      kind: "list",
+      value: "IP",
+      description:
+        "Default route of the endpoints in place of the egress interface: the address of a workload or guest, one of each family",
+      format: "address",
+      variable: "OVL_NETWORK_CREATE_ROUTER",
     },
     "ip-range": { kind: "text", value: "CIDR", description: "Part of a subnet from which endpoints get addresses" },
     vni: {
@@ -89,6 +98,7 @@ export const networkCreate = defineCommand({
     const spec: NetworkSpec = {
       name: context.arguments.name,
       ...subnetRequest(options.subnet, options.gateway),
+      routers: options.router.length === 0 ? undefined : options.router,
       ipRange: options["ip-range"],
       vni: options.vni,
       mtu: options.mtu,
@@ -105,12 +115,10 @@ export const networkCreate = defineCommand({
     const client = await context.client()
     const network = await withProgress(context, client.create("networks", spec), `creating network ${spec.name}`)
     context.writeResult(network, () => `${network.id}\n`)
-    if (!context.settings.json)
-      for (const { message, hint } of network.problems ?? []) context.notice(`warning: ${message}\nhint: ${hint}`)
+    if (!context.settings.json) context.warnOf(network.problems)
   },
 })
 
 function labelsOf(pairs: readonly string[]): Record<string, string> | undefined {
-  if (pairs.length === 0) return undefined
-  return Object.fromEntries(pairs.map((pair) => [pair.slice(0, pair.indexOf("=")), pair.slice(pair.indexOf("=") + 1)]))
+  return pairs.length === 0 ? undefined : Object.fromEntries(pairs.map(splitPair))
 }
