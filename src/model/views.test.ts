@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test"
-import { networkProblems } from "./views.ts"
+import { Catalog } from "./catalog.ts"
+import { networkMtu, networkProblems } from "./views.ts"
 import type { NetworkRecord } from "./network.ts"
 import type { NodeRecord } from "./node.ts"
 
@@ -28,4 +29,14 @@ test("a VNI that another program uses", () => {
     "vni_used_on_node: network red: another program uses VNI 256 on n1",
   ])
   expect(messages(nodes, network("10.1.0.0/24", { vni: 258 }))).toEqual([])
+})
+
+test("a wire leaves room for a VLAN tag over IPv6 only", () => {
+  const mtus = ["192.168.1.1", "fd00::1"].flatMap((address) => {
+    const catalog = new Catalog()
+    const [id, value] = node("n1", address, { id: "n1", underlayMtu: 1500, version: "0.3.0" })
+    catalog.apply({ revision: 1, snapshot: true, changes: [{ type: "node", id, value }] })
+    return [{}, { subnets: [] }].map((given) => networkMtu(catalog, network("10.1.0.0/24", { mtu: 0, ...given })))
+  })
+  expect(mtus).toEqual([1450, 1450, 1430, 1426])
 })

@@ -14,6 +14,8 @@ import type { NodeRecord, NodeView, Problem } from "./node.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
 import { isMemberBehindNat } from "./tunnel/usage.ts"
 
+const VLAN_TAG_BYTES = 4
+
 /** Size of the outer headers on an underlay of this node's address family, in bytes. The tunnel carries IPv4. */
 export function vxlanOverhead(node: Pick<NodeRecord, "address">, tunnelled = false): number {
   if (tunnelled) return VXLAN_OVERHEAD_V4_BYTES + WIREGUARD_OVERHEAD_BYTES[familyOf(node.address)]
@@ -41,7 +43,7 @@ export function narrowestMember(nodes: Iterable<NodeRecord>): NodeRecord | undef
  */
 export function networkMtu(
   catalog: Catalog,
-  network: Pick<NetworkRecord, "id" | "mtu"> & { secure?: boolean },
+  network: Pick<NetworkRecord, "id" | "mtu"> & Partial<Pick<NetworkRecord, "secure" | "subnets">>,
   nodeId?: string,
 ): number {
   if (network.mtu !== 0) return network.mtu
@@ -50,7 +52,10 @@ export function networkMtu(
   const nodes = [...ids].map((id) => catalog.nodes.get(id)).filter((node) => node !== undefined)
   const decisive = narrowestMember(nodes) ?? narrowest
   const tunnelled = network.secure || nodes.some(isMemberBehindNat)
-  return decisive ? overlayMtu(decisive, tunnelled) : ETHERNET_MTU_BYTES - VXLAN_OVERHEAD_V4_BYTES
+  if (!decisive) return ETHERNET_MTU_BYTES - VXLAN_OVERHEAD_V4_BYTES
+  // A VLAN tag comes on top of the MTU. VXLAN over IPv4 is fragmented then; over IPv6 the kernel drops it.
+  const needsTagRoom = network.subnets?.length === 0 && !tunnelled && isIpv6(decisive.address)
+  return overlayMtu(decisive, tunnelled) - (needsTagRoom ? VLAN_TAG_BYTES : 0)
 }
 
 interface Underlay {

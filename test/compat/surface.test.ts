@@ -11,10 +11,15 @@ import { fixturesOf, type Release, RELEASES } from "./released.ts"
 
 const CONFIG_KEY = "config key "
 
+/** The two fields that are null on networks which no release can create: wires, and those without a gateway. */
+const NULL_ON_PLAIN_SEGMENTS =
+  /^\w+ \/api\/v1\/(networks|endpoints)\S*: response \d+ (\[\]\.)?((endpoints\[\]\.)?ip|subnets\[\]\.gateway) string$/
+
 function releasedSurface(release: Release): string[] {
   return readFileSync(join(fixturesOf(release), "surface.txt"), "utf8")
     .trim()
     .split("\n")
+    .map((fact) => (NULL_ON_PLAIN_SEGMENTS.test(fact) ? `${fact},null` : fact))
 }
 
 describeAsRoot("commands, options, configuration, codes, events, metrics, routes and JSON fields", () => {

@@ -128,6 +128,22 @@ function networksContract(harness: () => Harness): void {
     )
   })
 
+  test("a wire and a /31 are removed with their endpoints, and restored as they were", async () => {
+    const { cluster, local, node, otherNode } = harness()
+    for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+    for (const subnet of ["none", "10.1.0.0/31"]) {
+      const { network } = await cluster.createNetwork(networkSpec("link", subnet))
+      const specs = ["a", "b"].map((name) => endpointSpec(network.id, node, name))
+      const { endpoints } = await cluster.createEndpoints(specs)
+      expect(await outcome(cluster.removeNetwork({ id: network.id, force: false }))).toContain("network_in_use")
+      await cluster.removeNetwork({ id: network.id, force: true })
+      await cluster.restoreNetwork({ network })
+      const again = await cluster.createEndpoints(specs)
+      expect(again.endpoints.map(({ mac }) => mac).sort()).toEqual(endpoints.map(({ mac }) => mac).sort())
+      await cluster.removeNetwork({ id: network.id, force: true })
+    }
+  })
+
   test("a default subnet overlaps no network, VTEP or egress bridge", async () => {
     const { cluster, node } = harness()
     await cluster.updateNode({ id: node, facts: { egressSubnet: "10.0.2.0/24" } })

@@ -50,6 +50,7 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
     const names = () => node.machine.run("docker network ls --format {{.Name}}")
     await until(() => names().includes("usual"), "the last network is in Docker")
     expect(names()).not.toMatch(/wire|bare/)
+    await until(() => node.daemon!.stderr.includes("is not created in Docker network=bare"), "the log says so")
     for (const options of [
       "--ipam-driver ovl --subnet 10.9.0.0/31",
       "--ipam-driver ovl --ipam-opt ovl.network=bare",

@@ -11,7 +11,7 @@ export function pingHeading({ from, to, network }: PingPairView, style: Style): 
 
 function sideText({ name, node, ip }: PingView["to"]): string {
   if (name === null) return escapeControls(ip)
-  return node === null ? `${name} (${ip})` : `${name} (${ip}, ${node})`
+  return `${name} (${[ip, node].filter(Boolean).join(", ")})`
 }
 
 export function replyText({ seq, ms, why }: PingReply, style: Style): string {

@@ -20,6 +20,19 @@ test("a valid file", () => {
   expect(workloads.map(({ name, address }) => `${name} ${address}`)).toEqual(["a 10.65.10.2", "b 10.65.10.3"])
 })
 
+test("the keys of plain segments are part of a network's request, so that `lab up` notices their changes", () => {
+  const specOf = (keys: string) => readLabFile("f", withLine(7, `  blue: { ${keys} }`)).networks[1]
+  const routed = { name: "blue", subnets: [{ subnet: "10.1.0.0/24" }], routers: ["10.1.0.254"] }
+  expect(specOf("subnet: 10.1.0.0/24, router: 10.1.0.254")).toEqual(routed)
+  expect(["subnet: none", "gateway: none", "dhcp: false", "no-dhcp: true", "dhcp: true"].map(specOf)).toEqual([
+    { name: "blue", subnets: [{ subnet: "none" }] },
+    { name: "blue", noGateway: true },
+    { name: "blue", noDhcp: true },
+    { name: "blue", noDhcp: true },
+    { name: "blue" },
+  ])
+})
+
 test("several mistakes are reported in the order of the file, each with its line and a caret", () => {
   const text = withLine(4, "\tn2: { rol: server }")
     .replace("\tn2", "  n2")

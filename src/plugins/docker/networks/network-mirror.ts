@@ -55,6 +55,8 @@ export class NetworkMirror {
   readonly #adopting = new Set<Promise<void>>()
   /** When printed ids expire, on the monotonic clock. */
   readonly #printed = new Map<string, number>()
+  /** The networks that Docker cannot use, once that is logged. */
+  readonly #leftOut = new WeakSet<NetworkRecord>()
   /** Why networks differed in the last comparison, by name. */
   #failures = new Map<string, OvlError>()
 
@@ -276,12 +278,19 @@ export class NetworkMirror {
     const record = networks.get(networkId)
     // In a mixed-version cluster containers cannot use the networks, and a downgraded node cannot remove them.
     if (!record || nodesWithout(nodes.values(), "placed_endpoints").length > 0) return
-    if (!hasGateway(record)) return
+    if (!hasGateway(record)) return this.#leaveOut(record)
     // Docker also finds a network by the beginning of its id.
     const present = await this.#c.api.network(record.name).catch(() => null)
     if (present?.Name === record.name && present.Driver === DRIVER) return
     if (record.labels[COMPOSE_LABEL] !== undefined && this.#recent.names.includes(record.name)) this.#hasDeferred = true
     else await this.#create(record, record.name)
+  }
+
+  #leaveOut(record: NetworkRecord): void {
+    if (this.#leftOut.has(record)) return
+    this.#leftOut.add(record)
+    const hint = "connect containers with `ovl attach --network NETWORK --container NAME`"
+    this.#c.log.info("a network without a gateway is not created in Docker", { network: record.name, hint })
   }
 
   async #create(record: NetworkRecord, Name: string): Promise<void> {
