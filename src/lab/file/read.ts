@@ -12,6 +12,7 @@ import { parseIp, bareIp } from "../../model/addresses/ip.ts"
 import { NONE, subnetRequest, validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { EXPECTATION_FORMS, type Expectation, parseExpectation } from "../expectation.ts"
+import { parseRouters } from "../../model/routes.ts"
 import text from "../../../labs/red-green.yaml" with { type: "text" }
 
 const DEFAULT_KV_PREFIX = "ovl"
@@ -76,7 +77,9 @@ function resolveNetworks(file: LabFile, report: MistakeReport): NetworkSpec[] {
     if (owner !== null) report.add([...path, "vni"], `VNI ${entry.vni} is used by ${owner}`)
     checkSwitches(path, entry, report)
     const spec = specOf(name, entry, report)
-    report.validate([...path, entry.subnet === undefined ? "ip-range" : "subnet"], () => validateSubnets(spec))
+    const at = [...path, entry.subnet === undefined ? "ip-range" : "subnet"]
+    const subnets = report.validate(at, () => validateSubnets(spec)?.subnets ?? [])
+    if (subnets) report.validate([...path, "router"], () => parseRouters(spec.routers ?? [], subnets))
     return spec
   })
 }

@@ -116,6 +116,11 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     ["7:36 networks.blue.multicast: always true with subnet: none"],
   ],
   [
+    "a router on a wire",
+    withLine(7, "  blue: { subnet: none, router: 10.1.0.1 }"),
+    ["7:33 networks.blue.router: router: 10.1.0.1: on none of the subnets"],
+  ],
+  [
     "DHCP on and off",
     withLine(7, "  blue: { dhcp: true, no-dhcp: true }"),
     ["7:17 networks.blue.dhcp: contradicts no-dhcp"],
