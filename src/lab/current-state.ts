@@ -1,6 +1,7 @@
 /** Reads the current state of a lab: saved state, underlay, daemons, and the cluster as they report it. */
 import { OvlError } from "../base/errors.ts"
 import { endpointName } from "../model/names.ts"
+import { type UsedAddresses, usedAddresses } from "./cluster/addresses.ts"
 import { type Clients, observeCluster } from "./cluster/observe.ts"
 import { type ObservedCluster, EMPTY_CLUSTER } from "./cluster/plan.ts"
 import { clientOf, daemonPid } from "./host/daemon.ts"
@@ -30,7 +31,8 @@ export async function readCurrentState(paths: LabPaths): Promise<CurrentState> {
   const before = paths.loadState()
   const underlay = observeUnderlay(paths)
   const running = new Set([...underlay.hosts.keys()].filter((name) => daemonPid(paths, name) !== null))
-  return { saved: before, underlay, running, cluster: await observedOrSavedCluster(paths, before, running) }
+  const cluster = { ...(await observedOrSavedCluster(paths, before, running)), remembered: paths.loadAddresses() }
+  return { saved: before, underlay, running, cluster }
 }
 
 /** If no server answers, everything that was created for the lab is assumed to exist. */
@@ -68,14 +70,20 @@ function savedCluster({ networks, workloads, hosts }: Topology): ObservedCluster
 
 // Finds the addresses in a running lab that its file does not fix: of workloads created by hand, and on further networks.
 
-/** Empty if the lab is not up or none of its servers answers. Needs root. */
+/** Empty if the lab is not up. Needs root. */
 export async function foreignAddresses(lab: string): Promise<ForeignAddress[]> {
   const paths = new LabPaths(lab)
-  if (paths.loadState() === null) return []
+  const topology = paths.loadTopology()
+  if (topology === null) return []
   const { saved, cluster } = await readCurrentState(paths)
-  // The endpoint on the first network has the name of its workload.
-  const own = (saved?.workloads ?? []).map(({ name }) => name)
-  return cluster.endpoints
-    .filter(({ name }) => !own.includes(name))
-    .flatMap(({ name, network, addresses = [] }) => addresses.map((address) => ({ network, address, owner: name })))
+  const isFirst = ({ workload, network }: UsedAddresses) =>
+    topology.workloads.some(({ name, networks }) => name === workload && networks[0] === network)
+  // After an interrupted `up`, the lab also has workloads that its topology has lost.
+  const isRemoved = ({ workload }: UsedAddresses) =>
+    !topology.workloads.some(({ name }) => name === workload) && saved?.workloads.some(({ name }) => name === workload)
+  return usedAddresses(topology, cluster.endpoints, cluster.remembered)
+    .filter((each) => !isFirst(each) && !isRemoved(each))
+    .flatMap(({ workload, network, addresses }) =>
+      addresses.map((address) => ({ network, address, owner: endpointName(workload, network, false) })),
+    )
 }

@@ -8,6 +8,10 @@ export const STOP_TIMEOUT_MS = 10_000
 export const POLL_MS = 10
 /** How long `lab down` waits for a daemon to list its workloads. */
 export const LIST_TIMEOUT_MS = 3_000
+/** How long one command of a workload's `exec` may run. */
+export const EXEC_TIMEOUT_MS = 30_000
+/** How long `lab up` watches a `command` for a failure. */
+export const COMMAND_WATCH_MS = 500
 
 // Limits of a lab file.
 
@@ -25,5 +29,10 @@ export const REPLY_TIMEOUT_MS = 1_000
 export const SILENCE_MS = 150
 /** After the last expected frame, how long a capture continues for frames that must not arrive. */
 export const SETTLE_MS = 50
+/** How long expectations are repeated while programs in the workloads may be starting. */
+export const PROGRAM_START_MS = 5_000
+/** The same with a routing daemon, after a link has failed, and after its start: OSPF waits 40 s by default. */
+export const REROUTE_MS = 20_000
+export const CONVERGENCE_MS = 60_000
 /** Parallel UDP requests: each needs a socket. */
 export const PARALLEL_REQUESTS_MAX = 256

@@ -4,12 +4,15 @@
  *     /run/ovl-lab/<lab>/ns/<host>.{net,mnt,uts}   bind-mounted namespaces, on a private tmpfs
  *     /run/ovl-lab/<lab>/<host>.pid                pid and start time of the node's daemon
  *     /run/ovl-lab/<lab>/lab.json                  the topology, and the objects created for it (LabState)
+ *     /run/ovl-lab/<lab>/addresses.json            the addresses that its workloads have got
+ *     /run/ovl-lab/<lab>/exec/<workload id>        the commands of `exec` that were started, and those that have finished
  *     /var/lib/ovl-lab/<lab>/<host>/               the node's --data-dir
  *     /var/lib/ovl-lab/<lab>/<host>.log            output of its daemon
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError, tryOr } from "../base/errors.ts"
+import { type UsedAddresses, usedAddressesSchema } from "./cluster/addresses.ts"
 import { type LabState, labStateSchema } from "./saved-state.ts"
 import type { Topology } from "./topology.ts"
 
@@ -53,6 +56,12 @@ export class LabPaths {
   get stateFile(): string {
     return join(this.runDir, "lab.json")
   }
+  get addressesFile(): string {
+    return join(this.runDir, "addresses.json")
+  }
+  get execDir(): string {
+    return join(this.runDir, "exec")
+  }
   nodeDataDir(host: string): string {
     return join(this.dataDir, host)
   }
@@ -82,9 +91,15 @@ export class LabPaths {
   }
 
   saveState(state: LabState): void {
-    const fresh = `${this.stateFile}.new`
-    writeFileSync(fresh, JSON.stringify(state), { mode: 0o600 })
-    renameSync(fresh, this.stateFile)
+    saveJson(this.stateFile, state)
+  }
+
+  saveAddresses(addresses: readonly UsedAddresses[]): void {
+    saveJson(this.addressesFile, addresses)
+  }
+
+  loadAddresses(): UsedAddresses[] {
+    return tryOr([], () => usedAddressesSchema.array().parse(JSON.parse(readFileSync(this.addressesFile, "utf8"))))
   }
 
   /** Null if there is no readable state, for example after an `up` that was interrupted early. */
@@ -95,6 +110,11 @@ export class LabPaths {
   loadTopology(): Topology | null {
     return this.loadState()?.topology ?? null
   }
+}
+
+function saveJson(path: string, value: unknown): void {
+  writeFileSync(`${path}.new`, JSON.stringify(value), { mode: 0o600 })
+  renameSync(`${path}.new`, path)
 }
 
 function createDirectory(path: string): void {

@@ -23,6 +23,30 @@ const hostSchema = z.strictObject({
 })
 export type LabHost = z.infer<typeof hostSchema>
 
+/** Null: not fixed by the file. */
+const interfaceSchema = z.strictObject({
+  network: nameSchema,
+  address: z.string().nullable(),
+  address6: z.string().nullable(),
+  mac: z.string().nullable(),
+})
+export type LabInterface = z.infer<typeof interfaceSchema>
+
+const routeSchema = z.strictObject({
+  /** A subnet, or `default`. */
+  dst: z.string(),
+  via: z.string(),
+  /** Null if the kernel chooses the interface. */
+  dev: z.string().nullable(),
+  /** `via` is in no subnet of the workload's networks: `exec` makes it reachable. */
+  afterExec: z.boolean(),
+})
+export type LabRoute = z.infer<typeof routeSchema>
+
+/**
+ * Optional fields are left out unless the file has them. A workload is replaced when its JSON differs from the saved one,
+ * which an older release may have written.
+ */
 const workloadSchema = z.strictObject({
   name: nameSchema,
   host: nameSchema,
@@ -36,8 +60,33 @@ const workloadSchema = z.strictObject({
   command: z.array(z.string()),
   env: z.array(z.string()),
   publish: z.array(z.string()),
+  /** The interfaces after the first that have a fixed address or MAC. */
+  furtherInterfaces: z.array(interfaceSchema).optional(),
+  routes: z.array(routeSchema).optional(),
+  sysctls: z.record(z.string(), z.string()).optional(),
+  /** Argument vectors. */
+  exec: z.array(z.array(z.string())).optional(),
 })
 export type LabWorkload = z.infer<typeof workloadSchema>
+
+/** One for each network of the workload: eth0, eth1, ... */
+export function interfacesOf({ networks, address, address6, mac, furtherInterfaces }: LabWorkload): LabInterface[] {
+  return networks.map((network, at) => {
+    if (at === 0) return { network, address, address6, mac }
+    const fixed = furtherInterfaces?.find((each) => each.network === network)
+    return fixed ?? { network, address: null, address6: null, mac: null }
+  })
+}
+
+/** Whether the file has the workload run something, which may configure its interfaces. */
+export function runsPrograms({ command, exec }: LabWorkload): boolean {
+  return command.length > 0 || exec !== undefined
+}
+
+/** In the syntax of `ip route`. */
+export function routeWords({ dst, via, dev }: LabRoute): string[] {
+  return [dst, "via", via, ...(dev === null ? [] : ["dev", dev])]
+}
 
 /** Two hosts whose frames to each other the switch drops. */
 export type BlockedLink = readonly [string, string]

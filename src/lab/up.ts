@@ -3,7 +3,10 @@ import { checkName } from "../model/names.ts"
 import { applyCluster, removeNode } from "./cluster/apply.ts"
 import { startNodes, waitForNodes } from "./cluster/start-nodes.ts"
 import { observeCluster } from "./cluster/observe.ts"
-import { type NodePlan, planCluster, planNodes } from "./cluster/plan.ts"
+import { usedAddresses } from "./cluster/addresses.ts"
+import type { ClusterStep } from "./cluster/steps.ts"
+import { finishWorkloads } from "./cluster/startup.ts"
+import { type NodePlan, type ObservedCluster, planCluster, planNodes } from "./cluster/plan.ts"
 import { findDaemon, stopDaemon } from "./host/daemon.ts"
 import { ensureHostNamespaces, mountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
@@ -24,8 +27,8 @@ export interface LabUp {
 
 /**
  * Idempotent, and after an interruption the next call continues. Errors: lab_busy, lab_differs, lab_network_in_use
- * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_cut_refused, and those of
- * the API.
+ * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_cut_refused,
+ * lab_exec_failed, lab_command_failed, and those of the API.
  */
 export async function labUp(topology: Topology, progress: Progress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
@@ -35,6 +38,7 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
   // Called for its errors only, before the first change.
   planCluster(before, topology, live, nodes.removed)
   paths.createDirectories()
+  if (before) rememberAddresses(paths, before.topology, live)
   mountNamespaceDir(paths)
   progress("namespaces and links")
   if (nodes.removed.length > 0) await removeNodes(paths, before!, topology, nodes, progress)
@@ -42,11 +46,14 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
   const remaining = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
   paths.saveState(stateOf(topology, remaining))
   const hostsChanged = await makeHosts(paths, topology)
-  const changed = await makeCluster(paths, topology, nodes, remaining, progress)
+  const steps = await makeCluster(paths, topology, nodes, remaining, progress)
+  // Before commands can fail: the next `up` must not take the new workloads for the old ones.
+  paths.saveState(stateOf(topology, null))
+  const started = (steps ?? []).flatMap((step) => (step.do === "workload-run" ? [step.workload.name] : []))
+  const changed = (await finishWorkloads(paths, topology, started, progress)) || steps !== null
   // The links that the file cuts go down last: every node must be reachable while the cluster is changed.
   const disconnects = planDisconnects(desiredUnderlay(topology), observeUnderlay(paths))
   applySteps(paths, disconnects)
-  paths.saveState(stateOf(topology, null))
   return { isChanged: nodes.removed.length > 0 || hostsChanged || changed || disconnects.length > 0 }
 }
 
@@ -87,24 +94,34 @@ async function makeHosts(paths: LabPaths, topology: Topology): Promise<boolean> 
   return steps.length > 0
 }
 
+/** Returns the steps for networks and workloads; null if nothing was changed. */
 async function makeCluster(
   paths: LabPaths,
   topology: Topology,
   { server }: NodePlan,
   before: LabState | null,
   progress: Progress,
-): Promise<boolean> {
+): Promise<ClusterStep[] | null> {
   removeUnlistedHosts(paths, topology)
   const missing = topology.hosts.filter((host) => findDaemon(paths, host.name) === null)
   const reconnect = () => applySteps(paths, planReconnects(observeUnderlay(paths)))
   if (missing.length > 0) progress(`nodes ${missing.map((host) => host.name).join(", ")}`)
   const { clients, hasStarted } = await startNodes(paths, topology, topology.hosts, server, reconnect)
   if (hasStarted) await waitForNodes(topology.name, clients)
-  const steps = planCluster(before, topology, await observeCluster(clients, server.name), [])
-  if (!hasStarted && steps.length === 0) return false
+  const observe = async () => rememberAddresses(paths, topology, await observeCluster(clients, server.name))
+  const steps = planCluster(before, topology, await observe(), [])
+  if (!hasStarted && steps.length === 0) return null
   reconnect()
   await applyCluster(clients, server.name, topology, steps, progress)
-  return true
+  await observe()
+  return steps
+}
+
+/** Saves the addresses of the lab's workloads, for the time when they have no endpoints. */
+function rememberAddresses(paths: LabPaths, topology: Topology, live: ObservedCluster): ObservedCluster {
+  const remembered = usedAddresses(topology, live.endpoints, paths.loadAddresses())
+  paths.saveAddresses(remembered)
+  return { ...live, remembered }
 }
 
 /** Removed nodes are gone already; this finds the host that stands for the internet, if it was renamed. */

@@ -51,6 +51,11 @@ export function pidAlive(pid: number, startTime?: number): boolean {
   return startTime === undefined || stat.startTime === startTime
 }
 
+/** True if a signal has stopped the process. */
+export function isStopped(pid: number): boolean {
+  return readStat(pid)?.state === "T"
+}
+
 /** True if this process ignores SIGHUP, the lowest bit of the mask (proc_pid_status(5)). */
 export function ignoresHangup(): boolean {
   return /^SigIgn:\s*[0-9a-f]*[13579bdf]$/m.test(readFileSync("/proc/self/status", "latin1"))

@@ -32,7 +32,7 @@ function routeInvalid(text: string, why: string, hint = "for example: default=10
 }
 
 /** The routes of a workload on these networks. Errors: route_invalid (usage). */
-export function parseRoutes(texts: readonly string[], networks: readonly NetworkRecord[]): Route[] {
+export function parseRoutes(texts: readonly string[], networks: readonly Pick<NetworkRecord, "subnets">[]): Route[] {
   const subnets = networks.flatMap((network) => network.subnets)
   const routes = new Map<string, Route>()
   for (const text of texts) {

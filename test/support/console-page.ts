@@ -57,6 +57,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/labs.md": "tutorial",
   "docs/guide/trace.md": "examples",
   "docs/guide/failures.md": "tutorial",
+  "docs/guide/routing.md": "tutorial",
   "docs/operate/troubleshooting.md": "examples",
   "docs/operate/install.md": "examples",
   "docs/operate/configuration.md": "examples",

@@ -116,6 +116,18 @@ export const LAB_CODES = {
     causes: "An overloaded machine, or links that are down.",
     remedy: "Check one of them with `ovl lab exec HOST -- ovl status`, then run `ovl lab up` again.",
   },
+  lab_exec_failed: {
+    kinds: ["failed"],
+    means: "A command of a workload's `exec` failed or did not end, or one of its routes or sysctls cannot be set.",
+    causes: "A mistake in the command, a missing program, or a program that stays in the foreground.",
+    remedy: "Correct it and run `ovl lab up` again, which continues with that command.",
+  },
+  lab_command_failed: {
+    kinds: ["failed"],
+    means: "The `command` of a workload failed right after its start.",
+    causes: "The message has its exit status and last lines.",
+    remedy: "Correct it and run `ovl lab up` again.",
+  },
   lab_processes_left: {
     kinds: ["failed"],
     means: "Processes of the lab do not end.",

@@ -4,11 +4,11 @@ import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import type { Client } from "../../client/client.ts"
 import { endpointName } from "../../model/names.ts"
 import type { Progress } from "../progress.ts"
-import type { LabWorkload, Topology } from "../topology.ts"
+import { interfacesOf, type LabWorkload, runsPrograms, type Topology } from "../topology.ts"
 import { runLimited } from "../run-limited.ts"
 import type { Clients } from "./observe.ts"
 import { STARTS_AT_ONCE_MAX, answerOrWhy, waitUntilReady } from "./start-nodes.ts"
-import type { ClusterStep } from "./steps.ts"
+import { type ClusterStep, processOf, routesAtStart } from "./steps.ts"
 import { rmSync } from "node:fs"
 import { clientOf, findDaemon, stopDaemon, waitForExit } from "../host/daemon.ts"
 import { killProcesses } from "../host/processes.ts"
@@ -49,20 +49,26 @@ export async function applyCluster(
   await everyNodeSees(topology, clients, networks, networksOf)
   progress("workloads")
   const runs = stepsOfKind("workload-run").map((step) => step.workload)
-  // Hosts in parallel, the workloads of one host in the order of the file; then the rest, as `startSteps` requires.
+  // Hosts in parallel, the workloads of one host in the order of the file.
   await runLimited([...clients], STARTS_AT_ONCE_MAX, async ([host, client]) => {
-    for (const workload of runs)
-      if (workload.host === host && workload.networks.length === 1) await run(client, workload)
+    for (const workload of runs) if (workload.host === host) await run(client, workload)
   })
-  for (const workload of runs) if (workload.networks.length > 1) await run(clients.get(workload.host)!, workload)
-  for (const { name, host, network } of stepsOfKind("workload-connect"))
-    await clients.get(host)!.connect(network, { workload: name })
-  const endpoints = topology.workloads.flatMap(({ name, networks: on }) =>
-    on.map((network, at) => endpointName(name, network, at === 0)),
-  )
-  await everyNodeSees(topology, clients, endpoints, async (client) =>
-    (await client.list("endpoints")).filter((each) => each.state === "up").map(nameOf),
-  )
+  await everyNodeSees(topology, clients, topology.workloads.flatMap(endpointNames), async (client) => [
+    ...(await client.list("endpoints")).filter((each) => each.state === "up").map(nameOf),
+    ...(await endedWorkloads(topology, clients)).flatMap(endpointNames),
+  ])
+}
+
+function endpointNames({ name, networks }: LabWorkload): string[] {
+  return networks.map((network, at) => endpointName(name, network, at === 0))
+}
+
+/** Their endpoints will not appear. */
+async function endedWorkloads({ workloads }: Topology, clients: Clients): Promise<LabWorkload[]> {
+  const hosts = new Set(workloads.filter(runsPrograms).map(({ host }) => host))
+  const views = await Promise.all([...hosts].map((host) => clients.get(host)!.workloads()))
+  const ended = views.flat().filter(({ status }) => status === "exited")
+  return workloads.filter(({ name, host }) => ended.some((view) => view.name === name && view.node === host))
 }
 
 const nameOf = ({ name }: { name: string }) => name
@@ -98,13 +104,18 @@ async function run(client: Client, workload: LabWorkload): Promise<void> {
 }
 
 async function runOnce(client: Client, workload: LabWorkload): Promise<void> {
-  const { name, networks, address, address6, mac, hostname, env, command, publish } = workload
+  const { name, networks, hostname, env, publish, sysctls, furtherInterfaces } = workload
+  const [command, routes] = [processOf(workload), routesAtStart(workload)]
+  const addresses = interfacesOf(workload).map(({ address, address6, mac }) => {
+    return { ip: address ?? undefined, ip6: address6 ?? undefined, mac: mac ?? undefined }
+  })
+  // The daemon may be of a release that refuses the fields which this workload does not need.
   await client.run({
     networks,
     name,
-    ip: address ?? undefined,
-    ip6: address6 ?? undefined,
-    mac: mac ?? undefined,
+    ...(furtherInterfaces ? { addresses } : addresses[0]),
+    routes: routes.length === 0 ? undefined : routes,
+    sysctls,
     hostname: hostname ?? undefined,
     env,
     command: command.length === 0 ? undefined : command,

@@ -3,6 +3,7 @@ import type { OvlError } from "../../base/errors.ts"
 import { readLabFile } from "../file/read.ts"
 import { type LabState, savedNetworks, savedNodes, savedWorkloads } from "../saved-state.ts"
 import { firstServer, type Topology } from "../topology.ts"
+import { usedAddresses } from "./addresses.ts"
 import { type ObservedCluster, EMPTY_CLUSTER, planCluster, planNodes } from "./plan.ts"
 import { renderClusterStep } from "./steps.ts"
 
@@ -69,7 +70,7 @@ test("a new lab", () => {
     "n1 -- ovl network create blue --subnet 10.66.0.0/24",
     "n1 -- ovl run -d --network red --name a --ip 10.65.10.2",
     "n2 -- ovl run -d --network red --name b --ip 10.65.10.3",
-    "n3 -- ovl run -d --network blue,red --name c --ip 10.66.0.2",
+    "n3 -- ovl run -d --network blue,red --name c --ip 10.66.0.2 # red: 10.65.10.4",
   ])
 })
 
@@ -85,7 +86,7 @@ test("workloads that exited or lost their endpoint are replaced", () => {
     "n1 -- ovl rm --force a",
     "n3 -- ovl rm --force c",
     "n1 -- ovl run -d --network red --name a --ip 10.65.10.2",
-    "n3 -- ovl run -d --network blue,red --name c --ip 10.66.0.2",
+    "n3 -- ovl run -d --network blue,red --name c --ip 10.66.0.2 # red: 10.65.10.4",
   ])
 })
 
@@ -115,7 +116,7 @@ test("a changed network is replaced with its workloads, one that is not in the f
     "n3 -- ovl rm --force c",
     "n1 -- ovl network rm blue",
     "n1 -- ovl network create blue --subnet 10.67.0.0/24",
-    "n3 -- ovl run -d --network blue,red --name c --ip 10.67.0.2",
+    "n3 -- ovl run -d --network blue,red --name c --ip 10.67.0.2 # red: 10.65.10.4",
   ])
   const less = changed(["  blue: { subnet: 10.66.0.0/24 }\n", ""], ["  c: { node: n3, networks: [blue, red] }\n", ""])
   expect(plan(less)).toEqual(["n3 -- ovl rm --force c", "n1 -- ovl network rm blue"])
@@ -185,21 +186,57 @@ test("a running workload that was made by hand is not replaced by a new one of i
   )
 })
 
-/** The commands that start these workloads in a new lab. */
-function starts(workloads: string): string[] {
-  const wanted = readLabFile("f", FILE.replace(/workloads:.*/s, `workloads:\n${workloads}`))
-  return plan(wanted, EMPTY_CLUSTER, null).flatMap((step) => step.match(/--network \S+ --name \w+|connect .*/) ?? [])
+/** LAB as a cluster in which `c` has another address on red than the lowest free one. */
+function withAddresses(): ObservedCluster {
+  const addresses: Record<string, string> = { a: "10.65.10.2", b: "10.65.10.3", c: "10.66.0.2", "c.red": "10.65.10.77" }
+  const live = made(LAB)
+  return { ...live, endpoints: live.endpoints.map((each) => ({ ...each, addresses: [addresses[each.name]!] })) }
 }
 
-test("a workload joins a further network after those with a fixed address on it", () => {
-  expect(starts("  a: { node: n1, networks: [red, blue] }\n  b: { node: n1, network: blue }")).toEqual([
-    "--network blue --name b",
-    "--network red,blue --name a",
+test("the workloads of a lab that 0.2.0 has saved stay, whichever further addresses its cluster chose", () => {
+  const asked =
+    '{"name":"c","host":"n3","networks":["blue","red"],"address":"10.66.0.2","address6":null,"mac":null,"hostname":null,"command":[],"env":[],"publish":[]}'
+  const before = { ...stateOf(LAB), workloads: [{ name: "c", host: "n3", asked }] }
+  expect(plan(LAB, withAddresses(), before)).toEqual([])
+  expect(plan(changed(["[blue, red]", "{ blue: , red: {} }, exec: [], routes: []"]), withAddresses(), before)).toEqual(
+    [],
+  )
+})
+
+test("a workload keeps its further addresses when it is moved, and when it has had no endpoints", () => {
+  const run = "-- ovl run -d --network blue,red --name c --ip 10.66.0.2 # red: 10.65.10.77"
+  expect(plan(changed(["c: { node: n3", "c: { node: n2"]), withAddresses()).at(-1)).toBe(`n2 ${run}`)
+  const live = withAddresses()
+  const remembered = usedAddresses(LAB, live.endpoints)
+  const endpoints = live.endpoints.filter(({ node }) => node !== "n3")
+  expect(plan(LAB, { ...live, endpoints, remembered }).at(-1)).toBe(`n3 ${run}`)
+})
+
+test("a workload is replaced if the file gives its further address to another one", () => {
+  expect(plan(changed(["a: { node: n1,", "a: { node: n1, ip: 10.65.10.77,"]), withAddresses())).toEqual([
+    "n1 -- ovl rm --force a",
+    "n3 -- ovl rm --force c",
+    "n1 -- ovl run -d --network red --name a --ip 10.65.10.77",
+    "n3 -- ovl run -d --network blue,red --name c --ip 10.66.0.2 # red: 10.65.10.4",
   ])
-  expect(starts("  a: { node: n1, networks: [red, blue] }\n  b: { node: n2, networks: [blue, red] }")).toEqual([
-    "--network red --name a",
-    "--network blue,red --name b",
-    "connect blue a",
+})
+
+test("both families are assigned, and the address of a router only on request", () => {
+  const wanted = changed(["10.66.0.0/24 }", '[10.66.0.0/24, "fd00::/64"], router: [10.66.0.2, "fd00::2"] }'])
+  expect(plan(wanted, EMPTY_CLUSTER, null).at(-1)).toContain("--name c --ip 10.66.0.3 --ip6 fd00::3 #")
+})
+
+test("a change of routes, sysctls, exec or a further address replaces the workload", () => {
+  const keys = ["routes: [default via 10.65.10.2]", "sysctls: { net.ipv4.ip_forward: 1 }", "exec: [date]"]
+  const networks = [...keys.map((key) => `[blue, red], ${key}`), "{ blue: , red: { ip: 10.65.10.9 } }"]
+  const steps = networks.map((text) =>
+    plan(changed(["[blue, red]", text])).map((line) => line.replace(/.*\.0\.2 /, "")),
+  )
+  expect(steps).toEqual([
+    ["n3 -- ovl rm --force c", "--route default=10.65.10.2 # red: 10.65.10.4"],
+    ["n3 -- ovl rm --force c", "--sysctl net.ipv4.ip_forward=1 # red: 10.65.10.4"],
+    ["n3 -- ovl rm --force c", "-- sleep infinity # red: 10.65.10.4"],
+    ["n3 -- ovl rm --force c", "# red: 10.65.10.9"],
   ])
 })
 

@@ -6,7 +6,8 @@
 import { OvlError } from "../../base/errors.ts"
 import { endpointName } from "../../model/names.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
-import { firstServer, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
+import { firstServer, interfacesOf, type LabHost, type LabWorkload, type Topology } from "../topology.ts"
+import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
 import type { ClusterStep } from "./steps.ts"
 
 /** The cluster as its daemons report it. */
@@ -15,6 +16,8 @@ export interface ObservedCluster {
   /** Those of `networks` that are not secure. */
   plainNetworks?: readonly string[]
   endpoints: readonly { name: string; network: string; node: string; addresses?: readonly string[] }[]
+  /** Addresses that workloads of the lab have had, also those without an endpoint now. */
+  remembered?: readonly UsedAddresses[]
   /** By host; only hosts whose daemon answers. */
   workloads: ReadonlyMap<string, readonly { name: string; isRunning: boolean }[]>
 }
@@ -92,17 +95,19 @@ export function planCluster(
   const leaving = new Set(gone.map((node) => node.name))
   const outdated = outdatedNetworks(before, wanted, live)
   for (const network of outdated) refuseForeignEndpoints(network, before, wanted, live)
-  const removals = workloadRemovals(before, wanted, live, outdated, leaving)
+  const kept = live.networks.filter((name) => !outdated.includes(name))
+  const complete = assignAddresses(wanted, usedAddresses(wanted, live.endpoints, live.remembered), kept)
+  const removals = workloadRemovals(before, wanted, complete, live, outdated, leaving)
   const removed = new Set(removals.map((step) => step.name))
   const networks = wanted.networks.filter(({ name }) => !live.networks.includes(name) || outdated.includes(name))
-  const runs = wanted.workloads.filter(({ name, host }) => {
+  const runs = complete.filter(({ name, host }) => {
     return removed.has(name) || leaving.has(host) || !workloadsOn(live, host).some((each) => each.name === name)
   })
   return [
     ...removals.map(({ name, host }): ClusterStep => ({ do: "workload-remove", name, host })),
     ...outdated.map((name): ClusterStep => ({ do: "network-remove", name })),
     ...networks.map((spec): ClusterStep => ({ do: "network-create", spec })),
-    ...startSteps(runs),
+    ...runs.map((workload): ClusterStep => ({ do: "workload-run", workload })),
   ]
 }
 
@@ -143,11 +148,12 @@ function refuseForeignEndpoints(
 
 /**
  * Workloads of the lab that are not in the file any more, changed there, exited, lost an endpoint, or are on a network
- * that is removed.
+ * that is removed. `complete`: the workloads of the file with all their addresses.
  */
 function workloadRemovals(
   before: LabState | null,
   wanted: Topology,
+  complete: readonly LabWorkload[],
   live: ObservedCluster,
   outdated: string[],
   leaving: ReadonlySet<string>,
@@ -161,7 +167,7 @@ function workloadRemovals(
     for (const { name, isRunning } of workloads) {
       if (!managed.has(name)) continue
       const own = owned.get(name)
-      const workload = wanted.workloads.find((each) => each.name === name && each.host === host)
+      const workload = complete.find((each) => each.name === name && each.host === host)
       const isRight =
         workload !== undefined &&
         isRunning &&
@@ -183,36 +189,16 @@ function nameTaken(lab: string, workload: string, host: string): OvlError {
   })
 }
 
-/** After a node joined again, its workloads still run, but their endpoints are no longer in the cluster. */
-function isAttached(workload: Topology["workloads"][number], host: string, live: ObservedCluster): boolean {
-  return workload.networks.every((network, at) => {
+/**
+ * After a node joined again, its workloads still run, but their endpoints are no longer in the cluster. An address
+ * differs if the file now gives it to another workload.
+ */
+function isAttached(workload: LabWorkload, host: string, live: ObservedCluster): boolean {
+  return interfacesOf(workload).every(({ network, address, address6 }, at) => {
     const name = endpointName(workload.name, network, at === 0)
-    return live.endpoints.some((each) => each.name === name && each.network === network && each.node === host)
+    const endpoint = live.endpoints.find((each) => each.name === name && each.network === network && each.node === host)
+    return (
+      endpoint && [address, address6].every((each) => each === null || (endpoint.addresses?.includes(each) ?? true))
+    )
   })
-}
-
-// Orders the starts of workloads. The lab fixes a workload's address on its first network, and the cluster chooses those
-// on further ones. So a workload joins a further network only when the fixed addresses there are in use.
-
-/** First the runs with one network, which may be parallel; the other steps must follow one by one. */
-function startSteps(workloads: readonly LabWorkload[]): ClusterStep[] {
-  const single = workloads.filter(({ networks }) => networks.length === 1)
-  const waiting = workloads.filter(({ networks }) => networks.length > 1)
-  const multiple: LabWorkload[] = []
-  const connects: ClusterStep[] = []
-  const isOpen = (network: string) =>
-    !waiting.some(({ networks, address, address6 }) => networks[0] === network && (address ?? address6) !== null)
-  while (waiting.length > 0) {
-    const ready = waiting.findIndex(({ networks }) => networks.slice(1).every(isOpen))
-    if (ready >= 0) {
-      multiple.push(...waiting.splice(ready, 1))
-      continue
-    }
-    // They wait for each other: one starts on its first network, and is connected to the others at the end.
-    const workload = waiting.shift()!
-    const { name, host, networks } = workload
-    single.push({ ...workload, networks: networks.slice(0, 1) })
-    for (const network of networks.slice(1)) connects.push({ do: "workload-connect", name, host, network })
-  }
-  return [...[...single, ...multiple].map((workload): ClusterStep => ({ do: "workload-run", workload })), ...connects]
 }

@@ -5,7 +5,7 @@
 import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/network.ts"
-import type { LabHost, LabWorkload, Topology } from "../topology.ts"
+import { type LabHost, type LabRoute, type LabWorkload, routeWords, type Topology } from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 
 export type ClusterStep =
@@ -15,8 +15,24 @@ export type ClusterStep =
   | { do: "network-create"; spec: NetworkSpec }
   | { do: "network-remove"; name: string }
   | { do: "workload-run"; workload: LabWorkload }
-  | { do: "workload-connect"; name: string; host: string; network: string }
   | { do: "workload-remove"; name: string; host: string }
+  | (StartupStep & { workload: LabWorkload })
+
+/** What follows the start of a workload. `at` counts the commands of `exec` from 0. */
+export type StartupStep =
+  | { do: "workload-exec"; at: number; command: readonly string[] }
+  | { do: "workload-route"; route: LabRoute }
+  | { do: "workload-sysctl"; key: string; value: string }
+  | { do: "workload-continue" }
+
+/** A workload with `exec` starts as a shell that stops itself, and becomes the command when it is continued. */
+export const HOLD_SCRIPT = 'kill -STOP $$; exec "$@"'
+
+/** A workload with `exec` always has a process: the commands share its mounts, and write to its log. */
+export function processOf({ command, exec }: LabWorkload): string[] {
+  if (exec === undefined) return command
+  return command.length === 0 ? ["sleep", "infinity"] : ["sh", "-c", HOLD_SCRIPT, "sh", ...command]
+}
 
 /** Arguments of a node's daemon, without --run-dir and --data-dir. */
 export function nodeArguments(topology: Topology, host: LabHost, server: LabHost): string[] {
@@ -30,6 +46,7 @@ export function nodeArguments(topology: Topology, host: LabHost, server: LabHost
 export function renderClusterStep(topology: Topology, server: LabHost, step: ClusterStep): string {
   const on = (host: string, words: readonly string[]) =>
     `ovl lab exec --name ${topology.name} ${host} -- ovl ${words.map(shellWord).join(" ")}`
+  const inside = ({ name, host }: LabWorkload, words: readonly string[]) => on(host, ["exec", name, ...words])
   switch (step.do) {
     case "node-serve":
       return on(step.host.name, nodeArguments(topology, step.host, step.host))
@@ -42,9 +59,15 @@ export function renderClusterStep(topology: Topology, server: LabHost, step: Clu
     case "network-remove":
       return on(server.name, ["network", "rm", step.name])
     case "workload-run":
-      return on(step.workload.host, ["run", "-d", ...workloadWords(step.workload)])
-    case "workload-connect":
-      return on(step.host, ["network", "connect", step.network, step.name])
+      return on(step.workload.host, ["run", "-d", ...workloadWords(step.workload)]) + furtherAddresses(step.workload)
+    case "workload-exec":
+      return inside(step.workload, step.command)
+    case "workload-route":
+      return inside(step.workload, ["ip", "route", "replace", ...routeWords(step.route)])
+    case "workload-sysctl":
+      return inside(step.workload, ["sysctl", "-w", `${step.key}=${step.value}`])
+    case "workload-continue":
+      return inside(step.workload, ["sh", "-c", "pkill -CONT --ns $$ --nslist net"])
     case "workload-remove":
       return on(step.host, ["rm", "--force", step.name])
     default:
@@ -78,5 +101,21 @@ function workloadWords(workload: LabWorkload): string[] {
   if (workload.hostname !== null) words.push("--hostname", workload.hostname)
   for (const pair of workload.env) words.push("-e", pair)
   for (const port of workload.publish) words.push("-p", port)
-  return workload.command.length === 0 ? words : [...words, "--", ...workload.command]
+  for (const route of routesAtStart(workload)) words.push("--route", route)
+  for (const [key, value] of Object.entries(workload.sysctls ?? {})) words.push("--sysctl", `${key}=${value}`)
+  const command = processOf(workload)
+  return command.length === 0 ? words : [...words, "--", ...command]
+}
+
+/** In the form of `--route`. */
+export function routesAtStart({ routes = [] }: LabWorkload): string[] {
+  return routes.filter(({ afterExec }) => !afterExec).map(({ dst, via }) => `${dst}=${via}`)
+}
+
+/** As a comment: only the API takes addresses for the networks after the first. */
+function furtherAddresses({ furtherInterfaces = [] }: LabWorkload): string {
+  const parts = furtherInterfaces.map(({ network, address, address6, mac }) =>
+    [`${network}:`, address, address6, mac].filter((word) => word !== null).join(" "),
+  )
+  return parts.length === 0 ? "" : ` # ${parts.join(", ")}`
 }

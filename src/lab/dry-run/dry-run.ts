@@ -5,11 +5,12 @@
 import { existsSync } from "node:fs"
 import { type NodePlan, planCluster, planNodes } from "../cluster/plan.ts"
 import { type ClusterStep, renderClusterStep } from "../cluster/steps.ts"
+import { observeWorkloads, pendingSteps, stepsOfNew } from "../cluster/startup-state.ts"
 import { previewKernelCommands } from "./kernel-preview.ts"
 import { refuseOnLabHost } from "../lock.ts"
 import { LAB_RUN_ROOT, LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import type { LabState } from "../saved-state.ts"
-import type { Topology } from "../topology.ts"
+import type { LabWorkload, Topology } from "../topology.ts"
 import { readCurrentState, NO_LAB } from "../current-state.ts"
 import { type ObservedUnderlay, planDisconnects, planUnderlay, renderStep } from "../underlay/plan.ts"
 import { desiredUnderlay } from "../underlay/desired.ts"
@@ -34,6 +35,8 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
   const disconnects = planDisconnects(wanted, underlay)
   const start = nodeSteps(topology, nodes, new Set([...present.running].filter((name) => !gone.has(name))))
   const cluster = planCluster(present.saved, topology, present.cluster, nodes.removed)
+  const started = cluster.flatMap((step) => (step.do === "workload-run" ? [step.workload] : []))
+  const startup = await startupSteps(topology, started, present.running)
   const render = (step: ClusterStep) => renderClusterStep(topology, nodes.server, step)
   const unplug = (name: string) => [
     `ip -n ${topology.name}.${SWITCH_NAMESPACE} link del ${name}`,
@@ -53,14 +56,30 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
     ),
     ...section("Nodes", start.map(render)),
     ...section("Networks and workloads", cluster.map(render)),
+    ...section("Inside the workloads", startup.map(render)),
     ...(cluster.length > 0 ? kernelSections(topology, present.saved) : []),
     ...section(
       "Links to block",
       disconnects.flatMap((step) => renderStep(topology.name, step)),
     ),
   ]
-  const changes = leave.length + build.length + start.length + cluster.length + disconnects.length
+  const changes = leave.length + build.length + start.length + cluster.length + startup.length + disconnects.length
   return { changes, lines, notices: noticesOf(topology, changes, isRoot) }
+}
+
+/** All steps for the workloads that are `started`, and what the others lack. */
+async function startupSteps(
+  topology: Topology,
+  started: readonly LabWorkload[],
+  running: ReadonlySet<string>,
+): Promise<ClusterStep[]> {
+  const isNew = ({ name }: LabWorkload) => started.some((each) => each.name === name)
+  const kept = topology.workloads.filter((workload) => !isNew(workload) && running.has(workload.host))
+  const observed = await observeWorkloads(new LabPaths(topology.name), kept)
+  return [
+    ...started.flatMap((workload) => stepsOfNew(workload).map((step) => ({ ...step, workload }))),
+    ...observed.flatMap((each) => pendingSteps(each).map((step) => ({ ...step, workload: each.workload }))),
+  ]
 }
 
 function section(title: string, lines: readonly string[]): string[] {

@@ -11,17 +11,8 @@ import { Catalog } from "../../model/catalog.ts"
 import { parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import {
-  addressPools,
-  allocate,
-  cursorOf,
-  type NetworkCursor,
-  NEW_CURSOR,
-  poolFor,
-  reserve,
-  withCursor,
-} from "../../model/addresses/ipam.ts"
-import { macOfAddress } from "../../model/addresses/mac.ts"
+import { addressPools, allocate, type NetworkCursor, NEW_CURSOR } from "../../model/addresses/ipam.ts"
+import { macOfAddress, macOfName } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
@@ -35,7 +26,10 @@ import { desiredNetwork, localNetworkIds } from "../../overlay/desired-network.t
 import { nextEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
-import type { LabHost, Topology } from "../topology.ts"
+import { isDefaultRoute, isWayOut, parseRoute, routerRoutes, routesOn } from "../../model/routes.ts"
+import { assignAddresses } from "../cluster/addresses.ts"
+import { routesAtStart } from "../cluster/steps.ts"
+import { interfacesOf, type LabHost, type Topology } from "../topology.ts"
 import { HOST_LINK } from "../underlay/desired.ts"
 import { tunnelAddress } from "../../model/tunnel/addresses.ts"
 import { networkSettings } from "../../model/network-settings.ts"
@@ -120,16 +114,22 @@ function networkRecords(topology: Topology): NetworkRecord[] {
 }
 
 function endpointRecords(topology: Topology, networks: NetworkRecord[]): EndpointRecord[] {
-  const addresses = new Addresses(topology, networks)
+  const addresses = new Addresses()
   const egressLast = new Map<string, string>()
-  return topology.workloads.flatMap((workload) => {
-    const own = workload.networks.map((name) => networks.find((network) => network.name === name)!)
-    const exit = own.findIndex((network) => !network.internal)
-    return own.map((network, at): EndpointRecord => {
+  return assignAddresses(topology, [], []).flatMap((workload) => {
+    const own = interfacesOf(workload).map(({ network: name, address, address6, mac }) => {
+      const network = networks.find((each) => each.name === name)!
+      const [ip, ip6] = addresses.choose(network, [address, address6])
+      return { network, ip, ip6, mac }
+    })
+    const joined = own.map(({ network }) => network)
+    const given = routesAtStart(workload).map(parseRoute)
+    const wayOut = given.some(isDefaultRoute) ? undefined : own.find(isWayOut)
+    return own.map((each, at): EndpointRecord => {
+      const { network, ip, ip6, mac } = each
       const id = idOf("endpoint", `${topology.name} ${workload.name} ${network.name}`)
-      const requested = at === 0 ? [workload.address, workload.address6] : []
-      const [ip, ip6] = addresses.choose(network, requested)
-      const isExit = at === exit
+      const byRouter = each === wayOut ? routerRoutes(each) : []
+      const isExit = each === wayOut && byRouter.length === 0
       const egressIp = isExit ? nextEgressOf(egressLast, workload.host) : null
       return {
         id,
@@ -137,9 +137,9 @@ function endpointRecords(topology: Topology, networks: NetworkRecord[]): Endpoin
         nodeId: idOf("node", `${topology.name} ${workload.host}`),
         workload: workload.name,
         name: endpointName(workload.name, network.name, at === 0),
-        ip: `${ip}/${prefixOf(network, ip)}`,
+        ip: ip === undefined ? null : `${ip}/${prefixOf(network, ip)}`,
         ip6: ip6 === undefined ? null : `${ip6}/${prefixOf(network, ip6)}`,
-        mac: at === 0 && workload.mac !== null ? workload.mac : macOfAddress(ip),
+        mac: mac ?? (ip === undefined ? macOfName(workload.name, network.name) : macOfAddress(ip)),
         ifname: `eth${at}`,
         netns: `${NETNS_DIRECTORY}/ovl-${workload.name}`,
         netnsId: null,
@@ -148,6 +148,7 @@ function endpointRecords(topology: Topology, networks: NetworkRecord[]): Endpoin
           egressIp === null
             ? null
             : { ifname: `eth${own.length}`, ip: egressIp, gateway: bareIp(EGRESS_BRIDGE_ADDRESS) },
+        routes: [...routesOn(network, joined, given), ...byRouter],
         ports: isExit ? workload.publish.map(parsePortMapping) : [],
         state: "up",
         created: CREATED,
@@ -169,38 +170,23 @@ function prefixOf({ subnets }: NetworkRecord, ip: string): number {
 
 /** Allocates the addresses that the topology leaves to the cluster. */
 class Addresses {
-  readonly #allocations = new Map<string, { cursor: NetworkCursor; taken: Set<string> }>()
-
-  constructor(topology: Topology, networks: readonly NetworkRecord[]) {
-    for (const network of networks) {
-      const workloads = topology.workloads.filter((each) => each.networks[0] === network.name)
-      const assigned = workloads.flatMap(({ address, address6 }) => [address, address6]).filter((each) => each !== null)
-      const pools = addressPools(network)
-      const cursor = assigned.reduce<NetworkCursor>((before, address) => {
-        const pool = poolFor(pools, address)
-        return pool ? withCursor(before, pool, reserve(pool, cursorOf(before, pool), address)) : before
-      }, NEW_CURSOR)
-      this.#allocations.set(network.id, { cursor, taken: new Set(assigned) })
-    }
-  }
+  readonly #cursors = new Map<string, NetworkCursor>()
 
   /** Returns one address per family of the network: the requested one, or the next free one. */
-  choose(network: NetworkRecord, requested: readonly (string | null)[]): [string, string?] {
+  choose(network: NetworkRecord, requested: readonly (string | null)[]): string[] {
     const families = new Set(network.subnets.map(({ subnet }) => familyOf(subnet)))
-    const [first, second] = [...families].map((family) => {
+    return [...families].map((family) => {
       return (
         requested.find((address) => address !== null && familyOf(address) === family) ?? this.#next(network, family)
       )
     })
-    return [first!, second]
   }
 
+  /** Only in a subnet that the cluster chooses, where no address is requested. */
   #next(network: NetworkRecord, family: Family): string {
-    const allocation = this.#allocations.get(network.id)!
     const ofFamily = addressPools(network).filter(({ subnet }) => subnet.family === family)
-    const found = allocate(ofFamily, allocation.cursor, (address) => allocation.taken.has(address))
-    allocation.cursor = found.cursors
-    allocation.taken.add(found.address)
+    const found = allocate(ofFamily, this.#cursors.get(network.id) ?? NEW_CURSOR, () => false)
+    this.#cursors.set(network.id, found.cursors)
     return found.address
   }
 }

@@ -116,7 +116,8 @@ function describeIssue(issue: Issue, value: unknown): string {
     case "too_small":
       return describeBound(issue.origin, Number(issue.minimum), "at least")
     case "invalid_union":
-      return `must be a single value${takesList(issue.errors) ? " or a list" : ""}, not ${describeType(value)}`
+      if (takes(issue.errors, "record")) return `must be a list or a mapping, not ${describeType(value)}`
+      return `must be a single value${takes(issue.errors, "array") ? " or a list" : ""}, not ${describeType(value)}${isObject(value) && issue.path.includes("exec") ? ': put a command with ": " in quotes' : ""}`
     case "invalid_format":
       return `${describeValue(value)}: ${issue.message}`
     default:
@@ -124,8 +125,8 @@ function describeIssue(issue: Issue, value: unknown): string {
   }
 }
 
-function takesList(branches: readonly (readonly Issue[])[]): boolean {
-  return branches.some((issues) => issues.some((each) => each.code === "invalid_type" && each.expected === "array"))
+function takes(branches: readonly (readonly Issue[])[], type: "array" | "record"): boolean {
+  return branches.some((issues) => issues.some((each) => each.code === "invalid_type" && each.expected === type))
 }
 
 function describeBound(origin: string, bound: number, comparison: string): string {

@@ -84,6 +84,11 @@ export class MistakeReport {
     }
   }
 
+  /** The keys of a mapping in the order of the file. */
+  keys(path: Path): string[] {
+    return this.#source.keysOf(path)
+  }
+
   /** The source text of a scalar. */
   text(path: Path): string {
     return this.#source.textOf(path) ?? ""

@@ -165,8 +165,10 @@ test("every sample is valid, refers to the schema, and has the name of its file"
   const samples = [...new Bun.Glob("*.yaml").scanSync(join(ROOT, "labs"))].sort()
   expect(samples.map((file) => file.replace(".yaml", ""))).toEqual([
     "everything",
+    "firewall",
     "jumbo",
     "multicast",
+    "ospf",
     "partition",
     "published-ports",
     "red-green",

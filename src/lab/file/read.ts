@@ -1,6 +1,6 @@
 /** Parses the text of a lab file into a complete topology, or throws an error that lists all mistakes. Pure. */
 import { checkName } from "../../model/names.ts"
-import type { Topology } from "../topology.ts"
+import { runsPrograms, type Topology } from "../topology.ts"
 import { checkShape } from "./check-shape.ts"
 import { LabFileError, MistakeReport, UniqueValues } from "./file-error.ts"
 import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
@@ -162,7 +162,7 @@ function checkKnown(path: Path, name: string, kind: string, known: readonly stri
   if (!known.includes(name)) report.add(path, unknownName(name, kind, known))
 }
 
-/** The address of "A reaches ADDRESS" must belong to a host or workload of the lab. */
+/** The address of "A reaches ADDRESS" must belong to a host or workload, if the file has all addresses of the lab. */
 function checkTarget(
   path: Path,
   to: string,
@@ -172,6 +172,7 @@ function checkTarget(
   report: MistakeReport,
 ): void {
   if (parseIp(to) === null) return checkKnown(path, to, "workload, node or address", sources, report)
+  if (workloads.some((workload) => workload.networks.length > 1 || runsPrograms(workload))) return
   const own = [...hosts.map(({ address }) => address), outside.address, outside.underlay]
   const known = [...own.map(bareIp), ...workloads.flatMap(({ address, address6 }) => [address, address6])]
   if (holds && !known.includes(to)) report.add(path, `no host or workload of this lab has the address ${to}`)

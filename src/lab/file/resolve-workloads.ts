@@ -1,8 +1,11 @@
 /**
  * Resolves the workloads of a lab file. Addresses on the first network are assigned here and not by the cluster, so that a
- * lab has the same addresses each time it is created.
+ * lab has the same addresses each time it is created. `cluster/addresses.ts` assigns the others.
  */
+import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import {
+  canonicalIp,
+  familyOf,
   firstHostIp,
   formatIp,
   formatSubnet,
@@ -17,17 +20,16 @@ import {
   whyNotAssignable,
 } from "../../model/addresses/ip.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
-import { foldName } from "../../model/names.ts"
+import { endpointName, foldName } from "../../model/names.ts"
 import type { NetworkSpec } from "../../model/network.ts"
 import { mappingsOverlap, parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
-import { validateSubnets } from "../../model/addresses/network-subnets.ts"
-import type { LabHost, LabWorkload, Topology } from "../topology.ts"
+import { NONE, validateSubnets } from "../../model/addresses/network-subnets.ts"
+import { interfacesOf, type LabHost, type LabInterface, type LabWorkload, type Topology } from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
+import { commandOf, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
-import type { LabFile } from "./schema.ts"
+import type { LabFile, WorkloadEntry } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
-
-type WorkloadEntry = NonNullable<LabFile["workloads"]>[string]
 
 /** The addresses of a network. */
 interface AddressSpace {
@@ -40,7 +42,7 @@ interface AddressSpace {
   isInvalid: boolean
 }
 
-/** An address of a running lab that belongs to a workload which is not in its file. */
+/** An address of a running lab that its topology does not have. `owner` is the name of the endpoint. */
 export interface ForeignAddress {
   network: string
   address: string
@@ -64,8 +66,21 @@ export function resolveWorkloads(
   for (const workload of workloads) checkPorts(workload, networks, published, report)
   // Order of precedence: addresses in the file (already reserved), those of workloads outside the file, each workload's
   // current address, then free ones.
-  for (const { network, address, owner } of foreign) spaces.get(network)?.taken.claim(address, owner)
-  for (const workload of workloads) keepAddress(workload, spaces.get(workload.networks[0] ?? ""), before)
+  const isNowFirst = ({ network, owner }: ForeignAddress, { name, networks: [first] }: LabWorkload) =>
+    network === first && owner === endpointName(name, network, false)
+  for (const each of foreign)
+    if (!workloads.some((workload) => isNowFirst(each, workload)))
+      spaces.get(each.network)?.taken.claim(each.address, each.owner)
+  for (const { spec, taken } of spaces.values())
+    for (const router of spec.routers ?? []) taken.claim(canonicalIp(router) ?? router, "the router")
+  for (const workload of workloads) {
+    const { name, networks } = workload
+    const known = before?.workloads.filter((each) => each.name === name).flatMap(interfacesOf)
+    const current =
+      known?.find(({ network }) => network === networks[0])?.address ??
+      foreign.find((each) => isNowFirst(each, workload))?.address
+    keepAddress(workload, spaces.get(networks[0] ?? ""), current)
+  }
   for (const workload of workloads) assignAddress(workload, spaces.get(workload.networks[0] ?? ""), report)
   return workloads
 }
@@ -100,18 +115,55 @@ function resolveWorkload(
   const nodes = hosts.map((host) => host.name)
   if (!nodes.includes(entry.node)) report.add([...path, "node"], unknownName(entry.node, "node", nodes))
   const networks = networksOf(path, entry, spaces, report)
-  const space = spaces.get(networks[0] ?? "")
-  return {
+  const [first, ...further] = networks.map((network, at) => {
+    return interfaceOf(name, entry, network, at === 0, spaces.get(network), report)
+  })
+  const fixed = further.filter(({ address, address6, mac }) => (address ?? address6 ?? mac) !== null)
+  const workload: LabWorkload = {
     name,
     host: entry.node,
     networks,
-    address: addressOf([...path, "ip"], entry.ip, space, name, report),
-    address6: addressOf([...path, "ip6"], entry.ip6, space, name, report),
-    mac: entry.mac === undefined ? null : report.validate([...path, "mac"], () => parseMac(entry.mac!)),
+    address: first?.address ?? null,
+    address6: first?.address6 ?? null,
+    mac: first?.mac ?? null,
     hostname: entry.hostname ?? null,
-    command: commandOf([...path, "command"], entry.command, report),
+    command: entry.command === undefined ? [] : commandOf([...path, "command"], entry.command, report),
     env: Object.keys(entry.env ?? {}).map((key) => `${key}=${report.text([...path, "env", key])}`),
     publish: entry.ports ?? [],
+    ...(fixed.length > 0 && { furtherInterfaces: fixed }),
+  }
+  const own = networks.map((network) => spaces.get(network))
+  const subnets = own.every((space) => space?.isInvalid === false)
+    ? own.map((space) => validateSubnets(space!.spec)?.subnets ?? [])
+    : null
+  return { ...workload, ...resolveStartup(workload, entry, subnets, report) }
+}
+
+/** The keys stand below the network's name; those of the first network may stand in the workload itself. */
+function interfaceOf(
+  name: string,
+  entry: WorkloadEntry,
+  network: string,
+  isFirst: boolean,
+  space: AddressSpace | undefined,
+  report: MistakeReport,
+): LabInterface {
+  const below = Array.isArray(entry.networks) ? null : entry.networks?.[network]
+  const find = (key: "ip" | "ip6" | "mac"): [Path, string | undefined] => {
+    const outer = isFirst ? entry[key] : undefined
+    if (below?.[key] === undefined) return [["workloads", name, key], outer]
+    if (outer !== undefined) report.addForKey(["workloads", name, key], `networks.${network} has ${key} too`)
+    return [["workloads", name, "networks", network, key], below[key]]
+  }
+  const [macPath, macText] = find("mac")
+  const mac = macText === undefined ? null : report.validate(macPath, () => parseMac(macText))
+  const other = mac === null ? null : (space?.taken.claim(mac, name) ?? null)
+  if (other !== null) report.add(macPath, `${macText} is used by ${other} on ${network}`)
+  return {
+    network,
+    address: addressOf(...find("ip"), space, name, report),
+    address6: addressOf(...find("ip6"), space, name, report),
+    mac,
   }
 }
 
@@ -123,18 +175,23 @@ function networksOf(
 ): string[] {
   if (entry.network !== undefined && entry.networks !== undefined)
     report.add([...path, "networks"], "use either network or networks, not both")
-  const isList = entry.network === undefined
-  const networks = isList ? (entry.networks ?? []) : [entry.network!]
+  const isList = Array.isArray(entry.networks)
+  const several = Array.isArray(entry.networks) ? entry.networks : report.keys([...path, "networks"])
+  const networks = entry.network === undefined ? several : [entry.network]
   if (networks.length === 0) report.addForKey(path, "network is missing")
+  if (networks.length > NETWORKS_PER_WORKLOAD_MAX)
+    report.add([...path, "networks"], `must have at most ${NETWORKS_PER_WORKLOAD_MAX} entries`)
   const seen = new Set<string>()
   networks.forEach((network, at) => {
-    const entryPath = isList ? [...path, "networks", at] : [...path, "network"]
-    if (!spaces.has(network)) report.add(entryPath, unknownName(network, "network", [...spaces.keys()]))
-    if (seen.has(foldName(network))) report.add(entryPath, `network ${network} is named twice`)
+    const add = (why: string) => {
+      if (entry.network !== undefined) report.add([...path, "network"], why)
+      else report.addForKey([...path, "networks", isList ? at : network], why)
+    }
+    if (!spaces.has(network)) add(unknownName(network, "network", [...spaces.keys()]))
+    if (seen.has(foldName(network))) add(`network ${network} is named twice`)
     seen.add(foldName(network))
     const clash = networks.slice(0, at).find((each) => addressSpacesOverlap(spaces.get(each), spaces.get(network)))
-    if (clash && clash !== network)
-      report.add(entryPath, `its subnet overlaps that of ${clash}: a workload cannot be on both`)
+    if (clash && clash !== network) add(`its subnet overlaps that of ${clash}: a workload cannot be on both`)
   })
   return networks
 }
@@ -152,6 +209,10 @@ function addressOf(
 ): string | null {
   if (text === undefined || !space) return null
   const ip = parseIp(text)
+  if (space.spec.subnets?.[0]?.subnet === NONE) {
+    report.add(path, `${text}: ${space.spec.name} has no subnet: add the address with \`ip addr add\` in exec`)
+    return null
+  }
   const why = ip === null ? "not an IP address; write it without a prefix length" : whyNotOn(ip, space)
   if (ip === null || why !== null) {
     report.add(path, `${text}: ${why}`)
@@ -175,20 +236,21 @@ function whyNotOn(ip: Ip, space: AddressSpace): string | null {
   return `network ${space.spec.name} has ${space.subnets.map(({ subnet }) => formatSubnet(subnet)).join(", ")}`
 }
 
+function needsAddress({ address, address6 }: LabWorkload, { pools: [pool] }: AddressSpace): boolean {
+  return pool !== undefined && address === null && (address6 === null || familyOf(address6) !== pool.family)
+}
+
 /** Keeps the workload's current address, unless it is outside the network's ranges or the file gives it to another one. */
-function keepAddress(workload: LabWorkload, space: AddressSpace | undefined, before: Topology | null): void {
-  const known = before?.workloads.find(({ name, networks }) => {
-    return name === workload.name && networks[0] === workload.networks[0]
-  })
-  const ip = parseIp(known?.address ?? "")
-  if (workload.address !== null || !space || !ip) return
+function keepAddress(workload: LabWorkload, space: AddressSpace | undefined, current = ""): void {
+  const ip = parseIp(current)
+  if (!space || !ip || !needsAddress(workload, space)) return
   if (!space.pools.some((pool) => whyNotAssignable(pool, ip) === null)) return
   if (space.taken.claim(formatIp(ip), workload.name) === null) workload.address = formatIp(ip)
 }
 
 /** Assigns the lowest free address, like the cluster. */
 function assignAddress(workload: LabWorkload, space: AddressSpace | undefined, report: MistakeReport): void {
-  if (workload.address !== null || !space || space.pools.length === 0) return
+  if (!space || !needsAddress(workload, space)) return
   for (const pool of space.pools) {
     for (let value = firstHostIp(pool); value <= lastHostIp(pool); value++) {
       const address = formatIp({ family: pool.family, value })
@@ -198,13 +260,6 @@ function assignAddress(workload: LabWorkload, space: AddressSpace | undefined, r
     }
   }
   report.addForKey(["workloads", workload.name], `network ${space.spec.name} has no free address`)
-}
-
-/** A string is run by `sh -c`, as in a Dockerfile; a list is the argument vector, with scalars as they are written. */
-function commandOf(path: Path, command: WorkloadEntry["command"], report: MistakeReport): string[] {
-  if (command === undefined) return []
-  if (typeof command === "string") return ["sh", "-c", command]
-  return command.map((_, at) => report.text([...path, at]))
 }
 
 function checkPorts(

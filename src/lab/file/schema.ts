@@ -9,6 +9,7 @@ import {
   MTU_MIN_BYTES,
   NETWORKS_PER_WORKLOAD_MAX,
   PORT_MAPPINGS_PER_WORKLOAD_MAX,
+  ROUTES_PER_WORKLOAD_MAX,
   SUBNETS_PER_NETWORK_MAX,
   VNI_MAX,
   VXLAN_OVERHEAD_V4_BYTES,
@@ -19,6 +20,9 @@ const EXPECTATIONS_MAX = 512
 const LINKS_MAX = 128
 const TEXT_MAX_CHARS = 4_096
 const COMMAND_MAX_WORDS = 128
+const EXEC_COMMANDS_MAX = 256
+/** Room for a configuration file in a here-document. One argument of a program holds 128 KiB. */
+const SCRIPT_MAX_CHARS = 32_000
 
 const described = <T extends z.ZodType>(schema: T, description: string): T => schema.meta({ description })
 
@@ -105,19 +109,37 @@ const networkSchema = z.strictObject({
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
 })
 
+const interfaceSchema = z.strictObject({
+  ip: described(text, "Address; default: the next free one").optional(),
+  ip6: described(text, "IPv6 address, in addition to an IPv4 one").optional(),
+  mac: described(text, "MAC address; default: 02:42 followed by the IPv4 address").optional(),
+})
+
+const words = z.array(scalar).min(1).max(COMMAND_MAX_WORDS)
+const script = z.string().min(1).max(SCRIPT_MAX_CHARS)
+
 const workloadSchema = z.strictObject({
   node: described(name, "Node that it runs on"),
   network: described(name, "Its network").optional(),
   networks: described(
-    z.array(name).min(1).max(NETWORKS_PER_WORKLOAD_MAX),
-    "Its networks; the first one is eth0",
+    z.union([z.array(name).min(1).max(NETWORKS_PER_WORKLOAD_MAX), z.record(name, interfaceSchema.nullable())]),
+    "Its networks, as eth0, eth1, ...: a list of names, or a mapping of names to addresses",
   ).optional(),
   ip: described(text, "Address on the first network; default: the next free one").optional(),
   ip6: described(text, "IPv6 address on the first network, in addition to an IPv4 one").optional(),
   mac: described(text, "MAC address on the first network; default: 02:42 followed by the IPv4 address").optional(),
   hostname: described(name, "Host name; default: the name of the workload").optional(),
+  routes: described(
+    z.array(text).max(ROUTES_PER_WORKLOAD_MAX),
+    "Routes: `default via 10.1.0.254`, `10.2.0.0/24 via 10.1.0.254`",
+  ).optional(),
+  sysctls: described(z.record(text, scalar), "Values of net.* keys, such as net.ipv4.ip_forward: 1").optional(),
+  exec: described(
+    z.union([script, z.array(z.union([script, z.boolean(), words])).max(EXEC_COMMANDS_MAX)]),
+    "Commands that run once, in order, before `command`: each a string for `sh -c`, or a list of arguments",
+  ).optional(),
   command: described(
-    z.union([text, z.array(scalar).min(1).max(COMMAND_MAX_WORDS)]),
+    z.union([text, words]),
     "Command: a list of arguments, or a string for `sh -c`; default: none, the namespace is kept open",
   ).optional(),
   env: described(
@@ -151,6 +173,7 @@ export const labFileSchema = z.strictObject({
   ).optional(),
 })
 export type LabFile = z.infer<typeof labFileSchema>
+export type WorkloadEntry = z.infer<typeof workloadSchema>
 
 /** Planned keys of a network; rejected with their own message. */
 export const NOT_AVAILABLE_KEYS = ["tenant"]
@@ -161,6 +184,7 @@ export function keysAt(path: readonly (string | number)[]): string[] | null {
   if (section === undefined) return Object.keys(labFileSchema.shape)
   if (section === "underlay") return path.length === 1 ? Object.keys(underlaySchema.shape) : ["between", "state"]
   if (section === "outside") return Object.keys(outsideSchema.shape)
+  if (section === "workloads" && rest[0] === "networks") return Object.keys(interfaceSchema.shape)
   const schema = SECTIONS[section as keyof typeof SECTIONS]
   return schema && path.length === 2 && rest.length === 0 ? Object.keys(schema.shape) : null
 }

@@ -40,6 +40,7 @@ export class YamlSource {
   readonly #counter = new LineCounter()
   readonly #values = new Map<string, Node>()
   readonly #keys = new Map<string, Node>()
+  readonly #keyOrder = new Map<string, string[]>()
 
   constructor(text: string) {
     this.data = this.#read(text)
@@ -89,6 +90,8 @@ export class YamlSource {
 
   #map(items: Pair[], path: Path): unknown {
     const result: Record<string, unknown> = Object.create(null)
+    const order: string[] = []
+    this.#keyOrder.set(keyOf(path), order)
     for (const { key, value } of items) {
       // The source text, not the value: YAML would convert the name 010 to the number 10.
       const name = isScalar(key) ? (key.source ?? String(key.value)) : null
@@ -105,6 +108,7 @@ export class YamlSource {
         continue
       }
       this.#keys.set(keyOf([...path, name]), key as Node)
+      order.push(name)
       result[name] = this.#value(value, [...path, name])
     }
     return result
@@ -138,6 +142,11 @@ export class YamlSource {
   keyPlace(path: Path): TextPlace {
     const key = this.#keys.get(keyOf(path))
     return key ? this.#placeOf(key) : this.place(path)
+  }
+
+  /** The keys of a mapping in the order of the file. An object lists those that look like numbers first. */
+  keysOf(path: Path): string[] {
+    return this.#keyOrder.get(keyOf(path)) ?? []
   }
 
   /** Source text of a scalar: `010`, `1e3`, `yes`. */

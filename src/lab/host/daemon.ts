@@ -54,7 +54,7 @@ export function startDaemon(paths: LabPaths, host: string, args: string[], token
   if (existsSync(path) && statSync(path).size > LOG_MAX_BYTES) truncateSync(path)
   const log = openSync(path, "a", 0o600)
   try {
-    const child = spawnOnHost(paths, host, token === null ? args : [...args, "--token", "-"], {
+    const child = spawnOnHost(paths, host, selfCommand(token === null ? args : [...args, "--token", "-"]), {
       stdio: [token === null ? "ignore" : "pipe", log, log],
     })
     child.unref()
@@ -73,7 +73,7 @@ export function startDaemon(paths: LabPaths, host: string, args: string[], token
 
 /** Runs `ovl <args>` inside the host, without output. Resolves when it exits, at the latest after STOP_TIMEOUT_MS. */
 export async function runOnHost(paths: LabPaths, host: string, args: string[]): Promise<void> {
-  const child = spawnOnHost(paths, host, args, { stdio: "ignore" })
+  const child = spawnOnHost(paths, host, selfCommand(args), { stdio: "ignore" })
   const { promise, resolve } = Promise.withResolvers<void>()
   child.once("close", () => resolve()).once("error", () => resolve())
   const timer = setTimeout(() => child.kill("SIGKILL"), STOP_TIMEOUT_MS)
@@ -86,14 +86,13 @@ function minimalEnvironment(): Record<string, string> {
   return { PATH: process.env.PATH ?? "", HOME: process.env.HOME ?? "/root" }
 }
 
-/** A child gets the namespaces that this thread is in when it is started. */
-function spawnOnHost(
+/** Starts a program in a session of its own. It gets the namespaces that this thread is in when it is started. */
+export function spawnOnHost(
   paths: LabPaths,
   host: string,
-  args: string[],
+  [file = "", ...rest]: string[],
   options: Pick<SpawnOptions, "stdio">,
 ): ChildProcess {
-  const [file = "", ...rest] = selfCommand(args)
   const env = hostEnvironment(paths, host, minimalEnvironment())
   return withHost(paths, host, HOST_NAMESPACES, () => spawn(file, rest, { ...options, detached: true, cwd: "/", env }))
 }

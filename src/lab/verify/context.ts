@@ -6,10 +6,13 @@ import type { Egress, EndpointView } from "../../model/endpoint.ts"
 import { endpointName } from "../../model/names.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { StatusView } from "../../model/node.ts"
+import { type ObservedWorkload, observeWorkloads } from "../cluster/startup-state.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
+import { hasFirewall, type Inside, readInside } from "../host/inside.ts"
 import type { LabPaths } from "../paths.ts"
 import { areConnected, type LabWorkload, hostsWithLeader, type Topology } from "../topology.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
+import { bareIp, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
+import type { Route } from "../../netlink/index.ts"
 
 export interface VerifiedWorkload {
   name: string
@@ -26,6 +29,11 @@ export interface VerifiedWorkload {
   mac: string
   /** Path of the workload's network namespace for this process. */
   netns: string
+  /** Its entry in the topology. */
+  wanted: LabWorkload
+  /** As it was before the first check. */
+  inside: Inside
+  hasFirewall: boolean
 }
 
 export interface VerifiedHost {
@@ -48,23 +56,31 @@ export interface VerifyContext {
   topology: Topology
   outside: { name: string; netns: string; address: string }
   hosts: VerifiedHost[]
+  /** Those that run. */
   workloads: VerifiedWorkload[]
+  /** Also those that have exited. */
+  observed: ObservedWorkload[]
 }
 
 /** Errors: lab_node_down, and lab_incomplete if a workload of the topology is missing. */
 export async function loadVerifyContext(paths: LabPaths, topology: Topology): Promise<VerifyContext> {
   const hosts = await loadHosts(paths, topology)
-  const workloads = topology.workloads.map((workload) => workloadOf(workload, hosts))
+  const observed = await observeWorkloads(paths, topology.workloads)
+  const workloads = topology.workloads
+    .filter((wanted) => !observed.some(({ workload, view }) => workload === wanted && view.status === "exited"))
+    .map((wanted) => workloadOf(wanted, hosts))
   const { name, address } = topology.outside
   return {
     topology,
     hosts,
     workloads,
+    observed,
     outside: { name, netns: paths.namespaceFile(name, "net"), address: bareIp(address) },
   }
 }
 
-function workloadOf({ name, host: hostName, networks }: LabWorkload, hosts: VerifiedHost[]): VerifiedWorkload {
+function workloadOf(wanted: LabWorkload, hosts: VerifiedHost[]): VerifiedWorkload {
+  const { name, host: hostName, networks } = wanted
   const host = hosts.find((each) => each.name === hostName)
   const endpoints = networks.map((networkName, at) => {
     const own = endpointName(name, networkName, at === 0)
@@ -87,6 +103,9 @@ function workloadOf({ name, host: hostName, networks }: LabWorkload, hosts: Veri
     ip: bareIp(endpoint.ip ?? ""),
     mac: endpoint.mac,
     netns,
+    wanted,
+    inside: readInside(netns),
+    hasFirewall: hasFirewall(netns),
   }
 }
 
@@ -161,19 +180,32 @@ export function workloadsOfOtherNetworks(context: VerifyContext, from: VerifiedW
 }
 
 /**
- * Restricts the context to workloads on one IPv4 network without multicast and spoofing. For these the expected traffic
- * follows from the records; all others are covered by the expectations of the file.
+ * Restricts the context to workloads on one IPv4 network without multicast and spoofing, which have no firewall and whose
+ * `exec` has left the link up. For these the expected traffic follows from the records; all others are covered by the
+ * expectations of the file.
  */
 export function withPlainWorkloads(context: VerifyContext): VerifyContext {
   const isPlain = ({ endpoints, network, ip }: VerifiedWorkload) =>
     endpoints.length === 1 && !network.multicast && !network.allowSpoof && !ip.includes(":")
-  return { ...context, workloads: context.workloads.filter(isPlain) }
+  const isOpen = ({ hasFirewall, wanted, inside, endpoint }: VerifiedWorkload) =>
+    !hasFirewall && !(wanted.exec && inside.links.some(({ name, up }) => name === endpoint.ifname && !up))
+  return { ...context, workloads: context.workloads.filter((each) => isPlain(each) && isOpen(each)) }
 }
 
-/** Restricts it further to workloads with an egress interface and a connection to the outside host. */
+/** Restricts it further to workloads whose route to the outside host is the egress interface, and is not cut. */
 export function withEgressWorkloads(context: VerifyContext): VerifyContext {
   const { topology, outside } = context
-  const goesOut = ({ egress, host }: VerifiedWorkload) =>
-    egress !== null && areConnected(topology, host.name, outside.name)
+  const goesOut = (workload: VerifiedWorkload) =>
+    workload.egress !== null &&
+    !isRouted(workload, outside.address) &&
+    areConnected(topology, workload.host.name, outside.name)
   return { ...context, workloads: withPlainWorkloads(context).workloads.filter(goesOut) }
+}
+
+/** Whether the workload has a route to the IPv4 address by another workload. */
+export function isRouted({ inside, egress }: VerifiedWorkload, address: string): boolean {
+  const ip = parseIp(address)!
+  const covers = (dst: string) => dst === "default" || subnetContains(subnetOfInterface(dst), ip)
+  const isByRouter = ({ via, paths }: Route) => paths.length > 0 || (via !== null && via !== egress?.gateway)
+  return inside.routes.some((route) => route.family === 4 && isByRouter(route) && covers(route.dst))
 }

@@ -9,21 +9,27 @@ export interface TestListener {
   /** Name of the workload, sent as reply. */
   name: string
   protocol: "tcp" | "udp"
-  /** 0.0.0.0, or the IPv6 address that is tested. */
+  /** The address that is tested, so that replies come from it. */
   address: string
   port: number
 }
 
-/** Ports that are in use are left to their owner. If one listener fails, all are closed. */
-export async function openTestListeners(listeners: readonly TestListener[]): Promise<Disposable> {
+export interface TestListeners extends Disposable {
+  /** Those whose port a program of the workload has. */
+  leftToOwner: TestListener[]
+}
+
+/** If one listener fails, all are closed. Errors: probe_failed. */
+export async function openTestListeners(listeners: readonly TestListener[]): Promise<TestListeners> {
   using opened = new DisposableStack()
-  for (const listener of listeners) opened.use(await openTestListener(listener))
-  return opened.move()
+  const leftToOwner: TestListener[] = []
+  for (const listener of listeners) if (!opened.use(await openTestListener(listener))) leftToOwner.push(listener)
+  return Object.assign(opened.move(), { leftToOwner })
 }
 
 async function openTestListener({ netns, name, protocol, address, port }: TestListener): Promise<Disposable | null> {
-  if (protocol === "udp") return startResponder(netns, name, address, port).catch(() => null)
   try {
+    if (protocol === "udp") return await startResponder(netns, name, address, port)
     const socket = {
       open: (peer: Bun.Socket) => void peer.end(`${name}\n`),
       data: () => {},
@@ -32,7 +38,9 @@ async function openTestListener({ netns, name, protocol, address, port }: TestLi
     const listener = withNamespace(netns, () => Bun.listen({ hostname: address, port, socket }))
     return { [Symbol.dispose]: () => listener.stop(true) }
   } catch (error) {
-    if (isErrno(error, "EADDRINUSE") || (error as NodeJS.ErrnoException).code === "EADDRINUSE") return null
+    const cause = error instanceof OvlError ? error.cause : error
+    if (isErrno(cause, "EADDRINUSE") || (cause as NodeJS.ErrnoException).code === "EADDRINUSE") return null
+    if (error instanceof OvlError) throw error
     throw new OvlError("probe_failed", `cannot listen on TCP port ${port} in ${name}: ${String(error)}`)
   }
 }
@@ -93,12 +101,14 @@ export async function startResponder(
     const responder = await withNamespace(netns, () => Bun.udpSocket({ hostname: address, port, socket }))
     return { [Symbol.dispose]: () => responder.close() }
   } catch (error) {
-    throw new OvlError("probe_failed", `cannot listen on UDP port ${port} in ${name}: ${String(error)}`)
+    throw new OvlError("probe_failed", `cannot listen on UDP port ${port} in ${name}: ${String(error)}`, {
+      cause: error,
+    })
   }
 }
 
 export interface Answer {
-  /** Name of the responder. */
+  /** Name of the responder; "" if another program has replied. */
   name: string
   /** Source address that the responder saw. */
   seen: string
@@ -126,6 +136,7 @@ export async function askByUdp(
   const socket = await openSocket(netns, address, (text) => {
     const [name = "", seen = "", echoed = ""] = text.split(" ")
     if (echoed === question) resolve({ name, seen })
+    else if (port !== ECHO_PORT) resolve({ name: "", seen: "" })
   })
   let ticks = 0
   const tick = () => {

@@ -1,6 +1,6 @@
 /** `ovl lab verify`: runs all checks on a lab that is up. Changes nothing. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { type Check, type LabCheck, type LabVerify, runChecks } from "./check.ts"
+import { type LabCheck, type LabVerify, runChecks } from "./check.ts"
 import { lockLab } from "../lock.ts"
 import { LabPaths } from "../paths.ts"
 import { resolveLabName } from "../list.ts"
@@ -10,10 +10,10 @@ import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
 import { recordChecks } from "./checks/store.ts"
 import { wireChecks } from "./checks/wire.ts"
-import { openTestListeners, startResponder } from "./test-listeners.ts"
-import { testListenersFor, expectationChecks } from "./checks/expectations.ts"
+import { workloadChecks } from "./checks/workloads.ts"
+import { startResponder } from "./test-listeners.ts"
+import { checkExpectations } from "./checks/expectations.ts"
 import { loadVerifyContext, type VerifyContext } from "./context.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 
 /**
  * `lab` may be undefined if only one lab is up. Errors: lab_not_found, lab_ambiguous, lab_busy (conflict), lab_inside.
@@ -28,28 +28,33 @@ export async function labVerify(lab: string | undefined, progress: CheckProgress
 }
 
 async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabCheck[]> {
-  const run = async (step: string, checks: readonly Check[]) => {
+  const run = async (step: string, check: () => Promise<LabCheck[]>) => {
     progress.step(step)
-    const results = await runChecks(checks)
+    const results = await check()
     if (results.some(({ ok }) => !ok)) progress.failed()
     return results
   }
   try {
     progress.step("reading the state of the nodes")
     const context = await loadVerifyContext(paths, topologyOf(paths))
-    using _responders = await openResponders(context)
+    using _hosts = await openResponders(context, [...context.hosts, context.outside])
+    using responders = new DisposableStack()
+    responders.use(await openResponders(context, context.workloads))
     // First and alone, so that the recording has no traffic of other checks.
-    const wire = await run("reachability and VXLAN", wireChecks(context))
-    const kernel = await run("isolation, kernel state and egress", [
-      ...isolationChecks(context),
-      ...kernelChecks(context),
-      ...egressChecks(context),
-    ])
-    const records = await run("health and store", recordChecks(context))
-    const expectations = expectationChecks(context)
-    if (expectations.length === 0) return [...wire, ...kernel, ...records]
-    using _ = await openTestListeners(testListenersFor(context))
-    return [...wire, ...kernel, ...records, ...(await run("expectations of the file", expectations))]
+    const wire = await run("reachability and VXLAN", () => runChecks(wireChecks(context)))
+    const kernel = await run("isolation, kernel state and egress", () =>
+      runChecks([isolationChecks, workloadChecks, kernelChecks, egressChecks].flatMap((checks) => checks(context))),
+    )
+    const records = await run("health and store", () => runChecks(recordChecks(context)))
+    if (context.topology.expect.length === 0) return [...wire, ...kernel, ...records]
+    // The expectations open their own, one for each address.
+    responders.dispose()
+    return [
+      ...wire,
+      ...kernel,
+      ...records,
+      ...(await run("expectations of the file", () => checkExpectations(context))),
+    ]
   } catch (error) {
     progress.failed()
     return [{ name: "the lab is complete", ok: false, detail: asOvlError(error).message }]
@@ -63,15 +68,13 @@ function topologyOf(paths: LabPaths) {
 }
 
 /** Starts all responders, or none if one fails. */
-async function openResponders(context: VerifyContext): Promise<Disposable> {
-  const { outside } = context
-  const opened = await Promise.allSettled([
-    ...[...context.workloads, ...context.hosts].map(({ netns, name }) => startResponder(netns, name)),
-    ...context.workloads.flatMap(({ netns, name, endpoints }) =>
-      endpoints.flatMap(({ endpoint }) => (endpoint.ip6 ? [startResponder(netns, name, bareIp(endpoint.ip6))] : [])),
-    ),
-    startResponder(outside.netns, outside.name, outside.address),
-  ])
+async function openResponders(
+  { outside }: VerifyContext,
+  places: readonly { netns: string; name: string }[],
+): Promise<Disposable> {
+  const opened = await Promise.allSettled(
+    places.map((each) => startResponder(each.netns, each.name, each === outside ? outside.address : undefined)),
+  )
   using responders = new DisposableStack()
   for (const each of opened) if (each.status === "fulfilled") responders.use(each.value)
   for (const each of opened) if (each.status === "rejected") throw each.reason

@@ -1,28 +1,58 @@
 import { expect, test } from "bun:test"
-import { testListenersFor, padToPacketSize } from "./expectations.ts"
-import type { VerifyContext, VerifiedWorkload } from "../context.ts"
+import { parseExpectation, type ReachExpectation } from "../../expectation.ts"
+import type { VerifyContext } from "../context.ts"
+import { padToPacketSize } from "./expectations.ts"
+import { listenersFor, targetsOf } from "./targets.ts"
 
-const workload = (name: string, ip: string) =>
-  ({
+/** `addresses`: by network, or by the name of an interface that is on none. */
+function workload(name: string, addresses: Record<string, string>) {
+  const networks = Object.keys(addresses).filter((key) => key !== "lo" && key !== "egress")
+  const links = Object.entries(addresses).map(([name, address], index) => {
+    return { name, index, up: true, addresses: [address] }
+  })
+  const endpoints = networks.map((name) => ({ network: { name }, endpoint: { ifname: name, ip: null } }))
+  return {
     name,
     netns: `/ns/${name}`,
-    endpoint: { ifname: "eth0" },
-    endpoints: [{ network: { id: "1" }, endpoint: { ip, ip6: null } }],
-  }) as unknown as VerifiedWorkload
-
-test("the test listener of an IPv6-only workload uses its IPv6 address", () => {
-  const reach = { kind: "reach", text: "", from: "a", to: "b", holds: true, bytes: null }
-  const at = (prefix: string) => {
-    const context = {
-      topology: { expect: [{ ...reach, port: { protocol: "tcp", number: 80 } }] },
-      outside: { name: "outside" },
-      hosts: [],
-      workloads: [workload("a", `${prefix}2/64`), workload("b", `${prefix}3/64`)],
-    } as unknown as VerifyContext
-    return testListenersFor(context)
+    wanted: { networks },
+    inside: { links },
+    endpoints,
+    egress: { ifname: "egress" },
   }
-  expect(at("fd00::")).toMatchObject([{ netns: "/ns/b", name: "b", address: "fd00::3", port: 80 }])
-  expect(at("10.0.0.")).toMatchObject([{ netns: "/ns/b", name: "b", address: "0.0.0.0", port: 80 }])
+}
+
+const LAB = {
+  topology: { outside: { underlay: "192.168.1.254/24" }, workloads: [] },
+  outside: { name: "outside", netns: "/ns/outside" },
+  hosts: [],
+  workloads: [
+    workload("pc", { west: "10.1.0.2/24" }),
+    workload("router", { lo: "10.255.0.1/32", east: "fd00::1/64", west: "10.1.0.9/24", egress: "172.18.0.2/16" }),
+    workload("twin", { other: "10.1.0.9/24" }),
+  ],
+} as unknown as VerifyContext
+
+const reach = (text: string) => parseExpectation(text) as ReachExpectation
+const targets = (text: string) =>
+  targetsOf(LAB, reach(text)).map(({ address, owners, isShadowed }) =>
+    [address, ...owners.map(({ name }) => name), ...(isShadowed ? ["shadowed"] : [])].join(" "),
+  )
+
+test("a name stands for all addresses but the egress one, that on a shared network first", () => {
+  expect(targets("pc reaches router")).toEqual(["10.1.0.9 router", "10.255.0.1 router", "fd00::1 router"])
+  expect(targets("pc does not reach twin")).toEqual(["10.1.0.9 twin shadowed"])
+})
+
+test("an address belongs to the workload on the source's network, else to all that have it", () => {
+  expect(targets("pc reaches 10.1.0.9")).toEqual(["10.1.0.9 router"])
+  expect(targets("outside reaches 10.1.0.9")).toEqual(["10.1.0.9 router twin"])
+  expect(targets("pc reaches FD00:0::1")).toEqual(["fd00::1 router"])
+})
+
+test("a port that must not be reached has a listener too", () => {
+  expect(listenersFor(LAB, reach("pc does not reach fd00::1 tcp 22"))).toEqual([
+    { netns: "/ns/router", name: "router", protocol: "tcp", address: "fd00::1", port: 22 },
+  ])
 })
 
 test("the marker is padded for the headers of IPv4 and IPv6", () => {

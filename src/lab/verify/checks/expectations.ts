@@ -2,165 +2,179 @@
  * Checks the `expect` lines of the lab file, one check each. Responders reply with their name, so that a reply from another
  * workload does not count.
  */
-import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SETTLE_MS, SILENCE_MS } from "../../limits.ts"
-import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
-import { parsePortMapping } from "../../../model/port-mapping.ts"
-import { link, NetlinkSocket } from "../../../netlink/index.ts"
+import { readFileSync } from "node:fs"
+import { OvlError, tryOr } from "../../../base/errors.ts"
+import { processesIn } from "../../../linux/namespaces.ts"
+import { bareIp, familyOf, parseIp } from "../../../model/addresses/ip.ts"
+import { link, NetlinkSocket, route } from "../../../netlink/index.ts"
 import type { Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
+import { readInside } from "../../host/inside.ts"
+import {
+  CONVERGENCE_MS,
+  PARALLEL_REQUESTS_MAX,
+  PROGRAM_START_MS,
+  REPLY_TIMEOUT_MS,
+  REROUTE_MS,
+  SETTLE_MS,
+  SILENCE_MS,
+} from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
-import { HOST_LINK } from "../../underlay/desired.ts"
-import type { Check, Findings } from "../check.ts"
-import { askByUdp, ECHO_PORT, readGreeting, type TestListener } from "../test-listeners.ts"
+import { runsPrograms } from "../../topology.ts"
+import { CaptureSet, newMarkers } from "../capture.ts"
+import { type Findings, type LabCheck, runChecks } from "../check.ts"
+import type { VerifiedWorkload, VerifyContext } from "../context.ts"
 import { groupMac, udpFrame } from "../frames.ts"
-import type { VerifyContext, VerifiedWorkload } from "../context.ts"
-import { newMarkers, CaptureSet } from "../capture.ts"
+import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
+import {
+  listenersFor,
+  membersOf,
+  type Participant,
+  participant,
+  publishedPort,
+  type Target,
+  targetsOf,
+} from "./targets.ts"
 
 const UDP_HEADERS_BYTES = { 4: 28, 6: 48 } as const
+const REPEAT_PAUSE_MS = 250
+/** Process names of BIRD, FRR, Quagga, OpenBGPD, GoBGP, babeld, OLSR and keepalived. */
+const ROUTING_DAEMONS = /^(bird6?|zebra|ospf6?d|bgpd|ripd|isisd|gobgpd|babeld|olsrd|keepalived)$/
 
-/** A workload, node or outside host that takes part in an expectation. */
-interface Participant {
-  name: string
-  netns: string
-  /** Interface on its first network, or on the underlay. */
-  ifname: string
-  workload: VerifiedWorkload | null
-}
+/** The lab with the addresses that its workloads have now, and the ports in them that a program has. */
+type Round = VerifyContext & { leftToOwner: readonly TestListener[] }
 
-export function expectationChecks(context: VerifyContext): Check[] {
-  return context.topology.expect.map((expectation) => ({
-    name: expectation.text,
-    run: (findings: Findings) => checkExpectation(context, expectation, findings),
-  }))
-}
-
-/** Listeners that the expectations about ports need. */
-export function testListenersFor(context: VerifyContext): TestListener[] {
-  const listeners = new Map<string, TestListener>()
-  for (const expectation of context.topology.expect) {
-    if (expectation.kind !== "reach" || expectation.port === null) continue
-    const { protocol, number } = expectation.port
-    const to = targetOf(context, expectation)
-    // No test listener on a node itself: there a published port or one of the node's own services must answer.
-    const owner = to.owner?.workload ?? publishedPort(context, to.owner, expectation.port)?.workload
-    const port = to.owner?.workload ? number : (publishedPort(context, to.owner, expectation.port)?.port ?? number)
-    if (!owner) continue
-    // Published ports are reached by IPv4, because the underlay of a lab is IPv4.
-    const address = to.owner?.workload && familyOf(to.address) === 6 ? to.address : "0.0.0.0"
-    const listener = { netns: owner.netns, name: owner.name, protocol, address, port }
-    listeners.set(`${owner.netns} ${protocol} ${address} ${port}`, listener)
+/**
+ * Expectations that something arrives are repeated while the lab may be converging. The others follow: before that they
+ * would hold for lack of routes. Results are in the order of the file.
+ */
+export async function checkExpectations(context: VerifyContext): Promise<LabCheck[]> {
+  const until = performance.now() + patienceMs(context)
+  const { expect } = context.topology
+  const results = new Map<Expectation, LabCheck>()
+  const check = async (some: readonly Expectation[]) => {
+    for (const [at, result] of (await checkOnce(context, some, until)).entries()) results.set(some[at]!, result)
+    return some.filter((each) => !results.get(each)!.ok)
   }
-  return [...listeners.values()]
+  let failed = await check(expect.filter((each) => each.kind === "all" || each.holds))
+  while (failed.length > 0 && performance.now() < until) {
+    await Bun.sleep(REPEAT_PAUSE_MS)
+    failed = await check(failed)
+  }
+  await check(expect.filter((each) => !results.has(each)))
+  return expect.map((each) => results.get(each)!)
 }
 
-function checkExpectation(context: VerifyContext, expectation: Expectation, findings: Findings): Promise<void> {
+function patienceMs({ topology, workloads, observed }: VerifyContext): number {
+  const nameOf = (pid: number) => tryOr("", () => readFileSync(`/proc/${pid}/comm`, "utf8").trim())
+  const routers = workloads.filter(
+    ({ wanted, endpoints }) => runsPrograms(wanted) || endpoints.some(({ network }) => network.allowSpoof),
+  )
+  if (!routers.some(({ netns }) => processesIn(netns).some((pid) => ROUTING_DAEMONS.test(nameOf(pid)))))
+    return topology.workloads.some(runsPrograms) ? PROGRAM_START_MS : 0
+  const lastStart = Math.max(...observed.map(({ view }) => Date.parse(view.created)))
+  return Math.max(REROUTE_MS, lastStart + CONVERGENCE_MS - Date.now())
+}
+
+async function checkOnce(lab: VerifyContext, expectations: readonly Expectation[], until: number): Promise<LabCheck[]> {
+  const context = { ...lab, workloads: lab.workloads.map((each) => ({ ...each, inside: readInside(each.netns) })) }
+  // An expectation about a workload that has exited fails in its own check.
+  const wanted = expectations.flatMap((each) => tryOr([], () => listenersFor(context, each)))
+  const distinct = new Map(wanted.map((each) => [JSON.stringify(each), each]))
+  using listeners = await openTestListeners([...distinct.values()]).catch((error) => {
+    // A new IPv6 address is refused until its duplicate address detection has ended.
+    if (performance.now() > until) throw error
+    return null
+  })
+  if (listeners === null) return Bun.sleep(REPEAT_PAUSE_MS).then(() => checkOnce(lab, expectations, until))
+  const round = { ...context, leftToOwner: listeners.leftToOwner }
+  return await runChecks(
+    expectations.map((each) => ({ name: each.text, run: (findings) => checkExpectation(round, each, findings) })),
+  )
+}
+
+function checkExpectation(context: Round, expectation: Expectation, findings: Findings): Promise<void> {
   if (expectation.kind === "reach") return checkReach(context, expectation, findings)
   if (expectation.kind === "hear") return checkHear(context, expectation, findings)
   return checkAllPairs(context, expectation.network, findings)
 }
 
-function participant({ workloads, hosts, outside }: VerifyContext, name: string): Participant {
-  const workload = workloads.find((each) => each.name === name)
-  if (workload) return { name, netns: workload.netns, ifname: workload.endpoint.ifname, workload }
-  const netns = name === outside.name ? outside.netns : hosts.find((each) => each.name === name)?.netns
-  if (netns === undefined) throw new Error(`unknown name ${name}`)
-  return { name, netns, ifname: HOST_LINK, workload: null }
+async function checkReach(context: Round, expectation: ReachExpectation, findings: Findings): Promise<void> {
+  const { to, holds } = expectation
+  const [first, ...others] = targetsOf(context, expectation)
+  if (!first) return findings.fail(`${to} has no address`)
+  // Without routes, this form says that a network lacks the address. With them, silence would prove nothing.
+  const hasRoutes = context.workloads.some(({ wanted, network }) => wanted.exec || wanted.routes || network.routers)
+  if (!holds && hasRoutes && first.owners.length === 0) return findings.fail(`nothing in the lab has the address ${to}`)
+  const attempts = [await attempt(context, expectation, first)]
+  if (!attempts[0]!.isReached)
+    attempts.push(...(await Promise.all(others.map((each) => attempt(context, expectation, each)))))
+  const reached = attempts.find(({ isReached }) => isReached)
+  const fact = `${expectation.from} to ${(reached ? [reached] : attempts).map(({ text }) => text).join(", to ")}`
+  findings.expect((reached !== undefined) === holds, fact, fact)
 }
 
-/** The target address and its owner; `owner` is null if the address is unassigned. */
-function targetOf(
-  context: VerifyContext,
-  { from, to }: ReachExpectation,
-): { address: string; owner: Participant | null } {
-  const { hosts, outside, workloads } = context
-  const source = workloads.find((each) => each.name === from)
-  const workload = workloads.find((each) => each.name === to)
-  if (workload) return { address: addressFor(workload, source), owner: participant(context, to) }
-  const host = hosts.find((each) => each.name === to)
-  if (host) return { address: host.vtep, owner: participant(context, to) }
-  if (to === outside.name) return { address: outside.address, owner: participant(context, to) }
-  return { address: to, owner: ownerOf(context, to, source) }
-}
-
-/** The workload's address on a network that both share, else on its first network. */
-function addressFor(workload: VerifiedWorkload, source: VerifiedWorkload | undefined): string {
-  const shared = workload.endpoints.find(({ network }) =>
-    source?.endpoints.some((each) => each.network.id === network.id),
-  )
-  return bareIp((shared ?? workload.endpoints[0]!).endpoint.ip ?? "")
-}
-
-/** Several workloads may have the address on different networks: this picks the one on a network of `source`. */
-function ownerOf(context: VerifyContext, address: string, source: VerifiedWorkload | undefined): Participant | null {
-  const { hosts, outside, workloads, topology } = context
-  const host = hosts.find((each) => each.vtep === address)
-  if (host) return participant(context, host.name)
-  if ([outside.address, bareIp(topology.outside.underlay)].includes(address)) return participant(context, outside.name)
-  const hasAddress = (each: VerifiedWorkload, network: string) =>
-    each.endpoints.some(
-      ({ network: own, endpoint }) =>
-        own.id === network && [endpoint.ip, endpoint.ip6].some((ip) => ip && bareIp(ip) === address),
-    )
-  for (const { network } of source?.endpoints ?? []) {
-    const owner = workloads.find((each) => hasAddress(each, network.id))
-    if (owner) return participant(context, owner.name)
-  }
-  return null
-}
-
-/** The workload and its port behind a published port of a node. */
-function publishedPort(
-  { topology, workloads }: VerifyContext,
-  owner: Participant | null,
-  wanted: { protocol: "tcp" | "udp"; number: number },
-): { workload: VerifiedWorkload; port: number } | null {
-  if (owner === null || owner.workload) return null
-  for (const { name, host, publish } of topology.workloads) {
-    if (host !== owner.name) continue
-    for (const mapping of publish.map(parsePortMapping)) {
-      const offset = wanted.number - mapping.hostPort
-      if (mapping.protocol !== wanted.protocol || offset < 0 || offset >= mapping.count) continue
-      const workload = workloads.find((each) => each.name === name)
-      if (workload) return { workload, port: mapping.port + offset }
-    }
-  }
-  return null
-}
-
-async function checkReach(context: VerifyContext, expectation: ReachExpectation, findings: Findings): Promise<void> {
-  const from = participant(context, expectation.from)
-  const { address, owner } = targetOf(context, expectation)
-  const { port, holds } = expectation
-  const behind = port === null ? null : publishedPort(context, owner, port)
-  const wanted = behind?.workload.name ?? owner?.name ?? null
-  const answer = await answerOf(from, address, expectation)
-  const fact = `${from.name} to ${address}: ${answer.text}`
-  if (!holds) return findings.expect(answer.name === null, fact, fact)
-  const isRight = answer.name !== null && (answer.name === "" || answer.name === wanted)
-  findings.expect(isRight, fact, answer.name === null ? fact : `${fact}, not ${wanted}`)
+async function attempt(
+  context: Round,
+  expectation: ReachExpectation,
+  { address, owners, isShadowed }: Target,
+): Promise<{ isReached: boolean; text: string }> {
+  const { port, holds, to } = expectation
+  const names = owners.map((owner) => (port && publishedPort(context, owner, port)?.workload.name) ?? owner.name)
+  const answer = await answerOf(context, participant(context, expectation.from), address, expectation)
+  const text = `${address}: ${answer.text}`
+  if (answer.name === null) return { isReached: false, text }
+  // Anything else is the greeting of a real service.
+  const isNamed = [...context.workloads, ...context.hosts, context.outside].some(({ name }) => name === answer.name)
+  const isAnyoneEnough = names.length === 0 || (!holds && parseIp(to) !== null)
+  const isReached = isAnyoneEnough || (isNamed ? names.includes(answer.name) : !isShadowed)
+  return { isReached, text: isReached ? text : `${text}, not ${names.join(" or ")}` }
 }
 
 /** `name` is null without a reply, "" if the reply has no name. */
 async function answerOf(
+  context: Round,
   from: Participant,
   address: string,
-  { port, bytes, holds, text }: ReachExpectation,
+  expectation: ReachExpectation,
 ): Promise<{ name: string | null; text: string }> {
+  const { port, bytes, holds, text } = expectation
   const timeoutMs = holds ? REPLY_TIMEOUT_MS : SILENCE_MS
   if (port?.protocol === "tcp") {
     const name = await readGreeting(from.netns, address, port.number, timeoutMs)
-    const outcome = name === null ? "no connection" : name === "" ? "connected" : name
+    const outcome = name === null ? "no connection" : name.split(/\r?\n/)[0]!.slice(0, MARKER_MAX_CHARS) || "connected"
     return { name, text: `${outcome} at tcp ${port.number}` }
   }
   const marker = newMarkers("expect")(text.replaceAll(" ", "_").slice(0, MARKER_MAX_CHARS))
-  if (bytes !== null) {
-    const mtu = mtuOf(from)
-    if (bytes > mtu) return { name: null, text: `${bytes} bytes do not fit: ${from.ifname} carries ${mtu}` }
-  }
   const question = bytes === null ? marker : padToPacketSize(marker, bytes, address)
+  using captures = new CaptureSet()
+  const isDelivered = port === null ? null : watchService(context, expectation, address, captures)
   const answer = await askByUdp(from.netns, address, question, timeoutMs, port?.number ?? ECHO_PORT)
-  const size = bytes === null ? "" : ` with ${bytes} bytes`
-  const where = port === null ? "" : ` at udp ${port.number}`
-  return { name: answer?.name ?? null, text: `${answer?.name ?? "no reply"}${where}${size}` }
+  // Afterwards: the kernel fragments a packet that a router on the path has refused.
+  const mtu = bytes === null ? null : pathMtu(from, address)
+  if (mtu !== null && bytes! > mtu) return { name: null, text: `${bytes} bytes do not fit: the path carries ${mtu}` }
+  const where = `${port === null ? "" : ` at udp ${port.number}`}${bytes === null ? "" : ` with ${bytes} bytes`}`
+  if (answer === null && (await isDelivered?.(marker))) return { name: "", text: `delivered${where}` }
+  return { name: answer?.name ?? null, text: `${answer === null ? "no reply" : answer.name || "a reply"}${where}` }
+}
+
+/**
+ * A real UDP service may ignore the request, so its silence proves nothing. Returns a function that tells whether the
+ * request was delivered, or null if a test listener has the port.
+ */
+function watchService(context: Round, expectation: ReachExpectation, address: string, captures: CaptureSet) {
+  const isOwned = (listener: TestListener) => context.leftToOwner.some((each) => Bun.deepEquals(each, listener))
+  const service = listenersFor(context, { ...expectation, to: address }).find(isOwned)
+  const workload = context.workloads.find(({ name }) => name === service?.name)
+  if (!workload) return null
+  const links = workload.inside.links.filter(({ up, kind }) => up && kind === "veth")
+  const opened = links.map(({ name }) => captures.open(workload.netns, name))
+  return async (marker: string) => {
+    await captures.waitUntil(() => true)
+    const hasArrived = opened.some((capture) => capture.received(marker))
+    if (!hasArrived || !workload.hasFirewall) return hasArrived
+    const why = "its program does not reply to the test request, or its firewall drops that"
+    throw new OvlError("probe_failed", `cannot check udp ${service!.port} of ${workload.name}: ${why}`)
+  }
 }
 
 const MARKER_MAX_CHARS = 64
@@ -170,9 +184,11 @@ export function padToPacketSize(marker: string, bytes: number, address: string):
   return marker.padEnd(bytes - UDP_HEADERS_BYTES[familyOf(address)], "x")
 }
 
-function mtuOf({ netns, ifname }: Participant): number {
+/** Null without a route. */
+function pathMtu({ netns }: Participant, address: string): number | null {
   using socket = NetlinkSocket.open({ namespace: netns })
-  return link.get(socket, ifname)?.mtu ?? 0
+  const found = route.get(socket, address, null)
+  return found && (found.mtu ?? link.list(socket).find(({ index }) => index === found.index)?.mtu ?? null)
 }
 
 /** Sends one frame to a multicast group on the network that both share. */
@@ -202,17 +218,19 @@ async function checkHear(
 }
 
 async function checkAllPairs(context: VerifyContext, network: string, findings: Findings): Promise<void> {
-  const members = context.workloads.flatMap((workload) =>
-    workload.endpoints
-      .filter((each) => each.network.name === network)
-      .flatMap(({ endpoint: { ip } }) => (ip === null ? [] : [{ workload, ip: bareIp(ip) }])),
-  )
+  for (const { workload, view } of context.observed)
+    if (workload.networks.includes(network) && view.status === "exited") findings.fail(`${view.name} has exited`)
+  const members = membersOf(context, network)
   const marker = newMarkers("all")
   const pairs = members.flatMap((from) => members.filter((to) => to !== from).map((to) => ({ from, to })))
-  await runLimited(pairs, PARALLEL_REQUESTS_MAX, async ({ from, to }) => {
-    const name = `${from.workload.name}>${to.workload.name}`
-    const answer = await askByUdp(from.workload.netns, to.ip, marker(name), REPLY_TIMEOUT_MS)
-    const fact = `${from.workload.name} to ${to.ip}: ${answer?.name ?? "no reply"}`
-    findings.expect(answer?.name === to.workload.name, fact, fact)
-  })
+  await runLimited(
+    pairs,
+    PARALLEL_REQUESTS_MAX,
+    async ({ from: { workload: from }, to: { workload: to, address } }) => {
+      if (address === undefined) return findings.fail(`${from.name} to ${to.name}: it has no address on ${network}`)
+      const answer = await askByUdp(from.netns, address, marker(`${from.name}>${to.name}`), REPLY_TIMEOUT_MS)
+      const fact = `${from.name} to ${address}: ${answer?.name ?? "no reply"}`
+      findings.expect(answer?.name === to.name, fact, fact)
+    },
+  )
 }

@@ -7,6 +7,7 @@ import type { Check, Findings } from "../check.ts"
 import { BROADCAST_MAC, udpFrame, vxlanPayload } from "../frames.ts"
 import { ECHO_PORT, sendDatagrams } from "../test-listeners.ts"
 import {
+  isRouted,
   withPlainWorkloads,
   type VerifyContext,
   type VerifiedHost,
@@ -46,8 +47,11 @@ async function checkPackets(context: VerifyContext, findings: Findings): Promise
   using captures = new CaptureSet()
   const captureOf = captureWorkloads(context, captures)
   const marker = newMarkers("address")
+  // A router may join two networks.
+  const unrouted = (from: VerifiedWorkload) =>
+    workloadsOfOtherNetworks(context, from).filter((to) => !isRouted(from, to.ip))
   for (const from of context.workloads) {
-    const targets = [...workloadsOfOtherNetworks(context, from), ...networkPeers(context, from)]
+    const targets = [...unrouted(from), ...networkPeers(context, from)]
     await sendDatagrams(
       from.netns,
       targets.map((to) => ({ address: to.ip, port: ECHO_PORT, data: marker(nameOf(from, to)) })),
@@ -55,7 +59,7 @@ async function checkPackets(context: VerifyContext, findings: Findings): Promise
   }
   await captures.waitUntil(() => controlsReceived(context, captureOf, marker))
   for (const from of context.workloads) {
-    report(context, captureOf, marker, from, (to) => `${from.name} sent to ${to.ip}`, findings)
+    report(context, captureOf, marker, from, unrouted(from), (to) => `${from.name} sent to ${to.ip}`, findings)
   }
 }
 
@@ -76,10 +80,9 @@ async function checkFrames(context: VerifyContext, findings: Findings): Promise<
   }
   await captures.waitUntil(() => controlsReceived(context, captureOf, marker))
   for (const from of context.workloads) {
-    report(context, captureOf, marker, from, (to) => `${from.name} sent a frame to ${to.mac}`, findings)
-    const received = workloadsOfOtherNetworks(context, from).filter((to) =>
-      captureOf.get(to)!.received(marker(nameOf(from, all))),
-    )
+    const others = workloadsOfOtherNetworks(context, from)
+    report(context, captureOf, marker, from, others, (to) => `${from.name} sent a frame to ${to.mac}`, findings)
+    const received = others.filter((to) => captureOf.get(to)!.received(marker(nameOf(from, all))))
     for (const to of received) findings.fail(`a broadcast of ${from.name} (${from.network.name}) arrived at ${to.name}`)
   }
 }
@@ -96,10 +99,10 @@ function report(
   captureOf: CaptureByWorkload,
   marker: Marker,
   from: VerifiedWorkload,
+  others: readonly VerifiedWorkload[],
   action: (to: VerifiedWorkload) => string,
   findings: Findings,
 ): void {
-  const others = workloadsOfOtherNetworks(context, from)
   const sent = [...networkPeers(context, from), ...others].map((to) => marker(nameOf(from, to)))
   const crossed = others.filter((to) => sent.some((each) => captureOf.get(to)!.received(each)))
   for (const to of crossed)
@@ -108,7 +111,8 @@ function report(
     const arrived = captureOf.get(to)!.received(marker(nameOf(from, to)))
     const otherNames = others.map((each) => each.name).join(", ")
     if (!arrived) findings.fail(`${action(to)}: not received by ${to.name}`)
-    else if (crossed.length === 0) findings.pass(`${action(to)}: received by ${to.name}, not by ${otherNames}`)
+    else if (crossed.length === 0)
+      findings.pass(`${action(to)}: received by ${to.name}${otherNames && `, not by ${otherNames}`}`)
   }
 }
 

@@ -1,119 +1,24 @@
-/** Compares kernel state with the API: the interfaces of workloads, and the FDB and neighbour rows of each node. */
-import { VXLAN_OVERHEAD_V4_BYTES } from "../../../base/limits.ts"
-import { formatCidr, parseInterfaceAddress, subnetOf } from "../../../model/addresses/ipv4.ts"
+/** Compares the devices, FDB and neighbour rows of each node with the API. */
+import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { BRIDGE_NAME, FLOOD_MAC, VXLAN_NAME } from "../../../model/dataplane.ts"
-import { addressesOf, type EndpointView } from "../../../model/endpoint.ts"
-import { macOfIpv4 } from "../../../model/addresses/mac.ts"
-import type { NetworkView } from "../../../model/network.ts"
-import { type Address, addr, fdb, type Link, link, NetlinkSocket, neigh, route } from "../../../netlink/index.ts"
-import { HOST_LINK } from "../../underlay/desired.ts"
-import type { Check, Findings } from "../check.ts"
-import { type VerifyContext, type VerifiedHost, type VerifiedWorkload, vtepOn } from "../context.ts"
+import { addressesOf } from "../../../model/endpoint.ts"
+import { isWire, type NetworkView } from "../../../model/network.ts"
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
-import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
-import { bareIp } from "../../../model/addresses/ip.ts"
-
-/** RT_TABLE_MAIN, include/uapi/linux/rtnetlink.h. */
-const MAIN_TABLE = 254
-const OVERLAY_MAC_PREFIX = "02:42:"
+import { type Address, addr, fdb, link, NetlinkSocket, neigh } from "../../../netlink/index.ts"
+import type { Check, Findings } from "../check.ts"
+import { type VerifyContext, type VerifiedHost, vtepOn } from "../context.ts"
 
 export function kernelChecks(context: VerifyContext): Check[] {
-  return [
-    ...context.workloads.map((workload) => ({
-      name: `${workload.name}: interfaces and routes`,
-      run: (findings: Findings) => interfaces(context, workload, findings),
+  return context.hosts.flatMap((host) =>
+    context.topology.networks.map(({ name }) => ({
+      name: `${host.name}: rows of ${name}`,
+      run: (findings: Findings) => rows(context, host, name, findings),
     })),
-    ...context.hosts.flatMap((host) =>
-      context.topology.networks.map(({ name }) => ({
-        name: `${host.name}: rows of ${name}`,
-        run: (findings: Findings) => rows(context, host, name, findings),
-      })),
-    ),
-  ]
-}
-
-function interfaces(context: VerifyContext, workload: VerifiedWorkload, findings: Findings): void {
-  const { endpoints, egress, host } = workload
-  const wanted = endpoints.map(({ network, endpoint }) => {
-    return { name: endpoint.ifname, address: endpoint.ip, mac: macOf(endpoint), mtu: overlayMtu(context, network) }
-  })
-  if (egress) {
-    const mac = macOfIpv4(parseInterfaceAddress(egress.ip).address)
-    wanted.push({ name: egress.ifname, address: egress.ip, mac, mtu: underlayMtu(host) })
-  }
-  using socket = NetlinkSocket.open({ namespace: workload.netns })
-  const links = link.list(socket).filter((each) => each.name !== "lo")
-  const addresses = addr.list(socket, { family: 4 })
-  const actual = links.map((each) => {
-    const own = addresses.filter((address) => address.index === each.index).map(addressText)
-    return interfaceText(each.name, each.mac ?? "no MAC", each.mtu, own, each.up)
-  })
-  const expected = wanted.map(({ name, address, mac, mtu }) =>
-    interfaceText(name, mac, mtu, address && isIpv4(address) ? [address] : [], true),
   )
-  findings.expectRows("interfaces", actual, expected)
-  findings.expectRows("routes", routesOf(socket, links), expectedRoutes(workload))
-}
-
-/** Expected MAC: 02:42 and the IPv4 address, unless the endpoint has no IPv4 address or a requested MAC. */
-function macOf({ ip, mac }: EndpointView): string {
-  const derived = ip && isIpv4(ip) ? macOfIpv4(parseInterfaceAddress(ip).address) : mac
-  return mac.startsWith(OVERLAY_MAC_PREFIX) ? derived : mac
-}
-
-function isIpv4(address: string): boolean {
-  return !address.includes(":")
-}
-
-/**
- * The MTU of the network's specification, or the smallest underlay MTU of the hosts with workloads on the network, minus the
- * VXLAN overhead.
- */
-function overlayMtu({ workloads, topology }: VerifyContext, { name, secure }: NetworkView): number {
-  const requested = topology.networks.find((each) => each.name === name)?.mtu
-  const members = workloads.filter(({ endpoints }) => endpoints.some(({ network }) => network.name === name))
-  const overhead = VXLAN_OVERHEAD_V4_BYTES + (secure ? WIREGUARD_OVERHEAD_BYTES[4] : 0)
-  return requested ?? Math.min(...members.map(({ host }) => underlayMtu(host))) - overhead
-}
-
-function underlayMtu(host: VerifiedHost): number {
-  using socket = NetlinkSocket.open({ namespace: host.netns })
-  return link.get(socket, HOST_LINK)?.mtu ?? 0
 }
 
 function addressText({ address, prefixLength }: Address): string {
   return `${address}/${prefixLength}`
-}
-
-function interfaceText(name: string, mac: string, mtu: number, addresses: string[], up: boolean): string {
-  return `${name} ${mac} mtu ${mtu} ${addresses.join(" ") || "no address"} ${up ? "up" : "down"}`
-}
-
-function routesOf(socket: NetlinkSocket, links: Link[]): string[] {
-  const names = new Map(links.map((each) => [each.index, each.name]))
-  return route
-    .list(socket, { table: MAIN_TABLE, family: 4 })
-    .map(({ type, dst, via, index }) =>
-      type === "unreachable" ? `${type} ${dst}` : routeText(dst, via, names.get(index ?? 0) ?? "lo"),
-    )
-}
-
-function expectedRoutes({ endpoints, egress }: VerifiedWorkload): string[] {
-  const own = endpoints.flatMap(({ network, endpoint }) =>
-    network.subnets
-      .filter(({ subnet }) => isIpv4(subnet))
-      .flatMap(({ subnet }) => [
-        routeText(subnet, null, endpoint.ifname),
-        ...(network.secure ? [`unreachable ${subnet}`] : []),
-      ]),
-  )
-  if (!egress) return own
-  const subnet = formatCidr(subnetOf(parseInterfaceAddress(egress.ip)))
-  return [...own, routeText(subnet, null, egress.ifname), routeText("default", egress.gateway, egress.ifname)]
-}
-
-function routeText(dst: string, via: string | null, device: string): string {
-  return `${dst}${via === null ? "" : ` via ${via}`} dev ${device}`
 }
 
 function rows({ hosts }: VerifyContext, host: VerifiedHost, name: string, findings: Findings): void {
@@ -146,7 +51,7 @@ function rows({ hosts }: VerifyContext, host: VerifiedHost, name: string, findin
       .filter((row) => row.on === "self")
       .map((row) => `${row.mac} dst ${row.dst} ${row.state}`),
     [
-      ...remote.map((each) => `${each.mac} dst ${each.vtep} permanent`),
+      ...(isWire(network) ? [] : remote).map((each) => `${each.mac} dst ${each.vtep} permanent`),
       ...flood.map((vtep) => `${FLOOD_MAC} dst ${vtep} permanent`),
     ],
   )
@@ -174,7 +79,7 @@ function devices(
   const links = link.list(socket).filter((each) => each.name !== "lo")
   const bridge = links.find((each) => each.name === BRIDGE_NAME)
   const gateways = bridge ? addr.list(socket, { index: bridge.index, family: 4 }).map(addressText) : []
-  const own = network.subnets.filter(({ subnet }) => isIpv4(subnet))
+  const own = network.subnets.filter(({ subnet, gateway }) => gateway !== null && familyOf(subnet) === 4)
   const wanted = own.map(({ subnet, gateway }) => `${gateway}/${subnet.split("/")[1]}`)
   findings.expectRows(BRIDGE_NAME, gateways, wanted)
   const vxlan = links.find((each) => each.name === VXLAN_NAME)?.vxlan
@@ -187,7 +92,7 @@ function devices(
     : "missing"
   const expected = `id ${network.vni} local ${vtepOn(network, host)} dstport ${vxlanPortOf(network)} nolearning ${network.multicast ? "noproxy" : "proxy"}`
   findings.expect(text === expected, `${VXLAN_NAME} ${text}`, `${VXLAN_NAME} is ${text}, not ${expected}`)
-  const ports = links.filter((each) => /^veth\d+$/.test(each.name) && each.master === bridge?.index)
+  const ports = links.filter((each) => each.name.startsWith("veth") && each.master === bridge?.index)
   findings.expect(
     ports.length === endpoints && links.length === endpoints + 2,
     `${ports.map((each) => each.name).join(", ")} on ${BRIDGE_NAME}`,

@@ -66,7 +66,7 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
   const checks: Check[] = context.topology.networks
     .filter(({ name }) => names.has(name))
     .map(({ name }) => ({
-      name: `${name}: all pairs reach each other`,
+      name: `${name}: all pairs reach each other${leftOut(fullContext, context, name)}`,
       run: fromRecording((record, findings) => checkReachability(record, name, findings)),
     }))
   if (shared)
@@ -88,6 +88,12 @@ export function wireChecks(fullContext: VerifyContext): Check[] {
       run: fromRecording((record, findings) => checkEncapsulation(context, record, findings)),
     },
   ]
+}
+
+/** Names the members of the network that are not among the `checked` workloads. */
+function leftOut({ workloads }: VerifyContext, checked: VerifyContext, network: string): string {
+  const others = workloads.filter((each) => each.wanted.networks.includes(network) && !checked.workloads.includes(each))
+  return others.length === 0 ? "" : ` (not checked: ${others.map(({ name }) => name).join(", ")})`
 }
 
 /** Whether the exchange passes this host's underlay interface as VXLAN. */

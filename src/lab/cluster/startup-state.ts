@@ -1,0 +1,143 @@
+/** Finds what a lab's workloads still lack: commands of `exec`, routes, sysctls, and the start of `command`. */
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import { tryOr } from "../../base/errors.ts"
+import { withoutControls } from "../../base/excerpt.ts"
+import { shellWord } from "../../base/shell-word.ts"
+import type { Client } from "../../client/client.ts"
+import { sysctlPath } from "../../kernel/sysctl.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
+import { NO_NAMESPACE, withNamespace } from "../../linux/namespaces.ts"
+import { familyOf, parseIp, subnetContains, subnetOfInterface } from "../../model/addresses/ip.ts"
+import { NETNS_DIRECTORY } from "../../model/dataplane.ts"
+import type { WorkloadView } from "../../model/workload.ts"
+import { clientOf, pathInsideHost } from "../host/daemon.ts"
+import { type Inside, readInside } from "../host/inside.ts"
+import type { LabPaths } from "../paths.ts"
+import type { LabRoute, LabWorkload } from "../topology.ts"
+import { HOLD_SCRIPT, type StartupStep } from "./steps.ts"
+
+/** Lines of a failed command's output in a message. */
+const SHOWN_LINES_MAX = 5
+const SHOWN_LINE_MAX_CHARS = 300
+const SHOWN_COMMAND_MAX_CHARS = 120
+
+export interface ObservedWorkload {
+  workload: LabWorkload
+  view: WorkloadView
+  client: Client
+  /** Path of its network namespace for this process. */
+  netns: string
+  /** A line `started PID START-TIME` for each start of a command of `exec`, and `done` for each success. */
+  execFile: string
+}
+
+/** Leaves out workloads that their node does not list. Errors: lab_node_down. */
+export async function observeWorkloads(
+  paths: LabPaths,
+  workloads: readonly LabWorkload[],
+): Promise<ObservedWorkload[]> {
+  const ofHost = async (host: string) => {
+    const client = clientOf(paths, host)
+    return (await client.workloads()).flatMap((view) => {
+      const workload = workloads.find((each) => each.name === view.name && each.host === host)
+      const netns = pathInsideHost(paths, host, `${NETNS_DIRECTORY}/ovl-${view.name}`)
+      return workload ? [{ workload, view, client, netns, execFile: join(paths.execDir, view.id) }] : []
+    })
+  }
+  const found = await Promise.all([...new Set(workloads.map(({ host }) => host))].map(ofHost))
+  return found.flat().sort((a, b) => workloads.indexOf(a.workload) - workloads.indexOf(b.workload))
+}
+
+/** The steps that follow `ovl run`. */
+export function stepsOfNew({ exec, routes = [], command }: LabWorkload): StartupStep[] {
+  if (exec === undefined) return []
+  return [
+    ...exec.map((command, at): StartupStep => ({ do: "workload-exec", at, command })),
+    ...routes.filter(({ afterExec }) => afterExec).map((route): StartupStep => ({ do: "workload-route", route })),
+    ...(command.length === 0 ? [] : [{ do: "workload-continue" } as const]),
+  ]
+}
+
+/** In the order in which they must run; empty for a workload that has exited. */
+export function pendingSteps(observed: ObservedWorkload): StartupStep[] {
+  const { workload, view, netns } = observed
+  if (view.status === "exited") return []
+  const done = execLines(observed).filter((line) => line === "done").length
+  const words = tryOr("", () => readFileSync(`/proc/${view.pid}/cmdline`, "utf8")).split("\0")
+  return [
+    ...stepsOfNew(workload).filter((step) => step.do === "workload-exec" && step.at >= done),
+    // The namespace goes when the command ends.
+    ...(nullOnErrno(NO_NAMESPACE, () => missingSettings(workload, netns)) ?? []),
+    ...(words[2] === HOLD_SCRIPT ? [{ do: "workload-continue" } as const] : []),
+  ]
+}
+
+export function execLines({ execFile }: ObservedWorkload): string[] {
+  return tryOr("", () => readFileSync(execFile, "utf8")).split("\n")
+}
+
+function missingSettings({ routes = [], sysctls = {} }: LabWorkload, netns: string): StartupStep[] {
+  const inside = routes.length === 0 ? null : readInside(netns)
+  return [
+    ...Object.entries(sysctls)
+      .filter(([key, value]) => !isSameValue(sysctlOf(netns, key) ?? value, value))
+      .map(([key, value]): StartupStep => ({ do: "workload-sysctl", key, value })),
+    ...routes
+      .filter((route) => inside && routeState(route, inside) === "missing")
+      .map((route): StartupStep => ({ do: "workload-route", route })),
+  ]
+}
+
+/** Null for a key that can only be written, such as net.ipv4.route.flush; "" for one that does not exist. */
+export function sysctlOf(netns: string, key: string): string | null {
+  const read = () => nullOnErrno(["ENOENT"], () => readFileSync(sysctlPath(key), "utf8").trim()) ?? ""
+  return withNamespace(netns, () => nullOnErrno(["EACCES"], read))
+}
+
+/** The kernel prints numbers in decimal, with tabs between several. Fewer numbers than a key has set its first ones. */
+function isSameValue(actual: string, wanted: string): boolean {
+  const words = actual.split(/\s+/)
+  const isSame = (word: string, at: number) => word === words[at] || (words[at] && Number(word) === Number(words[at]))
+  return wanted.trim().split(/\s+/).every(isSame)
+}
+
+/** The kernel deletes the routes of a link that is set down. */
+export function routeState({ dst, via, dev }: LabRoute, { links, routes }: Inside): "set" | "link down" | "missing" {
+  if (routes.some((each) => each.dst === dst && [each, ...each.paths].some((path) => path.via === via))) return "set"
+  const leadsThere = ({ name, addresses }: Inside["links"][number]) =>
+    dev === null ? addresses.some((own) => subnetContains(subnetOfInterface(own), parseIp(via)!)) : name === dev
+  // It also deletes its IPv6 addresses.
+  const link = links.find(leadsThere) ?? links.find(({ kind, up }) => familyOf(via) === 6 && kind === "veth" && !up)
+  return link?.up === false ? "link down" : "missing"
+}
+
+/** The command as the file has it, cut to one short line. */
+export function commandText(command: readonly string[]): string {
+  const isScript = command.length === 3 && command[0] === "sh" && command[1] === "-c"
+  const text = isScript ? command[2]!.trim() : command.map(shellWord).join(" ")
+  const shown = text.split("\n")[0]!.slice(0, SHOWN_COMMAND_MAX_CHARS)
+  return `\`${withoutControls(shown)}${shown === text ? "" : " ..."}\``
+}
+
+/** The last lines of the workload's log, fit for a terminal. */
+export async function lastLines({ client, view }: ObservedWorkload, more = 0): Promise<string[]> {
+  const chunks = await Array.fromAsync(client.logs(view.name, { tail: SHOWN_LINES_MAX + more }))
+  const lines = Buffer.concat(chunks).toString().split("\n")
+  return lines.filter((line) => line !== "").map((line) => withoutControls(line.slice(-SHOWN_LINE_MAX_CHARS)))
+}
+
+/** How the command of a workload has ended, and its output after that of `exec`. */
+export async function describeExit(observed: ObservedWorkload): Promise<{ text: string; lines: string[] }> {
+  const { workload, view } = observed
+  if (workload.command.length === 0 || view.exitCode === null) return { text: "it was stopped", lines: [] }
+  const lines = await lastLines(observed)
+  const reason = view.reason ? ` (${view.reason})` : ""
+  return {
+    text: `command ${commandText(workload.command)} exited with status ${view.exitCode}${reason}`,
+    lines: lines.slice(lines.findLastIndex((line) => line.startsWith(EXEC_LOG_PREFIX)) + 1),
+  }
+}
+
+/** Begins the lines that `lab up` writes to a workload's log before and after each command of `exec`. */
+export const EXEC_LOG_PREFIX = "ovl lab: exec"

@@ -1,0 +1,182 @@
+/**
+ * The last part of `lab up`, when all workloads exist: runs their `exec`, sets the routes and sysctls that they lack, lets
+ * their `command` start, and watches it for a moment.
+ */
+import { appendFileSync, closeSync, mkdirSync, openSync, readdirSync, rmSync, writeSync } from "node:fs"
+import { join } from "node:path"
+import { messageOf, OvlError } from "../../base/errors.ts"
+import { writeSysctl } from "../../kernel/sysctl.ts"
+import { isErrno } from "../../linux/errno.ts"
+import { isStopped, kill, pidAlive, processStartTime, SIGKILL } from "../../linux/process.ts"
+import { selfCommand } from "../../linux/self-command.ts"
+import { link, NetlinkSocket, route } from "../../netlink/index.ts"
+import { spawnOnHost } from "../host/daemon.ts"
+import { COMMAND_WATCH_MS, EXEC_TIMEOUT_MS, POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
+import type { LabPaths } from "../paths.ts"
+import type { Progress } from "../progress.ts"
+import { runLimited } from "../run-limited.ts"
+import { type LabRoute, routeWords, type Topology } from "../topology.ts"
+import {
+  commandText,
+  describeExit,
+  EXEC_LOG_PREFIX,
+  execLines,
+  lastLines,
+  type ObservedWorkload,
+  observeWorkloads,
+  pendingSteps,
+} from "./startup-state.ts"
+
+/** Workloads whose `exec` runs at a time. More than processors: a command may wait for another workload. */
+const EXECS_AT_ONCE_MAX = 32
+/** Failed workloads that one error describes. */
+const SHOWN_FAILURES_MAX = 5
+/** How long output may take to reach the workload's log. */
+const LOG_DELAY_MS = 1_000
+/** The shell records the success itself, so that it counts also if `lab up` is interrupted meanwhile. */
+const RECORD_SUCCESS = '"$@" 3>&- && echo done >&3'
+
+/**
+ * `started`: the names of the workloads that this `up` has started. Returns true if anything was done. Errors:
+ * lab_exec_failed, lab_command_failed.
+ */
+export async function finishWorkloads(
+  paths: LabPaths,
+  { workloads }: Topology,
+  started: readonly string[],
+  progress: Progress,
+  timeoutMs = EXEC_TIMEOUT_MS,
+): Promise<boolean> {
+  const observed = await observeWorkloads(paths, workloads)
+  const pending = observed.filter((each) => pendingSteps(each).length > 0)
+  mkdirSync(paths.execDir, { recursive: true })
+  for (const id of readdirSync(paths.execDir))
+    if (!observed.some(({ view }) => view.id === id)) rmSync(join(paths.execDir, id))
+  if (pending.length > 0) progress("commands in the workloads")
+  const failures = new Map<ObservedWorkload, string>()
+  await runLimited(pending, EXECS_AT_ONCE_MAX, async (each) => {
+    await finish(paths, each, timeoutMs).catch((error) => failures.set(each, messageOf(error)))
+  })
+  const failed = pending.filter((each) => failures.has(each))
+  if (failed.length > 0) throw failure(paths, "lab_exec_failed", failed, (each) => failures.get(each)!)
+  const fresh = observed.filter((each) => started.includes(each.view.name) || pending.includes(each))
+  await watchCommands(
+    paths,
+    fresh.filter(({ workload }) => workload.command.length > 0),
+  )
+  return pending.length > 0
+}
+
+async function finish(paths: LabPaths, observed: ObservedWorkload, timeoutMs: number): Promise<void> {
+  const { netns, view } = observed
+  killInterrupted(observed)
+  for (const step of pendingSteps(observed))
+    if (step.do === "workload-exec") await runExec(paths, observed, step, timeoutMs)
+  // Read again: the commands may have added routes, or set links down.
+  for (const step of pendingSteps(observed)) {
+    if (step.do === "workload-route") addRoute(netns, step.route)
+    else if (step.do === "workload-sysctl") writeSysctl(netns, step.key, step.value, null)
+    else if (step.do === "workload-continue") {
+      await waitUntil(() => isStopped(view.pid!), STOP_TIMEOUT_MS)
+      process.kill(view.pid!, "SIGCONT")
+    }
+  }
+}
+
+/** Ends the command that an interrupted `up` has left running. */
+function killInterrupted(observed: ObservedWorkload): void {
+  const last = execLines(observed).findLast((line) => line.startsWith("started "))
+  const [pid = 0, startTime] = (last ?? "").split(" ").slice(1).map(Number)
+  if (pid > 0 && pidAlive(pid, startTime)) kill(-pid, SIGKILL)
+}
+
+/** Output goes to the pipe of the workload's log, which is bounded, and which background processes may keep open. */
+async function runExec(
+  paths: LabPaths,
+  observed: ObservedWorkload,
+  { at, command }: { at: number; command: readonly string[] },
+  timeoutMs: number,
+): Promise<void> {
+  const { workload, view, execFile } = observed
+  using open = new DisposableStack()
+  const log = open.adopt(openSync(`/proc/${view.pid}/fd/1`, "w"), closeSync)
+  const record = open.adopt(openSync(execFile, "a", 0o600), closeSync)
+  const header = `${EXEC_LOG_PREFIX}[${at}] ${commandText(command)}`
+  writeSync(log, `${header}\n`)
+  const argv = ["sh", "-c", RECORD_SUCCESS, "sh", ...selfCommand(["exec", workload.name, "--", ...command])]
+  const child = spawnOnHost(paths, workload.host, argv, { stdio: ["ignore", log, log, record] })
+  const pid = child.pid!
+  appendFileSync(record, `started ${pid} ${processStartTime(pid)}\n`)
+  const { promise, resolve, reject } = Promise.withResolvers<string | null>()
+  child.once("error", reject)
+  child.once("exit", (status, signal) => resolve(status === 0 ? null : `exited with status ${status ?? signal}`))
+  const timer = setTimeout(() => {
+    resolve(`did not end within the limit of ${timeoutMs / 1000} s: end it with & or make it the \`command\``)
+    kill(-pid, SIGKILL)
+  }, timeoutMs)
+  const outcome = await promise.finally(() => clearTimeout(timer))
+  if (outcome === null) return
+  const footer = `${EXEC_LOG_PREFIX}[${at}] failed (pid ${pid})`
+  writeSync(log, `\n${footer}\n`)
+  await waitUntil(async () => (await lastLines(observed)).includes(footer), LOG_DELAY_MS)
+  const lines = (await lastLines(observed, 2)).filter((line) => line !== footer)
+  const own = lines.slice(lines.findLastIndex((line) => line.includes(`${EXEC_LOG_PREFIX}[`)) + 1)
+  throw new Error(withOutput(`exec[${at}] ${commandText(command)} ${outcome}`, own))
+}
+
+function addRoute(netns: string, wanted: LabRoute): void {
+  const { dst, via, dev } = wanted
+  const refusal = (why: string) => new Error(`cannot add the route ${routeWords(wanted).join(" ")}: ${why}`)
+  using socket = NetlinkSocket.open({ namespace: netns })
+  const index = dev === null ? undefined : link.indexOf(socket, dev)
+  if (index === null) throw refusal(`no interface ${dev}`)
+  try {
+    route.replace(socket, { dst, via, index })
+  } catch (error) {
+    const isOffLink = isErrno(error, "ENETUNREACH") || isErrno(error, "EHOSTUNREACH")
+    throw refusal(isOffLink ? `no interface has an address in the subnet of ${via}` : messageOf(error))
+  }
+}
+
+/** A command that ends with status 0 has done its job. */
+async function watchCommands(paths: LabPaths, watched: readonly ObservedWorkload[]): Promise<void> {
+  if (watched.length === 0) return
+  await Bun.sleep(COMMAND_WATCH_MS)
+  const ended = watched.filter(({ view }) => view.pid === null || !pidAlive(view.pid)).map(({ workload }) => workload)
+  let now: ObservedWorkload[] = []
+  // The daemon reports the status when it has removed the endpoints.
+  await waitUntil(async () => {
+    now = await observeWorkloads(paths, ended)
+    return now.every(({ view }) => view.status === "exited")
+  }, STOP_TIMEOUT_MS)
+  const failed = now.filter(({ view }) => view.exitCode !== 0)
+  const exits = await Promise.all(failed.map(describeExit))
+  const describe = (_: unknown, at: number) => withOutput(exits[at]!.text, exits[at]!.lines)
+  if (failed.length > 0) throw failure(paths, "lab_command_failed", failed, describe)
+}
+
+function withOutput(text: string, lines: readonly string[]): string {
+  return lines.length === 0 ? text : [`${text}:`, ...lines].join("\n    ")
+}
+
+function failure(
+  { lab }: LabPaths,
+  code: "lab_exec_failed" | "lab_command_failed",
+  failed: readonly ObservedWorkload[],
+  describe: (each: ObservedWorkload, at: number) => string,
+): OvlError {
+  const parts = failed
+    .slice(0, SHOWN_FAILURES_MAX)
+    .map((each, at) => `workload ${each.view.name}: ${describe(each, at)}`)
+  if (failed.length > parts.length) parts.push(`and ${failed.length - parts.length} more`)
+  const { name, host } = failed[0]!.workload
+  const ovl = `ovl lab exec --name ${lab} ${host} -- ovl`
+  const again = `correct it and run \`ovl lab up\` again; \`${ovl} logs ${name}\` has all output`
+  const hint = code === "lab_exec_failed" ? `${again}; after \`${ovl} rm --force ${name}\`, exec starts over` : again
+  return new OvlError(code, `lab ${lab}: ${parts.join("\n")}`, { hint })
+}
+
+async function waitUntil(isTrue: () => boolean | Promise<boolean>, ms: number): Promise<void> {
+  const until = performance.now() + ms
+  while (!(await isTrue()) && performance.now() < until) await Bun.sleep(POLL_MS)
+}

@@ -1,0 +1,32 @@
+/** Reads how a workload has configured its network namespace. */
+import { existsSync, readFileSync } from "node:fs"
+import { withNamespace } from "../../linux/namespaces.ts"
+import { addr, type Link, link, NetlinkSocket, type Route, route } from "../../netlink/index.ts"
+import { GET_CHAIN, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+
+/** NFPROTO_UNSPEC: a dump of all families. */
+const ANY_FAMILY = 0
+const LEGACY_TABLES = "/proc/thread-self/net/ip_tables_names"
+
+export interface Inside {
+  /** Addresses have their prefix length. Without those of the loopback range and link-local IPv6 ones. */
+  links: (Link & { addresses: string[] })[]
+  /** Of the main table. */
+  routes: Route[]
+}
+
+export function readInside(netns: string): Inside {
+  using socket = NetlinkSocket.open({ namespace: netns })
+  const addresses = addr.list(socket).filter(({ address }) => !/^(127\.|::1$|fe80:)/.test(address))
+  const links = link.list(socket).map((each) => {
+    const own = addresses.filter(({ index }) => index === each.index)
+    return { ...each, addresses: own.map(({ address, prefixLength }) => `${address}/${prefixLength}`) }
+  })
+  return { links, routes: route.list(socket) }
+}
+
+/** Whether the namespace has chains of nf_tables, or tables of iptables-legacy. */
+export function hasFirewall(netns: string): boolean {
+  if (NetfilterSocket.useIfSupported(netns, (socket) => socket.dump(GET_CHAIN, [], ANY_FAMILY).length > 0)) return true
+  return withNamespace(netns, () => existsSync(LEGACY_TABLES) && readFileSync(LEGACY_TABLES).length > 0)
+}

@@ -1,0 +1,178 @@
+/**
+ * Checks the inside of each workload: what ovl and the file put there must be there. What the workload has added is its
+ * own. So are its changes of ovl's values, if it runs programs or is on a network that allows spoofing.
+ */
+import { VXLAN_OVERHEAD_V4_BYTES } from "../../../base/limits.ts"
+import { formatCidr, parseInterfaceAddress, subnetOf } from "../../../model/addresses/ipv4.ts"
+import { familyOf } from "../../../model/addresses/ip.ts"
+import { macOfIpv4 } from "../../../model/addresses/mac.ts"
+import { addressesOf, type EndpointView } from "../../../model/endpoint.ts"
+import type { NetworkView } from "../../../model/network.ts"
+import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
+import { link, NetlinkSocket, type Route } from "../../../netlink/index.ts"
+import {
+  commandText,
+  describeExit,
+  type ObservedWorkload,
+  pendingSteps,
+  routeState,
+  sysctlOf,
+} from "../../cluster/startup-state.ts"
+import { type Inside, readInside } from "../../host/inside.ts"
+import { routeWords, runsPrograms } from "../../topology.ts"
+import { HOST_LINK } from "../../underlay/desired.ts"
+import type { Check, Findings } from "../check.ts"
+import type { VerifiedHost, VerifiedWorkload, VerifyContext } from "../context.ts"
+
+const OVERLAY_MAC_PREFIX = "02:42:"
+
+/** An interface as ovl has made it. */
+interface Expected {
+  name: string
+  mac: string
+  mtu: number
+  addresses: string[]
+  /** `isOptional`: the workload may delete it. */
+  routes: { dst: string; via: string | null; isOptional?: boolean }[]
+}
+
+export function workloadChecks(context: VerifyContext): Check[] {
+  const interfaces = context.workloads.map((workload) => ({
+    name: `${workload.name}: interfaces and routes`,
+    run: (findings: Findings) => checkInterfaces(context, workload, findings),
+  }))
+  const startups = context.observed.flatMap((observed): Check[] => {
+    const { name, command, exec, routes, sysctls } = observed.workload
+    if (observed.view.status === "exited")
+      return [{ name: `${name}: has exited`, run: (findings) => checkExit(observed, findings) }]
+    const keys = Object.entries({ exec, routes, sysctls, command: command[0] }).filter(([, value]) => value)
+    const title = `${name}: ${keys.map(([key]) => key).join(", ")} of the file`
+    return exec || routes || sysctls ? [{ name: title, run: (findings) => checkStartup(observed, findings) }] : []
+  })
+  return [...interfaces, ...startups]
+}
+
+async function checkExit(observed: ObservedWorkload, findings: Findings): Promise<void> {
+  const { text, lines } = await describeExit(observed)
+  const failure = `${[text, lines.join(" | ")].filter(Boolean).join(": ")}; \`ovl lab up\` starts it again`
+  findings.expect(observed.view.exitCode === 0 && observed.workload.command.length > 0, text, failure)
+}
+
+function checkStartup(observed: ObservedWorkload, findings: Findings): void {
+  const { workload, netns } = observed
+  for (const step of pendingSteps(observed)) {
+    if (step.do === "workload-exec") findings.fail(`exec[${step.at}] ${commandText(step.command)} has not succeeded`)
+    else if (step.do === "workload-route") findings.fail(`the route ${routeWords(step.route).join(" ")} is missing`)
+    else if (step.do === "workload-continue") findings.fail("the command has not started")
+    else findings.fail(`${step.key} is ${sysctlOf(netns, step.key) || "missing"}, not ${step.value}`)
+  }
+  if (workload.exec) findings.pass("exec has succeeded")
+  if (workload.command.length > 0) findings.pass("the command runs")
+  const inside = readInside(netns)
+  for (const route of workload.routes ?? [])
+    findings.pass(`${routeWords(route).join(" ")}: ${routeState(route, inside)}`)
+  for (const key of Object.keys(workload.sysctls ?? {}))
+    findings.pass(`${key}: ${sysctlOf(netns, key) ?? "cannot be read, not checked"}`)
+}
+
+function checkInterfaces(context: VerifyContext, workload: VerifiedWorkload, findings: Findings): void {
+  const inside = readInside(workload.netns)
+  const mayChange = allowsSpoof(workload) || runsPrograms(workload.wanted)
+  for (const expected of expectedInterfaces(context, workload)) {
+    const actual = inside.links.find(({ name }) => name === expected.name)
+    if (!actual) {
+      findings.fail(`${expected.name} is missing`)
+      continue
+    }
+    const [is, wanted] = [linkText(actual), linkText({ ...expected, up: true })]
+    if (is === wanted) findings.pass(is)
+    else findings.expect(mayChange, `${is}, by the workload`, `${is}, not ${wanted}`)
+    if (actual.up) checkAddressesAndRoutes(expected, actual, inside, allowsSpoof(workload), findings)
+  }
+  const secure = workload.endpoints.flatMap(({ network }) => (network.secure ? network.subnets : []))
+  for (const { subnet } of secure.filter(({ subnet }) => isIpv4(subnet))) {
+    const exists = inside.routes.some(({ type, dst }) => type === "unreachable" && dst === subnet)
+    findings.expect(exists, `unreachable ${subnet}`, `the route unreachable ${subnet} is missing`)
+  }
+}
+
+function allowsSpoof({ endpoints }: VerifiedWorkload): boolean {
+  return endpoints.some(({ network }) => network.allowSpoof)
+}
+
+function linkText({ name, mac, mtu, up }: { name: string; mac: string | null; mtu: number; up: boolean }): string {
+  return `${name} ${mac} mtu ${mtu} ${up ? "up" : "down"}`
+}
+
+/** `mayReaddress`: the interface may have other addresses, or be the port of a bridge. */
+function checkAddressesAndRoutes(
+  expected: Expected,
+  { name, index, addresses, master, ipv6 }: Inside["links"][number],
+  { links, routes }: Inside,
+  mayReaddress: boolean,
+  findings: Findings,
+): void {
+  const isEnabled = (address: string) => isIpv4(address) || ipv6
+  const missing = expected.addresses.filter((address) => isEnabled(address) && !addresses.includes(address))
+  for (const address of missing) {
+    const isMoved = master !== null || links.some((other) => other.addresses.includes(address))
+    const isReplaced = addresses.some((own) => familyOf(own) === familyOf(address))
+    const fact = `${name} does not have ${address}`
+    findings.expect(mayReaddress && (isMoved || isReplaced), `${fact}, by the workload`, fact)
+  }
+  if (addresses.length > 0) findings.pass(`${name} has ${addresses.join(" ")}`)
+  if (missing.length > 0) return
+  for (const { dst, via, isOptional } of expected.routes.filter((route) => isEnabled(route.via ?? route.dst))) {
+    const text = `${dst}${via === null ? "" : ` via ${via}`} dev ${name}`
+    const isThere = (route: Route) => route.dst === dst && route.family === familyOf(via ?? dst)
+    if (routes.some((route) => isThere(route) && route.via === via && route.index === index)) findings.pass(text)
+    else if (routes.some((route) => isThere(route) && route.type === "unicast")) findings.pass(`${text}: replaced`)
+    else findings.expect(isOptional === true, `${text}: deleted by the workload`, `the route ${text} is missing`)
+  }
+}
+
+function expectedInterfaces(context: VerifyContext, workload: VerifiedWorkload): Expected[] {
+  const { endpoints, egress, host, wanted } = workload
+  const own = endpoints.map(({ network, endpoint }): Expected => {
+    const onLink = network.subnets.map(({ subnet }) => ({ dst: subnet, via: null }))
+    // Those of the file have their own check.
+    const byRouter = (endpoint.routes ?? []).filter(({ via }) => !wanted.routes?.some((route) => route.via === via))
+    const [mac, mtu] = [macOf(endpoint), overlayMtu(context, network)]
+    const addresses = [...new Set(addressesOf(endpoint))]
+    return { name: endpoint.ifname, mac, mtu, addresses, routes: [...onLink, ...byRouter] }
+  })
+  if (!egress) return own
+  const address = parseInterfaceAddress(egress.ip)
+  const routes = [
+    { dst: formatCidr(subnetOf(address)), via: null },
+    { dst: "default", via: egress.gateway, isOptional: allowsSpoof(workload) },
+  ]
+  const [mac, mtu] = [macOfIpv4(address.address), underlayMtu(host)]
+  return [...own, { name: egress.ifname, mac, mtu, addresses: [egress.ip], routes }]
+}
+
+/** Expected MAC: 02:42 and the IPv4 address, unless the endpoint has no IPv4 address or a requested MAC. */
+function macOf({ ip, mac }: EndpointView): string {
+  const derived = ip && isIpv4(ip) ? macOfIpv4(parseInterfaceAddress(ip).address) : mac
+  return mac.startsWith(OVERLAY_MAC_PREFIX) ? derived : mac
+}
+
+function isIpv4(address: string): boolean {
+  return !address.includes(":")
+}
+
+/**
+ * The MTU of the network's specification, or the smallest underlay MTU of the hosts with workloads on the network, minus the
+ * VXLAN overhead.
+ */
+function overlayMtu({ workloads, topology }: VerifyContext, { name, secure }: NetworkView): number {
+  const requested = topology.networks.find((each) => each.name === name)?.mtu
+  const members = workloads.filter(({ endpoints }) => endpoints.some(({ network }) => network.name === name))
+  const overhead = VXLAN_OVERHEAD_V4_BYTES + (secure ? WIREGUARD_OVERHEAD_BYTES[4] : 0)
+  return requested ?? Math.min(...members.map(({ host }) => underlayMtu(host))) - overhead
+}
+
+function underlayMtu(host: VerifiedHost): number {
+  using socket = NetlinkSocket.open({ namespace: host.netns })
+  return link.get(socket, HOST_LINK)?.mtu ?? 0
+}
