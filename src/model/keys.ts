@@ -36,6 +36,8 @@ export const addressKey = (networkId: string, address: string): string => `${add
 export const macsPrefix = (networkId: string): string => `ovl/macs/${networkId}/`
 export const macKey = (networkId: string, mac: string): string => `${macsPrefix(networkId)}${mac}`
 
+export const formerGuestsKey = (networkId: string): string => `ovl/former-guests/${networkId}`
+
 export const reservedAddressKey = (networkId: string, address: string): string =>
   `ovl/reserved-addresses/${networkId}/${address}`
 export const networkReservationsPrefix = (networkId: string): string => `ovl/network-reservations/${networkId}/`

@@ -16,6 +16,7 @@ import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, endpointLock, networkLock } from "../transactions.ts"
 import type { EndpointSpec, EndpointUpdate } from "../cluster.ts"
 import { EndpointCreation, type EndpointRequest } from "./creation.ts"
+import { withFormerGuest } from "./former-guests.ts"
 import { claimMac } from "./macs.ts"
 import { removableAtOnce, removal } from "./removal.ts"
 import { recordKey } from "../../model/resources.ts"
@@ -35,7 +36,7 @@ export async function createEndpoints(
   const created = timestamp(context.clock)
   const locks = [...new Set(specs.map((spec) => networkLock(spec.networkId)))]
   const decided = await context.transactions.run(locks, () =>
-    new EndpointCreation(context.store, created).decide(requests),
+    new EndpointCreation(context.store, created).decide(requests.map((each) => withFormerGuest(context.store, each))),
   )
   return { endpoints: decided.result, revision: decided.revision }
 }

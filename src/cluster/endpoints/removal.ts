@@ -9,6 +9,8 @@ import { addressPools, cursorOf, type NetworkCursor, poolFor, release, withCurso
 import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { deleteRecord, put, readRecord, readVersioned, remove } from "../records.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
+import { rememberGuests } from "./former-guests.ts"
 import * as keys from "../../model/keys.ts"
 import { recordKey } from "../../model/resources.ts"
 
@@ -30,14 +32,14 @@ export function endpointRecord(store: Store, id: string): EndpointRecord {
   return endpoint
 }
 
-/** Of TRANSACTION_PARTS_MAX, ENDPOINTS_PER_CALL_MAX endpoints leave 1,280. Each port or range takes one. */
+/** Of TRANSACTION_PARTS_MAX, ENDPOINTS_PER_CALL_MAX endpoints leave 1,280. Each port, range or guest takes one. */
 const PORTS_PER_REMOVAL_MAX = 1_024
 
 /** The first of up to ENDPOINTS_PER_CALL_MAX endpoints that one transaction can remove; at least one. */
 export function removableAtOnce(endpoints: EndpointRecord[]): EndpointRecord[] {
   let ports = 0
   return endpoints.filter((endpoint, at) => {
-    ports += endpoint.ports?.length ?? 0
+    ports += (endpoint.ports?.length ?? 0) + Number(isGuest(endpoint))
     return at === 0 || ports <= PORTS_PER_REMOVAL_MAX
   })
 }
@@ -73,7 +75,7 @@ function releaseAddresses(store: Store, networkId: string, endpoints: EndpointRe
     return withCursor(before, pool, release(pool, cursorOf(before, pool), address))
   }, value)
   changes.compare.push({ key, modRevision })
-  changes.operations.push(put(key, cursor))
+  changes.operations.push(put(key, cursor), ...rememberGuests(store, networkId, endpoints))
 }
 
 function releaseName(store: Store, workload: string, endpoints: EndpointRecord[], changes: Changes): void {

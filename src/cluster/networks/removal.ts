@@ -70,6 +70,7 @@ function networkRemoval(store: Store, network: NetworkRecord): { compare: Compar
     operations: [
       ...deleteRecord("networks", network),
       remove(keys.addressCursorKey(network.id)),
+      remove(keys.formerGuestsKey(network.id)),
       put(keys.NETWORKS_CURSOR_KEY, { ...cursor, count: cursor.count - 1 }),
       remove(keys.dockerKey(kvPrefix, network.id)),
     ],
