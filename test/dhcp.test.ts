@@ -1,17 +1,22 @@
 /** Replies to guests that real clients rarely cause; `e2e/guests.test.ts` has the usual ones. */
 import { expect, test } from "bun:test"
 import { SeededRandom } from "./support/seeded-random.ts"
-import type { GuestLease } from "../src/model/guest.ts"
+import type { GuestAddress, GuestLease } from "../src/model/guest.ts"
 import { answerGuest } from "../src/packets/dhcp/answer.ts"
+
+function own(address: string, subnet: string, gateway: string): GuestAddress {
+  return { address, subnet, gateway, nameServer: gateway, router: gateway, otherSubnets: [], hasEgress: true }
+}
 
 const LEASE: GuestLease = {
   mac: "52:54:00:00:00:09",
   hostname: "db",
   mtu: 1450,
   gatewayMac: "02:42:0a:00:00:01",
+  multicast: false,
   searchDomains: ["a..b", "example.org"],
-  ipv4: { address: "10.0.0.9", subnet: "10.0.0.0/24", gateway: "10.0.0.1", otherSubnets: [], hasEgress: true },
-  ipv6: { address: "fd00::9", subnet: "fd00::/64", gateway: "fd00::1", otherSubnets: [], hasEgress: true },
+  ipv4: own("10.0.0.9", "10.0.0.0/24", "10.0.0.1"),
+  ipv6: own("fd00::9", "fd00::/64", "fd00::1"),
 }
 const MAC = "525400000009"
 const zeros = (count: number) => "00".repeat(count)
@@ -69,6 +74,18 @@ test.each([
   ["a DHCPv6 request to another server", dhcp6("03", CLIENT, option6("02", zeros(10)), holding("09"))],
 ])("no answer to %s", (_what, request) => {
   expect(answer(request)).toBeNull()
+})
+
+test("a lease without a name server names none by DHCPv6 or in a router advertisement", () => {
+  const withoutNames = { ...LEASE, ipv6: { ...LEASE.ipv6!, nameServer: null } }
+  const solicitation = `333300000002${MAC}86dd6000000000083aff${zeros(16)}ff02${zeros(13)}0285${zeros(7)}`
+  for (const request of [dhcp6("0b"), solicitation]) {
+    const namesServer = (lease: GuestLease) =>
+      answerGuest(Uint8Array.fromHex(request), lease)!
+        .toHex()
+        .includes(`fd00${zeros(13)}01`)
+    expect([LEASE, withoutNames].map(namesServer)).toEqual([true, false])
+  }
 })
 
 test("damaged requests get no answer or one that fits every link", () => {

@@ -6,7 +6,7 @@ import type { Clock } from "../base/clock.ts"
 import { bareIp, canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import { aliasesOf } from "../model/aliases.ts"
 import type { Catalog, ChangeBatch } from "../model/catalog.ts"
-import { kindOf } from "../model/endpoint-kind.ts"
+import { isGuest, kindOf } from "../model/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { nodesWithout } from "../model/features.ts"
 import { foldName } from "../model/names.ts"
@@ -88,7 +88,9 @@ export class WorkloadNames {
     const networks = [through]
     for (const { networkId: id, nodeId, netns } of this.#catalog.endpointsOfWorkload(own.workload)) {
       const network = id === networkId ? undefined : this.#catalog.networks.get(id)
-      if (network && hasGateway(network) && nodeId === own.nodeId && netns === own.netns) networks.push(network)
+      // Each tap device of a guest has a namespace of its own.
+      const isSame = nodeId === own.nodeId && (netns === own.netns || isGuest(own))
+      if (network && hasGateway(network) && isSame) networks.push(network)
     }
     return { workload: own.workload, networks, program: own.owner?.program }
   }

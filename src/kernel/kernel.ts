@@ -115,6 +115,8 @@ export interface GuestDriver {
    * Errors: tap_taken, tap_failed, and those of the kernel.
    */
   ensure(state: GuestState): string[]
+  /** Call when a network's last guest on this node is gone. The network's namespace may be gone too. */
+  releaseNetwork(ns: NamespacePath): void
   /** Removes the links and relays of the tap devices for which `isMeant` is true. Returns a line for each object. */
   remove(isMeant: (tap: string) => boolean): string[]
 }

@@ -13,7 +13,7 @@ import type {
   PathMtu,
 } from "../model/observed.ts"
 import { linuxDiagnostics } from "./diagnostics.ts"
-import { ensureGuest, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
+import { ensureGuest, releaseNetwork, removeGuests, requireFreeTap } from "./guests/guest-devices.ts"
 import { readEgress, readNetwork, readPort } from "./observe/bridges.ts"
 import {
   IDENTIFIED_NAMESPACES_MAX,
@@ -81,7 +81,7 @@ export class LinuxKernel implements Kernel {
     removeDevice,
     remove: removeTunnel,
   }
-  readonly guests: GuestDriver = { requireFreeTap, ensure: ensureGuest, remove: removeGuests }
+  readonly guests: GuestDriver = { requireFreeTap, ensure: ensureGuest, releaseNetwork, remove: removeGuests }
   readonly diagnostics = linuxDiagnostics
   readonly sockets = linuxSockets
   private readonly namespaces: NamespaceSockets

@@ -30,6 +30,8 @@ export const endpointOwnerSchema = z.object({
   ifname: z.string().max(15),
   /** For a tap device: the user that may open it. Left out: only root. */
   uid: z.int().min(0).optional(),
+  /** For a tap device: it was attached with `--no-egress`. A server of 0.2.0 drops the field. */
+  noEgress: z.boolean().optional(),
   /** Of `attach --container`: `id` is the container's name, and the endpoint outlives the container's namespace. */
   followed: z.boolean().optional(),
   /** Of a followed container that can be renamed: the runtime's id. Only written with the feature `followed_renames`. */

@@ -17,11 +17,14 @@ export function relayNamespace(tap: string): NamespacePath {
 export interface GuestAddress {
   address: string
   subnet: string
-  /** Of `subnet`; also the name server. */
-  gateway: string
+  /** Of `subnet`. */
+  gateway: string | null
+  nameServer: string | null
+  /** Of the default route. In IPv6 the relay advertises itself instead, and forwards. */
+  router: string | null
   /** The network's other subnets of this family, which are on the same link. */
   otherSubnets: readonly string[]
-  /** The gateway is the guest's default router. */
+  /** The relay's default route is on its egress interface. */
   hasEgress: boolean
 }
 
@@ -31,13 +34,23 @@ export interface GuestLease {
   hostname: string
   mtu: number
   gatewayMac: string
+  multicast: boolean
   searchDomains: readonly string[]
   ipv4: GuestAddress | null
   ipv6: GuestAddress | null
 }
 
+/** What decides the way of a guest's frames. */
+export interface GuestLink extends GuestLease {
+  /** ovl answers DHCP requests and router solicitations. */
+  hasDhcp: boolean
+  allowSpoof: boolean
+  egressMtu: number
+}
+
 /** The desired state of a guest's tap device and relay. */
-export interface GuestState extends GuestLease {
+export interface GuestState extends GuestLink {
+  networkNamespace: NamespacePath
   endpointId: string
   tap: string
   /** The user that may open the tap device, besides root. */
@@ -49,6 +62,11 @@ export interface GuestState extends GuestLease {
 
 export function guestAddresses({ ipv4, ipv6 }: GuestLease): GuestAddress[] {
   return [ipv4, ipv6].filter((each) => each !== null)
+}
+
+/** The relay routes some of what the guest sends through the gateway back into the network. */
+export function isRoutedOnOverlay({ gateway, router, otherSubnets, hasEgress }: GuestAddress): boolean {
+  return (gateway !== null && otherSubnets.length > 0) || (router !== null && !hasEgress)
 }
 
 /** The host's end of the veth pair between a guest's tap device and its relay. */

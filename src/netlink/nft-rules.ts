@@ -39,6 +39,8 @@ export const IP_PRIORITY = { raw: -300, dnat: -100, filter: 0, snat: 100 } as co
 export const NF_ACCEPT = 1
 export const NF_DROP = 0
 const NFT_NAT_DNAT = 1
+const NFT_EXTHDR_OP_TCPOPT = 1
+const TCPOPT_MSS = 2
 const NFT_TABLE_F_OWNER = 2
 const NFT_DYNSET_OP_UPDATE = 1
 const NFT_SET_TIMEOUT = 0x10
@@ -86,6 +88,12 @@ export function equals(field: Field, value: Iterable<number>, not = false): Attr
   return [load(field, REGISTER_0), compare(not ? COMPARE.notEqual : COMPARE.equal, value)]
 }
 
+/** For a field of one byte. */
+export function hasBit(field: Field, bit: number, not: boolean): Attribute[] {
+  const mask = [number(1, REGISTER_0), number(2, REGISTER_0), number(3, 1), data(4, [bit]), data(5, [0])]
+  return [load(field, REGISTER_0), expression("bitwise", mask), compare(not ? COMPARE.equal : COMPARE.notEqual, [0])]
+}
+
 /** Both ends are included. */
 export function inRange(field: Field, first: Iterable<number>, last: Iterable<number>, not: boolean): Attribute[] {
   const tests = not
@@ -121,6 +129,11 @@ export function masquerade(): Attribute[] {
 
 export function setTrace(): Attribute[] {
   return [immediate(REGISTER_0, [1]), expression("meta", [number(2, META_NFTRACE), number(3, REGISTER_0)])]
+}
+
+export function setMss(mss: number): Attribute[] {
+  const option = [bytes(2, Uint8Array.of(TCPOPT_MSS)), number(3, 2), number(4, 2), number(6, NFT_EXTHDR_OP_TCPOPT)]
+  return [immediate(REGISTER_0, [mss >> 8, mss & 0xff]), expression("exthdr", [...option, number(7, REGISTER_0)])]
 }
 
 export function dnat(address: Uint8Array, port?: number): Attribute[] {

@@ -1,11 +1,12 @@
 /** The state that a guest's tap device and relay should have, as a function of the catalog. */
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
-import { attachmentOf } from "../model/endpoint-kind.ts"
+import { attachmentOf, isGuest } from "../model/endpoint-kind.ts"
 import { subnetOfAddress } from "../model/addresses/network-subnets.ts"
 import type { Catalog } from "../model/catalog.ts"
-import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
+import { addressesOf, type EndpointRecord, isOfWorkload } from "../model/endpoint.ts"
 import type { GuestAddress, GuestState } from "../model/guest.ts"
-import type { NetworkRecord } from "../model/network.ts"
+import { isWire, type NetworkRecord } from "../model/network.ts"
+import { hasDefaultRoute, isDefaultRoute } from "../model/routes.ts"
 import { networkBase } from "./desired-network.ts"
 
 /** Null if the endpoint's network or node is unknown. */
@@ -15,11 +16,14 @@ export function desiredGuest(
   searchDomains: readonly string[],
 ): GuestState | null {
   const network = catalog.networks.get(endpoint.networkId)
+  const node = catalog.nodes.get(endpoint.nodeId)
   const base = networkBase(catalog, endpoint.nodeId, endpoint.networkId)
   const guest = attachmentOf(endpoint)
-  if (!network || !base || guest.kind !== "guest") return null
+  if (!network || !node || !base || guest.kind !== "guest") return null
+  const hasNames = hasNameServer(catalog, endpoint)
   return {
     endpointId: endpoint.id,
+    networkNamespace: base.netns,
     tap: guest.tap,
     uid: guest.uid,
     overlayDevice: endpoint.ifname,
@@ -27,26 +31,52 @@ export function desiredGuest(
     mac: endpoint.mac,
     hostname: endpoint.workload,
     mtu: base.mtu,
+    egressMtu: node.underlayMtu,
     gatewayMac: base.bridge.mac,
+    hasDhcp: !network.noDhcp && !isWire(network),
+    allowSpoof: network.allowSpoof ?? false,
+    multicast: network.multicast,
     searchDomains,
-    ipv4: addressOf(endpoint, network, 4),
-    ipv6: addressOf(endpoint, network, 6),
+    ipv4: addressOf(endpoint, network, 4, hasNames),
+    ipv6: addressOf(endpoint, network, 6, hasNames),
   }
 }
 
-function addressOf(endpoint: EndpointRecord, network: NetworkRecord, family: Family): GuestAddress | null {
+/**
+ * A device of `--no-egress` may be the second interface of another guest of this node. Its name server would replace
+ * that of the first, and lack its names. Devices with one name are known to be one guest's, and answer for each other.
+ */
+function hasNameServer(catalog: Catalog, endpoint: EndpointRecord): boolean {
+  if (!endpoint.owner?.noEgress) return true
+  const firsts = catalog.endpointsOfNode(endpoint.nodeId).filter((each) => isGuest(each) && hasDefaultRoute(each))
+  return firsts.length === 0 || firsts.some((each) => isOfWorkload(each, endpoint.workload))
+}
+
+function addressOf(
+  endpoint: EndpointRecord,
+  network: NetworkRecord,
+  family: Family,
+  hasNames: boolean,
+): GuestAddress | null {
   const address = addressesOf(endpoint)
     .map(bareIp)
     .find((each) => familyOf(each) === family)
   if (address === undefined) return null
   const subnets = network.subnets.filter(({ subnet }) => familyOf(subnet) === family)
   const own = subnetOfAddress(subnets, address)
-  if (!own?.gateway) return null
+  if (!own) return null
+  const { subnet, gateway } = own
+  const hasEgress = Boolean(family === 4 ? endpoint.egress : endpoint.egress?.ip6)
+  const via = endpoint.routes?.find((route) => isDefaultRoute(route) && familyOf(route.via) === family)?.via
+  // Clients refuse a router outside their subnet; the relay forwards to it.
+  const router = via && (subnetOfAddress([own], via) ? via : (gateway ?? via))
   return {
     address,
-    subnet: own.subnet,
-    gateway: own.gateway,
-    otherSubnets: subnets.filter((each) => each !== own).map(({ subnet }) => subnet),
-    hasEgress: Boolean(family === 4 ? endpoint.egress : endpoint.egress?.ip6),
+    subnet,
+    gateway,
+    nameServer: hasNames ? gateway : null,
+    router: hasEgress ? gateway : (router ?? null),
+    otherSubnets: subnets.filter((each) => each !== own).map((each) => each.subnet),
+    hasEgress,
   }
 }

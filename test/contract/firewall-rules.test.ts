@@ -71,8 +71,20 @@ const BRIDGES: Record<string, AntiSpoofState> = {
 }
 
 function relay(hasEgress: boolean): void {
-  const [ipv4, ipv6] = ["10.65.10.2", "fd00:65::2"].map((address) => ({ address, hasEgress }))
-  const state = { tap: "vm1", gatewayMac: "02:42:0a:41:0a:01", overlayDevice: "eth0", egressDevice: "eth1", ipv4, ipv6 }
+  const [ipv4, ipv6] = ["10.65.10.2", "fd00:65::2"].map((address) => ({
+    address,
+    hasEgress,
+    otherSubnets: [] as readonly string[],
+  }))
+  const state = {
+    tap: "vm1",
+    mtu: 1450,
+    gatewayMac: "02:42:0a:41:0a:01",
+    overlayDevice: "eth0",
+    egressDevice: "eth1",
+    ipv4,
+    ipv6,
+  }
   routingObjects({} as NetlinkSocket, state as GuestState, 1)[0]!.write()
 }
 

@@ -94,7 +94,11 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
 const GUEST: GuestState = {
   ...{ endpointId: "a".repeat(64), tap: "vm1", uid: 0, overlayDevice: "eth0", egressDevice: null },
   ...{ mac: "02:00:00:00:00:03", gatewayMac: "02:00:00:00:00:04", hostname: "vm1", mtu: 1400, searchDomains: [] },
-  ipv4: { address: "10.9.0.2", subnet: "10.9.0.0/24", gateway: "10.9.0.1", otherSubnets: [], hasEgress: false },
+  ...{ networkNamespace: RELAY, egressMtu: 1500, hasDhcp: true, allowSpoof: false, multicast: false },
+  ipv4: {
+    ...{ address: "10.9.0.2", subnet: "10.9.0.0/24", gateway: "10.9.0.1", otherSubnets: [] },
+    ...{ nameServer: null, router: null, hasEgress: false },
+  },
   ipv6: null,
 }
 
@@ -110,6 +114,7 @@ function guestsContract(kernelOf: () => Kernel): void {
     kernel.apply([{ op: "link-del", ns: HOST_NAMESPACE, name: "vm1" }], "best-effort")
     expect(guests.ensure(GUEST)).toContain("link vm1")
     expect(kernel.observeInterface(HOST_NAMESPACE, "vm1")).toMatchObject({ up: true, mtu: 1400 })
+    for (const ns of [RELAY, "/run/netns/gone"]) guests.releaseNetwork(ns)
     expect(guests.remove((tap) => tap === "vm2")).toEqual([])
     const removed = guests.remove((tap) => tap === "vm1")
     expect(removed.sort()).toEqual([`link ${guestVethName(GUEST.endpointId)}`, "link vm1", `namespace ${RELAY}`])

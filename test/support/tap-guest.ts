@@ -59,21 +59,34 @@ export function sendSegment(machine: TestHost, ends: EndpointView[], sent: { byt
 /** dhclient's own script would change files of the machine. */
 const PRINT_LEASE = "/usr/bin/env"
 
+interface Device {
+  tap: string
+  mac: string
+}
+
 export class TapGuest {
+  readonly #hypervisors: Background[] = []
+
   private constructor(
     private readonly machine: TestHost,
     private readonly name: string,
-    private readonly hypervisor: Background,
   ) {}
 
-  static async start(machine: TestHost, { tap, mac }: { tap: string; mac: string }): Promise<TapGuest> {
-    const name = `in-${tap}`
-    const hypervisor = machine.start(["python3", "-Sc", COPY_FRAMES, tap, name])
-    await hypervisor.waitForOutput("open")
-    machine.sh(`ip netns add ${name} && ip link set ${name} netns ${name}`)
-    const guest = new TapGuest(machine, name, hypervisor)
-    guest.sh(`sysctl -qw net.ipv6.conf.${name}.accept_dad=0; ip link set ${name} name eth0 address ${mac} up`)
+  static async start(machine: TestHost, device: Device): Promise<TapGuest> {
+    const guest = new TapGuest(machine, `in-${device.tap}`)
+    machine.run(`ip netns add ${guest.name}`)
+    await guest.plug(device)
     return guest
+  }
+
+  /** Adds the next ethN. */
+  async plug({ tap, mac }: Device): Promise<void> {
+    const [name, ifname] = [`in-${tap}`, `eth${this.#hypervisors.length}`]
+    const hypervisor = this.machine.start(["python3", "-Sc", COPY_FRAMES, tap, name])
+    this.#hypervisors.push(hypervisor)
+    await hypervisor.waitForOutput("open")
+    this.machine.run(`ip link set ${name} netns ${this.name}`)
+    this.sh(`sysctl -qw net.ipv6.conf.${name}.accept_dad=0; ip link set ${name} name ${ifname} address ${mac} up`)
   }
 
   sh(script: string): string {
@@ -100,8 +113,10 @@ export class TapGuest {
   }
 
   async stop(): Promise<void> {
-    if (this.hypervisor.running) this.hypervisor.signal("SIGKILL")
-    await this.hypervisor.ended
+    for (const hypervisor of this.#hypervisors) {
+      if (hypervisor.running) hypervisor.signal("SIGKILL")
+      await hypervisor.ended
+    }
     this.machine.run(`ip netns del ${this.name}`)
   }
 }

@@ -44,6 +44,8 @@ import { EndpointAllocator, type EndpointOptions } from "./endpoint-allocator.ts
 export interface ContainerAttach extends AttachSpec {
   owner?: EndpointOwner
   former?: FormerAddress
+  /** A further interface of a workload whose others are in other namespaces, as those of a guest are. */
+  isFurther?: boolean
   /** Published ports. They need an egress interface, so the network must not be internal. */
   ports?: PortMapping[]
   /** The runtime listens on the host ports itself, to reserve them. */
@@ -267,7 +269,7 @@ export class EndpointCreator {
         networkId: network.id,
         nodeId: this.options.nodeId,
         workload,
-        name: this.#isNameInUse(workload, namespace.id) ? `${workload}.${network.name}` : workload,
+        name: spec.isFurther || this.#isNameInUse(workload, namespace.id) ? `${workload}.${network.name}` : workload,
         ip: requestedOn(network, spec.ip),
         ip6: requestedOn(network, spec.ip6),
         mac: spec.mac ?? null,

@@ -93,7 +93,7 @@ function attachTargetOf(own: readonly EndpointRecord[]): AttachTarget | null {
 function guestHasOneNetwork(workload: string, network: NetworkRecord): OvlError {
   return new OvlError("guest_has_one_network", `cannot connect ${workload}: a tap device is on one network`, {
     kind: "conflict",
-    hint: `give the guest a second device: \`ovl attach --network ${network.name} --tap IFNAME --no-egress\``,
+    hint: `give the guest a second device: \`ovl attach --network ${network.name} --tap IFNAME --name ${workload}\``,
   })
 }
 

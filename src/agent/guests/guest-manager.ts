@@ -1,5 +1,5 @@
 /**
- * Keeps a tap device, a relay and a lease server for each of this node's endpoints that belongs to a virtual machine.
+ * Keeps a tap device, a relay and listeners for each of this node's endpoints that belongs to a virtual machine.
  * The endpoint's record is all that is stored, so the device comes back after a reboot, until the endpoint is detached.
  */
 import { Timer } from "../../base/clock.ts"
@@ -14,26 +14,25 @@ import type { Problem } from "../../model/node.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
 import type { AgentContext } from "../components.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
-import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { resolveUser } from "../workload/workload-user.ts"
-import { LeaseServer } from "./lease-server.ts"
+import { GuestListeners } from "./guest-listeners.ts"
+import { attachByName, type GuestNamesOptions } from "./guest-names.ts"
 
 /** The data plane watches neither filters nor tap devices. */
 const CHECK_INTERVAL_MS = 10_000
 const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cls_u32, act_mirred, nft_nat and nft_masq"
 
-export interface GuestManagerOptions extends Pick<AgentContext, "nodeId" | "catalog" | "events" | "clock" | "log"> {
+export interface GuestManagerOptions extends GuestNamesOptions, Pick<AgentContext, "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "apply" | "identify" | "guests" | "sockets">
-  endpoints: Pick<EndpointManager, "attach" | "detach">
   restoredEndpoints: RestoredEndpoints
   searchDomains: () => readonly string[]
 }
 
 interface Guest {
   tap: string
-  server: LeaseServer | null
+  listeners: GuestListeners | null
   failure: OvlError | null
 }
 
@@ -59,10 +58,18 @@ export class GuestManager {
     this.#o.kernel.guests.requireFreeTap(tap)
     this.#attaching.add(tap)
     try {
-      const owner = { program: TAP_PROGRAM, id: tap, ifname: tap, ...user }
+      const owner = {
+        program: TAP_PROGRAM,
+        id: tap,
+        ifname: tap,
+        ...user,
+        ...(spec.egress === false && { noEgress: true }),
+      }
       const netns = this.#ensureRelay(tap)
-      const endpoint = await this.#o.endpoints.attach({ ...spec, name: spec.name ?? tap, netns, owner })
+      const endpoint = await attachByName(this.#o, { ...spec, name: spec.name ?? tap, netns, owner })
       const { failure } = this.#ensure(endpoint, tap)
+      // Their leases depend on the other guests.
+      this.#check(this.#endpoints().filter((each) => each.owner?.noEgress && this.#isOutdated(each)))
       if (failure === null) return endpoint
       await this.#o.endpoints.detach(endpoint.id)
       throw failure
@@ -99,9 +106,11 @@ export class GuestManager {
     for (const id of snapshot ? this.#guests.keys() : changes.map((change) => change.id)) {
       const guest = this.#guests.get(id)
       if (!guest || this.#o.catalog.endpoints.has(id)) continue
-      guest.server?.close()
+      guest.listeners?.close()
       this.#guests.delete(id)
-      this.#remove((tap) => tap === guest.tap)
+      const ns = guest.listeners?.state.networkNamespace
+      const isShared = this.#guests.values().some(({ listeners }) => listeners?.state.networkNamespace === ns)
+      this.#remove((tap) => tap === guest.tap, isShared ? undefined : ns)
     }
   }
 
@@ -111,15 +120,15 @@ export class GuestManager {
   }
 
   problems(): Problem[] {
-    return [...this.#guests.values()].flatMap(({ tap, server, failure }): Problem[] => {
+    return [...this.#guests.values()].flatMap(({ tap, listeners, failure }): Problem[] => {
       if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint, level: "error" }]
-      if (!server?.wrongMac) return []
-      const { wrongMac, state } = server
+      if (!listeners?.wrongMac) return []
+      const { wrongMac, state } = listeners
       return [
         {
           code: "guest_mac_wrong",
-          message: `the guest on tap device ${tap} gets no address: its MAC is ${wrongMac}, not ${state.mac}`,
-          hint: `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}`,
+          message: `the guest on tap device ${tap} sends from MAC ${wrongMac}, not ${state.mac}: these frames are dropped`,
+          hint: `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}; further MACs need a network with --allow-spoof`,
           level: "warning",
         },
       ]
@@ -129,7 +138,7 @@ export class GuestManager {
   /** Leaves the kernel as it is. */
   close(): void {
     this.#timer.close()
-    for (const { server } of this.#guests.values()) server?.close()
+    for (const { listeners } of this.#guests.values()) listeners?.close()
   }
 
   #endpoints(): EndpointOfKind<"guest">[] {
@@ -146,6 +155,11 @@ export class GuestManager {
     if (this.#o.kernel.identify(ns) !== null) return ns
     this.#o.kernel.apply([{ op: "netns-add", ns }], "all-or-nothing")
     return ns
+  }
+
+  #isOutdated(endpoint: EndpointRecord): boolean {
+    const state = desiredGuest(this.#o.catalog, endpoint, this.#o.searchDomains())
+    return !Bun.deepEquals(this.#guests.get(endpoint.id)?.listeners?.state, state)
   }
 
   #hasLostRelay({ netns, netnsId }: EndpointRecord): boolean {
@@ -167,7 +181,7 @@ export class GuestManager {
   }
 
   #ensure(endpoint: EndpointRecord, tap: string): Guest {
-    const guest = this.#guests.get(endpoint.id) ?? { tap, server: null, failure: null }
+    const guest = this.#guests.get(endpoint.id) ?? { tap, listeners: null, failure: null }
     this.#guests.delete(endpoint.id)
     this.#guests.set(endpoint.id, guest)
     this.#scheduleCheck()
@@ -200,22 +214,24 @@ export class GuestManager {
     const state = desiredGuest(catalog, endpoint, searchDomains())
     if (state === null) return
     const written = kernel.guests.ensure(state)
-    if (guest.server && Bun.deepEquals(guest.server.state, state)) {
+    if (guest.listeners && Bun.deepEquals(guest.listeners.state, state)) {
       const findings = written.map((name) => ({
         object: `${name} of guest ${endpoint.name}`,
         expected: "as attached",
         found: "missing or changed",
       }))
       emitRepairEvents({ findings, plan: "" }, events)
-      if (guest.server.isOpen && written.length === 0) return
+      if (guest.listeners.isOpen && written.length === 0) return
     }
-    guest.server?.close()
-    guest.server = new LeaseServer(state, kernel.sockets, clock)
+    guest.listeners?.close()
+    guest.listeners = new GuestListeners(state, kernel.sockets, clock)
   }
 
-  #remove(isMeant: (tap: string) => boolean): void {
+  /** `leftNetwork`: the namespace of a network that has no guest any more. */
+  #remove(isMeant: (tap: string) => boolean, leftNetwork?: string): void {
     try {
       this.#o.kernel.guests.remove(isMeant)
+      if (leftNetwork) this.#o.kernel.guests.releaseNetwork(leftNetwork)
     } catch (error) {
       this.#o.log.error("cannot remove a tap device", { why: messageOf(error) })
     }

@@ -52,14 +52,16 @@ export const CONTAINER_CODES = {
     kinds: ["conflict"],
     means: "The endpoint belongs to a tap device, which is on exactly one network.",
     causes: "`ovl network connect` with the name of a virtual machine.",
-    remedy: "Attach a second tap device with --no-egress, and give the guest a second interface.",
+    remedy: "Attach a second tap device with the same --name, and give the guest a second interface.",
   },
   guest_mac_wrong: {
     kinds: [],
     problem: "warning",
-    means: "A virtual machine asks for an address with a MAC that is not its endpoint's. It gets no answer.",
-    causes: "The hypervisor was started without the MAC that `ovl attach --tap IFNAME` printed.",
-    remedy: "Give the guest the endpoint's MAC, or attach again with --mac and the guest's.",
+    means: "The last frame of a virtual machine had a MAC that is not its endpoint's. Such frames are dropped.",
+    causes:
+      "The hypervisor was started without the MAC that `ovl attach --tap IFNAME` printed, or the guest bridges further MACs.",
+    remedy:
+      "Give the guest the endpoint's MAC, or attach again with --mac and the guest's. Further MACs need a network with --allow-spoof.",
   },
   link_taken: {
     kinds: ["conflict"],

@@ -70,7 +70,7 @@ export const attach = defineCommand({
   task: "Workloads on this node",
   summary: "Connect a network namespace, container or virtual machine to a network",
   details:
-    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC. Prints the endpoint's name, which `ovl detach` takes.",
+    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. Prints the endpoint's name, which `ovl detach` takes.",
   examples: [
     {
       what: "A namespace made with ip netns",
@@ -111,6 +111,10 @@ export const attach = defineCommand({
     const endpoint = await withProgress(context, client.attach(spec), `attaching to ${network}`)
     warnIfNoEgress(context, endpoint)
     context.writeResult(endpoint, () => `${endpoint.name}\n`)
+    if (tap !== undefined && endpoint.aliases)
+      context.notice(
+        `the guest ${endpoint.aliases[0]} of a node that is down keeps its addresses: this one has others, and DNS answers with them`,
+      )
     if (tap !== undefined)
       context.notice(
         `for QEMU: -nic tap,ifname=${tap},script=no,downscript=no,model=virtio-net-pci,mac=${endpoint.mac}`,

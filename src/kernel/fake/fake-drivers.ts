@@ -102,6 +102,7 @@ export function fakeGuests(host: FakeHost): GuestDriver {
       }
       return [tap, veth].flatMap((name) => assign(links.get(name)!, { up: true, mtu }))
     },
+    releaseNetwork() {},
     remove(isMeant) {
       const matches = (text: string | null, prefix: string) =>
         text?.startsWith(prefix) && isMeant(text.slice(prefix.length))

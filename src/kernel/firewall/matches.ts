@@ -1,7 +1,7 @@
 /** The matches of firewall rules, named as in nft(8). A new match is one more function here. Pure. */
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
-import { deviceNameBytes, equals, type Field, inRange, inSet } from "../../netlink/nft-rules.ts"
+import { deviceNameBytes, equals, type Field, hasBit, inRange, inSet } from "../../netlink/nft-rules.ts"
 import { type Bytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { ETHER_TYPE, hex, type Match, type Network } from "./rule.ts"
 
@@ -90,6 +90,11 @@ export function dport(protocol: "tcp" | "udp", first: number, last = first): Mat
         : inRange(DESTINATION_PORT, uint16(first), uint16(last), not)),
     ],
   }
+}
+
+export const TCP_SYN: Match = {
+  text: ["tcp flags", "syn"],
+  netlink: (not) => [...isProtocol("tcp"), ...hasBit({ base: "transport", offset: 13, bytes: 1 }, 0x02, not)],
 }
 
 export function icmpType(family: Family, type: number): Match {

@@ -120,6 +120,11 @@ function bracketed(address: string): string {
   return address.includes(":") ? `[${address}]` : address
 }
 
+/** Never raises it (net/netfilter/nft_exthdr.c). */
+export function clampMss(bytes: number): Action {
+  return { text: `tcp option maxseg size set ${bytes}`, netlink: () => nft.setMss(bytes) }
+}
+
 export function setConnectionMark(mark: number, mask: number): Action {
   return {
     text: `ct mark set ${hex(mark)}/${hex(mask)}`,

@@ -6,9 +6,10 @@
  * Filters and not a bridge join the two in the host, so that its firewall and its own stack see none of the frames.
  */
 import { OvlError } from "../../base/errors.ts"
+import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
 import { createTap } from "../../linux/interfaces.ts"
 import { closeAfter } from "../../linux/libc.ts"
-import { deleteNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
+import { deleteNamespace, isNamespace, listNamespaces, openNamespace } from "../../linux/namespaces.ts"
 import { deviceSysctl, HOST_NAMESPACE, NETNS_DIRECTORY } from "../../model/dataplane.ts"
 import {
   GUEST_DEVICE,
@@ -24,9 +25,10 @@ import {
 import { ingress, type Link, link, NetlinkSocket } from "../../netlink/index.ts"
 import type { IngressFilter } from "../../netlink/ingress.ts"
 import { deleteLinks } from "../apply/delete-links.ts"
+import { replaceTable } from "../firewall/nft-table.ts"
 import { writeSysctl } from "../sysctl.ts"
 import { filtersFromGuest, filtersFromOverlay, redirectAll } from "./relay-filters.ts"
-import { type GuestObject, routingObjects } from "./relay-routing.ts"
+import { type GuestObject, mssTable, routingObjects } from "./relay-routing.ts"
 
 /** Differs from the index of the other end; see `PortState.index`. */
 const GUEST_INDEX = 2_000_000_000
@@ -45,15 +47,17 @@ export function ensureGuest(state: GuestState): string[] {
   const created = ensure([tapDevice(host, state), vethPair(host, relay, state)])
   const [tap, guest] = [requireLink(host, state.tap), requireLink(relay, GUEST_DEVICE)]
   const hostEnd = requireLink(host, guest.link!)
+  // The relay must see the frames of a guest that keeps Ethernet's MTU. A tap device does not check them.
+  const vethMtu = Math.max(state.mtu, ETHERNET_MTU_BYTES)
   // Install the filters before setting the links up.
   const configured = ensure([
     filters(host, tap, [redirectAll(hostEnd.index)]),
     filters(host, hostEnd, [redirectAll(tap.index)]),
     filters(relay, guest, filtersFromGuest(state, overlay)),
     filters(relay, { name: state.overlayDevice, index: overlay }, filtersFromOverlay(state, guest.index)),
-    linkSettings(relay, guest, state),
-    linkSettings(host, hostEnd, state),
-    linkSettings(host, tap, state),
+    linkSettings(relay, guest, vethMtu),
+    linkSettings(host, hostEnd, vethMtu),
+    linkSettings(host, tap, state.mtu),
     ...routingObjects(relay, state, guest.index),
   ])
   return [...created, ...configured]
@@ -135,12 +139,16 @@ function filters(
   }
 }
 
-function linkSettings(socket: NetlinkSocket, found: Link, { mtu }: GuestState): GuestObject {
+function linkSettings(socket: NetlinkSocket, found: Link, mtu: number): GuestObject {
   return {
     name: `state and MTU of ${found.name}`,
     isCorrect: () => found.up && found.mtu === mtu,
     write: () => link.set(socket, found.index, { up: true, mtu }),
   }
+}
+
+export function releaseNetwork(ns: string): void {
+  if (isNamespace(ns)) replaceTable(ns, mssTable([]))
 }
 
 export function removeGuests(isMeant: (tap: string) => boolean): string[] {

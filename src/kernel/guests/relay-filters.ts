@@ -1,10 +1,26 @@
 /** Which frames a relay passes between guest and overlay, and which it keeps for its own stack. Pure: filters as values. */
 import { bareIp, type Family, familyOf, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
-import { type GuestAddress, guestAddresses, type GuestLease } from "../../model/guest.ts"
+import {
+  type GuestAddress,
+  guestAddresses,
+  type GuestLease,
+  type GuestLink,
+  isRoutedOnOverlay,
+} from "../../model/guest.ts"
 import type { IngressFilter, U32Key } from "../../netlink/ingress.ts"
+import { CLIENT_MAC_AT } from "../../packets/dhcp/dhcp4.ts"
 import { DHCP_PORTS, routerAddress } from "../../packets/dhcp/frames.ts"
 import { ROUTER_SOLICITATION } from "../../packets/dhcp/router-advertisement.ts"
-import { type Bytes, macBytes, maskBytes, uint16, ETHERTYPE, IP_HEADER_BYTES, PROTOCOL } from "../../packets/fields.ts"
+import {
+  type Bytes,
+  macBytes,
+  maskBytes,
+  uint16,
+  ETHERTYPE,
+  IP_HEADER_BYTES,
+  PROTOCOL,
+  UDP_HEADER_BYTES,
+} from "../../packets/fields.ts"
 
 /** Offsets from the network header. */
 const ETHERNET = { destination: -14, source: -8, type: -2 } as const
@@ -23,29 +39,39 @@ export function redirectAll(to: number): IngressFilter {
 }
 
 /** Filters for frames from the guest. Frames sent to `overlay`, an interface index, are subject to anti-spoofing. */
-export function filtersFromGuest(lease: GuestLease, overlay: number): IngressFilter[] {
-  const router = ipBytes(routerAddress(lease))
+export function filtersFromGuest(link: GuestLink, overlay: number): IngressFilter[] {
+  const router = ipBytes(routerAddress(link))
   const toRouter = [
-    udpTo(6, DHCP_PORTS[6].server),
-    icmp(6, ROUTER_SOLICITATION),
     [...icmp(6, NEIGHBOUR_SOLICITATION), ...field(ND_TARGET, router)],
     [...ip(6), ...field(IP[6].destination, router)],
   ]
+  const routed = guestAddresses(link).filter((own) => own.hasEgress || isRoutedOnOverlay(own))
   return [
-    pass([...udpTo(4, DHCP_PORTS[4].server), ...toSubnet("255.255.255.255", 32)]),
-    ...(lease.ipv6 ? toRouter.map(pass) : []),
-    ...guestAddresses(lease).flatMap((own) => (own.hasEgress ? egressFilters(lease, own, overlay) : [])),
+    ...(link.hasDhcp ? leaseRequests(link).map(pass) : []),
+    ...(link.ipv6 ? toRouter.map(pass) : []),
+    ...routed.flatMap((own) => routingFilters(link, own, overlay)),
     redirectAll(overlay),
   ]
 }
 
+/** Only those that ovl has a lease for. Requests of other MACs, and of relay agents, are for the user's own server. */
+function leaseRequests({ mac, ipv4, ipv6 }: GuestLease): U32Key[][] {
+  const dhcp = (family: Family) => udp(family, DHCP_PORTS[family].client, DHCP_PORTS[family].server)
+  const client = field(IP_HEADER_BYTES[4] + UDP_HEADER_BYTES + CLIENT_MAC_AT, macBytes(mac))
+  return [
+    ...(ipv4 ? [[...dhcp(4), ...toSubnet("255.255.255.255", 32), ...client]] : []),
+    ...(ipv6 ? [dhcp(6), icmp(6, ROUTER_SOLICITATION)] : []),
+  ].map((keys) => [...keys, ...field(ETHERNET.source, macBytes(mac))])
+}
+
 /** The relay routes what the guest sends from its own addresses through the gateway. */
-function egressFilters(lease: GuestLease, own: GuestAddress, overlay: number): IngressFilter[] {
+function routingFilters(lease: GuestLease, own: GuestAddress, overlay: number): IngressFilter[] {
   const family = familyOf(own.address)
-  const onLink = [own.subnet, ...own.otherSubnets].map((subnet) => ({
-    ...redirectAll(overlay),
-    keys: [...ip(family), ...toSubnet(bareIp(subnet), parseSubnet(subnet).prefix)],
-  }))
+  const onLink = [
+    [...ip(family), ...toSubnet(bareIp(own.subnet), parseSubnet(own.subnet).prefix)],
+    // The gateways of other subnets solicit the guest too, and accept no advertisement that was routed.
+    ...(family === 6 && own.otherSubnets.length > 0 ? [icmp(6, NEIGHBOUR_ADVERTISEMENT)] : []),
+  ].map((keys) => ({ ...redirectAll(overlay), keys }))
   const routed = pass([
     ...ip(family),
     ...field(ETHERNET.destination, macBytes(lease.gatewayMac)),
@@ -58,10 +84,12 @@ function egressFilters(lease: GuestLease, own: GuestAddress, overlay: number): I
 /** For frames of the overlay. `ovl ping` and `ovl trace` send from the relay, so it gets a copy of the replies. */
 export function filtersFromOverlay(lease: GuestLease, guest: number): IngressFilter[] {
   const arpReply = [...field(ETHERNET.type, uint16(ETHERTYPE.arp)), ...field(ARP_OPERATION, uint16(ARP_REPLY))]
-  const replies = [
-    ...(lease.ipv4 ? [arpReply, icmp(4, ECHO_REPLY[4])] : []),
-    ...(lease.ipv6 ? [icmp(6, NEIGHBOUR_ADVERTISEMENT), icmp(6, ECHO_REPLY[6])] : []),
-  ]
+  const replies = guestAddresses(lease).flatMap(({ address }) => {
+    const family = familyOf(address)
+    // The relay would answer with an error for the replies to hosts behind a guest that routes.
+    const echoReply = [...icmp(family, ECHO_REPLY[family]), ...field(IP[family].destination, ipBytes(address))]
+    return [family === 4 ? arpReply : icmp(6, NEIGHBOUR_ADVERTISEMENT), echoReply]
+  })
   return [...replies.map((keys): IngressFilter => ({ keys, action: "mirror", to: guest })), redirectAll(guest)]
 }
 
@@ -84,8 +112,8 @@ function transport(family: Family, protocol: number): U32Key[] {
   return [...ip(family), ...field(IP[family].protocol, [protocol]), ...isFirst]
 }
 
-function udpTo(family: Family, port: number): U32Key[] {
-  return [...transport(family, PROTOCOL.udp), ...field(IP_HEADER_BYTES[family] + 2, uint16(port))]
+function udp(family: Family, from: number, to: number): U32Key[] {
+  return [...transport(family, PROTOCOL.udp), ...field(IP_HEADER_BYTES[family], [...uint16(from), ...uint16(to)])]
 }
 
 function icmp(family: Family, type: number): U32Key[] {

@@ -1,23 +1,28 @@
 /**
  * A guest has one interface, so its relay is the router to the egress bridge: it translates between the guest's address
  * and that of the egress interface, in both directions. The host's rules for egress and published ports apply unchanged.
+ * It also routes to the network's other subnets and to its router, for a guest that sends these packets to the gateway.
  */
 import { withNamespace } from "../../linux/namespaces.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
-import { GUEST_DEVICE, guestAddresses, type GuestState, relayNamespace } from "../../model/guest.ts"
+import { GUEST_DEVICE, guestAddresses, type GuestState, isRoutedOnOverlay, relayNamespace } from "../../model/guest.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
-import { iif, l4proto, oif } from "../firewall/matches.ts"
+import { IP_HEADER_BYTES } from "../../packets/fields.ts"
+import { iif, l4proto, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
 import { type Chain, hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
-import { dnat, DROP, MASQUERADE, rule } from "../firewall/rule.ts"
+import { clampMss, dnat, DROP, MASQUERADE, type Rule, rule } from "../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../sysctl.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100
 const LOCAL_TABLE = 255
 const FORWARDING = { 4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding" } as const
+/** The guest's address is a local one of the relay, and IPv4 drops a packet from it as a martian (`fib_validate_source`). */
+const OWN_SOURCE = { "all.rp_filter": "0", [`${GUEST_DEVICE}.rp_filter`]: "0", [`${GUEST_DEVICE}.accept_local`]: "1" }
+const TCP_HEADER_BYTES = 20
 
 /** A part of a guest's kernel state. */
 export interface GuestObject {
@@ -31,11 +36,15 @@ export function routingObjects(socket: NetlinkSocket, state: GuestState, index: 
   const routed = guestAddresses(state)
     .filter(({ hasEgress }) => hasEgress)
     .map(({ address }) => address)
+  const forwarded = guestAddresses(state).filter((own) => own.hasEgress || isRoutedOnOverlay(own))
+  const sourceChecks = state.ipv4 && isRoutedOnOverlay(state.ipv4) ? Object.entries(OWN_SOURCE) : []
   return [
     firewall(state, routed),
+    nftTable(state.networkNamespace, mssTable(mssRules(state.mtu))),
     ...(state.ipv6 ? routerInterface(socket, state, index) : []),
+    ...forwarded.map(({ address }) => sysctl(state, FORWARDING[familyOf(address)], "1")),
+    ...sourceChecks.map(([key, value]) => sysctl(state, `net.ipv4.conf.${key}`, value)),
     ...routed.flatMap((address) => [
-      sysctl(state, FORWARDING[familyOf(address)], "1"),
       routingRules(socket, familyOf(address), state.egressDevice!),
       guestRoute(socket, { index, ip: address, mac: state.mac }),
     ]),
@@ -96,23 +105,34 @@ function guestRoute(socket: NetlinkSocket, guest: { index: number; ip: string; m
 }
 
 function firewall(state: GuestState, routed: readonly string[]): GuestObject {
-  const ns = relayNamespace(state.tap)
-  const chains = [
-    ...filterChains(state.overlayDevice),
-    ...(routed.length > 0 ? natChains(state.egressDevice!, routed) : []),
-  ]
-  const table: Table = { family: "inet", name: NFT_TABLE, chains }
+  const chains = [...filterChains(state), ...(routed.length > 0 ? natChains(state.egressDevice!, routed) : [])]
+  return nftTable(relayNamespace(state.tap), { family: "inet", name: NFT_TABLE, chains })
+}
+
+/** A guest may ignore the MTU of its lease. TCP then needs no ICMP error, and so no daemon. */
+function mssRules(mtu: number): Rule[] {
+  const mssOf = (family: Family) => mtu - IP_HEADER_BYTES[family] - TCP_HEADER_BYTES
+  return ([4, 6] as const).map((family) => rule([network(family), TCP_SYN], clampMss(mssOf(family))))
+}
+
+/** For frames that the relay does not route. The guests of a network share it in the network's namespace. */
+export function mssTable(rules: Rule[]): Table {
+  const chain: Chain = { name: "mss", hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
+  return { family: "bridge", name: "ovl_guests", chains: rules.length > 0 ? [chain] : [] }
+}
+
+function nftTable(ns: string, table: Table): GuestObject {
   return {
-    name: `table inet ${NFT_TABLE}`,
+    name: `table ${table.family} ${table.name}`,
     isCorrect: () => NetfilterSocket.use(ns, (socket) => hasRules(socket, table)),
     write: () => replaceTable(ns, table),
   }
 }
 
 /** The relay must not reset the guest's connections while a filter is missing, nor route for the overlay. */
-function filterChains(overlay: string): Chain[] {
+function filterChains({ overlayDevice: overlay, mtu }: GuestState): Chain[] {
   const input = (["tcp", "udp"] as const).map((name) => rule([l4proto(name)], DROP, `${name} drop`))
-  const forward = [rule([iif(overlay)], DROP), rule([oif(overlay)], DROP)]
+  const forward = [rule([iif(overlay)], DROP), rule([oif(overlay), not(iif(GUEST_DEVICE))], DROP), ...mssRules(mtu)]
   return [
     { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
     { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },

@@ -1,18 +1,15 @@
 /** The gateway's replies to a guest that asks for its configuration. */
 import type { GuestLease } from "../../model/guest.ts"
 import { readUint16, ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, UDP_HEADER_BYTES, readMacText } from "../fields.ts"
-import { compileFilter } from "../filter/compile.ts"
-import { type Condition, conditionOf } from "../filter/condition.ts"
+import { all, any, type Condition, conditionOf, hasMac } from "../filter/condition.ts"
 import { parseFilter } from "../filter/expression.ts"
 import { answerDhcp4 } from "./dhcp4.ts"
 import { answerDhcp6 } from "./dhcp6.ts"
 import { DHCP_PORTS, dhcpFrame, readIpPacket, routerAddress } from "./frames.ts"
 import { ROUTER_SOLICITATION, routerAdvertisement } from "./router-advertisement.ts"
 
-const REQUEST_MAX_BYTES = 1_514
-
-/** A socket filter that accepts the frames that `answerGuest` may answer. */
-export function requestFilter(): Uint8Array {
+/** The frames that `answerGuest` may answer. */
+export function requestCondition({ mac }: GuestLease): Condition {
   const dhcp = conditionOf(
     parseFilter(`udp and (dst port ${DHCP_PORTS[4].server} or dst port ${DHCP_PORTS[6].server})`),
   )
@@ -22,8 +19,7 @@ export function requestFilter(): Uint8Array {
     size: 1,
     value: ROUTER_SOLICITATION,
   }
-  const solicitation: Condition = { kind: "and", parts: [conditionOf(parseFilter("icmp6")), type] }
-  return compileFilter({ kind: "or", parts: [dhcp, solicitation] }, REQUEST_MAX_BYTES)
+  return all(any([dhcp, all(conditionOf(parseFilter("icmp6")), type)]), hasMac("src", mac))
 }
 
 export function sourceMac(frame: Uint8Array): string {

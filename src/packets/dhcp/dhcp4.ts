@@ -43,6 +43,11 @@ const NO_ADDRESS = [0, 0, 0, 0]
 const OPTION_MAX_BYTES = 255
 /** Clients may drop shorter messages (RFC 1542, 2.1). */
 const MESSAGE_MIN_BYTES = 300
+/** The server's identifier on a network without a gateway. Leases never end, so no client needs to reach it. */
+const SERVER_WITHOUT_GATEWAY = "169.254.0.67"
+/** Multicast and limited broadcast. */
+const GROUP_ROUTES = ["224.0.0.0/4", "255.255.255.255/32"]
+export const CLIENT_MAC_AT = AT.chaddr
 
 type Options = ReadonlyMap<number, Uint8Array>
 
@@ -61,7 +66,7 @@ export function answerDhcp4(message: Uint8Array, lease: GuestLease, own: GuestAd
   const reply = concat(
     header,
     option(OPTION.type, [type]),
-    option(OPTION.serverId, ipBytes(own.gateway)),
+    option(OPTION.serverId, ipBytes(serverOf(own))),
     option(OPTION.clientId, options.get(OPTION.clientId) ?? []),
     option(OPTION.leaseTime, assigns ? INFINITE : []),
     type === TYPE.nak ? [] : configuration(lease, own),
@@ -69,7 +74,11 @@ export function answerDhcp4(message: Uint8Array, lease: GuestLease, own: GuestAd
   )
   const padding = new Uint8Array(Math.max(0, MESSAGE_MIN_BYTES - reply.length))
   const isBroadcast = type === TYPE.nak || (message[AT.flags]! & BROADCAST_FLAG && sameBytes(ciaddr, NO_ADDRESS))
-  return dhcpFrame(lease, own.gateway, ipBytes(isBroadcast ? "255.255.255.255" : own.address), concat(reply, padding))
+  return dhcpFrame(lease, serverOf(own), ipBytes(isBroadcast ? "255.255.255.255" : own.address), concat(reply, padding))
+}
+
+function serverOf({ gateway }: GuestAddress): string {
+  return gateway ?? SERVER_WITHOUT_GATEWAY
 }
 
 /** Relayed requests are those of other clients. */
@@ -101,7 +110,7 @@ function replyType(options: Options, ciaddr: Uint8Array, own: GuestAddress): num
   const isOwn = sameBytes(options.get(OPTION.requestedAddress) ?? ciaddr, ipBytes(own.address))
   if (type === TYPE.inform) return isOwn ? TYPE.ack : null
   const server = options.get(OPTION.serverId)
-  if (type !== TYPE.request || (server && !sameBytes(server, ipBytes(own.gateway)))) return null
+  if (type !== TYPE.request || (server && !sameBytes(server, ipBytes(serverOf(own))))) return null
   return isOwn ? TYPE.ack : TYPE.nak
 }
 
@@ -116,26 +125,27 @@ function replyHeader(request: Uint8Array): Uint8Array {
 }
 
 function configuration(lease: GuestLease, own: GuestAddress): Uint8Array {
-  const gateway = ipBytes(own.gateway)
   return concat(
     option(OPTION.subnetMask, maskBytes(parseSubnet(own.subnet).prefix, 4)),
-    option(OPTION.router, own.hasEgress ? gateway : []),
-    option(OPTION.nameServer, gateway),
+    option(OPTION.router, own.router ? ipBytes(own.router) : []),
+    option(OPTION.nameServer, own.nameServer ? ipBytes(own.nameServer) : []),
     option(OPTION.hostname, new TextEncoder().encode(lease.hostname)),
     option(OPTION.mtu, uint16(lease.mtu)),
-    option(OPTION.searchDomains, domainList(lease.searchDomains)),
-    option(OPTION.routes, routes(own)),
+    option(OPTION.searchDomains, own.nameServer ? domainList(lease.searchDomains) : []),
+    option(OPTION.routes, routes(own, lease.multicast)),
   )
 }
 
 /** A client that takes these routes ignores the router option, so the default route is among them. */
-function routes({ otherSubnets, hasEgress, gateway }: GuestAddress): Bytes {
-  if (otherSubnets.length === 0) return []
-  const onLink = otherSubnets.map((subnet) => {
+function routes({ otherSubnets, router }: GuestAddress, isMulticast: boolean): Bytes {
+  // The default route serves for groups too.
+  const subnets = [...otherSubnets, ...(isMulticast && router === null ? GROUP_ROUTES : [])]
+  if (subnets.length === 0) return []
+  const onLink = subnets.map((subnet) => {
     const { prefix } = parseSubnet(subnet)
     return concat([prefix], ipBytes(bareIp(subnet)).subarray(0, Math.ceil(prefix / 8)), NO_ADDRESS)
   })
-  return concat(...onLink, hasEgress ? [0, ...ipBytes(gateway)] : [])
+  return concat(...onLink, router ? [0, ...ipBytes(router)] : [])
 }
 
 /** Nothing for an empty value. A long one is split (RFC 3396). */

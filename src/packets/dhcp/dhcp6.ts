@@ -111,8 +111,8 @@ function configuration(options: Options, lease: GuestLease, own: GuestAddress): 
   // Only for a client that sent the option (RFC 4704, 6).
   const name = find(options, OPTION.fqdn) && labelsOf(lease.hostname)
   return concat(
-    option(OPTION.nameServers, ipBytes(own.gateway)),
-    domains.length > 0 ? option(OPTION.searchDomains, domains) : [],
+    own.nameServer ? option(OPTION.nameServers, ipBytes(own.nameServer)) : [],
+    own.nameServer && domains.length > 0 ? option(OPTION.searchDomains, domains) : [],
     name ? option(OPTION.fqdn, [FQDN_SERVER_OVERRIDES], name, [0]) : [],
   )
 }

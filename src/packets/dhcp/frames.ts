@@ -65,9 +65,12 @@ export function icmp6Frame(lease: GuestLease, to: string, message: Uint8Array): 
   return ipFrame(lease, concat(ipBytes(routerAddress(lease)), ipBytes(to)), PROTOCOL.icmp6, message)
 }
 
-/** `addresses`: source and destination. */
-function ipFrame(lease: GuestLease, addresses: Uint8Array, protocol: number, payload: Uint8Array): Uint8Array {
-  const sum = checksum(concat(addresses, [0, protocol], uint16(payload.length), payload))
+type Macs = Pick<GuestLease, "mac" | "gatewayMac">
+
+/** A frame from `gatewayMac` to `mac`. `addresses`: source and destination. The checksum of `payload` is filled in. */
+export function ipFrame(lease: Macs, addresses: Uint8Array, protocol: number, payload: Uint8Array): Uint8Array {
+  const pseudoHeader = protocol === PROTOCOL.icmp ? [] : concat(addresses, [0, protocol], uint16(payload.length))
+  const sum = checksum(concat(pseudoHeader, payload))
   // Zero would mean "no checksum" (RFC 768).
   payload.set(uint16(sum || 0xffff), protocol === PROTOCOL.udp ? 6 : 2)
   const family = addresses.length === 8 ? 4 : 6
@@ -78,7 +81,7 @@ function ipFrame(lease: GuestLease, addresses: Uint8Array, protocol: number, pay
 }
 
 /** The IPv4 broadcast address and IPv6 multicast addresses (RFC 2464, 7) begin with 255. */
-function destinationMac({ mac }: GuestLease, addresses: Uint8Array): Bytes {
+function destinationMac({ mac }: Macs, addresses: Uint8Array): Bytes {
   const to = addresses.subarray(addresses.length / 2)
   if (to[0] !== 0xff) return macBytes(mac)
   return to.length === 4 ? macBytes("ff:ff:ff:ff:ff:ff") : [0x33, 0x33, ...to.subarray(12)]

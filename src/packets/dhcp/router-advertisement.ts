@@ -18,12 +18,12 @@ const ALL_NODES = "ff02::1"
 export function routerAdvertisement(lease: GuestLease, own: GuestAddress): Uint8Array {
   const message = concat(
     [ROUTER_ADVERTISEMENT, 0, 0, 0, 0, MANAGED_AND_OTHER_FLAGS],
-    uint16(own.hasEgress ? ROUTER_LIFETIME_SECONDS : 0),
+    uint16(own.router ? ROUTER_LIFETIME_SECONDS : 0),
     // The guest keeps its own timers for neighbour discovery.
     new Uint8Array(8),
     option(OPTION.sourceMac, macBytes(lease.gatewayMac)),
     option(OPTION.mtu, [0, 0], uint32(lease.mtu)),
-    option(OPTION.nameServers, [0, 0], INFINITE, ipBytes(own.gateway)),
+    own.nameServer ? option(OPTION.nameServers, [0, 0], INFINITE, ipBytes(own.nameServer)) : [],
     ...[own.subnet, ...own.otherSubnets].map(prefixOption),
   )
   return icmp6Frame(lease, ALL_NODES, message)

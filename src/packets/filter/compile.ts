@@ -11,9 +11,11 @@ type Instruction = [code: number, jt: number, jf: number, k: number]
 const LOAD_ABSOLUTE = { 1: 0x30, 2: 0x28, 4: 0x20 } // BPF_LD | BPF_B, BPF_H, BPF_W | BPF_ABS
 const LOAD_INDIRECT = { 1: 0x50, 2: 0x48, 4: 0x40 } // BPF_LD | ... | BPF_IND: at x + k
 const LOAD_HEADER_LENGTH = 0xb1 // x = 4 * (packet[k] & 0xf): BPF_LDX | BPF_B | BPF_MSH
+const LOAD_LENGTH = 0x80 // BPF_LD | BPF_W | BPF_LEN
 const AND = 0x54 // BPF_ALU | BPF_AND | BPF_K
 const JUMP = 0x05 // BPF_JMP | BPF_JA
 const JUMP_EQUAL = 0x15 // BPF_JMP | BPF_JEQ | BPF_K
+const JUMP_GREATER = 0x25 // BPF_JMP | BPF_JGT | BPF_K
 const RETURN = 0x06 // BPF_RET | BPF_K
 
 /** Offsets from here count from the network header; a load from the other one gives the EtherType. */
@@ -71,6 +73,10 @@ class Program {
   test(condition: Condition, yes: Label, no: Label): void {
     if (condition.kind === "match") return this.#match(condition, yes, no)
     if (condition.kind === "not") return this.test(condition.part, no, yes)
+    if (condition.kind === "longer") {
+      this.add([LOAD_LENGTH, 0, 0, 0])
+      return this.#branch(JUMP_GREATER, condition.bytes, yes, no)
+    }
     const isAnd = condition.kind === "and"
     for (const part of condition.parts) {
       const next = this.label()
@@ -88,8 +94,12 @@ class Program {
       this.add([LOAD_INDIRECT[size], 0, 0, this.offsetOf(afterIpv4At + at)])
     }
     if (mask !== undefined) this.add([AND, 0, 0, mask])
-    // Conditional jumps reach 255 instructions, the others any.
-    this.add([JUMP_EQUAL, 0, 1, value])
+    this.#branch(JUMP_EQUAL, value, yes, no)
+  }
+
+  /** Conditional jumps reach 255 instructions, the others any. */
+  #branch(comparison: number, value: number, yes: Label, no: Label): void {
+    this.add([comparison, 0, 1, value])
     this.#jump(yes)
     this.#jump(no)
   }

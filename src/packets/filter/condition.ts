@@ -1,9 +1,13 @@
 /** Turns a filter into comparisons of bytes at fixed places of an Ethernet frame. */
 import type { Subnet } from "../../model/addresses/ip.ts"
 import type { Expression, Protocol, Side } from "./expression.ts"
-import { ETHERNET_BYTES } from "../fields.ts"
+import { ETHERNET_BYTES, macBytes } from "../fields.ts"
 
-export type Condition = { kind: "and" | "or"; parts: Condition[] } | { kind: "not"; part: Condition } | Match
+export type Condition =
+  | { kind: "and" | "or"; parts: Condition[] }
+  | { kind: "not"; part: Condition }
+  | { kind: "longer"; bytes: number }
+  | Match
 
 /** `size` bytes at `at`, in network byte order, masked, equal `value`. */
 export interface Match {
@@ -20,6 +24,13 @@ const ETHERTYPES = { arp: 0x0806, ip: 0x0800, ip6: 0x86dd } as const
 const IP_PROTOCOLS = { icmp: [4, 1], icmp6: [6, 58], tcp: [null, 6], udp: [null, 17] } as const
 /** UDP and VXLAN headers. */
 const VXLAN_HEADERS_BYTES = 16
+/** Loads from SKF_AD_OFF on give what the kernel knows about a frame (include/uapi/linux/filter.h). */
+const ANCILLARY = { packetType: -0x1000 + 4, hasVlanTag: -0x1000 + 48 } as const
+const PACKET_OUTGOING = 4
+
+export const OUTGOING: Condition = match(ANCILLARY.packetType, 4, PACKET_OUTGOING)
+/** A packet socket gets a frame without its VLAN tag. */
+export const UNTAGGED: Condition = match(ANCILLARY.hasVlanTag, 4, 0)
 
 /** The frame begins at `base`: 0, or behind a VXLAN header. */
 export function conditionOf(expression: Expression, base = 0): Condition {
@@ -59,12 +70,26 @@ function match(at: number, size: Match["size"], value: number): Match {
   return { kind: "match", at, size, value }
 }
 
-function all(...parts: Condition[]): Condition {
+export function all(...parts: Condition[]): Condition {
   return { kind: "and", parts }
 }
 
-function any(parts: Condition[]): Condition {
+export function any(parts: Condition[]): Condition {
   return { kind: "or", parts }
+}
+
+export function not(part: Condition): Condition {
+  return { kind: "not", part }
+}
+
+/** The length includes the Ethernet header. */
+export function longerThan(bytes: number): Condition {
+  return { kind: "longer", bytes }
+}
+
+export function hasMac(side: "src" | "dst", mac: string): Condition {
+  const [at, bytes] = [side === "dst" ? 0 : 6, Buffer.from(macBytes(mac))]
+  return all(match(at + 2, 4, bytes.readUInt32BE(2)), match(at, 2, bytes.readUInt16BE(0)))
 }
 
 function isEthertype(type: keyof typeof ETHERTYPES, base: number): Condition {

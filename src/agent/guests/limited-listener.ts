@@ -1,0 +1,78 @@
+/** Receives some of the frames that a guest sends, at a limited rate. It listens in the guest's relay, which no other endpoint reaches. */
+import type { Clock } from "../../base/clock.ts"
+import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
+import type { FrameListener, PacketSockets } from "../../kernel/kernel.ts"
+import { GUEST_DEVICE, type GuestState, guestVethMac, relayNamespace } from "../../model/guest.ts"
+import { ETHERNET_BYTES } from "../../packets/fields.ts"
+import { compileFilter } from "../../packets/filter/compile.ts"
+import { all, type Condition, hasMac, not, OUTGOING } from "../../packets/filter/condition.ts"
+
+export const NO_FRAMES = compileFilter(null, 0)
+
+export interface LimitedListenerOptions {
+  state: GuestState
+  sockets: PacketSockets
+  clock: Clock
+  condition: Condition
+  /** Beyond this, the kernel drops the frames for the rest of the second. */
+  framesPerSecondMax: number
+  bufferBytes: number
+  onFrame: (frame: Uint8Array) => void
+  onFailed: () => void
+}
+
+export class LimitedListener {
+  readonly #o: LimitedListenerOptions
+  readonly #socket: FrameListener
+  #filter: Uint8Array
+  #frames = 0
+  #cancelWindow = () => {}
+
+  /** Throws `LinuxError`. */
+  constructor(options: LimitedListenerOptions) {
+    const { state, sockets, condition, bufferBytes, onFrame, onFailed } = options
+    this.#o = options
+    this.#filter = this.#compile(condition)
+    this.#socket = sockets.listenFrames({
+      ns: relayNamespace(state.tap),
+      device: GUEST_DEVICE,
+      filter: this.#filter,
+      bufferBytes,
+      onFrame: (frame) => (this.#admitsFrame() ? onFrame(frame) : undefined),
+      onFailed,
+    })
+  }
+
+  /** To the guest. */
+  send(frame: Uint8Array): void {
+    this.#socket.send(frame)
+  }
+
+  setCondition(condition: Condition): void {
+    this.#filter = this.#compile(condition)
+    if (this.#frames < this.#o.framesPerSecondMax) this.#socket.setFilter(this.#filter)
+  }
+
+  close(): void {
+    this.#cancelWindow()
+    this.#socket.close()
+  }
+
+  /** A DHCP client of the host, which tries every interface, is not the guest. */
+  #compile(condition: Condition): Uint8Array {
+    const isOfHost = hasMac("src", guestVethMac(this.#o.state.endpointId))
+    return compileFilter(all(not(OUTGOING), condition, not(isOfHost)), ETHERNET_BYTES + ETHERNET_MTU_BYTES)
+  }
+
+  #admitsFrame(): boolean {
+    const { clock, framesPerSecondMax } = this.#o
+    this.#frames++
+    if (this.#frames === 1)
+      this.#cancelWindow = clock.after(1_000, () => {
+        if (this.#frames >= framesPerSecondMax) this.#socket.setFilter(this.#filter)
+        this.#frames = 0
+      })
+    if (this.#frames === framesPerSecondMax) this.#socket.setFilter(NO_FRAMES)
+    return this.#frames <= framesPerSecondMax
+  }
+}
