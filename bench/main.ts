@@ -16,6 +16,7 @@ import { kvLatency } from "./kv/latency.ts"
 import { kvMillion } from "./kv/million.ts"
 import { kvPut } from "./kv/put.ts"
 import { kvWatchers } from "./kv/watchers.ts"
+import { faults } from "./faults.ts"
 import { lab } from "./lab.ts"
 import { capture } from "./observe/capture.ts"
 import { page, trace } from "./observe/trace-and-page.ts"
@@ -50,6 +51,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, runtimes, docker],
   Traffic: [throughput, ports, secure, nat, dns],
   "Start and memory": [daemon, lab],
+  "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleJoin, peers, replicatedFollowers],
   "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
   "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],

@@ -11,6 +11,9 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   "lab exec": async () => (await import("./commands/lab/exec.ts")).labExec,
   "lab link down": async () => (await import("./commands/lab/link.ts")).labLinkDown,
   "lab link up": async () => (await import("./commands/lab/link.ts")).labLinkUp,
+  "lab link set": async () => (await import("./commands/lab/faults.ts")).labLinkSet,
+  "lab partition": async () => (await import("./commands/lab/faults.ts")).labPartition,
+  "lab heal": async () => (await import("./commands/lab/faults.ts")).labHeal,
   "lab ls": async () => (await import("./commands/lab/ls.ts")).labLs,
   "lab down": async () => (await import("./commands/lab/down.ts")).labDown,
   "lab validate": async () => (await import("./commands/lab/validate.ts")).labValidate,
@@ -80,7 +83,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
 /** Descriptions of the command groups. */
 export const GROUPS: Record<string, string> = {
   lab: "several nodes on this machine",
-  "lab link": "links between the nodes of a lab",
+  "lab link": "links between the nodes or workloads of a lab",
   config: "effective options and their origin",
   token: "join tokens for new nodes",
   network: "isolated layer-2 networks",

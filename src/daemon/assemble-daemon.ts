@@ -12,6 +12,8 @@ import { Audit } from "../api/audit.ts"
 import { answerForwarded } from "../api/forward.ts"
 import { type ApiListener, listenTcp, listenUnix } from "../api/http-listeners.ts"
 import { VERSION } from "../base/version.ts"
+import { faultsOfOwnLab } from "../lab/faults/saved-faults.ts"
+import { withFaults } from "../lab/faults/trace-faults.ts"
 import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { systemClock as clock } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
@@ -109,7 +111,7 @@ function localMember({ identity, cluster, server, link }: Opened, { replica }: A
 
 function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupScheduler | null): Services {
   const { agent, node, afterLeaving } = parts
-  const { connections, workloads, dataplane, tunnel, events, probes, pinger, capturer, trace } = agent
+  const { connections, workloads, dataplane, tunnel, events, probes, pinger, capturer } = agent
   const endpoints: Endpoints = {
     attach: (spec) => {
       if (spec.tap !== undefined) return agent.guests.attach(spec.tap, spec)
@@ -124,6 +126,8 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
   })
   const health = nodeHealth({ ...parts, sections })
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
+  const trace: Services["trace"] = async (request) =>
+    withFaults(await agent.trace(request), faultsOfOwnLab(), node.catalog)
   const diagnostics = { health, events, probes, pinger, capturer, trace }
   return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
 }

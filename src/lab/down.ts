@@ -4,7 +4,7 @@ import { runOnHost, stopDaemon, clientOf } from "./host/daemon.ts"
 import { HOST_NAMESPACES } from "./host/enter.ts"
 import { listHosts, unmountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
-import { LabPaths } from "./paths.ts"
+import { LabPaths, SWITCH_NAMESPACE } from "./paths.ts"
 import { killProcesses } from "./host/processes.ts"
 import { resolveLabName } from "./list.ts"
 import { deleteCables } from "./underlay/apply.ts"
@@ -33,7 +33,8 @@ export async function labDown(lab: string, progress: Progress): Promise<void> {
   progress("nodes")
   const outside = paths.loadTopology()?.outside.name
   await Promise.all(hosts.filter((host) => host !== outside).map((host) => takeDownNode(paths, host)))
-  await killProcesses(paths, hosts)
+  // The relays of delays run in the namespace of the switch.
+  await killProcesses(paths, [...hosts, SWITCH_NAMESPACE])
   progress("namespaces and links")
   deleteCables(paths)
   unmountNamespaceDir(paths)

@@ -21,6 +21,16 @@ export const LAB_NODES_MAX = 32
 export const LAB_NETWORKS_MAX = 64
 export const LAB_WORKLOADS_MAX = 256
 
+// Limits of faults.
+
+/** Each may have a relay, a process of about 30 MB. */
+export const IMPAIRED_LINKS_MAX = 128
+/** Pairs between which all frames are dropped. Each is two rules, which every frame of their bridge is compared with. */
+export const DROPPED_PAIRS_MAX = 1_024
+/** Frames that are being delayed in one direction; further ones are lost. Only the relay also counts bytes. */
+export const DELAY_QUEUE_MAX_FRAMES = 20_000
+export const DELAY_QUEUE_MAX_BYTES = 33_554_432
+
 // Time limits of the checks of `ovl lab verify`.
 
 /** How long a check waits for a reply that must arrive. */

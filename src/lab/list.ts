@@ -1,5 +1,7 @@
 /** Lists the labs of this machine and resolves `--name`. */
 import { OvlError } from "../base/errors.ts"
+import { type FaultView, inspectFaults } from "./faults/enforce.ts"
+import { loadFaults } from "./faults/saved-faults.ts"
 import { daemonPid } from "./host/daemon.ts"
 import { listHosts } from "./host/namespaces.ts"
 import { refuseOnLabHost } from "./lock.ts"
@@ -9,6 +11,7 @@ export interface LabView {
   name: string
   /** `daemon` is a pid; null if none runs, as on the outside host. */
   hosts: { name: string; daemon: number | null }[]
+  faults: FaultView[]
 }
 
 /** Errors: lab_inside. */
@@ -16,7 +19,8 @@ export function listLabs(): LabView[] {
   refuseOnLabHost()
   return listLabNames().map((name) => {
     const paths = new LabPaths(name)
-    return { name, hosts: listHosts(paths).map((host) => ({ name: host, daemon: daemonPid(paths, host) })) }
+    const hosts = listHosts(paths).map((host) => ({ name: host, daemon: daemonPid(paths, host) }))
+    return { name, hosts, faults: inspectFaults(paths, loadFaults(paths)) }
   })
 }
 

@@ -8,11 +8,13 @@
  *     /run/ovl-lab/<lab>/exec/<workload id>        the commands of `exec` that were started, and those that have finished
  *     /var/lib/ovl-lab/<lab>/<host>/               the node's --data-dir
  *     /var/lib/ovl-lab/<lab>/<host>.log            output of its daemon
+ *     /var/lib/ovl-lab/<lab>/.faults.json          the faults that are set
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError, tryOr } from "../base/errors.ts"
 import { type UsedAddresses, usedAddressesSchema } from "./cluster/addresses.ts"
+import { SWITCH_NAME } from "./faults/fault.ts"
 import { type LabState, labStateSchema } from "./saved-state.ts"
 import type { Topology } from "./topology.ts"
 
@@ -23,7 +25,7 @@ export const HOST_RUN_DIR = "/run/ovl"
 /** Exists inside every lab host and nowhere else. Its content is `hostMarker`. */
 export const HOST_MARKER_FILE = "/run/ovl-lab-host"
 /** Network namespace of the switch. Reserved: no host may have this name. */
-export const SWITCH_NAMESPACE = "underlay"
+export const SWITCH_NAMESPACE = SWITCH_NAME
 /** Marks a root directory that ovl created and therefore removes with the last lab. */
 const ROOT_MARKER_FILE = ".made-by-ovl"
 
@@ -61,6 +63,9 @@ export class LabPaths {
   }
   get execDir(): string {
     return join(this.runDir, "exec")
+  }
+  get faultsFile(): string {
+    return join(this.dataDir, ".faults.json")
   }
   nodeDataDir(host: string): string {
     return join(this.dataDir, host)

@@ -6,6 +6,7 @@ import * as z from "zod"
 import { nameSchema, NAME_PATTERN } from "../model/names.ts"
 import { networkSpecSchema } from "../model/network.ts"
 import { expectationSchema } from "./expectation.ts"
+import { directionsOf, type Fault, faultSchema, newFault, obstructsCluster, SWITCH_NAME } from "./faults/fault.ts"
 
 const labNameSchema = z.string().regex(NAME_PATTERN)
 
@@ -88,9 +89,6 @@ export function routeWords({ dst, via, dev }: LabRoute): string[] {
   return [dst, "via", via, ...(dev === null ? [] : ["dev", dev])]
 }
 
-/** Two hosts whose frames to each other the switch drops. */
-export type BlockedLink = readonly [string, string]
-
 export const topologySchema = z.strictObject({
   name: labNameSchema,
   description: z.string(),
@@ -99,7 +97,10 @@ export const topologySchema = z.strictObject({
   hosts: z.array(hostSchema),
   /** A host that represents the internet: it has no routes to container addresses. */
   outside: z.strictObject({ name: nameSchema, underlay: z.string(), address: z.string() }),
+  /** Pairs of hosts whose link is down. */
   cuts: z.array(z.tuple([nameSchema, nameSchema])),
+  /** All other faults of the file; left out if there are none. */
+  faults: z.array(faultSchema).optional(),
   networks: z.array(networkSpecSchema),
   workloads: z.array(workloadSchema),
   expect: z.array(expectationSchema),
@@ -111,7 +112,21 @@ export function firstServer(topology: Topology): LabHost {
   return topology.hosts.find((host) => host.role === "server")!
 }
 
-/** Whether the topology lets frames pass between two hosts of the underlay. */
+export function faultsOfFile({ hosts, cuts, faults = [] }: Topology): Fault[] {
+  const cables = hosts.filter(({ cable }) => cable === "down").map(({ name }) => [name, SWITCH_NAME])
+  const down = (ends: string[]) =>
+    newFault({ kind: "down", of: "nodes", groups: ends.map((end) => [end]), source: "file" })
+  return [...cuts.map(down), ...cables.map(down), ...faults]
+}
+
+/** The topology in which `areConnected` denies exactly the pairs of these faults. */
+export function cutBy(topology: Topology, faults: readonly Fault[]): Topology {
+  const cuts = faults.flatMap(directionsOf)
+  const cableOf = (name: string) => (cuts.some(([a, b]) => a === name && b === SWITCH_NAME) ? "down" : "up")
+  return { ...topology, cuts, hosts: topology.hosts.map((host) => ({ ...host, cable: cableOf(host.name) })) }
+}
+
+/** Whether the topology lets frames pass between two hosts of the underlay, or two workloads. */
 export function areConnected(topology: Topology, a: string, b: string): boolean {
   if (a === b) return true
   const isUnplugged = (name: string) => topology.hosts.some((host) => host.name === name && host.cable === "down")
@@ -119,8 +134,9 @@ export function areConnected(topology: Topology, a: string, b: string): boolean 
   return !isUnplugged(a) && !isUnplugged(b) && !isCut
 }
 
-/** Hosts that are connected to a server with a quorum; empty if no server can be elected. */
-export function hostsWithLeader(topology: Topology): LabHost[] {
+/** Hosts that are connected to a server with a quorum despite these faults; empty if no server can be elected. */
+export function hostsWithLeader(whole: Topology, faults: readonly Fault[]): LabHost[] {
+  const topology = cutBy(whole, faults.filter(obstructsCluster))
   const servers = topology.hosts.filter((host) => host.role === "server")
   const votes = (server: LabHost) => servers.filter((each) => areConnected(topology, server.name, each.name)).length
   const leader = servers.find((server) => votes(server) > servers.length / 2)

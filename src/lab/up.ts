@@ -7,6 +7,10 @@ import { usedAddresses } from "./cluster/addresses.ts"
 import type { ClusterStep } from "./cluster/steps.ts"
 import { finishWorkloads } from "./cluster/startup.ts"
 import { type NodePlan, type ObservedCluster, planCluster, planNodes } from "./cluster/plan.ts"
+import { enforceFaults, type FaultView, inspectFaults, suspendObstructions } from "./faults/enforce.ts"
+import { faultsAfterUp } from "./faults/fault.ts"
+import { checkLimits } from "./faults/members.ts"
+import { loadFaults, saveFaults } from "./faults/saved-faults.ts"
 import { findDaemon, stopDaemon } from "./host/daemon.ts"
 import { ensureHostNamespaces, mountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
@@ -14,21 +18,22 @@ import { LabPaths } from "./paths.ts"
 import { readCurrentState } from "./current-state.ts"
 import type { Progress } from "./progress.ts"
 import { type LabState, savedNetworks, savedNodes, savedWorkloads, mergeByName } from "./saved-state.ts"
-import type { Topology } from "./topology.ts"
+import { faultsOfFile, hostsWithLeader, type Topology } from "./topology.ts"
 import { applySteps, removeHost } from "./underlay/apply.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
-import { planDisconnects, planReconnects, planUnderlay } from "./underlay/plan.ts"
+import { planUnderlay } from "./underlay/plan.ts"
 import { desiredUnderlay } from "./underlay/desired.ts"
 
 export interface LabUp {
   /** False if the lab already matched the topology. */
   isChanged: boolean
+  faults: FaultView[]
 }
 
 /**
  * Idempotent, and after an interruption the next call continues. Errors: lab_busy, lab_differs, lab_network_in_use
- * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_cut_refused,
- * lab_exec_failed, lab_command_failed, and those of the API.
+ * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_exec_failed,
+ * lab_command_failed, and those of `enforceFaults` and of the API.
  */
 export async function labUp(topology: Topology, progress: Progress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
@@ -37,6 +42,8 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
   const nodes = planNodes(before, topology)
   // Called for its errors only, before the first change.
   planCluster(before, topology, live, nodes.removed)
+  const faults = faultsAfterUp(faultsOfFile(topology), loadFaults(paths))
+  checkLimits(faults)
   paths.createDirectories()
   if (before) rememberAddresses(paths, before.topology, live)
   mountNamespaceDir(paths)
@@ -51,10 +58,11 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
   paths.saveState(stateOf(topology, null))
   const started = (steps ?? []).flatMap((step) => (step.do === "workload-run" ? [step.workload.name] : []))
   const changed = (await finishWorkloads(paths, topology, started, progress)) || steps !== null
-  // The links that the file cuts go down last: every node must be reachable while the cluster is changed.
-  const disconnects = planDisconnects(desiredUnderlay(topology), observeUnderlay(paths))
-  applySteps(paths, disconnects)
-  return { isChanged: nodes.removed.length > 0 || hostsChanged || changed || disconnects.length > 0 }
+  // Faults are last: every node must be reachable while the cluster is changed, and the workloads must exist.
+  const faultsChanged = await enforceFaults(paths, faults)
+  saveFaults(paths, faults)
+  const isChanged = nodes.removed.length > 0 || hostsChanged || changed || faultsChanged
+  return { isChanged, faults: inspectFaults(paths, faults) }
 }
 
 /** The objects of the topology, and those created earlier that are not removed yet. */
@@ -75,8 +83,8 @@ async function removeNodes(
   { kept, removed, server }: NodePlan,
   progress: Progress,
 ): Promise<void> {
-  await makeHosts(paths, { ...before.topology, hosts: kept, cuts: [] })
-  applySteps(paths, planReconnects(observeUnderlay(paths)))
+  await makeHosts(paths, { ...before.topology, hosts: kept })
+  suspendObstructions(paths, loadFaults(paths))
   const { clients } = await startNodes(paths, topology, kept, server, () => {})
   for (const { name } of removed) {
     progress(`removing node ${name}`)
@@ -104,11 +112,18 @@ async function makeCluster(
 ): Promise<ClusterStep[] | null> {
   removeUnlistedHosts(paths, topology)
   const missing = topology.hosts.filter((host) => findDaemon(paths, host.name) === null)
-  const reconnect = () => applySteps(paths, planReconnects(observeUnderlay(paths)))
+  const faults = loadFaults(paths)
+  const reconnect = () => suspendObstructions(paths, faults)
   if (missing.length > 0) progress(`nodes ${missing.map((host) => host.name).join(", ")}`)
   const { clients, hasStarted } = await startNodes(paths, topology, topology.hosts, server, reconnect)
-  if (hasStarted) await waitForNodes(topology.name, clients)
-  const observe = async () => rememberAddresses(paths, topology, await observeCluster(clients, server.name))
+  // A lab that needs no change keeps its partitions meanwhile, if one of its nodes has a leader.
+  const informed = hasStarted ? undefined : hostsWithLeader(topology, faults)[0]
+  if (informed === undefined) {
+    reconnect()
+    await waitForNodes(topology.name, clients)
+  }
+  const observe = async () =>
+    rememberAddresses(paths, topology, await observeCluster(clients, (informed ?? server).name))
   const steps = planCluster(before, topology, await observe(), [])
   if (!hasStarted && steps.length === 0) return null
   reconnect()

@@ -1,6 +1,6 @@
 /** What needs no netlink of network interfaces: indexes by name and names by index, counters, tap devices. */
 import { readFileSync } from "node:fs"
-import { closeAfter, ioctl, O_RDWR, open, tryIoctl } from "./libc.ts"
+import { closeAfter, ioctl, O_NONBLOCK, O_RDWR, open, tryIoctl } from "./libc.ts"
 import { isNamespace, withNamespace } from "./namespaces.ts"
 
 /** SIOCGIFINDEX of include/uapi/linux/sockios.h. */
@@ -83,12 +83,23 @@ const IFREQ_BYTES = 40
  */
 export function createTap(name: string, uid: number, prepare: () => void): void {
   closeAfter(open("/dev/net/tun", O_RDWR), (fd) => {
-    const request = Buffer.alloc(IFREQ_BYTES)
-    request.write(name, 0, NAME_BYTES - 1)
-    request.writeUInt16LE(IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | IFF_TUN_EXCL, NAME_BYTES)
-    ioctl(fd, TUNSETIFF, request, "TUNSETIFF")
+    attachTap(fd, name, IFF_VNET_HDR)
     ioctl(fd, TUNSETOWNER, uid, "TUNSETOWNER")
     prepare()
     ioctl(fd, TUNSETPERSIST, 1, "TUNSETPERSIST")
   })
+}
+
+/** Creates a tap device without offloads that ends with the returned descriptor, which does not block. */
+export function openTap(name: string): number {
+  const fd = open("/dev/net/tun", O_RDWR | O_NONBLOCK)
+  attachTap(fd, name, 0)
+  return fd
+}
+
+function attachTap(fd: number, name: string, flags: number): void {
+  const request = Buffer.alloc(IFREQ_BYTES)
+  request.write(name, 0, NAME_BYTES - 1)
+  request.writeUInt16LE(IFF_TAP | IFF_NO_PI | IFF_TUN_EXCL | flags, NAME_BYTES)
+  ioctl(fd, TUNSETIFF, request, "TUNSETIFF")
 }

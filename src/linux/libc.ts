@@ -12,12 +12,14 @@ export const POLLPRI = 0x2
 export const POLLERR = 0x8
 
 /**
- * Waits up to `timeoutMs` (-1: without a limit) until one of the descriptors can be read or has ended. Returns the events
- * of each.
+ * Waits up to `timeoutMs` (-1: without a limit; fractions count) until one of the descriptors can be read or has ended.
+ * Returns the events of each.
  */
 export function pollReadable(fds: readonly number[], timeoutMs: number): number[] {
   const pollFds = new Int32Array(fds.flatMap((fd) => [fd, POLLIN]))
-  const count = libc().calls.poll(pollFds, fds.length, timeoutMs)
+  // `struct timespec`: seconds and nanoseconds.
+  const timeout = BigInt64Array.from([timeoutMs / 1_000, (timeoutMs % 1_000) * 1e6], (part) => BigInt(Math.floor(part)))
+  const count = libc().calls.ppoll(pollFds, fds.length, timeoutMs < 0 ? null : timeout, null)
   // EINTR
   if (count < 0 && lastErrno() === 4) return fds.map(() => 0)
   check(count, "poll")
@@ -50,11 +52,22 @@ export const O_RDONLY = 0
 export const O_RDWR = 2
 export const O_CREAT = 0o100
 export const O_EXCL = 0o200
+export const O_NONBLOCK = 0o4000
 export const O_CLOEXEC = 0o2000000
 export const O_PATH = 0o10000000
 
 export function open(path: string, flags: number, mode = 0): number {
   return check(libc().calls.open(cstring(path), flags | O_CLOEXEC, mode), `open ${path}`)
+}
+
+/** The number of bytes; negative if the kernel refuses, as with EAGAIN. */
+export function tryRead(fd: number, into: Uint8Array): number {
+  return libc().calls.read(fd, into, into.length)
+}
+
+/** As `tryRead`. */
+export function tryWrite(fd: number, bytes: Uint8Array): number {
+  return libc().calls.write(fd, bytes, bytes.length)
 }
 
 /** Both ends are closed by `execve`. */

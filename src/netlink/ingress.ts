@@ -14,6 +14,7 @@ const TCA_KIND = 1
 const TCA_OPTIONS = 2
 const TCA_U32_SEL = 5
 const TCA_U32_ACT = 7
+const TCA_U32_INDEV = 8
 const TC_U32_TERMINAL = 1
 const FIRST_ACTION = 1
 const TCA_MIRRED_PARMS = 2
@@ -28,6 +29,8 @@ const TCMSG_BYTES = 20
 const SELECTOR_BYTES = 16
 const KEY_BYTES = 16
 const ACTION_HEADER_BYTES = 20
+/** Of `tcm_info`, which has the priority and the protocol. */
+const INFO_OFFSET = 16
 
 /** The 32 bits at `offset` from the network header, masked, equal `value`. The Ethernet header begins at -14. */
 export interface U32Key {
@@ -45,30 +48,58 @@ export interface IngressFilter {
   to: number
 }
 
+/** The first filter that matches, in the order of their priorities, decides. */
+export interface PlacedFilter extends IngressFilter {
+  priority: number
+  /** Matches only frames that the interface of this name has received. */
+  from: string | null
+}
+
+/** Keys for the bytes at an offset. */
+export function keysOf(offset: number, value: ArrayLike<number>, mask?: ArrayLike<number>): U32Key[] {
+  const word = (bytes: ArrayLike<number>, at: number) =>
+    [0, 1, 2, 3].reduce((sum, index) => sum * 256 + (bytes[at + index] ?? 0), 0)
+  return Array.from({ length: Math.ceil(value.length / 4) }, (_, index) => {
+    const at = index * 4
+    return { offset: offset + at, mask: word(mask ?? Array.from(value, () => 0xff), at), value: word(value, at) }
+  })
+}
+
 function putHeader(writer: MessageWriter, index: number, { handle = 0, parent = INGRESS_HANDLE, info = 0 } = {}): void {
   for (const field of [AF_UNSPEC, index, handle, parent, info]) writer.u32(field)
 }
 
 /** Replaces all filters of an interface, not atomically. The first one that matches decides. */
 export function replace(target: RequestTarget, index: number, filters: readonly IngressFilter[]): void {
-  const writer = target.begin(RTM_NEWQDISC, NLM_F_CREATE)
-  putHeader(writer, index, { handle: INGRESS_HANDLE, parent: TC_H_INGRESS })
-  writer.attributeString(TCA_KIND, "ingress")
-  target.end()
-  putHeader(target.begin(RTM_DELTFILTER, 0), index)
-  target.end()
+  addQdisc(target, index, "ingress")
+  del(target, index, 0)
   // One priority per filter: a frame too short for a key ends the search of its priority (net/sched/cls_u32.c).
-  for (const [at, filter] of filters.entries()) add(target, index, at + 1, filter)
+  for (const [at, filter] of filters.entries()) add(target, index, { ...filter, priority: at + 1, from: null })
 }
 
-function add(target: RequestTarget, index: number, priority: number, filter: IngressFilter): void {
+/** Keeps an existing one. `clsact` holds filters for both directions. */
+export function addQdisc(target: RequestTarget, index: number, kind: "ingress" | "clsact"): void {
+  const writer = target.begin(RTM_NEWQDISC, NLM_F_CREATE)
+  putHeader(writer, index, { handle: INGRESS_HANDLE, parent: TC_H_INGRESS })
+  writer.attributeString(TCA_KIND, kind)
+  target.end()
+}
+
+/** Priority 0 deletes all filters. */
+export function del(target: RequestTarget, index: number, priority: number, parent = INGRESS_HANDLE): void {
+  putHeader(target.begin(RTM_DELTFILTER, 0), index, { parent, info: priority << 16 })
+  target.end()
+}
+
+export function add(target: RequestTarget, index: number, filter: PlacedFilter, parent = INGRESS_HANDLE): void {
   const writer = target.begin(RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_EXCL)
-  putHeader(writer, index, { info: (priority << 16) | ALL_PROTOCOLS })
+  putHeader(writer, index, { parent, info: (filter.priority << 16) | ALL_PROTOCOLS })
   writer.attributeString(TCA_KIND, "u32")
   const options = writer.nest(TCA_OPTIONS)
   const selector = writer.nest(TCA_U32_SEL, 0)
   for (const byte of encodeSelector(filter.keys)) writer.u8(byte)
   writer.endNest(selector)
+  if (filter.from !== null) writer.attributeString(TCA_U32_INDEV, filter.from)
   if (filter.action !== "pass") putMirred(writer, filter)
   writer.endNest(options)
   target.end()
@@ -98,11 +129,15 @@ function putMirred(writer: MessageWriter, { action, to }: IngressFilter): void {
 
 /** The u32 filters of an interface, by priority. */
 export function list(socket: QuerySocket, index: number): IngressFilter[] {
-  return socket.dump(RTM_GETTFILTER, RTM_NEWTFILTER, (writer) => putHeader(writer, index), decode)
+  return listAt(socket, index, INGRESS_HANDLE).map(({ keys, action, to }) => ({ keys, action, to }))
+}
+
+export function listAt(socket: QuerySocket, index: number, parent: number): PlacedFilter[] {
+  return socket.dump(RTM_GETTFILTER, RTM_NEWTFILTER, (writer) => putHeader(writer, index, { parent }), decode)
 }
 
 /** Null for other classifiers, and for the hash tables that are listed between the filters. */
-function decode(message: ReceivedMessage): IngressFilter | null {
+function decode(message: ReceivedMessage): PlacedFilter | null {
   const at = (...path: number[]) => descend(attributesAfter(message, TCMSG_BYTES), path)
   const selector = at(TCA_KIND)?.string() === "u32" ? at(TCA_OPTIONS, TCA_U32_SEL)?.copy() : undefined
   if (!selector) return null
@@ -110,13 +145,15 @@ function decode(message: ReceivedMessage): IngressFilter | null {
     const key = selector.subarray(SELECTOR_BYTES + index * KEY_BYTES)
     return { offset: key.readInt32LE(8), mask: key.readUInt32BE(0), value: key.readUInt32BE(4) }
   })
+  const priority = message.view.getUint32(message.start + INFO_OFFSET, true) >>> 16
+  const match = { keys, priority, from: at(TCA_OPTIONS, TCA_U32_INDEV)?.string() ?? null }
   const action = [TCA_OPTIONS, TCA_U32_ACT, FIRST_ACTION]
-  if (at(...action, TCA_KIND)?.string() !== "mirred") return { keys, action: "pass", to: 0 }
+  if (at(...action, TCA_KIND)?.string() !== "mirred") return { ...match, action: "pass", to: 0 }
   const mirred = at(...action, TCA_OPTIONS, TCA_MIRRED_PARMS)!
     .copy()
     .subarray(ACTION_HEADER_BYTES)
   const isMirror = mirred.readUInt32LE(0) === TCA_EGRESS_MIRROR
-  return { keys, action: isMirror ? "mirror" : "redirect", to: mirred.readUInt32LE(4) }
+  return { ...match, action: isMirror ? "mirror" : "redirect", to: mirred.readUInt32LE(4) }
 }
 
 /** The attribute at a path of nested types. */

@@ -16,6 +16,7 @@ import {
   IFLA_BR_VLAN_DEFAULT_PVID,
   IFLA_EXT_MASK,
   IFLA_GROUP,
+  IFLA_GSO_MAX_SEGS,
   IFLA_IFALIAS,
   IFLA_IFNAME,
   IFLA_INET6_ADDR_GEN_MODE,
@@ -28,6 +29,7 @@ import {
   IFLA_NUM_RX_QUEUES,
   IFLA_NUM_TX_QUEUES,
   IFLA_PROP_LIST,
+  IFLA_TXQLEN,
   IFLA_VXLAN_ID,
   IFLA_VXLAN_LEARNING,
   IFLA_VXLAN_LOCAL,
@@ -103,6 +105,8 @@ export interface NewVeth extends NewLink {
   kind: "veth"
   /** Queues of both ends in each direction. Default: one, or one for each processor from Linux 5.17 on. */
   queues?: number
+  /** The kernel splits larger aggregates (GSO) before the first end sends them. */
+  gsoMaxSegments?: number
   peer: NewVethPeer
 }
 
@@ -128,6 +132,8 @@ export interface LinkChange {
   alias?: string
   /** A number by which many links can be deleted at once (`delGroup`); 0 is the default group. */
   group?: number
+  /** `txqueuelen`. */
+  queueFrames?: number
 }
 
 /** `struct ifinfomsg`. */
@@ -152,6 +158,7 @@ function putCommon(writer: MessageWriter, spec: Omit<LinkChange, "up">): void {
   if (spec.namespace !== undefined) writer.attributeU32(IFLA_NET_NS_FD, spec.namespace)
   if (spec.alias !== undefined) writer.attributeString(IFLA_IFALIAS, spec.alias)
   if (spec.group !== undefined) writer.attributeU32(IFLA_GROUP, spec.group)
+  if (spec.queueFrames !== undefined) writer.attributeU32(IFLA_TXQLEN, spec.queueFrames)
 }
 
 function putFlag(writer: MessageWriter, type: number, value: boolean | undefined): void {
@@ -204,6 +211,7 @@ export function add(target: RequestTarget, spec: LinkSpec): void {
   const { name, mac, mtu, master, namespace } = spec
   putCommon(writer, { name, mac, mtu, master, namespace })
   if (spec.kind === "veth") putQueues(writer, spec.queues)
+  if (spec.kind === "veth" && spec.gsoMaxSegments) writer.attributeU32(IFLA_GSO_MAX_SEGS, spec.gsoMaxSegments)
   const info = writer.nest(IFLA_LINKINFO)
   writer.attributeString(IFLA_INFO_KIND, spec.kind)
   const data = writer.nest(IFLA_INFO_DATA)

@@ -6,7 +6,16 @@
 import { close as closeInThread } from "node:fs"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import { MSG_DONTWAIT, recv, SO_SNDBUFFORCE, SOL_SOCKET, send, setsockopt, trySetsockopt } from "../linux/sockets.ts"
+import {
+  forceReceiveBuffer,
+  MSG_DONTWAIT,
+  recv,
+  SO_SNDBUFFORCE,
+  SOL_SOCKET,
+  send,
+  setsockopt,
+  trySetsockopt,
+} from "../linux/sockets.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
   NETLINK_ADD_MEMBERSHIP,
@@ -36,6 +45,9 @@ const NFGENMSG_BYTES = 4
 const RECEIVE_BYTES = 65_536
 /** Send buffer size. The kernel's default, 208 KiB, can be too small for the rules of a thousand ports. */
 const SEND_BYTES = 65_536
+/** Acknowledgements that fit the default receive buffer, and what the kernel counts for one. */
+const ACKS_MAX = 128
+const ACK_BYTES = 1_024
 const received = Buffer.alloc(RECEIVE_BYTES)
 
 /** NFPROTO_INET: IPv4 and IPv6. */
@@ -188,6 +200,7 @@ export class NetfilterSocket {
     ])
     // A larger batch is refused with EMSGSIZE. The kernel doubles the number.
     if (batch.length > SEND_BYTES) trySetsockopt(this.#fd, SOL_SOCKET, SO_SNDBUFFORCE, batch.length)
+    if (changes.length > ACKS_MAX) forceReceiveBuffer(this.#fd, changes.length * ACK_BYTES)
     send(this.#fd, batch, batch.length)
     let refusal: LinuxError | null = null
     for (let seen = 0; seen < changes.length; ) {

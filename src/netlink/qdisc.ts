@@ -1,4 +1,4 @@
-/** The token bucket filter at the root of an interface (`tc qdisc ... tbf`), which limits what the interface sends. */
+/** The qdisc at the root of an interface: `tbf` limits what the interface sends, `netem` delays and loses it. */
 import { AF_UNSPEC, NLM_F_CREATE, NLM_F_REPLACE } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import type { QuerySocket, RequestTarget } from "./request.ts"
@@ -22,6 +22,8 @@ const TCMSG_BYTES = 20
 const RATE_OFFSET = 8
 const KIND = "tbf"
 const U32_MAX = 0xffffffff
+/** A tick is 64 ns (PSCHED_SHIFT in include/net/pkt_sched.h). */
+const TICKS_PER_MS = 15_625
 
 export interface TokenBucketSpec {
   /** Interface index. */
@@ -74,6 +76,28 @@ export function replace(target: RequestTarget, spec: TokenBucketSpec): void {
     writer.attributeBytes(TCA_TBF_RATE64, new Uint8Array(BigUint64Array.of(BigInt(spec.rateBytes)).buffer))
   writer.attributeU32(TCA_TBF_BURST, Math.min(spec.burstBytes, U32_MAX))
   writer.endNest(options)
+  target.end()
+}
+
+export interface NetemSpec {
+  index: number
+  delayMs: number
+  /** The delay varies uniformly by up to this time. */
+  jitterMs: number
+  lossPercent: number
+  /** Largest queue. */
+  limitFrames: number
+}
+
+/** Replaces the root qdisc. ENOENT if the kernel has no netem. */
+export function replaceNetem(target: RequestTarget, spec: NetemSpec): void {
+  const writer = target.begin(RTM_NEWQDISC, NLM_F_CREATE | NLM_F_REPLACE)
+  putHeader(writer, spec.index)
+  writer.attributeString(TCA_KIND, "netem")
+  const [latency, jitter] = [spec.delayMs * TICKS_PER_MS, spec.jitterMs * TICKS_PER_MS]
+  // `struct tc_netem_qopt`: latency, limit, loss, gap, duplicate, jitter.
+  const options = Uint32Array.of(latency, spec.limitFrames, (spec.lossPercent / 100) * U32_MAX, 0, 0, jitter)
+  writer.attributeBytes(TCA_OPTIONS, new Uint8Array(options.buffer))
   target.end()
 }
 

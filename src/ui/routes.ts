@@ -7,6 +7,8 @@ import { type Route, route } from "../api/route.ts"
 import { OvlError } from "../base/errors.ts"
 import { REQUEST_NODES_MAX, REQUESTS } from "../model/diagnostics/requests.ts"
 import { formatAddress } from "../transport/address.ts"
+import { faultText } from "../lab/faults/fault.ts"
+import { faultsOfOwnLab } from "../lab/faults/saved-faults.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
 
 /** The files of the page. `scripts/page.ts` bundles them, and the build puts them into the executable as a constant. */
@@ -56,10 +58,10 @@ export function pageRoutes(options: PageOptions): Route[] {
     route({
       method: "GET",
       path: "/ui/lab",
-      summary: "How commands reach a host, if this is a lab's page",
+      summary: "How commands reach a host and which faults are set, if this is a lab's page",
       requirement: "read",
       answer: { status: 200 },
-      handle: async () => ({ labExec: lab.exec }),
+      handle: async () => ({ labExec: lab.exec, faults: faultsOfOwnLab().map(faultText) }),
     }),
     route({
       method: "GET",

@@ -87,6 +87,14 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
     await see(/FDB row 02:42:0a:41:0a:02 of vxlan1/)
   })
 
+  test("the map lists the faults while they are set", async () => {
+    sh("ovl lab link set namespace_02 namespace_04 --loss 1%")
+    await see("namespace_02 and namespace_04: loss 1%")
+    await screenshot(page, "faults")
+    sh("ovl lab heal")
+    await page.locator(".faults").waitFor({ state: "detached" })
+  })
+
   test("by keyboard: search, details, and a packet hop by hop with its headers", async () => {
     await page.keyboard.press("/")
     await page.keyboard.type("_01")

@@ -154,9 +154,6 @@ describeAsRoot("the samples", () => {
   test("verify detects that a link was restored and blocked again", async () => {
     const link = (state: string) => machine.ovl("lab", "link", state, "left", "right", "--name", "partition")
     expect(done(await link("up"))).toBe("done")
-    // The kernel repeats an unanswered ARP request only after a second; until then the two do not reach each other.
-    const ping = ["ping", "-c1", "-w20", "192.168.1.3"]
-    expect(done(await machine.ovl("lab", "exec", "--name", "partition", "left", "--", ...ping))).toBe("done")
     const noMore = ["at-left does not reach at-right", "at-right does not reach at-left", "left does not reach right"]
     expect((await failures("partition")).map((line) => line.split(":")[0]!)).toEqual(noMore)
     expect(done(await link("down"))).toBe("done")
@@ -203,7 +200,7 @@ describeAsRoot("the samples", () => {
     const nobody = await link("left", "nobody")
     expect([nobody.status, nobody.stderr]).toEqual([
       3,
-      "ovl: lab partition has no host nobody\nhint: its hosts: left, middle, outside, right, underlay\n",
+      "ovl: lab partition has no host or running workload nobody\nhint: its hosts: left, middle, outside, right, underlay; its workloads: at-left, at-middle, at-right\n",
     ])
     expect((await link("left", "left")).status).toBe(2)
   })

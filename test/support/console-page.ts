@@ -58,6 +58,7 @@ const PAGES: Record<string, PageKind> = {
   "docs/guide/trace.md": "examples",
   "docs/guide/failures.md": "tutorial",
   "docs/guide/routing.md": "tutorial",
+  "docs/guide/faults.md": "examples",
   "docs/operate/troubleshooting.md": "examples",
   "docs/operate/install.md": "examples",
   "docs/operate/configuration.md": "examples",

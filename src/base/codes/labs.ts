@@ -82,9 +82,34 @@ export const LAB_CODES = {
   },
   lab_link_invalid: {
     kinds: ["usage"],
-    means: "Both ends of the link are the same host.",
+    means: "Both ends of the link are the same.",
     causes: "The same name twice.",
     remedy: "Use another host, or `underlay`.",
+  },
+  lab_fault_invalid: {
+    kinds: ["usage"],
+    means: "The fault cannot be set as it is given.",
+    causes:
+      "A value without a unit or beyond its limit, a node paired with a workload, or workloads that share no network.",
+    remedy: "Correct what the message names; `ovl lab link set --help` has examples.",
+  },
+  lab_fault_refused: {
+    kinds: ["failed"],
+    means: "This machine cannot delay or lose frames.",
+    causes: "The kernel lacks tc filters, or both netem and tap devices.",
+    remedy: "Load the modules that the hint names.",
+  },
+  lab_partitioned: {
+    kinds: ["conflict"],
+    means: "The link cannot be restored, because a partition separates its ends.",
+    causes: "`ovl lab partition`, or `underlay.partitions` in the lab's file.",
+    remedy: "End the partition with `ovl lab heal`, or remove it from the file.",
+  },
+  lab_fault: {
+    kinds: ["failed"],
+    means: "A fault that is set in the lab lies on the path of a trace.",
+    causes: "`ovl lab link`, `ovl lab partition`, or the lab's file.",
+    remedy: "`ovl lab ls` lists the faults, and `ovl lab heal` ends those of commands.",
   },
   lab_cut_refused: {
     kinds: ["failed"],

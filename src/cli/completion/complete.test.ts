@@ -24,7 +24,7 @@ describe("words", () => {
     expect(await offered("ne")).toBe("network")
     expect(await offered("")).toStartWith("lab serve join ")
     expect(await offered("network ")).toStartWith("create ls inspect rm ")
-    expect(await offered("lab link ")).toBe("down up")
+    expect(await offered("lab link ")).toBe("down up set")
     expect(await offered("--json network c")).toBe("create connect")
     expect(await offered("help token ")).toBe("create ls rm")
     expect(await offered("help token create ")).toBe("")

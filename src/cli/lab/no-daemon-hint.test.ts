@@ -8,6 +8,7 @@ const gone = new OvlError("no_daemon", "connection refused", { kind: "unavailabl
 const lab = (name: string, daemon: number | null): LabView => {
   return {
     name,
+    faults: [],
     hosts: [
       { name: "outside", daemon: null },
       { name: "n1", daemon },

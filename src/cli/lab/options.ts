@@ -1,5 +1,6 @@
 /** Shared by the lab commands: the choice of the lab, its file, and the suggested next commands. */
 import { decodeTextFile } from "../../base/text-file.ts"
+import type { FaultView } from "../../lab/faults/enforce.ts"
 import type { Topology } from "../../lab/topology.ts"
 import { type OptionTable, NO_CONFIG_KEY } from "../option.ts"
 import { readInput, sourceName } from "../io/read-input.ts"
@@ -61,6 +62,18 @@ export async function tryNext(topology: Topology, program: string, verified: boo
     .filter((line) => isInstalled(/ -- (\S+)/.exec(line)?.[1] ?? "ovl"))
     .map((line) => `  ${program}${line.slice("ovl".length)}`)
   return ["Try next:", ...lines].join("\n")
+}
+
+/** Names the faults that the lab's file does not lead one to expect. */
+export async function noticeFaults(
+  context: Pick<Context, "notice" | "warn">,
+  faults: readonly FaultView[],
+): Promise<void> {
+  const { faultText } = await import("../../lab/faults/fault.ts")
+  for (const fault of faults) {
+    if (!fault.inForce) context.warn(`${faultText(fault)}: not in force: ${fault.problem}`)
+    else if (fault.source === "command") context.notice(`${faultText(fault)}: stays until \`ovl lab heal\``)
+  }
 }
 
 /** Ends the output with the address of the lab's page. No port is opened where the address would not be shown. */

@@ -1,6 +1,7 @@
 /** The web page of a running lab. */
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { PageLogin } from "../../client/client.ts"
+import { loadFaults } from "../../lab/faults/saved-faults.ts"
 import { clientOf, daemonPid } from "../../lab/host/daemon.ts"
 import { resolveLabName } from "../../lab/list.ts"
 import { LabPaths, listLabNames } from "../../lab/paths.ts"
@@ -14,7 +15,8 @@ export function labPageLogin(name: string | undefined, program: string): Promise
   const paths = new LabPaths(resolveLabName(name))
   const topology = paths.loadTopology()
   // A login needs a leader.
-  const host = topology && hostsWithLeader(topology).find((each) => daemonPid(paths, each.name) !== null)
+  const hosts = topology ? hostsWithLeader(topology, loadFaults(paths)) : []
+  const host = hosts.find((each) => daemonPid(paths, each.name) !== null)
   if (!host)
     throw new OvlError("lab_node_down", `no daemon of lab ${paths.lab} has a leader`, {
       kind: "unavailable",

@@ -20,7 +20,7 @@ import {
   UNSUPPORTED,
 } from "../../netlink/nfnetlink.ts"
 import { LIST_ELEMENT } from "../../netlink/nft-rules.ts"
-import { hasRules, replaceTable, type Table } from "../firewall/nft-table.ts"
+import { hasRules, replaceTable, ruleComments, type Table } from "../firewall/nft-table.ts"
 import { antiSpoofChains, elementsOf, setsOf } from "./rules.ts"
 
 const TABLE = "ovl"
@@ -77,6 +77,12 @@ export function antiSpoofTableMatches(ns: NamespacePath, state: AntiSpoofState):
     }
     return Object.keys(setsOf(state)).every((name) => sameElements(socket, name, elements.get(name) ?? new Set()))
   })
+}
+
+/** Whether the ports of a namespace may send from any address. */
+export function allowsSpoofing(ns: NamespacePath): boolean {
+  const rules = NetfilterSocket.use(ns, (socket) => ruleComments(socket, { family: "bridge", name: TABLE }))
+  return !rules.some((rule) => rule.startsWith("spoofing "))
 }
 
 /** Returns false if there was no such table. */

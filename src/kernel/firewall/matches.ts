@@ -2,7 +2,7 @@
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, formatIp, ipBytes, lastAddress, parseSubnet } from "../../model/addresses/ip.ts"
 import { deviceNameBytes, equals, type Field, hasBit, inRange, inSet } from "../../netlink/nft-rules.ts"
-import { type Bytes, uint16, PROTOCOL } from "../../packets/fields.ts"
+import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { ETHER_TYPE, hex, type Match, type Network } from "./rule.ts"
 
 export const ADDRESS_FIELDS = {
@@ -67,6 +67,13 @@ export function network(protocol: Network): Match {
 
 export function etherType(type: number): Match {
   return { text: ["ether type", hex(type)], netlink: (not) => equals(ETHER_TYPE, uint16(type), not) }
+}
+
+export function etherSaddr(mac: string): Match {
+  return {
+    text: ["ether saddr", mac],
+    netlink: (not) => equals({ base: "link", offset: 6, bytes: 6 }, macBytes(mac), not),
+  }
 }
 
 export function l4proto(name: keyof typeof PROTOCOL): Match {

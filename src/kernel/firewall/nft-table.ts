@@ -77,15 +77,19 @@ function matches(socket: NetfilterSocket, table: Table): boolean {
   return hasRules(socket, table) && exists(socket, table) === table.chains.length > 0
 }
 
-/** Compares the rules, not the elements of sets. */
-export function hasRules(socket: NetfilterSocket, { family, name, chains }: Table): boolean {
-  const found = socket.dump(GET_RULE, [text(1, name)], FAMILIES[family]).flatMap((object) => {
+/** Chain and comment of each rule, with a space between them. */
+export function ruleComments(socket: NetfilterSocket, { family, name }: Pick<Table, "family" | "name">): string[] {
+  return socket.dump(GET_RULE, [text(1, name)], FAMILIES[family]).flatMap((object) => {
     const rule = attributesOf(object)
     // Older kernels list the whole family.
     return textOf(rule.get(1)) === name ? `${textOf(rule.get(2))} ${nft.commentText(rule.get(7))}` : []
   })
-  const wanted = chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
-  return found.join("\n") === wanted.join("\n")
+}
+
+/** Compares the rules, not the elements of sets. */
+export function hasRules(socket: NetfilterSocket, table: Table): boolean {
+  const wanted = table.chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
+  return ruleComments(socket, table).join("\n") === wanted.join("\n")
 }
 
 /** Replaces a table of the host if it differs. Returns whether it did; null if the kernel lacks the family. */

@@ -7,12 +7,11 @@ import {
   type GuestLink,
   isRoutedOnOverlay,
 } from "../../model/guest.ts"
-import type { IngressFilter, U32Key } from "../../netlink/ingress.ts"
+import { type IngressFilter, keysOf as field, type U32Key } from "../../netlink/ingress.ts"
 import { CLIENT_MAC_AT } from "../../packets/dhcp/dhcp4.ts"
 import { DHCP_PORTS, routerAddress } from "../../packets/dhcp/frames.ts"
 import { ROUTER_SOLICITATION } from "../../packets/dhcp/router-advertisement.ts"
 import {
-  type Bytes,
   macBytes,
   maskBytes,
   uint16,
@@ -121,13 +120,4 @@ function icmp(family: Family, type: number): U32Key[] {
     ...transport(family, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6),
     ...field(IP_HEADER_BYTES[family], [type]),
   ]
-}
-
-function field(offset: number, value: Bytes, mask: Bytes = maskBytes(value.length * 8, value.length)): U32Key[] {
-  const word = (bytes: Bytes, at: number) =>
-    [0, 1, 2, 3].reduce((sum, index) => sum * 256 + (bytes[at + index] ?? 0), 0)
-  return Array.from({ length: Math.ceil(value.length / 4) }, (_, index) => {
-    const at = index * 4
-    return { offset: offset + at, mask: word(mask, at), value: word(value, at) }
-  })
 }

@@ -7,12 +7,15 @@ import { type NodePlan, planCluster, planNodes } from "../cluster/plan.ts"
 import { type ClusterStep, renderClusterStep } from "../cluster/steps.ts"
 import { observeWorkloads, pendingSteps, stepsOfNew } from "../cluster/startup-state.ts"
 import { previewKernelCommands } from "./kernel-preview.ts"
+import { inspectFaults } from "../faults/enforce.ts"
+import { endingCommand, type Fault, faultCommand, faultsAfterUp } from "../faults/fault.ts"
+import { loadFaults } from "../faults/saved-faults.ts"
 import { refuseOnLabHost } from "../lock.ts"
 import { LAB_RUN_ROOT, LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import type { LabState } from "../saved-state.ts"
-import type { LabWorkload, Topology } from "../topology.ts"
+import { faultsOfFile, type LabWorkload, type Topology } from "../topology.ts"
 import { readCurrentState, NO_LAB } from "../current-state.ts"
-import { type ObservedUnderlay, planDisconnects, planUnderlay, renderStep } from "../underlay/plan.ts"
+import { type ObservedUnderlay, planUnderlay, renderStep } from "../underlay/plan.ts"
 import { desiredUnderlay } from "../underlay/desired.ts"
 
 export interface DryRun {
@@ -32,7 +35,7 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
   const underlay = withoutHosts(present.underlay, gone)
   const wanted = desiredUnderlay(topology)
   const build = planUnderlay(wanted, underlay)
-  const disconnects = planDisconnects(wanted, underlay)
+  const faults = faultCommands(topology, present.saved !== null)
   const start = nodeSteps(topology, nodes, new Set([...present.running].filter((name) => !gone.has(name))))
   const cluster = planCluster(present.saved, topology, present.cluster, nodes.removed)
   const started = cluster.flatMap((step) => (step.do === "workload-run" ? [step.workload] : []))
@@ -58,12 +61,9 @@ export async function dryRun(topology: Topology, isRoot: boolean): Promise<DryRu
     ...section("Networks and workloads", cluster.map(render)),
     ...section("Inside the workloads", startup.map(render)),
     ...(cluster.length > 0 ? kernelSections(topology, present.saved) : []),
-    ...section(
-      "Links to block",
-      disconnects.flatMap((step) => renderStep(topology.name, step)),
-    ),
+    ...section("Faults", faults),
   ]
-  const changes = leave.length + build.length + start.length + cluster.length + startup.length + disconnects.length
+  const changes = leave.length + build.length + start.length + cluster.length + startup.length + faults.length
   return { changes, lines, notices: noticesOf(topology, changes, isRoot) }
 }
 
@@ -80,6 +80,19 @@ async function startupSteps(
     ...started.flatMap((workload) => stepsOfNew(workload).map((step) => ({ ...step, workload }))),
     ...observed.flatMap((each) => pendingSteps(each).map((step) => ({ ...step, workload: each.workload }))),
   ]
+}
+
+/** Ends the faults that `up` does not keep, then sets those that are not in force. */
+function faultCommands(topology: Topology, isUp: boolean): string[] {
+  const paths = new LabPaths(topology.name)
+  const current = isUp ? loadFaults(paths) : []
+  const wanted = faultsAfterUp(faultsOfFile(topology), current)
+  const line = (fault: Fault) => faultCommand(topology.name, fault)
+  const ended = current.filter((fault) => !wanted.map(line).includes(line(fault)))
+  const endings = ended.map((fault) => endingCommand(topology.name, fault))
+  const isHealed = ended.some(({ kind }) => kind === "partition")
+  const inForce = isUp && !isHealed ? inspectFaults(paths, wanted).filter((fault) => fault.inForce) : []
+  return [...new Set(endings), ...wanted.map(line).filter((each) => !inForce.map(line).includes(each))]
 }
 
 function section(title: string, lines: readonly string[]): string[] {

@@ -164,6 +164,7 @@ test("the `name` option replaces the name in the file and is validated", () => {
 test("every sample is valid, refers to the schema, and has the name of its file", () => {
   const samples = [...new Bun.Glob("*.yaml").scanSync(join(ROOT, "labs"))].sort()
   expect(samples.map((file) => file.replace(".yaml", ""))).toEqual([
+    "etcd",
     "everything",
     "firewall",
     "jumbo",

@@ -3,6 +3,7 @@ import { checkName } from "../../model/names.ts"
 import { runsPrograms, type Topology } from "../topology.ts"
 import { checkShape } from "./check-shape.ts"
 import { LabFileError, MistakeReport, UniqueValues } from "./file-error.ts"
+import { resolveFaults } from "./resolve-faults.ts"
 import { resolveUnderlay, unknownName } from "./resolve-underlay.ts"
 import { type ForeignAddress, resolveWorkloads } from "./resolve-workloads.ts"
 import type { LabFile } from "./schema.ts"
@@ -59,6 +60,7 @@ function resolve(
     description: file.description ?? "",
     kvPrefix: file["kv-prefix"] ?? DEFAULT_KV_PREFIX,
     ...members,
+    ...resolveFaults(file, members, report),
     expect: resolveExpectations(file, members, report),
   }
 }

@@ -1,4 +1,4 @@
-/** Resolves the underlay of a lab file: its subnet, the hosts with their addresses and cables, and blocked links. */
+/** Resolves the underlay of a lab file: its subnet, and the hosts with their addresses and cables. */
 import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
 import { nearest } from "../../base/nearest.ts"
 import {
@@ -12,6 +12,7 @@ import {
   parseCidr,
   parseIpv4,
 } from "../../model/addresses/ipv4.ts"
+import { parseValue } from "../faults/values.ts"
 import { SWITCH_NAMESPACE } from "../paths.ts"
 import type { LabHost, Topology } from "../topology.ts"
 import { SWITCH_BRIDGE } from "../underlay/desired.ts"
@@ -20,16 +21,11 @@ import type { LabFile } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 
-/** Rate limit of a cable, bits per second. */
-const RATE_MIN_BITS = 64_000
-const RATE_MAX_BITS = 30_000_000_000
-
 const DEFAULT_SUBNET = "192.168.1.0/24"
 const DEFAULT_OUTSIDE = { name: "outside", address: "203.0.113.1" }
 /** Prefix lengths of the underlay subnet. A /29 has addresses for five nodes and the outside host. */
 const PREFIX_MIN = 8
 const PREFIX_MAX = 29
-const RATE_UNITS: Record<string, number> = { k: 1_000, m: 1_000_000, g: 1_000_000_000 }
 
 /** A host's interface on the switch has the host's name, so names with another meaning there are reserved. */
 const RESERVED = new Map([
@@ -40,7 +36,7 @@ const RESERVED = new Map([
   ["default", "reserved by the kernel (/proc/sys/net/ipv4/conf/default)"],
 ])
 
-type Underlay = Pick<Topology, "underlay" | "hosts" | "outside" | "cuts">
+type Underlay = Pick<Topology, "underlay" | "hosts" | "outside">
 
 /** Null if the underlay subnet is invalid. Adds the names of hosts to `names`. */
 export function resolveUnderlay(
@@ -58,8 +54,7 @@ export function resolveUnderlay(
   const hosts = resolveHosts(file, subnet, report, names, addresses, before)
   if (hosts.length === 0) report.add(["nodes"], "a lab needs at least one node")
   else if (!hosts.some((host) => host.role === "server")) report.add(["nodes"], "at least one node must be a server")
-  const cuts = resolveBlockedLinks(file, [...hosts.map((host) => host.name), outside.name], report)
-  return { underlay: { subnet: formatCidr(subnet), mtu }, hosts, outside, cuts }
+  return { underlay: { subnet: formatCidr(subnet), mtu }, hosts, outside }
 }
 
 function underlaySubnet(text: string, report: MistakeReport): Cidr | null {
@@ -172,28 +167,7 @@ function nextFree(subnet: Cidr, addresses: UniqueValues, owner: string): number 
 }
 
 function rateBits(text: string, path: Path, report: MistakeReport): number | null {
-  const [, number = "0", unit = "k"] = /^([\d.]+)([kmg])bit$/.exec(text) ?? []
-  const bits = Math.round(Number(number) * RATE_UNITS[unit]!)
-  if (bits >= RATE_MIN_BITS && bits <= RATE_MAX_BITS) return bits
-  report.add(path, `${text}: a rate must be from ${RATE_MIN_BITS / 1e3}kbit to ${RATE_MAX_BITS / 1e9}gbit`)
-  return null
-}
-
-function resolveBlockedLinks(file: LabFile, names: string[], report: MistakeReport): Topology["cuts"] {
-  const cuts: Topology["cuts"] = []
-  const seen = new UniqueValues()
-  for (const [at, { between, state }] of (file.underlay?.links ?? []).entries()) {
-    const path = ["underlay", "links", at, "between"]
-    const [a, b] = between
-    between.forEach((name, end) => {
-      if (!names.includes(name)) report.add([...path, end], unknownName(name, "node", names))
-    })
-    if (a === b) report.add([...path, 1], `${b} is named twice: a link has two different ends`)
-    const both = [a, b].sort().join(" ")
-    if (seen.claim(both, both) !== null) report.add([...path, 0], `the link of ${a} and ${b} is listed twice`)
-    if (state === "down") cuts.push([a, b])
-  }
-  return cuts
+  return report.validate(path, () => parseValue("rate", text)) || null
 }
 
 /** `unknown node swarm-3: did you mean swarm-03?` */

@@ -36,7 +36,26 @@ const underlayMtu = z
   .min(MTU_MIN_BYTES + VXLAN_OVERHEAD_V4_BYTES)
   .max(MTU_MAX_BYTES)
 const state = z.enum(["up", "down"])
-const rate = z.string().regex(/^\d+(\.\d+)?[kmg]bit$/, "must be a rate such as 512kbit, 10mbit or 1gbit")
+const rate = text
+/** A number is refused later, with the units that it lacks. */
+const quantity = z.union([text, z.number()])
+
+const linkSchema = z.strictObject({
+  between: described(z.tuple([name, name]), "Two nodes, a node and the outside host, or two workloads"),
+  state: described(state, "down: frames between the two are dropped").optional(),
+  delay: described(quantity, "Delay of each direction, such as 20ms").optional(),
+  jitter: described(quantity, "The delay varies by up to this time, such as 5ms").optional(),
+  loss: described(quantity, "Frames that each direction loses, such as 1%").optional(),
+  rate: described(quantity, "Rate limit of each direction, such as 10mbit").optional(),
+  "one-way": described(z.boolean(), "Only from the first to the second").optional(),
+})
+
+const partitionSchema = z.strictObject({
+  groups: described(
+    z.array(z.array(name).min(1)).min(2),
+    "Groups of nodes or of workloads; no frame passes between them",
+  ),
+})
 
 const underlaySchema = z.strictObject({
   subnet: described(text, "IPv4 subnet of the nodes; default 192.168.1.0/24").optional(),
@@ -46,17 +65,8 @@ const underlaySchema = z.strictObject({
   ).optional(),
   mtu: described(underlayMtu, "MTU of every cable in bytes; default 1500").optional(),
   rate: described(rate, "Rate limit of every cable in each direction, such as 10mbit; default: none").optional(),
-  links: described(
-    z
-      .array(
-        z.strictObject({
-          between: described(z.tuple([name, name]), "Two nodes, or a node and the outside host"),
-          state: described(state, "down: frames between the two are dropped").optional(),
-        }),
-      )
-      .max(LINKS_MAX),
-    "Links between two hosts of the underlay; default: all up",
-  ).optional(),
+  links: described(z.array(linkSchema).max(LINKS_MAX), "Faults between two hosts or two workloads").optional(),
+  partitions: described(z.array(partitionSchema).max(LINKS_MAX), "Partitions of hosts or of workloads").optional(),
 })
 
 const outsideSchema = z.strictObject({
@@ -182,7 +192,8 @@ export const NOT_AVAILABLE_KEYS = ["tenant"]
 export function keysAt(path: readonly (string | number)[]): string[] | null {
   const [section, , ...rest] = path
   if (section === undefined) return Object.keys(labFileSchema.shape)
-  if (section === "underlay") return path.length === 1 ? Object.keys(underlaySchema.shape) : ["between", "state"]
+  if (section === "underlay" && path.length === 1) return Object.keys(underlaySchema.shape)
+  if (section === "underlay") return Object.keys((path[1] === "links" ? linkSchema : partitionSchema).shape)
   if (section === "outside") return Object.keys(outsideSchema.shape)
   if (section === "workloads" && rest[0] === "networks") return Object.keys(interfaceSchema.shape)
   const schema = SECTIONS[section as keyof typeof SECTIONS]

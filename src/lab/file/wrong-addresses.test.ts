@@ -67,7 +67,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "a link to an unknown node",
     withLine(1, "name: lab\nunderlay: { links: [{ between: [n1, n3], state: down }] }"),
-    ["2:37 underlay.links[0].between[1]: unknown node n3: did you mean n1?"],
+    ["2:37 underlay.links[0].between[1]: unknown node or workload n3: did you mean n1?"],
   ],
   [
     "a link with one end",

@@ -7,19 +7,17 @@ import { createPinnedNamespace, deleteNamespace, isNamespace, openNamespace } fr
 import { addr, link, type NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
 import { removeHostNamespaces } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
-import { writeBlockedLinks } from "./blocked-links.ts"
 import { openHostNetlink } from "./observe.ts"
 import type { UnderlayStep } from "./plan.ts"
 import { tokenBucketOf, HOST_LINK, HOST_LINK_INDEX, SWITCH_BRIDGE, SWITCH_BRIDGE_INDEX } from "./desired.ts"
 
-/** Errors: lab_rate_refused, lab_cut_refused, and kernel errors. */
+/** Errors: lab_rate_refused, and kernel errors. */
 export function applySteps(paths: LabPaths, steps: readonly UnderlayStep[]): void {
   for (const step of steps) applyStep(paths, step)
 }
 
 function applyStep(paths: LabPaths, step: UnderlayStep): void {
   if (step.do === "netns-add") return addNamespace(paths, step.ns)
-  if (step.do === "blocked-links-set") return writeBlockedLinks(paths.namespaceFile(step.ns, "net"), step.links)
   using socket = openHostNetlink(paths, step.ns)
   switch (step.do) {
     case "lo-up":
@@ -85,12 +83,13 @@ function addCable(paths: LabPaths, underlay: NetlinkSocket, { host, index, mtu }
   }
 }
 
-function setRate(socket: NetlinkSocket, index: number, rateBits: number, mtu: number): void {
+/** Errors: lab_rate_refused. */
+export function setRate(socket: NetlinkSocket, index: number, rateBits: number, mtu: number): void {
   try {
     qdisc.replace(socket, { index, ...tokenBucketOf(rateBits, mtu) })
   } catch (error) {
     if (!isErrno(error, "ENOENT", "EOPNOTSUPP", "EINVAL")) throw error
-    throw new OvlError("lab_rate_refused", "lab: cannot limit the rate of a cable: the kernel has no tbf qdisc", {
+    throw new OvlError("lab_rate_refused", "lab: cannot limit a rate: the kernel has no tbf qdisc", {
       hint: "load it with `modprobe sch_tbf`, or remove the rates from the file",
       cause: error,
     })

@@ -1,8 +1,8 @@
 /**
  * The desired underlay of a lab: a bridge in a network namespace of its own (the switch), a veth pair (cable) to each host
- * and to the outside host, and the blocked links. Pure.
+ * and to the outside host. Pure.
  */
-import type { BlockedLink, Topology } from "../topology.ts"
+import type { Topology } from "../topology.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 
 /** Longest time that a packet waits in the queue of a rate-limited cable. */
@@ -38,11 +38,10 @@ export interface UnderlayHost {
 
 export interface DesiredUnderlay {
   hosts: UnderlayHost[]
-  blockedLinks: BlockedLink[]
 }
 
 export function desiredUnderlay(topology: Topology): DesiredUnderlay {
-  const { hosts, outside, underlay, cuts } = topology
+  const { hosts, outside, underlay } = topology
   const gateway = bareIp(outside.underlay)
   const nodes = hosts.map(({ name, address, mtu, rateBits, cable }): UnderlayHost => {
     return { name, address, loopback: null, gateway, mtu, rateBits, plugged: cable === "up" }
@@ -56,12 +55,7 @@ export function desiredUnderlay(topology: Topology): DesiredUnderlay {
     rateBits: null,
     plugged: true,
   }
-  return { hosts: [...nodes, outsideHost], blockedLinks: cuts.map(sortedPair) }
-}
-
-/** Links have no direction: the names are sorted, so that equal links compare equal. */
-export function sortedPair([a, b]: BlockedLink): BlockedLink {
-  return a < b ? [a, b] : [b, a]
+  return { hosts: [...nodes, outsideHost] }
 }
 
 /** Parameters of the tbf qdisc for a rate. */

@@ -4,7 +4,6 @@ import { isNamespace, sameNamespace } from "../../linux/namespaces.ts"
 import { addr, link, NetlinkSocket, qdisc, route } from "../../netlink/index.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
-import { readBlockedLinks } from "./blocked-links.ts"
 import type { ObservedLink, ObservedHost, ObservedUnderlay } from "./plan.ts"
 import { HOST_LINK, SWITCH_BRIDGE } from "./desired.ts"
 
@@ -23,7 +22,6 @@ export function observeUnderlay(paths: LabPaths): ObservedUnderlay {
   return {
     switch: hasSwitch ? observeSwitch(paths) : null,
     hosts: new Map(hosts),
-    blockedLinks: hasSwitch ? readBlockedLinks(paths.namespaceFile(SWITCH_NAMESPACE, "net")) : [],
   }
 }
 

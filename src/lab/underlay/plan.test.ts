@@ -5,8 +5,6 @@ import {
   NO_UNDERLAY,
   type ObservedLink,
   type ObservedUnderlay,
-  planDisconnects,
-  planReconnects,
   planUnderlay,
   renderStep,
   type UnderlayStep,
@@ -21,7 +19,7 @@ function lines(steps: readonly UnderlayStep[]): string[] {
 
 /** The underlay after a complete `up` of this topology. */
 function made(topology: Topology): ObservedUnderlay {
-  const { hosts, blockedLinks } = desiredUnderlay(topology)
+  const { hosts } = desiredUnderlay(topology)
   const linkOf = (index: number, mtu: number, rateBits: number | null): ObservedLink => {
     return { index, mtu, up: true, master: null, rateBytes: rateBits && tokenBucketOf(rateBits, mtu).rateBytes }
   }
@@ -47,7 +45,6 @@ function made(topology: Topology): ObservedUnderlay {
         },
       ]),
     ),
-    blockedLinks,
   }
 }
 
@@ -76,7 +73,6 @@ test("no steps if the underlay matches, with and without blocked links and unplu
   const apart: Topology = { ...LAB, hosts: [first!, { ...second!, cable: "down" }], cuts: [["swarm-02", "outside"]] }
   for (const topology of [LAB, apart]) {
     expect(lines(planUnderlay(desiredUnderlay(topology), made(topology)))).toEqual([])
-    expect(lines(planDisconnects(desiredUnderlay(topology), made(topology)))).toEqual([])
   }
 })
 
@@ -117,23 +113,4 @@ test("a cable with a missing end is created again", () => {
   const text = lines(planUnderlay(desiredUnderlay(LAB), broken))
   expect(text[0]).toStartWith("ip -n lab.underlay link add swarm-02 ")
   expect(text.at(-1)).toBe("ip -n lab.swarm-02 route replace default via 192.168.1.254 dev eth0")
-})
-
-test("links are blocked and unblocked, cables set down and up", () => {
-  const cut: Topology = { ...LAB, cuts: [["swarm-02", "swarm-01"]] }
-  expect(lines(planDisconnects(desiredUnderlay(cut), made(LAB)))).toEqual([
-    "ip netns exec lab.underlay nft 'add table bridge ovl-lab; delete table bridge ovl-lab'",
-    "ip netns exec lab.underlay nft 'add table bridge ovl-lab'",
-    "ip netns exec lab.underlay nft 'add chain bridge ovl-lab cuts { type filter hook forward priority filter; }'",
-    `ip netns exec lab.underlay nft 'add rule bridge ovl-lab cuts iifname "swarm-01" oifname "swarm-02" drop'`,
-    `ip netns exec lab.underlay nft 'add rule bridge ovl-lab cuts iifname "swarm-02" oifname "swarm-01" drop'`,
-  ])
-  const unplugged: Topology = { ...LAB, hosts: [LAB.hosts[0]!, { ...LAB.hosts[1]!, cable: "down" }] }
-  expect(lines(planDisconnects(desiredUnderlay(unplugged), NO_UNDERLAY))).toEqual([
-    "ip -n lab.underlay link set swarm-02 down",
-  ])
-  expect(lines(planReconnects(made({ ...unplugged, cuts: [["swarm-01", "outside"]] })))).toEqual([
-    "ip netns exec lab.underlay nft 'add table bridge ovl-lab; delete table bridge ovl-lab'",
-    "ip -n lab.underlay link set swarm-02 up",
-  ])
 })

@@ -1,9 +1,8 @@
 /**
- * Plans the steps from the observed to the desired underlay. Pure. Blocked links and unplugged cables are planned
- * separately (`planDisconnects`) and applied last, because the cluster can only be created while all hosts are connected.
+ * Plans the steps from the observed to the desired underlay. Pure. Unplugged cables are faults (`../faults`),
+ * which are applied last, because the cluster can only be created while all hosts are connected.
  */
 import { SWITCH_NAMESPACE } from "../paths.ts"
-import type { BlockedLink } from "../topology.ts"
 import {
   type DesiredUnderlay,
   HOST_LINK,
@@ -15,7 +14,7 @@ import {
 } from "./desired.ts"
 import { unreachable } from "../../base/assert.ts"
 
-// Steps that change an underlay. Each corresponds to one `ip`, `tc` or `nft` command, which `--dry-run` prints with
+// Steps that change an underlay. Each corresponds to one `ip` or `tc` command, which `--dry-run` prints with
 // namespaces named `<lab>.<host>`, as if `ip netns` had created them.
 
 /** `ns`: a host, or SWITCH_NAMESPACE. */
@@ -29,15 +28,6 @@ export type UnderlayStep =
   | { do: "route-replace"; ns: string; name: string; via: string }
   | { do: "rate-set"; ns: string; name: string; rateBits: number; mtu: number }
   | { do: "rate-del"; ns: string; name: string }
-  | { do: "blocked-links-set"; ns: string; links: readonly BlockedLink[] }
-
-export const BLOCK_TABLE = "ovl-lab"
-export const BLOCK_CHAIN = "cuts"
-
-/** The nft rule for one direction of a blocked link; also stored as its comment, by which it is recognised. */
-export function dropRuleText(from: string, to: string): string {
-  return `iifname "${from}" oifname "${to}" drop`
-}
 
 export function renderStep(lab: string, step: UnderlayStep): string[] {
   const ns = `${lab}.${step.ns}`
@@ -72,24 +62,9 @@ export function renderStep(lab: string, step: UnderlayStep): string[] {
     }
     case "rate-del":
       return [`tc -n ${ns} qdisc del dev ${step.name} root`]
-    case "blocked-links-set":
-      return renderBlockedLinks(ns, step.links)
     default:
       return unreachable(step)
   }
-}
-
-function renderBlockedLinks(ns: string, links: readonly BlockedLink[]): string[] {
-  const nft = `ip netns exec ${ns} nft`
-  const table = `bridge ${BLOCK_TABLE}`
-  const lines = [`${nft} 'add table ${table}; delete table ${table}'`]
-  if (links.length === 0) return lines
-  lines.push(`${nft} 'add table ${table}'`)
-  lines.push(`${nft} 'add chain ${table} ${BLOCK_CHAIN} { type filter hook forward priority filter; }'`)
-  for (const [a, b] of links)
-    for (const line of [dropRuleText(a, b), dropRuleText(b, a)])
-      lines.push(`${nft} 'add rule ${table} ${BLOCK_CHAIN} ${line}'`)
-  return lines
 }
 
 export interface ObservedLink {
@@ -117,12 +92,10 @@ export interface ObservedUnderlay {
   /** Null if the switch does not exist. */
   switch: { loUp: boolean; bridgeUp: boolean | null; ports: ReadonlyMap<string, ObservedLink> } | null
   hosts: ReadonlyMap<string, ObservedHost>
-  blockedLinks: readonly BlockedLink[]
 }
 
-export const NO_UNDERLAY: ObservedUnderlay = { switch: null, hosts: new Map(), blockedLinks: [] }
+export const NO_UNDERLAY: ObservedUnderlay = { switch: null, hosts: new Map() }
 
-/** All steps except blocked links and unplugged cables. */
 export function planUnderlay(wanted: DesiredUnderlay, observed: ObservedUnderlay): UnderlayStep[] {
   const steps: UnderlayStep[] = []
   if (observed.switch === null) steps.push({ do: "netns-add", ns: SWITCH_NAMESPACE })
@@ -154,7 +127,7 @@ function planHost(
   const link = own?.link && port ? own.link : null
   if (link === null) steps.push({ do: "cable-add", ns: SWITCH_NAMESPACE, host: name, index: freeIndex(indexes), mtu })
   const fresh = { up: false, mtu, master: null, rateBytes: null }
-  // A cable that should be unplugged is left to `planDisconnects`.
+  // A cable that should be unplugged is left to `enforceFaults`.
   const near = link === null ? fresh : { ...port!, up: port!.up || !host.plugged }
   const hostEnd = link ?? { up: false, mtu, rateBytes: null }
   steps.push(
@@ -212,33 +185,4 @@ function planOutside(
       steps.push({ do: "addr-del", ns: name, name: "lo", address: other })
   if (!onLoopback.includes(loopback!)) steps.push({ do: "addr-add", ns: name, name: "lo", address: loopback! })
   return steps
-}
-
-/** Removes all blocked links and sets all cables up. */
-export function planReconnects(observed: ObservedUnderlay): UnderlayStep[] {
-  const steps: UnderlayStep[] =
-    observed.blockedLinks.length === 0 ? [] : [{ do: "blocked-links-set", ns: SWITCH_NAMESPACE, links: [] }]
-  for (const [name, port] of observed.switch?.ports ?? [])
-    if (!port.up) steps.push({ do: "link-set", ns: SWITCH_NAMESPACE, name, up: true })
-  return steps
-}
-
-/** Blocks and unblocks links and sets cables down, as the topology says. */
-export function planDisconnects(wanted: DesiredUnderlay, observed: ObservedUnderlay): UnderlayStep[] {
-  const steps: UnderlayStep[] = []
-  if (textOf(wanted.blockedLinks) !== textOf(observed.blockedLinks))
-    steps.push({ do: "blocked-links-set", ns: SWITCH_NAMESPACE, links: wanted.blockedLinks })
-  for (const { name, plugged } of wanted.hosts) {
-    const port = observed.switch?.ports.get(name)
-    // A port that does not exist yet will be up. Cables that should be up were set up by `planUnderlay`.
-    if (!plugged && (port?.up ?? true)) steps.push({ do: "link-set", ns: SWITCH_NAMESPACE, name, up: false })
-  }
-  return steps
-}
-
-function textOf(links: readonly BlockedLink[]): string {
-  return links
-    .map((pair) => pair.join(" "))
-    .sort()
-    .join()
 }

@@ -64,11 +64,11 @@ export class CaptureSet {
   }
 
   /**
-   * Reads until `hasArrived` returns true or REPLY_TIMEOUT_MS have passed, then for SETTLE_MS more to catch frames
+   * Reads until `hasArrived` returns true or `timeoutMs` have passed, then for SETTLE_MS more to catch frames
    * that should not arrive. Send those first.
    */
-  async waitUntil(hasArrived: () => boolean): Promise<void> {
-    const until = performance.now() + REPLY_TIMEOUT_MS
+  async waitUntil(hasArrived: () => boolean, timeoutMs = REPLY_TIMEOUT_MS): Promise<void> {
+    const until = performance.now() + timeoutMs
     this.#read()
     while (!hasArrived() && performance.now() < until) {
       await Bun.sleep(READ_INTERVAL_MS)

@@ -120,7 +120,7 @@ type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints">
  * another node.
  */
 async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedHost[]> {
-  const informed = new Set(hostsWithLeader(topology).map((host) => host.name))
+  const informed = new Set(hostsWithLeader(topology, topology.faults ?? []).map((host) => host.name))
   const first = topology.hosts.find((host) => informed.has(host.name))
   const common = first && (await listClusterObjects(clientOf(paths, first.name)))
   return Promise.all(
@@ -162,7 +162,8 @@ function asSeenFrom(host: string, { networks, endpoints }: ClusterObjects): Clus
 /** Other workloads on the network of `from` that are connected to it. */
 export function networkPeers(context: VerifyContext, from: VerifiedWorkload): VerifiedWorkload[] {
   return context.workloads.filter((to) => {
-    const inTouch = areConnected(context.topology, from.host.name, to.host.name)
+    const inTouch =
+      areConnected(context.topology, from.host.name, to.host.name) && areConnected(context.topology, from.name, to.name)
     return to !== from && to.network.id === from.network.id && inTouch
   })
 }

@@ -5,6 +5,10 @@ import { lockLab } from "../lock.ts"
 import { LabPaths } from "../paths.ts"
 import { resolveLabName } from "../list.ts"
 import type { CheckProgress } from "../progress.ts"
+import { faultsAfterUp } from "../faults/fault.ts"
+import { loadFaults } from "../faults/saved-faults.ts"
+import { cutBy, faultsOfFile, type Topology } from "../topology.ts"
+import { disturbsProbes, faultChecks } from "./checks/faults.ts"
 import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
@@ -22,7 +26,7 @@ import { loadVerifyContext, type VerifyContext } from "./context.ts"
 export async function labVerify(lab: string | undefined, progress: CheckProgress): Promise<LabVerify> {
   const paths = new LabPaths(resolveLabName(lab))
   using _lock = lockLab(paths)
-  const checks = await allChecks(paths, progress)
+  const checks = [...(await runChecks(faultChecks(paths))), ...(await allChecks(paths, progress))]
   const failed = checks.filter((check) => !check.ok).length
   return { lab: paths.lab, passed: checks.length - failed, failed, checks }
 }
@@ -61,10 +65,12 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
   }
 }
 
-function topologyOf(paths: LabPaths) {
+/** With the faults that `lab up` would leave: a link that a command has set down or up differs from the file. */
+function topologyOf(paths: LabPaths): Topology {
   const topology = paths.loadTopology()
-  if (topology) return topology
-  throw new OvlError("lab_incomplete", `lab ${paths.lab} was never completed`)
+  if (!topology) throw new OvlError("lab_incomplete", `lab ${paths.lab} was never completed`)
+  const faults = faultsAfterUp(faultsOfFile(topology), loadFaults(paths))
+  return { ...cutBy(topology, faults.filter(disturbsProbes)), faults }
 }
 
 /** Starts all responders, or none if one fails. */

@@ -14,6 +14,8 @@ export interface Cluster {
   workloads: WorkloadView[]
   /** In a lab, the words before a host's name in a command line. */
   labExec: string | null
+  /** The faults that are set in a lab, as text. */
+  faults: string[]
 }
 
 export interface Listener {
@@ -103,14 +105,14 @@ export class ClusterFollower {
 /** Takes the networks of `known`, if there is one. */
 async function loadCluster(known: Cluster | null): Promise<Cluster> {
   const get = <Answer>(path: string) => request<Answer>("GET", `/api/v1/${path}`)
-  const [status, nodes, workloads, networks, { labExec }] = await Promise.all([
+  const [status, nodes, workloads, networks, { labExec, faults }] = await Promise.all([
     get<StatusView>("status"),
     get<NodeView[]>("nodes"),
     get<WorkloadView[]>("workloads"),
     known?.networks ?? get<NetworkView[]>("networks"),
-    known ?? request<Pick<Cluster, "labExec">>("GET", "/ui/lab"),
+    known?.labExec === null ? known : request<Pick<Cluster, "labExec" | "faults">>("GET", "/ui/lab"),
   ])
-  return { status, nodes: nodes.filter(({ state }) => state !== "left"), networks, workloads, labExec }
+  return { status, nodes: nodes.filter(({ state }) => state !== "left"), networks, workloads, labExec, faults }
 }
 
 function sleep(ms: number): Promise<void> {

@@ -6,7 +6,7 @@ import { Details } from "./details.tsx"
 import { Search } from "./form.tsx"
 import { EventList } from "./health.tsx"
 import { CARDS_MAX, EVERYTHING, type HostModel, LINES_MAX, mapModel } from "./map-model.ts"
-import { classes, countOf, hueStyle } from "./parts.tsx"
+import { classes, countOf, Hint, hueStyle } from "./parts.tsx"
 import { hostState, Picture, selecting } from "./picture.tsx"
 import type { View } from "./cluster.ts"
 
@@ -41,6 +41,7 @@ export function ClusterMap({ view }: { view: View }) {
             ].join(", ")}
           </span>
         </div>
+        {view.cluster.faults.length > 0 && <Faults faults={view.cluster.faults} />}
         <Legend view={view} networks={model.networks} onOnly={(network) => setChoice({ ...choice, network })} />
         {model.hosts.length === 0 && <p class="empty">No host matches.</p>}
         {model.hosts.length > CARDS_MAX ? (
@@ -123,6 +124,18 @@ function Tiles({ view, hosts, onOpen }: { view: View; hosts: HostModel[]; onOpen
         )
       })}
       {hosts.length > TILES_MAX && <span class="count">and {hosts.length - TILES_MAX} more: search</span>}
+    </div>
+  )
+}
+
+function Faults({ faults }: { faults: readonly string[] }) {
+  return (
+    <div class="note warning faults">
+      <strong>Faults that are set in this lab</strong>
+      {faults.map((fault) => (
+        <div key={fault}>{fault}</div>
+      ))}
+      <Hint text="`ovl lab ls` shows whether each is in force; `ovl lab heal` ends those of commands" />
     </div>
   )
 }

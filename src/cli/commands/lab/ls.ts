@@ -1,13 +1,14 @@
+import { effectText, endsText } from "../../../lab/faults/fault.ts"
 import type { LabView } from "../../../lab/list.ts"
 import { defineCommand } from "../../command.ts"
 import { requireRootForLab } from "../../lab/options.ts"
-import { table } from "../../render/text.ts"
+import { type Column, table } from "../../render/text.ts"
 
 export const labLs = defineCommand({
   path: ["lab", "ls"],
   aliases: [["lab", "list"]],
   task: "Labs on this machine",
-  summary: "List the labs of this machine",
+  summary: "List the labs of this machine, with their hosts and faults",
   examples: [
     { what: "Labs and their hosts", line: "ovl lab ls" },
     { what: "Names only", line: "ovl lab ls -q" },
@@ -18,12 +19,14 @@ export const labLs = defineCommand({
     const labs = listLabs()
     context.writeResult(labs, () => {
       if (context.settings.quiet) return labs.map((lab) => `${lab.name}\n`).join("")
-      return labTable(labs)
+      return labTable(labs) + faultTable(labs)
     })
+    if (!context.settings.json && labs.some(({ faults }) => faults.some(({ inForce }) => !inForce)))
+      context.notice("hint: `ovl lab up FILE` restores the faults that are not in force")
   },
 })
 
-export function labTable(labs: readonly LabView[]): string {
+export function labTable(labs: readonly Pick<LabView, "name" | "hosts">[]): string {
   const rows = labs.flatMap((lab) => {
     // A lab whose `up` was interrupted early has no hosts yet.
     const hosts = lab.hosts.length > 0 ? lab.hosts : [{ name: "-", daemon: null }]
@@ -37,4 +40,17 @@ export function labTable(labs: readonly LabView[]): string {
     ],
     rows,
   )
+}
+
+function faultTable(labs: readonly LabView[]): string {
+  const rows = labs.flatMap(({ name, faults }) => faults.map((fault) => ({ lab: name, ...fault })))
+  if (rows.length === 0) return ""
+  const columns: Column<(typeof rows)[number]>[] = [
+    { title: "LAB", text: (row) => row.lab },
+    { title: "BETWEEN", text: endsText },
+    { title: "FAULT", text: effectText },
+    { title: "SET BY", text: (row) => row.source },
+    { title: "STATE", text: ({ problem }) => (problem === null ? "in force" : `not in force: ${problem}`) },
+  ]
+  return `\n${table(columns, rows)}`
 }

@@ -1,6 +1,6 @@
 import { defineCommand } from "../../command.ts"
 import { noticeOnInterrupt } from "../../io/interrupt.ts"
-import { LAB_OPTIONS, labOfFile, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
+import { LAB_OPTIONS, labOfFile, noticeFaults, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { progressOf } from "../../render/progress.ts"
 
@@ -48,7 +48,7 @@ export const labUp = defineCommand({
     requireRootForLab(io, "up")
     const { labUp: bringUp } = await import("../../../lab/up.ts")
     const progress = progressOf(context)
-    const { isChanged } = await noticeOnInterrupt(progress.track(bringUp(topology, progress.step)), () => {
+    const { isChanged, faults } = await noticeOnInterrupt(progress.track(bringUp(topology, progress.step)), () => {
       const down = `${io.programName()} lab down --name ${topology.name}`
       // Start a new line after the progress line and the terminal's ^C.
       const begin = io.stderrIsTerminal ? "\n" : ""
@@ -59,6 +59,7 @@ export const labUp = defineCommand({
     if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged })
     else if (isChanged) context.notice(await tryNext(topology, io.programName(), false))
     else context.notice(`lab ${topology.name} matches its file: nothing was changed`)
+    await noticeFaults(context, faults)
     await noticePage(context, topology.name)
   },
 })

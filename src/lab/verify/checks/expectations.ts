@@ -15,7 +15,6 @@ import {
   PROGRAM_START_MS,
   REPLY_TIMEOUT_MS,
   REROUTE_MS,
-  SETTLE_MS,
   SILENCE_MS,
 } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
@@ -25,6 +24,7 @@ import { type Findings, type LabCheck, runChecks } from "../check.ts"
 import type { VerifiedWorkload, VerifyContext } from "../context.ts"
 import { groupMac, udpFrame } from "../frames.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
+import { askDespiteFaults } from "./faults.ts"
 import {
   listenersFor,
   membersOf,
@@ -140,7 +140,7 @@ async function answerOf(
   const { port, bytes, holds, text } = expectation
   const timeoutMs = holds ? REPLY_TIMEOUT_MS : SILENCE_MS
   if (port?.protocol === "tcp") {
-    const name = await readGreeting(from.netns, address, port.number, timeoutMs)
+    const name = await askDespiteFaults(context, timeoutMs, (ms) => readGreeting(from.netns, address, port.number, ms))
     const outcome = name === null ? "no connection" : name.split(/\r?\n/)[0]!.slice(0, MARKER_MAX_CHARS) || "connected"
     return { name, text: `${outcome} at tcp ${port.number}` }
   }
@@ -148,7 +148,9 @@ async function answerOf(
   const question = bytes === null ? marker : padToPacketSize(marker, bytes, address)
   using captures = new CaptureSet()
   const isDelivered = port === null ? null : watchService(context, expectation, address, captures)
-  const answer = await askByUdp(from.netns, address, question, timeoutMs, port?.number ?? ECHO_PORT)
+  const answer = await askDespiteFaults(context, timeoutMs, (ms) =>
+    askByUdp(from.netns, address, question, ms, port?.number ?? ECHO_PORT),
+  )
   // Afterwards: the kernel fragments a packet that a router on the path has refused.
   const mtu = bytes === null ? null : pathMtu(from, address)
   if (mtu !== null && bytes! > mtu) return { name: null, text: `${bytes} bytes do not fit: the path carries ${mtu}` }
@@ -209,10 +211,12 @@ async function checkHear(
   const marker = newMarkers("hear")(`${to}>${from}`)
   const source = own.ip && familyOf(own.ip) === 4 ? bareIp(own.ip) : "0.0.0.0"
   const addresses = { mac: groupMac(group), sourceMac: own.mac, source, destination: group }
-  senderCapture.send(udpFrame({ ...addresses, port: ECHO_PORT, text: marker }))
-  if (!holds) await Bun.sleep(SILENCE_MS - SETTLE_MS)
-  await captures.waitUntil(() => !holds || receiverCapture.received(marker))
-  const arrived = receiverCapture.received(marker)
+  const received = await askDespiteFaults(context, holds ? REPLY_TIMEOUT_MS : SILENCE_MS, async (ms) => {
+    senderCapture.send(udpFrame({ ...addresses, port: ECHO_PORT, text: marker }))
+    await captures.waitUntil(() => receiverCapture.received(marker), ms)
+    return receiverCapture.received(marker) || null
+  })
+  const arrived = received !== null
   const fact = `${to} to ${group}: ${arrived ? "received" : "not received"} by ${from}`
   findings.expect(arrived === holds, fact, fact)
 }
@@ -228,7 +232,8 @@ async function checkAllPairs(context: VerifyContext, network: string, findings: 
     PARALLEL_REQUESTS_MAX,
     async ({ from: { workload: from }, to: { workload: to, address } }) => {
       if (address === undefined) return findings.fail(`${from.name} to ${to.name}: it has no address on ${network}`)
-      const answer = await askByUdp(from.netns, address, marker(`${from.name}>${to.name}`), REPLY_TIMEOUT_MS)
+      const ask = (ms: number) => askByUdp(from.netns, address, marker(`${from.name}>${to.name}`), ms)
+      const answer = await askDespiteFaults(context, REPLY_TIMEOUT_MS, ask)
       const fact = `${from.name} to ${address}: ${answer?.name ?? "no reply"}`
       findings.expect(answer?.name === to.name, fact, fact)
     },

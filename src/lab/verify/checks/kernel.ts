@@ -5,6 +5,7 @@ import { addressesOf } from "../../../model/endpoint.ts"
 import { isWire, type NetworkView } from "../../../model/network.ts"
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
 import { type Address, addr, fdb, link, NetlinkSocket, neigh } from "../../../netlink/index.ts"
+import { isDetour } from "../../faults/detours.ts"
 import type { Check, Findings } from "../check.ts"
 import { type VerifyContext, type VerifiedHost, vtepOn } from "../context.ts"
 
@@ -76,7 +77,7 @@ function devices(
   endpoints: number,
   findings: Findings,
 ): void {
-  const links = link.list(socket).filter((each) => each.name !== "lo")
+  const links = link.list(socket).filter((each) => each.name !== "lo" && !isDetour(each))
   const bridge = links.find((each) => each.name === BRIDGE_NAME)
   const gateways = bridge ? addr.list(socket, { index: bridge.index, family: 4 }).map(addressText) : []
   const own = network.subnets.filter(({ subnet, gateway }) => gateway !== null && familyOf(subnet) === 4)

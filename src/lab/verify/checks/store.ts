@@ -19,7 +19,7 @@ const STATUS_POLL_MS = 500
 
 /** Covers only the nodes that are connected to a leader. */
 export function recordChecks(lab: VerifyContext): Check[] {
-  const hosts = hostsWithLeader(lab.topology)
+  const hosts = hostsWithLeader(lab.topology, lab.topology.faults ?? [])
   if (hosts.length === 0) return []
   const names = new Set(hosts.map((host) => host.name))
   const topology = { ...lab.topology, hosts }

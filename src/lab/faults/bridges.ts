@@ -1,0 +1,127 @@
+/**
+ * Finds the bridges of a lab and the ports of its hosts and workloads. It reads only the kernel, so that faults can be
+ * set and ended while a daemon is down or the cluster has no leader.
+ */
+import { allowsSpoofing } from "../../kernel/anti-spoof/table.ts"
+import { close } from "../../linux/libc.ts"
+import { isMountPoint } from "../../linux/mounts.ts"
+import { isNamespace, listNamespaces, tryOpenNamespace } from "../../linux/namespaces.ts"
+import { isHiddenName, markedId, NETNS_DIRECTORY, VXLAN_NAME } from "../../model/dataplane.ts"
+import { type Link, link, NetlinkSocket } from "../../netlink/index.ts"
+import { withHost } from "../host/enter.ts"
+import { listHosts } from "../host/namespaces.ts"
+import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
+import type { Memberships } from "./members.ts"
+
+/** The namespace of a workload has this prefix before the workload's name. */
+const WORKLOAD_PREFIX = "ovl-"
+
+/** The switch, or the bridge of a network on one host. */
+export interface Bridge {
+  /** SWITCH_NAMESPACE for the switch. */
+  host: string
+  /** The name of its namespace, which is the same on every host of a network. */
+  network: string
+  /** A path of its namespace for this process. */
+  netns: string
+  links: Link[]
+  ports: Port[]
+  allowsSpoofing: boolean
+}
+
+export interface Port {
+  device: string
+  mtu: number
+  /** The host or workload behind it; null for a container or a guest. */
+  member: string | null
+  /** Of a workload's interface. */
+  mac: string | null
+}
+
+interface Namespace {
+  host: string
+  name: string
+  netns: string
+}
+
+/** Keeps the namespaces of networks and workloads open until it is disposed. */
+export class LabBridges {
+  readonly #descriptors: number[] = []
+  /** Null if the lab has no switch yet. */
+  readonly switch: Bridge | null
+  readonly overlays: Bridge[]
+  /** Paths of the namespaces of all hosts and workloads. */
+  readonly memberNamespaces: string[]
+
+  constructor(paths: LabPaths) {
+    const hosts = listHosts(paths).filter((host) => isMountPoint(paths.namespaceFile(host, "mnt")))
+    const namespaces = hosts.flatMap((host) => this.#open(paths, host))
+    const workloads = namespaces.filter(({ name }) => name.startsWith(WORKLOAD_PREFIX))
+    const interfaces = new Map(workloads.flatMap(interfacesOf))
+    this.switch = switchOf(paths)
+    this.overlays = namespaces.filter(({ name }) => isHiddenName(name)).map((each) => overlayOf(each, interfaces))
+    const hostNamespaces = hosts.map((host) => paths.namespaceFile(host, "net"))
+    this.memberNamespaces = [...hostNamespaces, ...workloads.map(({ netns }) => netns)]
+  }
+
+  get all(): Bridge[] {
+    return this.switch === null ? this.overlays : [this.switch, ...this.overlays]
+  }
+
+  get memberships(): Memberships {
+    const networks = new Map<string, string[]>()
+    for (const { network, ports } of this.overlays)
+      for (const { member } of ports) if (member) networks.set(member, [...(networks.get(member) ?? []), network])
+    return networks
+  }
+
+  #open(paths: LabPaths, host: string): Namespace[] {
+    return withHost(paths, host, ["mnt"], () =>
+      listNamespaces(NETNS_DIRECTORY).flatMap(({ name, path }) => {
+        const fd = tryOpenNamespace(path)
+        if (fd === null) return []
+        this.#descriptors.push(fd)
+        return { host, name, netns: `/proc/self/fd/${fd}` }
+      }),
+    )
+  }
+
+  [Symbol.dispose](): void {
+    for (const fd of this.#descriptors) close(fd)
+  }
+}
+
+function linksOf(netns: string): Link[] {
+  using socket = NetlinkSocket.open({ namespace: netns })
+  return link.list(socket)
+}
+
+function switchOf(paths: LabPaths): Bridge | null {
+  const netns = paths.namespaceFile(SWITCH_NAMESPACE, "net")
+  if (!isNamespace(netns)) return null
+  const links = linksOf(netns)
+  const cables = links.filter(({ master }) => master !== null)
+  const ports = cables.map(({ name, mtu }) => ({ device: name, mtu, member: name, mac: null }))
+  return { host: SWITCH_NAMESPACE, network: SWITCH_NAMESPACE, netns, links, ports, allowsSpoofing: true }
+}
+
+type WorkloadInterface = Pick<Port, "member" | "mac">
+
+/** By endpoint id, which is in the alias of both ends of a veth pair. An egress interface has the id too. */
+function interfacesOf({ name, netns }: Namespace): [string, WorkloadInterface][] {
+  const member = name.slice(WORKLOAD_PREFIX.length)
+  return linksOf(netns).flatMap(({ alias, mac, link: peer }) => {
+    const id = markedId(alias)
+    return id === null ? [] : [[`${id} ${peer}`, { member, mac }]]
+  })
+}
+
+function overlayOf({ host, name, netns }: Namespace, interfaces: Map<string, WorkloadInterface>): Bridge {
+  const links = linksOf(netns)
+  const ports = links
+    .filter(({ master, name: device }) => master !== null && device !== VXLAN_NAME)
+    .map(({ name: device, mtu, alias, index }) => {
+      return { device, mtu, member: null, mac: null, ...interfaces.get(`${markedId(alias)} ${index}`) }
+    })
+  return { host, network: name, netns, links, ports, allowsSpoofing: allowsSpoofing(netns) }
+}

@@ -1,0 +1,97 @@
+/**
+ * `ovl lab link`, `partition` and `heal`: change the faults of a running lab. All are idempotent. Errors: host_not_found,
+ * lab_link_invalid, lab_fault_invalid (usage), lab_incomplete, lab_busy, lab_partitioned (conflict), lab_inside, and those
+ * of `enforceFaults`.
+ */
+import { OvlError } from "../../base/errors.ts"
+import { listHosts } from "../host/namespaces.ts"
+import { lockLab } from "../lock.ts"
+import { LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
+import { faultsOfFile } from "../topology.ts"
+import { LabBridges } from "./bridges.ts"
+import { enforceFaults, type FaultView, inspectFaults } from "./enforce.ts"
+import { endsText, type Fault, isImpaired, newFault, separates, withFault, without } from "./fault.ts"
+import { checkLimits, checkSharedNetwork, kindOfMembers, possibleRouters } from "./members.ts"
+import { loadFaults, saveFaults } from "./saved-faults.ts"
+
+export type FaultRequest = Pick<Fault, "kind" | "groups"> & Partial<Fault>
+
+/** `routers`: workloads that can forward packets around the fault. */
+export async function setFault(lab: string, request: FaultRequest): Promise<{ fault: Fault; routers: string[] }> {
+  const paths = new LabPaths(lab)
+  using _lock = lockLab(paths)
+  using bridges = new LabBridges(paths)
+  const before = loadFaults(paths)
+  const isRemoval = request.kind === "link" && !isImpaired(newFault({ ...request, of: "nodes", source: "command" }))
+  const fault = resolve(paths, bridges, request, isRemoval ? before : [])
+  if (!isRemoval) checkSharedNetwork(fault, bridges.memberships)
+  await replaceFaults(paths, before, withFault(before, fault))
+  return { fault, routers: fault.kind === "partition" ? possibleRouters(fault, bridges.memberships) : [] }
+}
+
+/** Undoes `link down`. */
+export async function setLinkUp(lab: string, a: string, b: string): Promise<void> {
+  const paths = new LabPaths(lab)
+  using _lock = lockLab(paths)
+  using bridges = new LabBridges(paths)
+  const before = loadFaults(paths)
+  const down = resolve(paths, bridges, { kind: "down", groups: [[a], [b]] }, before)
+  const partition = before.find((fault) => fault.kind === "partition" && separates(fault, a, b))
+  if (partition) {
+    const hint = partition.source === "file" ? "remove it from the lab's file" : "`ovl lab heal` ends it"
+    const message = `lab link up: ${a} and ${b} are separated by the partition ${endsText(partition)}`
+    throw new OvlError("lab_partitioned", message, { kind: "conflict", hint })
+  }
+  await replaceFaults(paths, before, without(before, down))
+}
+
+/** Returns the faults that have ended, and those of the file. */
+export async function heal(lab: string): Promise<{ ended: Fault[]; faults: FaultView[] }> {
+  const paths = new LabPaths(lab)
+  using _lock = lockLab(paths)
+  const topology = paths.loadTopology()
+  if (topology === null) throw incomplete(`lab ${lab} was never completed`)
+  const [before, ofFile] = [loadFaults(paths), faultsOfFile(topology)]
+  await replaceFaults(paths, before, ofFile)
+  return { ended: before.filter(({ source }) => source === "command"), faults: inspectFaults(paths, ofFile) }
+}
+
+async function replaceFaults(paths: LabPaths, before: readonly Fault[], after: readonly Fault[]): Promise<void> {
+  checkLimits(after)
+  try {
+    await enforceFaults(paths, after)
+    saveFaults(paths, after)
+  } catch (error) {
+    // The first error is the one to report; `lab ls` shows what could not be restored.
+    await enforceFaults(paths, before).catch(() => {})
+    throw error
+  }
+}
+
+/** The members of `earlier` faults are accepted even if they no longer run. */
+function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, earlier: readonly Fault[]): Fault {
+  const names = request.groups.flat()
+  const hosts = [...listHosts(paths), ...(request.kind === "down" ? [SWITCH_NAMESPACE] : [])]
+  const workloads = [...bridges.memberships.keys()].sort()
+  const known = [...hosts, ...workloads, ...earlier.flatMap(({ groups }) => groups.flat())]
+  for (const name of names) {
+    if (!known.includes(name))
+      throw new OvlError("host_not_found", `lab ${paths.lab} has no host or running workload ${name}`, {
+        kind: "not_found",
+        hint: `its hosts: ${hosts.join(", ")}; its workloads: ${workloads.join(", ") || "none"}`,
+      })
+    const hasCable = name === SWITCH_NAMESPACE || bridges.switch?.ports.some(({ member }) => member === name)
+    if (hosts.includes(name) && !hasCable) throw incomplete(`lab ${paths.lab}: the cable of ${name} is missing`)
+  }
+  if (request.kind !== "partition" && names[0] === names[1])
+    throw new OvlError("lab_link_invalid", `lab link: ${names[0]} is named twice: a link has two different ends`, {
+      kind: "usage",
+      hint: "name two nodes or two workloads",
+    })
+  const groups = names[0] === SWITCH_NAMESPACE ? request.groups.toReversed() : request.groups
+  return newFault({ ...request, groups, of: kindOfMembers(groups, hosts), source: "command" })
+}
+
+function incomplete(message: string): OvlError {
+  return new OvlError("lab_incomplete", message, { hint: "repair the lab with `ovl lab up`" })
+}

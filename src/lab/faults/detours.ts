@@ -1,0 +1,143 @@
+/**
+ * Delay, loss and rate. A tc filter at the receiver's port sends the frames of a flow out of a device of their own, the
+ * detour. Its far end returns them late or not at all, and a second filter sends them on to the port:
+ *
+ *     port, egress filter -> detour (tbf) -> far end -> detour, ingress filter -> port
+ *
+ * The far end is the peer of a veth pair, with netem. Without netem, the detour is a tap device that a relay reads.
+ * Neither kind takes aggregates (GSO), so the kernel splits those before the far end, and a loss is that of one frame.
+ */
+import { OvlError } from "../../base/errors.ts"
+import { deleteLinks } from "../../kernel/apply/delete-links.ts"
+import { isErrno, nullOnErrno } from "../../linux/errno.ts"
+import { closeAfter } from "../../linux/libc.ts"
+import { openNamespace } from "../../linux/namespaces.ts"
+import { MTU_MAX_BYTES } from "../../base/limits.ts"
+import { egress, ingress, type Link, link, NetlinkSocket, qdisc } from "../../netlink/index.ts"
+import { macBytes } from "../../packets/fields.ts"
+import { DELAY_QUEUE_MAX_FRAMES } from "../limits.ts"
+import { setRate } from "../underlay/apply.ts"
+import type { Bridge } from "./bridges.ts"
+import type { Flow } from "./flows.ts"
+import { startRelay } from "./relay.ts"
+
+/** No name of a node, and so no port of the switch, has a plus sign. */
+const DETOUR_PREFIX = "fault+"
+const FAR_END_PREFIX = "netem+"
+const HASH_DIGITS = 9
+/** The source address of a frame, as an offset from its network header. */
+const SOURCE_MAC_OFFSET = -8
+
+export function isDetour({ name }: Pick<Link, "name">): boolean {
+  return name.startsWith(DETOUR_PREFIX)
+}
+
+/** A flow with other values gets another device, so a device never changes. */
+export function detourName({ bridge, from, sourceMac, to, mtu, fault }: Flow): string {
+  const values = [fault.delayMs, fault.jitterMs, fault.lossPercent, fault.rateBits]
+  const hash = Bun.hash([bridge.host, bridge.network, from, sourceMac, to, mtu, ...values].join())
+  return DETOUR_PREFIX + hash.toString(36).slice(-HASH_DIGITS)
+}
+
+/** Whether the frames of the flow take their detour. A tap device ends with its relay. */
+export function hasDetour(flow: Flow): boolean {
+  const named = (name: string) => flow.bridge.links.find((each) => each.name === name)
+  const [detour, port] = [named(detourName(flow)), named(flow.to)!]
+  if (!detour?.up) return false
+  using socket = NetlinkSocket.open({ namespace: flow.bridge.netns })
+  const isEntered = egress.list(socket, port.index).some(({ from, to }) => from === flow.from && to === detour.index)
+  return isEntered && ingress.list(socket, detour.index).some(({ to }) => to === port.index)
+}
+
+/** Whether the frames of the flow are sent to a device that is gone. */
+export function isDeadEnd({ bridge, from, to }: Flow): boolean {
+  using socket = NetlinkSocket.open({ namespace: bridge.netns })
+  return egress.list(socket, link.indexOf(socket, to) ?? 0).some((filter) => filter.from === from && filter.to === 0)
+}
+
+/** Deletes the stale detours of a bridge, and the filters that lead to no device. Returns whether there were any. */
+export function removeDetours({ netns }: Bridge, isStale: (name: string) => boolean): boolean {
+  using socket = NetlinkSocket.open({ namespace: netns })
+  const links = link.list(socket)
+  const stale = links.filter((each) => isDetour(each) && isStale(each.name))
+  const targets = new Set([0, ...stale.map(({ index }) => index)])
+  const filters = links
+    .filter(({ master }) => master !== null)
+    .flatMap(({ index }) => egress.list(socket, index).map((filter) => ({ ...filter, index })))
+    .filter(({ to }) => targets.has(to))
+  for (const { index, priority } of filters) egress.del(socket, index, priority)
+  const [refusal] = deleteLinks([{ socket, names: stale.map(({ name }) => name) }])
+  if (refusal) throw refusal
+  return stale.length + filters.length > 0
+}
+
+/** The far ends are in the namespace of the switch, `home`. Errors: lab_fault_refused, lab_rate_refused. */
+export async function addDetours(home: string, flows: readonly Flow[]): Promise<void> {
+  if (flows.length === 0) return
+  using socket = NetlinkSocket.open({ namespace: home })
+  const delayed = flows.filter(needsNetem)
+  const relayed = delayed.length === 0 || hasNetem(socket) ? [] : delayed
+  try {
+    if (relayed.length > 0)
+      await startRelay(
+        home,
+        relayed.map((flow) => ({ ...flow.fault, tap: detourName(flow) })),
+      )
+    for (const flow of flows) {
+      if (!relayed.includes(flow)) addVethPair(socket, flow)
+      if (flow.bridge.netns !== home)
+        closeAfter(openNamespace(flow.bridge.netns), (namespace) => link.set(socket, detourName(flow), { namespace }))
+      connect(flow)
+    }
+  } catch (error) {
+    if (!isErrno(error, "ENOENT", "EOPNOTSUPP")) throw error
+    throw new OvlError("lab_fault_refused", `lab: cannot impair a link: ${(error as Error).message}`, {
+      hint: "the kernel needs the modules sch_ingress, cls_u32 and act_mirred",
+      cause: error,
+    })
+  }
+}
+
+function needsNetem({ fault }: Flow): boolean {
+  return fault.delayMs > 0 || fault.lossPercent > 0
+}
+
+/** The kernel loads the module at this request. Nothing uses the switch's loopback interface. */
+function hasNetem(socket: NetlinkSocket): boolean {
+  const index = link.indexOf(socket, "lo")!
+  const spec = { index, delayMs: 0, jitterMs: 0, lossPercent: 0, limitFrames: 1 }
+  if (nullOnErrno(["ENOENT"], () => qdisc.replaceNetem(socket, spec)) === null) return false
+  qdisc.del(socket, index)
+  return true
+}
+
+function addVethPair(socket: NetlinkSocket, flow: Flow): void {
+  const name = detourName(flow)
+  const peer = { name: name.replace(DETOUR_PREFIX, FAR_END_PREFIX), mtu: MTU_MAX_BYTES }
+  // The pair of a deleted namespace exists until the kernel has destroyed that.
+  deleteLinks([{ socket, names: [peer.name] }])
+  link.add(socket, { kind: "veth", name, mtu: MTU_MAX_BYTES, gsoMaxSegments: 1, queues: 1, peer })
+  const index = link.indexOf(socket, peer.name)!
+  if (needsNetem(flow)) qdisc.replaceNetem(socket, { ...flow.fault, index, limitFrames: DELAY_QUEUE_MAX_FRAMES })
+  forwardAll(socket, index, index)
+}
+
+/** The filter at the port is last: frames take the detour only when it is complete. */
+function connect(flow: Flow): void {
+  const { bridge, fault, from, sourceMac, mtu } = flow
+  using socket = NetlinkSocket.open({ namespace: bridge.netns })
+  const [detour, port] = [link.indexOf(socket, detourName(flow))!, link.indexOf(socket, flow.to)!]
+  // A tap device holds this many frames until the relay reads them.
+  link.set(socket, detour, { queueFrames: DELAY_QUEUE_MAX_FRAMES })
+  if (fault.rateBits > 0) setRate(socket, detour, fault.rateBits, mtu)
+  forwardAll(socket, detour, port)
+  const keys = sourceMac === null ? [] : ingress.keysOf(SOURCE_MAC_OFFSET, macBytes(sourceMac))
+  egress.add(socket, port, { from, keys, to: detour })
+}
+
+/** Sets a device up that sends nothing of its own, and passes all that it receives to `to`. */
+function forwardAll(socket: NetlinkSocket, index: number, to: number): void {
+  nullOnErrno(["EAFNOSUPPORT"], () => link.disableAddressGeneration(socket, index))
+  ingress.replace(socket, index, [{ keys: [], action: "redirect", to }])
+  link.set(socket, index, { up: true })
+}

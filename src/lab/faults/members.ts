@@ -1,0 +1,47 @@
+/** Checks the names and the number of faults, for commands and for lab files. Throws `lab_fault_invalid` (usage). Pure. */
+import { DROPPED_PAIRS_MAX, IMPAIRED_LINKS_MAX } from "../limits.ts"
+import { directionsOf, dropsAll, endsText, type Fault } from "./fault.ts"
+import { invalidFault } from "./values.ts"
+
+/** The networks of each workload. */
+export type Memberships = ReadonlyMap<string, readonly string[]>
+
+/** What the groups consist of. Each name must be that of a host, or of a workload. */
+export function kindOfMembers(groups: Fault["groups"], hosts: readonly string[]): Fault["of"] {
+  const names = groups.flat()
+  const twice = names.find((name, at) => names.indexOf(name) !== at)
+  if (twice !== undefined) throw invalidFault(`${twice} is named twice: it can be in one group only`)
+  const host = names.find((name) => hosts.includes(name))
+  const workload = names.find((name) => !hosts.includes(name))
+  if (host === undefined || workload === undefined) return host === undefined ? "workloads" : "nodes"
+  throw invalidFault(`${host} is a host and ${workload} is a workload: name only hosts or only workloads`)
+}
+
+/** Refuses a fault between workloads that would have no effect. */
+export function checkSharedNetwork(fault: Fault, memberships: Memberships): void {
+  if (fault.of === "nodes" || directionsOf(fault).some(([a, b]) => shareNetwork(memberships, a, b))) return
+  throw invalidFault(
+    `${endsText(fault)}: no network is shared, so no frame passes directly between them`,
+    "if they talk through a router, name the router as one end, or add it to a group",
+  )
+}
+
+/** Workloads outside of a partition that can forward packets between members which share no network. */
+export function possibleRouters(fault: Fault, memberships: Memberships): string[] {
+  if (fault.of === "nodes" || directionsOf(fault).every(([a, b]) => shareNetwork(memberships, a, b))) return []
+  const members = fault.groups.flat()
+  return [...memberships].flatMap(([name, networks]) => (networks.length > 1 && !members.includes(name) ? name : []))
+}
+
+function shareNetwork(memberships: Memberships, a: string, b: string): boolean {
+  return memberships.get(a)?.some((network) => memberships.get(b)?.includes(network)) ?? false
+}
+
+export function checkLimits(faults: readonly Fault[]): void {
+  const impaired = faults.filter((fault) => !dropsAll(fault)).length
+  if (impaired > IMPAIRED_LINKS_MAX)
+    throw invalidFault(`${impaired} links with delay, loss or rate: a lab has at most ${IMPAIRED_LINKS_MAX}`)
+  const pairs = Math.ceil(faults.filter(dropsAll).flatMap(directionsOf).length / 2)
+  if (pairs > DROPPED_PAIRS_MAX)
+    throw invalidFault(`${pairs} pairs are separated: a lab separates at most ${DROPPED_PAIRS_MAX}`)
+}

@@ -1,0 +1,33 @@
+/** Filters that send outgoing frames out of another interface: `tc filter ... egress u32 ... indev ... action mirred`. */
+import * as filters from "./ingress.ts"
+import type { QuerySocket, RequestTarget } from "./request.ts"
+
+/** TC_H_MAKE(TC_H_CLSACT, TC_H_MIN_EGRESS), include/uapi/linux/pkt_sched.h. */
+const EGRESS_PARENT = 0xfffffff3
+
+export interface EgressFilter {
+  /** Name of the interface that has received the frame; null after it was deleted. */
+  from: string | null
+  /** All must match. */
+  keys: readonly filters.U32Key[]
+  /** Interface index; 0 after the interface was deleted. The frames are dropped then. */
+  to: number
+}
+
+/** Adds a filter with the lowest free priority, and the qdisc `clsact` if the interface has none. */
+export function add(socket: QuerySocket & RequestTarget, index: number, filter: EgressFilter): void {
+  filters.addQdisc(socket, index, "clsact")
+  const taken = new Set(list(socket, index).map(({ priority }) => priority))
+  let priority = 1
+  while (taken.has(priority)) priority++
+  filters.add(socket, index, { ...filter, action: "redirect", priority }, EGRESS_PARENT)
+}
+
+export function del(target: RequestTarget, index: number, priority: number): void {
+  filters.del(target, index, priority, EGRESS_PARENT)
+}
+
+/** The u32 filters of an interface that redirect frames. */
+export function list(socket: QuerySocket, index: number): (EgressFilter & { priority: number })[] {
+  return filters.listAt(socket, index, EGRESS_PARENT).filter(({ action }) => action === "redirect")
+}
