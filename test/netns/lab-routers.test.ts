@@ -149,12 +149,19 @@ describeAsRoot("a lab with routers", () => {
   })
 
   test("an exec that was interrupted runs again, and one that hangs ends at the limit", async () => {
-    const file = write(withWorkload(`slow: { node: n1, network: west, exec: echo run >> ${DIR}/slow; sleep 2000 }`))
+    const file = write(
+      withWorkload(`slow: { node: n1, network: west, command: date, exec: echo run >> ${DIR}/slow; sleep 2000 }`),
+    )
     const interrupt = `ovl lab up -q ${file} & until test -e ${DIR}/slow; do sleep 0.05; done; kill -9 $!; wait`
     await machine.run(["sh", "-c", interrupt])
     const { stdout } = await machine.run([process.execPath, "-e", IMPATIENT_UP])
     expect(stdout).toMatch(/workload slow: exec\[0\] `.*` did not end within the limit of 1 s/)
     expect(machine.host.read(`${DIR}/slow`)).toBe("run\nrun\n")
     expect((await machine.run(["ps", "-eo", "args"])).stdout).not.toMatch(/^sleep 2000/m)
+  })
+
+  test("a workload whose command still waits for exec ends by SIGTERM", async () => {
+    const { stdout } = await machine.on("n1", "ovl stop --grace 2s slow; ovl ps")
+    expect(stdout).toMatch(/ slow .* exited \(143\)/)
   })
 })

@@ -3,7 +3,7 @@
  */
 import { type Clock, sleep } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
-import { kill, pidAlive, SIGKILL, SIGTERM } from "../../linux/process.ts"
+import { isStopped, kill, pidAlive, SIGCONT, SIGKILL, SIGTERM } from "../../linux/process.ts"
 import { type CommandExit, readCommandState, readExit, type WorkloadRecord } from "./record.ts"
 
 /** The supervisor writes the exit file shortly after the command's end. */
@@ -48,6 +48,8 @@ export class CommandProcesses {
     const hasEnded = () => readExit(this.#runDir, record.name) !== null || !isAlive(record)
     // A supervisor passes the signal on, and does not start the command again.
     kill(last.pid, SIGTERM)
+    // A stopped process gets SIGTERM only when it continues.
+    if (isStopped(last.pid)) kill(last.pid, SIGCONT)
     await this.#waitUntil(hasEnded, graceMs)
     refreshCommand(this.#runDir, record)
     if (!hasEnded() && record.process !== null) kill(record.process.pid, SIGKILL)

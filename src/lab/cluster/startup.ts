@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { writeSysctl } from "../../kernel/sysctl.ts"
 import { isErrno } from "../../linux/errno.ts"
-import { isStopped, kill, pidAlive, processStartTime, SIGKILL } from "../../linux/process.ts"
+import { isStopped, kill, pidAlive, processStartTime, SIGCONT, SIGKILL } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { link, NetlinkSocket, route } from "../../netlink/index.ts"
 import { spawnOnHost } from "../host/daemon.ts"
@@ -78,7 +78,7 @@ async function finish(paths: LabPaths, observed: ObservedWorkload, timeoutMs: nu
     else if (step.do === "workload-sysctl") writeSysctl(netns, step.key, step.value, null)
     else if (step.do === "workload-continue") {
       await waitUntil(() => isStopped(view.pid!), STOP_TIMEOUT_MS)
-      process.kill(view.pid!, "SIGCONT")
+      kill(view.pid!, SIGCONT)
     }
   }
 }
