@@ -11,15 +11,16 @@ import { creationOf } from "./firewall/nft-table.ts"
 import { hasPortmapRules } from "./firewall/portmap.ts"
 import { rule, TRACE } from "./firewall/rule.ts"
 import type { Diagnostics } from "./kernel.ts"
+import { readSysctl } from "./sysctl.ts"
 
 const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
 /** Before defragmentation and the table `raw`. */
 const TRACE_PRIORITY = -500
 
 export const linuxDiagnostics: Diagnostics = {
-  route(ns, to, from) {
+  route(ns, to, from, iif) {
     using socket = open(ns)
-    const found = route.get(socket, to, from)
+    const found = route.get(socket, to, from, iif === undefined ? undefined : link.get(socket, iif)?.index)
     const device = found && link.get(socket, found.index)
     return device && { device: device.name, via: found.via, source: found.source, mtu: found.mtu ?? device.mtu }
   },
@@ -28,6 +29,8 @@ export const linuxDiagnostics: Diagnostics = {
     using socket = open(ns)
     return neigh.list(socket).flatMap((row) => (row.ip === ip && row.mac !== null ? [row.mac] : []))
   },
+
+  sysctl: (ns, key) => (ns === HOST_NAMESPACE ? readSysctl(key) : withNamespace(ns, () => readSysctl(key))),
 
   listeningPorts: (ns) => (ns === HOST_NAMESPACE ? readListeningSockets() : withNamespace(ns, readListeningSockets)),
 

@@ -140,8 +140,10 @@ export interface CniAttachment {
 
 /** What traces and warnings read besides ovl's own objects. */
 export interface Diagnostics {
-  /** As `ip route get`; null if there is no route. */
-  route(ns: NamespacePath, to: string, from: string | null): ObservedRoute | null
+  /** As `ip route get`; null if there is no route. `iif`: the interface at which the packet arrives. */
+  route(ns: NamespacePath, to: string, from: string | null, iif?: string): ObservedRoute | null
+  /** Null if the kernel has no such key. */
+  sysctl(ns: NamespacePath, key: string): string | null
   /** The MACs that the namespace's neighbour rows have for an address. */
   neighbourMacs(ns: NamespacePath, ip: string): string[]
   listeningPorts(ns: NamespacePath): ListeningPort[]

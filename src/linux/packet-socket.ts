@@ -29,6 +29,7 @@ const SOCKADDR_LL_BYTES = 20
 export const SOL_PACKET = 263
 const PACKET_ADD_MEMBERSHIP = 1
 const PACKET_MR_PROMISC = 1
+const PACKET_OTHERHOST = 3
 export const PACKET_OUTGOING = 4
 /** Merged frames (GRO) have up to 64 KiB, plus Ethernet header and tags. */
 const FRAME_BYTES = MTU_MAX_BYTES + 64
@@ -55,6 +56,8 @@ export interface Frame {
 
 export interface ReceivedFrame extends Frame {
   interfaceIndex: number
+  /** The destination MAC is not the interface's, so the IP stack ignores the frame there. */
+  isForOtherHost?: boolean
 }
 
 export const ETHERNET_BYTES = 14
@@ -104,7 +107,8 @@ export class PacketSocket {
     const bytes = hasEthernetHeader(sender.getUint16(8, true))
       ? packet
       : Buffer.concat([new Uint8Array(ETHERNET_BYTES - 2), this.sender.subarray(2, 4), packet])
-    return { bytes, outgoing: this.sender[10] === PACKET_OUTGOING, interfaceIndex: sender.getInt32(4, true) }
+    const [outgoing, isForOtherHost] = [this.sender[10] === PACKET_OUTGOING, this.sender[10] === PACKET_OTHERHOST]
+    return { bytes, outgoing, isForOtherHost, interfaceIndex: sender.getInt32(4, true) }
   }
 
   /** The present name of an interface in the socket's namespace; null if it is gone. */

@@ -23,6 +23,8 @@ export const FEATURES = {
   capture: "0.2.0",
   /** The WireGuard tunnel: secure networks, and nodes behind NAT. */
   tunnel: "0.2.0",
+  /** Traces and pings that follow routes through workloads. Older nodes take no part, the others do. */
+  routed_traces: "0.3.0",
   /** Addresses that stay with a node while its container is stopped. */
   reservations: "0.3.0",
   /** Endpoints with more and longer aliases than `--alias` allows, and with the health of their container. */

@@ -58,6 +58,7 @@ export const NFNLGRP_NFTABLES = 7
 export const RTEXT_FILTER_SKIP_STATS = 1 << 3
 export const RTA_DST = 1
 export const RTA_SRC = 2
+export const RTA_IIF = 3
 export const RTA_OIF = 4
 export const RTA_GATEWAY = 5
 export const RTA_PRIORITY = 6

@@ -15,6 +15,7 @@ import {
   RTA_CACHEINFO,
   RTA_DST,
   RTA_GATEWAY,
+  RTA_IIF,
   RTA_METRICS,
   RTA_MULTIPATH,
   RTA_OIF,
@@ -217,13 +218,16 @@ export interface RouteLookup {
   learned: boolean
 }
 
-/** Errors of a lookup without a route. */
-const UNREACHABLE_ERRORS: readonly string[] = ["ENETUNREACH", "EHOSTUNREACH", "EINVAL", "EADDRNOTAVAIL", "EACCES"]
+/** Errors of a lookup without a route. EXDEV: rp_filter refuses the source. */
+const UNREACHABLE_ERRORS = ["ENETUNREACH", "EHOSTUNREACH", "EINVAL", "EADDRNOTAVAIL", "EACCES", "EXDEV"]
 /** `rta_expires` in `struct rta_cacheinfo`. */
 const EXPIRES_OFFSET = 8
 
-/** Looks up the route from one of this host's addresses (null: any) to another address; null if there is none. */
-export function get(socket: QuerySocket, to: string, from: string | null): RouteLookup | null {
+/**
+ * Looks up the route from one of this host's addresses (null: any) to another address; null if there is none. With
+ * `iif`, the route of a packet from another host that arrives at the interface with this index.
+ */
+export function get(socket: QuerySocket, to: string, from: string | null, iif?: number): RouteLookup | null {
   const family = addressBytes(to) === 4 ? AF_INET : AF_INET6
   const bits = addressBytes(to) * 8
   const build = (writer: MessageWriter) => {
@@ -233,6 +237,7 @@ export function get(socket: QuerySocket, to: string, from: string | null): Route
     for (let byte = 3; byte < RTMSG_BYTES; byte++) writer.u8(0)
     writer.attributeAddress(RTA_DST, to)
     if (from !== null) writer.attributeAddress(RTA_SRC, from)
+    if (iif !== undefined) writer.attributeU32(RTA_IIF, iif)
   }
   return nullOnErrno(UNREACHABLE_ERRORS, () => socket.get(RTM_GETROUTE, build, decodeLookup))
 }

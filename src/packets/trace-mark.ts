@@ -72,6 +72,11 @@ export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null 
   return isOurs ? { kind, size: viewOf(payload).getUint16(6) } : null
 }
 
+/** The TTL or hop limit of the IP packet in an Ethernet frame. */
+export function readTtl(frame: Uint8Array): number {
+  return frame[ETHERNET_BYTES + (frame[ETHERNET_BYTES]! >> 4 === 6 ? 7 : 8)]!
+}
+
 function readSegment(segment: Uint8Array, token: Uint8Array): SeenMark | null {
   const [view, number, size] = [viewOf(segment), viewOf(token).getUint32(0), TRACE_SIZE_MIN_BYTES]
   if (view.getUint32(4) === number && segment[13] === SYN) return { kind: "request", size }

@@ -127,6 +127,16 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     }
   })
 
+  test("a trace by a router says that an older node does not follow it, and advises no other route", () => {
+    const [old, current] = clients
+    old.machine.run("ip -n ovl-a route add 10.255.0.2 via 10.65.10.3")
+    current.machine.run("ip -n ovl-b route add 10.255.0.1 via 10.65.10.2")
+    const said = ["b 10.255.0.1", "a 10.255.0.2"].map((line) => current.try(`trace ${line}`).stderr)
+    expect(said[0]).toContain(`its version is ${release}`)
+    expect(said[1]).toContain(release === "0.1.0" ? "its version is 0.1.0" : "old-4 does not follow routers")
+    expect(said.join()).not.toContain("route replace")
+  }, 60_000)
+
   test("nodes of this build show who runs what, and refuse what older ones do not know", () => {
     const node = clients[1]
     const versions = node.json<{ nodes: { name: string; version: string }[] }>("version --cluster").nodes

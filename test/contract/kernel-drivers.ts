@@ -143,6 +143,14 @@ function diagnosticsContract(kernelOf: () => Kernel): void {
     expect([row.ip, "10.9.0.8"].map((ip) => diagnostics.neighbourMacs(WORKLOAD, ip))).toEqual([[row.mac], []])
   })
 
+  test("sysctls are those of the namespace", () => {
+    const [kernel, key] = [kernelOf(), "net.ipv4.ip_forward"]
+    for (const value of ["1", "0"]) {
+      kernel.apply([{ op: "sysctl", ns: WORKLOAD, key, value, remember: false }], "best-effort")
+      expect(kernel.diagnostics.sysctl(WORKLOAD, key)).toBe(value)
+    }
+  })
+
   test("an empty namespace has no listeners, and a missing one no trace", () => {
     const { diagnostics } = kernelOf()
     expect(diagnostics.listeningPorts(WORKLOAD)).toEqual([])

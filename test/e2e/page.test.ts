@@ -127,6 +127,20 @@ describeUnless(NOT_ROOT, notInstalled("chromium"))("the page of a lab", () => {
     await see("namespace_03 answers namespace_01")
   })
 
+  test("a path through a router is drawn one leg at a time", async () => {
+    const direct = JSON.parse(on(1, "ovl trace namespace_01 namespace_03 --json"))
+    const there = direct.hops.slice(0, 12)
+    const legs = ["pc1 > r1 on west", "r1 > pc2 on east"]
+    const hops = legs.flatMap((leg) => there.map((hop: object) => ({ ...hop, leg })))
+    await page.route("**/api/v1/trace", (route) => route.fulfill({ json: { ...direct, hops } }), { times: 1 })
+    await go("Packet")
+    await button("Ping").click()
+    await button(legs[1]!).click()
+    await see("hop 13 of 24")
+    expect(await page.locator(".hop").count()).toBe(12)
+    await screenshot(page, "routed")
+  })
+
   test("each step of the lesson waits for its commands, which work as they are shown", async () => {
     await go("Lesson")
     const drawn: number[] = []

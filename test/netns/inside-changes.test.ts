@@ -58,7 +58,7 @@ describeAsRoot("changes inside workloads", () => {
     const trace = (line: string) => node.machine.try([...node.program, "trace", ...line.split(" ")]).stdout
     expect(trace("noipv6 10.65.10.2")).not.toContain("disable_ipv6")
     expect(trace("noipv6 fd00:65:10::2")).toContain("disable_ipv6")
-    expect(trace(`router ${OUTSIDE}`)).toContain("found a route by another link")
+    expect(trace(`router ${OUTSIDE}`)).toContain("no workload on red has 10.65.10.254")
   })
 
   test("a new MTU reaches the interfaces that have ovl's, also if the daemon was down", async () => {

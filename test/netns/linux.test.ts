@@ -185,13 +185,18 @@ describeAsRoot("raw frames", () => {
     const frame = new Uint8Array(60)
     frame.set([2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1, 0x88, 0xb5, 0xca, 0xfe])
     sender.send(frame)
-    expect(receiver.receive()).toEqual({ bytes: frame, outgoing: false, interfaceIndex: expect.any(Number) })
+    expect(receiver.receive()).toEqual({
+      bytes: frame,
+      outgoing: false,
+      isForOtherHost: false,
+      interfaceIndex: expect.any(Number),
+    })
     expect(receiver.receive()).toBeNull()
     const ours = (one: { bytes: Uint8Array }) => one.bytes[12] === 0x88 && one.bytes[13] === 0xb5
     expect(other.drain(100).filter(ours)).toHaveLength(1)
     // A socket does not see what it sent itself, others on the interface do.
     expect(observer.drain(100).filter(ours)).toEqual([
-      { bytes: frame, outgoing: true, interfaceIndex: expect.any(Number) },
+      { bytes: frame, outgoing: true, isForOtherHost: false, interfaceIndex: expect.any(Number) },
     ])
     expect(sender.drain(100).filter(ours)).toEqual([])
     expect(() => PacketSocket.open({ namespace: left.netns, device: "nobody" })).toThrow("interface nobody: ENODEV")

@@ -229,3 +229,87 @@ export const SURROUNDINGS: Break[] = [
     named: "path_mtu underlay@n2",
   },
 ]
+
+/** In the lab of test/e2e/trace-routers.test.ts. Each line of `harm` and `undo` is `WORKLOAD: COMMAND`. */
+export interface RoutedBreak extends Pick<Break, "what" | "harm" | "to" | "port" | "named" | "isAdvice"> {
+  from?: string
+  undo: string
+}
+
+export const ROUTED_BREAKS: RoutedBreak[] = [
+  {
+    what: "no route at the source",
+    to: "10.2.0.2",
+    harm: "pc1: ip route del 10.0.0.0/8",
+    undo: "pc1: ip route flush 10.2.0.2; ip route add 10.0.0.0/8 via 10.1.0.254",
+    named: "trace_route eth1@n1",
+  },
+  {
+    what: "no route at a router",
+    harm: "r1: ip route add unreachable 10.2.0.2",
+    undo: "r1: ip route del 10.2.0.2",
+    named: "trace_route eth0@n2",
+  },
+  {
+    what: "no route back",
+    harm: "pc2: ip route del 10.0.0.0/8",
+    undo: "pc2: ip route flush 10.1.0.2; ip route add 10.0.0.0/8 via 10.2.0.254",
+    named: "trace_route eth1@n2",
+  },
+  {
+    what: "forwarding is off",
+    harm: "r2: sysctl -w net.ipv4.ip_forward=0",
+    undo: "r2: sysctl -w net.ipv4.ip_forward=1",
+    named: "trace_dropped eth1@n1",
+  },
+  {
+    what: "a router's firewall",
+    port: 80,
+    harm: "r1: iptables -P FORWARD DROP; iptables -A FORWARD -m conntrack --ctstate ESTABLISHED -j ACCEPT",
+    undo: "r1: iptables -P FORWARD ACCEPT; iptables -F",
+    named: "trace_dropped eth1@n2",
+  },
+  {
+    what: "rp_filter and another way back",
+    harm: "r2: ip route add 10.1.0.2 via 10.2.0.253; sysctl -w net.ipv4.conf.all.rp_filter=1",
+    undo: "r2: ip route del 10.1.0.2; sysctl -w net.ipv4.conf.all.rp_filter=0\npc2: ip route flush cache",
+    named: "trace_dropped eth1@n1",
+  },
+  {
+    what: "a next hop that nobody has",
+    harm: "pc1: ip route add 10.2.0.2 via 10.1.0.77",
+    undo: "pc1: ip route del 10.2.0.2",
+    named: "trace_neighbour eth0@n1",
+  },
+  {
+    what: "a loop",
+    to: "10.1.1.1",
+    harm: "r2: ip route add 10.1.1.1 via 10.9.0.0",
+    undo: "r2: ip route del 10.1.1.1",
+    named: "trace_route eth1@n2",
+    isAdvice: true,
+  },
+  {
+    what: "a network without `--allow-spoof`",
+    to: "pc3",
+    harm: "",
+    undo: "",
+    named: "trace_dropped veth254@n1",
+    isAdvice: true,
+  },
+  {
+    what: "no source NAT to the outside",
+    from: "pc4",
+    to: OUTSIDE,
+    harm: "",
+    undo: "r1: iptables -t nat -F",
+    named: "trace_dropped ovlID@n2",
+  },
+  { what: "a closed port", port: 5432, harm: "", undo: "", named: "trace_port_closed eth0@n2", isAdvice: true },
+  {
+    what: "a router's interface is down",
+    harm: "r2: ip link set eth0 down",
+    undo: "r2: ip link set eth0 up",
+    named: "trace_route eth3@n1",
+  },
+]

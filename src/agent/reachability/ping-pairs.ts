@@ -68,7 +68,7 @@ export function pairsOf(catalog: Catalog, networkId: string, family: Family | nu
 }
 
 /** A workload's name gives all its endpoints, its first one first; an endpoint's name or id gives that one. */
-function endpointsNamed(catalog: Catalog, reference: string): EndpointRecord[] {
+export function endpointsNamed(catalog: Catalog, reference: string): EndpointRecord[] {
   return catalog.endpointsNamed(reference).sort((a, b) => Number(isFirst(b)) - Number(isFirst(a)))
 }
 

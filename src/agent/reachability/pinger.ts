@@ -22,7 +22,8 @@ import { addressesOf } from "../../model/endpoint.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { sendEchoRequests } from "./icmp-echo.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
-import { type PingPair, pairOf, pairsOf } from "./ping-pairs.ts"
+import { type PingPair, pairsOf } from "./ping-pairs.ts"
+import { routedPairOf } from "./routed-pairs.ts"
 
 /** Pings that a node has in flight at a time. */
 export const PING_AT_ONCE_MAX = 64
@@ -59,7 +60,7 @@ export class Pinger {
    * one by one only if the source is on this node.
    */
   async ping(request: PingRequest, onLine: (line: PingLine) => void = () => {}): Promise<PingView> {
-    const pair = pairOf(await this.#allEndpoints(), request)
+    const pair = await routedPairOf({ catalog: await this.#allEndpoints(), requests: this.#o.requests }, request)
     onLine({ pair: pair.sides })
     const isHere = pair.source.nodeId === this.#o.nodeId
     const [view] = await this.#pingPairs([pair], request, isHere ? (reply) => onLine({ reply }) : undefined)

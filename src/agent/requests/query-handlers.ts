@@ -2,6 +2,7 @@
 import type { EventView } from "../../model/event.ts"
 import type { Problem } from "../../model/node.ts"
 import type { EventBus } from "../events/event-bus.ts"
+import { readInside } from "../reachability/workload-routes.ts"
 import type { TraceHost } from "../trace/local-end.ts"
 import type { TraceWatches } from "../trace/trace-watches.ts"
 import { readTraffic } from "../traffic/traffic.ts"
@@ -22,10 +23,12 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
     loaded ??= import("../trace/trace-watches.ts").then((module) => new module.TraceWatches(options))
     return loaded
   }
-  requests.handle("watchTrace", async (task) => {
-    ;(await watches()).watch(task)
-    return null
-  })
+  for (const name of ["watchTrace", "watchLeg"] as const)
+    requests.handle(name, async (task) => {
+      ;(await watches()).watch(task)
+      return null
+    })
+  requests.handle("inside", async (request) => readInside(options, request))
   requests.handle("finishTrace", async (token) => (await watches()).finish(token))
   requests.handle("kernel", async (networkId) => dataplane.kernelView(networkId))
   requests.handle("activity", async ({ [nodeId]: wanted }) => {

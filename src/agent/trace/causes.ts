@@ -26,7 +26,8 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   const missing = ofFaults(deleted, steps[deleted]?.side.faults.filter(({ place }) => place === "bridge") ?? [])
   if (missing) return missing
   const there = steps.filter(({ isBack }) => !isBack)
-  const isReset = steps.some(({ sighting }) => sighting?.kind === "reset")
+  const isReset =
+    steps.some(({ sighting }) => sighting?.kind === "reset") || facts.target?.onward?.packet.kind === "reset"
   // A firewall may send the reset, and another holder of the address or the published port may answer.
   const mayBeOthers = isReset || facts.target !== null
   const small = (mayBeOthers ? lossOf(there, 0) : null) ?? lossOf(steps, 0)
@@ -79,10 +80,11 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
   if (plan.path === "overlay" && plan.target === null && !isGateway) return otherNetwork(facts, steps)
   const firewall = steps.findIndex((step, index) => step.place === "firewall" && index > last && index < next)
   if (firewall >= 0) return inFirewall(steps, firewall)
-  if (facts.target === null && isBack && !steps[last]?.isBack) return unanswered(facts, steps)
+  const isUnanswered = isBack && steps[last]?.isBack === false
+  if (facts.target === null && isUnanswered) return unanswered(facts, steps)
   if (place === "underlay") return betweenHosts(facts, steps[last]!, next)
   const hint = `ovl capture ${side.workload}`
-  if (isBack && !steps[last]?.isBack) {
+  if (isUnanswered) {
     const detail =
       plan.target && isGuest(plan.target)
         ? `the guest ${side.workload} does not answer: it is off, has no address yet, or its firewall drops the packet`
@@ -91,7 +93,7 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
   }
   const detail =
     place === "interface" && !inbound
-      ? `the packet does not leave ${side.workload}: no answer to ARP, or its firewall drops it`
+      ? `the ${isBack ? "answer" : "packet"} does not leave ${side.workload}: no answer to ARP, or its firewall drops it`
       : `the packet does not reach ${side.places[place].at}`
   return { step: next, code: "trace_dropped", detail, hint, open: "rule" }
 }
@@ -157,15 +159,16 @@ function otherNetwork({ plan }: TraceFacts, steps: readonly Step[]): Cause {
 }
 
 function refused({ plan, source, target }: TraceFacts, there: readonly Step[]): Cause {
-  const detail = `${target?.workload ?? plan.to} refuses connections to TCP port ${plan.ports?.inner}`
+  const to = plan.leg?.packet.to ?? plan.to
+  const detail = `${target?.workload ?? to} refuses connections to TCP port ${plan.ports?.inner}`
   const cause = {
     step: there.length - 1,
     code: "trace_port_closed",
     detail,
-    hint: `nc -vz ${plan.to} ${plan.ports?.called}`,
+    hint: `nc -vz ${to} ${plan.ports?.called}`,
   }
   if (!target) return { ...cause, step: there.length, beyond: { node: source.node, at: "outside" } }
-  const faults = target.faults.filter(({ code }) => code === cause.code || code === "trace_no_answer")
+  const faults = target.faults.filter(({ code }) => [cause.code, "trace_no_answer", "trace_dropped"].includes(code))
   return (
     ofFaults(cause.step, faults) ?? {
       ...cause,
@@ -194,7 +197,7 @@ function tooLarge({ plan, source, target }: TraceFacts, steps: readonly Step[], 
   return { ...cause, detail, hint: target ? hint : `tracepath -n ${plan.to}` }
 }
 
-function icmpError({ source }: TraceFacts) {
+export function icmpError({ source }: TraceFacts) {
   return source.sightings.find(({ place, kind }) => place === "interface" && kind === "error")
 }
 

@@ -1,5 +1,5 @@
 /** Makes the hops of a trace from what its nodes have seen. Pure. */
-import type { TraceHop, TracePlace, TraceView } from "../../model/diagnostics/trace.ts"
+import type { TraceHop, TraceOnward, TracePlace, TraceView } from "../../model/diagnostics/trace.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { type Cause, findCause } from "./causes.ts"
 import { addressesIn, type Step, stepsOf, type TraceFacts } from "./steps.ts"
@@ -58,6 +58,14 @@ const ON_EGRESS: Sentences = {
   ],
 }
 
+const ON_LEG: Sentences = {
+  ...ON_OVERLAY,
+  interface: [
+    "The workload's route chooses the interface and the next hop. The frame goes to the next hop's MAC address.",
+    "The workload accepts a packet for one of its own addresses; a router forwards any other by its routes.",
+  ],
+}
+
 const IN_TUNNEL: Sentences["underlay"] = [
   "WireGuard encrypts the whole UDP packet; the network between the hosts sees none of these headers.",
   "WireGuard has decrypted the packet, and has checked that the key belongs to its source address.",
@@ -67,7 +75,7 @@ const IN_TUNNEL: Sentences["underlay"] = [
 export function diagnose(facts: TraceFacts): Diagnosis {
   const steps = stepsOf(facts)
   const cause = findCause(facts, steps)
-  const sentences = facts.plan.path === "overlay" ? ON_OVERLAY : ON_EGRESS
+  const sentences = facts.plan.path === "egress" ? ON_EGRESS : facts.plan.leg ? ON_LEG : ON_OVERLAY
   const hops = steps.map((_, index) => hopAt(steps, index, sentences))
   if (!cause) return { hops, warnings: warningsOf(facts, null), open: undefined }
   const { step, code, detail, hint, beyond, open } = cause
@@ -79,6 +87,12 @@ export function diagnose(facts: TraceFacts): Diagnosis {
   }
   const broken = { ...hops[step]!, ...place, ok: false, code, detail, hint }
   return { hops: [...hops.slice(0, step), broken], warnings: warningsOf(facts, cause), open }
+}
+
+/** The hop at which a workload sends the packet on, if the leg after it cannot be watched. */
+export function departureHop(node: string, at: string, { packet, detail }: TraceOnward): TraceHop {
+  const direction = packet.kind === "request" ? "there" : "back"
+  return { node, at, ok: true, detail, code: null, hint: null, direction, why: ON_LEG.interface[0], headers: [] }
 }
 
 function hopAt(steps: readonly Step[], index: number, sentences: Sentences): TraceHop {

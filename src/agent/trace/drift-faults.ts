@@ -1,5 +1,5 @@
 /** Reports ovl's kernel objects on the path of a trace that differ from the desired state, with repair commands. */
-import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { familyOfRoute, HOST_NAMESPACE, type PortState, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
@@ -70,8 +70,15 @@ function observeWorkload(kernel: TraceHost["kernel"], port: PortState | undefine
 /** Changes inside the workload, which ovl does not repair. Those of the other address family cannot be the cause. */
 function keptFaults(withheld: Map<string, Operation[]>, observed: ObservedState, end: LocalEnd): TraceFault[] {
   const family = familyOf(end.peerIp)
-  const operations = (withheld.get(end.endpoint.id) ?? []).filter((each) => (familyIn(each) ?? family) === family)
+  const operations = (withheld.get(end.endpoint.id) ?? []).filter(
+    (each) => (familyIn(each) ?? family) === family && !(end.task.leg && isRouting(each, end)),
+  )
   return faultsOf(operations, observed, end).map((fault) => ({ ...fault, detail: `${fault.detail}; ${KEPT}` }))
+}
+
+/** A routed path uses the workload's own routes and addresses. Of ovl's it needs only that of the next hop. */
+function isRouting(operation: Operation, { task }: LocalEnd): boolean {
+  return "via" in operation || ("address" in operation && bareIp(operation.address) !== task.to)
 }
 
 /** Null for an operation on the link. The only sysctl inside a workload is `disable_ipv6`. */

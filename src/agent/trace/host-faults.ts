@@ -5,11 +5,16 @@ import type { Catalog } from "../../model/catalog.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { addressesOf } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
-import { commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
+import { admitsAnySource, commandIn, type LocalEnd, type TraceHost } from "./local-end.ts"
 
 export function hostFaults({ catalog, kernel: { diagnostics } }: TraceHost, end: LocalEnd): TraceFault[] {
   const { netns } = end
-  const ofRoute = end.task.way === "overlay" ? overlayRouteFault : egressRouteFault
+  // The route has chosen a leg, so it is not at fault there.
+  const ofRoute = end.task.leg
+    ? forwardedSourceFault
+    : end.task.way === "overlay"
+      ? overlayRouteFault
+      : egressRouteFault
   // Routes and sockets of a virtual machine are not those of its relay's namespace.
   const isHidden = end.role === "target" && isGuest(end.endpoint)
   const inWorkload =
@@ -42,7 +47,7 @@ function overlayRouteFault(end: LocalEnd, netns: string, catalog: Catalog): Trac
     return routeFault(`${taken}, which leads ${into} ${network.name}`, hint)
   }
   const isOwn = route.source === null || addressesOf(endpoint).map(bareIp).includes(route.source)
-  if (isOwn || network.allowSpoof || end.role === "target") return null
+  if (isOwn || admitsAnySource(end) || end.role === "target") return null
   const detail = `anti-spoofing drops packets from ${route.source}: the address of ${endpoint.workload} is ${ownIp}`
   return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
 }
@@ -63,12 +68,29 @@ function egressRouteFault({ route, endpoint, network, peerIp, ifname }: LocalEnd
   return routeFault(detail, commandIn(netns, `ip route replace ${peerIp} via ${gateway} dev ${ifname}`))
 }
 
-function neighbourFault(
-  diagnostics: Diagnostics,
-  { endpoint, peer, peerIp }: LocalEnd,
-  netns: string,
-): TraceFault | null {
-  if (peer === null) return null
+function forwardedSourceFault(end: LocalEnd, netns: string): TraceFault | null {
+  const { role, task, endpoint, network, ifname } = end
+  const { from, to } = task.leg!.packet
+  const own = addressesOf((task.way === "egress" && endpoint.egress) || endpoint).map(bareIp)
+  if (role === "target" || admitsAnySource(end) || own.includes(from)) return null
+  const [why, hint] =
+    task.way === "overlay"
+      ? [
+          `${network.name} has no --allow-spoof, and ${endpoint.workload} is not its --router`,
+          `ovl network inspect ${network.name}`,
+        ]
+      : [
+          `${endpoint.workload} routes ${to} to the outside without source NAT`,
+          commandIn(netns, `ip${familyOf(to) === 6 ? 6 : ""}tables -t nat -A POSTROUTING -o ${ifname} -j MASQUERADE`),
+        ]
+  const detail = `anti-spoofing drops packets from ${from}: ${why}`
+  return { place: "port", stops: "outbound", code: "trace_dropped", detail, hint }
+}
+
+function neighbourFault(diagnostics: Diagnostics, end: LocalEnd, netns: string): TraceFault | null {
+  const { role, task, endpoint, network, peer, peerIp } = end
+  // A router may answer ARP with a further MAC, as VRRP does.
+  if (peer === null || (task.leg && (network.allowSpoof || role === "target"))) return null
   const macs = diagnostics.neighbourMacs(netns, peerIp)
   if (macs.length === 0 || macs.includes(peer.mac)) return null
   const detail = `${endpoint.workload} has the neighbour ${peerIp} at ${macs[0]}, but ${peer.name} has ${peer.mac}`
@@ -82,12 +104,15 @@ function closedPortFault(
   netns: string,
 ): TraceFault | null {
   if (role !== "target" || task.ports === null) return null
+  const to = task.leg?.packet.to ?? task.to
+  // A router passes the connection on.
+  if (task.leg && task.way === "overlay" && diagnostics.route(netns, to, null)?.device !== "lo") return null
   const { inner } = task.ports
   const bound = diagnostics
     .listeningPorts(netns)
     .filter(({ protocol, port }) => protocol === "tcp" && port === inner)
     .map(({ address }) => address)
-  const called = task.way === "egress" && endpoint.egress ? addressesOf(endpoint.egress).map(bareIp) : [task.to]
+  const called = task.way === "egress" && endpoint.egress ? addressesOf(endpoint.egress).map(bareIp) : [to]
   if (bound.some((address) => address === null || called.includes(address))) return null
   const detail =
     bound.length === 0

@@ -6,6 +6,7 @@ import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
   egressDevice,
+  FLOOD_MAC,
   hiddenNamespace,
   HOST_NAMESPACE,
   type NamespacePath,
@@ -14,14 +15,20 @@ import {
 } from "../../model/dataplane.ts"
 import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
-import type { NetworkRecord } from "../../model/network.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
+import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { ObservedNetwork, ObservedRoute } from "../../model/observed.ts"
+import { isRouter } from "../../model/routes.ts"
 import { isInTunnelRange, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { pathText, vxlanPortOf } from "../../model/tunnel/usage.ts"
+import { peerOf } from "../../overlay/desired-network.ts"
 import { portName } from "../../overlay/port-name.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
+
+/** Tap devices that are watched for the packet that a guest forwards. */
+const GUEST_EXITS_MAX = 64
 
 export interface TraceHost extends Pick<AgentContext, "nodeId" | "catalog" | "kernel" | "clock"> {
   dataplane: DataPlane
@@ -40,6 +47,8 @@ export interface LocalEnd {
   /** The workload's namespace; null if it cannot be entered. */
   netns: NamespacePath | null
   ifname: string
+  /** The endpoints by which the workload can pass a packet on. */
+  exits: EndpointRecord[]
   bridge: { netns: NamespacePath; name: string; port: string }
   /** The network's namespace before the first packet. */
   observed: ObservedNetwork | null
@@ -78,9 +87,17 @@ function localEnd(
   const hidden = hiddenNamespace(network.id)
   const observed = isOverlay ? kernel.observeNetwork(hidden) : null
   const subnets = network.subnets.map(({ subnet }) => subnet)
-  const nextHost = isOverlay ? (observed?.fdb.find(({ mac }) => mac === peer?.mac)?.dst ?? null) : peerIp
+  // A wire has no row for an endpoint: it floods to each node that has one.
+  const flooded = peer && isWire(network) ? peerOf(catalog, nodeId, peer)?.vtep : undefined
+  const row = observed?.fdb.find(({ mac, dst }) => (flooded ? dst === flooded : mac === peer?.mac))
+  const nextHost = isOverlay ? (row?.dst ?? null) : peerIp
   return {
     ...{ task, role, endpoint, network, peer, peerIp, netns, observed, nextHost },
+    // Each tap device of a guest is an endpoint with a name and a relay of its own.
+    exits:
+      task.leg && isGuest(endpoint)
+        ? [endpoint, ...catalog.endpointsOfNode(nodeId).filter(isGuest).slice(0, GUEST_EXITS_MAX)]
+        : catalog.endpointsOfWorkloadOn(nodeId, endpoint.workload),
     ifname: isOverlay ? endpoint.ifname : (endpoint.egress?.ifname ?? endpoint.ifname),
     bridge: isOverlay
       ? { netns: hidden, name: BRIDGE_NAME, port: portName(endpoint, subnets).device }
@@ -95,12 +112,18 @@ function localEnd(
   }
 }
 
-function findRoute(kernel: Kernel, ns: NamespacePath, to: string, from: string | null): FoundRoute | null {
-  const found = kernel.diagnostics.route(ns, to, from)
+export function findRoute(
+  kernel: Kernel,
+  ns: NamespacePath,
+  to: string,
+  from: string | null,
+  iif?: string,
+): FoundRoute | null {
+  const found = kernel.diagnostics.route(ns, to, from, iif)
   if (!found) return null
   const { device, via, mtu } = found
   const source = from ?? found.source
-  const words = [to, via && `via ${via}`, `dev ${device}`, source && `src ${source}`, `mtu ${mtu}`]
+  const words = [to, via && `via ${via}`, `dev ${device}`, iif ? `iif ${iif}` : source && `src ${source}`, `mtu ${mtu}`]
   return { ...found, source, text: words.filter(Boolean).join(" ") }
 }
 
@@ -114,6 +137,18 @@ export function commandIn(netns: NamespacePath, command: string): string {
   return takesName ? `${program} -n ${name} ${rest.join(" ")}` : `ip netns exec ${name} ${command}`
 }
 
+/** The same in an endpoint's workload. For a guest, a command that shows what its port carries. */
+export function commandInWorkload(endpoint: EndpointRecord, command: string): string {
+  return endpoint.netns === null || isGuest(endpoint)
+    ? `ovl capture ${endpoint.name}`
+    : commandIn(endpoint.netns, command)
+}
+
+/** Anti-spoofing lets the endpoint send from other addresses than its own. */
+export function admitsAnySource({ task, network, endpoint }: LocalEnd): boolean {
+  return task.way === "overlay" && (network.allowSpoof || isRouter(network, addressesOf(endpoint)))
+}
+
 // Describes the kernel state that determines forwarding at each hop of one end of a trace.
 
 type Places = TraceEnd["places"]
@@ -125,18 +160,20 @@ export function placeDetails(end: LocalEnd): Places {
     .map(bareIp)
     .join(", ")
   // The packet uses `lo`, or an egress interface that ovl does not manage, such as Docker's.
-  const aside = route?.device === "lo" || (!isOverlay && endpoint.egress === null) ? route : null
-  const isOpen = isOverlay && network.allowSpoof
+  const aside = !task.leg && (route?.device === "lo" || (!isOverlay && endpoint.egress === null)) ? route : null
+  const nextHop = task.leg && isOverlay && end.role === "target" ? task.to : null
   const udp = `udp dport ${end.vxlanPort} passes`
   return {
     interface: {
       at: aside?.device ?? ifname,
       outbound: `route ${route?.text ?? "unknown"}`,
-      inbound: `${endpoint.workload} has ${aside?.source ?? own}`,
+      inbound: nextHop
+        ? `${endpoint.workload} receives the frame for ${nextHop}`
+        : `${endpoint.workload} has ${aside?.source ?? own}`,
     },
     port: {
       at: bridge.port,
-      outbound: isOpen ? "anti-spoofing is off" : `anti-spoofing admits ${own}`,
+      outbound: admitsAnySource(end) ? "anti-spoofing is off" : `anti-spoofing admits ${own}`,
       inbound: `pair with ${ifname} of ${endpoint.workload}`,
     },
     bridge: {
@@ -157,14 +194,15 @@ export function placeDetails(end: LocalEnd): Places {
   }
 }
 
-function bridgeRow({ observed, peerIp }: LocalEnd, mac: string | undefined): string {
+function bridgeRow({ network, observed, peerIp }: LocalEnd, mac: string | undefined): string {
+  if (isWire(network)) return "a wire floods to all ports"
   if (mac === undefined) return `${peerIp} is not an endpoint`
   const port = observed?.ports.find(({ staticMacs }) => staticMacs.includes(mac))
   return port ? `fdb ${mac} dev ${port.name} static` : `${mac} is on no local port: to ${VXLAN_NAME}`
 }
 
-function vxlanRows({ observed, peer, peerIp, nextHost }: LocalEnd): string {
+function vxlanRows({ network, observed, peer, peerIp, nextHost }: LocalEnd): string {
   const neighbour = observed?.neighbours.find(({ ip }) => ip === peerIp)
-  const fdb = `fdb ${peer?.mac} dst ${nextHost ?? "unknown"}`
+  const fdb = `fdb ${isWire(network) ? FLOOD_MAC : peer?.mac} dst ${nextHost ?? "unknown"}`
   return neighbour ? `neigh ${peerIp}, ${fdb}` : fdb
 }

@@ -2,27 +2,44 @@
 import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/kernel.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
 import type { TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
-import { decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
+import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { conditionOf, vxlanCondition } from "../../packets/filter/condition.ts"
 import { parseFilter } from "../../packets/filter/expression.ts"
-import { identifierOf, readMark } from "../../packets/trace-mark.ts"
+import { identifierOf, readMark, readTtl, type SeenMark } from "../../packets/trace-mark.ts"
 import type { LocalEnd } from "./local-end.ts"
 
 const SNAPLEN_BYTES = 256
 /** Frames of one socket in one reading. */
 const FRAMES_MAX = 2_048
 
+/** A frame of the trace at an interface inside a workload. */
+export interface WorkloadFrame {
+  netns: NamespacePath
+  device: string
+  outgoing: boolean
+  kind: Exclude<SeenMark["kind"], "error">
+  from: string
+  to: string
+  ttl: number
+  /** Of the destination. */
+  mac: string
+  isForOtherHost: boolean
+}
+
 export class ObservationPoints {
   readonly #captures = new Map<NamespacePath, FrameCapture>()
   /** For each end, by place, direction and kind. */
   readonly #sightings: Map<LocalEnd, Map<string, TraceSighting>>
+  /** The latest of each interface, direction, kind and TTL, in the order of the first. */
+  readonly #frames = new Map<string, WorkloadFrame>()
 
   constructor(sockets: PacketSockets, ends: readonly LocalEnd[]) {
     this.#sightings = new Map(ends.map((end) => [end, new Map()]))
     try {
       for (const end of ends)
-        for (const netns of [end.netns, end.bridge.netns, HOST_NAMESPACE]) this.#open(sockets, netns, end)
+        for (const netns of [...workloadNamespaces(end), end.bridge.netns, HOST_NAMESPACE])
+          this.#open(sockets, netns, end)
     } catch (error) {
       this.close()
       throw error
@@ -37,6 +54,11 @@ export class ObservationPoints {
   /** As of the last `read`. */
   sightings(end: LocalEnd): TraceSighting[] {
     return [...this.#sightings.get(end)!.values()]
+  }
+
+  /** As of the last `read`, without those of earlier legs. */
+  frames(end: LocalEnd): WorkloadFrame[] {
+    return [...this.#frames.values()].filter(({ netns }) => workloadNamespaces(end).includes(netns))
   }
 
   read(): void {
@@ -55,13 +77,23 @@ export class ObservationPoints {
     if (capture) this.#captures.set(netns, capture)
   }
 
-  #record(end: LocalEnd, netns: NamespacePath, { bytes, outgoing, interfaceIndex }: CapturedFrame): void {
+  #record(end: LocalEnd, netns: NamespacePath, captured: CapturedFrame): void {
+    const { bytes, outgoing, interfaceIndex, isForOtherHost = false } = captured
     const vxlan = decodeVxlan(bytes, end.vxlanPort)
-    const mark = readMark(bytes.subarray(vxlan?.innerAt ?? 0), Buffer.from(end.task.token, "hex"))
-    if (!mark) return
+    const inner = bytes.subarray(vxlan?.innerAt ?? 0)
+    const mark = readMark(inner, Buffer.from(end.task.token, "hex"))
+    if (!mark || (vxlan && end.task.way === "egress")) return
+    const [{ kind }, ttl, packet] = [mark, readTtl(inner), end.task.leg?.packet]
+    if (packet?.kind === kind && ttl > packet.ttl) return
     const device = this.#captures.get(netns)!.interfaceName(interfaceIndex) ?? ""
+    if (kind !== "error" && workloadNamespaces(end).includes(netns)) {
+      const { macs, ips } = decodeFrame(inner)
+      const frame = { netns, device, outgoing, kind, ttl, ...ips!, mac: macs.to, isForOtherHost }
+      this.#frames.set(`${netns} ${device} ${outgoing} ${kind} ${ttl}`, frame)
+    }
     const place = vxlan ? "underlay" : placeOf(end, netns, device)
-    if (place === null) return
+    // A wire also brings the sender the answers that are on their way to a router.
+    if (place === null || (place === "interface" && end.role === "source" && isForOtherHost)) return
     // A bridge sends to a port what the workload receives.
     const inbound = place === "port" ? outgoing : !outgoing
     const sightings = this.#sightings.get(end)!
@@ -70,6 +102,10 @@ export class ObservationPoints {
     if (known) known.size = Math.max(known.size, mark.size)
     else sightings.set(key, { place, inbound, ...mark, device, headers: decodeHeaders(bytes, end.vxlanPort) })
   }
+}
+
+function workloadNamespaces({ netns, exits }: LocalEnd): NamespacePath[] {
+  return netns === null ? [] : exits.flatMap((each) => each.netns ?? [])
 }
 
 function placeOf({ netns: own, bridge, task }: LocalEnd, netns: NamespacePath, device: string): TracePlace | null {

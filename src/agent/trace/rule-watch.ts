@@ -40,7 +40,7 @@ export class RuleWatch {
     return [...this.#traces].flatMap(([netns, trace]) => {
       for (const verdict of trace.read()) {
         const packet = packetOf(verdict, this.#end)
-        if (packet && verdict.verdict === "drop") return [dropFault(netns, verdict, packet)]
+        if (packet && verdict.verdict === "drop") return [dropFault(netns, verdict, packet, this.#end)]
         if (packet && netns === HOST_NAMESPACE && isDiverted(verdict, this.#end))
           return [divertFault(verdict, this.#end)]
       }
@@ -93,14 +93,20 @@ function ruleName({ family, table, chain, handle }: RuleVerdict): string {
   return `${handle === null ? "the policy" : `the rule with handle ${handle}`} of chain ${chain} in table ${family} ${table}`
 }
 
-function dropFault(netns: NamespacePath, verdict: RuleVerdict, packet: Packet): TraceFault {
+function dropFault(
+  netns: NamespacePath,
+  verdict: RuleVerdict,
+  packet: Packet,
+  { task, endpoint }: LocalEnd,
+): TraceFault {
   const { protocol, from, to, port } = packet
   const isHost = netns === HOST_NAMESPACE
+  const where = task.leg && !isHost ? `in ${endpoint.workload}, ` : ""
   return {
     place: !isHost ? "interface" : TUNNEL_PORTS.includes(port ?? "") ? "underlay" : "firewall",
     stops: "all",
-    code: isHost ? "path_blocked" : "trace_no_answer",
-    detail: `${ruleName(verdict)} drops ${protocol} ${from} > ${to}${port ? ` ${port}` : ""}`,
+    code: isHost ? "path_blocked" : task.leg?.packet.isForwarded ? "trace_dropped" : "trace_no_answer",
+    detail: `${where}${ruleName(verdict)} drops ${protocol} ${from} > ${to}${port ? ` ${port}` : ""}`,
     hint: commandIn(netns, acceptCommand(verdict, packet)),
   }
 }

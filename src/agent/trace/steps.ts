@@ -1,6 +1,6 @@
 /** The places that a packet and its answer pass, in order, with what was seen at each. Pure. */
 import { TRACE_PLACES, type TraceEnd, type TracePlace, type TraceSighting } from "../../model/diagnostics/trace.ts"
-import type { TracePlan } from "./trace-plan.ts"
+import { isWayBack, type TracePlan } from "./trace-plan.ts"
 
 export interface Side extends TraceEnd {
   node: string
@@ -38,6 +38,10 @@ export function stepsOf(facts: TraceFacts): Step[] {
     const own = !inbound && places.length > 1 && source.node === target?.node ? places.slice(0, -1) : places
     return (inbound ? own.toReversed() : own).map((place) => stepAt(side, place, inbound, isBack))
   }
+  // The answer may take other legs, unless it is next seen at the sender.
+  const isBack = isWayBack(plan)
+  if (plan.leg && (isBack || (target && plan.path === "overlay")))
+    return [...half(source, false, isBack), ...half(target, true, isBack)]
   return [
     ...half(source, false, false),
     ...half(target, true, false),
@@ -53,7 +57,7 @@ function placesOf({ plan, source: { sightings } }: TraceFacts): readonly TracePl
   const isAside =
     sightings.some(({ inbound }) => inbound) &&
     sightings.every(({ place, kind }) => place === "interface" && kind !== "error")
-  if (isAside && target === null) return ["interface"]
+  if (isAside && target === null && !plan.leg) return ["interface"]
   if (path === "egress")
     return TRACE_PLACES.filter((place) => place !== "vxlan" && !(isOwnHost && place === "underlay"))
   if (target?.id === source.id) return ["interface"]
@@ -79,6 +83,14 @@ export function lossOf(steps: readonly Step[], size: number): Loss | null {
   const last = steps.findLastIndex(({ sighting }) => sighting !== undefined && sighting.size >= size)
   const next = steps.findIndex(({ isWatched }, index) => isWatched && index > last)
   return next < 0 ? null : { last, next }
+}
+
+/** The workload has received an answer or a reset: to a packet of this size, if one is given. */
+export function isAnswered(sightings: readonly TraceSighting[], size?: number): boolean {
+  return sightings.some(
+    (each) =>
+      each.place === "interface" && each.inbound && ["reply", "reset"].includes(each.kind) && each.size >= (size ?? 0),
+  )
 }
 
 /** `10.65.10.2 > 10.65.10.3`, of the outermost IP header. */

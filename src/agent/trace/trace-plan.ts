@@ -1,5 +1,4 @@
-/** Resolves the names of a trace to its two ends and the path between them. Pure. */
-import { OvlError } from "../../base/errors.ts"
+/** The two ends of a trace, or of one leg of it, and the path between them. Pure. */
 import { bareIp, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { TraceRequest, TraceTask } from "../../model/diagnostics/trace.ts"
@@ -8,9 +7,9 @@ import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap } from "../../model/port-mapping.ts"
 import { networkMtu } from "../../model/views.ts"
 import { TRACE_SIZE_MIN_BYTES } from "../../packets/trace-mark.ts"
-import { type PingPair, pairOf } from "../reachability/ping-pairs.ts"
+import type { PingPair } from "../reachability/ping-pairs.ts"
 
-export interface TracePlan extends Pick<TraceTask, "from" | "to" | "ports" | "sizes"> {
+export interface TracePlan extends Pick<TraceTask, "from" | "to" | "ports" | "sizes" | "leg"> {
   path: TraceTask["way"]
   source: EndpointRecord
   target: EndpointRecord | null
@@ -23,51 +22,49 @@ export interface TracePlan extends Pick<TraceTask, "from" | "to" | "ports" | "si
   twin: { endpoint: EndpointRecord; network: string; isNamed: boolean } | null
 }
 
-/** `catalog` has all endpoints. Errors: those of `pairOf`. */
-export function planTrace(catalog: Catalog, request: TraceRequest): TracePlan {
-  const { pair, named } = pairOrTwin(catalog, request)
+/** The path that the catalog expects. `namedTwin`: the workload that the user has named, if `pair` has only its address. */
+export function planTrace(
+  catalog: Catalog,
+  request: TraceRequest,
+  pair: PingPair,
+  namedTwin: EndpointRecord | null,
+): TracePlan {
   const { to, onLink, sides } = pair
   const withEgress = [...catalog.endpointsOfWorkload(pair.source.workload)].find(({ egress }) => egress !== null)
   const source = onLink ? pair.source : (withEgress ?? pair.source)
   const network = catalog.networks.get(source.networkId)!
-  const vtep = catalog.nodes.get(source.nodeId)?.address ?? ""
-  const published = onLink || request.port === undefined ? null : publishedAt(catalog, source, to, request.port)
   const owner = sides.to.name === null ? null : (catalog.findEndpoint(sides.to.name) ?? null)
-  const twin = named ?? (onLink && !owner ? catalog.endpoints.values().find((each) => hasAddress(each, to)) : null)
+  const twin = namedTwin ?? (onLink && !owner ? ownerOf(catalog.endpoints.values(), to) : null)
   const large = request.port === undefined ? [request.size ?? networkMtu(catalog, network)] : []
-  return {
-    source,
-    target: published?.endpoint ?? owner,
-    network,
-    path: onLink ? "overlay" : "egress",
-    from: onLink ? sides.from.ip : vtep,
-    to,
-    ports: request.port === undefined ? null : { called: request.port, inner: published?.port ?? request.port },
+  const plan: TracePlan = {
+    ...{ source, target: owner, network, path: "overlay", from: sides.from.ip, to, isOwnHost: false },
+    ports: request.port === undefined ? null : { called: request.port, inner: request.port },
     sizes: [...new Set([TRACE_SIZE_MIN_BYTES, ...large])],
     hasSize: request.size !== undefined,
+    twin: twin && { endpoint: twin, network: catalog.nameOf("networks", twin.networkId), isNamed: namedTwin !== null },
+  }
+  return onLink ? plan : byEgress(catalog, plan)
+}
+
+/** The plan for the same source and address, by the egress bridge. */
+export function byEgress(catalog: Catalog, plan: TracePlan): TracePlan {
+  const { source, to, ports } = plan
+  const vtep = catalog.nodes.get(source.nodeId)?.address ?? ""
+  const published = ports && publishedAt(catalog, source, to, ports.called)
+  return {
+    ...{ ...plan, path: "egress", from: vtep, target: published?.endpoint ?? null },
+    ports: ports && { ...ports, inner: published?.port ?? ports.called },
     isOwnHost: [vtep, source.egress?.gateway, source.egress?.gateway6].includes(to),
-    twin: twin
-      ? { endpoint: twin, network: catalog.networks.get(twin.networkId)?.name ?? "", isNamed: named !== null }
-      : null,
   }
 }
 
-/** A workload on another network with the same subnet looks like a neighbour, so its address is traced. */
-function pairOrTwin(catalog: Catalog, request: TraceRequest): { pair: PingPair; named: EndpointRecord | null } {
-  try {
-    return { pair: pairOf(catalog, request), named: null }
-  } catch (error) {
-    const isApart = error instanceof OvlError && error.code === "no_shared_network"
-    const named = isApart ? catalog.findEndpoint(request.to) : undefined
-    const pair = named?.ip ? pairOf(catalog, { ...request, to: bareIp(named.ip) }) : undefined
-    if (named && pair?.onLink) return { pair, named }
-    if (error instanceof OvlError) error.message = error.message.replace("cannot ping", "cannot trace")
-    throw error
-  }
+export function isWayBack({ leg }: TracePlan): boolean {
+  return leg !== undefined && leg.packet.kind !== "request"
 }
 
-function hasAddress(endpoint: EndpointRecord, ip: string): boolean {
-  return addressesOf(endpoint).some((each) => bareIp(each) === ip)
+/** The first of the endpoints to which ovl has given the address. */
+export function ownerOf(endpoints: Iterable<EndpointRecord>, ip: string): EndpointRecord | null {
+  return [...endpoints].find((endpoint) => addressesOf(endpoint).some((each) => bareIp(each) === ip)) ?? null
 }
 
 /** The endpoint that has published this TCP port at a node's address, and its own port. */

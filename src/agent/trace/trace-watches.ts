@@ -6,10 +6,12 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import type { TraceEnd, TraceFault, TraceTask } from "../../model/diagnostics/trace.ts"
 import { encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
 import { driftFaults } from "./drift-faults.ts"
+import { onwardOf } from "./forwarding.ts"
 import { hostFaults } from "./host-faults.ts"
 import { type LocalEnd, localEnds, placeDetails, type TraceHost } from "./local-end.ts"
 import { ObservationPoints } from "./observation-points.ts"
 import { RuleWatch } from "./rule-watch.ts"
+import { isAnswered } from "./steps.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 
 const WATCHES_MAX = 16
@@ -46,6 +48,7 @@ export class TraceWatches {
 
 class Watch {
   readonly #host: TraceHost
+  readonly #task: TraceTask
   readonly #ends: { end: LocalEnd; faults: TraceFault[] }[]
   readonly #points: ObservationPoints
   readonly #rules: Map<LocalEnd, RuleWatch>
@@ -54,6 +57,7 @@ class Watch {
 
   constructor(host: TraceHost, task: TraceTask, onClosed: () => void) {
     this.#host = host
+    this.#task = task
     const ends = localEnds(host, task)
     // Collect faults before the first packet is sent, since the daemon may repair them at any moment.
     this.#ends = ends.map((end) => ({ end, faults: [...driftFaults(host, end), ...hostFaults(host, end)] }))
@@ -72,37 +76,34 @@ class Watch {
   }
 
   async #sendAndReport(): Promise<TraceEnd[]> {
-    const source = this.#ends.find(({ end }) => end.role === "source")
-    if (source) await this.#send(source.end)
+    await this.#send()
     this.#points.read()
     return this.#ends.map(({ end, faults }) => ({
       role: end.role,
       watched: this.#points.watched(end),
       sightings: this.#points.sightings(end),
       places: placeDetails(end),
+      onward: onwardOf(this.#host.kernel, end, this.#points.frames(end)),
       faults: [...faults, ...(this.#rules.get(end)?.faults() ?? [])]
         .sort((a, b) => Number(a.stops === "none") - Number(b.stops === "none"))
         .slice(0, FAULTS_MAX),
     }))
   }
 
-  /** Repeats the packets until the largest is answered. */
-  async #send(end: LocalEnd): Promise<void> {
-    const { clock } = this.#host
-    const { task, netns, route } = end
-    if (netns === null || route === null) return
+  /** Repeats the packets until the largest is answered. For a leg, it takes the whole time. */
+  async #send(): Promise<void> {
+    const [{ clock, kernel }, task] = [this.#host, this.#task]
+    const source = task.leg ? undefined : this.#ends.find(({ end }) => end.role === "source")?.end
+    const sender = source ? senderOf(source) : originOf(this.#host, task)
+    if (sender === null) return
     const until = clock.monotonic() + task.waitMs
     for (let sendAt = 0; clock.monotonic() < until; await sleep(clock, READ_MS)) {
       if (clock.monotonic() >= sendAt) {
-        sendMarks(this.#host.kernel.sockets, netns, route.source ?? task.from, task)
+        sendMarks(kernel.sockets, sender, task)
         sendAt = clock.monotonic() + SEND_MS
       }
       this.#points.read()
-      const answers = this.#points.sightings(end).filter(({ inbound, kind }) => inbound && kind !== "request")
-      if (
-        answers.some(({ place, kind, size }) => place === "interface" && kind !== "error" && size === task.sizes.at(-1))
-      )
-        return
+      if (source && isAnswered(this.#points.sightings(source), task.sizes.at(-1))) return
     }
   }
 
@@ -117,12 +118,29 @@ class Watch {
   }
 }
 
+/** `from` is the source address that the workload's routes choose. */
+interface Sender {
+  netns: string
+  from: string
+  to: string
+}
+
+function senderOf({ netns, route, task }: LocalEnd): Sender | null {
+  return netns === null || route === null ? null : { netns, from: route.source ?? task.from, to: task.to }
+}
+
+/** The sender of a leg's packets, if it is on this node. */
+function originOf({ catalog, nodeId }: TraceHost, { leg }: TraceTask): Sender | null {
+  const endpoint = leg && catalog.endpoints.get(leg.origin.id)
+  return endpoint?.nodeId === nodeId && endpoint.netns ? { ...leg!.origin, netns: endpoint.netns } : null
+}
+
 /**
- * Sends each packet of the task once. `from` is the source address that the workload's routes choose. A refused packet,
- * and each larger one, is not seen at the interface; routes, MTU or rules say why.
+ * Sends each packet of the task once. A refused packet, and each larger one, is not seen at the interface; routes, MTU or
+ * rules say why.
  */
-function sendMarks(sockets: PacketSockets, netns: string, from: string, task: TraceTask): void {
-  const { to, ports, sizes } = task
+function sendMarks(sockets: PacketSockets, { netns, from, to }: Sender, task: TraceTask): void {
+  const { ports, sizes } = task
   const [token, family] = [Buffer.from(task.token, "hex"), familyOf(to)]
   if (ports) return sockets.sendIp(netns, to, PROTOCOL.tcp, [encodeSynMark({ token, from, to, port: ports.called })])
   const echoes = sizes.map((size) => encodeEchoMark(family, token, size))

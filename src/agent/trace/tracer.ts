@@ -1,44 +1,52 @@
-/** Traces between workloads of any nodes: both nodes begin to watch, the source's node sends, both report. */
+/**
+ * Traces between workloads of any nodes. The first run watches the path that the catalog expects. If the workloads' routes
+ * lead elsewhere, the path is followed leg by leg.
+ */
 import { OvlError } from "../../base/errors.ts"
 import { type Random, randomHex } from "../../base/random.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import {
-  TRACE_SIZES_MAX,
-  type TraceEnd,
-  type TraceRequest,
-  type TraceTask,
-  type TraceView,
-} from "../../model/diagnostics/trace.ts"
+import type { TraceRequest, TraceView } from "../../model/diagnostics/trace.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { type NodeRequests, REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
-import { type Diagnosis, diagnose } from "./diagnosis.ts"
-import type { Side, TraceFacts } from "./steps.ts"
-import { planTrace, type TracePlan } from "./trace-plan.ts"
+import { gatewaysOf } from "../../model/network.ts"
+import { type PingPair, pairOf } from "../reachability/ping-pairs.ts"
+import { routedPairOf } from "../reachability/routed-pairs.ts"
+import { firstHop, leadsToRouter, type RouteContext } from "../reachability/workload-routes.ts"
+import { followLegs } from "./legs.ts"
+import { isAnswered, type Side, type TraceFacts } from "./steps.ts"
+import { ownerOf, planTrace } from "./trace-plan.ts"
+import { refined, run, SECOND_WAIT_MS, WAIT_MS } from "./trace-run.ts"
 
-/** Time for the answers. The kernel repeats an unanswered ARP request after one second. */
-const WAIT_MS = 1_100
-/** The same in a second run, which only adds to what the first has found. */
-const SECOND_WAIT_MS = 150
-/** The second run looks for the largest size that passes in these steps, down from that of an Ethernet underlay. */
-const SIZE_STEP_BYTES = 10
-const SIZE_SEARCH_FROM_BYTES = 1_450
+/** An ICMP redirect can change each direction of a path once while it is followed. */
+const ATTEMPTS_MAX = 3
 
-export interface TracerOptions {
+export interface TracerOptions extends RouteContext {
   /** This node's own; a client has only the endpoints of its networks. */
   catalog: Catalog
   completeCatalog(): Promise<Catalog>
-  requests: Pick<NodeRequests, "call">
   random: Random
 }
 
 /** Errors: those of `pairOf`; trace_silent if the source's node takes no part. */
 export async function trace(own: TracerOptions, request: TraceRequest): Promise<TraceView> {
-  const options = { ...own, catalog: await catalogFor(own, request) }
-  const plan = planTrace(options.catalog, request)
-  const facts = await run(options, plan, { waitMs: plan.twin?.isNamed ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
-  const { hops, warnings } = await refined(options, facts)
-  const named = plan.twin?.isNamed ? plan.twin.endpoint : plan.path === "overlay" ? plan.target : null
-  return { from: plan.source.name, to: named?.name ?? plan.to, ok: hops.every(({ ok }) => ok), hops, warnings }
+  const context = { ...own, catalog: await catalogFor(own, request), flow: randomHex(own.random, 8) }
+  const { pair, twin } = await pairOrTwin(context, request)
+  const plan = planTrace(context.catalog, request, pair, twin)
+  const to = twin?.name ?? pair.sides.to.name ?? plan.to
+  const named = context.catalog.endpointsNamed(request.to).find(({ name }) => name === to) ?? null
+  for (let attempt = 1; ; attempt++) {
+    const facts = await run(context, plan, { waitMs: twin ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
+    const routed = isRouted(context.catalog, facts)
+      ? await followLegs(
+          { ...context, catalog: await own.completeCatalog().catch(() => context.catalog) },
+          facts,
+          named,
+        )
+      : null
+    if (routed?.hasChanged && attempt < ATTEMPTS_MAX) continue
+    const { hops, warnings } = routed ?? (await refined(context, withOlderNodes(context.catalog, facts)))
+    return { from: plan.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
+  }
 }
 
 /** A node that is cut off from the servers still traces from its own workloads. */
@@ -52,71 +60,64 @@ async function catalogFor(
   return isKnown ? catalog : completeCatalog().catch(() => catalog)
 }
 
-/** Only a loss that nothing explains adds a table to the hosts' firewalls, or sends more packets. */
-async function refined(options: TracerOptions, facts: TraceFacts): Promise<Diagnosis> {
-  const first = diagnose(facts)
-  if (first.open === undefined || facts.silent) return first
-  const { plan, source, target } = facts
-  const withRules = first.open === "rule"
-  const sizes = withRules ? plan.sizes.slice(0, 1) : sizesBetween(plan.sizes[0]!, plan.sizes.at(-1)!)
-  const again = await run(options, { ...plan, sizes }, { waitMs: SECOND_WAIT_MS, withRules })
-  if (!withRules) {
-    const second = diagnose(again)
-    return second.hops.at(-1)?.code === "path_mtu" ? second : first
+/** A workload on another network with the same subnet looks like a neighbour, so its address is traced. */
+async function pairOrTwin(
+  context: RouteContext,
+  request: TraceRequest,
+): Promise<{ pair: PingPair; twin: EndpointRecord | null }> {
+  try {
+    return { pair: await routedPairOf(context, request), twin: null }
+  } catch (error) {
+    const isApart = error instanceof OvlError && error.code === "no_shared_network"
+    const twin = isApart ? context.catalog.findEndpoint(request.to) : undefined
+    const pair = twin?.ip ? pairOf(context.catalog, { ...request, to: bareIp(twin.ip) }) : undefined
+    if (twin && pair?.onLink) return { pair, twin }
+    if (error instanceof OvlError) error.message = error.message.replace("cannot ping", "cannot trace")
+    throw error
   }
-  const merged = (side: Side, later: Side | null) => ({ ...side, faults: (later ?? side).faults })
-  return diagnose({ ...facts, source: merged(source, again.source), target: target && merged(target, again.target) })
 }
 
-function sizesBetween(small: number, large: number): number[] {
-  const steps = Array.from({ length: TRACE_SIZES_MAX - 2 }, (_, n) => SIZE_SEARCH_FROM_BYTES - n * SIZE_STEP_BYTES)
-  return [small, ...steps.filter((size) => size < large).reverse(), large]
+/** The packet or its answer goes to another workload than planned, or the source lacks the route to a router. */
+function isRouted(catalog: Catalog, { plan, source, target }: TraceFacts): boolean {
+  if (!source.onward || plan.twin?.isNamed) return false
+  const hasAnswer = isAnswered(source.sightings)
+  const turnsOff = (onward: Side["onward"], peer: EndpointRecord | null) => {
+    const network = onward?.exit?.way === "overlay" && catalog.networks.get(onward.exit.networkId)
+    if (!network) return false
+    const { packet, via, mac } = onward
+    if (leadsToRouter(network, packet.to, via)) return true
+    // A floating address belongs to the workload that answers ARP for it.
+    if (!network.allowSpoof || network.id !== plan.network.id || gatewaysOf(network).includes(via ?? packet.to))
+      return false
+    if (peer === null) return true
+    return (
+      mac !== null &&
+      mac !== peer.mac &&
+      (hasAnswer || [...catalog.endpointsOf(network.id)].some((each) => each.mac === mac))
+    )
+  }
+  if (turnsOff(source.onward, plan.target)) return true
+  if (plan.path === "overlay") return turnsOff(target?.onward, plan.source)
+  const owner = hasAnswer ? null : ownerOf(catalog.endpoints.values(), plan.to)
+  return Boolean(owner && firstHop(catalog, [...catalog.endpointsOfWorkload(source.workload)], owner)?.router)
 }
 
-async function run(
-  { catalog, requests, random }: TracerOptions,
-  plan: TracePlan,
-  options: Pick<TraceTask, "waitMs" | "withRules">,
-): Promise<TraceFacts> {
-  const { source, target, path, from, to, ports, sizes } = plan
-  const token = randomHex(random, 16)
-  const task = {
-    token,
-    sourceId: source.id,
-    targetId: target?.id ?? null,
-    way: path,
-    from,
-    to,
-    ports,
-    sizes,
-    ...options,
+/** Version 0.2 takes each route by a router for a fault, and goes on with the planned path. Only its first hop is valid. */
+function withOlderNodes(catalog: Catalog, facts: TraceFacts): TraceFacts {
+  const isPlanned = facts.plan.path === "overlay"
+  const corrected = (side: Side): Side => {
+    const { node, workload, onward, places } = side
+    if (onward !== undefined || (isPlanned && !places.interface.outbound.includes(" via "))) return side
+    const inside = side.sightings.filter(({ place }) => place === "interface")
+    const at = inside.find(({ inbound }) => !inbound)?.device
+    if (!at || ![...catalog.endpointsOfWorkload(workload)].some(({ ifname }) => ifname === at)) return side
+    const detail = `the path beyond ${workload} is not shown: the version of ${node} does not follow routers`
+    return {
+      ...side,
+      sightings: isPlanned ? side.sightings : inside,
+      faults: [{ place: "interface", stops: "outbound", code: "trace_silent", detail, hint: "ovl version --cluster" }],
+      places: { ...places, interface: { ...places.interface, at, inbound: `${workload} receives it` } },
+    }
   }
-  const nodeIds = [...new Set([source.nodeId, (target ?? source).nodeId])]
-  const failures = new Map<string, string>()
-  const ends: TraceEnd[] = []
-  // One after the other: the target's node watches until the source's has sent everything.
-  for (const [id, watching] of await requests.call(nodeIds, "watchTrace", task)) {
-    const finish = () => requests.call([id], "finishTrace", token, { timeoutMs: REQUEST_TIMEOUT_MS + task.waitMs })
-    const result = "failure" in watching ? watching : (await finish()).get(id)!
-    if ("failure" in result) failures.set(id, result.failure)
-    else ends.push(...result.answer)
-  }
-  const nodeOf = ({ nodeId }: EndpointRecord) => catalog.nameOf("nodes", nodeId)
-  const silenceOf = (endpoint: EndpointRecord) => ({
-    node: nodeOf(endpoint),
-    why: failures.get(endpoint.nodeId) ?? `${endpoint.name} is not there`,
-  })
-  const sideOf = (role: TraceEnd["role"], endpoint: EndpointRecord | null): Side | null => {
-    const end = ends.find((each) => each.role === role)
-    return end && endpoint ? { ...end, node: nodeOf(endpoint), workload: endpoint.workload } : null
-  }
-  const [sender, receiver] = [sideOf("source", source), sideOf("target", target)]
-  if (!sender) throw cannotSend(source.name, silenceOf(source))
-  return { plan, source: sender, target: receiver, silent: target && !receiver ? silenceOf(target) : null }
-}
-
-function cannotSend(name: string, { node, why }: { node: string; why: string }): OvlError {
-  return new OvlError("trace_silent", `trace: node ${node} cannot send from ${name}: ${why}`, {
-    hint: `run the command on ${node}; \`ovl node ls\` shows its state`,
-  })
+  return { ...facts, source: corrected(facts.source), target: facts.target && corrected(facts.target) }
 }

@@ -177,13 +177,13 @@ export const NETWORK_CODES = {
   trace_route: {
     kinds: ["failed"],
     means: "A workload or a host does not send the packet by the right interface.",
-    causes: "A route that leads elsewhere, or none.",
+    causes: "A route that leads elsewhere, none, or routes that form a loop.",
     remedy: "`ovl exec NAME ip route get ADDRESS` shows the route that decides.",
   },
   trace_neighbour: {
     kinds: ["failed"],
     means: "The network has no neighbour entry for the other workload, so that its MAC address stays unknown.",
-    causes: "Somebody has deleted or changed the entry.",
+    causes: "Somebody has deleted or changed the entry, or a route has a next hop that no workload has.",
     remedy: "The hint has the command; the daemon also repairs it.",
   },
   trace_row: {
@@ -195,7 +195,7 @@ export const NETWORK_CODES = {
   trace_dropped: {
     kinds: ["failed"],
     means: "The packet is lost between two points of one node.",
-    causes: "Anti-spoofing rules, after the workload changed its address, or an interface that is down.",
+    causes: "Anti-spoofing rules, an interface that is down, or a router's firewall, `rp_filter` or `ip_forward`.",
     remedy: "`ovl endpoint inspect NAME` shows the address that the workload may use.",
   },
   trace_no_answer: {
@@ -212,8 +212,8 @@ export const NETWORK_CODES = {
   },
   trace_silent: {
     kinds: ["failed"],
-    means: "A node on the way takes no part in the trace.",
-    causes: "That node is down, or its version is older.",
+    means: "A part of the way cannot be observed.",
+    causes: "A node is down, or its version is older; or a router sends the packet by an interface that is not ovl's.",
     remedy: "`ovl node ls` shows the state and version of the nodes.",
   },
   conntrack_full: {

@@ -24,7 +24,7 @@ export const ping = defineCommand({
   path: ["ping"],
   task: "Inspect and troubleshoot",
   summary: "Ping from one workload to another, on any node",
-  details: `Sends the packets from FROM's own namespace, on its node, to another workload of the same network or to any address. If FROM runs on another node, the start takes up to 3 s. All packets together may take ${PING_DURATION_MAX_MS / 1_000} s. With --all-pairs, every workload of a network pings every other one. Exits 0 if every packet was answered, 1 if one was lost, 3 for an unknown name, 4 if the two workloads share no network.`,
+  details: `Sends the packets from FROM's own namespace, on its node, to another workload of the same network or behind a router, or to any address. If FROM runs on another node, the start takes up to 3 s. All packets together may take ${PING_DURATION_MAX_MS / 1_000} s. With --all-pairs, every workload of a network pings every other one. Exits 0 if every packet was answered, 1 if one was lost, 3 for an unknown name, 4 if the two workloads share no network and FROM has no route to TO by a router.`,
   examples: [
     { what: "Between two workloads", line: "ovl ping namespace_01 namespace_03" },
     { what: "To an address outside", line: "ovl ping -c 1 namespace_01 203.0.113.1" },
@@ -39,7 +39,7 @@ export const ping = defineCommand({
     },
     to: {
       name: "TO",
-      description: "A workload of the same network, or an address",
+      description: "A workload of the same network or behind a router, or an address",
       optional: true,
       suggests: "endpoint",
     },

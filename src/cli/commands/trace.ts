@@ -13,7 +13,7 @@ export const trace = defineCommand({
   task: "Inspect and troubleshoot",
   summary: "Follow packets from one workload to another, hop by hop",
   details:
-    "Sends a small and a full-size packet from FROM's own namespace and watches them at each interface on the way, on both nodes, there and back. The last line is the arrival of the answer, or the first hop that is broken, with the reason and a command that mends it. Exits 0 if the answer came back, 1 if a hop is broken, 3 for an unknown name, 4 if the two workloads share no network.",
+    "Sends a small and a full-size packet from FROM's own namespace and watches them at each interface on the way, there and back, also through workloads that are routers. The last line is the arrival of the answer, or the first hop that is broken, with the reason and a command that mends it. Exits 0 if the answer came back, 1 if a hop is broken, 3 for an unknown name, 4 if the two workloads share no network and FROM has no route to TO by a router.",
   examples: [
     { what: "Why web cannot reach db", line: "ovl trace web db" },
     { what: "A connection to a port", line: "ovl trace web db --port 5432" },
@@ -22,7 +22,11 @@ export const trace = defineCommand({
   ],
   arguments: {
     from: { name: "FROM", description: "Workload that sends", format: "endpoint" },
-    to: { name: "TO", description: "A workload of the same network, or an address", suggests: "endpoint" },
+    to: {
+      name: "TO",
+      description: "A workload of the same network or behind a router, or an address",
+      suggests: "endpoint",
+    },
   },
   options: {
     port: {

@@ -62,10 +62,11 @@ function numbersText(numbers: readonly number[]): string {
   return runs.map(([first, last]) => (first === last ? String(first) : `${first}-${last}`)).join(", ")
 }
 
-function hintFor({ from, to, problem }: PingView): string {
+function hintFor({ network, from, to, problem }: PingView): string {
   if (problem !== null)
     return "check the state of the node with `ovl node ls`, and of the endpoint with `ovl endpoint inspect`"
   if (to.node === null) return "check that the address is in use and has a route back to this cluster"
+  if (network === null) return `\`ovl trace ${from.name} ${to.ip}\` shows where the packets are lost`
   if (to.node === from.node) return `check that ${to.name} answers pings, and \`ovl status\` on ${from.node}`
   return `\`ovl doctor\` on ${from.node} tests the VXLAN path to ${to.node}`
 }

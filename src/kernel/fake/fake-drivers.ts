@@ -135,6 +135,7 @@ export function fakeDiagnostics(host: FakeHost): Diagnostics {
       return routes.find(({ via }) => via === null) ?? (isUnreachable ? null : (routes[0] ?? null))
     },
     neighbourMacs: (ns, ip) => linksOf(ns).flatMap(({ neighbours }) => neighbours.get(ip)?.mac ?? []),
+    sysctl: (ns, key) => host.sysctlOf(ns, key),
     listeningPorts: () => [],
     listeningProcesses: () => [],
     trackedConnections: () => null,

@@ -8,7 +8,7 @@ import { problemSchema } from "../node.ts"
 import { reservationRecordSchema } from "../reservation.ts"
 import { capturePartSchema } from "./capture.ts"
 import { pingResultSchema, pingTaskSchema } from "./ping.ts"
-import { traceEndSchema, traceTaskSchema, traceTokenSchema } from "./trace.ts"
+import { insideRequestSchema, insideSchema, traceEndSchema, traceTaskSchema, traceTokenSchema } from "./trace.ts"
 
 const idSchema = z.string().min(1).max(64)
 
@@ -63,6 +63,10 @@ export const REQUESTS = {
   },
   /** Begins to watch for the packets of a trace. */
   watchTrace: { since: "capture", atOnceMax: 32, params: traceTaskSchema, answer: z.null() },
+  /** The same for a task with `leg`, which an older node would take for a whole trace. */
+  watchLeg: { since: "routed_traces", atOnceMax: 32, params: traceTaskSchema, answer: z.null() },
+  /** Addresses and routes inside the workloads of those endpoints that are on the node. */
+  inside: { since: "routed_traces", atOnceMax: 32, params: insideRequestSchema, answer: z.array(insideSchema) },
   /** Ends the watch. The source's node first sends the packets and waits for their answers. */
   finishTrace: { since: "capture", atOnceMax: 32, params: traceTokenSchema, answer: z.array(traceEndSchema) },
   /** The kernel objects of the network with this id. */

@@ -1,10 +1,10 @@
-/** Traces: the request, the hops, and what the two nodes on the way report. */
+/** Traces: the request, the hops, and what the nodes on the way report. */
 import * as z from "zod"
 
 export const traceRequestSchema = z.strictObject({
   /** A workload or endpoint. */
   from: z.string(),
-  /** A workload of the same network, or any address. */
+  /** A workload of the same network or behind a router, or any address. */
   to: z.string(),
   network: z.string().optional(),
   /** Left out: an echo request. */
@@ -33,6 +33,8 @@ export const traceHopSchema = z.object({
   why: z.string(),
   /** Of the frame as it was seen here, outermost first; empty where it was not seen. */
   headers: z.array(headerSchema),
+  /** Only on a path through routers: the part between two workloads, such as `pc1 > r1 on west`. */
+  leg: z.string().optional(),
 })
 export type TraceHop = z.infer<typeof traceHopSchema>
 
@@ -58,16 +60,38 @@ const portSchema = z.int().min(1).max(65_535)
 /** Marks the packets, and names the trace at its nodes. */
 export const traceTokenSchema = z.string().regex(/^[0-9a-f]{16}$/)
 
-/** The same for both nodes. */
+const addressSchema = z.string().max(64)
+const waySchema = z.enum(["overlay", "egress"])
+
+/** The packet or its answer, as a workload sends it. */
+const packetSchema = z.object({
+  kind: z.enum(["request", "reply", "reset"]),
+  from: addressSchema,
+  to: addressSchema,
+  /** Frames with a higher TTL belong to earlier legs. */
+  ttl: z.int(),
+  /** The workload is a router for it. */
+  isForwarded: z.boolean(),
+})
+
+/** The part of a routed path between two workloads, or between a workload and the outside. */
+const legSchema = z.object({
+  /** The endpoint that sends the packets of the whole trace, and their addresses there. */
+  origin: z.object({ id: idSchema, from: addressSchema, to: addressSchema }),
+  packet: packetSchema,
+})
+export type TraceLeg = z.infer<typeof legSchema>
+
+/** The same for all nodes. */
 export const traceTaskSchema = z.object({
   token: traceTokenSchema,
   sourceId: idSchema,
   /** Null: the address belongs to no endpoint. */
   targetId: idSchema.nullable(),
   /** `egress` with a target: to a port that the target has published. */
-  way: z.enum(["overlay", "egress"]),
-  from: z.string().max(64),
-  to: z.string().max(64),
+  way: waySchema,
+  from: addressSchema,
+  to: addressSchema,
   /** The TCP port that is called, and the one at which the target listens; null: echo requests. */
   ports: z.object({ called: portSchema, inner: portSchema }).nullable(),
   /** Of the echo requests, ascending. */
@@ -76,6 +100,8 @@ export const traceTaskSchema = z.object({
   waitMs: z.number().min(0).max(5_000),
   /** Also follows the packets through the rules of nf_tables. */
   withRules: z.boolean(),
+  /** Source and target are the ends of this leg. On the overlay, `to` is then the next hop. */
+  leg: legSchema.optional(),
 })
 export type TraceTask = z.infer<typeof traceTaskSchema>
 
@@ -102,6 +128,23 @@ const faultSchema = z.object({
 })
 export type TraceFault = z.infer<typeof faultSchema>
 
+/** What a workload does next: as observed, or by its routes if no frame has left. */
+const onwardSchema = z.object({
+  packet: packetSchema,
+  /** Null without a route. */
+  device: z.string().nullable(),
+  /** Null unless the device is an interface of an endpoint. */
+  exit: z.object({ endpointId: idSchema, networkId: idSchema, way: waySchema }).nullable(),
+  via: addressSchema.nullable(),
+  /** The destination of the frame; null if none has left. */
+  mac: z.string().nullable(),
+  /** The route, and the translation of addresses. */
+  detail: z.string(),
+  /** Why the workload's kernel drops the packet when it arrives. */
+  refusal: faultSchema.pick({ code: true, detail: true, hint: true }).nullable(),
+})
+export type TraceOnward = z.infer<typeof onwardSchema>
+
 /** What a node has found for one end of the way. */
 export const traceEndSchema = z.object({
   role: z.enum(["source", "target"]),
@@ -111,5 +154,29 @@ export const traceEndSchema = z.object({
   /** The name of each place, and what decides there for packets from and to the workload. */
   places: z.record(placeSchema, z.object({ at: z.string(), outbound: z.string(), inbound: z.string() })),
   faults: z.array(faultSchema),
+  /** Null if nothing has arrived, or a guest has sent nothing. Version 0.2 leaves it out. */
+  onward: onwardSchema.nullish(),
 })
 export type TraceEnd = z.infer<typeof traceEndSchema>
+
+/** Endpoints in one request for their inside, and destinations whose routes are looked up. */
+export const INSIDE_ENDPOINTS_MAX = 1_024
+export const INSIDE_ROUTES_MAX = 64
+
+export const insideRequestSchema = z.object({
+  endpointIds: z.array(idSchema).max(INSIDE_ENDPOINTS_MAX),
+  to: z.array(addressSchema).max(INSIDE_ROUTES_MAX),
+})
+export type InsideRequest = z.infer<typeof insideRequestSchema>
+
+/** An endpoint's interface as its workload has configured it. Addresses have no prefix length. */
+export const insideSchema = z.object({
+  endpointId: idSchema,
+  up: z.boolean(),
+  addresses: z.array(z.string()),
+  /** Those of the workload's other interfaces. */
+  otherAddresses: z.array(z.string()),
+  /** The destinations whose route leads by this interface to a router, each with its source address. */
+  routed: z.array(z.object({ to: z.string(), from: z.string() })),
+})
+export type Inside = z.infer<typeof insideSchema>

@@ -104,6 +104,7 @@ function Journey({ trace: { hops, ok, from, to, warnings } }: { trace: TraceView
           </button>
         </div>
       </div>
+      {hop.leg !== undefined && <Legs hops={hops} at={at} go={go} />}
       <Way hops={hops} at={at} go={go} />
       <HopDetails hop={hop} />
       {warnings.map(({ node, detail, hint }) => (
@@ -136,10 +137,29 @@ function usePlayback(hops: TraceHop[], ok: boolean) {
   return { at, isPlaying, go, play }
 }
 
-/** The hops of the current direction. The source's host stays on the left. */
+/** The legs of a path through routers, each a button to its first hop. */
+function Legs({ hops, at, go }: { hops: TraceHop[]; at: number; go(index: number): void }) {
+  const starts = [...hops.keys()].filter((index) => index === 0 || !isSameLeg(hops[index - 1]!, hops[index]!))
+  const current = starts.findLast((index) => index <= at)
+  return (
+    <nav class="legs" aria-label="Legs">
+      {starts.map((index) => (
+        <button type="button" key={index} aria-current={index === current ? "step" : "false"} onClick={() => go(index)}>
+          {hops[index]!.leg}
+        </button>
+      ))}
+    </nav>
+  )
+}
+
+function isSameLeg(a: TraceHop, b: TraceHop): boolean {
+  return a.direction === b.direction && a.leg === b.leg
+}
+
+/** The hops of the current direction and leg. The way there goes from left to right. */
 function Way({ hops, at, go }: { hops: TraceHop[]; at: number; go(index: number): void }) {
   const { direction } = hops[at]!
-  const indexes = [...hops.keys()].filter((index) => hops[index]!.direction === direction)
+  const indexes = [...hops.keys()].filter((index) => isSameLeg(hops[index]!, hops[at]!))
   return (
     <div class={`way ${direction}`}>
       {[...Map.groupBy(indexes, (index) => hops[index]!.node)].map(([node, own]) => (

@@ -1,0 +1,75 @@
+/** Resolves two names that the catalog cannot connect, by the routes and addresses inside the workloads. */
+import { OvlError } from "../../base/errors.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { INSIDE_ROUTES_MAX } from "../../model/diagnostics/trace.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
+import { endpointsNamed, type PingPair, pairOf } from "./ping-pairs.ts"
+import { askInside, firstHop, type RouteContext, suggestRoute, usableAddresses } from "./workload-routes.ts"
+
+type Request = Parameters<typeof pairOf>[1]
+
+/** As `pairOf`, with its errors, but also for a workload behind a router or on a wire. */
+export async function routedPairOf(context: RouteContext, request: Request): Promise<PingPair> {
+  try {
+    return pairOf(context.catalog, request)
+  } catch (error) {
+    if (error instanceof OvlError && (error.code === "no_shared_network" || error.code === "family_missing"))
+      return pairByRoutes(context, request, error)
+    throw error
+  }
+}
+
+async function pairByRoutes(context: RouteContext, request: Request, refusal: OvlError): Promise<PingPair> {
+  const { catalog } = context
+  const networkId = request.network && catalog.get("networks", request.network).id
+  const sources = endpointsNamed(catalog, request.from).filter(
+    (each) => each.networkId === (networkId ?? each.networkId),
+  )
+  const candidates = await candidatesOf(context, sources, request)
+  if (!candidates[0]) throw refusal
+  const { insides, silence } = await askInside(
+    context,
+    sources,
+    candidates.map(({ to }) => to),
+  )
+  const sideOf = ({ name, nodeId }: EndpointRecord, ip: string) => ({ name, node: catalog.nameOf("nodes", nodeId), ip })
+  for (const { target, to } of candidates)
+    for (const source of sources) {
+      const route = insides.get(source.id)?.routed.find((each) => each.to === to)
+      if (route)
+        return {
+          source,
+          to,
+          onLink: false,
+          sides: { network: null, from: sideOf(source, route.from), to: sideOf(target, to) },
+        }
+    }
+  const { target, to, distance } = candidates[0]
+  if (distance === UNCONNECTED) throw refusal
+  const why = silence ?? `${request.from} has no route to ${to} by a router`
+  const node = catalog.nameOf("nodes", sources[0]!.nodeId)
+  const hint = silence
+    ? `give the address: ${to}`
+    : `on ${node}: ${(await suggestRoute(context, sources[0]!, to, target)).hint}`
+  throw new OvlError(refusal.code, `${refusal.message}; ${why}`, { kind: refusal.kind, hint })
+}
+
+const UNCONNECTED = 2
+
+/** The target's addresses: those on a shared network first, then those behind a router. IPv4 comes before IPv6. */
+async function candidatesOf(context: RouteContext, sources: readonly EndpointRecord[], { to: name, family }: Request) {
+  const targets = endpointsNamed(context.catalog, name)
+  const { insides } = await askInside(
+    context,
+    targets.filter(({ ip }) => ip === null),
+  )
+  return targets
+    .flatMap((target) => {
+      const hop = firstHop(context.catalog, sources, target)
+      const distance = hop ? Number(hop.router !== null) : UNCONNECTED
+      return usableAddresses(target, insides).map((to) => ({ target, to, distance }))
+    })
+    .filter(({ to }) => familyOf(to) === (family ?? familyOf(to)))
+    .sort((a, b) => a.distance - b.distance || familyOf(a.to) - familyOf(b.to))
+    .slice(0, INSIDE_ROUTES_MAX)
+}

@@ -1,0 +1,138 @@
+/** What a workload on this node does with the packet of a trace: where it sends it or its answer, or why it drops it. */
+import type { Kernel } from "../../kernel/kernel.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { deviceSysctl } from "../../model/dataplane.ts"
+import type { TraceOnward } from "../../model/diagnostics/trace.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
+import { commandIn, type FoundRoute, findRoute, type LocalEnd } from "./local-end.ts"
+import type { WorkloadFrame } from "./observation-points.ts"
+
+const TTL_MAX = 255
+const FORWARDING = { 4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding" } as const
+
+/** The source of a trace sends the packet; every other end has received it first. */
+export function onwardOf(kernel: Kernel, end: LocalEnd, frames: readonly WorkloadFrame[]): TraceOnward | null {
+  const { role, task, netns, endpoint } = end
+  const isOrigin = role === "source" && !task.leg
+  const arrival = isOrigin ? undefined : arrivalOf(end, frames)
+  if (netns === null || !(isOrigin || arrival)) return null
+  const left = departureOf(end, frames, arrival)
+  const isHidden = isGuest(endpoint) && !isOrigin
+  const packet = left
+    ? { kind: left.kind, from: left.from, to: left.to, ttl: left.ttl, isForwarded: left.kind === arrival?.kind }
+    : isHidden
+      ? null
+      : expectedPacket(kernel, end, arrival)
+  if (packet === null) return null
+  const found = isHidden ? null : routeOf(kernel, end, packet, arrival)
+  // Rules by mark or port can choose another route than a lookup by addresses.
+  const route = !left || frames.some(({ outgoing, device }) => outgoing && device === found?.device) ? found : null
+  const device = left?.device ?? route?.device ?? null
+  const exit = exitAt(end, left?.netns ?? netns, device)
+  const how = route ? `route ${route.text}` : `dev ${device}${isHidden ? "; the routes of a guest cannot be read" : ""}`
+  const [before, after] = [packet.isForwarded ? arrival! : packet, packet].map(({ from, to }) => `${from} > ${to}`)
+  const verb = packet.isForwarded ? "forwards" : arrival ? "answers" : "sends"
+  return {
+    ...{ packet, device, exit, via: route?.via ?? null, mac: left?.mac ?? null },
+    detail: `${endpoint.workload} ${verb}: ${how}${before === after ? "" : `; NAT ${before} becomes ${after}`}`,
+    refusal: arrival && !left ? refusalOf(kernel, end, arrival) : null,
+  }
+}
+
+/** At the device that routes the packet, which may be a bridge or macvlan above the endpoint's interface. */
+function arrivalOf({ role, task, netns, ifname }: LocalEnd, frames: readonly WorkloadFrame[]) {
+  const isRequest = role === "target" && (task.leg?.packet.kind ?? "request") === "request"
+  const incoming = frames.filter(
+    (each) =>
+      !each.outgoing &&
+      each.netns === netns &&
+      (each.kind === "request") === isRequest &&
+      (role === "target" || !each.isForOtherHost),
+  )
+  const first = incoming.find(({ device }) => device === ifname)
+  return incoming.findLast(({ ttl, from }) => ttl === first?.ttl && from === first.from)
+}
+
+/** The packet itself rather than an answer, at its first departure, at the interface of an endpoint if there is one. */
+function departureOf(end: LocalEnd, frames: readonly WorkloadFrame[], arrival: WorkloadFrame | undefined) {
+  const isExit = ({ netns, device }: WorkloadFrame) => exitAt(end, netns, device) !== null
+  const isHidden = isGuest(end.endpoint)
+  const { kind, ttl } = arrival ?? { kind: "request", ttl: TTL_MAX }
+  // A bridge keeps the TTL. The frames of guests include those of the previous hop, if that is a guest too.
+  const follows = (each: WorkloadFrame) =>
+    each.kind === kind ? each.ttl <= ttl - Number(isHidden) : kind === "request"
+  return frames
+    .filter((each) => each.outgoing && follows(each) && (isExit(each) || !isHidden))
+    .sort(
+      (a, b) =>
+        Number(b.kind === kind) - Number(a.kind === kind) || b.ttl - a.ttl || Number(isExit(b)) - Number(isExit(a)),
+    )[0]
+}
+
+function exitAt({ exits }: LocalEnd, netns: string, device: string | null): TraceOnward["exit"] {
+  const found = exits.find((each) => each.netns === netns && [each.ifname, each.egress?.ifname].includes(device ?? ""))
+  return found
+    ? { endpointId: found.id, networkId: found.networkId, way: found.ifname === device ? "overlay" : "egress" }
+    : null
+}
+
+/** The packet that should have left. */
+function expectedPacket(
+  kernel: Kernel,
+  { task, route }: LocalEnd,
+  arrival: WorkloadFrame | undefined,
+): TraceOnward["packet"] {
+  const own = { ttl: TTL_MAX, isForwarded: false }
+  if (!arrival) return { kind: "request", from: route?.source ?? task.from, to: task.to, ...own }
+  const { kind, from, to, ttl } = arrival
+  const isLocal = isOwnAddress(kernel, arrival)
+  if (isLocal && kind === "request") return { kind: "reply", from: to, to: from, ...own }
+  // An answer to a router's own address is one to a packet that had source NAT there.
+  return { kind, from, to: isLocal ? (task.leg?.origin.from ?? to) : to, ttl: ttl - 1, isForwarded: true }
+}
+
+function isOwnAddress({ diagnostics }: Kernel, { netns, to }: WorkloadFrame): boolean {
+  return diagnostics.route(netns, to, null)?.device === "lo"
+}
+
+/** A forwarded packet is routed after destination NAT and before source NAT. */
+function routeOf(
+  kernel: Kernel,
+  end: LocalEnd,
+  packet: TraceOnward["packet"],
+  arrival?: WorkloadFrame,
+): FoundRoute | null {
+  if (!arrival) return end.route
+  const { netns, from, device } = arrival
+  const exact = packet.isForwarded
+    ? findRoute(kernel, netns, packet.to, from, device)
+    : findRoute(kernel, netns, packet.to, packet.from)
+  return exact ?? findRoute(kernel, netns, packet.to, null)
+}
+
+/** The checks of ip_route_input_slow in net/ipv4/route.c, and of ip6_forward. */
+function refusalOf(kernel: Kernel, { endpoint }: LocalEnd, arrival: WorkloadFrame): TraceOnward["refusal"] {
+  const { diagnostics } = kernel
+  const { netns, device, from, to } = arrival
+  if (arrival.isForOtherHost) {
+    const detail = `the frame is for ${arrival.mac}, which ${endpoint.workload} does not have: the sender's neighbour row is wrong`
+    return { code: "trace_neighbour", detail, hint: commandIn(netns, "ip link show") }
+  }
+  const family = familyOf(to)
+  const isOff = (key: string) => diagnostics.sysctl(netns, key) === "0"
+  const refusal = (detail: string, keys: string[], value: number) => {
+    const hint = commandIn(netns, `sysctl -w ${keys.map((key) => `${key}=${value}`).join(" ")}`)
+    return { code: "trace_dropped", detail, hint }
+  }
+  const forwarding = family === 4 ? deviceSysctl(4, device, "forwarding") : FORWARDING[6]
+  if (isOff(forwarding) && !isOwnAddress(kernel, arrival)) {
+    const key = isOff(FORWARDING[family]) ? FORWARDING[family] : forwarding
+    return refusal(`${endpoint.workload} does not have ${to} and does not forward: ${key} is 0`, [key], 1)
+  }
+  const filters = ["all", device].map((each) => deviceSysctl(4, each, "rp_filter")).filter((key) => !isOff(key))
+  if (family === 6 || filters.length === 0 || diagnostics.route(netns, to, from, device)) return null
+  const back = findRoute(kernel, netns, from, null)
+  if (back?.device === device || !diagnostics.route(netns, to, null)) return null
+  const why = back ? `its route back is ${back.text}` : "it has no route back"
+  return refusal(`rp_filter of ${endpoint.workload} drops packets from ${from} at ${device}: ${why}`, filters, 0)
+}
