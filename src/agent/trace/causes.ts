@@ -3,8 +3,9 @@ import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/lim
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { commandInWorkload } from "./local-end.ts"
 import { addressesIn, type Loss, lossOf, type Step, type TraceFacts } from "./steps.ts"
-import { subnetOf } from "./trace-plan.ts"
+import { ownerOf, subnetOf, type TracePlan } from "./trace-plan.ts"
 
 export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
   /** Index of the broken step. */
@@ -47,7 +48,9 @@ function faultAround(steps: readonly Step[], { last, next }: Loss, isLarge: bool
   const hasLeft = steps[next]!.inbound || steps[next]!.place !== "interface"
   const indexes = [...steps.keys()]
   const first = Math.max(0, last)
-  const suspects = [...indexes.slice(first, hasLeft ? next + 1 : undefined), ...indexes.slice(0, first).reverse()]
+  // A port has no carrier while the interface behind it is down.
+  const end = steps[next]!.inbound && steps[next]!.place === "port" ? next + 2 : next + 1
+  const suspects = [...indexes.slice(first, hasLeft ? end : undefined), ...indexes.slice(0, first).reverse()]
   const causes = suspects.flatMap((step) => {
     const { side, place, inbound } = steps[step]!
     const stopping = isLarge ? ["large"] : inbound ? ["all"] : ["all", "outbound"]
@@ -83,6 +86,8 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
   const isUnanswered = isBack && steps[last]?.isBack === false
   if (facts.target === null && isUnanswered) return unanswered(facts, steps)
   if (place === "underlay") return betweenHosts(facts, steps[last]!, next)
+  const unresolved = last < 0 && withoutNeighbourRow(plan)
+  if (unresolved) return { step: next, ...unresolved }
   const hint = `ovl capture ${side.workload}`
   if (isUnanswered) {
     const detail =
@@ -96,6 +101,15 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
       ? `the ${isBack ? "answer" : "packet"} does not leave ${side.workload}: no answer to ARP, or its firewall drops it`
       : `the packet does not reach ${side.places[place].at}`
   return { step: next, code: "trace_dropped", detail, hint, open: "rule" }
+}
+
+/** Without flooding, ARP is answered across hosts only for the addresses of the catalog. */
+function withoutNeighbourRow({ leg, path, source, target, network, to }: TracePlan) {
+  const isRemote = leg && path === "overlay" && target && target.nodeId !== source.nodeId
+  if (!isRemote || network.multicast || !network.allowSpoof || ownerOf([target], to)) return null
+  const detail = `${target.workload} has added ${to} itself, and ${network.name} finds such addresses on other hosts only with --multicast`
+  const hint = commandInWorkload(source, `ip neigh replace ${to} lladdr ${target.mac} dev ${source.ifname}`)
+  return { code: "trace_neighbour", detail, hint, open: "rule" as const }
 }
 
 function betweenHosts({ plan }: TraceFacts, { side, sighting }: Step, step: number): Cause {

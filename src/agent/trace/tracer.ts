@@ -98,6 +98,9 @@ function isRouted(catalog: Catalog, { plan, source, target }: TraceFacts): boole
   }
   if (turnsOff(source.onward, plan.target)) return true
   if (plan.path === "overlay") return turnsOff(target?.onward, plan.source)
+  // Such a workload has no egress interface because a router is its way out.
+  const needsRouter = !plan.source.egress && (plan.source.routes || gatewaysOf(plan.network).length === 0)
+  if (needsRouter && source.onward.device === null) return true
   const owner = hasAnswer ? null : ownerOf(catalog.endpoints.values(), plan.to)
   return Boolean(owner && firstHop(catalog, [...catalog.endpointsOfWorkload(source.workload)], owner)?.router)
 }
