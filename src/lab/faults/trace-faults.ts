@@ -1,21 +1,19 @@
 /** Adds the faults of a lab to a trace, which sees their effect but not their cause. Pure. */
 import type { Catalog } from "../../model/catalog.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
-import type { TraceView } from "../../model/diagnostics/trace.ts"
+import type { TraceHop, TraceView } from "../../model/diagnostics/trace.ts"
 import { dropsAll, type Fault, faultText, separates, unpluggedHost } from "./fault.ts"
-
-type TraceHop = TraceView["hops"][number] & { leg?: string }
 
 /** What a trace reports for a loss whose cause it has not found. */
 const UNEXPLAINED = ["path_blocked", "path_mtu", "trace_dropped", "trace_no_answer", "trace_silent"]
-/** A trace names a firewall's rule only if it has seen it drop the packet. */
-const NAMES_RULE = /^the (rule|policy) /
+/** A trace names a rule or a router's setting only if it has seen the packet end there. */
+const NAMES_CAUSE = /^(in \S+, )?the (rule|policy) |^rp_filter |^anti-spoofing | does not forward: /
 /** With ARP, an answer takes four delays. A trace waits for about a second. */
 const TOLERATED_DELAY_MS = 250
 
 /** A warning for each fault on the path. One that explains a loss replaces the diagnosis. */
 export function withFaults(view: TraceView, faults: readonly Fault[], catalog: Catalog): TraceView {
-  const last: TraceHop | undefined = view.hops.at(-1)
+  const last = view.hops.at(-1)
   if (faults.length === 0 || last === undefined) return view
   const isOn = (hops: readonly TraceHop[]) => (fault: Fault) => liesOn(fault, view, hops, catalog)
   const onPath = faults.filter(isOn(view.hops))
@@ -23,9 +21,9 @@ export function withFaults(view: TraceView, faults: readonly Fault[], catalog: C
     ...findingOf(fault, "the lab has a fault on this path"),
     node: view.hops[0]!.node,
   }))
-  const suspects = onPath.filter(isOn(view.hops.filter(({ leg }: TraceHop) => leg === last.leg)))
+  const suspects = onPath.filter(isOn(view.hops.filter(({ leg }) => leg === last.leg)))
   const cause = suspects.find(dropsAll) ?? suspects.find(mayLose)
-  const isExplained = cause !== undefined && UNEXPLAINED.includes(last.code ?? "") && !NAMES_RULE.test(last.detail)
+  const isExplained = cause !== undefined && UNEXPLAINED.includes(last.code ?? "") && !NAMES_CAUSE.test(last.detail)
   const finding = isExplained && findingOf(cause, `${dropsAll(cause) ? "" : "probably "}lost by a fault of the lab`)
   const hops = finding ? view.hops.with(-1, { ...last, ...finding }) : view.hops
   return { ...view, hops, warnings: [...view.warnings, ...warnings] }
