@@ -7,6 +7,7 @@ import { CONTAINER_CHORES } from "./steps/containers.ts"
 import { DOCKER_NETWORK_CHORES } from "./steps/docker-networks.ts"
 import { FAULT_CHORES } from "./steps/faults.ts"
 import { HOST_CHORES } from "./steps/hosts.ts"
+import { INSIDE_CHORES } from "./steps/inside.ts"
 import { KEY_CHORES } from "./steps/keys.ts"
 import { LISTING_CHORES } from "./steps/listings.ts"
 import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
@@ -18,6 +19,7 @@ export const CHORES: readonly Chore[] = [
   ...NETWORK_CHORES,
   ...WORKLOAD_CHORES,
   ...NAMESPACE_CHORES,
+  ...INSIDE_CHORES,
   ...KEY_CHORES,
   ...HOST_CHORES,
   ...MEMBERSHIP_CHORES,

@@ -4,16 +4,16 @@ import {
   containersOn,
   endpointsOf,
   type Host,
+  hasOldMember,
   hasQuorum,
   hostOf,
   type Link,
   type Model,
-  members,
   type Network,
   type Workload,
 } from "./model.ts"
 
-export const hasReservations = (model: Model) => !members(model).some((host) => host.isOld)
+export const hasReservations = (model: Model) => !hasOldMember(model)
 
 export const isLinkTo = (link: Link, network: Network) =>
   !link.wasRemoved && link.network.createdAt === network.createdAt

@@ -12,6 +12,7 @@ import {
   type Workload,
   workloadsOn,
 } from "./model.ts"
+import { allowsSpoofing, egressNetworks } from "./routing.ts"
 
 export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
   return {
@@ -26,27 +27,39 @@ export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
     isFixed: false,
     isRemembered: false,
     choices: null,
+    lost: [],
     ...chosen,
   }
 }
 
-export function addWorkload(model: Model, given: Pick<Workload, "name" | "host" | "kind"> & Partial<Workload>): void {
-  model.workloads.push({
+const secureNetworks = (links: readonly Link[]) => links.flatMap(({ network }) => (network.secure ? network : []))
+
+type Given = Pick<Workload, "name" | "host" | "kind"> & Partial<Workload>
+
+export function newWorkload(model: Model, given: Given): Workload {
+  const workload: Workload = {
     state: "running",
     policy: "no",
     links: [],
     alias: null,
     port: null,
-    egressNetwork: given.links?.find(({ network }) => !network.internal)?.network.name ?? null,
+    egressNetwork: null,
     mayLackPort: false,
     mayRun: false,
     isUnreported: false,
     pidsLimit: null,
+    routes: {},
+    sysctls: {},
+    changedSysctls: {},
+    guarded: secureNetworks(given.links ?? []),
     changedAt: model.now,
     exempt: [],
     ...given,
-  })
+  }
+  return { ...workload, egressNetwork: egressNetworks(workload)[0] ?? null }
 }
+
+export const addWorkload = (model: Model, given: Given) => void model.workloads.push(newWorkload(model, given))
 
 export function forget(model: Model, gone: readonly Workload[]): void {
   model.workloads = model.workloads.filter((each) => !gone.includes(each))
@@ -60,7 +73,9 @@ export function countStart(model: Model, workload: Pick<Workload, "host" | "name
 /** Call after a change of its links. */
 export function noteChange(model: Model, workload: Workload): void {
   workload.changedAt = model.now
-  const usable = endpointsOf(workload).flatMap(({ network }) => (network.internal ? [] : network.name))
+  workload.guarded = [...new Set([...workload.guarded, ...secureNetworks(workload.links)])]
+  for (const link of workload.links) if (!link.hasEndpoint || !allowsSpoofing(workload)) link.lost = []
+  const usable = egressNetworks(workload)
   if (usable.length === 0) workload.mayLackPort = true
   if (!usable.includes(workload.egressNetwork ?? "")) workload.egressNetwork = usable.length === 1 ? usable[0]! : null
 }
@@ -108,8 +123,9 @@ function comeBack(model: Model, workload: Workload): void {
   workload.state = "waiting"
   workload.mayRun = hasChangedMeanwhile && host.role === "client"
   workload.exempt = host.isOld ? ["loopback"] : []
+  workload.changedSysctls = {}
   for (const link of workload.links) {
-    link.isAwaited = true
+    Object.assign(link, { isAwaited: true, lost: [] })
     if (host.isOld) Object.assign(link, { ifname: null }, (link.isConnected || wasStopped) && { ip: null, ip6: null })
   }
 }

@@ -30,11 +30,16 @@ export interface Network {
   name: string
   /** The step that created it, which tells it from an earlier network of this name. */
   createdAt: number
-  /** A /24. */
-  subnet: string
+  /** A /24; null for a wire. */
+  subnet: string | null
   subnet6: string | null
   secure: boolean
+  /** Also if it has no gateway. */
   internal: boolean
+  hasGateway: boolean
+  /** The address of `--router`. */
+  router: string | null
+  allowsSpoof: boolean
   /** Made by `docker network create`. */
   isOfDocker: boolean
 }
@@ -59,6 +64,8 @@ export interface Link {
   isRemembered: boolean
   /** Of a container: the addresses from which ovl may choose `ip`; null for any. */
   choices: string[] | null
+  /** What was deleted inside and is not restored: `address` for the IPv4 address, and the destinations of routes. */
+  lost: string[]
 }
 
 export interface Workload {
@@ -82,6 +89,14 @@ export interface Workload {
   /** It was without egress at some time, so its port may be reported as lost. */
   mayLackPort: boolean
   pidsLimit: number | null
+  /** Of `--route`: the router for each destination. */
+  routes: Record<string, string>
+  /** Of `--sysctl`. */
+  sysctls: Record<string, string>
+  /** Set inside, since its namespace was created. */
+  changedSysctls: Record<string, string>
+  /** The secure networks that it has been on. It may have an `unreachable` route to their subnets. */
+  guarded: Network[]
   /** The last step that changed its endpoints. */
   changedAt: number
   /** What a known fault of `OLD_RELEASE` has damaged, and is not checked until the workload starts again. */
@@ -151,7 +166,9 @@ export const workloadsOn = (model: Model, host: Host) => model.workloads.filter(
 export const isContainer = (workload: Workload) => workload.kind === "container"
 export const containersOn = (model: Model, host: Host) => workloadsOn(model, host).filter(isContainer)
 export const endpointsOf = (workload: Workload) => workload.links.filter((link) => link.hasEndpoint)
-export const hasEgress = (workload: Workload) => endpointsOf(workload).some((link) => !link.network.internal)
+export const sysctlsOf = (workload: Workload) => ({ ...workload.sysctls, ...workload.changedSysctls })
+export const hasOldMember = (model: Model) => members(model).some((host) => host.isOld)
+export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true

@@ -49,11 +49,16 @@ export async function sendProbes(places: Map<string, string>, probes: readonly P
   using round = new Round(places, probes)
   for (const isAwaited of [false, true])
     for (const [id, probe] of probes.entries()) if (probe.isAwaited === isAwaited) round.send(id, probe)
-  const end = performance.now() + ANSWER_TIMEOUT_MS
-  for (let pauseMs = 1; !round.receive() && performance.now() < end; pauseMs *= 2) await Bun.sleep(pauseMs)
-  await Bun.sleep(GRACE_MS)
+  await awaitAnswers(() => round.receive())
   round.receive()
   return round.outcomes
+}
+
+/** Calls `receive` until it returns true or the time is over. Receive once more afterwards. */
+export async function awaitAnswers(receive: () => boolean): Promise<void> {
+  const end = performance.now() + ANSWER_TIMEOUT_MS
+  for (let pauseMs = 1; !receive() && performance.now() < end; pauseMs *= 2) await Bun.sleep(pauseMs)
+  await Bun.sleep(GRACE_MS)
 }
 
 class Round {

@@ -8,34 +8,73 @@ import {
   isOn,
   isRunning,
   type Link,
+  linkTo,
   liveWorkloads,
   type Model,
   type Network,
   named,
+  sysctlsOf,
   type Workload,
 } from "./model.ts"
+import { contains, FORWARDING, isRouter, routesOf } from "./routing.ts"
 
 export const addressesOf = (link: Link) => [link.ip, link.ip6].filter((address) => address !== null)
 
-function contains({ subnet, subnet6 }: Network, address: string): boolean {
-  return [subnet.replace("0/24", ""), subnet6?.replace("/64", "")].some(
-    (prefix) => prefix && address.startsWith(prefix),
-  )
+/** More than any path without a loop has. */
+const HOPS_MAX = 8
+
+/** Whether a frame between two endpoints of a network may arrive or not. */
+export function isPathOpen(model: Model, from: Workload, to: Workload, network: Network): boolean {
+  const isUnknown = from.host !== to.host && (from.isUnreported || to.isUnreported)
+  return isUnknown || !areCurrent(model, [from, to]) || (!network.secure && isBlocked(model, from.host, to.host))
 }
 
-/** The workload that must receive a packet to an overlay address; null for none; undefined if that is open. */
-export function receiverOf(model: Model, from: Workload, address: string): Workload | null | undefined {
-  const holders = liveWorkloads(model).filter((each) => each.links.some((link) => addressesOf(link).includes(address)))
-  const hosts = [from, ...holders].map((each) => hostOf(model, each))
-  if (!hosts.every((host) => [from, ...holders].every((each) => isCurrentOn(host, each)))) return undefined
-  for (const { network } of endpointsOf(from)) {
-    const hasAddress = (link: Link) => link.network.name === network.name && addressesOf(link).includes(address)
-    const to = holders.find((each) => endpointsOf(each).some(hasAddress))
-    if (to === undefined) continue
-    const isUnknown = from.host !== to.host && (from.isUnreported || to.isUnreported)
-    return isUnknown || (!network.secure && isBlocked(model, from.host, to.host)) ? undefined : to
-  }
-  return null
+const areCurrent = (model: Model, workloads: Workload[]) =>
+  workloads.every((one) => workloads.every((other) => isCurrentOn(hostOf(model, one), other)))
+
+const holdersOf = (model: Model, address: string) =>
+  liveWorkloads(model).filter((each) => each.links.some((link) => addressesOf(link).includes(address)))
+
+/** Null for none; undefined if that is open. */
+type Receiver = Workload | null | undefined
+
+function neighbourOf(model: Model, from: Workload, { network }: Link, address: string): Receiver {
+  const holders = holdersOf(model, address)
+  if (!areCurrent(model, [from, ...holders])) return undefined
+  const to = holders.find(
+    (each) => isOn(each, network.name) && addressesOf(linkTo(each, network.name)!).includes(address),
+  )
+  if (to === undefined) return null
+  return isPathOpen(model, from, to, network) || !isUsable(linkTo(to, network.name)!, address) ? undefined : to
+}
+
+const isUsable = (link: Link, address: string) => address.includes(":") || !link.lost.includes("address")
+const directLink = (from: Workload, address: string) =>
+  endpointsOf(from).find((link) => contains(link.network, address) && isUsable(link, address))
+
+/** Follows the routes. `hops` routers have forwarded the packet so far. */
+function endOf(model: Model, from: Workload, address: string, hops = 0): Receiver {
+  if (!areCurrent(model, [from, ...holdersOf(model, address)])) return undefined
+  const direct = directLink(from, address)
+  const route = address.includes(":") ? undefined : routesOf(from)[0]
+  const [link, nextHop] = direct ? [direct, address] : [route?.link, route?.via]
+  if (!link || !nextHop || hops > HOPS_MAX || (hops > 0 && !link.network.allowsSpoof && !isRouter(link))) return null
+  if (!direct && from.guarded.some((network) => contains(network, address))) return undefined
+  const next = neighbourOf(model, from, link, nextHop)
+  if (!next || endpointsOf(next).some((each) => addressesOf(each).includes(address) && isUsable(each, address)))
+    return next
+  // Without the sysctl, a new namespace has the machine's value.
+  const forwards = sysctlsOf(next)[FORWARDING]
+  const end = forwards === "0" ? null : endOf(model, next, address, hops + 1)
+  return forwards === undefined && end !== null ? undefined : end
+}
+
+/** The workload that must receive and answer a packet to an overlay address. It is open if only the answer is lost. */
+export function receiverOf(model: Model, from: Workload, address: string): Receiver {
+  const to = endOf(model, from, address)
+  if (!to || directLink(from, address)) return to
+  const source = routesOf(from)[0]!.link.ip
+  return source !== null && endOf(model, to, source) === from ? to : undefined
 }
 
 /** Whether a packet to this address must never be readable on the underlay, also after the network was lost. */
@@ -64,8 +103,9 @@ export function answersTo(model: Model, from: Workload, name: string): { must: s
   const networks = endpointsOf(from)
     .map((link) => link.network)
     .filter((network) => holders.some((each) => isOn(each, network.name)))
+  const withNames = networks.filter(({ hasGateway }) => hasGateway)
   if (!isContainer(from) || networks.length < 2)
-    return { must: addressesOn(networks, holders.filter(isCertain)), may: addressesOn(networks, holders) }
+    return { must: addressesOn(withNames, holders.filter(isCertain)), may: addressesOn(networks, holders) }
   // The old release has no order.
   if (hostOf(model, from).isOld || !holders.every(isCertain)) return { must: [], may: addressesOn(networks, holders) }
   const first = addressesOn(networks.sort(searchOrder).slice(0, 1), holders)

@@ -31,6 +31,11 @@ export class Step {
     return this.values(option)[0] ?? null
   }
 
+  /** Of an option whose values are `KEY=VALUE`. */
+  pairs(option: string): Record<string, string> {
+    return Object.fromEntries(this.values(option).map((pair) => pair.split("=")))
+  }
+
   without(option: string): Step {
     const kept = this.words.filter((word) => word.split("=")[0] !== `--${option}`)
     return new Step(`${this.host}: ${kept.join(" ")}`)

@@ -32,7 +32,7 @@ function networkProblems(model: Model, host: Host, listed: DockerNetwork[]): Pro
   if (host.role !== null && !(isRunning(host) && hasQuorum(model))) return []
   const line = (name: string, subnets: (string | null)[], internal: boolean) =>
     [name, ...subnets, internal && "internal"].filter(Boolean).join(" ")
-  const networks = host.role === null ? [] : model.networks
+  const networks = host.role === null ? [] : model.networks.filter(({ hasGateway }) => hasGateway)
   return differences(
     "Docker's networks",
     host.name,

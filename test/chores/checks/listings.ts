@@ -15,10 +15,12 @@ import {
   isRunning,
   type Model,
   members,
+  type Network,
   named,
   workloadsOn,
 } from "../model.ts"
 import { addressesOf } from "../reachability.ts"
+import { contains } from "../routing.ts"
 import { KEY_PREFIX } from "../steps/keys.ts"
 import { type Check, differences, type Problem } from "./check.ts"
 
@@ -27,20 +29,18 @@ type Listing = (node: TestNode, model: Model, host: Host) => [expected: string[]
 
 const line = (...parts: (string | number | false | null | undefined)[]) => parts.filter(Boolean).join(" ")
 
+type Traits = Pick<Network, "secure" | "internal" | "hasGateway" | "allowsSpoof" | "router">
+
+const traits = ({ secure, internal, hasGateway, allowsSpoof, router }: Traits) =>
+  line(secure && "secure", internal && "internal", !hasGateway && "no-gateway", allowsSpoof && "allow-spoof", router)
+
 const networks: Listing = (node, model) => [
-  model.networks.map((each) =>
-    line(each.name, each.subnet, each.subnet6, each.secure && "secure", each.internal && "internal"),
-  ),
-  node
-    .get<NetworkView[]>("networks")
-    .map((each) =>
-      line(
-        each.name,
-        ...each.subnets.map(({ subnet }) => subnet),
-        each.secure && "secure",
-        each.internal && "internal",
-      ),
-    ),
+  model.networks.map((each) => line(each.name, each.subnet, each.subnet6, traits(each))),
+  node.get<NetworkView[]>("networks").map((each) => {
+    const hasGateway = each.subnets.some(({ gateway }) => gateway !== null)
+    const found = { ...each, hasGateway, allowsSpoof: each.allowSpoof, router: each.routers?.join() ?? null }
+    return line(each.name, ...each.subnets.map(({ subnet }) => subnet), traits(found))
+  }),
 ]
 
 /** A node without a daemon is `alive` until its lease ends; the walk does not wait for that. */
@@ -72,16 +72,15 @@ const endpoints: Listing = (node, model) => {
       const onNetwork = listed.filter((each) => each.network === name)
       const own = onNetwork.find((each) => each.workload === workload.name && each.node === workload.host)
       const isUnique = !onNetwork.some(
-        (each) => each !== own && (each.ip === own?.ip || (each.ip6 && each.ip6 === own?.ip6)),
+        (each) => each !== own && ((each.ip && each.ip === own?.ip) || (each.ip6 && each.ip6 === own?.ip6)),
       )
       if (own?.state === "up" && isUnique) {
-        if (own.ip?.startsWith(subnet.replace("0/24", "")) && (link.choices?.includes(own.ip) ?? true))
-          link.ip ??= own.ip
-        if (subnet6 !== null && own.ip6?.startsWith(subnet6.replace("/64", ""))) link.ip6 ??= own.ip6
+        if (own.ip && contains(link.network, own.ip) && (link.choices?.includes(own.ip) ?? true)) link.ip ??= own.ip
+        if (own.ip6 && contains(link.network, own.ip6)) link.ip6 ??= own.ip6
         link.ifname ??= own.ifname
       }
       const addresses = [
-        link.ip ?? `(free in ${link.choices ?? subnet})`,
+        subnet && (link.ip ?? `(free in ${link.choices ?? subnet})`),
         subnet6 && (link.ip6 ?? `(free in ${subnet6})`),
       ]
       return line(workload.name, workload.host, name, ...addresses, link.ifname, runs(workload.host) && "up")

@@ -14,23 +14,29 @@ const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...CONTAINER_NAMES, ...ALI
 const DOCKER_RESOLVER = "127.0.0.11"
 const TIMEOUT_MS = 2_000
 
-/**
- * The first of its resolv.conf, which must be on one of its networks. The old release leaves the gateway of a removed
- * network there. An attached namespace has no such file.
- */
-function nameServerOf(site: Site, model: Model, workload: Workload): string | undefined {
-  if (isContainer(workload)) return DOCKER_RESOLVER
-  const gateways = endpointsOf(workload).map(({ network }) => network.subnet.replace("0/24", "1"))
-  if (workload.kind === "namespace") return gateways[0]
+function gatewaysOf(workload: Workload): string[] {
+  return endpointsOf(workload).flatMap(({ network }) =>
+    network.hasGateway ? network.subnet!.replace("0/24", "1") : [],
+  )
+}
+
+/** An attached namespace has no resolv.conf. The old release leaves the gateway of a removed network there. */
+function nameServersOf(site: Site, model: Model, workload: Workload): string[] {
+  if (isContainer(workload)) return [DOCKER_RESOLVER]
+  if (workload.kind === "namespace") return gatewaysOf(workload)
   const text = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8")
   const servers = text.match(/(?<=^nameserver ).*/gm) ?? []
-  return servers.slice(0, hostOf(model, workload).isOld ? undefined : 1).find((each) => gateways.includes(each))
+  return servers.filter((each) => !hostOf(model, workload).isOld || gatewaysOf(workload).includes(each))
 }
 
 async function queriesOf(site: Site, model: Model, from: Workload): Promise<Problem[]> {
-  const server = nameServerOf(site, model, from)
-  if (server === undefined)
-    return [{ kind: "name server", text: `${from.name} asks a server that is on none of its networks` }]
+  const [server] = nameServersOf(site, model, from)
+  const gateways = isContainer(from) ? [DOCKER_RESOLVER] : gatewaysOf(from)
+  if (server === undefined ? gateways.length > 0 : !gateways.includes(server))
+    return [
+      { kind: "name server", text: `${from.name} asks ${server ?? "no server"}; it has the gateways [${gateways}]` },
+    ]
+  if (server === undefined || from.links.some(({ lost }) => lost.includes("address"))) return []
   const namespace = namespaceOf(site, from)
   const query = async (name: string, type: "A" | "AAAA"): Promise<Problem[]> => {
     const { must, may } = answersTo(model, from, name)

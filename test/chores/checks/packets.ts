@@ -3,7 +3,6 @@ import type { WorkloadView } from "../../../src/model/workload.ts"
 import { OUTSIDE } from "../../support/cluster.ts"
 import { SECRET } from "../../support/tunnel.ts"
 import {
-  hasEgress,
   hostOf,
   isContainer,
   isCurrentOn,
@@ -15,6 +14,7 @@ import {
 } from "../model.ts"
 import { type Outcome, type Probe, PUBLIC, sendProbes, Tap } from "../probes.ts"
 import { addressesOf, isSecret, receiverOf } from "../reachability.ts"
+import { hasEgress, hasEgressInterface } from "../routing.ts"
 import { SERVICE_PORT } from "../service.ts"
 import type { Site } from "../site.ts"
 import { HOST_PORTS } from "../steps/workloads.ts"
@@ -34,7 +34,7 @@ const udp = (from: Workload, address: string) =>
 /** From each workload to every address of the cluster, and to a free one of each of its own networks. */
 function overlay(model: Model, from: Workload): Expectation[] {
   const used = model.workloads.flatMap((each) => each.links.flatMap(addressesOf))
-  const free = from.links.map(({ network }) => network.subnet.replace("0/24", "254"))
+  const free = from.links.flatMap(({ network }) => network.subnet?.replace("0/24", "254") ?? [])
   const own = from.links.flatMap(addressesOf)
   return [...new Set([...used, ...free])]
     .filter((address) => !own.includes(address))
@@ -61,7 +61,7 @@ function egress(model: Model, from: Workload): Expectation[] {
 /** A port that was without egress must answer, unless its node lists it no longer or warns about the workload. */
 function portReceiver(site: Site, model: Model, owner: Workload | undefined): string | null | undefined {
   if (owner === undefined) return null
-  if (!hasKnownEgress(model, owner)) return undefined
+  if (!hasKnownEgress(model, owner) || hasEgress(owner) !== hasEgressInterface(owner)) return undefined
   if (isContainer(owner)) return hasEgress(owner) ? owner.name : null
   if (!owner.mayLackPort) return owner.name
   if (!isRunning(hostOf(model, owner))) return undefined

@@ -16,6 +16,7 @@ import {
   isContainer,
   isReady,
   isRunning,
+  isUnknownToOld,
   type Link,
   type Network,
   named,
@@ -99,6 +100,7 @@ const run: Chore = {
     return (
       hasReadyDocker(situation) &&
       networks.length === 1 &&
+      !isUnknownToOld(networks[0]!) &&
       rivals.length === 0 &&
       isAddressFree(situation.model, situation.step.value("ip")) &&
       (port === null || !networks[0]!.internal)

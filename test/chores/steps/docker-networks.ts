@@ -8,6 +8,7 @@ import {
   isContainer,
   isOn,
   isReady,
+  isUnknownToOld,
   linkTo,
   type Network,
   named,
@@ -26,7 +27,7 @@ const create: Chore = {
   optional: ["opt", "internal"],
   possible: hasReadyDocker,
   status: ({ model, operands: [name] }) => (named(model.networks, name) ? EXIT.failed : EXIT.done),
-  apply: (situation) => addNetwork(situation, { secure: situation.step.value("opt") !== null, isOfDocker: true }),
+  apply: addNetwork,
   isAsynchronous: true,
   async perform(site, { model, step, operands: [name] }) {
     const isShared = model.networks.some(({ subnet }) => subnet === step.value("subnet"))
@@ -78,7 +79,7 @@ const connect: Chore = {
   possible(situation) {
     const { model, step } = situation
     const { network, container } = operandsOf(situation) ?? {}
-    if (!network || !container || step.value("alias") !== container.alias) return false
+    if (!network || !container || isUnknownToOld(network) || step.value("alias") !== container.alias) return false
     const others = container.links.filter((link) => link.hasEndpoint || link.network.name !== network.name)
     return isAddressFree(model, step.value("ip")) && !overlap([network, ...others.map((link) => link.network)])
   },

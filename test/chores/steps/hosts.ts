@@ -5,7 +5,16 @@
 import type { Chore, Situation } from "../chore.ts"
 import { canRestartDockerd, removeDocker, restartDockerd } from "../container-life.ts"
 import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
-import { containersOn, endpointsOf, hasQuorum, isReady, isRunning, OLD_RELEASE, servers } from "../model.ts"
+import {
+  containersOn,
+  endpointsOf,
+  hasQuorum,
+  isReady,
+  isRunning,
+  isUnknownToOld,
+  OLD_RELEASE,
+  servers,
+} from "../model.ts"
 
 const isReadyHost = ({ model, host }: Situation) => isReady(model, host)
 /** At a boot, the old release may give its egress bridge the subnet of `docker_gwbridge`. */
@@ -113,12 +122,24 @@ const reboot: Chore = {
 
 const installOld: Chore = {
   command: `install-${OLD_RELEASE}`,
-  weight: 0.5,
+  weight: 1,
+  isFavoured: ({ networks }) => networks.some(isUnknownToOld),
   possible: ({ host }) => !host.hasData && !host.isOld && host.role === null,
   apply({ host }) {
     host.isOld = true
   },
   perform: async (site, { host }) => site.install(host.name, "old"),
+}
+
+/** On a host that could not join. */
+const installNew: Chore = {
+  command: "install-new",
+  weight: 1,
+  possible: ({ model, host }) => !host.hasData && host.isOld && model.networks.some(isUnknownToOld),
+  apply({ host }) {
+    host.isOld = false
+  },
+  perform: async (site, { host }) => site.install(host.name, "new"),
 }
 
 const upgrade: Chore = {
@@ -137,4 +158,4 @@ const upgrade: Chore = {
   },
 }
 
-export const HOST_CHORES = [stop, start, restart, down, powerOff, powerOn, reboot, installOld, upgrade]
+export const HOST_CHORES = [stop, start, restart, down, powerOff, powerOn, reboot, installOld, installNew, upgrade]

@@ -1,7 +1,18 @@
 /** Forms the cluster and changes its members: docs/operate/cluster.md. */
 import { anyName, type Chore, EXIT } from "../chore.ts"
 import { endDaemon, endMembership, terminateCommands } from "../life-cycle.ts"
-import { type Host, hasQuorum, isReady, isRemoved, isRunning, type Model, members, named, servers } from "../model.ts"
+import {
+  type Host,
+  hasQuorum,
+  isReady,
+  isRemoved,
+  isRunning,
+  isUnknownToOld,
+  type Model,
+  members,
+  named,
+  servers,
+} from "../model.ts"
 
 const SERVERS_MAX = 3
 
@@ -33,14 +44,22 @@ const join: Chore = {
   possible: ({ model, host, step }) =>
     isBlank(host) &&
     hasQuorum(model) &&
+    !(host.isOld && model.workloads.some(({ routes }) => Object.keys(routes).length > 0)) &&
     (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
+  status: ({ model, host }) => (host.isOld && model.networks.some(isUnknownToOld) ? EXIT.conflict : EXIT.done),
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
   isAsynchronous: true,
   async perform(site, { model, host, step }) {
     const server = site.node(servers(model).find(isRunning)!.name)
     const token = server.ovl(`token create --role ${step.has("server") ? "server" : "client"}`)
     const node = site.node(host.name)
-    await node.launch([...step.words.slice(1), server.address, "--token", token, "--advertise", node.address])
+    const words = [...step.words.slice(1), server.address, "--token", token, "--advertise", node.address]
+    try {
+      await node.launch(words)
+    } catch (error) {
+      if (node.daemon?.running) throw error
+    }
+    return node.daemon?.running ? undefined : node.daemon?.ended
   },
 }
 

@@ -4,12 +4,14 @@ import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.
 import { newLink, noteChange, startWaiting } from "../life-cycle.ts"
 import {
   endpointsOf,
+  hasOldMember,
   hasQuorum,
   hostOf,
   isContainer,
   isOn,
   isReady,
   isRunning,
+  isUnknownToOld,
   linkTo,
   type Model,
   type Network,
@@ -17,6 +19,7 @@ import {
   type Workload,
   workloadsOn,
 } from "../model.ts"
+import { FORWARDING } from "../routing.ts"
 
 /** Red and green have the same addresses. */
 const SUBNET_NUMBERS: Record<string, number> = { red: 1, green: 1, blue: 2, gold: 3 }
@@ -27,6 +30,14 @@ export function drawAddress(random: SeededRandom, network: string | undefined): 
   return `10.65.${SUBNET_NUMBERS[network ?? ""]}.${random.whole(200, 250)}`
 }
 
+/** The address of `--router`, and of every router of `--route`. */
+export const routerAddress = (network: string | undefined) => `10.65.${SUBNET_NUMBERS[network ?? ""]}.253`
+
+/** Whether a workload with these routes can have the address on that network. No route may lead to itself. */
+export function mayRequest(model: Model, network: Network, ip: string | null, routes: Workload["routes"]): boolean {
+  return ip === null || (network.subnet !== null && isAddressFree(model, ip) && !Object.values(routes).includes(ip))
+}
+
 /** True also for null, which requests no address. */
 export function isAddressFree(model: Model, ip: string | null): boolean {
   return ip === null || !model.workloads.some((each) => each.links.some((link) => link.ip === ip))
@@ -34,7 +45,7 @@ export function isAddressFree(model: Model, ip: string | null): boolean {
 
 /** A workload on networks that overlap reaches only one of them. */
 export function overlap(networks: readonly Network[]): boolean {
-  return new Set(networks.map((each) => each.subnet)).size < networks.length
+  return new Set(networks.map((each) => each.subnet ?? each.name)).size < networks.length
 }
 
 export function drawNetwork(random: SeededRandom): Words {
@@ -48,12 +59,36 @@ export function drawNetwork(random: SeededRandom): Words {
   ]
 }
 
-export function addNetwork(situation: Situation, kind: Pick<Network, "secure" | "isOfDocker">): void {
-  const { model, step, operands } = situation
-  const [subnet = "", subnet6 = null] = step.values("subnet")
-  const internal = step.has("internal")
-  model.networks.push({ name: operands[0] ?? "", createdAt: model.now, subnet, subnet6, internal, ...kind })
-  startWaiting(model)
+function drawSegment(random: SeededRandom): Words {
+  const [name, subnet, subnet6, secure, internal] = drawNetwork(random)
+  if (random.happens(0.15)) return [name, "--subnet=none", secure]
+  return [
+    ...[name, subnet, subnet6, secure, random.happens(0.15) ? "--gateway=none" : internal],
+    random.happens(0.35) && `--router=${routerAddress(name as string)}`,
+    random.happens(0.3) && "--allow-spoof",
+  ]
+}
+
+function networkOf({ model, step, operands: [name = ""] }: Situation): Network {
+  const [subnet = null, subnet6 = null] = step.values("subnet").filter((each) => each !== "none")
+  const hasGateway = subnet !== null && step.value("gateway") !== "none"
+  return {
+    name,
+    createdAt: model.now,
+    subnet,
+    subnet6,
+    secure: step.has("secure") || step.value("opt") === "encrypted",
+    internal: step.has("internal") || !hasGateway,
+    hasGateway,
+    router: step.value("router"),
+    allowsSpoof: step.has("allow-spoof") || subnet === null,
+    isOfDocker: step.words[0] === "docker",
+  }
+}
+
+export function addNetwork(situation: Situation): void {
+  situation.model.networks.push(networkOf(situation))
+  startWaiting(situation.model)
 }
 
 const create: Chore = {
@@ -61,14 +96,20 @@ const create: Chore = {
   weight: 9,
   isFavoured: ({ networks, workloads }) =>
     networks.length < 2 || workloads.some(({ links }) => links.some(({ network }) => !named(networks, network.name))),
-  draw: drawNetwork,
-  optional: ["secure", "internal"],
-  possible: ({ host }) => isRunning(host),
-  status({ model, operands: [name] }) {
+  draw: drawSegment,
+  optional: ["secure", "internal", "gateway", "router", "allow-spoof"],
+  possible: (situation) =>
+    isUnknownToOld(networkOf(situation))
+      ? isReady(situation.model, situation.host) && !situation.host.isOld
+      : isRunning(situation.host),
+  status(situation) {
+    const { model } = situation
+    const network = networkOf(situation)
     if (!hasQuorum(model)) return EXIT.unavailable
-    return named(model.networks, name) ? EXIT.conflict : EXIT.done
+    const isRefused = named(model.networks, network.name) || (isUnknownToOld(network) && hasOldMember(model))
+    return isRefused ? EXIT.conflict : EXIT.done
   },
-  apply: (situation) => addNetwork(situation, { secure: situation.step.has("secure"), isOfDocker: false }),
+  apply: addNetwork,
 }
 
 /**
@@ -127,19 +168,23 @@ export function dropLinks(model: Model, workload: Workload, { name }: Network): 
 const connect: Chore = {
   command: "ovl network connect",
   weight: 8,
+  isFavoured: ({ workloads }) => workloads.some((each) => FORWARDING in each.sysctls && each.links.length === 1),
   draw(random, model, host) {
     const network = anyName(random, model.networks)
+    const [workload] = random.sample(workloadsOn(model, host), 1)
+    const isRouter = FORWARDING in (workload?.sysctls ?? {})
     return [
       network,
-      anyName(random, workloadsOn(model, host)),
-      random.happens(0.4) && `--ip=${drawAddress(random, network)}`,
+      workload?.name,
+      isRouter ? `--ip=${routerAddress(network)}` : random.happens(0.4) && `--ip=${drawAddress(random, network)}`,
       random.happens(0.4) && `--ifname=to-${network}`,
     ]
   },
   optional: ["ip", "ifname"],
   possible(situation) {
     const { network, workload } = operandsOf(situation) ?? {}
-    if (!network || !workload || !isAddressFree(situation.model, situation.step.value("ip"))) return false
+    if (!network || !workload) return false
+    if (!mayRequest(situation.model, network, situation.step.value("ip"), workload.routes)) return false
     // The old release does not describe a workload by its connections: it may come back without its egress or refuse the
     // next connect, and the first one after the loss of all networks has no aliases.
     if (situation.host.isOld && (workload.policy !== "no" || endpointsOf(workload).length === 0)) return false

@@ -1,9 +1,23 @@
 /** Runs, ends and removes commands: docs/guide/workloads.md. Each runs the script of `service.ts`. */
-import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { addWorkload, countStart, exit, forget, newLink } from "../life-cycle.ts"
-import { endpointsOf, isContainer, isReady, liveWorkloads, named, type Workload, workloadsOn } from "../model.ts"
+import type { SeededRandom } from "../../support/seeded-random.ts"
+import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
+import { countStart, exit, forget, newLink, newWorkload } from "../life-cycle.ts"
+import {
+  endpointsOf,
+  hasOldMember,
+  isContainer,
+  isReady,
+  liveWorkloads,
+  type Model,
+  type Network,
+  named,
+  type Workload,
+  workloadsOn,
+} from "../model.ts"
+import { ALL_SUBNETS, contains, FORWARDING, hasEgress } from "../routing.ts"
 import { SERVICE, SERVICE_PORT } from "../service.ts"
-import { drawAddress, isAddressFree, overlap } from "./networks.ts"
+import { TTL } from "./inside.ts"
+import { drawAddress, isAddressFree, mayRequest, overlap, routerAddress } from "./networks.ts"
 
 export const WORKLOAD_NAMES = ["w1", "w2", "w3", "w4", "w5", "w6", "w7"]
 export const ALIASES = ["db", "web"]
@@ -19,18 +33,63 @@ export function requestOf({ model, host, step }: Situation) {
   return { name, port, networks, rivals: model.workloads.filter((each) => each.name === name || hasPort(each)) }
 }
 
+/** A router where a network lacks one; else perhaps an address and routes. */
+function drawRouting(random: SeededRandom, model: Model, networks: Network[]): Words {
+  const [first] = networks
+  const router = routerAddress(first?.name)
+  if ((first?.router || first?.allowsSpoof) && isAddressFree(model, router) && random.happens(0.7))
+    return [`--ip=${router}`, `--sysctl=${FORWARDING}=1`]
+  const via = () => routerAddress(anyName(random, networks))
+  return [
+    random.happens(0.15) && `--ip=${drawAddress(random, first?.name)}`,
+    random.happens(0.25) && `--route=${ALL_SUBNETS}=${via()}`,
+    random.happens(0.12) && `--route=default=${via()}`,
+    // The tag of an interface is a number without an effect.
+    random.happens(0.3) && `--sysctl=${random.pick([TTL, "net.ipv4.conf.eth0.tag"])}=${random.whole(65, 99)}`,
+  ]
+}
+
+function workloadOf(situation: Situation): Workload {
+  const { model, host, step } = situation
+  const { name, port, networks } = requestOf(situation)
+  return newWorkload(model, {
+    name,
+    host: host.name,
+    kind: "command",
+    policy: step.value("restart") ?? "no",
+    links: networks.map((network, at) =>
+      newLink(network, { ip: at === 0 ? step.value("ip") : null, ifname: `eth${at}` }),
+    ),
+    alias: step.value("alias"),
+    port,
+    pidsLimit: Number(step.value("pids-limit")) || null,
+    routes: step.pairs("route"),
+    sysctls: step.pairs("sysctl"),
+  })
+}
+
+/** The exit status of each reason to refuse a run. With several, the documentation does not say which counts. */
+function refusalsOf(situation: Situation): number[] {
+  const workload = workloadOf(situation)
+  const isTooNew = situation.step.value("route") !== null && hasOldMember(situation.model)
+  return [
+    ...(requestOf(situation).rivals.length > 0 || isTooNew ? [EXIT.conflict] : []),
+    ...(workload.port !== null && !hasEgress(workload) ? [EXIT.invalid] : []),
+  ]
+}
+
 const run: Chore = {
   command: "ovl run -d",
   weight: 14,
   isFavoured: (model) => liveWorkloads(model).length < 3,
   draw(random, model) {
     const name = random.pick(WORKLOAD_NAMES)
-    const networks = random.sample(model.networks, random.pick([1, 1, 2])).map((each) => each.name)
+    const networks = random.sample(model.networks, random.pick([1, 1, 2]))
     const ports = `${random.pick(HOST_PORTS)}:${SERVICE_PORT}`
     return [
       `--name=${name}`,
-      ...networks.map((network) => `--network=${network}`),
-      random.happens(0.15) && `--ip=${drawAddress(random, networks[0])}`,
+      ...networks.map((network) => `--network=${network.name}`),
+      ...drawRouting(random, model, networks),
       random.happens(0.65) && `--restart=${random.pick(POLICIES)}`,
       ...(random.happens(0.4) ? [`--publish=${ports}`, `--publish=${ports}/udp`] : []),
       random.happens(0.3) && `--alias=${random.pick(ALIASES)}`,
@@ -38,10 +97,11 @@ const run: Chore = {
       `-- ${SERVICE} ${name}`,
     ]
   },
-  optional: ["ip", "restart", "publish", "alias", "pids-limit"],
+  optional: ["ip", "restart", "publish", "alias", "pids-limit", "route", "sysctl"],
   possible(situation) {
     const { model, host, step } = situation
-    const { port, networks, rivals } = requestOf(situation)
+    const { networks, rivals } = requestOf(situation)
+    const routes = step.pairs("route")
     const holdsItsNameAndPort = (each: Workload) =>
       liveWorkloads(model).includes(each) && endpointsOf(each).length === each.links.length && !each.mayLackPort
     return (
@@ -49,28 +109,18 @@ const run: Chore = {
       networks.length > 0 &&
       networks.length === step.values("network").length &&
       !overlap(networks) &&
-      isAddressFree(model, step.value("ip")) &&
-      (port === null || networks.some((each) => !each.internal)) &&
+      mayRequest(model, networks[0]!, step.value("ip"), routes) &&
+      Object.values(routes).every((via) => networks.some((each) => contains(each, via))) &&
+      !(host.isOld && (step.value("route") ?? step.value("sysctl"))) &&
+      refusalsOf(situation).length < 2 &&
       rivals.every((each) => !isContainer(each) && holdsItsNameAndPort(each) && each.exempt.length === 0)
     )
   },
-  status: (situation) => (requestOf(situation).rivals.length > 0 ? EXIT.conflict : EXIT.done),
+  status: (situation) => refusalsOf(situation)[0] ?? EXIT.done,
   apply(situation) {
-    const { model, host, step } = situation
-    const { name, port, networks } = requestOf(situation)
-    addWorkload(model, {
-      name,
-      host: host.name,
-      kind: "command",
-      policy: step.value("restart") ?? "no",
-      links: networks.map((network, at) =>
-        newLink(network, { ip: at === 0 ? step.value("ip") : null, ifname: `eth${at}` }),
-      ),
-      alias: step.value("alias"),
-      port,
-      pidsLimit: Number(step.value("pids-limit")) || null,
-    })
-    countStart(model, { host: host.name, name })
+    const workload = workloadOf(situation)
+    situation.model.workloads.push(workload)
+    countStart(situation.model, workload)
   },
   perform: async (site, { step }) => site.run(site.hasLimits ? step : step.without("pids-limit")),
 }
