@@ -2,11 +2,13 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { Check } from "./checks/check.ts"
 import { health } from "./checks/health.ts"
+import { inside } from "./checks/inside.ts"
 import { inventories, leftovers } from "./checks/leftovers.ts"
 import { listings } from "./checks/listings.ts"
 import { names } from "./checks/names.ts"
 import { packets } from "./checks/packets.ts"
 import { processes, terminations } from "./checks/processes.ts"
+import { wires } from "./checks/wires.ts"
 import { advance } from "./chore-table.ts"
 import { emptyModel, type Model } from "./model.ts"
 import { programsOf } from "./programs.ts"
@@ -19,8 +21,9 @@ const STEPS = parseSteps(`
   h1: ovl serve
   h2: ovl join
   h1: ovl network create red --subnet=10.65.1.0/24
-  h1: ovl run -d --name=w1 --network=red --publish=8001:7 --publish=8001:7/udp -- chores-service w1
-  h2: ovl run -d --name=w2 --network=red -- chores-service w2`)
+  h1: ovl network create gold --subnet=none
+  h1: ovl run -d --name=w1 --network=red --network=gold --publish=8001:7 --publish=8001:7/udp -- chores-service w1
+  h2: ovl run -d --name=w2 --network=red --network=gold -- chores-service w2`)
 
 describeAsRoot("two hosts with a workload each", () => {
   let site: Site
@@ -65,14 +68,25 @@ describeAsRoot("two hosts with a workload each", () => {
   })
 
   test("a plain frame of a secure network", async () => {
-    const secure = changed(({ networks }) => Object.assign(networks[0]!, { secure: true }))
+    const secure = changed(({ networks }) => networks.map((each) => Object.assign(each, { secure: true })))
     expect(await kindsOf(packets, secure)).toContain("plain frame")
+    expect(await kindsOf(wires, secure)).toContain("plain frame")
+  })
+
+  test("a route, an address or a sysctl that differs", async () => {
+    const behindRouter = changed(({ networks }) => Object.assign(networks[0]!, { router: "10.65.1.253" }))
+    expect((await inside(site, behindRouter))[0]!.text).toBe(
+      'w1: missing "default via 10.65.1.253", unexpected "default via egress", unexpected "egress interface"',
+    )
+    expect(await kindsOf(inside, pretending("h2: change-interface w2 red --delete-address"))).toEqual(["inside"])
+    expect(await kindsOf(inside, pretending("h2: ovl exec w2 sysctl -w net.ipv4.ip_default_ttl=9"))).toEqual(["inside"])
   })
 
   test("packets that are lost", async () => {
     site.node("h2").ovl("exec w2 ip link set lo down")
     site.cluster.underlay.run("ip link set p52 down")
     expect(await kindsOf(packets, model)).toEqual(expect.arrayContaining(["overlay", "loopback", "egress"]))
+    expect(await kindsOf(wires, model)).toEqual(["wire", "wire"])
   })
 
   test("what is left at the end", async () => {

@@ -142,6 +142,40 @@ describe("packets and names", () => {
   })
 })
 
+describe("routers", () => {
+  const sides = (blue: string) => [
+    `${RED} --router=10.65.1.253`,
+    `${BLUE} ${blue}`,
+    run("h1", "r", "--network=red --ip=10.65.1.253 --sysctl=net.ipv4.ip_forward=1"),
+    "h1: ovl network connect blue r --ip=10.65.2.253",
+    run("h2", "w1", "--network=red --ip=10.65.1.2"),
+    run("h2", "w2", "--network=blue --ip=10.65.2.2 --route=10.65.0.0/16=10.65.2.253 --restart=always"),
+  ]
+  const receiver = (model: Model) => receiverOf(model, workload(model, "w2"), "10.65.1.2")
+  const reached = (...lines: string[]) => receiver(after(...lines))?.name ?? receiver(after(...lines))
+
+  test("forward while the sysctl is set, and the answer only where they may spoof", () => {
+    expect(reached(...sides("--allow-spoof"))).toBe("w1")
+    expect(reached(...sides("--allow-spoof"), "h1: ovl exec r sysctl -w net.ipv4.ip_forward=0")).toBeNull()
+    const model = after(...sides(""))
+    expect(receiverOf(model, workload(model, "w1"), "10.65.2.2")).toBeNull()
+  })
+
+  test("a deleted route stays deleted until a reboot, and only with --allow-spoof", () => {
+    const deletion = "h2: change-interface w2 blue --delete-route"
+    expect(reached(...sides("--router=10.65.2.253"), deletion)).toBe("w1")
+    expect(reached(...sides("--allow-spoof"), deletion)).toBeNull()
+    expect(workload(after(...sides("--allow-spoof"), deletion, "h2: reboot"), "w2").links[0]!.lost).toEqual([])
+  })
+
+  test("and wires exclude the old release, whichever comes first", () => {
+    for (const create of [`${RED} --router=10.65.1.253`, "h1: ovl network create red --subnet=none"]) {
+      expect(statusOf(after("h3: install-0.2.0", "h3: ovl join"), new Step(create))).toBe(4)
+      expect(statusOf(after("h3: install-0.2.0", create), new Step("h3: ovl join"))).toBe(4)
+    }
+  })
+})
+
 describe("containers", () => {
   const container = (name: string, options = "") => `h2: docker run -d --name=${name} --network=red ${options}`
   const lines = [RED, "h2: start-dockerd", container("c1"), container("c2", "--restart=unless-stopped")]

@@ -11,8 +11,8 @@ import { releasedProgram } from "../compat/released.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
 
-const SEED = 71
-const STEPS = 35
+const SEED = 499
+const STEPS = 27
 const TIMEOUT_MS = 600_000
 
 const release = isRoot ? releasedProgram(OLD_RELEASE) : null

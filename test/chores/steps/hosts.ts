@@ -122,7 +122,7 @@ const reboot: Chore = {
 
 const installOld: Chore = {
   command: `install-${OLD_RELEASE}`,
-  weight: 1,
+  weight: 1.5,
   isFavoured: ({ networks }) => networks.some(isUnknownToOld),
   possible: ({ host }) => !host.hasData && !host.isOld && host.role === null,
   apply({ host }) {
@@ -134,7 +134,7 @@ const installOld: Chore = {
 /** On a host that could not join. */
 const installNew: Chore = {
   command: "install-new",
-  weight: 1,
+  weight: 0.7,
   possible: ({ model, host }) => !host.hasData && host.isOld && model.networks.some(isUnknownToOld),
   apply({ host }) {
     host.isOld = false

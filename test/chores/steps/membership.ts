@@ -39,6 +39,7 @@ const serve: Chore = {
 const join: Chore = {
   command: "ovl join",
   weight: 6,
+  isFavoured: ({ hosts }) => hosts.some((host) => host.isOld && isBlank(host)),
   draw: (random, model) => [random.happens(servers(model).length === 2 ? 0.9 : 0.15) && "--server"],
   optional: ["server"],
   possible: ({ model, host, step }) =>

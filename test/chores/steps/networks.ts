@@ -13,6 +13,7 @@ import {
   isRunning,
   isUnknownToOld,
   linkTo,
+  liveWorkloads,
   type Model,
   type Network,
   named,
@@ -64,8 +65,8 @@ function drawSegment(random: SeededRandom): Words {
   if (random.happens(0.15)) return [name, "--subnet=none", secure]
   return [
     ...[name, subnet, subnet6, secure, random.happens(0.15) ? "--gateway=none" : internal],
-    random.happens(0.35) && `--router=${routerAddress(name as string)}`,
-    random.happens(0.3) && "--allow-spoof",
+    random.happens(0.5) && `--router=${routerAddress(name as string)}`,
+    random.happens(0.35) && "--allow-spoof",
   ]
 }
 
@@ -165,18 +166,28 @@ export function dropLinks(model: Model, workload: Workload, { name }: Network): 
   for (const link of workload.links) if (!link.hasEndpoint) link.ifname = null
 }
 
+export const lacksRouter = (model: Model, { name, subnet, router, allowsSpoof }: Network) =>
+  subnet !== null && (router !== null || allowsSpoof) && isAddressFree(model, routerAddress(name))
+
+/** The names of a router and of a further network for it. */
+function secondSide(model: Model): [string, string] | null {
+  const router = liveWorkloads(model).find(({ sysctls }) => FORWARDING in sysctls)
+  const network = model.networks.find((each) => lacksRouter(model, each))
+  return router && network && !linkTo(router, network.name) ? [router.name, network.name] : null
+}
+
 const connect: Chore = {
   command: "ovl network connect",
   weight: 8,
-  isFavoured: ({ workloads }) => workloads.some((each) => FORWARDING in each.sysctls && each.links.length === 1),
+  isFavoured: (model) => secondSide(model) !== null,
   draw(random, model, host) {
+    const [router, side] = secondSide(model) ?? []
+    if (router && random.happens(0.9)) return [side, router, `--ip=${routerAddress(side)}`]
     const network = anyName(random, model.networks)
-    const [workload] = random.sample(workloadsOn(model, host), 1)
-    const isRouter = FORWARDING in (workload?.sysctls ?? {})
     return [
       network,
-      workload?.name,
-      isRouter ? `--ip=${routerAddress(network)}` : random.happens(0.4) && `--ip=${drawAddress(random, network)}`,
+      anyName(random, workloadsOn(model, host)),
+      random.happens(0.4) && `--ip=${drawAddress(random, network)}`,
       random.happens(0.4) && `--ifname=to-${network}`,
     ]
   },

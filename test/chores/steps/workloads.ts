@@ -17,7 +17,7 @@ import {
 import { ALL_SUBNETS, contains, FORWARDING, hasEgress } from "../routing.ts"
 import { SERVICE, SERVICE_PORT } from "../service.ts"
 import { TTL } from "./inside.ts"
-import { drawAddress, isAddressFree, mayRequest, overlap, routerAddress } from "./networks.ts"
+import { drawAddress, lacksRouter, mayRequest, overlap, routerAddress } from "./networks.ts"
 
 export const WORKLOAD_NAMES = ["w1", "w2", "w3", "w4", "w5", "w6", "w7"]
 export const ALIASES = ["db", "web"]
@@ -36,13 +36,12 @@ export function requestOf({ model, host, step }: Situation) {
 /** A router where a network lacks one; else perhaps an address and routes. */
 function drawRouting(random: SeededRandom, model: Model, networks: Network[]): Words {
   const [first] = networks
-  const router = routerAddress(first?.name)
-  if ((first?.router || first?.allowsSpoof) && isAddressFree(model, router) && random.happens(0.7))
-    return [`--ip=${router}`, `--sysctl=${FORWARDING}=1`]
+  if (first && lacksRouter(model, first) && random.happens(0.7))
+    return [`--ip=${routerAddress(first.name)}`, `--sysctl=${FORWARDING}=1`]
   const via = () => routerAddress(anyName(random, networks))
   return [
     random.happens(0.15) && `--ip=${drawAddress(random, first?.name)}`,
-    random.happens(0.25) && `--route=${ALL_SUBNETS}=${via()}`,
+    random.happens(first?.allowsSpoof ? 0.8 : 0.2) && `--route=${ALL_SUBNETS}=${via()}`,
     random.happens(0.12) && `--route=default=${via()}`,
     // The tag of an interface is a number without an effect.
     random.happens(0.3) && `--sysctl=${random.pick([TTL, "net.ipv4.conf.eth0.tag"])}=${random.whole(65, 99)}`,
