@@ -151,6 +151,27 @@ describeAsRoot("routers", () => {
     expect(pings(two, "mover", OUTSIDE)).toBe(true)
   })
 
+  test("the next network takes over from a removed one with a router, but not from --route default", async () => {
+    one.ovl("network create gone --subnet 10.6.0.0/24 --router 10.6.0.9")
+    two.ovl("run -d --name heir --network gone --network plain")
+    two.machine.run("ip netns add ovl-guest")
+    two.ovl("attach --network gone --netns ovl-guest --name guest")
+    two.ovl("network connect plain guest")
+    two.ovl("run -d --name bound --network gone --network plain --route default=10.6.0.9")
+    two.ovl("network disconnect gone bound")
+    two.ovl("network connect east bound")
+    expect(defaults(two, "bound")).toEqual([])
+    one.ovl("network rm --force gone")
+    for (const name of ["heir", "guest"]) await until(() => pings(two, name, OUTSIDE), `${name} has egress`)
+  })
+
+  test("a connect does not replace a default route that a router has deleted", () => {
+    two.ovl("run -d --name alone --network east")
+    inside(two, "alone", "ip route del default")
+    two.ovl("network connect plain alone")
+    expect(defaults(two, "alone")).toEqual([])
+  })
+
   test("a route of --route returns with its network", () => {
     two.ovl("network connect plain far")
     two.ovl("network disconnect east far")

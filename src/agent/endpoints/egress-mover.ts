@@ -31,7 +31,7 @@ export class EgressMover {
   readonly #egress: EgressAddresses
   readonly #ports: PortReservations
   readonly #queues = new KeyedQueue()
-  /** Endpoints of `attach` with egress, by id. The catalog has lost their records when their removal is handled. */
+  /** Endpoints of `attach` with a default route, by id. The catalog has lost their records when their removal is handled. */
   readonly #attachedEgress = new Map<string, EndpointRecord>()
 
   constructor(options: EgressMoverOptions, egress: EgressAddresses, ports: PortReservations) {
@@ -59,14 +59,21 @@ export class EgressMover {
       )
     }
     for (const { type, id, value } of changes)
-      if (type === "endpoint" && value?.nodeId === this.#o.nodeId && kindOf(value) !== "workload" && value.egress)
+      if (
+        type === "endpoint" &&
+        value?.nodeId === this.#o.nodeId &&
+        kindOf(value) !== "workload" &&
+        hasDefaultRoute(value)
+      )
         this.#attachedEgress.set(id, value)
   }
 
   /** Call when the endpoint has been removed. */
   async passOn({ workload, networkId, egress, routes = [], ports = [] }: EndpointRecord): Promise<void> {
-    const routers = this.#catalog.networks.get(networkId)?.routers ?? []
-    const wasRouted = routes.some((route) => isDefaultRoute(route) && routers.includes(route.via))
+    const network = this.#catalog.networks.get(networkId)
+    const wasRouted = routes.some(
+      (route) => isDefaultRoute(route) && (!network || network.routers?.includes(route.via)),
+    )
     if (egress || wasRouted)
       await this.restore(workload, { ifname: egress?.ifname ?? CONTAINER_EGRESS_IFNAME, ports, areBound: true })
   }

@@ -6,6 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { type ConnectSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import { isDefaultRoute } from "../../model/routes.ts"
 import type { AgentContext } from "../components.ts"
 import type { AttachTarget } from "./target-namespace.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"
@@ -56,8 +57,10 @@ export class NetworkConnections {
     if (own.length === 0 && workloads.attachTarget(workload) === null) throw this.#notHere(workload)
     if (!endpoint) throw notConnected(workload, network)
     if (endpoint.ports?.length) throw portsPublished(workload, network)
+    // A default route of `--route` is not passed on, also if it leads to the network's router.
+    const isOwnDefault = workloads.settingsOn(endpoint.workload, network).routes?.some(isDefaultRoute)
     try {
-      await this.#o.endpoints.disconnect(endpoint)
+      await this.#o.endpoints.disconnect(isOwnDefault ? { ...endpoint, routes: [] } : endpoint)
     } finally {
       // The endpoint may be gone even if moving its egress failed.
       await this.#o.workloads.updateNetworks(endpoint.workload)

@@ -17,6 +17,7 @@ import { workdirNotFound } from "./enter.ts"
 import { referenceTo } from "./network-references.ts"
 import type { WorkloadRecord } from "./record.ts"
 import { resolveUser } from "./workload-user.ts"
+import { CONTAINER_EGRESS_IFNAME } from "../../model/dataplane.ts"
 import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 
@@ -84,10 +85,11 @@ function connectionsOf(
     requested,
   }))
   const wayOut = routes.some(isDefaultRoute) ? undefined : interfaces.find(isWayOut)
+  const egressIfname = wayOut && (routerRoutes(wayOut).length > 0 ? CONTAINER_EGRESS_IFNAME : `eth${networks.length}`)
   return {
     networks: references,
     requested: references[0]!.requested,
-    egressIfname: wayOut && routerRoutes(wayOut).length === 0 ? `eth${networks.length}` : null,
+    egressIfname: egressIfname ?? null,
     ...(routes.length > 0 && { routes }),
   }
 }

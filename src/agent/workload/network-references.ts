@@ -2,11 +2,12 @@
 import type { OvlError } from "../../base/errors.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
+import { CONTAINER_EGRESS_IFNAME } from "../../model/dataplane.ts"
 import { addressesOf, bareAddresses, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { isRouter, routesOn } from "../../model/routes.ts"
+import { hasDefaultRoute, isDefaultRoute, isRouter, routesOn } from "../../model/routes.ts"
 import { networkNotSecure, plainSuccessor } from "../endpoints/secure-successor.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
 
@@ -96,7 +97,14 @@ export function describeEndpoints(
       (lost.includes(each) ? { ...waiting(each), requested: requestedOn(record, each) } : []),
   )
   setNetworks(record, [...new Set([...kept, ...joined])])
-  record.egressIfname = endpoints.find(({ egress }) => egress)?.egress?.ifname ?? null
+  const isBehindRouter = endpoints.some(hasDefaultRoute) && !hasOwnDefaultRoute(record)
+  record.egressIfname =
+    endpoints.find(({ egress }) => egress)?.egress?.ifname ?? (isBehindRouter ? CONTAINER_EGRESS_IFNAME : null)
+}
+
+/** One of `--route`. No network replaces it, also while its router's network is missing. */
+export function hasOwnDefaultRoute({ routes = [] }: WorkloadRecord): boolean {
+  return routes.some(isDefaultRoute)
 }
 
 /** Drops the requested addresses that the endpoint does not have. */

@@ -58,14 +58,17 @@ export const recordSchema = z.object({
   /** Lines of `--add-host`. */
   addedHosts: z.array(z.object({ name: z.string(), address: z.string() })).default([]),
   networks: z.array(networkReferenceSchema),
-  /** Name of the egress interface; null: it has none. Versions before 0.3 do not write it. */
+  /**
+   * Name of the egress interface, or behind a network's router the name that it gets in its place; null: it needs none.
+   * Versions before 0.3 do not write it.
+   */
   egressIfname: z.string().nullable().optional(),
   ports: z.array(portMappingSchema).default([]),
   /** Of `--route`. Each applies while the workload is on the network of its router. */
   routes: routesSchema.optional(),
   sysctls: z.record(z.string(), z.string()).optional(),
   /** Left out until the sysctls have been set in this namespace. Later changes are the workload's own. */
-  sysctlFailures: z.array(z.string()).optional(),
+  sysctlFailures: z.record(z.string(), z.string()).optional(),
   netns: z.string(),
   status: z.enum(["running", "exited"]),
   /** The process of the command; null while it waits for a restart. */

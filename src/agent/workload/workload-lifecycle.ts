@@ -77,6 +77,7 @@ export class WorkloadLifecycle {
       isUp: (record) => this.#isWanted(record) && this.#up.has(record),
       save: (record) => this.save(record),
       refreshEtcFiles: (record) => etcFiles.refresh(record),
+      retrySysctls: (record) => this.namespaces.retrySysctls(record),
     })
   }
 

@@ -8,7 +8,7 @@ import { findByIdPrefix } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { Problem } from "../../model/node.ts"
-import { routesOn } from "../../model/routes.ts"
+import { hasDefaultRoute, routesOn } from "../../model/routes.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workload.ts"
 import type { AttachTarget } from "../endpoints/target-namespace.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
@@ -17,6 +17,7 @@ import { EtcFiles } from "./etc-files.ts"
 import {
   type Connection,
   describeEndpoints,
+  hasOwnDefaultRoute,
   isNamed,
   lostSecureNetworks,
   requestedOn,
@@ -128,14 +129,18 @@ export class WorkloadManager {
   }
 
   /**
-   * What an explicit connect takes from the workload's description: its aliases and routes, and on the successor of a secure network
-   * the requested addresses that the network has.
+   * What an explicit connect takes from the workload's description: its aliases and routes, no second default route,
+   * and on the successor of a secure network the requested addresses that the network has.
    */
   settingsOn(name: string, network: NetworkRecord): Partial<ContainerAttach> {
     const record = this.#records.get(foldName(name))
     if (!record) return {}
     const lost = lostSecureNetworks(record, this.#options.catalog).find((each) => isNamed(each, network.name))
-    const described = { aliases: record.aliases, routes: routesOn(network, [network], record.routes ?? []) }
+    // The kernel may lack the route: its network is missing, or a router has deleted it.
+    const hasDefault =
+      hasOwnDefaultRoute(record) || this.#options.restoredEndpoints.of(record.name).some(hasDefaultRoute)
+    const routes = routesOn(network, [network], record.routes ?? [])
+    const described = { aliases: record.aliases, routes, ...(hasDefault && { egress: false }) }
     if (!lost) return described
     const inside = (ip: string | null) => (ip && subnetOfAddress(network.subnets, bareIp(ip)) ? ip : undefined)
     const { ip, ip6, mac } = requestedOn(record, lost)

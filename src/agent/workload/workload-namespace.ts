@@ -5,17 +5,19 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import type { Problem } from "../../model/node.ts"
 import { setSysctl } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
-import type { WorkloadRecord } from "./record.ts"
+import { saveRecord, type WorkloadRecord } from "./record.ts"
 
 /** Delay after a workload was created, before a namespace is prepared for the next one. */
 const NAMESPACE_PREPARE_DELAY_MS = 1
 
 export class WorkloadNamespaces {
   readonly #kernel: Kernel
+  readonly #runDir: string
   readonly #preparation: Timer
 
-  constructor({ kernel, clock, log }: Pick<AgentContext, "kernel" | "clock" | "log">) {
+  constructor({ kernel, runDir, clock, log }: Pick<AgentContext, "kernel" | "runDir" | "clock" | "log">) {
     this.#kernel = kernel
+    this.#runDir = runDir
     this.#preparation = new Timer(clock, () => {
       try {
         kernel.prepareSpareNamespace()
@@ -41,22 +43,37 @@ export class WorkloadNamespaces {
    * an interface that it has lost. Errors, for a new workload: sysctl_invalid.
    */
   setSysctls(record: WorkloadRecord, { restored }: { restored: boolean }): void {
-    const failures = Object.entries(record.sysctls ?? {}).flatMap(([key, value]) => {
-      try {
-        this.#kernel.apply([{ ...setSysctl(record.netns, key, value), mustExist: true }], "all-or-nothing")
-        return []
-      } catch (error) {
-        return asOvlError(error).message
-      }
-    })
+    const failures = this.#set(record, Object.keys(record.sysctls ?? {}))
+    const [first] = Object.values(failures)
     const hint = "`ovl exec NAME sysctl net` lists the keys of a workload with their values"
-    if (failures[0] && !restored) throw new OvlError("sysctl_invalid", failures[0], { kind: "invalid", hint })
+    if (first && !restored) throw new OvlError("sysctl_invalid", first, { kind: "invalid", hint })
     record.sysctlFailures = failures
   }
 
-  problems({ name, sysctlFailures = [] }: WorkloadRecord): Problem[] {
-    if (sysctlFailures.length === 0) return []
-    const message = `workload ${name} has started without a setting: ${sysctlFailures[0]}`
+  /** Call when the workload may have a further interface. Sets only those that have failed. */
+  retrySysctls(record: WorkloadRecord): void {
+    const failed = Object.keys(record.sysctlFailures ?? {})
+    if (failed.length === 0) return
+    record.sysctlFailures = this.#set(record, failed)
+    if (Object.keys(record.sysctlFailures).length < failed.length) saveRecord(this.#runDir, record)
+  }
+
+  /** Returns the message of each key that has failed. */
+  #set({ netns, sysctls = {} }: WorkloadRecord, keys: readonly string[]): Record<string, string> {
+    const failures: Record<string, string> = {}
+    for (const key of keys)
+      try {
+        this.#kernel.apply([{ ...setSysctl(netns, key, sysctls[key]!), mustExist: true }], "all-or-nothing")
+      } catch (error) {
+        failures[key] = asOvlError(error).message
+      }
+    return failures
+  }
+
+  problems({ name, sysctlFailures = {} }: WorkloadRecord): Problem[] {
+    const [first] = Object.values(sysctlFailures)
+    if (first === undefined) return []
+    const message = `workload ${name} has started without a setting: ${first}`
     return [{ code: "workload_incomplete", level: "warning", message, hint: "remove it, and run it again" }]
   }
 

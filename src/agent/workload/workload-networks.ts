@@ -34,6 +34,8 @@ export interface WorkloadHooks {
   /** Saves a changed description. */
   save: (record: WorkloadRecord) => void
   refreshEtcFiles: (record: WorkloadRecord) => void
+  /** Sets those whose interface was missing. */
+  retrySysctls: (record: WorkloadRecord) => void
 }
 
 export class WorkloadNetworks {
@@ -118,6 +120,7 @@ export class WorkloadNetworks {
     const { name, egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
     await attempt(lacks, endpoints.mover.restore(name, { ifname: egressIfname ?? null, ports }))
+    this.#hooks.retrySysctls(record)
     if (failures.length > 0 && !this.#isClosed)
       this.#retries.set(
         record,
@@ -136,7 +139,8 @@ export class WorkloadNetworks {
     const missing = this.#missing(record).filter(isAwaited)
     const errors: unknown[] = []
     for (const reference of missing) await this.#create(record, [reference]).catch((error) => errors.push(error))
-    if (errors.length < missing.length) this.#hooks.refreshEtcFiles(record)
+    // Also without a new endpoint: the cached catalog may have lacked one.
+    this.#hooks.refreshEtcFiles(record)
     const left = [...this.#missing(record), ...refusedNetworks(record, this.#o.catalog)].filter(isAwaited)
     const names = left.map(({ name }) => foldName(name))
     if (this.#isCurrent) this.#awaited.set(record, names)
