@@ -41,7 +41,7 @@ test(
   TIMEOUT_MS,
 )
 
-test("a workload that waits for one network stays off another that was removed under it", () =>
+test("a workload that waits for one network stays off another that was removed under it, and gets its sysctl", () =>
   expectToPass(
     "awaited",
     parseSteps(`
@@ -49,7 +49,7 @@ test("a workload that waits for one network stays off another that was removed u
       h1: ovl network create green --subnet=10.65.1.0/24
       h1: ovl network create gold --subnet=10.65.3.0/24
       h1: ovl network create blue --subnet=10.65.2.0/24
-      h1: ovl run -d --name=w1 --network=green --network=gold --network=blue --restart=always -- chores-service w1
+      h1: ovl run -d --name=w1 --network=green --network=gold --network=blue --restart=always --sysctl=net.ipv4.conf.eth0.tag=70 -- chores-service w1
       h1: ovl network rm green --force
       h1: reboot
       h1: ovl network rm gold --force

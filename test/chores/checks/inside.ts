@@ -2,7 +2,16 @@
 import { readFileSync } from "node:fs"
 import { withNamespace } from "../../../src/linux/namespaces.ts"
 import { run } from "../../support/host.ts"
-import { endpointsOf, hostOf, isContainer, isCurrentOn, liveWorkloads, sysctlsOf, type Workload } from "../model.ts"
+import {
+  endpointsOf,
+  hasOpenEgress,
+  hostOf,
+  isContainer,
+  isCurrentOn,
+  liveWorkloads,
+  sysctlsOf,
+  type Workload,
+} from "../model.ts"
 import { addressesOf } from "../reachability.ts"
 import { hasEgressInterface, routesOf } from "../routing.ts"
 import { type Check, differences, namespaceOf } from "./check.ts"
@@ -51,7 +60,7 @@ function foundIn(workload: Workload): string[] {
 
 export const inside: Check = (site, model) =>
   liveWorkloads(model)
-    .filter((each) => !isContainer(each) && !each.exempt.includes("egress") && isCurrentOn(hostOf(model, each), each))
+    .filter((each) => !isContainer(each) && !hasOpenEgress(each) && isCurrentOn(hostOf(model, each), each))
     .flatMap((each) => {
       const found = withNamespace(namespaceOf(site, each), () => foundIn(each))
       return differences("inside", each.name, expectedOf(each), found)

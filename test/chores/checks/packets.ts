@@ -3,6 +3,7 @@ import type { WorkloadView } from "../../../src/model/workload.ts"
 import { OUTSIDE } from "../../support/cluster.ts"
 import { SECRET } from "../../support/tunnel.ts"
 import {
+  hasOpenEgress,
   hostOf,
   isContainer,
   isCurrentOn,
@@ -51,7 +52,7 @@ function loopback(from: Workload): Expectation[] {
 }
 
 const hasKnownEgress = (model: Model, workload: Workload) =>
-  !workload.exempt.includes("egress") && isCurrentOn(hostOf(model, workload), workload)
+  !hasOpenEgress(workload) && isCurrentOn(hostOf(model, workload), workload)
 
 function egress(model: Model, from: Workload): Expectation[] {
   if (!hasKnownEgress(model, from)) return []

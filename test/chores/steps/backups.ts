@@ -17,6 +17,7 @@ import {
   servers,
   workloadsOn,
 } from "../model.ts"
+import { lacksRequestedAddress } from "./networks.ts"
 
 const saveBackup: Chore = {
   command: "ovl backup save",
@@ -56,6 +57,7 @@ const restoreBackup: Chore = {
       .flatMap((each) => each.links)
     return (
       links.every((link) => link.wasRemoved || kept.some((network) => isLinkTo(link, network))) &&
+      !backup.networks.some((network) => lacksRequestedAddress(model, network)) &&
       host.role === "server" &&
       servers(model).length === 1 &&
       members(model).every(isRunning) &&

@@ -74,7 +74,7 @@ const restartEngine: Chore = {
 
 /** With the address of `--ip`. */
 export function containerLink({ host, step }: Situation, network: Network): Link {
-  return newLink(network, { ip: step.value("ip"), isFixed: step.value("ip") !== null, isRemembered: !host.isOld })
+  return newLink(network, { ip: step.value("ip"), isRemembered: !host.isOld })
 }
 
 const run: Chore = {

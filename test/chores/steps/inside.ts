@@ -1,6 +1,6 @@
 /** What a program does inside a workload: "Changes inside a workload" of docs/guide/networks.md. */
 import type { Chore, Situation } from "../chore.ts"
-import { endpointsOf, isReady, linkTo, named, type Workload, workloadsOn } from "../model.ts"
+import { endpointsOf, hasOpenEgress, isReady, linkTo, named, type Workload, workloadsOn } from "../model.ts"
 import { allowsSpoofing, FORWARDING, routesOf } from "../routing.ts"
 
 export const TTL = "net.ipv4.ip_default_ttl"
@@ -9,7 +9,7 @@ export const TTL = "net.ipv4.ip_default_ttl"
 function commandOf({ model, host, operands: [name] }: Situation): Workload | undefined {
   const workload = named(workloadsOn(model, host), name)
   const isUsable = isReady(model, host) && !host.isOld && workload?.kind === "command" && workload.state === "running"
-  return isUsable && workload.exempt.length === 0 ? workload : undefined
+  return isUsable && !hasOpenEgress(workload) ? workload : undefined
 }
 
 /** For the operands WORKLOAD NETWORK: the arguments of `ip`, and what they remove. Null if there is nothing to change. */

@@ -1,10 +1,11 @@
 /** Creates and removes networks, and moves workloads between them: docs/guide/networks.md. */
 import type { SeededRandom } from "../../support/seeded-random.ts"
 import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
-import { newLink, noteChange, startWaiting } from "../life-cycle.ts"
+import { newLink, noteChange, noteReturn, startWaiting } from "../life-cycle.ts"
 import {
   endpointsOf,
   hasOldMember,
+  hasOpenEgress,
   hasQuorum,
   hostOf,
   isContainer,
@@ -87,6 +88,10 @@ function networkOf({ model, step, operands: [name = ""] }: Situation): Network {
   }
 }
 
+/** The documentation does not say what becomes of a workload's `--ip` on a wire that has taken its network's name. */
+export const lacksRequestedAddress = (model: Model, { name, subnet }: Network) =>
+  subnet === null && model.workloads.some((each) => linkTo(each, name)?.isFixed)
+
 export function addNetwork(situation: Situation): void {
   situation.model.networks.push(networkOf(situation))
   startWaiting(situation.model)
@@ -99,10 +104,12 @@ const create: Chore = {
     networks.length < 2 || workloads.some(({ links }) => links.some(({ network }) => !named(networks, network.name))),
   draw: drawSegment,
   optional: ["secure", "internal", "gateway", "router", "allow-spoof"],
-  possible: (situation) =>
-    isUnknownToOld(networkOf(situation))
-      ? isReady(situation.model, situation.host) && !situation.host.isOld
-      : isRunning(situation.host),
+  possible(situation) {
+    const { model, host } = situation
+    const network = networkOf(situation)
+    if (!isUnknownToOld(network)) return isRunning(host)
+    return isReady(model, host) && !host.isOld && !lacksRequestedAddress(model, network)
+  },
   status(situation) {
     const { model } = situation
     const network = networkOf(situation)
@@ -209,8 +216,10 @@ const connect: Chore = {
   apply(situation) {
     const { model, step } = situation
     const { network, workload } = operandsOf(situation)!
+    const isReturn = linkTo(workload, network.name) !== undefined
     dropLinks(model, workload, network)
     workload.links.push(newLink(network, { ip: step.value("ip"), ifname: step.value("ifname"), isConnected: true }))
+    if (isReturn) noteReturn(workload)
     noteChange(model, workload)
   },
 }
@@ -221,7 +230,7 @@ const disconnect: Chore = {
   draw: (random, model, host) => [anyName(random, model.networks), anyName(random, workloadsOn(model, host))],
   possible(situation) {
     const { network, workload } = operandsOf(situation) ?? {}
-    if (!network || !workload || workload.exempt.includes("egress")) return false
+    if (!network || !workload || hasOpenEgress(workload)) return false
     if (workload.port !== null && workload.egressNetwork === null && !network.internal) return false
     return isOn(workload, network.name) && endpointsOf(workload).length > 1
   },
