@@ -60,7 +60,7 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
   const changed = (await finishWorkloads(paths, topology, started, progress)) || steps !== null
   // Faults are last: every node must be reachable while the cluster is changed, and the workloads must exist.
   const faultsChanged = await enforceFaults(paths, faults)
-  saveFaults(paths, faults)
+  if (faults.length + loadFaults(paths).length > 0) saveFaults(paths, faults)
   const isChanged = nodes.removed.length > 0 || hostsChanged || changed || faultsChanged
   return { isChanged, faults: inspectFaults(paths, faults) }
 }

@@ -174,6 +174,21 @@ describeAsRoot("the samples", () => {
     expect(done(await machine.ovl("lab", "up", fileOf("three-servers")))).toBe("done")
   })
 
+  test(
+    "a partition of the servers outlasts up, and verify passes right after heal",
+    async () => {
+      const name = ["--name", "three-servers"]
+      expect(done(await machine.ovl("lab", "partition", "s1", "s2,s3", ...name))).toBe("done")
+      const failed = (await failures("three-servers")).map((line) => line.split(":")[0])
+      expect(failed).toEqual(["all of red reach each other", "s1 reaches s2"])
+      const up = await machine.ovl("lab", "up", fileOf("three-servers"))
+      expect(up.stderr).toContain("nothing was changed\ns1 | s2,s3: partition: stays until `ovl lab heal`\n")
+      expect(done(await machine.ovl("lab", "heal", ...name))).toBe("done")
+      expect(await failures("three-servers")).toEqual([])
+    },
+    TIMEOUT_MS,
+  )
+
   test("a rate-limited cable has a tbf queue at both ends", async () => {
     const { stdout } = await machine.ovl("lab", "exec", "--name", "three-hosts", "host-3", "--", "tc", "qdisc")
     expect(stdout).toMatch(/tbf .* dev eth0 root .* rate 20Mbit/)

@@ -13,6 +13,7 @@ import { enforceFaults, type FaultView, inspectFaults } from "./enforce.ts"
 import { endsText, type Fault, isImpaired, newFault, separates, withFault, without } from "./fault.ts"
 import { checkLimits, checkSharedNetwork, kindOfMembers, possibleRouters } from "./members.ts"
 import { loadFaults, saveFaults } from "./saved-faults.ts"
+import { invalidFault } from "./values.ts"
 
 export type FaultRequest = Pick<Fault, "kind" | "groups"> & Partial<Fault>
 
@@ -71,7 +72,12 @@ async function replaceFaults(paths: LabPaths, before: readonly Fault[], after: r
 /** The members of `earlier` faults are accepted even if they no longer run. */
 function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, earlier: readonly Fault[]): Fault {
   const names = request.groups.flat()
-  const hosts = [...listHosts(paths), ...(request.kind === "down" ? [SWITCH_NAMESPACE] : [])]
+  if (request.kind !== "down" && names.includes(SWITCH_NAMESPACE))
+    throw invalidFault(
+      `${SWITCH_NAMESPACE} is the switch: only \`lab link down\` and \`lab link up\` take it`,
+      "name the node at the other end",
+    )
+  const hosts = [...listHosts(paths), SWITCH_NAMESPACE]
   const workloads = [...bridges.memberships.keys()].sort()
   const known = [...hosts, ...workloads, ...earlier.flatMap(({ groups }) => groups.flat())]
   for (const name of names) {

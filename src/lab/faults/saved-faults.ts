@@ -5,7 +5,7 @@ import { HOST_MARKER_FILE, LabPaths } from "../paths.ts"
 import { faultsOfFile } from "../topology.ts"
 import { type Fault, faultSchema } from "./fault.ts"
 
-/** A lab without a list, such as one that an earlier release has created, has the faults of its file. */
+/** A lab that never had a fault has no list. Neither has one of an earlier release; it has the faults of its file. */
 export function loadFaults(paths: LabPaths): Fault[] {
   const saved = tryOr(null, () => faultSchema.array().parse(JSON.parse(readFileSync(paths.faultsFile, "utf8"))))
   if (saved !== null) return saved

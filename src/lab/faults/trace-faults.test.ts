@@ -1,8 +1,38 @@
 import { expect, test } from "bun:test"
 import { Catalog } from "../../model/catalog.ts"
 import type { TraceHop } from "../../model/diagnostics/trace.ts"
-import { newFault } from "./fault.ts"
+import { type Fault, newFault } from "./fault.ts"
 import { withFaults } from "./trace-faults.ts"
+
+const NODE_OF: Record<string, string> = { pc1: "n1", router: "n1", pc2: "n2" }
+const CATALOG = {
+  nodes: new Map(["n1", "n2"].map((id) => [id, { id, name: id }])),
+  findEndpoint: (workload: string) => ({ workload, nodeId: NODE_OF[workload] }),
+} as unknown as Catalog
+
+/** A trace from pc1 to pc2 that breaks behind the router. Returns its last detail, and its number of warnings. */
+function traced(fault: Partial<Fault>, code: string): [string, number] {
+  const hop = { at: "eth0", detail: "as diagnosed", hint: null, direction: "there", why: "", headers: [] } satisfies Partial<TraceHop>
+  const hops = [
+    { ...hop, node: "n1", ok: true, code: null, leg: "pc1 > router on west" },
+    { ...hop, node: "n1", ok: false, code, leg: "router > pc2 on east" },
+  ]
+  const set = newFault({ kind: "link", of: "workloads", groups: [["pc2"], ["router"]], source: "command", ...fault })
+  const view = withFaults({ from: "pc1", to: "pc2", ok: false, hops, warnings: [] }, [set], CATALOG)
+  return [view.hops.at(-1)!.detail, view.warnings.length]
+}
+
+test("a fault on the broken leg replaces a guess", () => {
+  expect(traced({ lossPercent: 30 }, "path_mtu")).toEqual(["probably lost by a fault of the lab: pc2 and router: loss 30%", 1])
+  expect(traced({ kind: "down", of: "nodes", groups: [["n1"], ["n2"]] }, "trace_dropped")).toEqual(["lost by a fault of the lab: n1 and n2: down", 1])
+})
+
+test("a cause that was found stays, and so does a guess that no fault explains", () => {
+  expect(traced({ lossPercent: 30 }, "trace_route")).toEqual(["as diagnosed", 1])
+  expect(traced({ delayMs: 20 }, "trace_dropped")).toEqual(["as diagnosed", 1])
+  expect(traced({ lossPercent: 30, groups: [["pc1"], ["router"]] }, "trace_dropped")).toEqual(["as diagnosed", 1])
+  expect(traced({ kind: "down", groups: [["pc1"], ["pc2"]] }, "trace_dropped")).toEqual(["as diagnosed", 0])
+})
 
 const LOSS = newFault({ kind: "link", of: "workloads", groups: [["r1"], ["r2"]], source: "command", lossPercent: 1 })
 

@@ -8,7 +8,7 @@ import type { CheckProgress } from "../progress.ts"
 import { faultsAfterUp } from "../faults/fault.ts"
 import { loadFaults } from "../faults/saved-faults.ts"
 import { cutBy, faultsOfFile, type Topology } from "../topology.ts"
-import { disturbsProbes, faultChecks } from "./checks/faults.ts"
+import { disturbsProbes, faultChecks, waitForCluster, withSuspects } from "./checks/faults.ts"
 import { egressChecks } from "./checks/egress.ts"
 import { isolationChecks } from "./checks/isolation.ts"
 import { kernelChecks } from "./checks/kernel.ts"
@@ -26,7 +26,7 @@ import { loadVerifyContext, type VerifyContext } from "./context.ts"
 export async function labVerify(lab: string | undefined, progress: CheckProgress): Promise<LabVerify> {
   const paths = new LabPaths(resolveLabName(lab))
   using _lock = lockLab(paths)
-  const checks = [...(await runChecks(faultChecks(paths))), ...(await allChecks(paths, progress))]
+  const checks = [...(await runChecks(faultChecks(paths))), ...withSuspects(paths, await allChecks(paths, progress))]
   const failed = checks.filter((check) => !check.ok).length
   return { lab: paths.lab, passed: checks.length - failed, failed, checks }
 }
@@ -40,7 +40,9 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
   }
   try {
     progress.step("reading the state of the nodes")
-    const context = await loadVerifyContext(paths, topologyOf(paths))
+    const topology = topologyOf(paths)
+    await waitForCluster(paths, topology)
+    const context = await loadVerifyContext(paths, topology)
     using _hosts = await openResponders(context, [...context.hosts, context.outside])
     using responders = new DisposableStack()
     responders.use(await openResponders(context, context.workloads))

@@ -1,9 +1,14 @@
 /** Checks that the faults of a lab are in force, and says what they mean for the other checks. */
+import { statSync } from "node:fs"
+import type { Client } from "../../../client/client.ts"
+import { answerOrWhy } from "../../cluster/start-nodes.ts"
 import { inspectFaults } from "../../faults/enforce.ts"
 import { dropsAll, type Fault, faultText } from "../../faults/fault.ts"
 import { loadFaults } from "../../faults/saved-faults.ts"
+import { clientOf } from "../../host/daemon.ts"
 import type { LabPaths } from "../../paths.ts"
-import type { Check } from "../check.ts"
+import { hostsWithLeader, type Topology } from "../../topology.ts"
+import type { Check, LabCheck } from "../check.ts"
 import type { VerifyContext } from "../context.ts"
 
 /** The derived checks send one packet each, and wait a short time for those that must not arrive. */
@@ -12,6 +17,8 @@ const PROBED_DELAY_MAX_MS = 40
 const DELAYS_OF_AN_EXCHANGE = 6
 const EXTRA_WAIT_MAX_MS = 60_000
 const ATTEMPTS_WITH_LOSS = 20
+const RECONNECT_MS = 20_000
+const RECONNECT_POLL_MS = 100
 
 /** The derived checks leave out the pairs of such a fault. */
 export function disturbsProbes(fault: Fault): boolean {
@@ -28,6 +35,26 @@ export function faultChecks(paths: LabPaths): Check[] {
         `not in force: ${fault.problem}`,
       ),
   }))
+}
+
+/** A failed check names the faults that commands have set: the file's expectations do not foresee them. */
+export function withSuspects(paths: LabPaths, checks: readonly LabCheck[]): LabCheck[] {
+  const suspects = loadFaults(paths).filter(({ source }) => source === "command")
+  const note = suspects.length === 0 ? "" : ` (faults set by commands: ${suspects.map(faultText).join("; ")})`
+  return checks.map((check) => (check.ok ? check : { ...check, detail: check.detail + note }))
+}
+
+/** After a change of faults, the nodes need time to elect a leader and to reconnect. Their checks report a failure. */
+export async function waitForCluster(paths: LabPaths, topology: Topology): Promise<void> {
+  const until = (statSync(paths.faultsFile, { throwIfNoEntry: false })?.mtimeMs ?? 0) + RECONNECT_MS
+  const names = hostsWithLeader(topology, loadFaults(paths)).map(({ name }) => name)
+  const isConnected = async (client: Client) => {
+    if (!names.includes((await client.status()).cluster.leader ?? "")) return false
+    return (await client.list("nodes")).every(({ name, state }) => state === "alive" || !names.includes(name))
+  }
+  for (const name of names)
+    while (Date.now() < until && (await answerOrWhy(isConnected(clientOf(paths, name)))) !== true)
+      await Bun.sleep(RECONNECT_POLL_MS)
 }
 
 /** Repeats a question of an expectation under loss, and waits longer under delay. Its path may cross any fault. */

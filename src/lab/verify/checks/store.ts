@@ -11,8 +11,8 @@ import { bareIp } from "../../../model/addresses/ip.ts"
 
 /** Default port of `--http`. */
 const HTTP_PORT = 8500
-/** What a node reports about a link that the lab's file cuts. */
-const CUT_PROBLEMS: readonly string[] = ["path_blocked", "handshake_failed"]
+/** What a node reports about a link that a fault cuts. */
+const CUT_PROBLEMS: readonly string[] = ["path_blocked", "handshake_failed", "voter_lost"]
 /** Time for the nodes to notice that a path is back. */
 const PATH_REPAIR_MS = 15_000
 const STATUS_POLL_MS = 500
@@ -53,7 +53,9 @@ async function nodes(lab: VerifyContext, context: VerifyContext, findings: Findi
   const deadline = performance.now() + PATH_REPAIR_MS
   for (const host of context.hosts) {
     const { name, client } = host
-    const isCut = lab.hosts.some((other) => !areConnected(lab.topology, name, other.name))
+    const isCut =
+      context.hosts.length < lab.hosts.length ||
+      lab.hosts.some((other) => !areConnected(lab.topology, name, other.name))
     const status = isCut ? host.status : await settledStatus(host, deadline)
     const { health, kernel, problems } = status
     const fact = `${name}: ${health}, kernel ${kernel.inSync ? "in sync" : "not in sync"}`
