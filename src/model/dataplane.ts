@@ -53,6 +53,13 @@ export function markedId(alias: string | null): string | null {
   return alias?.startsWith(MARK_PREFIX) ? alias.slice(MARK_PREFIX.length) : null
 }
 
+/** Begins the names of the devices with which a lab impairs a link. No name of a node has a plus sign. */
+export const DETOUR_PREFIX = "fault+"
+
+export function isDetour({ name }: { name: string }): boolean {
+  return name.startsWith(DETOUR_PREFIX)
+}
+
 /** The host end of an endpoint's egress pair: unique on the host, at most 15 characters. */
 export function egressDevice(endpointId: string): string {
   return `ovl${endpointId.slice(0, 12)}`

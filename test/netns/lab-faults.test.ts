@@ -215,6 +215,7 @@ describeAsRoot("faults in a lab", () => {
       await lab(`up -q ${FILE}`)
       await expectDelay("a", B, 40)
       expect(JSON.parse((await machine.on("n2", "ovl status --json")).stdout).kernel).toMatchObject({ repairs: 0 })
+      expect((await machine.on("n2", "ovl network inspect red --kernel")).stdout).toMatch(/^(?!.*fault\+).*vxlan1/s)
       await machine.on("n2", "ovl rm --force c")
       await machine.on(
         "n1",

@@ -4,6 +4,7 @@ import {
   BRIDGE_NAME,
   EGRESS_BRIDGE_NAME,
   EGRESS_MARK,
+  isDetour,
   isEgressPort,
   markedId,
   type NamespacePath,
@@ -69,7 +70,7 @@ export function readNetwork(socket: NetlinkSocket, netns: NamespacePath, scope: 
   const bridge = links.find((one) => one.name === BRIDGE_NAME)
   const vxlan = links.find((one) => one.name === VXLAN_NAME)
   const rows = links.length > 1 ? fdb.list(socket, isWhole ? {} : { index: vxlan?.index }) : []
-  const ports = links.filter((one) => one !== loopback && one !== bridge && one !== vxlan)
+  const ports = links.filter((one) => one !== loopback && one !== bridge && one !== vxlan && !isDetour(one))
   const macs = staticRows(rows)
   const inside = withNamespace(netns, () => ({
     filters: activeBridgeFilters(),

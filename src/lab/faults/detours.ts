@@ -13,7 +13,8 @@ import { isErrno, nullOnErrno } from "../../linux/errno.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { openNamespace } from "../../linux/namespaces.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
-import { egress, ingress, type Link, link, NetlinkSocket, qdisc } from "../../netlink/index.ts"
+import { DETOUR_PREFIX, isDetour } from "../../model/dataplane.ts"
+import { egress, ingress, link, NetlinkSocket, qdisc } from "../../netlink/index.ts"
 import { macBytes } from "../../packets/fields.ts"
 import { DELAY_QUEUE_MAX_FRAMES } from "../limits.ts"
 import { setRate } from "../underlay/apply.ts"
@@ -21,16 +22,10 @@ import type { Bridge } from "./bridges.ts"
 import type { Flow } from "./flows.ts"
 import { startRelay } from "./relay.ts"
 
-/** No name of a node, and so no port of the switch, has a plus sign. */
-const DETOUR_PREFIX = "fault+"
 const FAR_END_PREFIX = "netem+"
 const HASH_DIGITS = 9
 /** The source address of a frame, as an offset from its network header. */
 const SOURCE_MAC_OFFSET = -8
-
-export function isDetour({ name }: Pick<Link, "name">): boolean {
-  return name.startsWith(DETOUR_PREFIX)
-}
 
 /** A flow with other values gets another device, so a device never changes. */
 export function detourName({ bridge, from, sourceMac, to, mtu, fault }: Flow): string {

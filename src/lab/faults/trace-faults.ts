@@ -11,17 +11,20 @@ const NAMES_CAUSE = /^(in \S+, )?the (rule|policy) |^rp_filter |^anti-spoofing |
 /** With ARP, an answer takes four delays. A trace waits for about a second. */
 const TOLERATED_DELAY_MS = 250
 
+/** The hops between two workloads, or from a workload to an address. */
+type Leg = Pick<TraceView, "from" | "to" | "hops">
+
 /** A warning for each fault on the path. One that explains a loss replaces the diagnosis. */
 export function withFaults(view: TraceView, faults: readonly Fault[], catalog: Catalog): TraceView {
   const last = view.hops.at(-1)
   if (faults.length === 0 || last === undefined) return view
-  const isOn = (hops: readonly TraceHop[]) => (fault: Fault) => liesOn(fault, view, hops, catalog)
-  const onPath = faults.filter(isOn(view.hops))
+  const legs = legsOf(view)
+  const onPath = faults.filter((fault) => legs.some((leg) => liesOn(fault, leg, catalog)))
   const warnings = onPath.map((fault) => ({
     ...findingOf(fault, "the lab has a fault on this path"),
     node: view.hops[0]!.node,
   }))
-  const suspects = onPath.filter(isOn(view.hops.filter(({ leg }) => leg === last.leg)))
+  const suspects = onPath.filter((fault) => liesOn(fault, legs.at(-1)!, catalog))
   const cause = suspects.find(dropsAll) ?? suspects.find(mayLose)
   const isExplained = cause !== undefined && UNEXPLAINED.includes(last.code ?? "") && !NAMES_CAUSE.test(last.detail)
   const finding = isExplained && findingOf(cause, `${dropsAll(cause) ? "" : "probably "}lost by a fault of the lab`)
@@ -38,21 +41,25 @@ function findingOf(fault: Fault, what: string) {
   return { code: "lab_fault", detail: `${what}: ${faultText(fault)}`, hint }
 }
 
-function liesOn(fault: Fault, view: TraceView, hops: readonly TraceHop[], catalog: Catalog): boolean {
-  return [...Map.groupBy(hops, ({ leg }) => leg)].some(([leg, ofLeg]) => {
-    const [, from = view.from, to = view.to] = /^(\S+) > (\S+)/.exec(leg ?? "") ?? []
-    const [source, target] = [from, to].map((name) => catalog.findEndpoint(name))
-    const isEgress = ofLeg.some(({ at }) => at === EGRESS_BRIDGE_NAME)
-    if (fault.of === "workloads") return !isEgress && separates(fault, source?.workload ?? from, target?.workload ?? to)
-    const nodes = [...catalog.nodes.values()]
-    const here = ofLeg[0]!.node
-    const named = nodes.find(({ id, address }) => id === target?.nodeId || address === to)?.name
-    const there = named ?? ofLeg.find(({ node }) => node !== here)?.node
-    const cable = unpluggedHost(fault)
-    if (cable !== null)
-      return there === undefined ? isEgress && cable === here : here !== there && [here, there].includes(cable)
-    // The outside host is the one that is no node.
-    const outside = isEgress ? fault.groups.flat().find((name) => !nodes.some((node) => node.name === name)) : undefined
-    return separates(fault, here, there ?? outside ?? here)
+/** A path without routers is one leg. The way back from the outside, and a hop inside a router, are none. */
+function legsOf({ from, to, hops }: TraceView): Leg[] {
+  return [...Map.groupBy(hops, ({ leg }) => leg ?? `${from} > ${to}`)].flatMap(([name, ofLeg]) => {
+    const ends = /^(\S+) > (\S+)/.exec(name)
+    return ends ? { from: ends[1]!, to: ends[2]!, hops: ofLeg } : []
   })
+}
+
+function liesOn(fault: Fault, { from, to, hops }: Leg, catalog: Catalog): boolean {
+  const [source, target] = [from, to].map((name) => catalog.findEndpoint(name))
+  const isEgress = hops.some(({ at }) => at === EGRESS_BRIDGE_NAME)
+  if (fault.of === "workloads") return !isEgress && separates(fault, source?.workload ?? from, target?.workload ?? to)
+  const nodes = [...catalog.nodes.values()]
+  const here = hops[0]!.node
+  const named = nodes.find(({ id, address }) => id === target?.nodeId || address === to)?.name
+  const there = named ?? hops.find(({ node }) => node !== here)?.node
+  if (here === there || (there === undefined && !isEgress)) return false
+  const cable = unpluggedHost(fault)
+  if (cable !== null) return cable === here || cable === there
+  const outside = fault.groups.flat().find((name) => !nodes.some((node) => node.name === name))
+  return separates(fault, here, there ?? outside ?? here)
 }

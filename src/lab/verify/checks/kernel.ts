@@ -1,11 +1,10 @@
 /** Compares the devices, FDB and neighbour rows of each node with the API. */
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
-import { BRIDGE_NAME, FLOOD_MAC, VXLAN_NAME } from "../../../model/dataplane.ts"
+import { BRIDGE_NAME, FLOOD_MAC, isDetour, VXLAN_NAME } from "../../../model/dataplane.ts"
 import { addressesOf } from "../../../model/endpoint.ts"
 import { isWire, type NetworkView } from "../../../model/network.ts"
 import { vxlanPortOf } from "../../../model/tunnel/usage.ts"
 import { type Address, addr, fdb, link, NetlinkSocket, neigh } from "../../../netlink/index.ts"
-import { isDetour } from "../../faults/detours.ts"
 import type { Check, Findings } from "../check.ts"
 import { type VerifyContext, type VerifiedHost, vtepOn } from "../context.ts"
 
