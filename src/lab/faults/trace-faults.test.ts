@@ -12,7 +12,14 @@ const CATALOG = {
 
 /** A trace from pc1 to pc2 that breaks behind the router. Returns its last detail, and its number of warnings. */
 function traced(fault: Partial<Fault>, code: string): [string, number] {
-  const hop = { at: "eth0", detail: "as diagnosed", hint: null, direction: "there", why: "", headers: [] } satisfies Partial<TraceHop>
+  const hop = {
+    at: "eth0",
+    detail: "as diagnosed",
+    hint: null,
+    direction: "there",
+    why: "",
+    headers: [],
+  } satisfies Partial<TraceHop>
   const hops = [
     { ...hop, node: "n1", ok: true, code: null, leg: "pc1 > router on west" },
     { ...hop, node: "n1", ok: false, code, leg: "router > pc2 on east" },
@@ -23,8 +30,14 @@ function traced(fault: Partial<Fault>, code: string): [string, number] {
 }
 
 test("a fault on the broken leg replaces a guess", () => {
-  expect(traced({ lossPercent: 30 }, "path_mtu")).toEqual(["probably lost by a fault of the lab: pc2 and router: loss 30%", 1])
-  expect(traced({ kind: "down", of: "nodes", groups: [["n1"], ["n2"]] }, "trace_dropped")).toEqual(["lost by a fault of the lab: n1 and n2: down", 1])
+  expect(traced({ lossPercent: 30 }, "path_mtu")).toEqual([
+    "probably lost by a fault of the lab: pc2 and router: loss 30%",
+    1,
+  ])
+  expect(traced({ kind: "down", of: "nodes", groups: [["n1"], ["n2"]] }, "trace_dropped")).toEqual([
+    "lost by a fault of the lab: n1 and n2: down",
+    1,
+  ])
 })
 
 test("a cause that was found stays, and so does a guess that no fault explains", () => {

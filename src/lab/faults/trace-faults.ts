@@ -1,7 +1,7 @@
 /** Adds the faults of a lab to a trace, which sees their effect but not their cause. Pure. */
 import type { Catalog } from "../../model/catalog.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
-import type { TraceHop, TraceView } from "../../model/diagnostics/trace.ts"
+import type { TraceView } from "../../model/diagnostics/trace.ts"
 import { dropsAll, type Fault, faultText, separates, unpluggedHost } from "./fault.ts"
 
 /** What a trace reports for a loss whose cause it has not found. */
