@@ -52,6 +52,7 @@ test("a workload that waits for one network stays off another that was removed u
       h1: ovl run -d --name=w1 --network=green --network=gold --network=blue --restart=always --sysctl=net.ipv4.conf.eth0.tag=70 -- chores-service w1
       h1: ovl network rm green --force
       h1: reboot
+      h1: restart-daemon
       h1: ovl network rm gold --force
       h1: ovl network create gold --subnet=10.65.3.0/24
       h1: ovl network create green --subnet=10.65.1.0/24`),

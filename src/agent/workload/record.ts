@@ -59,6 +59,11 @@ export const recordSchema = z.object({
   addedHosts: z.array(z.object({ name: z.string(), address: z.string() })).default([]),
   networks: z.array(networkReferenceSchema),
   /**
+   * Of a workload that came back: the folded names of the networks that it still joins by itself. It stays off any
+   * other that was removed under it, until a `network connect`.
+   */
+  awaited: z.array(z.string()).optional(),
+  /**
    * Name of the egress interface, or behind a network's router the name that it gets in its place; null: it needs none.
    * Versions before 0.3 do not write it.
    */

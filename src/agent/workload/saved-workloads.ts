@@ -114,4 +114,5 @@ const NOT_STARTED = {
   restartCount: 0,
   reason: null,
   sysctlFailures: undefined,
+  awaited: undefined,
 }

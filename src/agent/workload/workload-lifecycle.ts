@@ -212,6 +212,7 @@ export class WorkloadLifecycle {
         neverStarted || !this.namespaces.has(record) || (lastProcess(record) !== null && !isAlive(record))
       if (hasEnded) await this.#endAfterExit(record)
       else this.#follow(record)
+      if (record.awaited?.length) this.networks.repairWhenCurrent(record)
     }
     void this.#options.synced.then(() => this.networksChanged())
   }

@@ -10,7 +10,7 @@ import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { problemOf } from "../endpoints/secure-successor.ts"
 import { lostSecureSubnets, movedTo, refusalOf, refusedNetworks, requestedOn } from "./network-references.ts"
-import type { NetworkReference, WorkloadRecord } from "./record.ts"
+import { type NetworkReference, saveRecord, type WorkloadRecord } from "./record.ts"
 import { lostPorts } from "./workload-view.ts"
 
 /** Time that a workload without endpoints waits for the first catalog, before the missing server is its reason. */
@@ -19,7 +19,7 @@ const FIRST_CATALOG_WAIT_MS = 3_000
 const REPAIR_RETRY_MS = 5_000
 const CATCH_UP_RETRY_MS = 250
 
-export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "cluster" | "clock"> {
+export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "cluster" | "clock" | "runDir"> {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
   /** Resolves when the catalog has caught up with the cluster. Until then it may name networks that are gone. */
@@ -41,11 +41,6 @@ export interface WorkloadHooks {
 export class WorkloadNetworks {
   readonly #o: WorkloadNetworksOptions
   readonly #hooks: WorkloadHooks
-  /**
-   * The folded names of the networks that a workload which came back still joins by itself. It stays off any other
-   * that was removed under it, until a `network connect`.
-   */
-  readonly #awaited = new WeakMap<WorkloadRecord, string[]>()
   readonly #failures = new WeakMap<WorkloadRecord, string>()
   readonly #repairs = new WeakMap<WorkloadRecord, Promise<void>>()
   readonly #retries = new Map<WorkloadRecord, () => void>()
@@ -76,12 +71,8 @@ export class WorkloadNetworks {
   async join(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
     const { catalog, restoredEndpoints } = this.#o
     if (restored) {
-      this.#awaited.set(
-        record,
-        record.networks.map(({ name }) => foldName(name)),
-      )
-      this.#catchingUp ??= this.#catchUp()
-      if (!this.#isCurrent) void this.#catchingUp.then(() => this.repair(record))
+      this.#setAwaited(record, record.networks)
+      this.repairWhenCurrent(record)
       this.#contain(record)
       if (restoredEndpoints.of(record.name).length === 0) await this.#awaitCatalog()
       restoredEndpoints.rebind([record], false)
@@ -90,6 +81,12 @@ export class WorkloadNetworks {
     const refused = refusedNetworks(record, catalog)
     if (refused[0] && refused.length === record.networks.length) throw refusalOf(record, refused[0])
     await this.#create(record, this.#missing(record))
+  }
+
+  /** For a workload that may wait for a network. */
+  repairWhenCurrent(record: WorkloadRecord): void {
+    this.#catchingUp ??= this.#catchUp()
+    if (!this.#isCurrent) void this.#catchingUp.then(() => this.repair(record))
   }
 
   /** Call after `join`, and when networks have changed. Never rejects: a failure is reported and tried again. */
@@ -116,11 +113,11 @@ export class WorkloadNetworks {
     const failures: string[] = []
     const attempt = (what: string, step: Promise<void>) =>
       step.catch((error) => void failures.push(`${what}: ${asOvlError(error).message}`))
-    if (this.#awaited.get(record)?.length) await attempt("waits for a network", this.#joinMissing(record))
+    if (record.awaited?.length) await attempt("waits for a network", this.#joinMissing(record))
     const { name, egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
     await attempt(lacks, endpoints.mover.restore(name, { ifname: egressIfname ?? null, ports }))
-    this.#hooks.retrySysctls(record)
+    if (this.#hooks.isUp(record)) this.#hooks.retrySysctls(record)
     if (failures.length > 0 && !this.#isClosed)
       this.#retries.set(
         record,
@@ -135,16 +132,22 @@ export class WorkloadNetworks {
   async #joinMissing(record: WorkloadRecord): Promise<void> {
     this.#o.restoredEndpoints.rebind([record], false)
     this.#contain(record)
-    const isAwaited = ({ name }: NetworkReference) => this.#awaited.get(record)?.includes(foldName(name))
+    const isAwaited = ({ name }: NetworkReference) => record.awaited?.includes(foldName(name))
     const missing = this.#missing(record).filter(isAwaited)
     const errors: unknown[] = []
     for (const reference of missing) await this.#create(record, [reference]).catch((error) => errors.push(error))
     // Also without a new endpoint: the cached catalog may have lacked one.
     this.#hooks.refreshEtcFiles(record)
     const left = [...this.#missing(record), ...refusedNetworks(record, this.#o.catalog)].filter(isAwaited)
-    const names = left.map(({ name }) => foldName(name))
-    if (this.#isCurrent) this.#awaited.set(record, names)
+    if (this.#isCurrent && this.#hooks.isUp(record)) this.#setAwaited(record, left)
     if (errors.length > 0) throw errors[0]
+  }
+
+  #setAwaited(record: WorkloadRecord, networks: readonly NetworkReference[]): void {
+    const names = networks.map(({ name }) => foldName(name))
+    if (Bun.deepEquals(names, record.awaited)) return
+    record.awaited = names
+    saveRecord(this.#o.runDir, record)
   }
 
   /** The networks without an endpoint, except secure ones whose name a plain network has. */
@@ -175,7 +178,7 @@ export class WorkloadNetworks {
     }
     // A workload that comes back starts without its ports if its networks have no egress now; `repair` reports them.
     const wayOut = interfaces.find(isWayOut)
-    const hasNoEgress = this.#awaited.has(record) && (!wayOut || routerRoutes(wayOut).length > 0)
+    const hasNoEgress = record.awaited !== undefined && (!wayOut || routerRoutes(wayOut).length > 0)
     const ports = hasNoEgress ? [] : record.ports
     const create = (wanted: typeof interfaces) =>
       endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted, ports })
