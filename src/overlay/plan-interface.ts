@@ -33,11 +33,22 @@ export function planInterface(wanted: PortState, port: ObservedPort, observed: O
   planLink(plan, wanted, observed, { mtu: port.mtu, macs: formerMacs })
   const former = formerAddresses(wanted.workload, observed, formerMacs)
   const current = removeAddresses(plan, wanted.workload, observed, former)
-  const isLeftAlone = wanted.workload.isSelfConfigured && former.length === 0 && !gainsIpv6(wanted.workload, observed)
-  const restoring = isLeftAlone ? { repairs: plan.withheld, withheld: plan.withheld } : plan
-  const addresses = planAddresses(restoring, wanted.workload, current, former)
-  if (observed.up) planRoutes(restoring, wanted.workload, current, addresses)
+  const isLeftAlone = wanted.workload.isSelfConfigured && former.length === 0
+  const restore = (into: InterfacePlan, state: InterfaceState) => {
+    const addresses = planAddresses(into, state, current, former)
+    if (observed.up) planRoutes(into, state, current, addresses)
+  }
+  const withholding = { repairs: plan.withheld, withheld: plan.withheld }
+  if (isLeftAlone && gainsIpv6(wanted.workload, observed)) {
+    restore(withholding, ofFamily(wanted.workload, 4))
+    restore(plan, ofFamily(wanted.workload, 6))
+  } else restore(isLeftAlone ? withholding : plan, wanted.workload)
   return plan
+}
+
+function ofFamily(state: InterfaceState, family: 4 | 6): InterfaceState {
+  const addresses = state.addresses.filter((address) => familyOf(address) === family)
+  return { ...state, addresses, routes: state.routes.filter((route) => familyOfRoute(route) === family) }
 }
 
 /** An egress interface gets IPv6 when its workload is connected to a first network with IPv6. */

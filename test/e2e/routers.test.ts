@@ -170,6 +170,8 @@ describeAsRoot("routers", () => {
     inside(two, "alone", "ip route del default")
     two.ovl("network connect plain alone")
     expect(defaults(two, "alone")).toEqual([])
+    two.ovl("network connect west alone")
+    expect(defaults(two, "alone")).toEqual([expect.stringMatching(/^via fd6f:/)])
   })
 
   test("a route of --route returns with its network", () => {
