@@ -69,12 +69,17 @@ function putHeader(writer: MessageWriter, index: number, { handle = 0, parent = 
   for (const field of [AF_UNSPEC, index, handle, parent, info]) writer.u32(field)
 }
 
-/** Replaces all filters of an interface, not atomically. The first one that matches decides. */
-export function replace(target: RequestTarget, index: number, filters: readonly IngressFilter[]): void {
-  addQdisc(target, index, "ingress")
-  del(target, index, 0)
+/**
+ * Replaces all filters of an interface. The first one that matches decides. Meanwhile a frame meets the old filters or
+ * the new ones: one list is always complete, and the other is built from its start or removed from its end.
+ */
+export function replace(socket: QuerySocket & RequestTarget, index: number, filters: readonly IngressFilter[]): void {
+  addQdisc(socket, index, "ingress")
+  const old = [...new Set(dump(socket, index, INGRESS_HANDLE, priorityOf))].sort((a, b) => a - b)
+  const first = old.every((priority) => priority > filters.length) ? 1 : old.at(-1)! + 1
   // One priority per filter: a frame too short for a key ends the search of its priority (net/sched/cls_u32.c).
-  for (const [at, filter] of filters.entries()) add(target, index, { ...filter, priority: at + 1, from: null })
+  for (const [at, filter] of filters.entries()) add(socket, index, { ...filter, priority: first + at, from: null })
+  for (const priority of old.reverse()) del(socket, index, priority)
 }
 
 /** Keeps an existing one. `clsact` holds filters for both directions. */
@@ -85,7 +90,6 @@ export function addQdisc(target: RequestTarget, index: number, kind: "ingress" |
   target.end()
 }
 
-/** Priority 0 deletes all filters. */
 export function del(target: RequestTarget, index: number, priority: number, parent = INGRESS_HANDLE): void {
   putHeader(target.begin(RTM_DELTFILTER, 0), index, { parent, info: priority << 16 })
   target.end()
@@ -133,7 +137,20 @@ export function list(socket: QuerySocket, index: number): IngressFilter[] {
 }
 
 export function listAt(socket: QuerySocket, index: number, parent: number): PlacedFilter[] {
-  return socket.dump(RTM_GETTFILTER, RTM_NEWTFILTER, (writer) => putHeader(writer, index, { parent }), decode)
+  return dump(socket, index, parent, decode)
+}
+
+function dump<T>(
+  socket: QuerySocket,
+  index: number,
+  parent: number,
+  read: (message: ReceivedMessage) => T | null,
+): T[] {
+  return socket.dump(RTM_GETTFILTER, RTM_NEWTFILTER, (writer) => putHeader(writer, index, { parent }), read)
+}
+
+function priorityOf({ view, start }: ReceivedMessage): number {
+  return view.getUint32(start + INFO_OFFSET, true) >>> 16
 }
 
 /** Null for other classifiers, and for the hash tables that are listed between the filters. */
@@ -145,8 +162,7 @@ function decode(message: ReceivedMessage): PlacedFilter | null {
     const key = selector.subarray(SELECTOR_BYTES + index * KEY_BYTES)
     return { offset: key.readInt32LE(8), mask: key.readUInt32BE(0), value: key.readUInt32BE(4) }
   })
-  const priority = message.view.getUint32(message.start + INFO_OFFSET, true) >>> 16
-  const match = { keys, priority, from: at(TCA_OPTIONS, TCA_U32_INDEV)?.string() ?? null }
+  const match = { keys, priority: priorityOf(message), from: at(TCA_OPTIONS, TCA_U32_INDEV)?.string() ?? null }
   const action = [TCA_OPTIONS, TCA_U32_ACT, FIRST_ACTION]
   if (at(...action, TCA_KIND)?.string() !== "mirred") return { ...match, action: "pass", to: 0 }
   const mirred = at(...action, TCA_OPTIONS, TCA_MIRRED_PARMS)!

@@ -1,5 +1,6 @@
 /** `ovl attach --tap`, with ISC's DHCP client and the kernel's IPv6 as the guest. `everything.test.ts` boots a real one. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import { ingress, link } from "../../src/netlink/index.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
@@ -139,6 +140,19 @@ describeAsRoot("guests on tap devices", () => {
     await until(() => reached([PEER[0]], "-W1").length === 1, "the peer is reachable again", 40_000)
     await until(() => leftOvers().includes("vm3:"), "the second device is back", 40_000)
     one.ovl("detach vm3")
+  })
+
+  test("no frame is lost while filters are replaced, as after an upgrade", async () => {
+    const { socket } = one.machine
+    const index = link.indexOf(socket, "vm1")!
+    const filters = ingress.list(socket, index)
+    const ping = guest.start(`ping -q -c 200 -i 0.002 ${PEER[0]}`)
+    while (ping.running) {
+      ingress.replace(socket, index, filters)
+      await Bun.sleep(1)
+    }
+    expect((await ping.ended).stdout).toContain("200 received")
+    expect(ingress.list(socket, index)).toEqual(filters)
   })
 
   test("guests of one host exchange large segments without checksums, if the receiver has offloads", () => {
