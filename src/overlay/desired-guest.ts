@@ -5,7 +5,7 @@ import { subnetOfAddress } from "../model/addresses/network-subnets.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord, isOfWorkload } from "../model/endpoint.ts"
 import type { GuestAddress, GuestState } from "../model/guest.ts"
-import { isWire, type NetworkRecord } from "../model/network.ts"
+import type { NetworkRecord } from "../model/network.ts"
 import { hasDefaultRoute, isDefaultRoute } from "../model/routes.ts"
 import { networkBase } from "./desired-network.ts"
 
@@ -33,7 +33,7 @@ export function desiredGuest(
     mtu: base.mtu,
     egressMtu: node.underlayMtu,
     gatewayMac: base.bridge.mac,
-    hasDhcp: !network.noDhcp && !isWire(network),
+    hasDhcp: !network.noDhcp,
     allowSpoof: network.allowSpoof ?? false,
     multicast: network.multicast,
     searchDomains,
@@ -43,12 +43,14 @@ export function desiredGuest(
 }
 
 /**
- * A device of `--no-egress` may be the second interface of another guest of this node. Its name server would replace
+ * A device of `--no-egress` may be the second interface of a guest on another network. Its name server would replace
  * that of the first, and lack its names. Devices with one name are known to be one guest's, and answer for each other.
  */
 function hasNameServer(catalog: Catalog, endpoint: EndpointRecord): boolean {
   if (!endpoint.owner?.noEgress) return true
-  const firsts = catalog.endpointsOfNode(endpoint.nodeId).filter((each) => isGuest(each) && hasDefaultRoute(each))
+  const firsts = catalog
+    .endpointsOfNode(endpoint.nodeId)
+    .filter((each) => isGuest(each) && hasDefaultRoute(each) && each.networkId !== endpoint.networkId)
   return firsts.length === 0 || firsts.some((each) => isOfWorkload(each, endpoint.workload))
 }
 

@@ -163,6 +163,11 @@ describeAsRoot("guests that are appliances", () => {
       expect([ip, dns, router]).toEqual(["10.2.0.2", undefined, undefined])
     })
 
+    test("a guest of --no-egress keeps its name server beside guests of the same network", async () => {
+      const guest = await TapGuest.start(one.machine, attach(one, "shut", "--network red --no-egress"))
+      expect(offer(guest).dns).toBe("10.1.0.1")
+    })
+
     test("devices with one name resolve the names of all their networks", async () => {
       const second = attach(one, "vm-c", "--network inner --name vm --no-egress")
       await vm.plug(second)
