@@ -2,7 +2,7 @@
  * Sysctls of a network namespace, through /proc/sys/net, which shows the namespace of the reading thread (`/sys` shows
  * the one in which it was mounted).
  */
-import { closeSync, existsSync, openSync, readdirSync, readSync, writeFileSync } from "node:fs"
+import { closeSync, openSync, readdirSync, readSync, writeFileSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 import { withNamespace } from "../linux/namespaces.ts"
@@ -26,7 +26,7 @@ export function readSysctlValue(fd: number): string {
 
 /** Null if the kernel has no such key: the device is gone, or IPv6 is compiled out. */
 export function readSysctl(key: string): string | null {
-  return nullOnErrno(["ENOENT"], () => {
+  return nullOnErrno(["ENOENT", "ENOTDIR", "EISDIR"], () => {
     const fd = openSync(sysctlPath(key), "r")
     try {
       return readSysctlValue(fd)
@@ -34,12 +34,6 @@ export function readSysctl(key: string): string | null {
       closeSync(fd)
     }
   })
-}
-
-/** Errors: `sysctl_failed`. */
-export function requireSysctl(ns: NamespacePath, key: string): void {
-  if (!withNamespace(ns, () => existsSync(sysctlPath(key))))
-    throw new OvlError("sysctl_failed", `sysctl ${key}: no such key in a network namespace`)
 }
 
 /**

@@ -78,7 +78,7 @@ export type Operation =
   | { op: "flood-add" | "flood-del"; ns: NamespacePath; name: string; dst: string }
   | { op: "neigh-replace" | "neigh-del"; ns: NamespacePath; name: string; ip: string; mac: string }
   /** `remember`: saves the previous value first, so that `ovl down` can restore it. */
-  | { op: "sysctl"; ns: NamespacePath; key: string; value: string; remember: boolean; mustExist?: true }
+  | { op: "sysctl"; ns: NamespacePath; key: string; value: string; remember: boolean }
   /** Restores saved values, except where forwarding was enabled for the whole host meanwhile. */
   | { op: "sysctl-restore"; ns: NamespacePath }
 

@@ -14,6 +14,9 @@ import { subnetOfAddress } from "./addresses/network-subnets.ts"
 import type { EndpointRecord, Route } from "./endpoint.ts"
 import type { NetworkRecord } from "./network.ts"
 
+/** Multicast and limited broadcast. */
+export const IPV4_GROUPS = ["224.0.0.0/4", "255.255.255.255/32"]
+
 /** `default=VIA`, `CIDR=VIA` or `ADDRESS=VIA`. Errors: route_invalid (usage). */
 export function parseRoute(text: string): Route {
   const [destination = "", gateway = "", ...rest] = text.split("=").map((part) => part.trim())
@@ -109,6 +112,14 @@ export function isDefaultRoute({ dst }: Route): boolean {
 /** The endpoint carries its workload's default route, by the egress interface or by a router. */
 export function hasDefaultRoute({ egress, routes = [] }: EndpointRecord): boolean {
   return egress !== null || routes.some(isDefaultRoute)
+}
+
+export function routeByItself({ dst, via }: Route): OvlError {
+  return routeInvalid(
+    `${dst}=${via}`,
+    "the router is the workload's own address",
+    "choose another address for one of them",
+  )
 }
 
 /** The answers would leave by the router. */

@@ -14,7 +14,7 @@ import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { bridgeMac, hostVethMac, linkLocalOf, macOfAddress, vxlanMac } from "../model/addresses/mac.ts"
 import { isWire, type NetworkRecord } from "../model/network.ts"
 import { isGuest } from "../model/endpoint-kind.ts"
-import { isRouter } from "../model/routes.ts"
+import { IPV4_GROUPS, isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
 import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS, WIRE_PORT_FLAGS } from "./operations.ts"
@@ -164,15 +164,14 @@ export function overlayPort(
   }
 }
 
-/**
- * For programs that choose no interface; they would use that of the default route. Every IPv6 interface has ff00::/8 in
- * the table `local`, with the metric 256.
- */
+/** Ahead of the route that every IPv6 interface has in the table `local` (256), and behind one that the workload adds. */
+const MULTICAST_ROUTE_METRIC = 255
+
+/** For programs that choose no interface; they would use that of the default route. */
 export function multicastRoutes(addresses: readonly string[]): RouteState[] {
+  const route = (dst: string) => ({ dst, via: null, metric: MULTICAST_ROUTE_METRIC })
   return addresses.flatMap((address): RouteState[] =>
-    isIpv6Text(address)
-      ? [{ dst: "ff00::/8", via: null, metric: 255, isLocal: true }]
-      : ["224.0.0.0/4", "255.255.255.255/32"].map((dst) => ({ dst, via: null })),
+    isIpv6Text(address) ? [{ ...route("ff00::/8"), isLocal: true }] : IPV4_GROUPS.map(route),
   )
 }
 

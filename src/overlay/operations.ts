@@ -56,12 +56,7 @@ export function addNamespace(network: Pick<NetworkState, "netns" | "networkId">)
 }
 
 /** `remember`: the host's former value is saved, to be restored. */
-export function setSysctl(
-  ns: NamespacePath,
-  key: string,
-  value: string,
-  remember = false,
-): Extract<Operation, { op: "sysctl" }> {
+export function setSysctl(ns: NamespacePath, key: string, value: string, remember = false): Operation {
   return { op: "sysctl", ns, key, value, remember }
 }
 

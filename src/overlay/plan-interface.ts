@@ -34,27 +34,18 @@ export function planInterface(wanted: PortState, port: ObservedPort, observed: O
   const former = formerAddresses(wanted.workload, observed, formerMacs)
   const current = removeAddresses(plan, wanted.workload, observed, former)
   const isLeftAlone = wanted.workload.isSelfConfigured && former.length === 0
-  const restore = (into: InterfacePlan, state: InterfaceState) => {
-    const addresses = planAddresses(into, state, current, former)
-    if (observed.up) planRoutes(into, state, current, addresses)
-  }
-  const withholding = { repairs: plan.withheld, withheld: plan.withheld }
-  if (isLeftAlone && gainsIpv6(wanted.workload, observed)) {
-    restore(withholding, ofFamily(wanted.workload, 4))
-    restore(plan, ofFamily(wanted.workload, 6))
-  } else restore(isLeftAlone ? withholding : plan, wanted.workload)
+  const restoring = isLeftAlone ? { repairs: plan.withheld, withheld: plan.withheld } : plan
+  const addresses = planAddresses(restoring, wanted.workload, current, former)
+  if (observed.up) planRoutes(restoring, wanted.workload, current, addresses)
   return plan
 }
 
-function ofFamily(state: InterfaceState, family: 4 | 6): InterfaceState {
-  const addresses = state.addresses.filter((address) => familyOf(address) === family)
-  return { ...state, addresses, routes: state.routes.filter((route) => familyOfRoute(route) === family) }
-}
-
-/** An egress interface gets IPv6 when its workload is connected to a first network with IPv6. */
-function gainsIpv6({ addresses }: InterfaceState, observed: ObservedInterface): boolean {
-  const hasOnlyIpv4 = observed.addresses.length > 0 && !observed.addresses.some(isIpv6Text)
-  return hasOnlyIpv4 && addresses.some((address) => isIpv6Text(address) && isOfEgressPool(address))
+/** For an interface that is to have IPv6 from now on, also in a workload where nothing is restored. */
+export function planNewIpv6(wanted: InterfaceState, observed: ObservedInterface): Operation[] {
+  const plan: InterfacePlan = { repairs: [], withheld: [] }
+  const addresses = wanted.addresses.filter(isIpv6Text)
+  planRoutes(plan, wanted, observed, planAddresses(plan, { ...wanted, addresses }, observed, []))
+  return plan.repairs
 }
 
 /** For a pair that is created again: default routes that the workload has got meanwhile stay. A metric does that too. */

@@ -65,7 +65,10 @@ describeAsRoot("routers", () => {
     ["--sysctl kernel.hostname=x", /^2 sysctl_invalid .*not a key below net/],
     ["--sysctl net.//.kernel.hostname=x", /^2 sysctl_invalid .*not a key below net/],
     ["--sysctl net.ipv6.conf.all.forwardin=1", /sysctl_invalid .*no such key/],
-    ["--sysctl net.ipv4.ip_forward=yes", /sysctl_invalid .*ip_forward=yes/],
+    ["--sysctl net.ipv4=1", /sysctl_invalid sysctl net.ipv4=1: no such key/],
+    ["--sysctl net.ipv4.ip_forward=yes", /sysctl_invalid sysctl net.ipv4.ip_forward=yes: the kernel refuses the value/],
+    ["--sysctl net.ipv4.tcp_available_congestion_control=reno", /sysctl_invalid .*: it cannot be set in a workload/],
+    ["--route default=10.1.0.9 --ip 10.1.0.9", /^2 route_invalid .*own address/],
   ])("%s is refused, and leaves nothing", (options, expected) => {
     expect(refusal(`run -d --name bad --network west ${options}`)).toMatch(expected)
     expect(two.machine.run("ip netns list") + two.ovl("endpoint ls")).not.toContain("bad")
@@ -96,6 +99,24 @@ describeAsRoot("routers", () => {
     two.ovl("rm --force own lost")
   })
 
+  test("a workload does not get the address of its own router", () => {
+    one.ovl("network create transit --subnet 10.7.0.0/31 --allow-spoof")
+    two.ovl("run -d --name first --network transit --route default=10.7.0.0")
+    expect(two.endpoint("first").ip).toBe("10.7.0.1/31")
+  })
+
+  test("a router that drops IPv6 gets neither that nor its default route back", async () => {
+    const scripts = { off: "sysctl -w net.ipv6.conf.all.disable_ipv6=1", flushed: "ip -6 addr flush dev eth1" }
+    for (const [name, script] of Object.entries(scripts)) {
+      two.ovl(`run -d --name ${name} --network west`)
+      inside(two, name, `${script}; ip route del default`)
+    }
+    await two.stop()
+    await two.resume()
+    for (const name of Object.keys(scripts))
+      expect(inside(two, name, "ip route; ip addr show dev eth1")).not.toMatch(/^default|inet6/m)
+  })
+
   test("a router's interface stays down, and works in both families when it is up again", async () => {
     inside(one, "r1", "ip link set eth0 down")
     await one.stop()
@@ -109,8 +130,9 @@ describeAsRoot("routers", () => {
 
   test("a router gets IPv6 egress with its first IPv6 network", () => {
     one.ovl("run -d --name late --network east")
+    inside(one, "late", "ip route del default")
     one.ovl("network connect west late")
-    expect(defaults(one, "late")).toHaveLength(2)
+    expect(defaults(one, "late")).toEqual([expect.stringMatching(/^via fd6f:/)])
   })
 
   test("--router: its address is not given out, it alone has egress, and it alone may forward", () => {
@@ -196,6 +218,8 @@ describeAsRoot("routers", () => {
       expect(inside(one, "sender", `ip route get ${group}`)).toContain("dev eth1 ")
     expect(one.network("groups").endpoints).toHaveLength(1)
     expect(one.ovl("network inspect --kernel groups")).not.toContain("ff00::/8")
+    // Scripts add this route, and it wins.
+    expect(inside(one, "sender", "ip route add 224.0.0.0/4 dev eth0; ip route get 239.1.1.2")).toContain("dev eth0 ")
   })
 
   test("a sysctl that the workload has changed stays over a restart; a reboot sets routes and sysctls again", async () => {

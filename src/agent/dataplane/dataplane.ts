@@ -22,7 +22,7 @@ import type { NetworkView } from "../../model/network.ts"
 import type { ObservedInterface } from "../../model/observed.ts"
 import { desiredNetwork } from "../../overlay/desired-network.ts"
 import { kernelView } from "../../overlay/kernel-view.ts"
-import { withoutTakenDefaults } from "../../overlay/plan-interface.ts"
+import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.ts"
 import { addRoute, limitRate } from "../../overlay/operations.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { AntiSpoofSync } from "./anti-spoof.ts"
@@ -310,6 +310,15 @@ export class DataPlane {
       free.map((route) => addRoute(netns, ifname, route)),
       "all-or-nothing",
     )
+  }
+
+  /** Call when the egress interface has got an IPv6 address in the endpoint's record. Errors: kernel_refused. */
+  addEgressIpv6(id: string): void {
+    const { catalog, kernel } = this.#o
+    const endpoint = catalog.endpoints.get(id)
+    const wanted = endpoint && this.egress.portOf(endpoint)?.workload
+    const observed = wanted && kernel.observeInterface(wanted.netns, wanted.ifname)
+    if (observed) kernel.apply(planNewIpv6(wanted, observed), "best-effort")
   }
 
   /** Gives an attached endpoint a way out by IPv6 only, in `netns`. Needs no server. Errors: those of `attach`. */

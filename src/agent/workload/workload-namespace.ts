@@ -2,6 +2,7 @@
 import { Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import { isErrno } from "../../linux/errno.ts"
 import type { Problem } from "../../model/node.ts"
 import { setSysctl } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
@@ -61,13 +62,25 @@ export class WorkloadNamespaces {
   /** Returns the message of each key that has failed. */
   #set({ netns, sysctls = {} }: WorkloadRecord, keys: readonly string[]): Record<string, string> {
     const failures: Record<string, string> = {}
-    for (const key of keys)
-      try {
-        this.#kernel.apply([{ ...setSysctl(netns, key, sysctls[key]!), mustExist: true }], "all-or-nothing")
-      } catch (error) {
-        failures[key] = asOvlError(error).message
-      }
+    for (const key of keys) {
+      const why = this.#trySet(netns, key, sysctls[key]!)
+      if (why) failures[key] = `sysctl ${key}=${sysctls[key]}: ${why}`
+    }
     return failures
+  }
+
+  /** Sets the value. Returns null, or why it failed. */
+  #trySet(netns: string, key: string, value: string): string | null {
+    try {
+      if (this.#kernel.diagnostics.sysctl(netns, key) === null) return "no such key in a workload"
+      this.#kernel.apply([setSysctl(netns, key, value)], "all-or-nothing")
+      return null
+    } catch (error) {
+      let cause = error
+      while (cause instanceof Error && cause.cause) cause = cause.cause
+      if (isErrno(cause, "EACCES", "EPERM")) return "it cannot be set in a workload"
+      return isErrno(cause, "EINVAL") ? "the kernel refuses the value" : asOvlError(error).message
+    }
   }
 
   problems({ name, sysctlFailures = {} }: WorkloadRecord): Problem[] {

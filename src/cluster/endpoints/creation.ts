@@ -21,7 +21,7 @@ import { macOfIpv4, macOfIpv6, macOfName } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
-import { isRouter } from "../../model/routes.ts"
+import { isRouter, routeByItself } from "../../model/routes.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, read, readRecord, readVersioned, writeRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
@@ -129,6 +129,8 @@ export class EndpointCreation {
     const { network, pools, cursor } = allocation
     const pool = poolFor(pools, address)
     if (!pool) throw addressOutsideSubnets(address, network)
+    const ownRoute = request.spec.routes?.find(({ via }) => via === address)
+    if (ownRoute) throw routeByItself(ownRoute)
     const reserved = reserve(pool, cursorOf(cursor, pool), address)
     const owner = this.#ownerOf(allocation, address)
     if (owner !== undefined) throw addressTaken(address, network, this.#nameOf(owner))
@@ -149,15 +151,16 @@ export class EndpointCreation {
     const families = new Set(allocation.pools.map(({ subnet }) => subnet.family))
     return [...families].map((family) => {
       const address = request.addresses.find((each) => familyOf(each) === family)
-      if (address === undefined) return this.#nextAddress(allocation, family, request.id)
+      if (address === undefined) return this.#nextAddress(allocation, family, request)
       return { pool: poolFor(allocation.pools, address)!, address }
     })
   }
 
-  #nextAddress(allocation: NetworkAllocation, family: Family, id: string): ChosenAddress {
+  #nextAddress(allocation: NetworkAllocation, family: Family, { id, spec }: EndpointRequest): ChosenAddress {
     const ofFamily = allocation.pools.filter(({ subnet }) => subnet.family === family)
     const isTaken = (address: string) =>
       isRouter(allocation.network, [address]) ||
+      spec.routes?.some(({ via }) => via === address) ||
       this.#ownerOf(allocation, address) !== undefined ||
       reservationAt(this.#store, allocation.network.id, address) !== undefined
     const { pool, address, cursors } = allocate(ofFamily, allocation.cursor, isTaken)

@@ -21,7 +21,7 @@ import { deleteLinks } from "./delete-links.ts"
 import type { NamespaceSockets, OpenNamespace } from "../namespace-sockets.ts"
 import type { ApplyMode } from "../kernel.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
-import { disableBridgeFilters, requireSysctl, restoreSysctls, writeSysctl } from "../sysctl.ts"
+import { disableBridgeFilters, restoreSysctls, writeSysctl } from "../sysctl.ts"
 import { addVxlan } from "./add-vxlan.ts"
 import {
   deletionsOfSeveral,
@@ -115,7 +115,6 @@ export class OperationRunner {
           deleteNamespace(operation.ns)
           break
         case "sysctl":
-          if (operation.mustExist) requireSysctl(operation.ns, operation.key)
           writeSysctl(operation.ns, operation.key, operation.value, operation.remember ? this.remembered : null)
           break
         case "sysctl-restore":

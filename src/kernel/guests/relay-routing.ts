@@ -7,6 +7,7 @@ import { withNamespace } from "../../linux/namespaces.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import { GUEST_DEVICE, guestAddresses, type GuestState, isRoutedOnOverlay, relayNamespace } from "../../model/guest.ts"
 import { addr, type NetlinkSocket, neigh, route, rule as ipRule } from "../../netlink/index.ts"
+import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
@@ -18,7 +19,6 @@ import { readSysctl, writeSysctl } from "../sysctl.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100
-const LOCAL_TABLE = 255
 const FORWARDING = { 4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding" } as const
 /** The guest's address is a local one of the relay, and IPv4 drops a packet from it as a martian (`fib_validate_source`). */
 const OWN_SOURCE = { "all.rp_filter": "0", [`${GUEST_DEVICE}.rp_filter`]: "0", [`${GUEST_DEVICE}.accept_local`]: "1" }
@@ -75,7 +75,7 @@ function routerInterface(socket: NetlinkSocket, state: GuestState, index: number
 function routingRules(socket: NetlinkSocket, family: Family, device: string): GuestObject {
   const wanted = [
     { family, priority: 1, table: GUEST_TABLE, device },
-    { family, priority: 2, table: LOCAL_TABLE },
+    { family, priority: 2, table: RT_TABLE_LOCAL },
   ]
   const has = (priority: number) => ipRule.list(socket, family).some((each) => each.priority === priority)
   return {
@@ -83,7 +83,7 @@ function routingRules(socket: NetlinkSocket, family: Family, device: string): Gu
     isCorrect: () => !has(0) && wanted.every(({ priority }) => has(priority)),
     write: () => {
       for (const each of wanted) if (!has(each.priority)) ipRule.add(socket, each)
-      if (has(0)) ipRule.del(socket, { family, priority: 0, table: LOCAL_TABLE })
+      if (has(0)) ipRule.del(socket, { family, priority: 0, table: RT_TABLE_LOCAL })
     },
   }
 }

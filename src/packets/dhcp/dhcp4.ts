@@ -1,6 +1,7 @@
 /** A DHCP server (RFC 2131) for one client with a fixed address. It keeps no state. */
 import { bareIp, ipBytes, parseSubnet } from "../../model/addresses/ip.ts"
 import type { GuestAddress, GuestLease } from "../../model/guest.ts"
+import { IPV4_GROUPS } from "../../model/routes.ts"
 import { type Bytes, concat, macBytes, maskBytes, sameBytes, uint16 } from "../fields.ts"
 import { dhcpFrame, domainList, INFINITE } from "./frames.ts"
 
@@ -45,8 +46,6 @@ const OPTION_MAX_BYTES = 255
 const MESSAGE_MIN_BYTES = 300
 /** The server's identifier on a network without a gateway. Leases never end, so no client needs to reach it. */
 const SERVER_WITHOUT_GATEWAY = "169.254.0.67"
-/** Multicast and limited broadcast. */
-const GROUP_ROUTES = ["224.0.0.0/4", "255.255.255.255/32"]
 export const CLIENT_MAC_AT = AT.chaddr
 
 type Options = ReadonlyMap<number, Uint8Array>
@@ -139,7 +138,7 @@ function configuration(lease: GuestLease, own: GuestAddress): Uint8Array {
 /** A client that takes these routes ignores the router option, so the default route is among them. */
 function routes({ otherSubnets, router }: GuestAddress, isMulticast: boolean): Bytes {
   // The default route serves for groups too.
-  const subnets = [...otherSubnets, ...(isMulticast && router === null ? GROUP_ROUTES : [])]
+  const subnets = [...otherSubnets, ...(isMulticast && router === null ? IPV4_GROUPS : [])]
   if (subnets.length === 0) return []
   const onLink = subnets.map((subnet) => {
     const { prefix } = parseSubnet(subnet)

@@ -89,7 +89,11 @@ export const networkCreate = defineCommand({
       description:
         "Allow endpoints to send from other MAC and IP addresses than their own, as routers do; VRRP also needs --multicast",
     },
-    "no-dhcp": { kind: "flag", description: "Do not answer the DHCP requests of guests; leave them to another server" },
+    "no-dhcp": {
+      kind: "flag",
+      description: "Do not answer the DHCP requests of guests; leave them to another server",
+      variable: "OVL_NETWORK_CREATE_NO_DHCP",
+    },
   },
   async run(context) {
     const { options } = context
