@@ -117,7 +117,7 @@ function wireTests(): void {
     inside("b", `ip link set eth0 address ${ofD}`, "ip address add 10.9.0.0/31 dev eth0")
     inside("d", `ip link set eth0 address ${ofB}`, "ip address add 10.9.0.1/31 dev eth0")
     expect(pings("b", "10.9.0.1")).toBe(true)
-    expect(one.try("ping -c 1 b d").stderr).toContain("d has no address from ovl on the wire wire")
+    expect(one.ovl("ping -c 1 b d")).toContain("10.9.0.1")
     expect(one.try("ping -c 1 b 10.9.0.1").status).toBe(0)
   })
 }
