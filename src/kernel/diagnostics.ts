@@ -16,6 +16,8 @@ import { readSysctl } from "./sysctl.ts"
 const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
 /** Before defragmentation and the table `raw`. */
 const TRACE_PRIORITY = -500
+/** `InDelivers` is the ninth number of the row `Ip:` (net/ipv4/proc.c). */
+const IN_DELIVERS = { 4: /^Ip:(?: \d+){8} (\d+)/m, 6: /^Ip6InDelivers\s+(\d+)/m } as const
 
 export const linuxDiagnostics: Diagnostics = {
   route(ns, to, from, iif) {
@@ -25,9 +27,16 @@ export const linuxDiagnostics: Diagnostics = {
     return device && { device: device.name, via: found.via, source: found.source, mtu: found.mtu ?? device.mtu }
   },
 
-  neighbourMacs(ns, ip) {
+  neighbours(ns) {
     using socket = open(ns)
-    return neigh.list(socket).flatMap((row) => (row.ip === ip && row.mac !== null ? [row.mac] : []))
+    return neigh.list(socket).flatMap(({ ip, mac }) => (mac === null ? [] : { ip, mac }))
+  },
+
+  deliveredPackets(ns, family) {
+    const path = `/proc/thread-self/net/snmp${family === 6 ? 6 : ""}`
+    const text = withNamespace(ns, () => (existsSync(path) ? readFileSync(path, "latin1") : ""))
+    const found = IN_DELIVERS[family].exec(text)
+    return found && Number(found[1])
   },
 
   sysctl: (ns, key) => (ns === HOST_NAMESPACE ? readSysctl(key) : withNamespace(ns, () => readSysctl(key))),

@@ -144,8 +144,10 @@ export interface Diagnostics {
   route(ns: NamespacePath, to: string, from: string | null, iif?: string): ObservedRoute | null
   /** Null if the kernel has no such key. */
   sysctl(ns: NamespacePath, key: string): string | null
-  /** The MACs that the namespace's neighbour rows have for an address. */
-  neighbourMacs(ns: NamespacePath, ip: string): string[]
+  /** The namespace's neighbour rows that have a MAC. */
+  neighbours(ns: NamespacePath): { ip: string; mac: string }[]
+  /** Packets that have passed the namespace's firewall on their way to its sockets. Null if they are not counted. */
+  deliveredPackets(ns: NamespacePath, family: 4 | 6): number | null
   listeningPorts(ns: NamespacePath): ListeningPort[]
   /** In the host's namespace, on any address; one for each socket. */
   listeningProcesses(protocol: "tcp" | "udp", port: number): ListeningProcess[]

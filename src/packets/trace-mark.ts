@@ -1,7 +1,7 @@
 /** The packets that a trace sends, and how they are recognised anywhere on their way, also behind NAT. */
 import { type Family, ipBytes } from "../model/addresses/ip.ts"
 import { checksum } from "../model/diagnostics/icmp-echo.ts"
-import { ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL } from "./fields.ts"
+import { ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, readUint16 } from "./fields.ts"
 
 const ICMP_HEADER_BYTES = 8
 const TCP_BYTES = 20
@@ -44,7 +44,7 @@ export function encodeSynMark(options: { token: Uint8Array; from: string; to: st
 }
 
 /** The identifier of the echo requests, and the source port of the TCP segment. */
-export function identifierOf(token: Uint8Array): number {
+function identifierOf(token: Uint8Array): number {
   return 32_768 + (((token[0]! << 8) | token[1]!) >> 2)
 }
 
@@ -63,6 +63,11 @@ const ICMP_KINDS: Record<number, Record<number, SeenMark["kind"]>> = {
 /** Null if the Ethernet frame is not a packet of this trace. */
 export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null {
   const { protocol, payload } = payloadOf(frame.subarray(ETHERNET_BYTES))
+  return readPayloadMark(protocol, payload, token)
+}
+
+/** The same for the payload of an IP packet. It uses neither ports nor the echo's identifier, which NAT may change. */
+export function readPayloadMark(protocol: number, payload: Uint8Array, token: Uint8Array): SeenMark | null {
   if (payload.length < TCP_BYTES) return null
   if (protocol === PROTOCOL.tcp) return readSegment(payload, token)
   const kind = ICMP_KINDS[protocol]?.[payload[0]!]
@@ -72,9 +77,14 @@ export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null 
   return isOurs ? { kind, size: viewOf(payload).getUint16(6) } : null
 }
 
-/** The TTL or hop limit of the IP packet in an Ethernet frame. */
-export function readTtl(frame: Uint8Array): number {
-  return frame[ETHERNET_BYTES + (frame[ETHERNET_BYTES]! >> 4 === 6 ? 7 : 8)]!
+/** The TTL or hop limit of the IP packet in an Ethernet frame, and its destination port if it is TCP. */
+export function readTtlAndPort(frame: Uint8Array): { ttl: number; port: number | null } {
+  const packet = frame.subarray(ETHERNET_BYTES)
+  const { protocol, payload } = payloadOf(packet)
+  return {
+    ttl: packet[packet[0]! >> 4 === 6 ? 7 : 8]!,
+    port: protocol === PROTOCOL.tcp ? readUint16(payload, 2) : null,
+  }
 }
 
 function readSegment(segment: Uint8Array, token: Uint8Array): SeenMark | null {

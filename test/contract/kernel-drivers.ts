@@ -140,7 +140,7 @@ function diagnosticsContract(kernelOf: () => Kernel): void {
     expect(diagnostics.route(WORKLOAD, "10.6.0.7", null)).toEqual({ ...onLink, via: "10.9.0.1" })
     const row = { ip: "10.9.0.7", mac: "02:00:00:00:00:07" }
     kernel.apply([{ op: "neigh-replace", ns: WORKLOAD, name: "eth0", ...row }], "best-effort")
-    expect([row.ip, "10.9.0.8"].map((ip) => diagnostics.neighbourMacs(WORKLOAD, ip))).toEqual([[row.mac], []])
+    expect(diagnostics.neighbours(WORKLOAD).filter(({ ip }) => ip.startsWith("10."))).toEqual([row])
   })
 
   test("sysctls are those of the namespace", () => {

@@ -120,17 +120,53 @@ describeAsRoot("routers on two hosts", () => {
     "destination NAT, a smaller MTU, and a tunnel that is not ovl's",
     async () => {
       inside(`r1: iptables -t nat -A PREROUTING -d 10.1.0.254 -p tcp --dport 8080 -j DNAT --to 10.2.0.2:80
+      r1: iptables -t nat -A PREROUTING -d 10.1.0.254 -p tcp --dport 8081 -j DNAT --to 10.2.0.2:81
       r1: ip route add 10.2.0.2 via 10.9.0.1 mtu lock 1300`)
-      const forwarded = { to: "10.1.0.254", port: 8080 }
-      expect(await legs(forwarded)).toEqual([...THERE, ...BACK])
+      for (const to of ["10.1.0.254", "r1"]) expect(await legs({ to, port: 8080 })).toEqual([...THERE, ...BACK])
+      const closed = await trace({ to: "r1", port: 8081 })
+      expect(closed.hops.at(-1)!.detail).toBe("no program in pc2 listens on TCP port 81")
       expect(await legs()).toEqual([...THERE, ...BACK])
-      expect((await trace({ size: 1400 })).hops.at(-1)).toMatchObject({ ok: false, code: "path_mtu", at: "eth1" })
+      expect((await trace({ size: 1400 })).hops.at(-1)).toMatchObject({
+        code: "path_mtu",
+        at: "eth1",
+        detail: expect.stringMatching(/^1400 bytes are too large; r1 forwards: .* mtu 1300/),
+      })
       inside(`r1: iptables -t nat -F; ip route del 10.2.0.2
       r1: ip link add own0 up type vxlan id 7 remote 10.9.0.1 dstport 4790; ip addr add 10.8.0.1/24 dev own0
       r2: ip link add own0 up type vxlan id 7 remote 10.9.0.0 dstport 4790; ip addr add 10.8.0.2/24 dev own0`)
       const tunnelled = await trace({ to: "10.8.0.2" })
       expect([tunnelled.ok, tunnelled.hops.at(-1)!.at]).toEqual([true, "own0"])
       expect(tunnelled.warnings).toMatchObject([{ code: "trace_silent", detail: expect.stringContaining("by own0") }])
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "source NAT that changes the port",
+    async () => {
+      inside("r1: iptables -t nat -A POSTROUTING -o eth1 -p tcp -j MASQUERADE --to-ports 2000-2999")
+      try {
+        expect(await legs({ port: 80 })).toEqual([...THERE, ...BACK])
+        inside("r2: iptables -A FORWARD -j DROP")
+        const { hops } = await trace({ port: 80 })
+        expect(hops.at(-1)!.detail).toMatch(/^in r2, the rule .* drops tcp 10\.9\.0\.0 > 10\.2\.0\.2 dport 80$/)
+      } finally {
+        inside("r1: iptables -t nat -F\nr2: iptables -F")
+      }
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "the next hop is that of the frame, also if a mark has chosen the route",
+    async () => {
+      inside(`pc1: ip neigh flush all; iptables -t mangle -A OUTPUT -j MARK --set-mark 7
+      pc1: ip rule add fwmark 7 table 7; ip route add 10.2.0.2 via 10.1.0.253 table 7`)
+      const { hops } = await trace().finally(() => inside("pc1: iptables -t mangle -F; ip rule del table 7"))
+      expect(hops[0]).toMatchObject({
+        leg: "pc1 > r3 on west",
+        detail: "pc1 sends: dev eth0 to the neighbour 10.1.0.253",
+      })
     },
     TIMEOUT_MS,
   )

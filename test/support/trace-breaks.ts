@@ -171,6 +171,12 @@ export const SURROUNDINGS: Break[] = [
     named: "trace_no_answer eth0@n2",
   },
   {
+    what: "a firewall in the workload that drops the answer",
+    harm: "ip netns exec ovl-web iptables -A INPUT -j DROP",
+    undo: "ip netns exec ovl-web iptables -F",
+    named: "trace_no_answer eth0@n1",
+  },
+  {
     what: "a firewall between the hosts",
     on: "underlay",
     harm: nftChain("bridge", "forward", "udp dport 4789 drop"),
@@ -268,6 +274,19 @@ export const ROUTED_BREAKS: RoutedBreak[] = [
     harm: "r1: iptables -P FORWARD DROP; iptables -A FORWARD -m conntrack --ctstate ESTABLISHED -j ACCEPT",
     undo: "r1: iptables -P FORWARD ACCEPT; iptables -F",
     named: "trace_dropped eth1@n2",
+  },
+  {
+    what: "the source's firewall drops the answer",
+    harm: "pc1: iptables -P INPUT DROP",
+    undo: "pc1: iptables -P INPUT ACCEPT; iptables -F",
+    named: "trace_dropped eth0@n1",
+  },
+  {
+    what: "a routing rule",
+    harm: "r1: ip rule add from 10.1.0.2 prohibit",
+    undo: "r1: ip rule del from 10.1.0.2",
+    named: "trace_route eth0@n2",
+    isAdvice: true,
   },
   {
     what: "rp_filter and another way back",

@@ -89,7 +89,8 @@ function underlaySources(
 ): CaptureSource[] {
   const vnis = networks.filter(({ secure }) => !secure).map(({ vni }) => vni)
   if (vnis.length === 0) return []
-  const condition = vxlanCondition({ family: familyOf(address), port: VXLAN_PORT, vnis, inner })
+  const inFrame = inner && ((base: number) => conditionOf(inner, base))
+  const condition = vxlanCondition({ family: familyOf(address), port: VXLAN_PORT, vnis, inner: inFrame })
   const device = deviceWith(address)
   const names = { [device ?? "*"]: `vxlan@${nodeName}` }
   return [{ namespace: null, device, names, description: "underlay", filter: programText(condition, snaplen, "any") }]

@@ -1,15 +1,8 @@
 /** Resolves names and addresses to pairs of ping source and destination. */
 import { OvlError } from "../../base/errors.ts"
 import { PING_PAIRS_MAX } from "../../base/limits.ts"
-import {
-  bareIp,
-  canonicalIp,
-  type Family,
-  familyOf,
-  subnetContains,
-  parseIp,
-  parseSubnet,
-} from "../../model/addresses/ip.ts"
+import { bareIp, canonicalIp, type Family, familyOf } from "../../model/addresses/ip.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import { foldName } from "../../model/names.ts"
@@ -113,13 +106,11 @@ function pairToAddress(
   address: string,
   family: Family | undefined,
 ): PingPair {
-  const ip = parseIp(address)!
-  if (family !== undefined && family !== ip.family) throw familyMissing(address, family)
-  const near = sources.find(({ networkId }) =>
-    catalog.networks.get(networkId)?.subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), ip)),
-  )
+  const own = familyOf(address)
+  if (family !== undefined && family !== own) throw familyMissing(address, family)
+  const near = sources.find(({ networkId }) => subnetOfAddress(catalog.networks.get(networkId)?.subnets ?? [], address))
   const source = near ?? sources[0]!
-  const owner = near && [...catalog.endpointsOf(near.networkId)].find((each) => addressOf(each, ip.family) === address)
+  const owner = near && [...catalog.endpointsOf(near.networkId)].find((each) => addressOf(each, own) === address)
   return {
     source,
     to: address,
@@ -129,7 +120,7 @@ function pairToAddress(
       from: {
         name: source.name,
         node: catalog.nameOf("nodes", source.nodeId),
-        ip: addressOf(source, ip.family) ?? bareIp(source.ip ?? ""),
+        ip: addressOf(source, own) ?? bareIp(source.ip ?? ""),
       },
       to: { name: owner?.name ?? null, node: owner ? catalog.nameOf("nodes", owner.nodeId) : null, ip: address },
     },

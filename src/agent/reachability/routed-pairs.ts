@@ -8,6 +8,9 @@ import { askInside, firstHop, type RouteContext, suggestRoute, usableAddresses }
 
 type Request = Parameters<typeof pairOf>[1]
 
+/** The `distance` of an address without a path; 0 is a shared network, 1 a path by routers. */
+const UNCONNECTED = 2
+
 /** As `pairOf`, with its errors, but also for a workload behind a router or on a wire. */
 export async function routedPairOf(context: RouteContext, request: Request): Promise<PingPair> {
   try {
@@ -27,22 +30,15 @@ async function pairByRoutes(context: RouteContext, request: Request, refusal: Ov
   )
   const candidates = await candidatesOf(context, sources, request)
   if (!candidates[0]) throw refusal
-  const { insides, silence } = await askInside(
-    context,
-    sources,
-    candidates.map(({ to }) => to),
-  )
+  const addresses = candidates.map(({ to }) => to)
+  const { insides, silence } = await askInside(context, sources, addresses)
   const sideOf = ({ name, nodeId }: EndpointRecord, ip: string) => ({ name, node: catalog.nameOf("nodes", nodeId), ip })
   for (const { target, to } of candidates)
     for (const source of sources) {
       const route = insides.get(source.id)?.routed.find((each) => each.to === to)
-      if (route)
-        return {
-          source,
-          to,
-          onLink: false,
-          sides: { network: null, from: sideOf(source, route.from), to: sideOf(target, to) },
-        }
+      if (!route) continue
+      const sides = { network: null, from: sideOf(source, route.from), to: sideOf(target, to) }
+      return { source, to, onLink: false, sides }
     }
   const { target, to, distance } = candidates[0]
   if (distance === UNCONNECTED) throw refusal
@@ -54,15 +50,11 @@ async function pairByRoutes(context: RouteContext, request: Request, refusal: Ov
   throw new OvlError(refusal.code, `${refusal.message}; ${why}`, { kind: refusal.kind, hint })
 }
 
-const UNCONNECTED = 2
-
 /** The target's addresses: those on a shared network first, then those behind a router. IPv4 comes before IPv6. */
 async function candidatesOf(context: RouteContext, sources: readonly EndpointRecord[], { to: name, family }: Request) {
   const targets = endpointsNamed(context.catalog, name)
-  const { insides } = await askInside(
-    context,
-    targets.filter(({ ip }) => ip === null),
-  )
+  const onWires = targets.filter(({ ip }) => ip === null)
+  const { insides } = await askInside(context, onWires)
   return targets
     .flatMap((target) => {
       const hop = firstHop(context.catalog, sources, target)

@@ -1,5 +1,6 @@
 /** Addresses and routes that exist only inside workloads: this node's answer, and the requests to other nodes. */
-import { bareIp, familyOf, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { INSIDE_ENDPOINTS_MAX, type Inside, type InsideRequest } from "../../model/diagnostics/trace.ts"
@@ -17,8 +18,7 @@ export interface RouteContext {
 
 /** A route on this network has a workload as its next hop that the catalog does not know by the destination. */
 export function leadsToRouter(network: NetworkRecord, to: string, via: string | null): boolean {
-  if (via !== null) return !gatewaysOf(network).includes(via)
-  return !network.subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), parseIp(to)!))
+  return via === null ? !subnetOfAddress(network.subnets, to) : !gatewaysOf(network).includes(via)
 }
 
 export function readInside(

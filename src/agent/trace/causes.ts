@@ -1,11 +1,12 @@
 /** Finds the first broken step of a trace and its cause. Pure. */
 import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
+import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { commandInWorkload } from "./local-end.ts"
 import { addressesIn, type Loss, lossOf, type Step, type TraceFacts } from "./steps.ts"
-import { ownerOf, subnetOf, type TracePlan } from "./trace-plan.ts"
+import { ownerOf, type TracePlan } from "./trace-plan.ts"
 
 export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
   /** Index of the broken step. */
@@ -96,10 +97,12 @@ function lostAt(facts: TraceFacts, steps: readonly Step[], { last, next }: Loss)
         : `${side.workload} receives the packet and does not answer`
     return { step: last, code: "trace_no_answer", detail, hint, open: "rule" }
   }
-  const detail =
-    place === "interface" && !inbound
-      ? `the ${isBack ? "answer" : "packet"} does not leave ${side.workload}: no answer to ARP, or its firewall drops it`
-      : `the packet does not reach ${side.places[place].at}`
+  const what = isBack ? "answer" : "packet"
+  let detail = `the packet does not reach ${side.places[place].at}`
+  if (place === "interface" && !inbound)
+    detail = `the ${what} does not leave ${side.workload}: no answer to ARP, or its firewall drops it`
+  else if (place === "interface")
+    detail = `${side.workload} does not accept the ${what}: its firewall or rp_filter drops it`
   return { step: next, code: "trace_dropped", detail, hint, open: "rule" }
 }
 
@@ -168,7 +171,7 @@ function otherNetwork({ plan }: TraceFacts, steps: readonly Step[]): Cause {
   const owner = `on ${network.name}, ${to} is ${target ? target.name : "not an endpoint"}`
   const hint = `ovl endpoint ls --network ${network.name}`
   if (!twin) return { step, code: "trace_neighbour", detail: owner, hint }
-  const apart = `${twin.endpoint.name} is on ${twin.network}, a separate network with the same subnet ${subnetOf(plan)}`
+  const apart = `${twin.endpoint.name} is on ${twin.network}, a separate network with the same subnet ${subnetOfAddress(network.subnets, to)?.subnet}`
   return { step, code: "no_shared_network", detail: `${apart}; ${owner}`, hint }
 }
 
@@ -196,7 +199,7 @@ function tooLarge({ plan, source, target }: TraceFacts, steps: readonly Step[], 
   const size = plan.sizes.at(-1)!
   const cause = { step: next, code: "path_mtu" }
   if (last < 0) {
-    const detail = `${size} bytes do not fit the ${source.places.interface.outbound}`
+    const detail = `${size} bytes ${plan.leg ? "are too large;" : "do not fit the"} ${source.places.interface.outbound}`
     return { ...cause, detail, hint: `ovl network inspect ${plan.network.name}` }
   }
   const passing = steps.findLast(({ sighting }) => sighting)!.sighting!.size

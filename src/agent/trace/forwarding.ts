@@ -2,7 +2,7 @@
 import type { Kernel } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { deviceSysctl } from "../../model/dataplane.ts"
-import type { TraceOnward } from "../../model/diagnostics/trace.ts"
+import type { TraceOnward, TracePacket } from "../../model/diagnostics/trace.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { commandIn, type FoundRoute, findRoute, type LocalEnd } from "./local-end.ts"
 import type { WorkloadFrame } from "./observation-points.ts"
@@ -18,25 +18,33 @@ export function onwardOf(kernel: Kernel, end: LocalEnd, frames: readonly Workloa
   if (netns === null || !(isOrigin || arrival)) return null
   const left = departureOf(end, frames, arrival)
   const isHidden = isGuest(endpoint) && !isOrigin
-  const packet = left
-    ? { kind: left.kind, from: left.from, to: left.to, ttl: left.ttl, isForwarded: left.kind === arrival?.kind }
-    : isHidden
-      ? null
-      : expectedPacket(kernel, end, arrival)
-  if (packet === null) return null
+  if (isHidden && !left) return null
+  const packet = left ? packetOf(left, left.kind === arrival?.kind) : expectedPacket(kernel, end, arrival)
   const found = isHidden ? null : routeOf(kernel, end, packet, arrival)
-  // Rules by mark or port can choose another route than a lookup by addresses.
   const route = !left || frames.some(({ outgoing, device }) => outgoing && device === found?.device) ? found : null
   const device = left?.device ?? route?.device ?? null
   const exit = exitAt(end, left?.netns ?? netns, device)
-  const how = route ? `route ${route.text}` : `dev ${device}${isHidden ? "; the routes of a guest cannot be read" : ""}`
+  const via = (left && exit && !isHidden ? otherNextHop(kernel, left, route) : null) ?? route?.via ?? null
+  const seen = `dev ${device}${isHidden ? "; the routes of a guest cannot be read" : ""}`
+  const how = route?.via === via ? `route ${route.text}` : via ? `${seen} to the neighbour ${via}` : seen
   const [before, after] = [packet.isForwarded ? arrival! : packet, packet].map(({ from, to }) => `${from} > ${to}`)
   const verb = packet.isForwarded ? "forwards" : arrival ? "answers" : "sends"
   return {
-    ...{ packet, device, exit, via: route?.via ?? null, mac: left?.mac ?? null },
+    ...{ packet, device, exit, via, mac: left?.mac ?? null },
     detail: `${endpoint.workload} ${verb}: ${how}${before === after ? "" : `; NAT ${before} becomes ${after}`}`,
     refusal: arrival && !left ? refusalOf(kernel, end, arrival) : null,
   }
+}
+
+function packetOf({ kind, from, to, port, ttl }: WorkloadFrame, isForwarded: boolean): TracePacket {
+  return { kind, from, to, port, ttl, isForwarded }
+}
+
+/** Rules by mark or port, and multipath routes, can choose another next hop than a lookup. Null if the lookup was right. */
+function otherNextHop({ diagnostics }: Kernel, left: WorkloadFrame, route: FoundRoute | null): string | null {
+  const owners = diagnostics.neighbours(left.netns).flatMap(({ ip, mac }) => (mac === left.mac ? ip : []))
+  if (owners.includes(route?.via ?? left.to)) return null
+  return owners.find((ip) => familyOf(ip) === familyOf(left.to)) ?? owners[0] ?? null
 }
 
 /** At the device that routes the packet, which may be a bridge or macvlan above the endpoint's interface. */
@@ -58,9 +66,10 @@ function departureOf(end: LocalEnd, frames: readonly WorkloadFrame[], arrival: W
   const isExit = ({ netns, device }: WorkloadFrame) => exitAt(end, netns, device) !== null
   const isHidden = isGuest(end.endpoint)
   const { kind, ttl } = arrival ?? { kind: "request", ttl: TTL_MAX }
+  const answersItself = !frames.some((each) => !each.outgoing && each.kind !== "request" && !each.isForOtherHost)
   // A bridge keeps the TTL. The frames of guests include those of the previous hop, if that is a guest too.
   const follows = (each: WorkloadFrame) =>
-    each.kind === kind ? each.ttl <= ttl - Number(isHidden) : kind === "request"
+    each.kind === kind ? each.ttl <= ttl - Number(isHidden) : kind === "request" && (answersItself || isHidden)
   return frames
     .filter((each) => each.outgoing && follows(each) && (isExit(each) || !isHidden))
     .sort(
@@ -77,18 +86,14 @@ function exitAt({ exits }: LocalEnd, netns: string, device: string | null): Trac
 }
 
 /** The packet that should have left. */
-function expectedPacket(
-  kernel: Kernel,
-  { task, route }: LocalEnd,
-  arrival: WorkloadFrame | undefined,
-): TraceOnward["packet"] {
-  const own = { ttl: TTL_MAX, isForwarded: false }
+function expectedPacket(kernel: Kernel, { task, route }: LocalEnd, arrival: WorkloadFrame | undefined): TracePacket {
+  const own = { port: task.ports?.called ?? null, ttl: TTL_MAX, isForwarded: false }
   if (!arrival) return { kind: "request", from: route?.source ?? task.from, to: task.to, ...own }
   const { kind, from, to, ttl } = arrival
   const isLocal = isOwnAddress(kernel, arrival)
   if (isLocal && kind === "request") return { kind: "reply", from: to, to: from, ...own }
   // An answer to a router's own address is one to a packet that had source NAT there.
-  return { kind, from, to: isLocal ? (task.leg?.origin.from ?? to) : to, ttl: ttl - 1, isForwarded: true }
+  return { ...packetOf(arrival, true), to: isLocal ? (task.leg?.origin.from ?? to) : to, ttl: ttl - 1 }
 }
 
 function isOwnAddress({ diagnostics }: Kernel, { netns, to }: WorkloadFrame): boolean {
@@ -96,12 +101,7 @@ function isOwnAddress({ diagnostics }: Kernel, { netns, to }: WorkloadFrame): bo
 }
 
 /** A forwarded packet is routed after destination NAT and before source NAT. */
-function routeOf(
-  kernel: Kernel,
-  end: LocalEnd,
-  packet: TraceOnward["packet"],
-  arrival?: WorkloadFrame,
-): FoundRoute | null {
+function routeOf(kernel: Kernel, end: LocalEnd, packet: TracePacket, arrival?: WorkloadFrame): FoundRoute | null {
   if (!arrival) return end.route
   const { netns, from, device } = arrival
   const exact = packet.isForwarded
@@ -129,10 +129,13 @@ function refusalOf(kernel: Kernel, { endpoint }: LocalEnd, arrival: WorkloadFram
     const key = isOff(FORWARDING[family]) ? FORWARDING[family] : forwarding
     return refusal(`${endpoint.workload} does not have ${to} and does not forward: ${key} is 0`, [key], 1)
   }
+  if (diagnostics.route(netns, to, from, device) || !diagnostics.route(netns, to, null)) return null
   const filters = ["all", device].map((each) => deviceSysctl(4, each, "rp_filter")).filter((key) => !isOff(key))
-  if (family === 6 || filters.length === 0 || diagnostics.route(netns, to, from, device)) return null
   const back = findRoute(kernel, netns, from, null)
-  if (back?.device === device || !diagnostics.route(netns, to, null)) return null
+  if (family === 6 || filters.length === 0 || back?.device === device) {
+    const detail = `${endpoint.workload} has a route to ${to}, but not for packets from ${from} at ${device}`
+    return { code: "trace_route", detail, hint: commandIn(netns, `ip -${family} rule show`) }
+  }
   const why = back ? `its route back is ${back.text}` : "it has no route back"
   return refusal(`rp_filter of ${endpoint.workload} drops packets from ${from} at ${device}: ${why}`, filters, 0)
 }

@@ -91,7 +91,7 @@ function neighbourFault(diagnostics: Diagnostics, end: LocalEnd, netns: string):
   const { role, task, endpoint, network, peer, peerIp } = end
   // A router may answer ARP with a further MAC, as VRRP does.
   if (peer === null || (task.leg && (network.allowSpoof || role === "target"))) return null
-  const macs = diagnostics.neighbourMacs(netns, peerIp)
+  const macs = diagnostics.neighbours(netns).flatMap(({ ip, mac }) => (ip === peerIp ? mac : []))
   if (macs.length === 0 || macs.includes(peer.mac)) return null
   const detail = `${endpoint.workload} has the neighbour ${peerIp} at ${macs[0]}, but ${peer.name} has ${peer.mac}`
   const hint = commandIn(netns, `ip neigh del ${peerIp} dev ${endpoint.ifname}`)

@@ -37,12 +37,10 @@ export function followLegs(context: RunContext, first: TraceFacts, named: Endpoi
   const sizes = [
     ...new Set(plan.sizes.map((size) => (plan.hasSize ? size : Math.max(plan.sizes[0]!, Math.min(size, fitting))))),
   ]
-  const origin = { id: at.id, from: onward.packet.from, to: plan.to }
+  const origin = { id: at.id, from: onward.packet.from, to: plan.to, port: plan.ports?.called ?? null }
   const isWorking = isAnswered(source.sightings, sizes.at(-1)) && source.sightings.every(({ kind }) => kind !== "reset")
-  return new LegWalk({ ...context, plan: { ...plan, sizes }, origin, named, hasAnswer }, isWorking).follow({
-    at,
-    onward,
-  })
+  const journey = { ...context, plan: { ...plan, sizes }, origin, named, hasAnswer }
+  return new LegWalk(journey, isWorking).follow({ at, onward })
 }
 
 class LegWalk {
@@ -50,7 +48,8 @@ class LegWalk {
   /** The first run has shown that the path works, so a leg that cannot be followed is not a break. */
   readonly #isWorking: boolean
   readonly #path: RoutedPath = { hops: [], warnings: [], hasChanged: false }
-  readonly #legs: TracePlan[] = []
+  /** The sender of each leg so far, by `legKey`. */
+  readonly #senders = new Map<string, string>()
   /** The time within which the packet has reached the last workload. */
   #waitMs = WAITS_MS[0]!
 
@@ -67,13 +66,13 @@ class LegWalk {
   /** Adds the hops of one leg. Null at the end of the path. */
   async #advance(position: Position): Promise<Position | null> {
     const { at, onward } = position
-    const impostor = impostorAt(position, this.#journey.named)
+    const impostor = impostorAt(position, this.#journey)
     if (impostor) return this.#break(this.#departure(position), impostor)
     const leg = await nextLeg(this.#journey, at, onward)
     if ("code" in leg) return this.#end(this.#departure(position), leg)
     const loop = this.#loopAt(leg)
     if (loop) return this.#end(this.#departure(position), loop)
-    this.#legs.push(leg)
+    this.#senders.set(legKey(leg), leg.source.workload)
     return this.#cross(leg, position)
   }
 
@@ -83,9 +82,9 @@ class LegWalk {
     const waitMs = Math.max(this.#waitMs, SECOND_WAIT_MS)
     this.#add(leg, this.#isWorking ? diagnose(facts) : await refined(this.#journey, facts, waitMs))
     const last = this.#path.hops.at(-1)!
-    const { at, onward } = receiverOf(facts)
+    const { at, onward, isHome } = receiverOf(facts, this.#journey)
     if (!last.ok && !this.#isWorking) return null
-    if (last.ok && this.#isHome(facts)) return onward?.refusal ? this.#break(last, onward.refusal) : null
+    if (last.ok && isHome) return onward?.refusal ? this.#break(last, onward.refusal) : null
     if (last.ok && onward) return { at, onward }
     if (!last.ok) this.#path.hops.pop()
     this.#path.hasChanged = !last.ok && !facts.silent
@@ -94,37 +93,21 @@ class LegWalk {
 
   async #watch(leg: TracePlan, waitMs = this.#waitMs): Promise<TraceFacts> {
     const facts = await run(this.#journey, leg, { waitMs, withRules: false })
-    const { onward } = receiverOf(facts)
-    const isPassedOn = this.#isHome(facts) || (onward && (onward.mac !== null || !this.#isWorking))
+    const { onward, isHome } = receiverOf(facts, this.#journey)
+    const isPassedOn = isHome || (onward && (onward.mac !== null || !this.#isWorking))
     const isCrossed = isPassedOn && diagnose(facts).hops.every(({ ok, code }) => ok || code === "trace_port_closed")
     if (isCrossed) this.#waitMs = waitMs
     const longer = WAITS_MS.find((each) => each > waitMs)
     return isCrossed || facts.silent || longer === undefined ? facts : this.#watch(leg, longer)
   }
 
-  /** The leg ends with the answer at the source. */
-  #isHome(facts: TraceFacts): boolean {
-    const { plan, target } = facts
-    const receiver = isWayBack(plan) ? target : (plan.path === "egress" || !target) && facts.source
-    return Boolean(receiver && receiver.workload === this.#journey.plan.source.workload)
-  }
-
-  #loopAt({ source, target, leg }: TracePlan): Stop | null {
-    const { kind, to } = leg!.packet
-    const start = this.#legs.findIndex(
-      (each) =>
-        each.source.id === source.id &&
-        each.target?.id === target?.id &&
-        each.leg!.packet.kind === kind &&
-        each.leg!.packet.to === to,
-    )
-    const hint = routeQuery(source, to)
-    if (start < 0)
-      return this.#legs.length < LEGS_MAX
-        ? null
-        : { code: "trace_route", detail: `the path has more than ${LEGS_MAX} legs`, hint }
-    const names = [...this.#legs.slice(start).map((each) => each.source.workload), source.workload]
-    return { code: "trace_route", detail: `the routes to ${to} form a loop: ${names.join(" > ")}`, hint }
+  #loopAt(leg: TracePlan): Stop | null {
+    const { to } = leg.leg!.packet
+    const stop = (detail: string) => ({ code: "trace_route", detail, hint: routeQuery(leg.source, to) })
+    const start = [...this.#senders.keys()].indexOf(legKey(leg))
+    if (start < 0) return this.#senders.size < LEGS_MAX ? null : stop(`the path has more than ${LEGS_MAX} legs`)
+    const names = [...this.#senders.values(), leg.source.workload].slice(start)
+    return stop(`the routes to ${to} form a loop: ${names.join(" > ")}`)
   }
 
   #add(leg: TracePlan, { hops, warnings }: Diagnosis): void {
@@ -163,16 +146,26 @@ class LegWalk {
   }
 }
 
-/** The workload that has the packet after the leg: the target, or the sender again if the leg includes the answer. */
-function receiverOf({ plan, source, target }: TraceFacts) {
-  if (target && plan.path === "overlay") return { at: plan.target!, onward: target.onward }
-  return { at: plan.source, onward: isWayBack(plan) ? null : source.onward }
+function legKey({ source, target, leg }: TracePlan): string {
+  return `${source.id} ${target?.id} ${leg!.packet.kind} ${leg!.packet.to}`
 }
 
-/** Another workload than the named one answers. The tap devices of one guest have different names. */
-function impostorAt({ at, onward: { packet } }: Position, named: EndpointRecord | null): Stop | null {
-  if (packet.kind === "request" || packet.isForwarded || !named || named.workload === at.workload || isGuest(at))
-    return null
+/**
+ * The workload that has the packet after the leg: the target, or the sender again if the leg includes the answer.
+ * `isHome`: it is the source of the trace, with the answer.
+ */
+function receiverOf({ plan, source, target }: TraceFacts, journey: Journey) {
+  const isSource = ({ workload }: EndpointRecord) => workload === journey.plan.source.workload
+  const isBack = isWayBack(plan)
+  if (target && plan.path === "overlay")
+    return { at: plan.target!, onward: target.onward, isHome: isBack && isSource(plan.target!) }
+  return { at: plan.source, onward: isBack ? null : source.onward, isHome: !isBack && isSource(plan.source) }
+}
+
+/** Another workload than the named one answers for its address. The tap devices of one guest have different names. */
+function impostorAt({ at, onward: { packet } }: Position, { named, origin }: Journey): Stop | null {
+  const answers = packet.kind !== "request" && !packet.isForwarded && packet.from === origin.to
+  if (!answers || !named || named.workload === at.workload || isGuest(at)) return null
   const detail = `${at.workload} has ${packet.from} and answers in place of ${named.workload}`
   return { code: "trace_neighbour", detail, hint: `ovl endpoint inspect ${named.name}` }
 }

@@ -36,15 +36,10 @@ export async function nextLeg(journey: Journey, at: EndpointRecord, onward: Trac
     return { code: "trace_silent", detail, hint: routeQuery(at, packet.to) }
   }
   const network = catalog.networks.get(source.networkId)!
-  const leg = {
-    ...journey.plan,
-    source,
-    network,
-    from: packet.from,
-    to: packet.to,
-    twin: null,
-    leg: { origin, packet },
-  }
+  const { from, kind, port } = packet
+  // Destination NAT may have changed the port.
+  const ports = kind === "request" && port !== null ? { called: port, inner: port } : journey.plan.ports
+  const leg = { ...journey.plan, source, network, from, to: packet.to, ports, twin: null, leg: { origin, packet } }
   if (exit.way === "egress") return byEgress(catalog, leg)
   const to = via ?? packet.to
   const found = gatewaysOf(network).includes(to) ? { target: null } : await findNextHop(journey, source, to, onward)

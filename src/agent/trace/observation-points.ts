@@ -1,12 +1,11 @@
 /** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the path. */
 import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/kernel.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../../model/dataplane.ts"
-import type { TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
+import type { TracePacket, TracePlace, TraceSighting } from "../../model/diagnostics/trace.ts"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
-import { conditionOf, vxlanCondition } from "../../packets/filter/condition.ts"
-import { parseFilter } from "../../packets/filter/expression.ts"
-import { identifierOf, readMark, readTtl, type SeenMark } from "../../packets/trace-mark.ts"
+import { any, inTransportHeader, isProtocol, match, vxlanCondition } from "../../packets/filter/condition.ts"
+import { readMark, readTtlAndPort } from "../../packets/trace-mark.ts"
 import type { LocalEnd } from "./local-end.ts"
 
 const SNAPLEN_BYTES = 256
@@ -14,14 +13,10 @@ const SNAPLEN_BYTES = 256
 const FRAMES_MAX = 2_048
 
 /** A frame of the trace at an interface inside a workload. */
-export interface WorkloadFrame {
+export interface WorkloadFrame extends Omit<TracePacket, "isForwarded"> {
   netns: NamespacePath
   device: string
   outgoing: boolean
-  kind: Exclude<SeenMark["kind"], "error">
-  from: string
-  to: string
-  ttl: number
   /** Of the destination. */
   mac: string
   isForOtherHost: boolean
@@ -83,12 +78,12 @@ export class ObservationPoints {
     const inner = bytes.subarray(vxlan?.innerAt ?? 0)
     const mark = readMark(inner, Buffer.from(end.task.token, "hex"))
     if (!mark || (vxlan && end.task.way === "egress")) return
-    const [{ kind }, ttl, packet] = [mark, readTtl(inner), end.task.leg?.packet]
+    const [{ kind }, { ttl, port }, packet] = [mark, readTtlAndPort(inner), end.task.leg?.packet]
     if (packet?.kind === kind && ttl > packet.ttl) return
     const device = this.#captures.get(netns)!.interfaceName(interfaceIndex) ?? ""
     if (kind !== "error" && workloadNamespaces(end).includes(netns)) {
       const { macs, ips } = decodeFrame(inner)
-      const frame = { netns, device, outgoing, kind, ttl, ...ips!, mac: macs.to, isForOtherHost }
+      const frame = { netns, device, outgoing, kind, ttl, port, ...ips!, mac: macs.to, isForOtherHost }
       this.#frames.set(`${netns} ${device} ${outgoing} ${kind} ${ttl}`, frame)
     }
     const place = vxlan ? "underlay" : placeOf(end, netns, device)
@@ -117,11 +112,13 @@ function placeOf({ netns: own, bridge, task }: LocalEnd, netns: NamespacePath, d
   return isEgress || device === "lo" ? null : "underlay"
 }
 
-/** Names no address, as NAT changes them, and leaves the workloads' own connections in the kernel. */
+/** ICMP, and TCP by the trace's sequence or acknowledgement number: NAT changes addresses and ports. */
 function filterOf({ task, network, vxlanPort }: LocalEnd): Uint8Array {
-  const inner = parseFilter(`icmp or icmp6 or port ${identifierOf(Buffer.from(task.token, "hex"))}`)
+  const sequence = Buffer.from(task.token, "hex").readUInt32BE(0)
+  const numbers = [match(4, 4, sequence), match(8, 4, (sequence + 1) >>> 0)]
+  const inner = (at: number) => any([isProtocol("icmp", at), isProtocol("icmp6", at), inTransportHeader(numbers, at)])
   const tunnels = ([4, 6] as const).map((family) =>
     vxlanCondition({ family, port: vxlanPort, vnis: [network.vni], inner }),
   )
-  return compileFilter({ kind: "or", parts: [conditionOf(inner), ...tunnels] }, SNAPLEN_BYTES, "any")
+  return compileFilter(any([inner(0), ...tunnels]), SNAPLEN_BYTES, "any")
 }

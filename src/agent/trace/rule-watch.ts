@@ -6,7 +6,7 @@ import { HOST_NAMESPACE, type NamespacePath } from "../../model/dataplane.ts"
 import type { TraceFault } from "../../model/diagnostics/trace.ts"
 import { CHAIN_PREFIX, TABLES, TUNNEL_TABLE, USER_CHAIN } from "../../model/firewall.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
-import { identifierOf } from "../../packets/trace-mark.ts"
+import { readPayloadMark } from "../../packets/trace-mark.ts"
 import { commandIn, type LocalEnd } from "./local-end.ts"
 
 /** UDP, VXLAN, Ethernet and IP headers before the inner transport header, by the inner family. */
@@ -61,7 +61,7 @@ function marksOf({ task, tunnelPath }: LocalEnd): TransportMark[] {
     value.writeUIntBE(number >>> 0, 0, bytes)
     return { offset, value }
   }
-  const marked = [0, INNER_TRANSPORT_AT[familyOf(task.to)]].flatMap((base) =>
+  const marked = [0, INNER_TRANSPORT_AT[familyOf((task.leg?.packet ?? task).to)]].flatMap((base) =>
     task.ports ? [at(base + 4, word), at(base + 8, word + 1)] : [at(base + 8, word)],
   )
   // Encrypted packets have no mark.
@@ -76,17 +76,16 @@ function packetOf({ network, transport }: RuleVerdict, { task, vxlanPort }: Loca
   if (protocol === undefined || transport.length < 8) return null
   const ip = (at: number) => formatIp({ family, value: BigInt(`0x${network.toString("hex", at, at + bytes)}`) })
   const packet = { family, protocol, from: ip(fromAt), to: ip(fromAt + bytes) } as const
-  const own = identifierOf(Buffer.from(task.token, "hex"))
-  const [sport, dport, identifier] = [0, 2, 4].map((at) => transport.readUInt16BE(at))
+  const [sport, dport] = [0, 2].map((at) => transport.readUInt16BE(at))
   if (protocol === "udp") {
     const port = [`dport ${dport}`, `sport ${sport}`].find((each) =>
       [`dport ${vxlanPort}`, ...TUNNEL_PORTS].includes(each),
     )
     return port ? { ...packet, port } : null
   }
-  if (protocol !== "tcp") return identifier === own ? { ...packet, port: null } : null
-  if (sport === own) return { ...packet, port: `dport ${dport}` }
-  return dport === own ? { ...packet, port: `sport ${sport}` } : null
+  const kind = readPayloadMark(network[protocolAt]!, transport, Buffer.from(task.token, "hex"))?.kind
+  if (kind === undefined) return null
+  return { ...packet, port: protocol !== "tcp" ? null : kind === "request" ? `dport ${dport}` : `sport ${sport}` }
 }
 
 function ruleName({ family, table, chain, handle }: RuleVerdict): string {

@@ -1,5 +1,5 @@
 /** The two ends of a trace, or of one leg of it, and the path between them. Pure. */
-import { bareIp, parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import type { TraceRequest, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
@@ -78,9 +78,4 @@ function publishedAt(catalog: Catalog, source: EndpointRecord, address: string, 
     if (mapping) return { endpoint, port: mapping.port + hostPort - mapping.hostPort }
   }
   return null
-}
-
-/** The subnet of the source's network that has the traced address. */
-export function subnetOf({ network, to }: TracePlan): string | undefined {
-  return network.subnets.find(({ subnet }) => subnetContains(parseSubnet(subnet), parseIp(to)!))?.subnet
 }

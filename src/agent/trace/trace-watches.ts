@@ -3,7 +3,8 @@ import { sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { TraceEnd, TraceFault, TraceTask } from "../../model/diagnostics/trace.ts"
+import type { TraceEnd, TraceFault, TraceLeg, TraceSighting, TraceTask } from "../../model/diagnostics/trace.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
 import { encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
 import { driftFaults } from "./drift-faults.ts"
 import { onwardOf } from "./forwarding.ts"
@@ -52,6 +53,9 @@ class Watch {
   readonly #ends: { end: LocalEnd; faults: TraceFault[] }[]
   readonly #points: ObservationPoints
   readonly #rules: Map<LocalEnd, RuleWatch>
+  readonly #sender: Sender | null
+  /** The sender's count before the first packet. */
+  readonly #delivered: number | null
   #closeAt: number
   #report: Promise<TraceEnd[]> | null = null
 
@@ -61,6 +65,8 @@ class Watch {
     const ends = localEnds(host, task)
     // Collect faults before the first packet is sent, since the daemon may repair them at any moment.
     this.#ends = ends.map((end) => ({ end, faults: [...driftFaults(host, end), ...hostFaults(host, end)] }))
+    this.#sender = senderOf(host, task, ends)
+    this.#delivered = this.#countDelivered()
     this.#points = new ObservationPoints(host.kernel.sockets, ends)
     this.#rules = new Map(task.withRules ? ends.map((end) => [end, new RuleWatch(host.kernel.diagnostics, end)]) : [])
     this.#closeAt = host.clock.monotonic() + WATCH_MAX_MS
@@ -78,23 +84,36 @@ class Watch {
   async #sendAndReport(): Promise<TraceEnd[]> {
     await this.#send()
     this.#points.read()
-    return this.#ends.map(({ end, faults }) => ({
-      role: end.role,
-      watched: this.#points.watched(end),
-      sightings: this.#points.sightings(end),
-      places: placeDetails(end),
-      onward: onwardOf(this.#host.kernel, end, this.#points.frames(end)),
-      faults: [...faults, ...(this.#rules.get(end)?.faults() ?? [])]
-        .sort((a, b) => Number(a.stops === "none") - Number(b.stops === "none"))
-        .slice(0, FAULTS_MAX),
-    }))
+    return this.#ends.map(({ end, faults }) => {
+      const onward = onwardOf(this.#host.kernel, end, this.#points.frames(end))
+      return {
+        role: end.role,
+        watched: this.#points.watched(end),
+        sightings: onward?.refusal ? this.#points.sightings(end) : this.#accepted(end),
+        places: placeDetails(end),
+        onward,
+        faults: [...faults, ...(this.#rules.get(end)?.faults() ?? [])]
+          .sort((a, b) => Number(a.stops === "none") - Number(b.stops === "none"))
+          .slice(0, FAULTS_MAX),
+      }
+    })
+  }
+
+  /** Frames are read before the workload's firewall. An answer has not passed it if the sender has received nothing. */
+  #accepted(end: LocalEnd): TraceSighting[] {
+    const sightings = this.#points.sightings(end)
+    if (end.netns !== this.#sender?.netns || isGuest(end.endpoint) || !isAnswered(sightings)) return sightings
+    const isDropped = this.#delivered !== null && this.#delivered === this.#countDelivered()
+    return sightings.filter((each) => !(isDropped && isAnswered([each])))
+  }
+
+  #countDelivered(): number | null {
+    return this.#sender && this.#host.kernel.diagnostics.deliveredPackets(this.#sender.netns, familyOf(this.#sender.to))
   }
 
   /** Repeats the packets until the largest is answered. For a leg, it takes the whole time. */
   async #send(): Promise<void> {
-    const [{ clock, kernel }, task] = [this.#host, this.#task]
-    const source = task.leg ? undefined : this.#ends.find(({ end }) => end.role === "source")?.end
-    const sender = source ? senderOf(source) : originOf(this.#host, task)
+    const [{ clock, kernel }, task, sender] = [this.#host, this.#task, this.#sender]
     if (sender === null) return
     const until = clock.monotonic() + task.waitMs
     for (let sendAt = 0; clock.monotonic() < until; await sleep(clock, READ_MS)) {
@@ -103,7 +122,7 @@ class Watch {
         sendAt = clock.monotonic() + SEND_MS
       }
       this.#points.read()
-      if (source && isAnswered(this.#points.sightings(source), task.sizes.at(-1))) return
+      if (!task.leg && isAnswered(this.#accepted(this.#ends[0]!.end), task.sizes.at(-1))) return
     }
   }
 
@@ -118,31 +137,25 @@ class Watch {
   }
 }
 
-/** `from` is the source address that the workload's routes choose. */
-interface Sender {
-  netns: string
-  from: string
-  to: string
-}
+type Sender = Omit<TraceLeg["origin"], "id"> & { netns: string }
 
-function senderOf({ netns, route, task }: LocalEnd): Sender | null {
-  return netns === null || route === null ? null : { netns, from: route.source ?? task.from, to: task.to }
-}
-
-/** The sender of a leg's packets, if it is on this node. */
-function originOf({ catalog, nodeId }: TraceHost, { leg }: TraceTask): Sender | null {
-  const endpoint = leg && catalog.endpoints.get(leg.origin.id)
-  return endpoint?.nodeId === nodeId && endpoint.netns ? { ...leg!.origin, netns: endpoint.netns } : null
+/** Null unless the packets are sent from this node. The source is the first of its ends. */
+function senderOf({ catalog, nodeId }: TraceHost, task: TraceTask, [end]: readonly LocalEnd[]): Sender | null {
+  if (task.leg) {
+    const origin = catalog.endpoints.get(task.leg.origin.id)
+    return origin?.nodeId === nodeId && origin.netns ? { ...task.leg.origin, netns: origin.netns } : null
+  }
+  if (end?.role !== "source" || end.netns === null || end.route === null) return null
+  return { netns: end.netns, from: end.route.source ?? task.from, to: task.to, port: task.ports?.called ?? null }
 }
 
 /**
  * Sends each packet of the task once. A refused packet, and each larger one, is not seen at the interface; routes, MTU or
  * rules say why.
  */
-function sendMarks(sockets: PacketSockets, { netns, from, to }: Sender, task: TraceTask): void {
-  const { ports, sizes } = task
+function sendMarks(sockets: PacketSockets, { netns, from, to, port }: Sender, task: TraceTask): void {
   const [token, family] = [Buffer.from(task.token, "hex"), familyOf(to)]
-  if (ports) return sockets.sendIp(netns, to, PROTOCOL.tcp, [encodeSynMark({ token, from, to, port: ports.called })])
-  const echoes = sizes.map((size) => encodeEchoMark(family, token, size))
+  if (port !== null) return sockets.sendIp(netns, to, PROTOCOL.tcp, [encodeSynMark({ token, from, to, port })])
+  const echoes = task.sizes.map((size) => encodeEchoMark(family, token, size))
   sockets.sendIp(netns, to, family === 4 ? PROTOCOL.icmp : PROTOCOL.icmp6, echoes)
 }

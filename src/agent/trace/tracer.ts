@@ -34,18 +34,15 @@ export async function trace(own: TracerOptions, request: TraceRequest): Promise<
   const plan = planTrace(context.catalog, request, pair, twin)
   const to = twin?.name ?? pair.sides.to.name ?? plan.to
   const named = context.catalog.endpointsNamed(request.to).find(({ name }) => name === to) ?? null
+  const view = ({ hops, warnings }: Pick<TraceView, "hops" | "warnings">) => {
+    return { from: plan.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
+  }
   for (let attempt = 1; ; attempt++) {
     const facts = await run(context, plan, { waitMs: twin ? SECOND_WAIT_MS : WAIT_MS, withRules: false })
-    const routed = isRouted(context.catalog, facts)
-      ? await followLegs(
-          { ...context, catalog: await own.completeCatalog().catch(() => context.catalog) },
-          facts,
-          named,
-        )
-      : null
-    if (routed?.hasChanged && attempt < ATTEMPTS_MAX) continue
-    const { hops, warnings } = routed ?? (await refined(context, withOlderNodes(context.catalog, facts)))
-    return { from: plan.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
+    if (!isRouted(context.catalog, facts)) return view(await refined(context, withOlderNodes(context.catalog, facts)))
+    const catalog = await own.completeCatalog().catch(() => context.catalog)
+    const path = await followLegs({ ...context, catalog }, facts, named)
+    if (!path.hasChanged || attempt === ATTEMPTS_MAX) return view(path)
   }
 }
 

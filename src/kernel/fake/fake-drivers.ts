@@ -134,7 +134,8 @@ export function fakeDiagnostics(host: FakeHost): Diagnostics {
       const isUnreachable = [...host.namespaceAt(ns).unreachable].some(holds)
       return routes.find(({ via }) => via === null) ?? (isUnreachable ? null : (routes[0] ?? null))
     },
-    neighbourMacs: (ns, ip) => linksOf(ns).flatMap(({ neighbours }) => neighbours.get(ip)?.mac ?? []),
+    neighbours: (ns) => linksOf(ns).flatMap(({ neighbours }) => [...neighbours].map(([ip, { mac }]) => ({ ip, mac }))),
+    deliveredPackets: () => null,
     sysctl: (ns, key) => host.sysctlOf(ns, key),
     listeningPorts: () => [],
     listeningProcesses: () => [],

@@ -68,16 +68,19 @@ const packetSchema = z.object({
   kind: z.enum(["request", "reply", "reset"]),
   from: addressSchema,
   to: addressSchema,
+  /** The destination port; null for ICMP. */
+  port: z.int().nullable(),
   /** Frames with a higher TTL belong to earlier legs. */
   ttl: z.int(),
   /** The workload is a router for it. */
   isForwarded: z.boolean(),
 })
+export type TracePacket = z.infer<typeof packetSchema>
 
 /** The part of a routed path between two workloads, or between a workload and the outside. */
 const legSchema = z.object({
-  /** The endpoint that sends the packets of the whole trace, and their addresses there. */
-  origin: z.object({ id: idSchema, from: addressSchema, to: addressSchema }),
+  /** The endpoint that sends the packets of the whole trace, and their addresses and port there. */
+  origin: z.object({ id: idSchema, from: addressSchema, to: addressSchema, port: portSchema.nullable() }),
   packet: packetSchema,
 })
 export type TraceLeg = z.infer<typeof legSchema>

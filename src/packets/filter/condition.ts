@@ -22,6 +22,7 @@ export interface Match {
 
 const ETHERTYPES = { arp: 0x0806, ip: 0x0800, ip6: 0x86dd } as const
 const IP_PROTOCOLS = { icmp: [4, 1], icmp6: [6, 58], tcp: [null, 6], udp: [null, 17] } as const
+const PORT_OFFSETS: Record<Side, number[]> = { src: [0], dst: [2], either: [0, 2] }
 /** UDP and VXLAN headers. */
 const VXLAN_HEADERS_BYTES = 16
 /** Loads from SKF_AD_OFF on give what the kernel knows about a frame (include/uapi/linux/filter.h). */
@@ -45,16 +46,19 @@ export function conditionOf(expression: Expression, base = 0): Condition {
     case "net":
       return isNet(expression.subnet, expression.side, base)
     case "port":
-      return isPort(expression.port, expression.side, base)
+      return inTransportHeader(
+        PORT_OFFSETS[expression.side].map((at) => match(at, 2, expression.port)),
+        base,
+      )
   }
 }
 
-/** VXLAN packets of these networks that contain a frame of which `inner` is true. */
+/** VXLAN packets of these networks that contain a frame of which `inner` is true. It gets the offset of that frame. */
 export function vxlanCondition(options: {
   family: 4 | 6
   port: number
   vnis: readonly number[]
-  inner: Expression | null
+  inner: ((base: number) => Condition) | null
 }): Condition {
   const { family, port, vnis, inner } = options
   const udpAt = ETHERNET_BYTES + (family === 4 ? 20 : 40)
@@ -62,11 +66,11 @@ export function vxlanCondition(options: {
     isIpProtocol(family, 17, 0),
     match(udpAt + 2, 2, port),
     any(vnis.map((vni) => ({ ...match(udpAt + 12, 4, vni * 256), mask: 0xffffff00 }))),
-    ...(inner ? [conditionOf(inner, udpAt + VXLAN_HEADERS_BYTES)] : []),
+    ...(inner ? [inner(udpAt + VXLAN_HEADERS_BYTES)] : []),
   )
 }
 
-function match(at: number, size: Match["size"], value: number): Match {
+export function match(at: number, size: Match["size"], value: number): Match {
   return { kind: "match", at, size, value }
 }
 
@@ -96,7 +100,7 @@ function isEthertype(type: keyof typeof ETHERTYPES, base: number): Condition {
   return match(base + 12, 2, ETHERTYPES[type])
 }
 
-function isProtocol(protocol: Protocol, base: number): Condition {
+export function isProtocol(protocol: Protocol, base: number): Condition {
   if (protocol === "arp" || protocol === "ip" || protocol === "ip6") return isEthertype(protocol, base)
   const [family, number] = IP_PROTOCOLS[protocol]
   if (family !== null) return isIpProtocol(family, number, base)
@@ -133,18 +137,17 @@ function isWithin({ family, address, prefix }: Subnet, at: number): Condition {
   return all(...parts)
 }
 
-/** Only the first fragment of a packet has ports. */
-function isPort(port: number, side: Side, base: number): Condition {
+/** One of the matches holds in the TCP or UDP header, which only the first fragment of a packet has. */
+export function inTransportHeader(matches: Match[], base: number): Condition {
   const ipAt = base + ETHERNET_BYTES
-  const places = [...(side === "dst" ? [] : [0]), ...(side === "src" ? [] : [2])]
   const hasPorts = (at: number) => any([match(at, 1, 6), match(at, 1, 17)])
   return any([
     all(
       isEthertype("ip", base),
       hasPorts(ipAt + 9),
       { ...match(ipAt + 6, 2, 0), mask: 0x1fff },
-      any(places.map((at) => ({ ...match(at, 2, port), afterIpv4At: ipAt }))),
+      any(matches.map((each) => ({ ...each, afterIpv4At: ipAt }))),
     ),
-    all(isEthertype("ip6", base), hasPorts(ipAt + 6), any(places.map((at) => match(ipAt + 40 + at, 2, port)))),
+    all(isEthertype("ip6", base), hasPorts(ipAt + 6), any(matches.map((m) => ({ ...m, at: ipAt + 40 + m.at })))),
   ])
 }

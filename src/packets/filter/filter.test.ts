@@ -139,7 +139,12 @@ test("the kernel decides as a plain evaluation does, also inside VXLAN packets",
   for (let round = 0; round < 400; round++) {
     const expression = randomExpression(random, 3)
     const program = compileFilter(conditionOf(expression), 64)
-    const inVxlan = vxlanCondition({ family: 4, port: 4789, vnis: [256, 300], inner: expression })
+    const inVxlan = vxlanCondition({
+      family: 4,
+      port: 4789,
+      vnis: [256, 300],
+      inner: (at) => conditionOf(expression, at),
+    })
     const outerProgram = compileFilter(inVxlan, 4_000)
     const packets = Array.from({ length: 20 }, () => randomPacket(random))
     const expected = packets.map((packet) => evaluate(expression, packet))
