@@ -44,5 +44,7 @@ export const PROGRAM_START_MS = 5_000
 /** The same with a routing daemon, after a link has failed, and after its start: OSPF waits 40 s by default. */
 export const REROUTE_MS = 20_000
 export const CONVERGENCE_MS = 60_000
+/** Duplicate address detection of IPv6 takes up to 2 s by default. */
+export const DAD_MS = 3_000
 /** Parallel UDP requests: each needs a socket. */
 export const PARALLEL_REQUESTS_MAX = 256

@@ -41,6 +41,8 @@ const routeSchema = z.strictObject({
   dev: z.string().nullable(),
   /** `via` is in no subnet of the workload's networks: `exec` makes it reachable. */
   afterExec: z.boolean(),
+  /** Follows from the `router` of a network. The workload may replace it. */
+  byRouter: z.literal(true).optional(),
 })
 export type LabRoute = z.infer<typeof routeSchema>
 
@@ -77,6 +79,13 @@ export function interfacesOf({ networks, address, address6, mac, furtherInterfac
     const fixed = furtherInterfaces?.find((each) => each.network === network)
     return fixed ?? { network, address: null, address6: null, mac: null }
   })
+}
+
+/** The inverse of `interfacesOf`. */
+export function interfaceFields([first, ...further]: readonly LabInterface[]) {
+  const { address = null, address6 = null, mac = null } = first ?? {}
+  const fixed = further.filter((each) => (each.address ?? each.address6 ?? each.mac) !== null)
+  return { address, address6, mac, ...(fixed.length > 0 && { furtherInterfaces: fixed }) }
 }
 
 /** Whether the file has the workload run something, which may configure its interfaces. */

@@ -84,13 +84,16 @@ export function routesOn(network: NetworkRecord, all: readonly NetworkRecord[], 
 }
 
 /** True for the endpoint with one of the addresses of `--router`. They are only given out on request. */
-export function isRouter({ routers = [] }: NetworkRecord, addresses: readonly (string | null | undefined)[]): boolean {
+export function isRouter(
+  { routers = [] }: Connection["network"],
+  addresses: readonly (string | null | undefined)[],
+): boolean {
   return addresses.some((address) => routers.includes(canonicalIp(address?.split("/")[0] ?? "") ?? ""))
 }
 
 /** An interface with its addresses, or those that were requested for it. */
 interface Connection {
-  network: NetworkRecord
+  network: Pick<NetworkRecord, "routers" | "internal">
   ip?: string | null
   ip6?: string | null
 }

@@ -36,7 +36,10 @@ workloads:
     networks: { wire: , east: { ip: 10.2.0.254 } }
     sysctls: { net.ipv4.ip_forward: 1 }
     routes: [default via 10.9.0.0]
-    exec: [ip addr add 10.9.0.1/31 dev eth0, ip addr add 10.255.0.2/32 dev lo]
+    exec:
+      - ip addr add 10.9.0.1/31 dev eth0; ip addr add 10.255.0.2/32 dev lo
+      - iptables -t nat -A PREROUTING -p tcp --dport 8080 -j DNAT --to 10.2.0.1:81
+      - iptables -A INPUT -d 10.255.0.2 -p udp -j DROP
   web:
     node: n1
     network: east
@@ -55,6 +58,11 @@ expect:
   - pc reaches web udp 53
   - pc does not reach web udp 54
   - all of wire reach each other
+  - pc reaches web tcp 81
+  # Forwarded to that port.
+  - pc reaches r2 tcp 8080
+  # By ping only.
+  - pc reaches 10.255.0.2
 `
 
 /** `lab up` with a limit of one second for a command of `exec`. */
@@ -115,6 +123,7 @@ describeAsRoot("a lab with routers", () => {
       "pc reaches 10.255.0.2 tcp 80: pc to 10.255.0.2: no connection at tcp 80",
       "pc does not reach 10.2.0.1 tcp 22: pc to 10.2.0.1: web at tcp 22",
       "pc does not reach web udp 54: pc to 10.2.0.1: delivered at udp 54",
+      "pc reaches 10.255.0.2: pc to 10.255.0.2: no reply",
     ])
     expect(done(await up(LAB))).toBe("done")
     const repaired = await machine.on(
@@ -124,8 +133,31 @@ describeAsRoot("a lab with routers", () => {
     expect(repaired.stdout).toBe("10.255.0.2 via 10.9.0.1 dev eth1 \n0\t100\n")
   })
 
+  test("`does not reach` fails for a forwarded port, for a ping, and for a route that is learned later", async () => {
+    const learners = `late:
+    node: n2
+    network: west
+    exec: ip route del default; ln -s /bin/sleep ${DIR}/bird
+    command: ${DIR}/bird 1000 & until test -e ${DIR}/learn; do sleep 0.05; done; sleep 1; ip route add default via 10.1.0.254; wait
+  # Ends while the expectations are repeated.
+  brief:
+    node: n1
+    network: west
+    command: python3 -c 'import socket; socket.create_server(("", 7)).accept()'; touch ${DIR}/learn`
+    const expectations =
+      "pc reaches brief tcp 7, pc reaches web tcp 81, pc does not reach r2 tcp 8080, pc does not reach 10.255.0.2"
+    const file = withWorkload(learners).replace(/expect:.*/s, `expect: [${expectations}, late does not reach 10.2.0.1]`)
+    expect(done(await up(file))).toBe("done")
+    await machine.on("n1", "until ovl exec brief ss -ltn | grep -q ':7 '; do sleep 0.05; done")
+    expect(await machine.failures()).toEqual([
+      expect.stringMatching(/^pc does not reach r2 tcp 8080: .*: web at tcp 8080$/),
+      "pc does not reach 10.255.0.2: pc to 10.255.0.2: a reply to ping, none to UDP",
+      expect.stringMatching(/^late does not reach 10.2.0.1: .*: (web|a reply to ping)/),
+    ])
+  })
+
   test("addresses on all networks stay when workloads are stopped and moved", async () => {
-    const before = await addresses()
+    const before = (await addresses()).filter((line) => !line.startsWith("late "))
     expect(done(await machine.on("n1", "ovl stop r1"))).toBe("done")
     expect(done(await up(LAB.replace("web:\n    node: n1", "web:\n    node: n2")))).toBe("done")
     expect(await addresses()).toEqual(before)

@@ -16,6 +16,13 @@ describeAsRoot("test listeners", () => {
     expect(await readGreeting(HERE, "::1", port, 2_000)).toBe("six")
   })
 
+  test("a port that a program has at another address gets no listener", async () => {
+    const port = 27_951
+    using _program = Bun.listen({ hostname: "127.0.0.1", port, socket: { data: () => {} } })
+    using opened = await openTestListeners([{ netns: HERE, protocol: "tcp", port, name: "db", address: "127.0.0.2" }])
+    expect([await readGreeting(HERE, "127.0.0.2", port, 2_000), opened.leftToOwner]).toEqual([null, []])
+  })
+
   test("a server that waits for a request sees the connection closed, not reset", async () => {
     const { promise, resolve } = Promise.withResolvers<string>()
     const server = createServer((peer) => {

@@ -8,7 +8,7 @@ import { type AddressPool, addressPools, nextFit } from "../../model/addresses/i
 import { validateSubnets } from "../../model/addresses/network-subnets.ts"
 import { endpointName } from "../../model/names.ts"
 import type { NetworkSpec } from "../../model/network.ts"
-import { interfacesOf, type LabInterface, type LabWorkload, type Topology } from "../topology.ts"
+import { interfaceFields, interfacesOf, type LabInterface, type LabWorkload, type Topology } from "../topology.ts"
 
 /** What a workload has, or had last, on a network. */
 export const usedAddressesSchema = z.object({
@@ -53,11 +53,7 @@ export function assignAddresses(
     const here = used.filter(({ network }) => network === spec.name)
     assignOn(spec, members, here, kept.includes(spec.name))
   }
-  return all.map(({ workload, interfaces: [first, ...further] }) => {
-    const { address, address6, mac } = first!
-    const fixed = further.filter((each) => (each.address ?? each.address6 ?? each.mac) !== null)
-    return { ...workload, address, address6, mac, ...(fixed.length > 0 && { furtherInterfaces: fixed }) }
-  })
+  return all.map(({ workload, interfaces }) => ({ ...workload, ...interfaceFields(interfaces) }))
 }
 
 /** Changes the interfaces of `members`, which is by workload. */

@@ -103,8 +103,11 @@ function isSameValue(actual: string, wanted: string): boolean {
 }
 
 /** The kernel deletes the routes of a link that is set down. */
-export function routeState({ dst, via, dev }: LabRoute, { links, routes }: Inside): "set" | "link down" | "missing" {
-  if (routes.some((each) => each.dst === dst && [each, ...each.paths].some((path) => path.via === via))) return "set"
+export function routeState(wanted: LabRoute, { links, routes }: Inside): "set" | "replaced" | "link down" | "missing" {
+  const { dst, via, dev, byRouter } = wanted
+  const same = routes.filter((each) => each.dst === dst && each.family === familyOf(via))
+  if (same.some((each) => [each, ...each.paths].some((path) => path.via === via))) return "set"
+  if (byRouter && same.length > 0) return "replaced"
   const leadsThere = ({ name, addresses }: Inside["links"][number]) =>
     dev === null ? addresses.some((own) => subnetContains(subnetOfInterface(own), parseIp(via)!)) : name === dev
   // It also deletes its IPv6 addresses.

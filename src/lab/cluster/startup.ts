@@ -11,11 +11,12 @@ import { isStopped, kill, pidAlive, processStartTime, SIGCONT, SIGKILL } from ".
 import { selfCommand } from "../../linux/self-command.ts"
 import { link, NetlinkSocket, route } from "../../netlink/index.ts"
 import { spawnOnHost } from "../host/daemon.ts"
-import { COMMAND_WATCH_MS, EXEC_TIMEOUT_MS, POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
+import { COMMAND_WATCH_MS, EXEC_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import type { LabPaths } from "../paths.ts"
 import type { Progress } from "../progress.ts"
 import { runLimited } from "../run-limited.ts"
 import { type LabRoute, routeWords, type Topology } from "../topology.ts"
+import { waitUntil } from "../wait-until.ts"
 import {
   commandText,
   describeExit,
@@ -53,17 +54,14 @@ export async function finishWorkloads(
   for (const id of readdirSync(paths.execDir))
     if (!observed.some(({ view }) => view.id === id)) rmSync(join(paths.execDir, id))
   if (pending.length > 0) progress("commands in the workloads")
-  const failures = new Map<ObservedWorkload, string>()
+  const failures: Failure[] = []
   await runLimited(pending, EXECS_AT_ONCE_MAX, async (each) => {
-    await finish(paths, each, timeoutMs).catch((error) => failures.set(each, messageOf(error)))
+    await finish(paths, each, timeoutMs).catch((error) => failures.push({ ...each, text: messageOf(error) }))
   })
-  const failed = pending.filter((each) => failures.has(each))
-  if (failed.length > 0) throw failure(paths, "lab_exec_failed", failed, (each) => failures.get(each)!)
-  const fresh = observed.filter((each) => started.includes(each.view.name) || pending.includes(each))
-  await watchCommands(
-    paths,
-    fresh.filter(({ workload }) => workload.command.length > 0),
-  )
+  if (failures.length > 0) throw errorOf(paths, "lab_exec_failed", failures)
+  const isFresh = (each: ObservedWorkload) => started.includes(each.view.name) || pending.includes(each)
+  const watched = observed.filter((each) => each.workload.command.length > 0 && isFresh(each))
+  if (watched.length > 0) await watchCommands(paths, watched)
   return pending.length > 0
 }
 
@@ -140,7 +138,6 @@ function addRoute(netns: string, wanted: LabRoute): void {
 
 /** A command that ends with status 0 has done its job. */
 async function watchCommands(paths: LabPaths, watched: readonly ObservedWorkload[]): Promise<void> {
-  if (watched.length === 0) return
   await Bun.sleep(COMMAND_WATCH_MS)
   const ended = watched.filter(({ view }) => view.pid === null || !pidAlive(view.pid)).map(({ workload }) => workload)
   let now: ObservedWorkload[] = []
@@ -149,34 +146,27 @@ async function watchCommands(paths: LabPaths, watched: readonly ObservedWorkload
     now = await observeWorkloads(paths, ended)
     return now.every(({ view }) => view.status === "exited")
   }, STOP_TIMEOUT_MS)
-  const failed = now.filter(({ view }) => view.exitCode !== 0)
-  const exits = await Promise.all(failed.map(describeExit))
-  const describe = (_: unknown, at: number) => withOutput(exits[at]!.text, exits[at]!.lines)
-  if (failed.length > 0) throw failure(paths, "lab_command_failed", failed, describe)
+  const failures: Failure[] = []
+  for (const each of now.filter(({ view }) => view.exitCode !== 0)) {
+    const { text, lines } = await describeExit(each)
+    failures.push({ ...each, text: withOutput(text, lines) })
+  }
+  if (failures.length > 0) throw errorOf(paths, "lab_command_failed", failures)
 }
 
 function withOutput(text: string, lines: readonly string[]): string {
   return lines.length === 0 ? text : [`${text}:`, ...lines].join("\n    ")
 }
 
-function failure(
-  { lab }: LabPaths,
-  code: "lab_exec_failed" | "lab_command_failed",
-  failed: readonly ObservedWorkload[],
-  describe: (each: ObservedWorkload, at: number) => string,
-): OvlError {
-  const parts = failed
-    .slice(0, SHOWN_FAILURES_MAX)
-    .map((each, at) => `workload ${each.view.name}: ${describe(each, at)}`)
-  if (failed.length > parts.length) parts.push(`and ${failed.length - parts.length} more`)
-  const { name, host } = failed[0]!.workload
+type Failure = ObservedWorkload & { text: string }
+
+function errorOf({ lab }: LabPaths, code: "lab_exec_failed" | "lab_command_failed", failures: Failure[]): OvlError {
+  const sorted = failures.toSorted((a, b) => a.view.name.localeCompare(b.view.name))
+  const parts = sorted.slice(0, SHOWN_FAILURES_MAX).map(({ view, text }) => `workload ${view.name}: ${text}`)
+  if (sorted.length > parts.length) parts.push(`and ${sorted.length - parts.length} more`)
+  const { name, host } = sorted[0]!.workload
   const ovl = `ovl lab exec --name ${lab} ${host} -- ovl`
   const again = `correct it and run \`ovl lab up\` again; \`${ovl} logs ${name}\` has all output`
   const hint = code === "lab_exec_failed" ? `${again}; after \`${ovl} rm --force ${name}\`, exec starts over` : again
   return new OvlError(code, `lab ${lab}: ${parts.join("\n")}`, { hint })
-}
-
-async function waitUntil(isTrue: () => boolean | Promise<boolean>, ms: number): Promise<void> {
-  const until = performance.now() + ms
-  while (!(await isTrue()) && performance.now() < until) await Bun.sleep(POLL_MS)
 }

@@ -107,9 +107,9 @@ function workloadWords(workload: LabWorkload): string[] {
   return command.length === 0 ? words : [...words, "--", ...command]
 }
 
-/** In the form of `--route`. */
+/** In the form of `--route`. The daemon itself adds the route by a network's router. */
 export function routesAtStart({ routes = [] }: LabWorkload): string[] {
-  return routes.filter(({ afterExec }) => !afterExec).map(({ dst, via }) => `${dst}=${via}`)
+  return routes.filter(({ afterExec, byRouter }) => !afterExec && !byRouter).map(({ dst, via }) => `${dst}=${via}`)
 }
 
 /** As a comment: only the API takes addresses for the networks after the first. */

@@ -2,23 +2,24 @@
 import { familyOf } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../model/network.ts"
-import { isDefaultRoute, parseRoute, parseRoutes } from "../../model/routes.ts"
+import { isDefaultRoute, isWayOut, parseRoute, parseRoutes, routerRoutes } from "../../model/routes.ts"
 import { checkSysctl } from "../../model/sysctls.ts"
 import { interfacesOf, type LabRoute, type LabWorkload } from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
 import type { WorkloadEntry } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
 
-type Subnets = NetworkRecord["subnets"]
+/** Without subnets if the cluster chooses them. */
+export type FileNetwork = Pick<NetworkRecord, "subnets" | "routers" | "internal">
 
 /** As `ip route` writes it, or as `ovl run --route`. */
 const ROUTE = /^([^\s=]+)(?:\s+via\s+|\s*=\s*)(\S+)(?:\s+dev\s+(\S+))?$/
 
-/** `subnets`: those that the file gives each network of the workload; null if a network is invalid. */
+/** `networks`: those of the workload; null if one is invalid. */
 export function resolveStartup(
   workload: LabWorkload,
   entry: WorkloadEntry,
-  subnets: readonly Subnets[] | null,
+  networks: readonly FileNetwork[] | null,
   report: MistakeReport,
 ): Pick<LabWorkload, "routes" | "sysctls" | "exec"> {
   const path = ["workloads", workload.name]
@@ -28,12 +29,13 @@ export function resolveStartup(
       : (entry.exec ?? []).map((command, at) => commandOf([...path, "exec", at], command, report))
   const destinations = new UniqueValues()
   const routes = (entry.routes ?? []).flatMap((text, at) => {
-    const route = subnets && routeOf([...path, "routes", at], text, subnets, report)
+    const route = networks && routeOf([...path, "routes", at], text, networks, report)
     if (route === null) return []
     const why = whyUnusable(route, workload, exec.length > 0, destinations)
     if (why !== null) report.add([...path, "routes", at], why)
     return [route]
   })
+  if (networks && !routes.some(isDefaultRoute)) routes.push(...routesByRouter(workload, networks))
   if (workload.publish.length > 0 && routes.some(isDefaultRoute))
     report.add([...path, "ports"], "a workload whose default route is a router cannot publish ports")
   const sysctls = Object.entries(entry.sysctls ?? {}).map(([key, value]) => {
@@ -52,7 +54,7 @@ export function commandOf(path: Path, command: string | boolean | readonly unkno
   return Array.isArray(command) ? command.map((_, at) => report.text([...path, at])) : ["sh", "-c", report.text(path)]
 }
 
-function routeOf(path: Path, text: string, subnets: readonly Subnets[], report: MistakeReport): LabRoute | null {
+function routeOf(path: Path, text: string, networks: readonly FileNetwork[], report: MistakeReport): LabRoute | null {
   const [, dst, via, dev = null] = ROUTE.exec(text.trim()) ?? []
   if (dst === undefined) {
     report.add(path, `${text}: write "default via ADDRESS" or "SUBNET via ADDRESS"; add other routes with exec`)
@@ -60,11 +62,20 @@ function routeOf(path: Path, text: string, subnets: readonly Subnets[], report: 
   }
   return report.validate(path, () => {
     const route = parseRoute(`${dst}=${via}`)
-    const at = subnets.findIndex((own) => subnetOfAddress(own, route.via))
+    const at = networks.findIndex(({ subnets }) => subnetOfAddress(subnets, route.via))
     if (at < 0 || (dev !== null && dev !== `eth${at}`)) return { ...route, dev, afterExec: true }
-    parseRoutes([`${dst}=${via}`], [{ subnets: subnets.flat() }])
+    parseRoutes([`${dst}=${via}`], networks)
     return { ...route, dev: `eth${at}`, afterExec: false }
   })
+}
+
+function routesByRouter(workload: LabWorkload, networks: readonly FileNetwork[]): LabRoute[] {
+  const own = interfacesOf(workload).map(({ address, address6 }, at) => {
+    return { network: networks[at]!, ip: address, ip6: address6, dev: `eth${at}` }
+  })
+  const wayOut = own.find(isWayOut)
+  if (!wayOut) return []
+  return routerRoutes(wayOut).map((route) => ({ ...route, dev: wayOut.dev, afterExec: false, byRouter: true }))
 }
 
 function whyUnusable(route: LabRoute, workload: LabWorkload, hasExec: boolean, seen: UniqueValues): string | null {

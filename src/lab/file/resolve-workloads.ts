@@ -22,11 +22,19 @@ import {
 import { parseMac } from "../../model/addresses/mac.ts"
 import { endpointName, foldName } from "../../model/names.ts"
 import type { NetworkSpec } from "../../model/network.ts"
+import { networkSettings } from "../../model/network-settings.ts"
 import { mappingsOverlap, parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
-import { NONE, validateSubnets } from "../../model/addresses/network-subnets.ts"
-import { interfacesOf, type LabHost, type LabInterface, type LabWorkload, type Topology } from "../topology.ts"
+import { NONE, validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
+import {
+  interfaceFields,
+  interfacesOf,
+  type LabHost,
+  type LabInterface,
+  type LabWorkload,
+  type Topology,
+} from "../topology.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
-import { commandOf, resolveStartup } from "./resolve-startup.ts"
+import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
 import type { LabFile, WorkloadEntry } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
@@ -38,8 +46,8 @@ interface AddressSpace {
   /** Ranges for automatic addresses, in order; empty if the cluster chooses the subnet. */
   pools: Subnet[]
   taken: UniqueValues
-  /** The network itself is invalid, which `resolveNetworks` has reported. */
-  isInvalid: boolean
+  /** Null if the network itself is invalid, which `resolveNetworks` has reported. */
+  settings: FileNetwork | null
 }
 
 /** An address of a running lab that its topology does not have. `owner` is the name of the endpoint. */
@@ -95,9 +103,13 @@ function addressSpaceOf(spec: NetworkSpec): AddressSpace {
     const pools = subnets
       .map(({ subnet }) => (range !== null && subnetContainsSubnet(subnet, range) ? range : subnet))
       .filter(({ family }) => family === subnets[0]?.subnet.family)
-    return { spec, subnets, pools, taken, isInvalid: false }
+    const settings = {
+      ...networkSettings(spec, requested ?? withDefaultSubnet(spec)),
+      subnets: requested?.subnets ?? [],
+    }
+    return { spec, subnets, pools, taken, settings }
   } catch {
-    return { spec, subnets: [], pools: [], taken, isInvalid: true }
+    return { spec, subnets: [], pools: [], taken, settings: null }
   }
 }
 
@@ -115,28 +127,21 @@ function resolveWorkload(
   const nodes = hosts.map((host) => host.name)
   if (!nodes.includes(entry.node)) report.add([...path, "node"], unknownName(entry.node, "node", nodes))
   const networks = networksOf(path, entry, spaces, report)
-  const [first, ...further] = networks.map((network, at) => {
+  const interfaces = networks.map((network, at) => {
     return interfaceOf(name, entry, network, at === 0, spaces.get(network), report)
   })
-  const fixed = further.filter(({ address, address6, mac }) => (address ?? address6 ?? mac) !== null)
   const workload: LabWorkload = {
     name,
     host: entry.node,
     networks,
-    address: first?.address ?? null,
-    address6: first?.address6 ?? null,
-    mac: first?.mac ?? null,
+    ...interfaceFields(interfaces),
     hostname: entry.hostname ?? null,
     command: entry.command === undefined ? [] : commandOf([...path, "command"], entry.command, report),
     env: Object.keys(entry.env ?? {}).map((key) => `${key}=${report.text([...path, "env", key])}`),
     publish: entry.ports ?? [],
-    ...(fixed.length > 0 && { furtherInterfaces: fixed }),
   }
-  const own = networks.map((network) => spaces.get(network))
-  const subnets = own.every((space) => space?.isInvalid === false)
-    ? own.map((space) => validateSubnets(space!.spec)?.subnets ?? [])
-    : null
-  return { ...workload, ...resolveStartup(workload, entry, subnets, report) }
+  const own = networks.map((network) => spaces.get(network)?.settings ?? null)
+  return { ...workload, ...resolveStartup(workload, entry, own.every((each) => each !== null) ? own : null, report) }
 }
 
 /** The keys stand below the network's name; those of the first network may stand in the workload itself. */
@@ -226,7 +231,7 @@ function addressOf(
 }
 
 function whyNotOn(ip: Ip, space: AddressSpace): string | null {
-  if (space.isInvalid) return null
+  if (space.settings === null) return null
   if (space.subnets.length === 0) return `network ${space.spec.name} has no subnet in this file`
   const ofFamily = space.subnets.map(({ subnet }) => subnet).filter(({ family }) => family === ip.family)
   const own = ofFamily.find((subnet) => subnetContains(subnet, ip))

@@ -47,6 +47,14 @@ test("routes, sysctls and commands as people write them", () => {
   ])
 })
 
+test("the router of a network is a route of its other workloads, so that `lab up` sets it again", () => {
+  const routesOf = (keys: string) =>
+    readLabFile("f", fileWith(keys).replace("10.2.0.0/24", "10.2.0.0/24, router: 10.2.0.9")).workloads[0]!.routes
+  expect(routesOf('networks: ["3", "20"]')).toMatchObject([{ dst: "default", via: "10.2.0.9", dev: "eth1" }])
+  expect(routesOf('networks: [lan, "20"]')).toBeUndefined()
+  expect(routesOf('network: "20", ip: 10.2.0.9')).toBeUndefined()
+})
+
 test("--dry-run has the commands, and then the routes that need them", async () => {
   const file = fileWith('networks: [lan, "3"], routes: [default via 10.9.0.1], exec: ip addr add 10.9.0.0/31 dev eth1')
   const { lines } = await dryRun(readLabFile("f", file), false)

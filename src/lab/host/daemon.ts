@@ -8,6 +8,7 @@ import { close, O_PATH, open } from "../../linux/libc.ts"
 import { kill, pidAlive, processStartTime, SIGKILL, SIGTERM } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { HOST_MARKER_FILE, HOST_RUN_DIR, hostMarker, type LabPaths } from "../paths.ts"
+import { waitUntil } from "../wait-until.ts"
 import { HOST_NAMESPACES, hostEnvironment, withHost } from "./enter.ts"
 import { processesOnHost } from "./processes.ts"
 
@@ -162,9 +163,8 @@ export async function waitForDaemon(paths: LabPaths, host: string): Promise<Clie
 }
 
 /** Resolves when the daemon has exited, at the latest after STOP_TIMEOUT_MS. */
-export async function waitForExit(paths: LabPaths, host: string): Promise<void> {
-  const until = performance.now() + STOP_TIMEOUT_MS
-  while (daemonPid(paths, host) !== null && performance.now() < until) await Bun.sleep(POLL_MS)
+export function waitForExit(paths: LabPaths, host: string): Promise<void> {
+  return waitUntil(() => daemonPid(paths, host) === null, STOP_TIMEOUT_MS)
 }
 
 /** Stops a daemon with SIGTERM, then with SIGKILL after STOP_TIMEOUT_MS. */

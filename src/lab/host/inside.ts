@@ -1,5 +1,6 @@
 /** Reads how a workload has configured its network namespace. */
 import { existsSync, readFileSync } from "node:fs"
+import { tryOr } from "../../base/errors.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { addr, type Link, link, NetlinkSocket, type Route, route } from "../../netlink/index.ts"
 import { GET_CHAIN, NetfilterSocket } from "../../netlink/nfnetlink.ts"
@@ -7,6 +8,9 @@ import { GET_CHAIN, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 /** NFPROTO_UNSPEC: a dump of all families. */
 const ANY_FAMILY = 0
 const LEGACY_TABLES = "/proc/thread-self/net/ip_tables_names"
+const IPV6_ADDRESSES = "/proc/thread-self/net/if_inet6"
+/** IFA_F_TENTATIVE and IFA_F_DADFAILED, include/uapi/linux/if_addr.h. */
+const [TENTATIVE, DAD_FAILED] = [0x40, 0x08]
 
 export interface Inside {
   /** Addresses have their prefix length. Without those of the loopback range and link-local IPv6 ones. */
@@ -29,4 +33,10 @@ export function readInside(netns: string): Inside {
 export function hasFirewall(netns: string): boolean {
   if (NetfilterSocket.useIfSupported(netns, (socket) => socket.dump(GET_CHAIN, [], ANY_FAMILY).length > 0)) return true
   return withNamespace(netns, () => existsSync(LEGACY_TABLES) && readFileSync(LEGACY_TABLES).length > 0)
+}
+
+/** Whether an IPv6 address is unusable until its duplicate address detection has ended. */
+export function hasTentativeAddress(netns: string): boolean {
+  const lines = tryOr("", () => withNamespace(netns, () => readFileSync(IPV6_ADDRESSES, "utf8"))).split("\n")
+  return lines.some((line) => (Number.parseInt(line.split(" ")[4] ?? "", 16) & (TENTATIVE | DAD_FAILED)) === TENTATIVE)
 }

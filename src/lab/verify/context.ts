@@ -64,8 +64,7 @@ export interface VerifyContext {
 
 /** Errors: lab_node_down, and lab_incomplete if a workload of the topology is missing. */
 export async function loadVerifyContext(paths: LabPaths, topology: Topology): Promise<VerifyContext> {
-  const hosts = await loadHosts(paths, topology)
-  const observed = await observeWorkloads(paths, topology.workloads)
+  const [hosts, observed] = await Promise.all([loadHosts(paths, topology), observeWorkloads(paths, topology.workloads)])
   const workloads = topology.workloads
     .filter((wanted) => !observed.some(({ workload, view }) => workload === wanted && view.status === "exited"))
     .map((wanted) => workloadOf(wanted, hosts))

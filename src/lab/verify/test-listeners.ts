@@ -15,19 +15,35 @@ export interface TestListener {
 }
 
 export interface TestListeners extends Disposable {
-  /** Those whose port a program of the workload has. */
+  /** Those whose address and port a program of the workload has. */
   leftToOwner: TestListener[]
 }
 
-/** If one listener fails, all are closed. Errors: probe_failed. */
+/**
+ * Opens none on a port that a program uses at any address: a server that listens on 127.0.0.1 only must not appear
+ * reachable. If one listener fails, all are closed. Errors: probe_failed.
+ */
 export async function openTestListeners(listeners: readonly TestListener[]): Promise<TestListeners> {
+  const inUse = new Set<TestListener>()
+  for (const listener of listeners) {
+    const wildcard = await openTestListener({ ...listener, address: wildcardOf(listener.address) })
+    if (wildcard === "in use") inUse.add(listener)
+    else wildcard?.[Symbol.dispose]()
+  }
   using opened = new DisposableStack()
   const leftToOwner: TestListener[] = []
-  for (const listener of listeners) if (!opened.use(await openTestListener(listener))) leftToOwner.push(listener)
+  for (const listener of listeners) {
+    const socket = await openTestListener(listener)
+    if (socket === "in use") leftToOwner.push(listener)
+    else if (inUse.has(listener)) socket?.[Symbol.dispose]()
+    else opened.use(socket)
+  }
   return Object.assign(opened.move(), { leftToOwner })
 }
 
-async function openTestListener({ netns, name, protocol, address, port }: TestListener): Promise<Disposable | null> {
+/** Null if the namespace lacks the address, or cannot use it: an IPv6 one that is tentative or on a link that is down. */
+async function openTestListener(wanted: TestListener): Promise<Disposable | "in use" | null> {
+  const { netns, name, protocol, address, port } = wanted
   try {
     if (protocol === "udp") return await startResponder(netns, name, address, port)
     const socket = {
@@ -39,7 +55,8 @@ async function openTestListener({ netns, name, protocol, address, port }: TestLi
     return { [Symbol.dispose]: () => listener.stop(true) }
   } catch (error) {
     const cause = error instanceof OvlError ? error.cause : error
-    if (isErrno(cause, "EADDRINUSE") || (cause as NodeJS.ErrnoException).code === "EADDRINUSE") return null
+    if (isErrno(cause, "EADDRINUSE")) return "in use"
+    if (isErrno(cause, "EADDRNOTAVAIL")) return null
     if (error instanceof OvlError) throw error
     throw new OvlError("probe_failed", `cannot listen on TCP port ${port} in ${name}: ${String(error)}`)
   }
@@ -173,8 +190,12 @@ type Socket = Bun.udp.Socket<"buffer">
 /** Opens a socket of the address family of `address`. */
 function openSocket(netns: string, address: string, onText: (text: string) => void): Promise<Socket> {
   const socket = { data: (_: Socket, data: Buffer) => onText(data.toString()), error: () => {} }
-  const hostname = address.includes(":") ? "::" : "0.0.0.0"
-  return withNamespace(netns, () => Bun.udpSocket({ hostname, socket }))
+  return withNamespace(netns, () => Bun.udpSocket({ hostname: wildcardOf(address), socket }))
+}
+
+/** A socket at `::` takes the port of IPv4 too. */
+function wildcardOf(address: string): string {
+  return address.includes(":") ? "::" : "0.0.0.0"
 }
 
 /**

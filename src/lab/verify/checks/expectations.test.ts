@@ -28,6 +28,8 @@ const LAB = {
   workloads: [
     workload("pc", { west: "10.1.0.2/24" }),
     workload("router", { lo: "10.255.0.1/32", east: "fd00::1/64", west: "10.1.0.9/24", egress: "172.18.0.2/16" }),
+    workload("six", { far: "fd00:6::2/64" }),
+    workload("home", { far: "192.168.1.254/24" }),
     workload("twin", { other: "10.1.0.9/24" }),
   ],
 } as unknown as VerifyContext
@@ -39,13 +41,19 @@ const targets = (text: string) =>
   )
 
 test("a name stands for all addresses but the egress one, that on a shared network first", () => {
-  expect(targets("pc reaches router")).toEqual(["10.1.0.9 router", "10.255.0.1 router", "fd00::1 router"])
+  expect(targets("pc does not reach router")).toEqual(["10.1.0.9 router", "10.255.0.1 router", "fd00::1 router"])
   expect(targets("pc does not reach twin")).toEqual(["10.1.0.9 twin shadowed"])
+})
+
+test("IPv6 does not stand in for IPv4 between workloads that have both", () => {
+  expect(targets("pc reaches router")).toEqual(["10.1.0.9 router", "10.255.0.1 router"])
+  expect(targets("six reaches router")).toContain("fd00::1 router")
 })
 
 test("an address belongs to the workload on the source's network, else to all that have it", () => {
   expect(targets("pc reaches 10.1.0.9")).toEqual(["10.1.0.9 router"])
   expect(targets("outside reaches 10.1.0.9")).toEqual(["10.1.0.9 router twin"])
+  expect(targets("pc reaches 192.168.1.254")).toEqual(["192.168.1.254 outside home"])
   expect(targets("pc reaches FD00:0::1")).toEqual(["fd00::1 router"])
 })
 

@@ -4,13 +4,15 @@
  */
 import { readFileSync } from "node:fs"
 import { OvlError, tryOr } from "../../../base/errors.ts"
-import { processesIn } from "../../../linux/namespaces.ts"
+import { nullOnErrno } from "../../../linux/errno.ts"
+import { NO_NAMESPACE, processesIn } from "../../../linux/namespaces.ts"
 import { bareIp, familyOf, parseIp } from "../../../model/addresses/ip.ts"
 import { link, NetlinkSocket, route } from "../../../netlink/index.ts"
 import type { Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
-import { readInside } from "../../host/inside.ts"
+import { hasTentativeAddress, readInside } from "../../host/inside.ts"
 import {
   CONVERGENCE_MS,
+  DAD_MS,
   PARALLEL_REQUESTS_MAX,
   PROGRAM_START_MS,
   REPLY_TIMEOUT_MS,
@@ -19,10 +21,12 @@ import {
 } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
 import { runsPrograms } from "../../topology.ts"
+import { waitUntil } from "../../wait-until.ts"
 import { CaptureSet, newMarkers } from "../capture.ts"
 import { type Findings, type LabCheck, runChecks } from "../check.ts"
 import type { VerifiedWorkload, VerifyContext } from "../context.ts"
 import { groupMac, udpFrame } from "../frames.ts"
+import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
 import { askDespiteFaults } from "./faults.ts"
 import {
@@ -44,48 +48,58 @@ const ROUTING_DAEMONS = /^(bird6?|zebra|ospf6?d|bgpd|ripd|isisd|gobgpd|babeld|ol
 type Round = VerifyContext & { leftToOwner: readonly TestListener[] }
 
 /**
- * Expectations that something arrives are repeated while the lab may be converging. The others follow: before that they
- * would hold for lack of routes. Results are in the order of the file.
+ * Expectations that something arrives are repeated while the lab may be converging. In a lab with routes the others
+ * follow: before that they would hold for lack of routes. Results are in the order of the file.
  */
 export async function checkExpectations(context: VerifyContext): Promise<LabCheck[]> {
-  const until = performance.now() + patienceMs(context)
-  const { expect } = context.topology
+  const { expect, workloads } = context.topology
+  const convergedAt = convergenceTime(context)
+  const programsStartedAt = Date.now() + (workloads.some(runsPrograms) ? PROGRAM_START_MS : 0)
+  const until = convergedAt === null ? programsStartedAt : Math.max(convergedAt, Date.now() + REROUTE_MS)
+  const positive = expect.filter((each) => each.kind === "all" || each.holds)
+  // Only for these does a positive expectation show that they have routes. Silence of others proves nothing yet.
+  const routed = positive.flatMap((each) => (each.kind === "reach" ? [each.from, each.to] : []))
+  const isUnproven = (each: Expectation) => each.kind === "reach" && !routed.includes(each.from)
+  const isOpen = (each: Expectation, { ok }: LabCheck) =>
+    positive.includes(each) ? !ok && Date.now() < until : ok && isUnproven(each) && Date.now() < (convergedAt ?? 0)
   const results = new Map<Expectation, LabCheck>()
-  const check = async (some: readonly Expectation[]) => {
-    for (const [at, result] of (await checkOnce(context, some, until)).entries()) results.set(some[at]!, result)
-    return some.filter((each) => !results.get(each)!.ok)
+  const settle = async (some: readonly Expectation[]) => {
+    while (some.length > 0) {
+      for (const [at, result] of (await checkOnce(context, some)).entries()) results.set(some[at]!, result)
+      some = some.filter((each) => isOpen(each, results.get(each)!))
+      if (some.length > 0) await Bun.sleep(REPEAT_PAUSE_MS)
+    }
   }
-  let failed = await check(expect.filter((each) => each.kind === "all" || each.holds))
-  while (failed.length > 0 && performance.now() < until) {
-    await Bun.sleep(REPEAT_PAUSE_MS)
-    failed = await check(failed)
-  }
-  await check(expect.filter((each) => !results.has(each)))
+  await settle(hasRoutes(context) || convergedAt !== null ? positive : expect)
+  const rest = expect.filter((each) => !results.has(each))
+  if (rest.length > 0) await waitUntil(() => !context.workloads.some(({ netns }) => hasTentativeAddress(netns)), DAD_MS)
+  await settle(rest)
   return expect.map((each) => results.get(each)!)
 }
 
-function patienceMs({ topology, workloads, observed }: VerifyContext): number {
+function hasRoutes({ topology }: VerifyContext): boolean {
+  return topology.workloads.some(({ exec, routes }) => exec || routes)
+}
+
+/** The time at which routing daemons have converged at the latest; null if none runs. */
+function convergenceTime({ workloads, observed }: VerifyContext): number | null {
   const nameOf = (pid: number) => tryOr("", () => readFileSync(`/proc/${pid}/comm`, "utf8").trim())
   const routers = workloads.filter(
     ({ wanted, endpoints }) => runsPrograms(wanted) || endpoints.some(({ network }) => network.allowSpoof),
   )
-  if (!routers.some(({ netns }) => processesIn(netns).some((pid) => ROUTING_DAEMONS.test(nameOf(pid)))))
-    return topology.workloads.some(runsPrograms) ? PROGRAM_START_MS : 0
-  const lastStart = Math.max(...observed.map(({ view }) => Date.parse(view.created)))
-  return Math.max(REROUTE_MS, lastStart + CONVERGENCE_MS - Date.now())
+  if (!routers.some(({ netns }) => processesIn(netns).some((pid) => ROUTING_DAEMONS.test(nameOf(pid))))) return null
+  return Math.max(...observed.map(({ view }) => Date.parse(view.created))) + CONVERGENCE_MS
 }
 
-async function checkOnce(lab: VerifyContext, expectations: readonly Expectation[], until: number): Promise<LabCheck[]> {
-  const context = { ...lab, workloads: lab.workloads.map((each) => ({ ...each, inside: readInside(each.netns) })) }
+/** Opens the listeners of all expectations: a router may forward a port to that of another one. */
+async function checkOnce(lab: VerifyContext, expectations: readonly Expectation[]): Promise<LabCheck[]> {
+  const current = (each: VerifiedWorkload) =>
+    nullOnErrno(NO_NAMESPACE, () => ({ ...each, inside: readInside(each.netns) }))
+  const context = { ...lab, workloads: lab.workloads.flatMap((each) => current(each) ?? []) }
   // An expectation about a workload that has exited fails in its own check.
-  const wanted = expectations.flatMap((each) => tryOr([], () => listenersFor(context, each)))
+  const wanted = lab.topology.expect.flatMap((each) => tryOr([], () => listenersFor(context, each)))
   const distinct = new Map(wanted.map((each) => [JSON.stringify(each), each]))
-  using listeners = await openTestListeners([...distinct.values()]).catch((error) => {
-    // A new IPv6 address is refused until its duplicate address detection has ended.
-    if (performance.now() > until) throw error
-    return null
-  })
-  if (listeners === null) return Bun.sleep(REPEAT_PAUSE_MS).then(() => checkOnce(lab, expectations, until))
+  using listeners = await openTestListeners([...distinct.values()])
   const round = { ...context, leftToOwner: listeners.leftToOwner }
   return await runChecks(
     expectations.map((each) => ({ name: each.text, run: (findings) => checkExpectation(round, each, findings) })),
@@ -100,14 +114,14 @@ function checkExpectation(context: Round, expectation: Expectation, findings: Fi
 
 async function checkReach(context: Round, expectation: ReachExpectation, findings: Findings): Promise<void> {
   const { to, holds } = expectation
-  const [first, ...others] = targetsOf(context, expectation)
-  if (!first) return findings.fail(`${to} has no address`)
+  const targets = targetsOf(context, expectation)
+  if (targets.length === 0) return findings.fail(`${to} has no address`)
   // Without routes, this form says that a network lacks the address. With them, silence would prove nothing.
-  const hasRoutes = context.workloads.some(({ wanted, network }) => wanted.exec || wanted.routes || network.routers)
-  if (!holds && hasRoutes && first.owners.length === 0) return findings.fail(`nothing in the lab has the address ${to}`)
-  const attempts = [await attempt(context, expectation, first)]
-  if (!attempts[0]!.isReached)
-    attempts.push(...(await Promise.all(others.map((each) => attempt(context, expectation, each)))))
+  if (!holds && hasRoutes(context) && targets[0]!.owners.length === 0)
+    return findings.fail(`nothing in the lab has the address ${to}`)
+  const attemptAll = (some: Target[]) => Promise.all(some.map((each) => attempt(context, expectation, each)))
+  const attempts = await attemptAll(holds ? targets.slice(0, 1) : targets)
+  if (!attempts[0]!.isReached) attempts.push(...(await attemptAll(targets.slice(attempts.length))))
   const reached = attempts.find(({ isReached }) => isReached)
   const fact = `${expectation.from} to ${(reached ? [reached] : attempts).map(({ text }) => text).join(", to ")}`
   findings.expect((reached !== undefined) === holds, fact, fact)
@@ -116,17 +130,26 @@ async function checkReach(context: Round, expectation: ReachExpectation, finding
 async function attempt(
   context: Round,
   expectation: ReachExpectation,
-  { address, owners, isShadowed }: Target,
+  { address, owners, isShadowed, isAmbiguous }: Target,
 ): Promise<{ isReached: boolean; text: string }> {
-  const { port, holds, to } = expectation
+  const { port, bytes, holds, to } = expectation
+  const from = participant(context, expectation.from)
   const names = owners.map((owner) => (port && publishedPort(context, owner, port)?.workload.name) ?? owner.name)
-  const answer = await answerOf(context, participant(context, expectation.from), address, expectation)
+  const answer = await answerOf(context, from, address, expectation)
   const text = `${address}: ${answer.text}`
-  if (answer.name === null) return { isReached: false, text }
+  if (answer.name === null) {
+    // A firewall often passes ping and drops unknown UDP ports.
+    const isFiltered = hasRoutes(context) && context.workloads.some(({ hasFirewall }) => hasFirewall)
+    if (!isFiltered || port !== null || bytes !== null || isAmbiguous) return { isReached: false, text }
+    const ask = async (ms: number) => (await ping(from.netns, address, ms)) || null
+    const isReached = (await askDespiteFaults(context, holds ? REPLY_TIMEOUT_MS : SILENCE_MS, ask)) !== null
+    return { isReached, text: isReached ? `${address}: a reply to ping, none to UDP` : text }
+  }
   // Anything else is the greeting of a real service.
   const isNamed = [...context.workloads, ...context.hosts, context.outside].some(({ name }) => name === answer.name)
+  const mayForwardPorts = !isAmbiguous && owners.some(({ workload }) => workload?.hasFirewall)
   const isAnyoneEnough = names.length === 0 || (!holds && parseIp(to) !== null)
-  const isReached = isAnyoneEnough || (isNamed ? names.includes(answer.name) : !isShadowed)
+  const isReached = isAnyoneEnough || mayForwardPorts || (isNamed ? names.includes(answer.name) : !isShadowed)
   return { isReached, text: isReached ? text : `${text}, not ${names.join(" or ")}` }
 }
 
@@ -222,8 +245,9 @@ async function checkHear(
 }
 
 async function checkAllPairs(context: VerifyContext, network: string, findings: Findings): Promise<void> {
-  for (const { workload, view } of context.observed)
-    if (workload.networks.includes(network) && view.status === "exited") findings.fail(`${view.name} has exited`)
+  for (const { name, networks } of context.topology.workloads)
+    if (networks.includes(network) && !context.workloads.some((each) => each.name === name))
+      findings.fail(`${name} has exited`)
   const members = membersOf(context, network)
   const marker = newMarkers("all")
   const pairs = members.flatMap((from) => members.filter((to) => to !== from).map((to) => ({ from, to })))

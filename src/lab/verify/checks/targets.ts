@@ -20,6 +20,8 @@ export interface Target {
   owners: Participant[]
   /** On a network of the source, the address is another workload's. */
   isShadowed?: boolean
+  /** Besides the workload that the expectation names, another one or a host has the address. */
+  isAmbiguous?: boolean
 }
 
 /** Throws for a workload that has exited. */
@@ -30,8 +32,11 @@ export function participant({ workloads, hosts, outside }: VerifyContext, name: 
   return { name, netns, workload }
 }
 
-/** The most likely address first. Empty for a workload without an address. */
-export function targetsOf(context: VerifyContext, { from, to }: ReachExpectation): Target[] {
+/**
+ * The most likely address first. Empty for a workload without an address. `reaches` tests IPv4 only if both workloads
+ * have it, so that IPv6 does not hide its faults.
+ */
+export function targetsOf(context: VerifyContext, { from, to, holds }: ReachExpectation): Target[] {
   const { hosts, outside } = context
   const source = participant(context, from).workload
   const address = canonicalIp(to)
@@ -44,9 +49,12 @@ export function targetsOf(context: VerifyContext, { from, to }: ReachExpectation
     ...shared.flatMap((network) => addressesOn(owner.workload!, network)),
     ...addressesIn(owner.workload),
   ]
-  return [...new Set(addresses)].map((each) => {
-    const isShadowed = (neighbourWith(context, each, source) ?? owner.workload) !== owner.workload
-    return { address: each, owners: [owner], isShadowed }
+  const isIpv4 = (each: string) => familyOf(each) === 4
+  const isIpv4Only = holds && addresses.some(isIpv4) && (!source || addressesIn(source).some(isIpv4))
+  return [...new Set(isIpv4Only ? addresses.filter(isIpv4) : addresses)].map((each) => {
+    const names = ownersOf(context, each, source).map(({ name }) => name)
+    const [isShadowed, isAmbiguous] = [!names.includes(to), names.some((name) => name !== to)]
+    return { address: each, owners: [owner], isShadowed, isAmbiguous }
   })
 }
 
@@ -63,24 +71,21 @@ function addressesOn({ endpoints, inside }: VerifiedWorkload, network: string): 
   return links.flatMap(({ addresses }) => addresses.map(bareIp))
 }
 
-/** The workload that has the address on a network of `source`. */
-function neighbourWith({ workloads }: VerifyContext, address: string, source: VerifiedWorkload | null) {
-  return workloads.find((each) =>
-    source?.wanted.networks.some((network) => addressesOn(each, network).includes(address)),
-  )
-}
-
+/** The workload that has the address on a network of `source`, else all hosts and workloads that have it. */
 function ownersOf(context: VerifyContext, address: string, source: VerifiedWorkload | null): Participant[] {
   const { hosts, outside, workloads, topology } = context
-  const isOutside = [outside.address, bareIp(topology.outside.underlay)].includes(address)
-  const only =
-    neighbourWith(context, address, source) ?? (isOutside ? outside : hosts.find(({ vtep }) => vtep === address))
+  const neighbour = workloads.find((each) =>
+    source?.wanted.networks.some((network) => addressesOn(each, network).includes(address)),
+  )
+  if (neighbour) return [participant(context, neighbour.name)]
   // Without its address, as on a link that is down, it is still the owner.
-  const hasIt = (each: VerifiedWorkload) =>
-    [...addressesIn(each), ...each.endpoints.flatMap(({ endpoint }) => addressesOf(endpoint).map(bareIp))].includes(
-      address,
-    )
-  return (only ? [only] : workloads.filter(hasIt)).map(({ name }) => participant(context, name))
+  const given = ({ endpoints }: VerifiedWorkload) =>
+    endpoints.flatMap(({ endpoint }) => addressesOf(endpoint).map(bareIp))
+  return [
+    ...([outside.address, bareIp(topology.outside.underlay)].includes(address) ? [outside] : []),
+    ...hosts.filter(({ vtep }) => vtep === address),
+    ...workloads.filter((each) => [...addressesIn(each), ...given(each)].includes(address)),
+  ].map(({ name }) => participant(context, name))
 }
 
 /** The workloads of a network, each with its first address there. */
@@ -92,33 +97,22 @@ export function membersOf({ workloads }: VerifyContext, network: string) {
 
 /** Listeners on the nodes themselves are not among them: there a published port or a service must answer. */
 export function listenersFor(context: VerifyContext, expectation: Expectation): TestListener[] {
-  const echo = { protocol: "udp", number: ECHO_PORT } as const
   if (expectation.kind === "hear") return []
   if (expectation.kind === "all")
-    return membersOf(context, expectation.network).flatMap(({ workload, address }) => listener(workload, address, echo))
-  const port = expectation.port ?? echo
+    return membersOf(context, expectation.network).flatMap(({ workload: { netns, name }, address }) =>
+      address ? [{ netns, name, protocol: "udp", address, port: ECHO_PORT }] : [],
+    )
+  const { protocol, number } = expectation.port ?? { protocol: "udp", number: ECHO_PORT }
   return targetsOf(context, expectation).flatMap(({ address, owners }) =>
     owners.flatMap((owner) => {
-      if (owner.workload) return listener(owner.workload, address, port)
-      const behind = publishedPort(context, owner, port)
+      if (owner.workload) return [{ netns: owner.netns, name: owner.name, protocol, address, port: number }]
+      const behind = publishedPort(context, owner, { protocol, number })
       if (behind === null) return []
       const { netns, name, egress } = behind.workload
       // Published ports are reached by IPv4, because the underlay of a lab is IPv4.
-      return [{ netns, name, protocol: port.protocol, address: bareIp(egress?.ip ?? "0.0.0.0"), port: behind.port }]
+      return [{ netns, name, protocol, address: bareIp(egress?.ip ?? "0.0.0.0"), port: behind.port }]
     }),
   )
-}
-
-/** None where the kernel would refuse it: an IPv6 address is not valid while its link is down. */
-function listener(
-  { netns, name, inside }: VerifiedWorkload,
-  address: string | undefined,
-  { protocol, number }: NonNullable<ReachExpectation["port"]>,
-): TestListener[] {
-  const link = inside.links.find(({ addresses }) => addresses.some((each) => bareIp(each) === address))
-  return address && link && (link.up || familyOf(address) === 4)
-    ? [{ netns, name, protocol, address, port: number }]
-    : []
 }
 
 /** The workload and its port behind a published port of a node. */

@@ -132,15 +132,16 @@ function checkAddressesAndRoutes(
 }
 
 function expectedInterfaces(context: VerifyContext, workload: VerifiedWorkload): Expected[] {
-  const { endpoints, egress, host, wanted } = workload
-  const own = endpoints.map(({ network, endpoint }): Expected => {
-    const onLink = network.subnets.map(({ subnet }) => ({ dst: subnet, via: null }))
-    // Those of the file have their own check.
-    const byRouter = (endpoint.routes ?? []).filter(({ via }) => !wanted.routes?.some((route) => route.via === via))
-    const [mac, mtu] = [macOf(endpoint), overlayMtu(context, network)]
-    const addresses = [...new Set(addressesOf(endpoint))]
-    return { name: endpoint.ifname, mac, mtu, addresses, routes: [...onLink, ...byRouter] }
-  })
+  const { endpoints, egress, host } = workload
+  const own = endpoints.map(
+    ({ network, endpoint }): Expected => ({
+      name: endpoint.ifname,
+      mac: macOf(endpoint),
+      mtu: overlayMtu(context, network),
+      addresses: [...new Set(addressesOf(endpoint))],
+      routes: network.subnets.map(({ subnet }) => ({ dst: subnet, via: null })),
+    }),
+  )
   if (!egress) return own
   const address = parseInterfaceAddress(egress.ip)
   const routes = [

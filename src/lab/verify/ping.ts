@@ -1,0 +1,22 @@
+/** One ping from a namespace. */
+import { randomBytes } from "node:crypto"
+import { openIcmp } from "../../linux/icmp-socket.ts"
+import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { decodeEcho, ECHO_TOKEN_BYTES, encodeEcho } from "../../model/diagnostics/icmp-echo.ts"
+import { waitUntil } from "../wait-until.ts"
+
+const BUFFER_BYTES = 65_536
+
+/** Whether the address replies within `timeoutMs`. */
+export async function ping(namespace: string, address: string, timeoutMs: number): Promise<boolean> {
+  const [family, token] = [familyOf(address), randomBytes(ECHO_TOKEN_BYTES)]
+  const echo = { family, identifier: token.readUint16BE(), sequence: 1, token }
+  let hasReplied = false
+  const onPacket = (packet: Uint8Array) => {
+    if (decodeEcho(packet, echo)?.why === null) hasReplied = true
+  }
+  const socket = await openIcmp({ namespace, family, from: null, device: null, bufferBytes: BUFFER_BYTES, onPacket })
+  if (socket.send(ipBytes(address), encodeEcho(echo)) === null) await waitUntil(() => hasReplied, timeoutMs)
+  socket.close()
+  return hasReplied
+}
