@@ -68,6 +68,8 @@ export interface AgentOptions {
   storedSubnets?: () => string[]
   /** Opens a network's DNS listener; null with a fake kernel, which has no addresses to listen on. */
   listenForNames: OpenDnsListener | null
+  /** Called when new endpoints are in the kernel. */
+  afterAttach?: () => void
   log: Log
 }
 
@@ -123,7 +125,10 @@ export function assembleAgent(options: AgentOptions, components = new Components
       agent.names.check()
     },
     onRenamed: (id, before, after) => void agent.endpoints.recordRename(id, before, after),
-    onAttached: () => agent.names.networksChanged(),
+    onAttached: () => {
+      agent.names.networksChanged()
+      options.afterAttach?.()
+    },
     askDaemons: (nodeIds) => agent.requests.answering(nodeIds),
   })
   const endpointParts = createEndpointParts(common, catalogParts, kernelParts)

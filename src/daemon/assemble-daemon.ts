@@ -12,7 +12,7 @@ import { Audit } from "../api/audit.ts"
 import { answerForwarded } from "../api/forward.ts"
 import { type ApiListener, listenTcp, listenUnix } from "../api/http-listeners.ts"
 import { VERSION } from "../base/version.ts"
-import { faultsOfOwnLab } from "../lab/faults/saved-faults.ts"
+import { faultKeeper, faultsOfOwnLab } from "../lab/faults/own-lab.ts"
 import { withFaults } from "../lab/faults/trace-faults.ts"
 import { HOST_MARKER_FILE } from "../lab/paths.ts"
 import { systemClock as clock } from "../linux/system-clock.ts"
@@ -51,7 +51,10 @@ export function assembleDaemon(opened: Opened): Services {
   const { options, components, identity, kernel, cluster } = opened
   const { runDir, dataDir, egressSubnet, log } = options
   const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: gatewayListener(log) }
-  const agent = assembleAgent({ identity, runDir, dataDir, kernel, cluster, egressSubnet, log, ...onHost }, components)
+  const labFaults = faultKeeper(clock, log)
+  const agentOptions = { identity, runDir, dataDir, kernel, cluster, egressSubnet, log, ...onHost }
+  const agent = assembleAgent({ ...agentOptions, afterAttach: () => labFaults?.repair() }, components)
+  components.add({ labFaults })
   return addComponents({ ...opened, agent, node: localMember(opened, agent) })
 }
 

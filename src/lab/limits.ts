@@ -23,13 +23,15 @@ export const LAB_WORKLOADS_MAX = 256
 
 // Limits of faults.
 
-/** Each may have a relay, a process of about 30 MB. */
-export const IMPAIRED_LINKS_MAX = 128
+/** Each may have a relay, a process that adds about 5 MB. */
+export const IMPAIRED_LINKS_MAX = 256
 /** Pairs between which all frames are dropped. Each is two rules, which every frame of their bridge is compared with. */
 export const DROPPED_PAIRS_MAX = 1_024
 /** Frames that are being delayed in one direction; further ones are lost. Only the relay also counts bytes. */
 export const DELAY_QUEUE_MAX_FRAMES = 20_000
 export const DELAY_QUEUE_MAX_BYTES = 33_554_432
+/** Interval of the waits that block the process: for a relay, and for the lock of the faults. */
+export const FAULTS_POLL_MS = 2
 
 // Time limits of the checks of `ovl lab verify`.
 

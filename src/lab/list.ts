@@ -1,6 +1,7 @@
 /** Lists the labs of this machine and resolves `--name`. */
 import { OvlError } from "../base/errors.ts"
-import { type FaultView, inspectFaults } from "./faults/enforce.ts"
+import { inspectFaults } from "./faults/enforce.ts"
+import type { FaultView } from "./faults/fault.ts"
 import { loadFaults } from "./faults/saved-faults.ts"
 import { daemonPid } from "./host/daemon.ts"
 import { listHosts } from "./host/namespaces.ts"

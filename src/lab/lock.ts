@@ -2,10 +2,13 @@
 import { existsSync, fstatSync, statSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
 import { close, O_RDONLY, open, tryLock } from "../linux/libc.ts"
+import { FAULTS_POLL_MS } from "./limits.ts"
 import { HOST_MARKER_FILE, type LabPaths } from "./paths.ts"
 
 /** Attempts to lock a run directory that is deleted at the same time. */
 const LOCK_ATTEMPTS_MAX = 8
+/** Time to wait for another process that changes the faults. */
+const FAULTS_WAIT_MS = 20_000
 
 /** Errors: lab_busy (conflict), lab_inside (conflict) on a host of a lab. */
 export function lockLab(paths: LabPaths): Disposable {
@@ -19,7 +22,20 @@ export function lockLab(paths: LabPaths): Disposable {
     close(fd)
     if (!locked) break
   }
-  throw new OvlError("lab_busy", `lab ${paths.lab} is in use by another ovl process`, {
+  throw busy(paths)
+}
+
+/** Blocks until no other command or daemon changes the faults: flock(2) on the data directory. Errors: lab_busy. */
+export function lockFaults(paths: LabPaths): Disposable {
+  const fd = open(paths.dataDir, O_RDONLY)
+  for (const until = performance.now() + FAULTS_WAIT_MS; performance.now() < until; Bun.sleepSync(FAULTS_POLL_MS))
+    if (tryLock(fd)) return { [Symbol.dispose]: () => close(fd) }
+  close(fd)
+  throw busy(paths)
+}
+
+function busy({ lab }: LabPaths): OvlError {
+  return new OvlError("lab_busy", `lab ${lab} is in use by another ovl process`, {
     kind: "conflict",
     hint: "try again when it has finished",
   })

@@ -6,6 +6,7 @@
  *     /run/ovl-lab/<lab>/lab.json                  the topology, and the objects created for it (LabState)
  *     /run/ovl-lab/<lab>/addresses.json            the addresses that its workloads have got
  *     /run/ovl-lab/<lab>/exec/<workload id>        the commands of `exec` that were started, and those that have finished
+ *     /run/ovl-lab/<lab>/cluster-exempt            exists while the cluster's own traffic passes the faults
  *     /var/lib/ovl-lab/<lab>/<host>/               the node's --data-dir
  *     /var/lib/ovl-lab/<lab>/<host>.log            output of its daemon
  *     /var/lib/ovl-lab/<lab>/.faults.json          the faults that are set
@@ -64,6 +65,9 @@ export class LabPaths {
   get execDir(): string {
     return join(this.runDir, "exec")
   }
+  get exemptionFile(): string {
+    return join(this.runDir, "cluster-exempt")
+  }
   get faultsFile(): string {
     return join(this.dataDir, ".faults.json")
   }
@@ -117,7 +121,7 @@ export class LabPaths {
   }
 }
 
-function saveJson(path: string, value: unknown): void {
+export function saveJson(path: string, value: unknown): void {
   writeFileSync(`${path}.new`, JSON.stringify(value), { mode: 0o600 })
   renameSync(`${path}.new`, path)
 }

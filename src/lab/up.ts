@@ -1,16 +1,17 @@
 /** `ovl lab up`: creates a lab, repairs it, or applies a changed file to it. */
+import { tryOr } from "../base/errors.ts"
 import { checkName } from "../model/names.ts"
 import { applyCluster, removeNode } from "./cluster/apply.ts"
 import { startNodes, waitForNodes } from "./cluster/start-nodes.ts"
-import { observeCluster } from "./cluster/observe.ts"
+import { type Clients, observeCluster } from "./cluster/observe.ts"
 import { usedAddresses } from "./cluster/addresses.ts"
 import type { ClusterStep } from "./cluster/steps.ts"
 import { finishWorkloads } from "./cluster/startup.ts"
 import { type NodePlan, type ObservedCluster, planCluster, planNodes } from "./cluster/plan.ts"
-import { enforceFaults, type FaultView, inspectFaults, suspendObstructions } from "./faults/enforce.ts"
-import { faultsAfterUp } from "./faults/fault.ts"
+import { exemptCluster, inspectFaults, isClusterExempt, setFaults } from "./faults/enforce.ts"
+import { type Fault, type FaultView, faultsAfterUp, faultText, isSameKindAndEnds } from "./faults/fault.ts"
 import { checkLimits } from "./faults/members.ts"
-import { loadFaults, saveFaults } from "./faults/saved-faults.ts"
+import { loadFaults } from "./faults/saved-faults.ts"
 import { findDaemon, stopDaemon } from "./host/daemon.ts"
 import { ensureHostNamespaces, mountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
@@ -24,16 +25,21 @@ import { observeUnderlay } from "./underlay/observe.ts"
 import { planUnderlay } from "./underlay/plan.ts"
 import { desiredUnderlay } from "./underlay/desired.ts"
 
+/** Time for the nodes that should have a leader despite the faults to find one. */
+const LEADER_WAIT_MS = 10_000
+
 export interface LabUp {
   /** False if the lab already matched the topology. */
   isChanged: boolean
   faults: FaultView[]
+  /** What has happened to the earlier faults. */
+  notices: string[]
 }
 
 /**
  * Idempotent, and after an interruption the next call continues. Errors: lab_busy, lab_differs, lab_network_in_use
  * (conflict), lab_inside, lab_host_failed, lab_node_failed, lab_not_ready, lab_rate_refused, lab_exec_failed,
- * lab_command_failed, and those of `enforceFaults` and of the API.
+ * lab_command_failed, and those of `setFaults` and of the API.
  */
 export async function labUp(topology: Topology, progress: Progress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
@@ -42,27 +48,50 @@ export async function labUp(topology: Topology, progress: Progress): Promise<Lab
   const nodes = planNodes(before, topology)
   // Called for its errors only, before the first change.
   planCluster(before, topology, live, nodes.removed)
-  const faults = faultsAfterUp(faultsOfFile(topology), loadFaults(paths))
+  const current = loadFaults(paths)
+  const faults = faultsAfterUp(faultsOfFile(topology), current)
   checkLimits(faults)
   paths.createDirectories()
   if (before) rememberAddresses(paths, before.topology, live)
   mountNamespaceDir(paths)
   progress("namespaces and links")
+  const kept = current.filter((fault) => faults.some((each) => isSameKindAndEnds(each, fault)))
+  const undone = current.filter((fault) => fault.source === "command" && !kept.includes(fault))
+  const notices = undone.map((fault) => `${faultText(fault)}: has ended; a partition would stay`)
+  let isChanged: boolean
+  try {
+    isChanged = await makeLab(paths, before, topology, nodes, kept, progress)
+  } catch (error) {
+    tryOr(false, () => setFaults(paths, faults))
+    throw error
+  }
+  if (isClusterExempt(paths)) notices.push("ovl's own traffic has passed the faults between nodes meanwhile")
+  // New faults are last: the commands of `exec` run without them.
+  isChanged = setFaults(paths, faults) || isChanged
+  return { isChanged, faults: inspectFaults(paths, faults), notices }
+}
+
+/** The faults `kept` hold throughout, also for new workloads. Returns true if anything was changed. */
+async function makeLab(
+  paths: LabPaths,
+  before: LabState | null,
+  topology: Topology,
+  nodes: NodePlan,
+  kept: readonly Fault[],
+  progress: Progress,
+): Promise<boolean> {
   if (nodes.removed.length > 0) await removeNodes(paths, before!, topology, nodes, progress)
   // Removed nodes are forgotten now; everything else stays in the saved state until the end, in case of an interruption.
   const remaining = before && { ...before, nodes: before.nodes.filter((node) => !nodes.removed.includes(node)) }
   paths.saveState(stateOf(topology, remaining))
   const hostsChanged = await makeHosts(paths, topology)
+  const faultsChanged = setFaults(paths, kept)
   const steps = await makeCluster(paths, topology, nodes, remaining, progress)
   // Before commands can fail: the next `up` must not take the new workloads for the old ones.
   paths.saveState(stateOf(topology, null))
   const started = (steps ?? []).flatMap((step) => (step.do === "workload-run" ? [step.workload.name] : []))
   const changed = (await finishWorkloads(paths, topology, started, progress)) || steps !== null
-  // Faults are last: every node must be reachable while the cluster is changed, and the workloads must exist.
-  const faultsChanged = await enforceFaults(paths, faults)
-  if (faults.length + loadFaults(paths).length > 0) saveFaults(paths, faults)
-  const isChanged = nodes.removed.length > 0 || hostsChanged || changed || faultsChanged
-  return { isChanged, faults: inspectFaults(paths, faults) }
+  return nodes.removed.length > 0 || hostsChanged || faultsChanged || changed
 }
 
 /** The objects of the topology, and those created earlier that are not removed yet. */
@@ -84,7 +113,7 @@ async function removeNodes(
   progress: Progress,
 ): Promise<void> {
   await makeHosts(paths, { ...before.topology, hosts: kept })
-  suspendObstructions(paths, loadFaults(paths))
+  exemptCluster(paths)
   const { clients } = await startNodes(paths, topology, kept, server, () => {})
   for (const { name } of removed) {
     progress(`removing node ${name}`)
@@ -112,24 +141,34 @@ async function makeCluster(
 ): Promise<ClusterStep[] | null> {
   removeUnlistedHosts(paths, topology)
   const missing = topology.hosts.filter((host) => findDaemon(paths, host.name) === null)
-  const faults = loadFaults(paths)
-  const reconnect = () => suspendObstructions(paths, faults)
   if (missing.length > 0) progress(`nodes ${missing.map((host) => host.name).join(", ")}`)
-  const { clients, hasStarted } = await startNodes(paths, topology, topology.hosts, server, reconnect)
   // A lab that needs no change keeps its partitions meanwhile, if one of its nodes has a leader.
-  const informed = hasStarted ? undefined : hostsWithLeader(topology, faults)[0]
-  if (informed === undefined) {
-    reconnect()
-    await waitForNodes(topology.name, clients)
-  }
+  const informed = hostsWithLeader(topology, loadFaults(paths)).map(({ name }) => name)
+  const reconnect = () => exemptCluster(paths)
+  if (informed.length === 0) reconnect()
+  const { clients, hasStarted } = await startNodes(paths, topology, topology.hosts, server, reconnect)
+  if (informed.length === clients.size || isClusterExempt(paths)) await waitForNodes(paths.lab, clients)
+  else if (hasStarted) await waitDespiteFaults(paths, clients, informed)
   const observe = async () =>
-    rememberAddresses(paths, topology, await observeCluster(clients, (informed ?? server).name))
+    rememberAddresses(paths, topology, await observeCluster(clients, informed[0] ?? server.name))
   const steps = planCluster(before, topology, await observe(), [])
   if (!hasStarted && steps.length === 0) return null
-  reconnect()
+  if (steps.length > 0) reconnect()
+  else if (informed.length < clients.size) return steps
   await applyCluster(clients, server.name, topology, steps, progress)
   await observe()
   return steps
+}
+
+/** If links are cut one by one, the servers may elect another leader than the one that `informed` assumes. */
+async function waitDespiteFaults(paths: LabPaths, clients: Clients, informed: readonly string[]): Promise<void> {
+  try {
+    const connected = new Map([...clients].filter(([name]) => informed.includes(name)))
+    await waitForNodes(paths.lab, connected, { timeoutMs: LEADER_WAIT_MS })
+  } catch {
+    exemptCluster(paths)
+    await waitForNodes(paths.lab, clients)
+  }
 }
 
 /** Saves the addresses of the lab's workloads, for the time when they have no endpoints. */

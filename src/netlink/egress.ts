@@ -4,6 +4,8 @@ import type { QuerySocket, RequestTarget } from "./request.ts"
 
 /** TC_H_MAKE(TC_H_CLSACT, TC_H_MIN_EGRESS), include/uapi/linux/pkt_sched.h. */
 const EGRESS_PARENT = 0xfffffff3
+/** The priorities up to this one are those of exceptions. */
+const EXCEPTIONS_MAX = 8
 
 export interface EgressFilter {
   /** Name of the interface that has received the frame; null after it was deleted. */
@@ -18,9 +20,19 @@ export interface EgressFilter {
 export function add(socket: QuerySocket & RequestTarget, index: number, filter: EgressFilter): void {
   filters.addQdisc(socket, index, "clsact")
   const taken = new Set(list(socket, index).map(({ priority }) => priority))
-  let priority = 1
+  let priority = EXCEPTIONS_MAX + 1
   while (taken.has(priority)) priority++
   filters.add(socket, index, { ...filter, action: "redirect", priority }, EGRESS_PARENT)
+}
+
+/** Frames that match one of the lists of keys are not redirected. Has no effect on an interface without filters. */
+export function setExceptions(socket: QuerySocket & RequestTarget, index: number, all: filters.U32Key[][]): void {
+  const present = filters.listAt(socket, index, EGRESS_PARENT)
+  const old = present.filter(({ action }) => action === "pass")
+  if (present.length === 0 || old.length === all.length) return
+  for (const { priority } of old) del(socket, index, priority)
+  for (const [at, keys] of all.entries())
+    filters.add(socket, index, { keys, from: null, action: "pass", to: 0, priority: at + 1 }, EGRESS_PARENT)
 }
 
 export function del(target: RequestTarget, index: number, priority: number): void {

@@ -7,8 +7,8 @@ import { type Route, route } from "../api/route.ts"
 import { OvlError } from "../base/errors.ts"
 import { REQUEST_NODES_MAX, REQUESTS } from "../model/diagnostics/requests.ts"
 import { formatAddress } from "../transport/address.ts"
-import { faultText } from "../lab/faults/fault.ts"
-import { faultsOfOwnLab } from "../lab/faults/saved-faults.ts"
+import { faultViewText } from "../lab/faults/fault.ts"
+import { faultsOfOwnLab } from "../lab/faults/own-lab.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
 
 /** The files of the page. `scripts/page.ts` bundles them, and the build puts them into the executable as a constant. */
@@ -61,7 +61,7 @@ export function pageRoutes(options: PageOptions): Route[] {
       summary: "How commands reach a host and which faults are set, if this is a lab's page",
       requirement: "read",
       answer: { status: 200 },
-      handle: async () => ({ labExec: lab.exec, faults: faultsOfOwnLab().map(faultText) }),
+      handle: async () => ({ labExec: lab.exec, faults: faultsOfOwnLab().map(faultViewText) }),
     }),
     route({
       method: "GET",

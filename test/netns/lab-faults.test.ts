@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import type { LabView } from "../../src/lab/list.ts"
 import type { TraceView } from "../../src/model/diagnostics/trace.ts"
+import { ovlCommand } from "../support/cluster.ts"
 import { TestHost } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
@@ -27,7 +28,7 @@ underlay:
 expect:
   - a reaches c
 `
-const NODES: Record<string, string> = { a: "n1", b: "n2", c: "n2", left: "n1", right: "n2" }
+const NODES: Record<string, string> = { a: "n1", b: "n2", c: "n2", left: "n1", right: "n2", third: "n2" }
 const [A, B, C] = ["10.1.0.10", "10.1.0.11", "10.1.0.12"]
 const OF_FILE = "link left right: in force"
 const TIMEOUT_MS = 60_000
@@ -206,43 +207,115 @@ describeAsRoot("faults in a lab", () => {
     expect([result.status, result.stderr.split("\n")[0]]).toEqual([status, `ovl: ${message}`])
   })
 
+  test("a workload that is run again by hand has its faults from its first packet, and no other inherits them", async () => {
+    await lab("partition a c")
+    await lab("link set b c --delay 20ms")
+    await machine.on("n2", "ovl rm --force c")
+    expect(await listed()).toEqual([OF_FILE, "partition a c: c does not run", "link b c: c does not run"])
+    const run = async (options: string, pings: string) =>
+      (await machine.on("n2", `ovl run --network red ${options} -- sh -c '${pings}'`)).stdout
+    expect(await run(`--name other --ip ${C}`, `ping -c1 -W5 ${A}`)).toContain(" 1 received")
+    const output = await run("--name c --ip 10.1.0.99", `ping -c1 -W5 ${B}; ping -c1 -W0.2 ${A}`)
+    expect(output).toMatch(/ 1 received.* 0 received/s)
+    expect(Number(/time=([\d.]+)/.exec(output)![1])).toBeGreaterThanOrEqual(40)
+    await lab(`up -q ${FILE}`)
+    await expectDelay("c", B, 40)
+  })
+
+  test("a cut on a wire stops frames with any source address, or warns", async () => {
+    await machine.on("n2", "ovl run -d --name third --network wire")
+    await inside("left", "ip link add inner link eth0 up type macvlan; ip addr add 10.9.0.1/24 dev inner")
+    await inside("right", "ip addr add 10.9.0.2/24 dev eth0")
+    await inside("third", "ip addr add 10.9.0.3/24 dev eth0; ip link add inner link eth0 up type macvlan")
+    await inside("third", "ip addr add 10.9.0.4/24 dev inner")
+    const broadcastsArrived = async () => {
+      const echoes = await echoesReceived("left")
+      await inside("third", "ping -b -c1 -W0.2 -I inner 10.9.0.255")
+      return (await echoesReceived("left")) - echoes
+    }
+    expect(await broadcastsArrived()).toBeGreaterThan(0)
+    expect((await machine.ovl("lab", "partition", "left", "third")).stderr).not.toContain("warning")
+    expect([await broadcastsArrived(), await reaches("left", "10.9.0.2")]).toEqual([0, true])
+    await machine.on("n1", "ovl run -d --name fourth --network wire")
+    expect((await machine.ovl("lab", "partition", "left", "third")).stderr).toContain(
+      "can still pass from: left, third",
+    )
+    await machine.on("n1", "ovl rm --force fourth")
+    await machine.on("n2", "ovl rm --force third")
+  })
+
   test(
-    "faults outlast a daemon without repairs; ls tells of a replaced workload and a lost device, and up restores them",
+    "workloads stay apart while up starts a daemon or replaces a workload behind a cut",
+    async () => {
+      await lab("partition n1 n2")
+      await inside("a", `ip neigh replace ${B} lladdr 02:42:0a:01:00:0b dev eth0 nud permanent`)
+      const echoes = await echoesReceived("b")
+      const pings = inside("a", `echo $$ > /run/ping.pid; exec ping -q -i0.01 ${B}`)
+      const up = async () => (await machine.ovl("lab", "up", FILE)).stderr
+      await machine.on("n2", "kill -9 $(cat /run/ovl/ovl.pid)")
+      const afterRestart = await up()
+      await machine.on("n2", "ovl rm --force c")
+      const afterChange = await up()
+      await inside("a", `kill -INT $(cat /run/ping.pid); ip neigh del ${B} dev eth0`)
+      expect([await pings, await echoesReceived("b")]).toEqual([expect.stringContaining(" 0 received"), echoes])
+      expect(afterRestart).not.toContain("own traffic")
+      expect(afterChange).toContain("ovl's own traffic has passed the faults between nodes")
+      expect([await listed(), await reaches("c", B)]).toEqual([[OF_FILE, "partition n1 n2: in force"], true])
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "up changes the cluster through a long delay, and says that it ends link down",
+    async () => {
+      await lab("link set n1 n2 --delay 60s")
+      await lab("link down a b")
+      await machine.on("n2", "ovl rm --force c")
+      expect((await machine.ovl("lab", "up", FILE)).stderr).toContain("a and b: down: has ended")
+      expect([await listed(), await isSilent("a", C)]).toEqual([[OF_FILE, "link n1 n2: in force"], true])
+    },
+    TIMEOUT_MS,
+  )
+
+  test("a command that is killed leaves no fault that is not listed", async () => {
+    const isInKernel = "nsenter --net=/run/ovl-lab/faults/ns/underlay.net nft list tables | grep -q ovl-lab"
+    // A pipe in the place of the new list stops the command where it saves.
+    const pipe = "/var/lib/ovl-lab/faults/.faults.json.new"
+    await machine.run(["mkfifo", pipe])
+    await machine.run(["timeout", "-s", "KILL", "1", ...ovlCommand(), "lab", "partition", "n1", "n2"])
+    await machine.run(["rm", pipe])
+    expect([(await machine.run(["sh", "-c", isInKernel])).status, await listed()]).toEqual([1, [OF_FILE]])
+  })
+
+  test(
+    "without daemons ls and the dry run tell of lost devices; up restores them, and the daemons repair nothing",
     async () => {
       await lab("link set a b --delay 20ms")
-      await machine.on("n2", "kill -9 $(cat /run/ovl/ovl.pid)")
+      for (const node of ["n1", "n2"]) await machine.on(node, "kill -9 $(cat /run/ovl/ovl.pid)")
       await lab("link set b c --delay 10ms")
-      await lab(`up -q ${FILE}`)
-      await expectDelay("a", B, 40)
-      expect(JSON.parse((await machine.on("n2", "ovl status --json")).stdout).kernel).toMatchObject({ repairs: 0 })
-      expect((await machine.on("n2", "ovl network inspect red --kernel")).stdout).toMatch(/^(?!.*fault\+).*vxlan1/s)
-      await machine.on("n2", "ovl rm --force c")
       await machine.on(
         "n1",
         `for ns in $(ls /run/netns | grep ^1-); do
         ip -n $ns -br link | grep -o '^fault+[a-z0-9]*' | xargs -rn1 ip -n $ns link del; done`,
       )
       const lost = "its relay has ended, and all frames are lost"
-      expect(await listed()).toEqual([`link left right: ${lost}`, `link a b: ${lost}`, "link b c: c does not run"])
+      expect(await listed()).toEqual([`link left right: ${lost}`, `link a b: ${lost}`, "link b c: in force"])
       const plan = await machine.ovl("lab", "up", FILE, "--dry-run")
       expect(plan.stdout).toContain("# Faults\novl lab link set --name faults left right --delay 30ms\n")
       await lab(`up -q ${FILE}`)
       expect(await listed()).toEqual([OF_FILE, "link a b: in force", "link b c: in force"])
-      await expectDelay("c", B, 20)
+      await expectDelay("a", B, 40)
+      expect(JSON.parse((await machine.on("n2", "ovl status --json")).stdout).kernel).toMatchObject({ repairs: 0 })
+      expect((await machine.on("n2", "ovl network inspect red --kernel")).stdout).toMatch(/^(?!.*fault\+).*vxlan1/s)
     },
     TIMEOUT_MS,
   )
 
-  test("a killed relay shows in ls, and down leaves nothing", async () => {
-    const killed = await relays()
-    for (const pid of killed) await machine.run(["kill", "-9", pid])
-    await eventually(
-      "ls knows",
-      async () => (await listed()).includes(OF_FILE) === (killed.length === 0),
-      WAIT_TIMEOUT_MS,
-    )
-    await lab("link set n1 n2 --delay 1ms")
-    expect(await listed()).toEqual([OF_FILE, "link n1 n2: in force"])
+  test("a killed relay is replaced, and down leaves nothing", async () => {
+    await lab("link set n1 n2 --delay 10ms")
+    for (const pid of await relays()) await machine.run(["kill", "-9", pid])
+    await eventually("a new relay", async () => !(await isSilent("a", B)), WAIT_TIMEOUT_MS)
+    await expectDelay("a", B, 20)
     await lab("down")
     expect(await machine.inventory()).toEqual(before)
   })

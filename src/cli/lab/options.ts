@@ -1,6 +1,6 @@
 /** Shared by the lab commands: the choice of the lab, its file, and the suggested next commands. */
 import { decodeTextFile } from "../../base/text-file.ts"
-import type { FaultView } from "../../lab/faults/enforce.ts"
+import type { FaultView } from "../../lab/faults/fault.ts"
 import type { Topology } from "../../lab/topology.ts"
 import { type OptionTable, NO_CONFIG_KEY } from "../option.ts"
 import { readInput, sourceName } from "../io/read-input.ts"
@@ -69,9 +69,9 @@ export async function noticeFaults(
   context: Pick<Context, "notice" | "warn">,
   faults: readonly FaultView[],
 ): Promise<void> {
-  const { faultText } = await import("../../lab/faults/fault.ts")
+  const { faultText, faultViewText } = await import("../../lab/faults/fault.ts")
   for (const fault of faults) {
-    if (!fault.inForce) context.warn(`${faultText(fault)}: not in force: ${fault.problem}`)
+    if (!fault.inForce) context.warn(faultViewText(fault))
     else if (fault.source === "command") context.notice(`${faultText(fault)}: stays until \`ovl lab heal\``)
   }
 }

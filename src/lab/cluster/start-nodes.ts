@@ -29,7 +29,7 @@ interface Contact {
 /**
  * Starts the daemons that do not run. Servers with data resume first and in parallel, because they need a quorum; then the
  * clients resume and new nodes join. A node that was removed from the cluster joins again as a new one. `server` creates
- * the cluster of a new lab. `reconnect` is called before the first start: no link may be down then. Errors:
+ * the cluster of a new lab. `reconnect` is called before a join, which must reach the servers. Errors:
  * lab_node_failed, and those of the API.
  */
 export async function startNodes(
@@ -108,6 +108,7 @@ class NodeStarter {
   }
 
   async #join(host: LabHost): Promise<void> {
+    this.#reconnect()
     for (let attempt = 1; ; attempt++) {
       try {
         // In a new lab, daemons load while the first server starts: they read the token when they are ready for it.
@@ -123,7 +124,6 @@ class NodeStarter {
   }
 
   #start(host: LabHost, server: LabHost, token: Promise<string> | null): void {
-    if (!this.hasStarted) this.#reconnect()
     this.hasStarted = true
     const directories = ["--run-dir", HOST_RUN_DIR, "--data-dir", this.#paths.nodeDataDir(host.name)]
     startDaemon(this.#paths, host.name, [...nodeArguments(this.#topology, host, server), ...directories], token)

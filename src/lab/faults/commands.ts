@@ -1,7 +1,7 @@
 /**
  * `ovl lab link`, `partition` and `heal`: change the faults of a running lab. All are idempotent. Errors: host_not_found,
  * lab_link_invalid, lab_fault_invalid (usage), lab_incomplete, lab_busy, lab_partitioned (conflict), lab_inside, and those
- * of `enforceFaults`.
+ * of `setFaults`.
  */
 import { OvlError } from "../../base/errors.ts"
 import { listHosts } from "../host/namespaces.ts"
@@ -9,16 +9,27 @@ import { lockLab } from "../lock.ts"
 import { LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { faultsOfFile } from "../topology.ts"
 import { LabBridges } from "./bridges.ts"
-import { enforceFaults, type FaultView, inspectFaults } from "./enforce.ts"
-import { endsText, type Fault, isImpaired, newFault, separates, withFault, without } from "./fault.ts"
+import { inspectFaults, setFaults } from "./enforce.ts"
+import {
+  dropsAll,
+  endsText,
+  type Fault,
+  type FaultView,
+  isImpaired,
+  newFault,
+  separates,
+  withFault,
+  without,
+} from "./fault.ts"
+import { sendersKnownByMac } from "./flows.ts"
 import { checkLimits, checkSharedNetwork, kindOfMembers, possibleRouters } from "./members.ts"
-import { loadFaults, saveFaults } from "./saved-faults.ts"
+import { loadFaults } from "./saved-faults.ts"
 import { invalidFault } from "./values.ts"
 
 export type FaultRequest = Pick<Fault, "kind" | "groups"> & Partial<Fault>
 
-/** `routers`: workloads that can forward packets around the fault. */
-export async function setFault(lab: string, request: FaultRequest): Promise<{ fault: Fault; routers: string[] }> {
+/** `warnings` name the ways around the fault. */
+export function setFault(lab: string, request: FaultRequest): { fault: Fault; warnings: string[] } {
   const paths = new LabPaths(lab)
   using _lock = lockLab(paths)
   using bridges = new LabBridges(paths)
@@ -26,12 +37,22 @@ export async function setFault(lab: string, request: FaultRequest): Promise<{ fa
   const isRemoval = request.kind === "link" && !isImpaired(newFault({ ...request, of: "nodes", source: "command" }))
   const fault = resolve(paths, bridges, request, isRemoval ? before : [])
   if (!isRemoval) checkSharedNetwork(fault, bridges.memberships)
-  await replaceFaults(paths, before, withFault(before, fault))
-  return { fault, routers: fault.kind === "partition" ? possibleRouters(fault, bridges.memberships) : [] }
+  const after = withFault(before, fault)
+  checkLimits(after)
+  setFaults(paths, after)
+  return { fault, warnings: dropsAll(fault) ? waysAround(fault, bridges) : [] }
+}
+
+function waysAround(cut: Fault, bridges: LabBridges): string[] {
+  const ways = {
+    "packets can still be routed by workloads of no group": possibleRouters(cut, bridges.memberships),
+    "frames with further source MACs, as of VRRP or a bridge, can still pass from": sendersKnownByMac(cut, bridges),
+  }
+  return Object.entries(ways).flatMap(([way, names]) => (names.length > 0 ? `${way}: ${names.join(", ")}` : []))
 }
 
 /** Undoes `link down`. */
-export async function setLinkUp(lab: string, a: string, b: string): Promise<void> {
+export function setLinkUp(lab: string, a: string, b: string): void {
   const paths = new LabPaths(lab)
   using _lock = lockLab(paths)
   using bridges = new LabBridges(paths)
@@ -43,30 +64,18 @@ export async function setLinkUp(lab: string, a: string, b: string): Promise<void
     const message = `lab link up: ${a} and ${b} are separated by the partition ${endsText(partition)}`
     throw new OvlError("lab_partitioned", message, { kind: "conflict", hint })
   }
-  await replaceFaults(paths, before, without(before, down))
+  setFaults(paths, without(before, down))
 }
 
 /** Returns the faults that have ended, and those of the file. */
-export async function heal(lab: string): Promise<{ ended: Fault[]; faults: FaultView[] }> {
+export function heal(lab: string): { ended: Fault[]; faults: FaultView[] } {
   const paths = new LabPaths(lab)
   using _lock = lockLab(paths)
   const topology = paths.loadTopology()
   if (topology === null) throw incomplete(`lab ${lab} was never completed`)
   const [before, ofFile] = [loadFaults(paths), faultsOfFile(topology)]
-  await replaceFaults(paths, before, ofFile)
+  setFaults(paths, ofFile)
   return { ended: before.filter(({ source }) => source === "command"), faults: inspectFaults(paths, ofFile) }
-}
-
-async function replaceFaults(paths: LabPaths, before: readonly Fault[], after: readonly Fault[]): Promise<void> {
-  checkLimits(after)
-  try {
-    await enforceFaults(paths, after)
-    saveFaults(paths, after)
-  } catch (error) {
-    // The first error is the one to report; `lab ls` shows what could not be restored.
-    await enforceFaults(paths, before).catch(() => {})
-    throw error
-  }
 }
 
 /** The members of `earlier` faults are accepted even if they no longer run. */

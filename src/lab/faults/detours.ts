@@ -12,10 +12,10 @@ import { deleteLinks } from "../../kernel/apply/delete-links.ts"
 import { isErrno, nullOnErrno } from "../../linux/errno.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { openNamespace } from "../../linux/namespaces.ts"
-import { MTU_MAX_BYTES } from "../../base/limits.ts"
+import { MTU_MAX_BYTES, PEER_PORT } from "../../base/limits.ts"
 import { DETOUR_PREFIX, isDetour } from "../../model/dataplane.ts"
 import { egress, ingress, link, NetlinkSocket, qdisc } from "../../netlink/index.ts"
-import { macBytes } from "../../packets/fields.ts"
+import { ETHERTYPE, macBytes, PROTOCOL, uint16 } from "../../packets/fields.ts"
 import { DELAY_QUEUE_MAX_FRAMES } from "../limits.ts"
 import { setRate } from "../underlay/apply.ts"
 import type { Bridge } from "./bridges.ts"
@@ -26,6 +26,15 @@ const FAR_END_PREFIX = "netem+"
 const HASH_DIGITS = 9
 /** The source address of a frame, as an offset from its network header. */
 const SOURCE_MAC_OFFSET = -8
+
+const ofType = (type: number) => ingress.keysOf(-4, [0, 0, ...uint16(type)], [0, 0, 0xff, 0xff])
+const TCP = [...ofType(ETHERTYPE[4]), ...ingress.keysOf(8, [0, PROTOCOL.tcp], [0, 0xff])]
+/** ARP, and TCP from or to the nodes' peer port. Their IP headers have no options. */
+const CLUSTER_TRAFFIC = [
+  ofType(ETHERTYPE.arp),
+  [...TCP, ...ingress.keysOf(20, uint16(PEER_PORT))],
+  [...TCP, ...ingress.keysOf(20, [0, 0, ...uint16(PEER_PORT)], [0, 0, 0xff, 0xff])],
+]
 
 /** A flow with other values gets another device, so a device never changes. */
 export function detourName({ bridge, from, sourceMac, to, mtu, fault }: Flow): string {
@@ -66,18 +75,22 @@ export function removeDetours({ netns }: Bridge, isStale: (name: string) => bool
   return stale.length + filters.length > 0
 }
 
+/** Lets the cluster's own traffic bypass the detours of the switch, or no longer. */
+export function exemptFromDetours({ netns, ports }: Bridge, isExempt: boolean): void {
+  using socket = NetlinkSocket.open({ namespace: netns })
+  for (const { device } of ports)
+    egress.setExceptions(socket, link.indexOf(socket, device)!, isExempt ? CLUSTER_TRAFFIC : [])
+}
+
 /** The far ends are in the namespace of the switch, `home`. Errors: lab_fault_refused, lab_rate_refused. */
-export async function addDetours(home: string, flows: readonly Flow[]): Promise<void> {
+export function addDetours(home: string, flows: readonly Flow[]): void {
   if (flows.length === 0) return
   using socket = NetlinkSocket.open({ namespace: home })
   const delayed = flows.filter(needsNetem)
   const relayed = delayed.length === 0 || hasNetem(socket) ? [] : delayed
   try {
-    if (relayed.length > 0)
-      await startRelay(
-        home,
-        relayed.map((flow) => ({ ...flow.fault, tap: detourName(flow) })),
-      )
+    const taps = relayed.map((flow) => ({ ...flow.fault, tap: detourName(flow) }))
+    if (taps.length > 0) startRelay(home, taps)
     for (const flow of flows) {
       if (!relayed.includes(flow)) addVethPair(socket, flow)
       if (flow.bridge.netns !== home)

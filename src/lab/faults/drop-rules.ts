@@ -3,21 +3,32 @@
  * somewhere between two switches.
  */
 import { OvlError } from "../../base/errors.ts"
-import { etherSaddr, iif, oif } from "../../kernel/firewall/matches.ts"
+import { PEER_PORT } from "../../base/limits.ts"
+import { dport, etherSaddr, iif, l4proto, network, oif, payload } from "../../kernel/firewall/matches.ts"
 import { type Chain, replaceTable, ruleComments } from "../../kernel/firewall/nft-table.ts"
-import { DROP, type Rule, rule } from "../../kernel/firewall/rule.ts"
+import { ACCEPT, DROP, type Rule, rule } from "../../kernel/firewall/rule.ts"
 import { LinuxError } from "../../linux/errno.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
+import { uint16 } from "../../packets/fields.ts"
 import type { Bridge } from "./bridges.ts"
 import type { Flow } from "./flows.ts"
 
 const TABLE = { family: "bridge", name: "ovl-lab" } as const
 const CHAIN = "cuts"
+const CLUSTER_TRAFFIC = [
+  rule([network("arp")], ACCEPT, "arp accept"),
+  rule([dport("tcp", PEER_PORT)], ACCEPT, `tcp dport ${PEER_PORT} accept`),
+  rule([l4proto("tcp"), payload("transport", 0, uint16(PEER_PORT))], ACCEPT, `tcp sport ${PEER_PORT} accept`),
+]
 
 /** Identifies the rule of a flow in the result of `readDropRules`. */
 export function dropRuleKey(flow: Flow): string {
-  return `${CHAIN} ${ruleOf(flow).comment}`
+  return keyOf(ruleOf(flow))
+}
+
+function keyOf({ comment }: Rule): string {
+  return `${CHAIN} ${comment}`
 }
 
 /** Empty on a kernel without nf_tables. */
@@ -25,11 +36,17 @@ export function readDropRules({ netns }: Bridge): Set<string> {
   return new Set(NetfilterSocket.useIfSupported(netns, (socket) => ruleComments(socket, TABLE)))
 }
 
-/** Replaces all rules of a bridge in one transaction. Errors: lab_cut_refused. */
-export function writeDropRules({ netns }: Bridge, flows: readonly Flow[]): void {
-  const chain: Chain = { name: CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules: flows.map(ruleOf) }
+/**
+ * Replaces all rules of a bridge in one transaction if they differ, and returns whether they did. With `isExempt`, the
+ * cluster's own traffic passes. Errors: lab_cut_refused.
+ */
+export function ensureDropRules(bridge: Bridge, flows: readonly Flow[], isExempt: boolean): boolean {
+  const rules = [...(isExempt && flows.length > 0 ? CLUSTER_TRAFFIC : []), ...flows.map(ruleOf)]
+  if (readDropRules(bridge).symmetricDifference(new Set(rules.map(keyOf))).size === 0) return false
+  const chain: Chain = { name: CHAIN, hook: "forward", priority: PRIORITY_FILTER_BRIDGED, rules }
   try {
-    replaceTable(netns, { ...TABLE, chains: flows.length > 0 ? [chain] : [] })
+    replaceTable(bridge.netns, { ...TABLE, chains: rules.length > 0 ? [chain] : [] })
+    return true
   } catch (error) {
     if (!(error instanceof LinuxError)) throw error
     throw new OvlError("lab_cut_refused", `lab: cannot block a link: ${error.message}`, {

@@ -1,55 +1,88 @@
 /** Makes the kernel match a list of faults, and tells which of them are in force. */
+import { existsSync, rmSync, writeFileSync } from "node:fs"
+import { tryOr } from "../../base/errors.ts"
 import { link, neigh, NetlinkSocket } from "../../netlink/index.ts"
+import { lockFaults } from "../lock.ts"
 import type { LabPaths } from "../paths.ts"
 import { type Bridge, LabBridges } from "./bridges.ts"
-import { addDetours, detourName, hasDetour, isDeadEnd, removeDetours } from "./detours.ts"
-import { dropRuleKey, readDropRules, writeDropRules } from "./drop-rules.ts"
-import { dropsAll, type Fault, obstructsCluster, unpluggedHost } from "./fault.ts"
+import { addDetours, detourName, exemptFromDetours, hasDetour, isDeadEnd, removeDetours } from "./detours.ts"
+import { dropRuleKey, ensureDropRules, readDropRules } from "./drop-rules.ts"
+import { dropsAll, type Fault, type FaultView, obstructsCluster, unpluggedHost, withFault } from "./fault.ts"
 import { type Flow, flowsOf } from "./flows.ts"
-
-export interface FaultView extends Fault {
-  inForce: boolean
-  /** Why it is not in force; null if it is. */
-  problem: string | null
-}
+import { loadFaults, saveFaults } from "./saved-faults.ts"
 
 /**
- * Changes only what differs, so other pairs lose no frame. Returns whether anything did. Errors: lab_cut_refused,
- * lab_rate_refused, lab_fault_refused.
+ * Replaces the lab's faults, and ends `exemptCluster`. Returns whether the kernel was changed. Errors: lab_busy,
+ * lab_cut_refused, lab_rate_refused, lab_fault_refused; the former faults stay then.
  */
-export async function enforceFaults(paths: LabPaths, faults: readonly Fault[]): Promise<boolean> {
+export function setFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
+  using _lock = lockFaults(paths)
+  const before = loadFaults(paths)
+  // Old and new ones are listed meanwhile, so that an interruption leaves no fault that is not.
+  saveFaults(paths, faults.reduce(withFault, before))
+  rmSync(paths.exemptionFile, { force: true })
+  try {
+    const isChanged = enforce(paths, faults)
+    saveFaults(paths, faults)
+    return isChanged
+  } catch (error) {
+    // The first error is the one to report; `lab ls` shows what could not be restored.
+    tryOr(false, () => enforce(paths, before))
+    saveFaults(paths, before)
+    throw error
+  }
+}
+
+/** Applies the listed faults to the ports that exist now. Errors: those of `setFaults`. */
+export function repairFaults(paths: LabPaths): boolean {
+  using _lock = lockFaults(paths)
+  return enforce(paths, loadFaults(paths))
+}
+
+/** If faults between nodes keep the cluster from working, its own traffic passes them until the next `setFaults`. */
+export function exemptCluster(paths: LabPaths): void {
+  if (!loadFaults(paths).some(obstructsCluster)) return
+  writeFileSync(paths.exemptionFile, "")
+  repairFaults(paths)
+}
+
+export function isClusterExempt(paths: LabPaths): boolean {
+  return existsSync(paths.exemptionFile)
+}
+
+/** Changes only what differs, so other pairs lose no frame. Returns whether anything did. */
+function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   using bridges = new LabBridges(paths)
-  if (bridges.switch === null) return false
+  const underlay = bridges.switch
+  if (underlay === null) return false
+  const isExempt = isClusterExempt(paths)
+  const faults = isExempt ? listed.map((fault) => withCarrier(fault, underlay)) : listed
   const flows = faults.flatMap((fault) => flowsOf(fault, bridges))
-  const dropped = flows.filter(({ fault }) => dropsAll(fault))
   const impaired = flows.filter(({ fault }) => !dropsAll(fault))
   const missing = impaired.filter((flow) => !hasDetour(flow))
   const [wanted, broken] = [new Set(impaired.map(detourName)), new Set(missing.map(detourName))]
   // New faults begin before the old ones end, so that no frame passes in between.
   const changes = bridges.all.map((bridge) => removeDetours(bridge, (name) => broken.has(name)))
-  await addDetours(bridges.switch.netns, missing)
+  addDetours(underlay.netns, missing)
+  exemptFromDetours(underlay, isExempt)
+  for (const bridge of bridges.all) {
+    const dropped = flows.filter((flow) => flow.bridge === bridge && dropsAll(flow.fault))
+    changes.push(ensureDropRules(bridge, dropped, isExempt && bridge === underlay))
+  }
   changes.push(
     missing.length > 0,
-    ...bridges.all.map((bridge) => ensureDropRules(bridge, dropped)),
-    setCables(bridges.switch, faults),
+    setCables(underlay, faults),
     ...bridges.all.map((bridge) => removeDetours(bridge, (name) => !wanted.has(name))),
   )
   if (changes.includes(true)) bridges.memberNamespaces.forEach(forgetUnresolvedNeighbours)
   return changes.includes(true)
 }
 
-/** Ends the faults between nodes with which a cluster cannot be changed, until the next `enforceFaults`. */
-export function suspendObstructions(paths: LabPaths, faults: readonly Fault[]): void {
-  using bridges = new LabBridges(paths)
-  if (bridges.switch === null) return
-  const mild = faults.filter((fault) => fault.of === "nodes" && !obstructsCluster(fault))
-  const kept = mild.flatMap((fault) => flowsOf(fault, bridges)).map(detourName)
-  const changes = [
-    ensureDropRules(bridges.switch, []),
-    setCables(bridges.switch, []),
-    removeDetours(bridges.switch, (name) => !kept.includes(name)),
-  ]
-  if (changes.includes(true)) bridges.memberNamespaces.forEach(forgetUnresolvedNeighbours)
+/** A cable that is down becomes a cut between its host and all others. */
+function withCarrier(fault: Fault, { ports }: Bridge): Fault {
+  const host = unpluggedHost(fault)
+  const others = ports.map(({ device }) => device).filter((name) => name !== host)
+  return host === null ? fault : { ...fault, groups: [[host], others] }
 }
 
 function setCables({ netns, links }: Bridge, faults: readonly Fault[]): boolean {
@@ -58,13 +91,6 @@ function setCables({ netns, links }: Bridge, faults: readonly Fault[]): boolean 
   using socket = NetlinkSocket.open({ namespace: netns })
   for (const { index, up } of wrong) link.set(socket, index, { up: !up })
   return wrong.length > 0
-}
-
-function ensureDropRules(bridge: Bridge, all: readonly Flow[]): boolean {
-  const wanted = new Map(all.filter((flow) => flow.bridge === bridge).map((flow) => [dropRuleKey(flow), flow]))
-  if (readDropRules(bridge).symmetricDifference(wanted).size === 0) return false
-  writeDropRules(bridge, [...wanted.values()])
-  return true
 }
 
 /** The kernel repeats an unanswered ARP request only after a second, and drops the waiting packets after the third. */
@@ -83,7 +109,10 @@ export function inspectFaults(paths: LabPaths, faults: readonly Fault[]): FaultV
   const rules = new Map(bridges.all.map((bridge) => [bridge, readDropRules(bridge)]))
   const hasRule = (flow: Flow) => rules.get(flow.bridge)!.has(dropRuleKey(flow))
   return faults.map((fault) => {
-    const problem = problemOf(fault, bridges, dropsAll(fault) ? hasRule : hasDetour)
+    const problem =
+      fault.of === "nodes" && isClusterExempt(paths)
+        ? "ovl's own traffic passes until `lab up` has finished"
+        : problemOf(fault, bridges, dropsAll(fault) ? hasRule : hasDetour)
     return { ...fault, inForce: problem === null, problem }
   })
 }
@@ -91,13 +120,13 @@ export function inspectFaults(paths: LabPaths, faults: readonly Fault[]): FaultV
 function problemOf(fault: Fault, bridges: LabBridges, isInstalled: (flow: Flow) => boolean): string | null {
   const cable = unpluggedHost(fault)
   const ports = fault.of === "nodes" ? (bridges.switch?.ports ?? []) : bridges.overlays.flatMap((each) => each.ports)
-  const names = cable === null ? fault.groups.flat() : [cable]
-  const absent = names.find((name) => !ports.some(({ member }) => member === name))
-  if (absent !== undefined) return `${absent} does not run`
-  if (cable !== null)
-    return bridges.switch!.links.some(({ name, up }) => name === cable && up) ? "the cable is up" : null
+  const absent = fault.groups.flat().find((name) => !ports.some(({ member }) => member === name))
+  if (cable !== null) {
+    const isDown = bridges.switch?.links.some(({ name, up }) => name === cable && !up)
+    return isDown ? null : absent === cable ? `${cable} does not run` : "the cable is up"
+  }
   const flows = flowsOf(fault, bridges)
-  if (flows.length === 0) return "no network is shared"
+  if (flows.length === 0) return absent === undefined ? "no network is shared" : `${absent} does not run`
   if (flows.every(isInstalled)) return null
   return !dropsAll(fault) && flows.some(isDeadEnd)
     ? "its relay has ended, and all frames are lost"

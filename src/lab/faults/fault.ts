@@ -34,6 +34,12 @@ export const faultSchema = impairmentSchema.extend({
 })
 export type Fault = z.infer<typeof faultSchema>
 
+export interface FaultView extends Fault {
+  inForce: boolean
+  /** Why it is not in force; null if it is. */
+  problem: string | null
+}
+
 export function newFault(fault: Pick<Fault, "kind" | "of" | "groups" | "source"> & Partial<Fault>): Fault {
   return { ...NO_IMPAIRMENT, oneWay: false, ...fault }
 }
@@ -74,15 +80,16 @@ export function separates({ groups }: Fault, a: string, b: string): boolean {
 /** The list without what `next` replaces: the directions that it names of a link of its kind, or an equal partition. */
 export function without(faults: readonly Fault[], next: Fault): Fault[] {
   return faults.flatMap((fault) => {
-    if (fault.kind !== next.kind || groupsKey(fault) !== groupsKey(next)) return [fault]
+    if (!isSameKindAndEnds(fault, next)) return [fault]
     const isSameDirection = fault.groups[0]![0] === next.groups[0]![0]
     if (!next.oneWay || (fault.oneWay && isSameDirection)) return []
     return [{ ...fault, groups: next.groups.toReversed(), oneWay: true }]
   })
 }
 
-function groupsKey({ groups }: Fault): string {
-  return `${groups.map((group) => group.toSorted().join("+")).sort()}`
+export function isSameKindAndEnds(one: Fault, other: Fault): boolean {
+  const key = ({ kind, groups }: Fault) => `${kind} ${groups.map((group) => group.toSorted().join("+")).sort()}`
+  return key(one) === key(other)
 }
 
 /** A link without an impairment only removes. */
@@ -108,6 +115,11 @@ export function effectText(fault: Fault): string {
 
 export function faultText(fault: Fault): string {
   return `${endsText(fault)}: ${effectText(fault)}`
+}
+
+/** Says too if the fault is not in force. */
+export function faultViewText(fault: FaultView): string {
+  return fault.inForce ? faultText(fault) : `${faultText(fault)}: not in force: ${fault.problem}`
 }
 
 /** The command line that sets the fault. */

@@ -3,8 +3,8 @@
  * broadcast a frame for one receiver, and nothing is encapsulated or encrypted. Pure.
  */
 import { VXLAN_NAME } from "../../model/dataplane.ts"
-import type { Bridge, LabBridges } from "./bridges.ts"
-import { directionsOf, type Fault } from "./fault.ts"
+import type { Bridge, LabBridges, Port } from "./bridges.ts"
+import { directionsOf, dropsAll, type Fault } from "./fault.ts"
 
 /** The frames of a fault that a bridge forwards from one port to another. */
 export interface Flow {
@@ -14,28 +14,55 @@ export interface Flow {
   /** Null: from any address. */
   sourceMac: string | null
   to: string
-  /** Of `to`. */
+  /** Of the network. */
   mtu: number
 }
 
+type Lab = Pick<LabBridges, "switch" | "overlays">
+
 /** A cable that is down has no flows, and neither has a member that does not exist. */
-export function flowsOf(fault: Fault, lab: Pick<LabBridges, "switch" | "overlays">): Flow[] {
+export function flowsOf(fault: Fault, lab: Lab): Flow[] {
   const bridges = fault.of === "workloads" ? lab.overlays : lab.switch === null ? [] : [lab.switch]
-  return directionsOf(fault).flatMap(([sender, receiver]) =>
-    bridges.flatMap((bridge) => {
-      const port = bridge.ports.find(({ member }) => member === receiver)
-      const origin = port && originOf(sender, bridge, bridges)
-      return origin ? { fault, bridge, ...origin, to: port.device, mtu: port.mtu } : []
-    }),
-  )
+  const directions = directionsOf(fault)
+  return bridges.flatMap((bridge) => {
+    const remote = bridges.flatMap((other) => (other !== bridge && other.network === bridge.network ? other.ports : []))
+    return bridge.ports.flatMap(({ member, device, mtu }): Flow[] => {
+      const senders = directions.flatMap(([from, to]) => (to === member ? from : []))
+      const receivers = directions.flatMap(([from, to]) => (from === member ? to : []))
+      const flow = (from: string, sourceMac: string | null, to = device) => ({
+        fault,
+        bridge,
+        from,
+        sourceMac,
+        to,
+        mtu,
+      })
+      // A port that may spoof sends the frames of others too: as a switch, or with the virtual MAC of VRRP.
+      const areAllRemote = (names: string[]) =>
+        bridge.allowsSpoofing && remote.length > 0 && portsOf(names, remote).length === remote.length
+      const remoteMacs = areAllRemote(senders) ? [null] : portsOf(senders, remote).map(({ mac }) => mac)
+      return [
+        ...portsOf(senders, bridge.ports).map((sender) => flow(sender.device, null)),
+        ...remoteMacs.map((mac) => flow(VXLAN_NAME, mac)),
+        ...(dropsAll(fault) && areAllRemote(receivers) ? [flow(device, null, VXLAN_NAME)] : []),
+      ]
+    })
+  })
 }
 
-function originOf(sender: string, bridge: Bridge, all: readonly Bridge[]): Pick<Flow, "from" | "sourceMac"> | null {
-  const local = bridge.ports.find(({ member }) => member === sender)
-  if (local) return { from: local.device, sourceMac: null }
-  const remote = all.flatMap((other) => (other !== bridge && other.network === bridge.network ? other.ports : []))
-  const port = remote.find(({ member }) => member === sender)
-  if (!port) return null
-  // The other end of a wire may be a switch, which sends the frames of others.
-  return { from: VXLAN_NAME, sourceMac: bridge.allowsSpoofing && remote.length === 1 ? null : port.mac }
+function portsOf(names: readonly string[], ports: readonly Port[]): Port[] {
+  return ports.filter(({ member }) => member !== null && names.includes(member))
+}
+
+/** The senders whose frames escape the fault somewhere if they have another source address than their interface. */
+export function sendersKnownByMac(fault: Fault, lab: Lab): string[] {
+  const flows = flowsOf(fault, lab)
+  const isStopped = ({ device }: Port, bridge: Bridge) =>
+    flows.some((flow) => flow.bridge === bridge && flow.from === device && flow.to === VXLAN_NAME)
+  const isKnownByMac = ({ mac }: Port, { network }: Bridge) =>
+    flows.some(({ bridge, sourceMac }) => bridge.network === network && sourceMac === mac)
+  const ports = lab.overlays
+    .filter(({ allowsSpoofing }) => allowsSpoofing)
+    .flatMap((bridge) => bridge.ports.filter((port) => isKnownByMac(port, bridge) && !isStopped(port, bridge)))
+  return [...new Set(ports.flatMap(({ member }) => member ?? []))]
 }

@@ -2,19 +2,19 @@
  * `ovl __relay`: stands in for netem. It creates tap devices, and writes each frame that it reads from one back to it
  * after the delay. Its devices end with it, and it ends with its last device.
  */
-import { writeSync } from "node:fs"
 import { setPriority } from "node:os"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import { openTap } from "../../linux/interfaces.ts"
 import { POLLERR, POLLIN, pollReadable, tryRead, tryWrite } from "../../linux/libc.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
+import { pidAlive } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
-import { READY_TIMEOUT_MS } from "../limits.ts"
+import { link, NetlinkSocket } from "../../netlink/index.ts"
+import { FAULTS_POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import { DelayQueue } from "./delay-queue.ts"
 import type { Impairment } from "./fault.ts"
 
-const READY = "ready\n"
 /** Frames of one device and direction before the other devices have their turn. */
 const TURN_MAX_FRAMES = 64
 /** Ahead of busy workloads, as the kernel's own queues are. */
@@ -24,33 +24,31 @@ const FRAME_MAX_BYTES = MTU_MAX_BYTES + 64
 
 type RelayedTap = Omit<Impairment, "rateBits"> & { tap: string }
 
-/** Starts a detached relay in a namespace, and resolves when its devices are there. Errors: lab_fault_refused. */
-export async function startRelay(netns: string, taps: readonly RelayedTap[]): Promise<void> {
+/** Starts a detached relay in a namespace, and blocks until its devices are there. Errors: lab_fault_refused. */
+export function startRelay(netns: string, taps: readonly RelayedTap[]): void {
   const words = taps.map(({ tap, delayMs, jitterMs, lossPercent }) => [tap, delayMs, jitterMs, lossPercent].join())
-  const options = { stdin: "ignore", stdout: "ignore", stderr: "pipe", cwd: "/", env: {}, detached: true } as const
+  const options = { stdin: "ignore", stdout: "ignore", stderr: "ignore", cwd: "/", env: {}, detached: true } as const
   const child = withNamespace(netns, () => Bun.spawn(selfCommand(["__relay", ...words]), options))
   child.unref()
-  const timer = setTimeout(() => child.kill("SIGKILL"), READY_TIMEOUT_MS)
-  const reader = child.stderr.getReader()
-  const said = new TextDecoder().decode((await reader.read()).value)
-  clearTimeout(timer)
-  await reader.cancel()
-  if (said === READY) return
-  const why = said.split("\n")[0]!.replace(/^ovl: /, "") || "it has exited"
-  throw new OvlError("lab_fault_refused", `lab: the kernel has no netem, and the relay does not start: ${why}`, {
+  using socket = NetlinkSocket.open({ namespace: netns })
+  for (const until = performance.now() + READY_TIMEOUT_MS; pidAlive(child.pid) && performance.now() < until; ) {
+    if (link.indexOf(socket, taps.at(-1)!.tap) !== null) return
+    Bun.sleepSync(FAULTS_POLL_MS)
+  }
+  child.kill("SIGKILL")
+  throw new OvlError("lab_fault_refused", "lab: the kernel has no netem, and the relay cannot create its tap devices", {
     hint: "load one of the modules sch_netem and tun",
   })
 }
 
 /** Each word is `TAP,DELAY_MS,JITTER_MS,LOSS_PERCENT`. Blocks until all devices are deleted. */
 export function runRelay(words: readonly string[]): number {
+  tryOr(undefined, () => setPriority(NICENESS))
   let taps = words.map((word) => {
     const [name = "", ...values] = word.split(",")
     const [delayMs = 0, jitterMs = 0, lossPercent = 0] = values.map(Number)
     return { fd: openTap(name), queue: new DelayQueue({ delayMs, jitterMs, lossPercent }, Math.random) }
   })
-  tryOr(undefined, () => setPriority(NICENESS))
-  writeSync(2, READY)
   const buffer = new Uint8Array(FRAME_MAX_BYTES)
   while (taps.length > 0) {
     const waitMs = Math.min(...taps.map(({ queue }) => queue.nextDueMs)) - performance.now()

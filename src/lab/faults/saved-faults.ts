@@ -1,7 +1,7 @@
-/** The list of the faults that are set in a lab. The daemons of the lab read it too, for `ovl trace` and the page. */
-import { readFileSync, renameSync, writeFileSync } from "node:fs"
+/** The list of the faults that are set in a lab. */
+import { readFileSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
-import { HOST_MARKER_FILE, LabPaths } from "../paths.ts"
+import { type LabPaths, saveJson } from "../paths.ts"
 import { faultsOfFile } from "../topology.ts"
 import { type Fault, faultSchema } from "./fault.ts"
 
@@ -14,13 +14,5 @@ export function loadFaults(paths: LabPaths): Fault[] {
 }
 
 export function saveFaults(paths: LabPaths, faults: readonly Fault[]): void {
-  const fresh = `${paths.faultsFile}.new`
-  writeFileSync(fresh, JSON.stringify(faults), { mode: 0o600 })
-  renameSync(fresh, paths.faultsFile)
-}
-
-/** For a process on a host of a lab; empty anywhere else. */
-export function faultsOfOwnLab(): Fault[] {
-  const lab = tryOr(null, () => readFileSync(HOST_MARKER_FILE, "utf8").split(" ")[0]!)
-  return lab === null ? [] : loadFaults(new LabPaths(lab))
+  if (faults.length + loadFaults(paths).length > 0) saveJson(paths.faultsFile, faults)
 }

@@ -11,7 +11,7 @@ const CATALOG = {
 } as unknown as Catalog
 
 /** A trace from pc1 to pc2 that breaks behind the router. Returns its last detail, and its number of warnings. */
-function traced(fault: Partial<Fault>, code: string): [string, number] {
+function traced(fault: Partial<Fault>, code: string, problem: string | null = null): [string, number] {
   const hop = {
     at: "eth0",
     detail: "as diagnosed",
@@ -25,7 +25,11 @@ function traced(fault: Partial<Fault>, code: string): [string, number] {
     { ...hop, node: "n1", ok: false, code, leg: "router > pc2 on east" },
   ]
   const set = newFault({ kind: "link", of: "workloads", groups: [["pc2"], ["router"]], source: "command", ...fault })
-  const view = withFaults({ from: "pc1", to: "pc2", ok: false, hops, warnings: [] }, [set], CATALOG)
+  const view = withFaults(
+    { from: "pc1", to: "pc2", ok: false, hops, warnings: [] },
+    [{ ...set, inForce: problem === null, problem }],
+    CATALOG,
+  )
   return [view.hops.at(-1)!.detail, view.warnings.length]
 }
 
@@ -47,6 +51,10 @@ test("a cause that was found stays, and so does a guess that no fault explains",
   expect(traced({ kind: "down", groups: [["pc1"], ["pc2"]] }, "trace_dropped")).toEqual(["as diagnosed", 0])
 })
 
+test("a fault that is not in force explains no loss", () => {
+  expect(traced({ kind: "down" }, "trace_dropped", "its rules are missing")).toEqual(["as diagnosed", 1])
+})
+
 const LOSS = newFault({ kind: "link", of: "workloads", groups: [["r1"], ["r2"]], source: "command", lossPercent: 1 })
 
 test.each([
@@ -56,6 +64,10 @@ test.each([
   ["rp_filter of r2 drops packets from 10.1.0.2 at eth1: it has no route back", "trace_dropped"],
 ])("a lossy leg does not hide a router's own cause: %s", (detail, code) => {
   const hop = { node: "n1", at: "eth0", ok: false, code: "trace_dropped", detail, leg: "r1 > r2 on wire" } as TraceHop
-  const view = withFaults({ from: "pc1", to: "pc2", ok: false, hops: [hop], warnings: [] }, [LOSS], new Catalog())
+  const view = withFaults(
+    { from: "pc1", to: "pc2", ok: false, hops: [hop], warnings: [] },
+    [{ ...LOSS, inForce: true, problem: null }],
+    new Catalog(),
+  )
   expect([view.hops[0]!.code, view.warnings.length]).toEqual([code, 1])
 })

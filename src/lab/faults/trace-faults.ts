@@ -2,7 +2,7 @@
 import type { Catalog } from "../../model/catalog.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { TraceView } from "../../model/diagnostics/trace.ts"
-import { dropsAll, type Fault, faultText, separates, unpluggedHost } from "./fault.ts"
+import { dropsAll, type Fault, type FaultView, faultViewText, separates, unpluggedHost } from "./fault.ts"
 
 /** What a trace reports for a loss whose cause it has not found. */
 const UNEXPLAINED = ["path_blocked", "path_mtu", "trace_dropped", "trace_no_answer", "trace_silent"]
@@ -15,7 +15,7 @@ const TOLERATED_DELAY_MS = 250
 type Leg = Pick<TraceView, "from" | "to" | "hops">
 
 /** A warning for each fault on the path. One that explains a loss replaces the diagnosis. */
-export function withFaults(view: TraceView, faults: readonly Fault[], catalog: Catalog): TraceView {
+export function withFaults(view: TraceView, faults: readonly FaultView[], catalog: Catalog): TraceView {
   const last = view.hops.at(-1)
   if (faults.length === 0 || last === undefined) return view
   const legs = legsOf(view)
@@ -24,7 +24,7 @@ export function withFaults(view: TraceView, faults: readonly Fault[], catalog: C
     ...findingOf(fault, "the lab has a fault on this path"),
     node: view.hops[0]!.node,
   }))
-  const suspects = onPath.filter((fault) => liesOn(fault, legs.at(-1)!, catalog))
+  const suspects = onPath.filter((fault) => fault.inForce && liesOn(fault, legs.at(-1)!, catalog))
   const cause = suspects.find(dropsAll) ?? suspects.find(mayLose)
   const isExplained = cause !== undefined && UNEXPLAINED.includes(last.code ?? "") && !NAMES_CAUSE.test(last.detail)
   const finding = isExplained && findingOf(cause, `${dropsAll(cause) ? "" : "probably "}lost by a fault of the lab`)
@@ -36,9 +36,9 @@ function mayLose({ lossPercent, delayMs, jitterMs }: Fault): boolean {
   return lossPercent > 0 || delayMs + jitterMs > TOLERATED_DELAY_MS
 }
 
-function findingOf(fault: Fault, what: string) {
+function findingOf(fault: FaultView, what: string) {
   const hint = fault.source === "command" ? "ovl lab heal" : "ovl lab ls"
-  return { code: "lab_fault", detail: `${what}: ${faultText(fault)}`, hint }
+  return { code: "lab_fault", detail: `${what}: ${faultViewText(fault)}`, hint }
 }
 
 /** A path without routers is one leg. The way back from the outside, and a hop inside a router, are none. */

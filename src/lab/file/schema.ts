@@ -17,7 +17,7 @@ import {
 import { NAME_PATTERN, NAME_RULE } from "../../model/name-rule.ts"
 
 const EXPECTATIONS_MAX = 512
-const LINKS_MAX = 128
+const LINKS_MAX = 256
 const TEXT_MAX_CHARS = 4_096
 const COMMAND_MAX_WORDS = 128
 const EXEC_COMMANDS_MAX = 256

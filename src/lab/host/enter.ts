@@ -2,6 +2,9 @@
  * Enters the namespaces of a lab host with this thread. The other threads of the process stay outside, but none of them
  * runs JavaScript.
  */
+import { statSync } from "node:fs"
+import { OvlError, tryOr } from "../../base/errors.ts"
+import { listPids } from "../../linux/descriptors.ts"
 import { close, O_RDONLY, open } from "../../linux/libc.ts"
 import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, setns } from "../../linux/namespaces.ts"
 import { HOST_RUN_DIR, type LabPaths, type NamespaceKind } from "../paths.ts"
@@ -34,6 +37,21 @@ export function withHost<T>(paths: LabPaths, host: string, kinds: readonly Names
   return runAndReturn(() => {
     switchTo(namespaces)
     return inside()
+  })
+}
+
+/**
+ * For a process on this host: runs `outside` in the mount namespace of the machine, the only one that has the files of the
+ * lab's namespaces. Usually it is that of the first process. Errors: lab_incomplete.
+ */
+export function onMachine<T>(paths: LabPaths, host: string, outside: () => T): T {
+  const inode = (path: string) => tryOr(0, () => statSync(path).ino)
+  const own = inode("/proc/thread-self/ns/mnt")
+  const pid = listPids().find((each) => inode(`/proc/${each}/root${paths.namespaceFile(host, "mnt")}`) === own)
+  if (pid === undefined) throw new OvlError("lab_incomplete", `no process has the namespaces of lab ${paths.lab}`)
+  return runAndReturn(() => {
+    switchTo(openNamespaces(["mnt"], () => `/proc/${pid}/ns/mnt`))
+    return outside()
   })
 }
 

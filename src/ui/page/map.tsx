@@ -135,7 +135,7 @@ function Faults({ faults }: { faults: readonly string[] }) {
       {faults.map((fault) => (
         <div key={fault}>{fault}</div>
       ))}
-      <Hint text="`ovl lab ls` shows whether each is in force; `ovl lab heal` ends those of commands" />
+      <Hint text="`ovl lab heal` ends those that commands have set" />
     </div>
   )
 }

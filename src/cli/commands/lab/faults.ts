@@ -87,7 +87,7 @@ export const labHeal = defineCommand({
   async run(context) {
     requireRootForLab(context.io, "heal")
     const lab = (await import("../../../lab/list.ts")).resolveLabName(context.options.name)
-    const { ended, faults } = await (await import("../../../lab/faults/commands.ts")).heal(lab)
+    const { ended, faults } = (await import("../../../lab/faults/commands.ts")).heal(lab)
     const ofFile = faults.length === 0 ? "" : `; its file has ${faults.length}`
     if (context.settings.json) context.writeJson({ lab, ended, faults })
     else context.notice(`lab ${lab}: ${ended.length} ${ended.length === 1 ? "fault" : "faults"} ended${ofFile}`)
@@ -102,8 +102,8 @@ async function setAndReport(
 ): Promise<void> {
   const lab = (await import("../../../lab/list.ts")).resolveLabName(name)
   const { faultText } = await import("../../../lab/faults/fault.ts")
-  const { fault, routers } = await (await import("../../../lab/faults/commands.ts")).setFault(lab, request)
+  const { fault, warnings } = (await import("../../../lab/faults/commands.ts")).setFault(lab, request)
   if (context.settings.json) context.writeJson({ lab, ...fault })
   else context.notice(`lab ${lab}: ${faultText(fault)}`)
-  if (routers.length > 0) context.warn(`packets can still be routed by workloads of no group: ${routers.join(", ")}`)
+  for (const warning of warnings) context.warn(warning)
 }

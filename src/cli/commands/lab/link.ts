@@ -36,7 +36,8 @@ function linkCommand(state: "up" | "down", words: Pick<Command, "summary" | "det
       const { setFault, setLinkUp } = await import("../../../lab/faults/commands.ts")
       const { resolveLabName } = await import("../../../lab/list.ts")
       const lab = resolveLabName(context.options.name)
-      await (state === "up" ? setLinkUp(lab, a, b) : setFault(lab, { kind: "down", groups: [[a], [b]] }))
+      if (state === "up") setLinkUp(lab, a, b)
+      else for (const warning of setFault(lab, { kind: "down", groups: [[a], [b]] }).warnings) context.warn(warning)
       if (context.settings.json) context.writeJson({ lab, between: [a, b], state })
       else context.notice(`lab ${lab}: ${a} and ${b}: ${state}`)
     },

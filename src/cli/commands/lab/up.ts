@@ -48,7 +48,7 @@ export const labUp = defineCommand({
     requireRootForLab(io, "up")
     const { labUp: bringUp } = await import("../../../lab/up.ts")
     const progress = progressOf(context)
-    const { isChanged, faults } = await noticeOnInterrupt(progress.track(bringUp(topology, progress.step)), () => {
+    const result = await noticeOnInterrupt(progress.track(bringUp(topology, progress.step)), () => {
       const down = `${io.programName()} lab down --name ${topology.name}`
       // Start a new line after the progress line and the terminal's ^C.
       const begin = io.stderrIsTerminal ? "\n" : ""
@@ -56,9 +56,11 @@ export const labUp = defineCommand({
         `${begin}lab ${topology.name} is incomplete: run the same command again to finish it, or \`${down}\` to remove it`,
       )
     })
+    const { isChanged, faults, notices } = result
     if (settings.json) context.writeJson({ lab: topology.name, changed: isChanged })
     else if (isChanged) context.notice(await tryNext(topology, io.programName(), false))
     else context.notice(`lab ${topology.name} matches its file: nothing was changed`)
+    for (const notice of notices) context.notice(notice)
     await noticeFaults(context, faults)
     await noticePage(context, topology.name)
   },

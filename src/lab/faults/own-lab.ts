@@ -1,0 +1,91 @@
+/** The faults of a lab as the daemons on its hosts see and keep them. Outside of a lab there are none. */
+import { readFileSync, statSync, utimesSync } from "node:fs"
+import { type Clock, Timer } from "../../base/clock.ts"
+import { messageOf, tryOr } from "../../base/errors.ts"
+import type { Log } from "../../base/log.ts"
+import { onMachine } from "../host/enter.ts"
+import { HOST_MARKER_FILE, LabPaths } from "../paths.ts"
+import { inspectFaults, repairFaults } from "./enforce.ts"
+import type { FaultView } from "./fault.ts"
+import { loadFaults } from "./saved-faults.ts"
+
+/** A relay that was killed is replaced after about this time. */
+const REPAIR_INTERVAL_MS = 2_000
+/** In a large lab the interval grows up to this one, so that repairs take only their share of the time. */
+const REPAIR_INTERVAL_MAX_MS = 30_000
+const REPAIR_SHARE = 0.02
+
+type OwnLab = { paths: LabPaths; host: string }
+
+function ownLab(): OwnLab | null {
+  const [lab, host] = tryOr([], () => readFileSync(HOST_MARKER_FILE, "utf8").trim().split(" "))
+  return lab && host ? { paths: new LabPaths(lab), host } : null
+}
+
+export function faultsOfOwnLab(): FaultView[] {
+  const lab = ownLab()
+  const faults = lab === null ? [] : loadFaults(lab.paths)
+  if (lab === null || faults.length === 0) return []
+  try {
+    return onMachine(lab.paths, lab.host, () => inspectFaults(lab.paths, faults))
+  } catch (error) {
+    return faults.map((fault) => ({ ...fault, inForce: false, problem: messageOf(error) }))
+  }
+}
+
+/** Null outside of a lab. */
+export function faultKeeper(clock: Clock, log: Log): FaultKeeper | null {
+  const lab = ownLab()
+  return lab && new FaultKeeper(lab, clock, log)
+}
+
+/** Faults depend on ports, MACs and relays, which come and go. Any daemon repairs them on all hosts. */
+class FaultKeeper {
+  readonly #timer: Timer
+  #lastFailure: string | null = null
+
+  constructor(
+    private readonly lab: OwnLab,
+    private readonly clock: Clock,
+    private readonly log: Log,
+  ) {
+    this.#timer = new Timer(clock, () => this.#repairIfDue())
+  }
+
+  start(): void {
+    this.#timer.repeat(REPAIR_INTERVAL_MS)
+  }
+
+  close(): void {
+    this.#timer.close()
+  }
+
+  /** Call when a new endpoint is in the kernel, before its command starts. Never throws. */
+  repair(): void {
+    const { paths, host } = this.lab
+    // A cut between nodes depends on nothing but their cables.
+    if (!loadFaults(paths).some(({ of, kind }) => of === "workloads" || kind === "link")) return
+    try {
+      const start = this.clock.monotonic()
+      this.#postpone(REPAIR_INTERVAL_MS)
+      if (onMachine(paths, host, () => repairFaults(paths))) this.log.info("faults of the lab applied again")
+      this.#postpone(Math.min((this.clock.monotonic() - start) / REPAIR_SHARE, REPAIR_INTERVAL_MAX_MS))
+      this.#lastFailure = null
+    } catch (error) {
+      const why = messageOf(error)
+      if (why !== this.#lastFailure) this.log.warn("cannot apply the faults of the lab, will retry", { why })
+      this.#lastFailure = why
+    }
+  }
+
+  /** The daemons share the time of the next repair, as the time of the lab's data directory. */
+  #postpone(ms: number): void {
+    const due = new Date(this.clock.now() + Math.max(ms, REPAIR_INTERVAL_MS))
+    utimesSync(this.lab.paths.dataDir, due, due)
+  }
+
+  #repairIfDue(): void {
+    const waitMs = tryOr(0, () => statSync(this.lab.paths.dataDir).mtimeMs - this.clock.now())
+    if (waitMs <= 0 || waitMs > REPAIR_INTERVAL_MAX_MS) this.repair()
+  }
+}
