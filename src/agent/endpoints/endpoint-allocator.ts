@@ -77,7 +77,13 @@ export class EndpointAllocator {
   /** Reclaims reserved addresses that are in the way. */
   async create(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
     const create = () => this.#createInCluster(specs, egress)
-    return create().catch((first) => {
+    const hadRemovals = this.#o.pendingRemovals.size > 0
+    const firstTry = create().catch((error) => {
+      // The report of a removal can fail just before the server answers again.
+      if (hadRemovals && asOvlError(error).kind === "conflict") return create()
+      throw error
+    })
+    return firstTry.catch((first) => {
       if (!["address_taken", "addresses_exhausted"].includes(asOvlError(first).code)) throw first
       // In turn, so that each gets the address that it has reclaimed.
       return this.#reclaiming.run(specs[0]!.networkId, async () => {
