@@ -14,6 +14,7 @@ import { GROUPS } from "../command-table.ts"
 const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
   { words: ["leave", "down"], about: "Leave the cluster; remove ovl's state from this host" },
   { words: ["install", "uninstall"], about: "Install ovl as a systemd service; remove it again" },
+  { words: ["ps", "logs"], about: "List the workloads of `ovl run`; show their output" },
   { words: ["stop", "rm"], about: "Stop workloads; remove them with their endpoints and logs" },
   { words: ["attach", "detach"], about: "Connect a container or namespace to a network; remove it" },
   { words: ["ping", "trace", "capture"], about: "Ping workloads; follow packets; show frames" },
@@ -27,7 +28,6 @@ const SHORT_SUMMARIES: Record<string, string> = {
   join: "Join this host to a cluster, in the foreground",
   run: "Run a command in a namespace on one or more networks",
   exec: "Run a command in a workload's namespaces",
-  ps: "List the workloads of `ovl run` on this node",
   doctor: "Check this host and its node for problems",
   explain: "Explain an error code: meaning, usual causes, remedy",
   wait: "Wait for a condition, such as a leader or a node",

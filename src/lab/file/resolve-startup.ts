@@ -12,7 +12,7 @@ import type { Path } from "./yaml-source.ts"
 /** Without subnets if the cluster chooses them. */
 export type FileNetwork = Pick<NetworkRecord, "subnets" | "routers" | "internal">
 
-/** As `ip route` writes it, or as `ovl run --route`. */
+/** As `ip route` writes it, or in the form of `--route`. */
 const ROUTE = /^([^\s=]+)(?:\s+via\s+|\s*=\s*)(\S+)(?:\s+dev\s+(\S+))?$/
 
 /** `networks`: those of the workload; null if one is invalid. */
