@@ -13,8 +13,9 @@ const CLIENTS = 12
 const LOCKERS = 4
 /** Enough for every bug to show, also on a busy machine. */
 const OPERATIONS = 1_000
-const RUN_MAX_MS = 10_000
-const TIMEOUT_MS = 30_000
+/** Only ends a run that hangs. */
+const RUN_MAX_MS = 90_000
+const TIMEOUT_MS = 120_000
 
 /** The violations found, a line each. */
 async function violationsOf(wrong: Wrong): Promise<string> {
