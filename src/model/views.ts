@@ -124,7 +124,7 @@ export function endpointView(catalog: Catalog, endpoint: EndpointRecord): Endpoi
     netns: endpoint.netns,
     egress: endpoint.egress && { ...endpoint.egress, ...ipv6Of(endpoint.egress) },
     ports: endpoint.ports ?? [],
-    ...(endpoint.routes && { routes: endpoint.routes }),
+    ...(endpoint.routes?.length ? { routes: endpoint.routes } : {}),
     ...(endpoint.aliases || endpoint.moreAliases ? { aliases: aliasesOf(endpoint) } : {}),
     ...(endpoint.unhealthy ? { unhealthy: true } : {}),
     ...(endpoint.owner ? { owner: endpoint.owner } : {}),

@@ -49,7 +49,6 @@ export function newWorkload(model: Model, given: Given): Workload {
     isUnreported: false,
     pidsLimit: null,
     routes: {},
-    hasOpenDefault: false,
     sysctls: {},
     changedSysctls: {},
     guarded: secureNetworks(given.links ?? []),
@@ -79,12 +78,6 @@ export function noteChange(model: Model, workload: Workload): void {
   const usable = egressNetworks(workload)
   if (usable.length === 0) workload.mayLackPort = true
   if (!usable.includes(workload.egressNetwork ?? "")) workload.egressNetwork = usable.length === 1 ? usable[0]! : null
-}
-
-/** Call when it has joined one of its networks again, after the others. */
-export function noteReturn(workload: Workload): void {
-  const hasRouter = workload.links.some(({ network }) => network.router !== null)
-  workload.hasOpenDefault ||= hasRouter && workload.links.length > 1 && !("default" in workload.routes)
 }
 
 export function exit(model: Model, workload: Workload): void {
@@ -150,14 +143,12 @@ export function startWaiting(model: Model): void {
       if (workload.mayRun) hostOf(model, workload).starts[workload.name] = null
       continue
     }
-    const isLate = endpointsOf(workload).length > 0 && joining.some((link) => !link.hasEndpoint)
     for (const link of joining) {
       const network = current(link)!
       if (link.wasRemoved || network.createdAt !== link.network.createdAt)
         Object.assign(link, { network, ip: null, ip6: null })
       Object.assign(link, { hasEndpoint: true, isAwaited: false, wasRemoved: false })
     }
-    if (isLate) noteReturn(workload)
     if (workload.state === "waiting") countStart(model, workload)
     Object.assign(workload, { state: "running", mayRun: false })
     noteChange(model, workload)

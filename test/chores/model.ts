@@ -91,8 +91,6 @@ export interface Workload {
   pidsLimit: number | null
   /** Of `--route`: the router for each destination. */
   routes: Record<string, string>
-  /** It has returned to one of several networks, of which one has a router. It is open which of them is its first. */
-  hasOpenDefault: boolean
   /** Of `--sysctl`. */
   sysctls: Record<string, string>
   /** Set inside, since its namespace was created. */
@@ -168,7 +166,7 @@ export const workloadsOn = (model: Model, host: Host) => model.workloads.filter(
 export const isContainer = (workload: Workload) => workload.kind === "container"
 export const containersOn = (model: Model, host: Host) => workloadsOn(model, host).filter(isContainer)
 export const endpointsOf = (workload: Workload) => workload.links.filter((link) => link.hasEndpoint)
-export const hasOpenEgress = (workload: Workload) => workload.hasOpenDefault || workload.exempt.includes("egress")
+export const hasOpenEgress = (workload: Workload) => workload.exempt.includes("egress")
 export const sysctlsOf = (workload: Workload) => ({ ...workload.sysctls, ...workload.changedSysctls })
 export const hasOldMember = (model: Model) => members(model).some((host) => host.isOld)
 export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway

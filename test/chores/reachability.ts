@@ -56,7 +56,6 @@ const directLink = (from: Workload, address: string) =>
 function endOf(model: Model, from: Workload, address: string, hops = 0): Receiver {
   if (!areCurrent(model, [from, ...holdersOf(model, address)])) return undefined
   const direct = directLink(from, address)
-  if (!direct && from.hasOpenDefault) return undefined
   const route = address.includes(":") ? undefined : routesOf(from)[0]
   const [link, nextHop] = direct ? [direct, address] : [route?.link, route?.via]
   if (!link || !nextHop || hops > HOPS_MAX || (hops > 0 && !link.network.allowsSpoof && !isRouter(link))) return null

@@ -33,7 +33,9 @@ function wantedRoutes(workload: Workload): Route[] {
     links.filter(({ network }) => contains(network, via)).map((link) => ({ destination, via, link })),
   )
   own.sort((one, other) => one.destination.localeCompare(other.destination))
-  return "default" in workload.routes ? own : [...own, ...links.flatMap(defaultBy).slice(0, 1)]
+  const defaults = links.flatMap(defaultBy)
+  const withPort = defaults.find(({ via }) => via === null && workload.port !== null && !workload.mayLackPort)
+  return "default" in workload.routes ? own : [...own, ...(withPort ? [withPort] : defaults.slice(0, 1))]
 }
 
 /** Those that the kernel must have. */

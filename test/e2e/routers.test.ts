@@ -196,6 +196,24 @@ describeAsRoot("routers", () => {
     expect(defaults(two, "alone")).toEqual([expect.stringMatching(/^via fd6f:/)])
   })
 
+  test.each([
+    ["--router 10.6.0.9", "plain", /^via 10\.6\.0\.9 dev eth0$/, /dev egress0$/],
+    ["", "lan", /dev eth2$/, /^via 10\.4\.0\.1 dev eth1$/],
+  ])("a first network %s that returns takes the default route back from %s", async (option, second, own, meanwhile) => {
+    const create = () => two.ovl(`network create first --subnet 10.6.0.0/24 ${option}`.trim())
+    create()
+    two.ovl(`run -d --name back --network first --network ${second}`)
+    expect(defaults(two, "back").join()).toMatch(own)
+    two.ovl("network rm --force first")
+    await until(() => meanwhile.test(defaults(two, "back").join()), "the second network has the default route")
+    create()
+    two.ovl("network connect first back")
+    expect(defaults(two, "back")).toEqual([expect.stringMatching(option ? own : /^via 172\./)])
+    expect(inside(two, "back", "ip -o link").split("\n")).toHaveLength(option ? 3 : 4)
+    two.ovl("rm --force back")
+    two.ovl("network rm first")
+  })
+
   test("a route of --route returns with its network", () => {
     two.ovl("network connect plain far")
     two.ovl("network disconnect east far")

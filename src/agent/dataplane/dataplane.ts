@@ -312,6 +312,16 @@ export class DataPlane {
     )
   }
 
+  /** Deletes routes that the endpoint's record no longer has, unless the workload has done so. */
+  deleteRoutes({ netns, ifname: name }: EndpointRecord, routes: readonly RouteState[]): void {
+    const present = (netns && this.#o.kernel.observeInterface(netns, name)?.routes) || []
+    const own = routes.filter(({ dst, via }) => present.some((each) => each.dst === dst && each.via === via))
+    this.#o.kernel.apply(
+      own.map((route) => ({ op: "route-del", ns: netns!, name, ...route })),
+      "best-effort",
+    )
+  }
+
   /** Call when the egress interface has got an IPv6 address in the endpoint's record. Errors: kernel_refused. */
   addEgressIpv6(id: string): void {
     const { catalog, kernel } = this.#o

@@ -7,6 +7,7 @@ import { CONTAINER_EGRESS_IFNAME } from "../../model/dataplane.ts"
 import type { EndpointRecord, Route } from "../../model/endpoint.ts"
 import { hasDefaultRoute, isDefaultRoute, isWayOut, routerRoutes } from "../../model/routes.ts"
 import { foldName } from "../../model/names.ts"
+import type { NetworkRecord } from "../../model/network.ts"
 import type { PortMapping } from "../../model/port-mapping.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
@@ -24,7 +25,11 @@ export interface WantedEgress {
   ports: PortMapping[]
   /** A listener of this host on the ports is not a conflict: the workload had them a moment ago. */
   areBound?: boolean
+  /** Ids of the networks that may have the default route, the preferred one first. Left out: any. */
+  order?: readonly string[]
 }
+
+type Connection = EndpointRecord & { network: NetworkRecord }
 
 export class EgressMover {
   readonly #o: EgressMoverOptions
@@ -86,9 +91,17 @@ export class EgressMover {
     return this.#queues.run(foldName(workload), () => this.#restore(workload, wanted))
   }
 
-  async #restore(workload: string, { ifname, ports, areBound }: WantedEgress): Promise<void> {
-    const own = this.#ownOf(workload)
-    if (ifname !== null && !own.some(hasDefaultRoute)) await this.#addEgress(workload, own, ifname)
+  async #restore(workload: string, { ifname, ports, areBound, order }: WantedEgress): Promise<void> {
+    const own = this.#ownOf(workload).flatMap((each): Connection[] => {
+      const network = this.#catalog.networks.get(each.networkId)
+      return network ? [{ ...each, network }] : []
+    })
+    const first = (order?.flatMap((id) => own.filter(({ networkId }) => networkId === id)) ?? own).find(isWayOut)
+    const present = own.find(hasDefaultRoute)
+    if (ifname !== null && first && (!present || (order && mustYield(present, first)))) {
+      if (present) await this.#removeDefaultRoute(present)
+      await this.#addDefaultRoute(first, own, ifname)
+    }
     const carrier = this.#ownOf(workload).find((each) => each.egress)
     if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
     const reserved = this.#ports.reserve(workload, ports, areBound)
@@ -101,17 +114,24 @@ export class EgressMover {
     }
   }
 
-  async #addEgress(workload: string, own: readonly EndpointRecord[], ifname: string): Promise<void> {
-    const connections = own.flatMap((each) => {
-      const network = this.#catalog.networks.get(each.networkId)
-      return network ? { ...each, network } : []
-    })
-    const successor = connections.find(isWayOut)
-    if (!successor) return
+  async #removeDefaultRoute(endpoint: EndpointRecord): Promise<void> {
+    const { cluster, replica, dataplane } = this.#o
+    const { id, routes = [] } = endpoint
+    const { revision } = await cluster.updateEndpoints([
+      { id, egress: null, routes: routes.filter((route) => !isDefaultRoute(route)) },
+    ])
+    await dataplane.applyChangedRecords(replica.waitForRevision(revision))
+    dataplane.deleteRoutes(endpoint, routes.filter(isDefaultRoute))
+  }
+
+  async #addDefaultRoute(successor: Connection, own: readonly Connection[], ifname: string): Promise<void> {
     const byRouter = routerRoutes(successor)
     if (byRouter.length > 0) return this.#addRoutes(successor, byRouter)
-    const networks = connections.map(({ network }) => network)
-    await this.#egress.reassign([{ id: successor.id, ifname, ipv6: this.#egress.getsIpv6(networks, workload) }])
+    const ipv6 = this.#egress.getsIpv6(
+      own.map(({ network }) => network),
+      successor.workload,
+    )
+    await this.#egress.reassign([{ id: successor.id, ifname, ipv6 }])
     const changed = this.#catalog.endpoints.get(successor.id)
     try {
       if (changed) this.#o.dataplane.attach([changed])
@@ -131,4 +151,10 @@ export class EgressMover {
   #ownOf(workload: string): EndpointRecord[] {
     return this.#catalog.endpointsOfWorkloadOn(this.#o.nodeId, workload)
   }
+}
+
+/** A network that was missing has returned. An egress interface is the same on any network, and its ports must stay. */
+function mustYield(present: Connection, first: Connection): boolean {
+  const hasRouter = present.egress === null || routerRoutes(first).length > 0
+  return present.id !== first.id && hasRouter && !present.ports?.length
 }

@@ -107,6 +107,12 @@ export function hasOwnDefaultRoute({ routes = [] }: WorkloadRecord): boolean {
   return routes.some(isDefaultRoute)
 }
 
+/** The ids of the networks that may have the default route. Undefined where an option has chosen it. */
+export function defaultRouteOrder(record: WorkloadRecord): string[] | undefined {
+  if (hasOwnDefaultRoute(record) || record.networks.some(({ egress }) => egress !== undefined)) return undefined
+  return record.networks.map(({ id }) => id)
+}
+
 /** Drops the requested addresses that the endpoint does not have. */
 function heldBy(endpoint: EndpointRecord, { ip, ip6, mac }: RequestedAddresses): RequestedAddresses {
   const own = addressesOf(endpoint).map(bareIp)

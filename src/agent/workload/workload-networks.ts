@@ -9,7 +9,14 @@ import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { problemOf } from "../endpoints/secure-successor.ts"
-import { lostSecureSubnets, movedTo, refusalOf, refusedNetworks, requestedOn } from "./network-references.ts"
+import {
+  defaultRouteOrder,
+  lostSecureSubnets,
+  movedTo,
+  refusalOf,
+  refusedNetworks,
+  requestedOn,
+} from "./network-references.ts"
 import { type NetworkReference, saveRecord, type WorkloadRecord } from "./record.ts"
 import { lostPorts } from "./workload-view.ts"
 
@@ -116,7 +123,10 @@ export class WorkloadNetworks {
     if (record.awaited?.length) await attempt("waits for a network", this.#joinMissing(record))
     const { name, egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
-    await attempt(lacks, endpoints.mover.restore(name, { ifname: egressIfname ?? null, ports }))
+    await attempt(
+      lacks,
+      endpoints.mover.restore(name, { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }),
+    )
     if (this.#hooks.isUp(record)) this.#hooks.retrySysctls(record)
     if (failures.length > 0 && !this.#isClosed)
       this.#retries.set(

@@ -1,7 +1,7 @@
 /** Creates and removes networks, and moves workloads between them: docs/guide/networks.md. */
 import type { SeededRandom } from "../../support/seeded-random.ts"
 import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
-import { newLink, noteChange, noteReturn, startWaiting } from "../life-cycle.ts"
+import { newLink, noteChange, startWaiting } from "../life-cycle.ts"
 import {
   endpointsOf,
   hasOldMember,
@@ -216,10 +216,12 @@ const connect: Chore = {
   apply(situation) {
     const { model, step } = situation
     const { network, workload } = operandsOf(situation)!
-    const isReturn = linkTo(workload, network.name) !== undefined
+    // A command keeps the place of a removed network of that name.
+    const former = workload.kind === "command" ? linkTo(workload, network.name) : undefined
+    const later = former ? workload.links.slice(workload.links.indexOf(former)) : []
     dropLinks(model, workload, network)
-    workload.links.push(newLink(network, { ip: step.value("ip"), ifname: step.value("ifname"), isConnected: true }))
-    if (isReturn) noteReturn(workload)
+    const link = newLink(network, { ip: step.value("ip"), ifname: step.value("ifname"), isConnected: true })
+    workload.links.splice(workload.links.filter((each) => !later.includes(each)).length, 0, link)
     noteChange(model, workload)
   },
 }

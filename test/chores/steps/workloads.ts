@@ -112,9 +112,7 @@ const run: Chore = {
       Object.values(routes).every((via) => networks.some((each) => contains(each, via))) &&
       !(host.isOld && (step.value("route") ?? step.value("sysctl"))) &&
       refusalsOf(situation).length < 2 &&
-      rivals.every(
-        (each) => !isContainer(each) && holdsItsNameAndPort(each) && each.exempt.length === 0 && !each.hasOpenDefault,
-      )
+      rivals.every((each) => !isContainer(each) && holdsItsNameAndPort(each) && each.exempt.length === 0)
     )
   },
   status: (situation) => refusalsOf(situation)[0] ?? EXIT.done,
