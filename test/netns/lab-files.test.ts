@@ -178,6 +178,8 @@ describeAsRoot("the samples", () => {
     "a partition of the servers outlasts up, and verify passes right after heal",
     async () => {
       const name = ["--name", "three-servers"]
+      // The leader stays, so nothing but a call tells a client of s1 that it is cut off.
+      expect(done(await machine.ovl("lab", "exec", ...name, "s1", "ovl", "raft", "transfer", "s2"))).toBe("done")
       expect(done(await machine.ovl("lab", "partition", "s1", "s2,s3", ...name))).toBe("done")
       const failed = (await failures("three-servers")).map((line) => line.split(":")[0])
       expect(failed).toEqual(["all of red reach each other", "s1 reaches s2"])

@@ -49,6 +49,8 @@ export async function waitForCluster(paths: LabPaths, topology: Topology): Promi
   const until = (statSync(paths.faultsFile, { throwIfNoEntry: false })?.mtimeMs ?? 0) + RECONNECT_MS
   const names = hostsWithLeader(topology, loadFaults(paths)).map(({ name }) => name)
   const isConnected = async (client: Client) => {
+    // A read needs the leader. The status alone may be that of a server which has not noticed the fault yet.
+    await client.kv.get(topology.kvPrefix)
     if (!names.includes((await client.status()).cluster.leader ?? "")) return false
     return (await client.list("nodes")).every(({ name, state }) => state === "alive" || !names.includes(name))
   }
