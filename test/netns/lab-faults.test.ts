@@ -313,8 +313,11 @@ describeAsRoot("faults in a lab", () => {
 
   test("a killed relay is replaced, and down leaves nothing", async () => {
     await lab("link set n1 n2 --delay 10ms")
-    for (const pid of await relays()) await machine.run(["kill", "-9", pid])
-    await eventually("a new relay", async () => !(await isSilent("a", B)), WAIT_TIMEOUT_MS)
+    const killed = await relays()
+    const isNew = (pid: string) => !killed.includes(pid)
+    await machine.run(["kill", "-9", ...killed])
+    await eventually("a new relay", async () => (await relays()).some(isNew), WAIT_TIMEOUT_MS)
+    await eventually("its filters", async () => (await listed()).every((each) => each.endsWith(": in force")))
     await expectDelay("a", B, 20)
     await lab("down")
     expect(await machine.inventory()).toEqual(before)

@@ -11,7 +11,7 @@ import { loadFaults } from "./saved-faults.ts"
 
 /** A relay that was killed is replaced after about this time. */
 const REPAIR_INTERVAL_MS = 2_000
-/** In a large lab the interval grows up to this one, so that repairs take only their share of the time. */
+/** In a large lab the interval grows up to this one, so that comparisons take only their share of a processor. */
 const REPAIR_INTERVAL_MAX_MS = 30_000
 const REPAIR_SHARE = 0.02
 
@@ -66,10 +66,12 @@ class FaultKeeper {
     // A cut between nodes depends on nothing but their cables.
     if (!loadFaults(paths).some(({ of, kind }) => of === "workloads" || kind === "link")) return
     try {
-      const start = this.clock.monotonic()
+      const start = process.cpuUsage()
       this.#postpone(REPAIR_INTERVAL_MS)
-      if (onMachine(paths, host, () => repairFaults(paths))) this.log.info("faults of the lab applied again")
-      this.#postpone(Math.min((this.clock.monotonic() - start) / REPAIR_SHARE, REPAIR_INTERVAL_MAX_MS))
+      const isChanged = onMachine(paths, host, () => repairFaults(paths))
+      const { user, system } = process.cpuUsage(start)
+      if (isChanged) this.log.info("faults of the lab applied again")
+      else this.#postpone(Math.min((user + system) / 1_000 / REPAIR_SHARE, REPAIR_INTERVAL_MAX_MS))
       this.#lastFailure = null
     } catch (error) {
       const why = messageOf(error)
