@@ -29,6 +29,12 @@ export const nodeRecordSchema = z.object({
   nat: z.boolean().nullish(),
   /** Where nodes behind NAT reach this one, if not at `address`. */
   publicAddress: z.string().nullish(),
+  /** Further addresses of its interfaces, in both families. This and the next fields belong to the feature `paths`. */
+  addresses: z.array(z.string()).nullish(),
+  /** Addresses that the host does not have, and at which other nodes have reached or seen this server. */
+  observed: z.array(z.string()).nullish(),
+  /** Another node has reported `address` later, so no frame is sent there in plain. */
+  displaced: z.boolean().nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */
   tunnel: tunnelRecordSchema.nullish(),
   joined: z.string(),
