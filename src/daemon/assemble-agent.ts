@@ -37,6 +37,7 @@ import { FormerAddresses } from "../agent/reservations/former-addresses.ts"
 import { Reservations } from "../agent/reservations/reservations.ts"
 import { LeaderContact } from "../agent/servers/leader-contact.ts"
 import { saveServerAddresses } from "../agent/servers/server-connector.ts"
+import type { ConnectServer } from "../agent/servers/server-dialer.ts"
 import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
@@ -62,6 +63,8 @@ export interface AgentOptions {
   dataDir: string
   kernel: Kernel
   cluster: Cluster
+  /** Left out: with a fake kernel, which has no tunnel. */
+  connectServer?: ConnectServer
   /** Subnet of the egress bridge; null or omitted: the first free one. */
   egressSubnet?: string | null
   /** Subnets that other programs will route later. Default: none. */

@@ -1,6 +1,12 @@
 /** Connects the agent to the API, the plugins and the cluster. A new component gets its line in `addComponents`. */
 import { existsSync } from "node:fs"
 import type { Component } from "../agent/components.ts"
+import { clusterIdentity, credentialsOf } from "../agent/host/identity.ts"
+import type { ConnectServer } from "../agent/servers/server-dialer.ts"
+import { OvlError } from "../base/errors.ts"
+import { candidateAddresses } from "../model/node-addresses.ts"
+import { formatAddress, parseAddress } from "../transport/address.ts"
+import { connectTls } from "../transport/tls/connect-tls.ts"
 import { leaveCluster } from "../agent/host/leave.ts"
 import { socketPath } from "../agent/host/run-dir.ts"
 import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
@@ -52,8 +58,17 @@ export function assembleDaemon(opened: Opened): Services {
   const { runDir, dataDir, egressSubnet, log } = options
   const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: gatewayListener(log) }
   const labFaults = faultKeeper(clock, log)
-  const agentOptions = { identity, runDir, dataDir, kernel, cluster, egressSubnet, log, ...onHost }
-  const agent = assembleAgent({ ...agentOptions, afterAttach: () => labFaults?.repair() }, components)
+  const connectServer: ConnectServer = (nodeId, limits) => {
+    const record = agent.replica.catalog.nodes.get(nodeId)
+    const { port } = parseAddress(record?.peerAddress ?? "unknown:1")
+    const common = { ...limits, nodeId, credentials: credentialsOf(identity), expect: clusterIdentity(identity) }
+    return (record ? candidateAddresses(record) : []).reduce<ReturnType<ConnectServer>>(
+      (before, host) => before.catch(() => connectTls({ ...common, address: formatAddress({ host, port }) })),
+      Promise.reject(new OvlError("no_server", "the server's address is unknown", { kind: "unavailable" })),
+    )
+  }
+  const agentOptions = { identity, runDir, dataDir, kernel, cluster, connectServer, egressSubnet, log, ...onHost }
+  const agent: Agent = assembleAgent({ ...agentOptions, afterAttach: () => labFaults?.repair() }, components)
   components.add({ labFaults })
   return addComponents({ ...opened, agent, node: localMember(opened, agent) })
 }
