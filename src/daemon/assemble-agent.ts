@@ -39,6 +39,7 @@ import { LeaderContact } from "../agent/servers/leader-contact.ts"
 import { saveServerAddresses } from "../agent/servers/server-connector.ts"
 import type { ConnectServer } from "../agent/servers/server-dialer.ts"
 import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
+import { TlsLinkManager } from "../agent/tunnel/tls-link-manager.ts"
 import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
@@ -152,6 +153,8 @@ function addComponents(common: Common, agent: Agent): void {
       close: () => cache.close(),
     },
     downgradeGuard: downgradeGuard(common),
+    // Closed after the tunnel, whose last pass may open a link.
+    links: agent.links,
     tunnel: agent.tunnel,
     // Closed after the data plane, whose last write of the rules may update it.
     loopbackPorts: agent.loopbackPorts,
@@ -189,7 +192,7 @@ function repairsAreOff(): boolean {
 
 /** The parts that program the kernel and watch it. Without `listenForNames` there is no tunnel. */
 function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbacks) {
-  const { listenForNames, catalog, events } = common
+  const { listenForNames, connectServer, catalog, events } = common
   const loopbackPorts = listenForNames && new LoopbackPortProxy(common)
   const dataplane = new DataPlane({
     ...common,
@@ -198,7 +201,8 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
     onRepair: (repair) => emitRepairEvents(repair, events),
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(catalog)),
   })
-  const tunnel = listenForNames ? new TunnelManager({ ...common, askDaemons }) : undefined
+  const links = connectServer && new TlsLinkManager({ ...common, connectServer })
+  const tunnel = listenForNames && links ? new TunnelManager({ ...common, askDaemons, links }) : undefined
   const underlay = new MtuMonitor(common)
   const watch = new DriftWatch({
     ...common,
@@ -211,7 +215,7 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
   })
   watch.onHostChange(() => underlay.hostChanged())
   watch.onHostChange(() => tunnel?.hostChanged())
-  return { dataplane, tunnel, loopbackPorts, underlay, watch }
+  return { dataplane, links, tunnel, loopbackPorts, underlay, watch }
 }
 
 /** Endpoints, what is attached through them, and their names. */

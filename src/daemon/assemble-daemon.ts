@@ -70,6 +70,7 @@ export function assembleDaemon(opened: Opened): Services {
   const agentOptions = { identity, runDir, dataDir, kernel, cluster, connectServer, egressSubnet, log, ...onHost }
   const agent: Agent = assembleAgent({ ...agentOptions, afterAttach: () => labFaults?.repair() }, components)
   components.add({ labFaults })
+  opened.server?.serveLinks(agent.links)
   return addComponents({ ...opened, agent, node: localMember(opened, agent) })
 }
 

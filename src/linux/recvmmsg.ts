@@ -23,6 +23,8 @@ export interface MmsgHeaders {
   truncated(index: number): boolean
   /** The `int` control message of this level and type that came with a datagram; null if there is none. */
   controlInt(index: number, level: number, type: number): number | null
+  /** The `struct sockaddr_in` of a datagram's sender, at `index * SOCKADDR_IN_BYTES`; empty unless requested. */
+  readonly senders: Uint8Array
   /** Call it before each receive with control messages, since the kernel overwrites the length of their buffer. */
   rearm(): void
   /** Referenced so that the garbage collector keeps what `bytes` points to. */
@@ -31,15 +33,16 @@ export interface MmsgHeaders {
 }
 
 /**
- * `struct mmsghdr` is 64 bytes: a 56-byte msghdr (iov at 16, its count at 24, control at 32, its length at 40, flags at
- * 48) and the length at 56.
+ * `struct mmsghdr` is 64 bytes: a 56-byte msghdr (name at 0, its length at 8, iov at 16, its count at 24, control at 32,
+ * its length at 40, flags at 48) and the length at 56.
  */
 const MMSGHDR_BYTES = 64
 /** One control message with an `int`: `struct cmsghdr` (length, level, type: 16 bytes), the value, padding. */
 const CONTROL_INT_BYTES = 24
+export const SOCKADDR_IN_BYTES = 16
 
-/** `control` reserves space for one `int` control message with each datagram. */
-export function mmsgHeaders(count: number, slotBytes: number, control = false): MmsgHeaders {
+/** `control` reserves space for one `int` control message with each datagram, `ipv4Senders` for its sender. */
+export function mmsgHeaders(count: number, slotBytes: number, control = false, ipv4Senders = false): MmsgHeaders {
   // Explicit ArrayBuffers, because the engine may move the bytes of small typed arrays, and the kernel gets pointers to
   // them.
   const arena = new Uint8Array(new ArrayBuffer(count * slotBytes))
@@ -47,6 +50,7 @@ export function mmsgHeaders(count: number, slotBytes: number, control = false): 
   const bytes = new Uint8Array(new ArrayBuffer(count * MMSGHDR_BYTES))
   const controlBytes = control ? CONTROL_INT_BYTES : 0
   const controls = new Uint8Array(new ArrayBuffer(count * CONTROL_INT_BYTES))
+  const senders = new Uint8Array(new ArrayBuffer(ipv4Senders ? count * SOCKADDR_IN_BYTES : 0))
   const controlView = new DataView(controls.buffer)
   const vectorView = new DataView(vectors.buffer)
   const view = new DataView(bytes.buffer)
@@ -56,6 +60,9 @@ export function mmsgHeaders(count: number, slotBytes: number, control = false): 
     view.setBigUint64(i * MMSGHDR_BYTES + 16, addressOf(vectors) + BigInt(i * 16), true)
     view.setBigUint64(i * MMSGHDR_BYTES + 24, 1n, true)
     if (control) view.setBigUint64(i * MMSGHDR_BYTES + 32, addressOf(controls) + BigInt(i * CONTROL_INT_BYTES), true)
+    if (!ipv4Senders) continue
+    view.setBigUint64(i * MMSGHDR_BYTES, addressOf(senders) + BigInt(i * SOCKADDR_IN_BYTES), true)
+    view.setUint32(i * MMSGHDR_BYTES + 8, SOCKADDR_IN_BYTES, true)
   }
   const rearm = () => {
     // The upper half of the length stays zero.
@@ -69,6 +76,7 @@ export function mmsgHeaders(count: number, slotBytes: number, control = false): 
     arena,
     vectors,
     controls,
+    senders,
     rearm,
     controlInt: (index, level, type) => {
       const at = index * CONTROL_INT_BYTES

@@ -17,6 +17,7 @@ import type { AgentContext } from "../components.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { hasMark, type Identity, setMark } from "../host/identity.ts"
 import { type AskDaemons, Outages, pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
+import type { TlsLinks } from "./tls-links.ts"
 import { Tunnel } from "./tunnel.ts"
 
 /** Time to the next pass after one that failed; it doubles up to the maximum. */
@@ -35,6 +36,7 @@ export interface TunnelManagerOptions
   kernel: Pick<Kernel, "tunnel" | "sockets">
   cluster: Pick<Cluster, "updateTunnel">
   askDaemons: AskDaemons
+  links: TlsLinks
 }
 
 export class TunnelManager {

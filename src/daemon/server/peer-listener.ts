@@ -6,6 +6,7 @@ import {
   FORWARD_MORE_METHOD,
   ForwardedRequestHandler,
 } from "../../agent/servers/http-forwarding.ts"
+import type { TlsLinkManager } from "../../agent/tunnel/tls-link-manager.ts"
 import type { Audit } from "../../api/audit.ts"
 import type { Log } from "../../base/log.ts"
 import { systemClock } from "../../linux/system-clock.ts"
@@ -13,6 +14,7 @@ import type { Role } from "../../model/node.ts"
 import type { LocalCluster } from "../../cluster/local-cluster.ts"
 import { clusterHandler } from "../../cluster/rpc/peer-handler.ts"
 import type { StoreHandler } from "../../store/forwarding/handler.ts"
+import { LINK_METHOD, LINK_POST_KIND } from "../../transport/links/packet-link.ts"
 import type { CallContext, PeerHandler, PeerListener } from "../../transport/peer.ts"
 import { type RaftInbound, withRaft } from "../../transport/raft/raft-transport.ts"
 import { serverStarting } from "../../transport/session/session-errors.ts"
@@ -27,6 +29,7 @@ export interface PeerHandlers {
   answer: AnswerForwardedRequest | null
   /** Records changes requested by other nodes. */
   audit: Audit | null
+  links?: Pick<TlsLinkManager, "accept" | "posted">
 }
 
 export interface PeerListenerOptions {
@@ -42,7 +45,7 @@ export function listenForPeers({ bind, identity, handlers, log }: PeerListenerOp
     ...bind,
     credentials: credentialsOf(identity),
     cluster: clusterIdentity(identity),
-    handler: withRaft(handlerOf(handlers), handlers.raft),
+    handler: withLinks(withRaft(handlerOf(handlers), handlers.raft), handlers),
     isMember: (nodeId, role) => isMember(handlers, nodeId, role),
     clock: systemClock,
     log,
@@ -69,6 +72,23 @@ function handlerOf(handlers: PeerHandlers): PeerHandler {
       return ready().call(method, params, context)
     },
     subscribe: (method, params, context, publisher) => ready().subscribe(method, params, context, publisher),
+  }
+}
+
+/** Adds the TLS links of the tunnel. */
+export function withLinks(handler: PeerHandler, handlers: Pick<PeerHandlers, "links">): PeerHandler {
+  const links = () => {
+    if (!handlers.links) throw serverStarting()
+    return handlers.links
+  }
+  return {
+    ...handler,
+    subscribe: (method, params, context, publisher) =>
+      method === LINK_METHOD
+        ? links().accept(context, publisher)
+        : handler.subscribe(method, params, context, publisher),
+    posted: (kind, bytes, context) =>
+      kind === LINK_POST_KIND ? links().posted(bytes, context) : handler.posted?.(kind, bytes, context),
   }
 }
 

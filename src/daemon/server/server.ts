@@ -58,6 +58,8 @@ export interface Server {
   checkMembership(): Promise<void>
   /** Starts answering forwarded HTTP requests and calls of other nodes. */
   serve(answer: AnswerForwardedRequest, audit: Audit): void
+  /** Starts accepting TLS links. */
+  serveLinks(links: PeerHandlers["links"]): void
   /** Closes the connections of a removed node. */
   disconnect(nodeId: string): void
 }
@@ -103,6 +105,9 @@ export async function openServer(options: ServerOptions, components: Components)
     serve: (answer, audit) => {
       handlers.answer = answer
       handlers.audit = audit
+    },
+    serveLinks: (links) => {
+      handlers.links = links
     },
     disconnect: (nodeId) => listener.disconnect(nodeId),
   }

@@ -11,6 +11,8 @@ export const STANDBY_PORT = 4795
 /** UDP ports inside the tunnel: VXLAN of secure networks, and messages between daemons. */
 export const SECURE_VXLAN_PORT = 4796
 export const HELLO_PORT = 4797
+/** UDP ports on loopback that lead over a TLS link to a peer's TUNNEL_PORT and STANDBY_PORT. */
+export const LINK_PORTS = [4798, 4799] as const
 
 /** IP, UDP and WireGuard's 32 bytes, by the family of the underlay. */
 export const WIREGUARD_OVERHEAD_BYTES = { 4: 60, 6: 80 } as const
@@ -33,6 +35,11 @@ export function tunnelAddress(number: number): string {
 /** The address at which other nodes behind NAT reach the WireGuard port of this one through the relay. */
 export function relayedAddress(address: string): string {
   return address.replace(TUNNEL_PREFIX, RELAYED_PREFIX)
+}
+
+/** The loopback address that stands for the node with this tunnel address while it has a TLS link. */
+export function linkAddress(address: string): string {
+  return address.replace(TUNNEL_PREFIX, "127.110.")
 }
 
 /** Takes an address, a prefix or an endpoint. */
