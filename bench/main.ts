@@ -34,6 +34,7 @@ import { runtimes } from "./runtimes.ts"
 import { scaleHost } from "./scale/host.ts"
 import { scaleJoin } from "./scale/join.ts"
 import { nat } from "./nat.ts"
+import { relay } from "./relay.ts"
 import { secure } from "./secure.ts"
 import { throughput } from "./throughput.ts"
 import {
@@ -49,7 +50,7 @@ import {
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, runtimes, docker],
-  Traffic: [throughput, ports, secure, nat, dns],
+  Traffic: [throughput, ports, secure, nat, relay, dns],
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleJoin, peers, replicatedFollowers],

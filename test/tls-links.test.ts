@@ -5,7 +5,9 @@ import { OvlError } from "../src/base/errors.ts"
 import { silentLog } from "../src/base/log.ts"
 import { ManualClock } from "../src/base/manual-clock.ts"
 import { withLinks } from "../src/daemon/server/peer-listener.ts"
+import { openUdpCapture, sendFromPort } from "../src/linux/ip-sockets.ts"
 import { systemClock, systemRandom } from "../src/linux/system-clock.ts"
+import { ipBytes } from "../src/model/addresses/ip.ts"
 import { Catalog } from "../src/model/catalog.ts"
 import type { NodeRecord, Role } from "../src/model/node.ts"
 import { tunnelAddress } from "../src/model/tunnel/addresses.ts"
@@ -13,6 +15,7 @@ import { splitEndpoint } from "../src/model/tunnel/wireguard.ts"
 import { LINK_METHOD, LINK_POST_KIND } from "../src/transport/links/packet-link.ts"
 import { MemoryNetwork } from "../src/transport/memory/memory-network.ts"
 import type { PeerHandler, PeerListener } from "../src/transport/peer.ts"
+import { NOT_ROOT, testUnless } from "./support/needs.ts"
 import { until } from "./support/wait.ts"
 
 const CLUSTER = { clusterId: "cluster", recoveryEpoch: 0 }
@@ -130,6 +133,21 @@ test("a burst keeps the order and the lengths of its packets", async () => {
   for (const text of texts) client.main.send(client.to(server), text)
   await until(() => server.main.received.length === texts.length, "all arrive")
   expect(server.main.received.map(({ text }) => text)).toEqual(texts)
+})
+
+testUnless(NOT_ROOT)("probes of a raw socket reach the peer's raw socket one by one", async () => {
+  const { server, client } = await linkedPair()
+  const probes: string[] = []
+  const capture = openUdpCapture({
+    ...{ family: 4, port: server.main.port, words: [], bufferBytes: 65_536, onFailed: () => {} },
+    onPacket: (payload, source, port) => probes.push(`${Buffer.from(payload)} from ${source!.join(".")}:${port}`),
+  })
+  opened.push(capture)
+  const { address, port } = splitEndpoint(client.to(server)!)
+  for (const text of ["one", "two"])
+    sendFromPort(client.main.port, { to: ipBytes(address), port, payload: Buffer.from(text) })
+  await until(() => probes.join().includes("two"), "both arrive")
+  expect(probes).toEqual(["one", "two"].map((text) => `${text} from ${server.to(client)}`))
 })
 
 test("packets from other ports and addresses are not carried", async () => {
