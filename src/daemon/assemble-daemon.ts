@@ -83,8 +83,8 @@ function addComponents(parts: Parts): Services {
   const backups = backupScheduler(parts)
   const services = servicesOf(parts, followed, backups)
   const { app, audit, labPage, optionWarnings } = createApi(parts, services)
-  const foreignVnis = () => kernel.foreignVnis()
-  const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, foreignVnis, clock })
+  const observed = server?.observed ?? null
+  const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, observed, clock })
   const tls = http?.loopback ? undefined : { cert: identity.certPem, key: identity.keyPem }
   // A lab host shares the machine's files.
   const isLabHost = existsSync(HOST_MARKER_FILE)
@@ -223,5 +223,6 @@ function addressMonitors(parts: Parts, facts: NodeFactsReporter): Record<string,
     },
   })
   agent.watch.onHostChange(() => vtep.check())
+  agent.watch.onHostChange(() => facts.addressesMayHaveChanged())
   return { movedNotifier, vtep }
 }

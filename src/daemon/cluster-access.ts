@@ -13,10 +13,9 @@ import type { Cluster } from "../cluster/cluster.ts"
 import { remoteCluster } from "../cluster/rpc/remote-cluster.ts"
 import { bootId } from "../linux/process.ts"
 import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
-import { familyOf } from "../model/addresses/ip.ts"
 import type { HostPort } from "../transport/address.ts"
 import { fingerprint } from "../transport/tls/certificates.ts"
-import { type Host, warnAboutHost } from "./prepare-host.ts"
+import { type Host, inBothFamilies, warnAboutHost } from "./prepare-host.ts"
 import { finishRestore, restoreBackup } from "./restore/restore-backup.ts"
 import { openServer, type Server } from "./server/server.ts"
 import type { Startup } from "./startup.ts"
@@ -45,7 +44,7 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
   warnAboutHost(options, host)
   const announcement = new NodeAnnouncement({ nodeId: identity.nodeId, address, bootId: bootId(), random })
   const member = { identity, address, announcement }
-  const bind = bindForFamily(host.bind, address)
+  const bind = await inBothFamilies(host.bind)
   if (!embedded) return { ...member, ...openClientAccess({ ...options, ...member, bind }, components), server: null }
 
   await requireOnlyInstance({ ...member, kernel: host.kernel, clock })
@@ -67,11 +66,6 @@ async function becomeMember({ options, stopped }: Startup, { kernel, bind }: Hos
   const membership = await bootstrap({ ...common, ...facts, defaultName: defaultNodeName })
   if (restore) finishRestore(dataDir)
   return { ...membership, address }
-}
-
-/** The default `0.0.0.0` means all addresses; on a node with an IPv6 address that is `::`. */
-function bindForFamily(bind: HostPort, address: string): HostPort {
-  return bind.host === "0.0.0.0" && familyOf(address) === 6 ? { ...bind, host: "::" } : bind
 }
 
 export interface ClientAccessOptions {

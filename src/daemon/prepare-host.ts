@@ -12,7 +12,7 @@ import { networkFileSystem } from "../linux/mounts.ts"
 import { raiseOpenFilesLimit, requireCapabilities } from "../linux/process.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { hasSubnet } from "../overlay/egress-ipv4.ts"
-import { formatAddress, parseAddress } from "../transport/address.ts"
+import { formatAddress, type HostPort, parseAddress } from "../transport/address.ts"
 import { openAuditOutputs } from "./audit/audit.ts"
 import { requireEmptyDataDir } from "./restore/restore-backup.ts"
 import type { DaemonOptions, Startup } from "./startup.ts"
@@ -82,6 +82,16 @@ export interface ListenAddress {
  */
 async function checkListenAddresses(wanted: readonly ListenAddress[]): Promise<void> {
   for (const each of wanted) await checkPort(each)
+}
+
+/** `0.0.0.0` means all addresses. That is `::`, unless the kernel lacks IPv6 or another program has the port there. */
+export async function inBothFamilies(bind: HostPort): Promise<HostPort> {
+  if (bind.host !== "0.0.0.0") return bind
+  const both = { ...bind, host: "::" }
+  return checkPort({ option: "--bind", ...both }).then(
+    () => both,
+    () => bind,
+  )
 }
 
 async function checkPort({ option, host, port }: ListenAddress): Promise<void> {

@@ -1,7 +1,62 @@
 /** The addresses at which a node may be reached. A certificate or a key tells whether it is that node which answers. */
+import { parseIp, parseSubnet, subnetContains } from "./addresses/ip.ts"
+import type { FeatureUse } from "./features.ts"
 import type { NodeRecord } from "./node.ts"
+
+/** Lengths of a record's `addresses` and `observed`. */
+export const ADDRESSES_MAX = 8
+export const OBSERVED_MAX = 4
 
 /** The likeliest first. Only `address` is a VTEP: no other may enter the VXLAN source filter. */
 export function candidateAddresses({ address, publicAddress, addresses, observed }: NodeRecord): string[] {
   return [...new Set([address, publicAddress ?? address, ...(observed ?? []), ...(addresses ?? [])])]
+}
+
+/** The addresses that a router or a cloud translates to the node's. */
+export function outsideAddresses({ publicAddress, observed }: NodeRecord): string[] {
+  return [...(publicAddress ? [publicAddress] : []), ...(observed ?? [])]
+}
+
+/** What an older node would get wrong in this record. */
+export function featureOfNode(node: NodeRecord): FeatureUse | undefined {
+  const what = node.state === "member" && newerUse(node)
+  return what ? { feature: "paths", what } : undefined
+}
+
+function newerUse({ name, displaced, mixedFamilies, publicAddress }: NodeRecord): string | null {
+  if (displaced) return `node ${name} with the address of another node`
+  if (mixedFamilies) return `node ${name} of another address family`
+  if (publicAddress?.includes(":")) return `node ${name} with an IPv6 --public-address`
+  return null
+}
+
+/** An IPv6 socket shows an IPv4 peer as `::ffff:192.0.2.1`. */
+export function unmapped(address: string): string {
+  return address.replace(/^::ffff:(?=\d+\.)/i, "")
+}
+
+function isInAny(subnets: string[]): (address: string) => boolean {
+  const parsed = subnets.map((subnet) => parseSubnet(subnet))
+  return (address) => {
+    const ip = parseIp(address)
+    return ip !== null && parsed.some((subnet) => subnetContains(subnet, ip))
+  }
+}
+
+/** Other sites may use the same address: RFC 1918, RFC 6598 and RFC 4193. */
+export const isPrivateAddress = isInAny(["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"])
+
+const isSpecial = isInAny([
+  "0.0.0.0/8",
+  "127.0.0.0/8",
+  "169.254.0.0/16",
+  "224.0.0.0/3",
+  "::/64",
+  "fe80::/10",
+  "ff00::/8",
+])
+
+/** False for loopback, link-local, multicast and reserved addresses, and for other text. */
+export function isReachableAddress(address: string): boolean {
+  return parseIp(address) !== null && !isSpecial(address)
 }

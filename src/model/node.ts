@@ -35,6 +35,10 @@ export const nodeRecordSchema = z.object({
   observed: z.array(z.string()).nullish(),
   /** Another node has reported `address` later, so no frame is sent there in plain. */
   displaced: z.boolean().nullish(),
+  /** When it took `address`, another member had a VTEP of the other address family. */
+  mixedFamilies: z.boolean().nullish(),
+  /** `--public-address`, if that is a DNS name. `publicAddress` is what the node itself has resolved. */
+  publicName: z.string().nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */
   tunnel: tunnelRecordSchema.nullish(),
   joined: z.string(),

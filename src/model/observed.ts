@@ -143,8 +143,8 @@ export interface PathMtu {
 export interface HostFacts {
   /** The links that have an address or an IPv4 route. */
   links: { name: string; mtu: number; maxMtu?: number; up: boolean }[]
-  /** With prefix length. */
-  addresses: { device: string; address: string }[]
+  /** With prefix length. `transient`: an IPv6 address that will soon be gone, such as a privacy address. */
+  addresses: { device: string; address: string; transient?: true }[]
   /** IPv4 routes of the main table; `dst` is `default` or a prefix. A multipath route is listed once for each path. */
   routes: { dst: string; via: string | null; device: string | null; source?: string | null }[]
   /** Devices of the IPv4 routes of all tables. Left out: those of `routes`. */

@@ -10,6 +10,7 @@ import type { Feature, FeatureUse } from "./features.ts"
 import * as keys from "./keys.ts"
 import { foldName } from "./names.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./network.ts"
+import { featureOfNode } from "./node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
 import { featureOfNetwork } from "./network-settings.ts"
@@ -101,6 +102,7 @@ export const RESOURCES = {
   }),
   nodes: resource({
     kind: "node",
+    needs: featureOfNode,
     record: nodeRecordSchema,
     view: nodeViewSchema,
     // A node that has left keeps its name until another one takes it.

@@ -4,7 +4,10 @@ import {
   AF_INET6,
   AF_UNSPEC,
   IFA_ADDRESS,
+  IFA_F_DADFAILED,
+  IFA_F_DEPRECATED,
   IFA_F_NODAD,
+  IFA_F_TEMPORARY,
   IFA_LOCAL,
   NLM_F_CREATE,
   NLM_F_REPLACE,
@@ -36,6 +39,8 @@ export interface Address {
   family: Family
   address: string
   prefixLength: number
+  /** IPv6: a privacy address (RFC 8981), a deprecated one, or a duplicate. */
+  transient?: true
 }
 
 function put(target: RequestTarget, type: number, flags: number, spec: AddressSpec): void {
@@ -92,6 +97,9 @@ export function decodeAddress(message: ReceivedMessage): Address | null {
     address: "",
     prefixLength: view.getUint8(start + 1),
   }
+  // For IPv4, the bit of IFA_F_TEMPORARY means a secondary address.
+  if (family === AF_INET6 && view.getUint8(start + 2) & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED))
+    found.transient = true
   let local: string | null = null
   while (attributes.next()) {
     if (attributes.type === IFA_LOCAL) local = attributes.address()

@@ -134,7 +134,10 @@ export const IFLA_VXLAN_LOCAL6 = 17
 // if_addr.h
 export const IFA_ADDRESS = 1
 export const IFA_LOCAL = 2
+export const IFA_F_TEMPORARY = 0x01
 export const IFA_F_NODAD = 0x02
+export const IFA_F_DADFAILED = 0x08
+export const IFA_F_DEPRECATED = 0x20
 
 // neighbour.h
 export const NDA_DST = 1

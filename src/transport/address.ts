@@ -23,3 +23,8 @@ export function parseAddress(text: string): HostPort {
 export function formatAddress({ host, port }: HostPort): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`
 }
+
+/** The host of `host:port`. Other text is returned as it is. */
+export function hostOf(address: string): string {
+  return address.replace(/^\[|\]?:\d+$/g, "")
+}

@@ -213,7 +213,7 @@ describeAsRoot("the API over TCP", () => {
       .split("\n")
       .map((line) => line.split(/\s+/)[3])
       .filter(Boolean)
-    expect(listening.sort()).toEqual(["0.0.0.0:8300", "127.0.0.1:8500"])
+    expect(listening.sort()).toEqual(["*:8300", "127.0.0.1:8500"])
     expect(cluster.outside.try(`curl -s --max-time 2 http://${one.address}:8500/v1/kv/plain`).status).not.toBe(0)
     const tls = cluster.outside.try(["curl", "-sk", "--max-time", "2", `https://${one.address}:8300/v1/kv/?recurse`])
     expect(tls.stdout).toBe("")

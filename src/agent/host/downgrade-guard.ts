@@ -1,6 +1,8 @@
-/** Keeps older versions from starting on this data directory while the cluster has a network that they do not know. */
+/** Keeps older versions from starting on this data directory while the cluster has a network or a node that they do not know. */
 import { messageOf } from "../../base/errors.ts"
 import { featureOfNetwork } from "../../model/network-settings.ts"
+import { featureOf } from "../../model/catalog.ts"
+import { featureOfNode } from "../../model/node-addresses.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { hasMark, type Identity, setMark } from "./identity.ts"
 
@@ -9,7 +11,8 @@ type Options = Pick<AgentContext, "dataDir" | "catalog" | "log"> & { identity: I
 export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Component {
   const update = () => {
     try {
-      setMark(dataDir, identity, "networks", catalog.networks.values().some(featureOfNetwork))
+      const isNeeded = catalog.networks.values().some(featureOfNetwork) || catalog.nodes.values().some(featureOfNode)
+      setMark(dataDir, identity, "records", isNeeded)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -17,8 +20,9 @@ export function downgradeGuard({ dataDir, identity, catalog, log }: Options): Co
   return {
     catalogSynced: update,
     applyBatch({ snapshot, changes }) {
+      const isMarked = hasMark(identity, "records")
       const mayChange = changes.some(
-        ({ type, value }) => type === "network" && (value ? featureOfNetwork(value) : hasMark(identity, "networks")),
+        (change) => (change.type === "network" || change.type === "node") && (isMarked || featureOf(change)),
       )
       if (snapshot || mayChange) update()
     },

@@ -38,6 +38,7 @@ export class NodeAnnouncement {
   readonly #byConnection = new WeakMap<PeerConnection, Promise<void>>()
   #latest: Promise<void> = Promise.resolve()
   #isAccepted = false
+  readonly #heard = Promise.withResolvers<void>()
 
   constructor({ nodeId, address, bootId, random }: NodeAnnouncementOptions) {
     const { promise, reject } = Promise.withResolvers<never>()
@@ -48,6 +49,11 @@ export class NodeAnnouncement {
     this.#nodeId = nodeId
     this.#bootId = bootId
     this.#instance = randomHex(random, 32)
+  }
+
+  /** Resolves when the leader has answered a heartbeat of this instance. */
+  get heard(): Promise<void> {
+    return this.#heard.promise
   }
 
   get params(): Params<"announceNode"> {
@@ -81,13 +87,13 @@ export class NodeAnnouncement {
 
   /** Sends a heartbeat. Errors: those of `announceNode`. */
   async heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
-    try {
-      return await cluster.announceNode(this.params)
-    } catch (error) {
+    const pending = await cluster.announceNode(this.params).catch((error) => {
       this.#check(error)
       if (asOvlError(error).code !== "method_unknown") throw error
       return cluster.heartbeat({ nodeId: this.#nodeId })
-    }
+    })
+    this.#heard.resolve()
+    return pending
   }
 
   #check(thrown: unknown): void {

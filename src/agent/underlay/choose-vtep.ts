@@ -1,15 +1,16 @@
 /**
  * Chooses this node's VTEP address: the one given by the user, else the previous one if the host still has it, else the
- * one of the default route.
+ * one of the default route, else an IPv6 address.
  */
 import { type Clock, waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { ETHERNET_MTU_BYTES, MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
+import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { isAddress } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
+import { ADDRESSES_MAX, isPrivateAddress, isReachableAddress } from "../../model/node-addresses.ts"
 import type { HostFacts } from "../../model/observed.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
 
@@ -76,19 +77,44 @@ export function replacementAddress(
   const route = facts.routes.find((each) => each.dst === "default" && each.device !== null)
   const devices = [device, route?.device].filter((each) => each != null)
   const found = devices.flatMap((deviceName) => candidates.filter((each) => each.device === deviceName))[0]
-  return found ? bareIp(found.address) : null
+  // `routes` has no IPv6 routes.
+  const chosen = found ?? (isIpv6 ? candidates.find(isOfHost) : undefined)
+  return chosen ? bareIp(chosen.address) : null
+}
+
+/** Devices of ovl, container engines and hypervisors, whose addresses only this host reaches. */
+const INTERNAL_DEVICE =
+  /^(lo$|ovl|docker|br-[0-9a-f]{12}$|podman|cni|nerdctl|virbr|lx[cd]br|incusbr|flannel|cali|cilium|kube-|tunl|vxlan\.|weave)/
+
+function isOfHost({ device, address, transient }: HostFacts["addresses"][number]): boolean {
+  return !transient && !INTERNAL_DEVICE.test(device) && isReachableAddress(bareIp(address))
+}
+
+/** The addresses besides the VTEP at which other hosts may reach this one. Neither family crowds out the other. */
+export function furtherAddresses(facts: Pick<HostFacts, "addresses">, vtep: string): string[] {
+  const all = new Set(facts.addresses.filter(isOfHost).map(({ address }) => bareIp(address)))
+  all.delete(vtep)
+  const sorted = [...all].sort((a, b) => Number(isPrivateAddress(a)) - Number(isPrivateAddress(b)) || (a < b ? -1 : 1))
+  const [ipv4 = [], ipv6 = []] = [4, 6].map((family) => sorted.filter((address) => familyOf(address) === family))
+  const ipv4Max = Math.max(ADDRESSES_MAX / 2, ADDRESSES_MAX - ipv6.length)
+  return [...ipv4.slice(0, ipv4Max), ...ipv6].slice(0, ADDRESSES_MAX)
 }
 
 function usable(facts: Pick<HostFacts, "addresses">): HostFacts["addresses"] {
   const ours = ["lo", EGRESS_BRIDGE_NAME]
-  return facts.addresses.filter((each) => !ours.includes(each.device) && !/^fe80:/i.test(each.address))
+  return facts.addresses.filter(
+    (each) => !ours.includes(each.device) && !each.transient && !/^fe80:/i.test(each.address),
+  )
 }
 
 function defaultAddress(facts: HostFacts): string {
   const route = facts.routes.find((each) => each.dst === "default" && each.device !== null)
   const candidates = usable(facts).filter((each) => !each.address.includes(":"))
-  const chosen = candidates.find((each) => each.device === route?.device) ?? (route ? undefined : candidates[0])
+  const chosen = candidates.find((each) => (route ? each.device === route.device : isOfHost(each)))
   if (chosen) return bareIp(chosen.address)
+  const ipv6 = furtherAddresses(facts, "").find((address) => familyOf(address) === 6)
+  if (ipv6) return ipv6
+  if (!route && candidates[0]) return bareIp(candidates[0].address)
   throw new OvlError("address_missing", "cannot choose this node's address: no interface has a usable address", {
     kind: "usage",
     hint: "set one with --advertise ADDR",

@@ -18,8 +18,8 @@ export const JOINING_CODES = {
   address_family: {
     kinds: ["conflict"],
     means: "The node's address is IPv4 and the cluster uses IPv6, or the reverse.",
-    causes: "All VTEPs of a cluster must have the same address family.",
-    remedy: "Set an address of the other family with --advertise.",
+    causes: "A node is older than version 0.3.0, and needs all VTEPs in one address family.",
+    remedy: "Upgrade the older nodes, or set an address of the other family with --advertise.",
   },
   address_missing: {
     kinds: ["usage"],

@@ -7,6 +7,7 @@ import {
   SESSION_TTL_MIN_MS,
   STORE_VALUE_MAX_BYTES,
 } from "../../base/limits.ts"
+import { isReachableAddress } from "../../model/node-addresses.ts"
 import { DEFAULT_DATA_DIR } from "../global-options.ts"
 import type { OptionTable, OptionValues, Origin } from "../option.ts"
 import { addressAndPort, whyDoubtfulPath } from "../parse/convert.ts"
@@ -74,7 +75,7 @@ export const DAEMON_OPTIONS = {
     kind: "text",
     value: "ADDR",
     config: "public-address",
-    description: "IPv4 address that a cloud or router forwards to this node, for nodes behind NAT",
+    description: "Address or DNS name that a cloud or router forwards to this node",
   },
   "secure-by-default": {
     kind: "flag",
@@ -211,14 +212,15 @@ function checkDataDir(source: string, path: string): void {
   )
 }
 
+/** At least two labels, of which the last begins with a letter. */
+const DNS_NAME = /^(?=.{1,253}$)([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z]([a-z0-9-]{0,61}[a-z0-9])?\.?$/i
+
 function checkPublicAddress(source: string, address: string): void {
-  const first = Number.parseInt(address, 10)
-  // Excludes "this network", loopback, multicast and the reserved range.
-  if (isIP(address) === 4 && first !== 0 && first !== 127 && first < 224) return
+  if (isIP(address) ? isReachableAddress(address) : DNS_NAME.test(address)) return
   throw usageError(
     "option_value_invalid",
-    `${source}: "${address}" is not an IPv4 address that other hosts can reach`,
-    "write the address alone, such as 203.0.113.10",
+    `${source}: "${address}" is not an address or a DNS name that other hosts can reach`,
+    "write it without a port, such as 203.0.113.10, 2001:db8::10 or home.example.org",
   )
 }
 

@@ -18,7 +18,8 @@ import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
 import { type Decision, NODES_LOCK } from "../transactions.ts"
 import * as keys from "../../model/keys.ts"
 import type { JoinAnswer, JoinRequest } from "../cluster.ts"
-import { checkAddressFamily, checkAddressUsable, checkNodeAddress, mayBeBehindNat } from "./nodes.ts"
+import { type Claim, claimOfNewNode, mayBeBehindNat } from "./address-claims.ts"
+import { checkNodeAddress } from "./nodes.ts"
 import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, validToken } from "./tokens.ts"
 import { checkKnowsTunnel, requireTunnelFeature, storedMembers } from "./tunnels.ts"
@@ -39,13 +40,13 @@ export async function join(context: ClusterContext, request: JoinRequest): Promi
   checkName(request.name, "node")
   checkNodeAddress(request.address)
   const node = newNode(context, request)
-  checkFree(context.store, node)
+  checkFree(context, request, node)
   const certPem = await sign(context, request, node)
   const former = formerNodeNamed(context.store, node.name)
   if (former) await withdrawEndpoints(context, former.id)
   await context.transactions.run([NODES_LOCK], () => decideJoin(context, request, node))
   context.log.info("node joined", { node: node.name, address: node.address })
-  return answer(context, node, certPem)
+  return answer(context, nodeRecords(context.store).get(node.id) ?? node, certPem)
 }
 
 /**
@@ -135,7 +136,7 @@ function checkToken(context: ClusterContext, request: JoinRequest) {
 }
 
 /** Errors: name_taken, address_taken, address_family, nodes_too_old, nat_unsupported. */
-function checkFree(store: Store, node: NodeRecord): void {
+function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequest, node: NodeRecord): Claim {
   if (store.get(keys.nodeNameKey(node.name)) && !formerNodeNamed(store, node.name)) {
     throw new OvlError("name_taken", `node ${node.name}: the name is taken`, {
       kind: "conflict",
@@ -145,8 +146,7 @@ function checkFree(store: Store, node: NodeRecord): void {
   checkKnowsTunnel(store, node)
   checkKnowsRecords(store, node)
   if (node.nat) requireTunnelFeature(store, "--nat")
-  checkAddressUsable(store, node)
-  checkAddressFamily(store, node.address, node.id)
+  return claimOfNewNode(store, node, source, clock.now())
 }
 
 /** An older node could not follow the catalog. Errors: `nodes_too_old` (conflict). */
@@ -160,7 +160,9 @@ function checkKnowsRecords(store: Store, node: NodeRecord): void {
 export function featureUnknownTo(store: Store, version: string): FeatureUse | undefined {
   const restricted = plurals().filter((plural) => resourceOf(plural).since ?? resourceOf(plural).needs)
   const uses = restricted.flatMap((plural) =>
-    [...allRecords(store, plural)].map((each) => featureOfRecord(plural, each)),
+    [...(plural === "nodes" ? nodeRecords(store).values() : allRecords(store, plural))].map((each) =>
+      featureOfRecord(plural, each),
+    ),
   )
   return uses.find((use) => use && !knowsFeature(version, use.feature))
 }
@@ -174,15 +176,15 @@ function formerNodeNamed(store: Store, name: string): NodeRecord | null {
 function decideJoin(context: ClusterContext, request: JoinRequest, node: NodeRecord): Decision<null> {
   const { store } = context
   const { token, modRevision } = checkToken(context, request)
-  checkFree(store, node)
+  const claim = checkFree(context, request, node)
   const former = formerNodeNamed(store, node.name)
   const nameKey = keys.nodeNameKey(node.name)
   const compare: Compare[] = [
     { key: recordKey("tokens", token.id), modRevision },
     { key: nameKey, modRevision: store.get(nameKey)?.modRevision ?? 0 },
-    { key: keys.addressKeyOfNode(node), exists: false },
+    ...claim.compare,
   ]
-  const operations = writeRecord("nodes", node)
+  const operations = [...claim.operations, ...writeRecord("nodes", claim.node)]
   if (former) operations.push(remove(recordKey("nodes", former.id)))
   // The record of a used-up token is kept, so that a further use is refused with the reason.
   if (token.usesLeft !== null) operations.push(...writeRecord("tokens", { ...token, usesLeft: token.usesLeft - 1 }))

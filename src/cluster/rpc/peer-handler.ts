@@ -4,6 +4,7 @@
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type Change, featureOf } from "../../model/catalog.ts"
+import { hostOf } from "../../transport/address.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import type { LocalCluster } from "../local-cluster.ts"
 import { notMember } from "../nodes/errors.ts"
@@ -59,7 +60,7 @@ function versionOf({ version }: CallContext): string {
 }
 
 function sourceOf({ address }: CallContext): string | null {
-  return address?.replace(/^\[|\]?:\d+$/g, "") ?? null
+  return address === undefined ? null : hostOf(address)
 }
 
 function isOwnAnnouncement(name: MethodName, params: unknown, { nodeId }: PeerIdentity): boolean {

@@ -14,6 +14,7 @@ import {
   moreAliasesSchema,
 } from "../../model/endpoint.ts"
 import { networkSpecSchema } from "../../model/network.ts"
+import { ADDRESSES_MAX, OBSERVED_MAX } from "../../model/node-addresses.ts"
 import { nodeRecordSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
@@ -47,6 +48,8 @@ export function method<P extends z.ZodType, A extends z.ZodType>(entry: Method<P
 export const idSchema = z.string().min(1).max(64)
 export const revisionSchema = z.int().min(0)
 export const textSchema = z.string().max(4096)
+
+const ipSchema = z.union([z.ipv4(), z.ipv6()])
 
 export const networkRequestSchema = networkSpecSchema.extend({
   name: textSchema,
@@ -135,7 +138,13 @@ export const nodeFactsSchema = z.strictObject({
   bootId: textSchema.optional(),
   usedVnis: z.array(z.int()).max(USED_VNIS_MAX).optional(),
   nat: z.boolean().optional(),
-  publicAddress: z.ipv4().nullish(),
+  /** An IPv6 address, and all further fields, need the feature `paths`. */
+  publicAddress: ipSchema.nullish(),
+  publicName: z.hostname().nullish(),
+  addresses: z.array(ipSchema).max(ADDRESSES_MAX).optional(),
+  observed: z.array(ipSchema).max(OBSERVED_MAX).optional(),
+  /** Asks for the node's address back. Ignored while another node holds it. */
+  displaced: z.literal(false).optional(),
 })
 export type NodeFacts = z.infer<typeof nodeFactsSchema>
 

@@ -5,6 +5,7 @@
 import { removal } from "../../cluster/endpoints/removal.ts"
 import {
   addressCursorKey,
+  addressKeyOfNode,
   aliveKey,
   CLUSTER_KEY,
   KV_PREFIX,
@@ -85,16 +86,16 @@ async function removeUnpluggedEndpoints(store: Store, { self, kernel }: AdjustOp
   }
 }
 
-/** Where another node has the address, the record keeps the former one, and the node's first report is refused. */
+/** Where another node has the address, the record keeps the former one, until the node's first report. */
 function moveNode(store: Store, node: NodeRecord, address: string): Operation[] {
   const owner = read<string>(store, nodeAddressKey(address))
   if (owner !== undefined && owner !== node.id) return [put(recordKey("nodes", node.id), { ...node, voter: true })]
   const { port } = parseAddress(node.peerAddress!)
   const peerAddress = formatAddress({ host: address, port })
   return [
-    remove(nodeAddressKey(node.address)),
+    remove(addressKeyOfNode(node)),
     put(nodeAddressKey(address), node.id),
-    put(recordKey("nodes", node.id), { ...node, voter: true, address, peerAddress }),
+    put(recordKey("nodes", node.id), { ...node, voter: true, address, peerAddress, displaced: undefined }),
   ]
 }
 

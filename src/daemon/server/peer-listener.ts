@@ -20,6 +20,7 @@ import { type RaftInbound, withRaft } from "../../transport/raft/raft-transport.
 import { serverStarting } from "../../transport/session/session-errors.ts"
 import { listenTls } from "../../transport/tls/listen-tls.ts"
 import { auditPeerCalls } from "../audit/audit.ts"
+import type { ObservedAddresses } from "./observed-addresses.ts"
 
 /** Handlers of the listener. A starting server has only `raft`, by which it receives the store; the others follow. */
 export interface PeerHandlers {
@@ -36,17 +37,25 @@ export interface PeerListenerOptions {
   bind: { host: string; port: number }
   identity: Identity
   handlers: PeerHandlers
+  observed: ObservedAddresses
   log: Log
 }
 
 /** Errors: port_in_use, address_not_local. */
-export function listenForPeers({ bind, identity, handlers, log }: PeerListenerOptions): Promise<PeerListener> {
+export function listenForPeers({
+  bind,
+  identity,
+  handlers,
+  observed,
+  log,
+}: PeerListenerOptions): Promise<PeerListener> {
   return listenTls({
     ...bind,
     credentials: credentialsOf(identity),
     cluster: clusterIdentity(identity),
     handler: withLinks(withRaft(handlerOf(handlers), handlers.raft), handlers),
     isMember: (nodeId, role) => isMember(handlers, nodeId, role),
+    onDialled: (address) => observed.use(address),
     clock: systemClock,
     log,
   })

@@ -24,6 +24,7 @@ import type { Replication } from "../../store/replication.ts"
 import type { ConnectOptions, PeerConnection, PeerListener } from "../../transport/peer.ts"
 import { connectTls } from "../../transport/tls/connect-tls.ts"
 import { checkMembership } from "./membership-check.ts"
+import { ObservedAddresses } from "./observed-addresses.ts"
 import { listenForPeers, type PeerHandlers } from "./peer-listener.ts"
 import { RaftPeers } from "./raft-peers.ts"
 import { isUnfinished } from "../recovery/recover.ts"
@@ -51,6 +52,7 @@ export interface Server {
   store: Store
   cluster: LocalCluster
   localServer: LocalServer
+  observed: ObservedAddresses
   /**
    * Resolves when this server is known to belong to the cluster, or after SERVER_ADMISSION_MS without a decision.
    * Rejects with `not_member` or `wrong_recovery_epoch` (forbidden) when the cluster continues without it.
@@ -72,7 +74,7 @@ export async function openServer(options: ServerOptions, components: Components)
   const { identity, embedded, log, dataDir } = options
   const { replication } = embedded
   components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
-  const { peers, handlers, listener } = await joinRaft(options, components)
+  const { peers, handlers, listener, observed } = await joinRaft(options, components)
   const { store, local, cluster } = openLeaderAccess(options, components)
   handlers.cluster = cluster
   handlers.store = storeHandler({ local: embedded.store, isMember: (id) => cluster.isMember(id), clock })
@@ -95,6 +97,7 @@ export async function openServer(options: ServerOptions, components: Components)
     store,
     cluster,
     localServer,
+    observed,
     checkMembership: () =>
       checkMembership({
         replication,
@@ -120,14 +123,15 @@ function connector({ identity }: ServerOptions): (to: Omit<ConnectOptions, "expe
 /** Listens for other nodes, with a handler for Raft only, and connects to the other servers. */
 async function joinRaft(options: ServerOptions, components: Components) {
   const { identity, bind, log } = options
+  const observed = new ObservedAddresses(clock)
   const raftPeers = new RaftPeers({ ...options, connect: connector(options) })
   components.add({ raftPeers: { close: () => raftPeers.close() } })
   const { transport } = raftPeers
   const handlers: PeerHandlers = { raft: transport.inbound, store: null, cluster: null, answer: null, audit: null }
-  const listener = await listenForPeers({ bind, identity, handlers, log })
+  const listener = await listenForPeers({ bind, identity, handlers, observed, log })
   components.add({ peerListener: listener })
   await raftPeers.start(options.stopped)
-  return { peers: () => transport.peers(), handlers, listener }
+  return { peers: () => transport.peers(), handlers, listener, observed }
 }
 
 /** `store` and `cluster` forward to the leader; `local` decides on this server. */

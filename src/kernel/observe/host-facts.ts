@@ -42,7 +42,11 @@ export function readHostFacts(socket: NetlinkSocket, remembered: readonly string
   const policyRoutes = unicast.filter(({ table, index }) => table !== RT_TABLE_MAIN && index !== bridge)
   return {
     links: links.map(({ name, mtu, maxMtu, up }) => ({ name, mtu, maxMtu, up })),
-    addresses: addresses.map((one) => ({ device: nameOf(one.index) ?? "", address: addressText(one) })),
+    addresses: addresses.map((one) => ({
+      device: nameOf(one.index) ?? "",
+      address: addressText(one),
+      ...(one.transient && { transient: true }),
+    })),
     routes: unicast
       .filter(({ table }) => table === RT_TABLE_MAIN)
       .map(({ dst, via, index, source }) => ({ dst, via, device: nameOf(index), source })),

@@ -5,6 +5,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { PEER_CALL_TIMEOUT_MS } from "../../base/limits.ts"
+import { hostOf } from "../address.ts"
 import { Channel, type Wire } from "./channel.ts"
 import { type Frame, FrameType } from "./frames.ts"
 import { checkGreeting, checkProtocol, type Greeting, createGreeting, parseGreeting } from "./greeting.ts"
@@ -64,7 +65,8 @@ class ClientSession implements PeerConnection {
       onFrame: (frame) => this.#frame(frame),
       onClosed: (error) => this.#closed(error),
     })
-    this.#channel.send(FrameType.hello, 0, createGreeting(options.expect, options.limits.keepAliveMs))
+    const greeting = createGreeting(options.expect, options.limits.keepAliveMs)
+    this.#channel.send(FrameType.hello, 0, { ...greeting, dialled: hostOf(options.wire.address) })
   }
 
   async call(method: string, params: unknown, options: { timeoutMs?: number } = {}): Promise<unknown> {

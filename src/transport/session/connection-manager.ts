@@ -92,21 +92,24 @@ export class ConnectionManager {
   #serve(wire: Wire, peer: PeerIdentity | null, known: () => void): ServerSession {
     const { handler, log } = this.#listen
     let connected = false
+    let release: (() => void) | undefined
     return new ServerSession({
       wire,
       peer,
       listen: this.#listen,
       limits: this.#limits,
       clock: this.#clock,
-      onWelcome: () => {
+      onWelcome: (dialled) => {
         if (peer === null) return
         known()
         connected = true
         this.#refusals.delete(peer.nodeId)
+        release = this.#listen.onDialled?.(dialled)
         handler.connected?.(peer)
       },
       onClosed: (error) => {
         if (peer === null) return
+        release?.()
         if (connected) handler.disconnected?.(peer)
         else if (this.#isNewRefusal(peer, error)) {
           log?.warn("peer connection refused", { peer: peer.name, address: wire.address, reason: error?.message })

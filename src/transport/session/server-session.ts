@@ -24,7 +24,7 @@ export interface ServerSessionOptions {
   limits: PeerLimits
   clock: Clock
   /** The greeting was accepted. */
-  onWelcome: () => void
+  onWelcome: (dialled: string | undefined) => void
   onClosed: (error?: OvlError) => void
 }
 
@@ -75,7 +75,7 @@ export class ServerSession {
     const keepAliveMs = greeting?.keepAliveMs ?? Number.POSITIVE_INFINITY
     this.#channel.keepAliveEvery(Math.max(keepAliveMs, KEEPALIVE_ASKED_MIN_MS))
     this.#channel.send(FrameType.welcome, 0, createGreeting(this.#options.listen.cluster))
-    this.#options.onWelcome()
+    this.#options.onWelcome(greeting?.dialled)
   }
 
   #refusal(greeting: Greeting): OvlError | null {

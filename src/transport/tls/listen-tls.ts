@@ -6,6 +6,7 @@
 import { createServer, type TLSSocket } from "node:tls"
 import { OvlError } from "../../base/errors.ts"
 import { systemClock } from "../../linux/system-clock.ts"
+import { unmapped } from "../../model/node-addresses.ts"
 import { formatAddress } from "../address.ts"
 import { type IncomingConnection, ConnectionManager } from "../session/connection-manager.ts"
 import { identityOf } from "./certificates.ts"
@@ -95,5 +96,5 @@ function foreignCertificate(): OvlError {
 }
 
 function remoteOf(socket: TLSSocket): string {
-  return formatAddress({ host: socket.remoteAddress ?? "unknown", port: socket.remotePort ?? 0 })
+  return formatAddress({ host: unmapped(socket.remoteAddress ?? "unknown"), port: socket.remotePort ?? 0 })
 }

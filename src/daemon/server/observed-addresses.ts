@@ -1,0 +1,60 @@
+/**
+ * The addresses at which members have dialled this server, or from which they have seen its connections come. Behind NAT
+ * the host has none of them.
+ */
+import type { Clock } from "../../base/clock.ts"
+import { isReachableAddress, OBSERVED_MAX } from "../../model/node-addresses.ts"
+
+/** An address stays this long after its last connection has closed, so that a restart changes no record. */
+export const OBSERVED_KEPT_MS = 600_000
+/** Addresses that are tracked, the host's own included. */
+const TRACKED_MAX = 64
+
+export class ObservedAddresses {
+  readonly #clock: Clock
+  /** In the order of their first use. */
+  readonly #uses = new Map<string, { connections: number; lastAt: number }>()
+  readonly #startedAt: number
+  #onNew = () => {}
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+    this.#startedAt = clock.monotonic()
+  }
+
+  /** Replaces an earlier callback. */
+  onNew(callback: () => void): void {
+    this.#onNew = callback
+  }
+
+  /** Records an open connection. Call the result when it has closed. */
+  use(address: string | undefined): () => void {
+    if (address === undefined || !isReachableAddress(address)) return () => {}
+    const use = this.#uses.get(address) ?? { connections: 0, lastAt: 0 }
+    if (++use.connections === 1 && this.#makeRoom()) {
+      this.#uses.set(address, use)
+      this.#onNew()
+    }
+    return () => {
+      use.connections--
+      use.lastAt = this.#clock.monotonic()
+    }
+  }
+
+  /** What the record should have in place of `recorded`: new addresses first, and the others in their order. */
+  current(recorded: readonly string[], isOwn: (address: string) => boolean): string[] {
+    const isOpen = (address: string) => (this.#uses.get(address)?.connections ?? 0) > 0
+    const idleMs = (address: string) => this.#clock.monotonic() - (this.#uses.get(address)?.lastAt ?? this.#startedAt)
+    const added = [...this.#uses.keys()].filter((address) => isOpen(address) && !recorded.includes(address)).reverse()
+    const kept = recorded.filter((address) => isOpen(address) || idleMs(address) < OBSERVED_KEPT_MS)
+    const byRank = new Set([...kept.filter(isOpen), ...added, ...kept])
+    const chosen = [...byRank].filter((address) => !isOwn(address)).slice(0, OBSERVED_MAX)
+    return [...added, ...kept].filter((address) => chosen.includes(address))
+  }
+
+  #makeRoom(): boolean {
+    if (this.#uses.size < TRACKED_MAX) return true
+    const idle = [...this.#uses].find(([, { connections }]) => connections === 0)
+    return idle !== undefined && this.#uses.delete(idle[0])
+  }
+}
