@@ -44,6 +44,7 @@ async function rotatedKey(catalog: Catalog, { id, name, tunnel: before }: NodeRe
     const { tunnel } = record
     if (tunnel?.rotating === false && (before?.rotating || tunnel.publicKey !== before?.publicKey))
       return tunnel.publicKey
+    if (!catalog.alive.has(id)) break
   }
   throw new OvlError("rotation_unfinished", `node ${name}: the change of its key has not finished`, {
     kind: "unavailable",

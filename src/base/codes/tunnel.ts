@@ -61,7 +61,7 @@ export const TUNNEL_CODES = {
   rotation_refused: {
     kinds: ["conflict"],
     means: "A node's key cannot be changed now.",
-    causes: "The node is down, or another node is changing its key.",
+    causes: "The node is down, or another live node is changing its key.",
     remedy: "Try again in a moment. Start the daemon of a node that is down, or remove the node.",
   },
   rotation_unfinished: {

@@ -110,23 +110,25 @@ export function requestKeyRotation(context: ClusterContext, { id }: Params<"requ
   return context.transactions.change([NODES_LOCK], () => decideRotation(context.store, id))
 }
 
-/** One node at a time: each node has one standby device. */
+/**
+ * One live node at a time: a node's standby device changes its key when its own rotation begins, which would cost
+ * packets of a peer that is using it. A failed node loses this one anyway. Its rotation stays in its record, the other
+ * nodes keep their standby peer for it, and it continues when it returns.
+ */
 function decideRotation(store: Store, id: string): Decision<null> {
   const { node, modRevision } = memberNode(store, id)
   const what = `cannot rotate the key of ${node.name}`
   if (!node.tunnel) throw tunnelMissing(what, node)
-  if (!store.get(keys.aliveKey(id))) throw rotationRefused(`${what}: it does not respond`, node)
+  if (!store.get(keys.aliveKey(id)))
+    throw rotationRefused(`${what}: it does not respond`, `start its daemon, or remove it: ovl node rm ${node.name}`)
   if (node.tunnel.rotating) return NO_CHANGE
-  const busy = storedMembers(store).find(({ tunnel }) => tunnel?.rotating)
-  if (busy) throw rotationRefused(`${what}: node ${busy.name} is changing its key`, busy)
+  const busy = storedMembers(store).find((each) => each.tunnel?.rotating && store.get(keys.aliveKey(each.id)))
+  if (busy) throw rotationRefused(`${what}: node ${busy.name} is changing its key`, "try again in a moment")
   return replacing({ ...node, tunnel: { ...node.tunnel, rotating: true } }, modRevision)
 }
 
-function rotationRefused(message: string, { name }: NodeRecord): OvlError {
-  return new OvlError("rotation_refused", message, {
-    kind: "conflict",
-    hint: `try again in a moment; if ${name} is down, start its daemon or remove it: ovl node rm ${name}`,
-  })
+function rotationRefused(message: string, hint: string): OvlError {
+  return new OvlError("rotation_refused", message, { kind: "conflict", hint })
 }
 
 export function setSecureByDefault(context: ClusterContext, { enabled }: Params<"setSecureByDefault">) {

@@ -1,3 +1,4 @@
+import { asOvlError, OvlError } from "../../../base/errors.ts"
 import type { KeyRotationView } from "../../../model/tunnel/schemas.ts"
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
@@ -25,14 +26,21 @@ export const nodeRotateKey = defineCommand({
       throw usageError("options_conflict", "node rotate-key: both NAME and --all are given", "give one of them")
     const client = await context.client()
     const nodes = all ? (await client.list("nodes")).filter(({ tunnel }) => tunnel) : []
-    // Rotation is refused for a failed node, which must not block the other nodes.
     const names = nodes
       .sort((a, b) => Number(a.state !== "alive") - Number(b.state !== "alive"))
       .map((node) => node.name)
     if (names.length === 0) names.push(name ?? (await client.status()).node.name)
     const done: KeyRotationView[] = []
+    const failures: OvlError[] = []
     for (const each of names) {
-      const view = await withProgress(context, client.rotateKey(each), `changing the key of ${each}`)
+      const view = await withProgress(context, client.rotateKey(each), `changing the key of ${each}`).catch(asOvlError)
+      if (view instanceof OvlError) {
+        // A node that is down, or fails in its turn, does not hold up the others.
+        if (!all || !["rotation_refused", "rotation_unfinished"].includes(view.code)) throw view
+        failures.push(view)
+        context.reportError(view)
+        continue
+      }
       done.push(view)
       if (context.settings.json) continue
       context.writeLine(`${view.node} ${view.publicKey}`)
@@ -40,5 +48,6 @@ export const nodeRotateKey = defineCommand({
         context.notice(`warning: node ${failed} is down: it cannot reach ${view.node} until its daemon runs again`)
     }
     context.writeResult(done, () => "")
+    return failures[0]?.exitStatus ?? 0
   },
 })
