@@ -80,6 +80,7 @@ function openDriver(): PluginCalls {
     cluster,
     completeCatalog: async () => replica.catalog,
     waitForRevision: (revision) => replica.waitForRevision(revision),
+    catchUp: async () => true,
   }
   state = new SavedState(join(dir, "docker.json"), () => {})
   // No engine listens here: names come later.

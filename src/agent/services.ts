@@ -62,6 +62,8 @@ export interface LocalMember {
   readonly server: LocalServer | null
   /** Resolves when the catalog has reached `revision`. Call it to read your own write. */
   waitForRevision(revision: number): Promise<void>
+  /** Call before a name is denied. Waits for the changes that the leader has; false if it does not answer soon. */
+  catchUp(): Promise<boolean>
   forwardRequest: ForwardRequest
 }
 

@@ -7,6 +7,7 @@ import type { Services } from "../agent/services.ts"
 import type { Log } from "../base/log.ts"
 import type { Requirement } from "./access.ts"
 import { readJson, API_BODY_MAX_BYTES } from "./body.ts"
+import { withCurrentCatalog } from "./current-catalog.ts"
 import { type Bindings, queryOf } from "./request-context.ts"
 import { schemaError, unansweredChange } from "./errors.ts"
 
@@ -104,20 +105,10 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         return services.node.waitForRevision(revision)
       }
       nameIt(null)
-      const result = await definition
-        .handle({
-          ...services,
-          log,
-          params,
-          body,
-          query,
-          signal,
-          disableIdleTimeout,
-          waitFor,
-        })
-        .catch((error) => {
-          throw definition.change && !answer.type ? unansweredChange(error) : error
-        })
+      const call = { ...services, log, params, body, query, signal, disableIdleTimeout, waitFor }
+      const result = await withCurrentCatalog(services.node, () => definition.handle(call)).catch((error) => {
+        throw definition.change && !answer.type ? unansweredChange(error) : error
+      })
       nameIt(result)
       if (result instanceof Response) return result
       if (answer.status === 204) return new Response(null, { status: 204 })

@@ -1,5 +1,6 @@
 /** Connects the agent to the API, the plugins and the cluster. A new component gets its line in `addComponents`. */
 import { existsSync } from "node:fs"
+import { catchUp } from "../agent/catalog/catch-up.ts"
 import type { Component } from "../agent/components.ts"
 import { clusterIdentity, credentialsOf } from "../agent/host/identity.ts"
 import type { ConnectServer } from "../agent/servers/server-dialer.ts"
@@ -111,7 +112,7 @@ function addComponents(parts: Parts): Services {
   return services
 }
 
-function localMember({ identity, cluster, server, link }: Opened, { replica }: Agent): LocalMember {
+function localMember({ identity, cluster, server, link }: Opened, { replica, contact }: Agent): LocalMember {
   return {
     id: identity.nodeId,
     name: identity.name,
@@ -122,6 +123,7 @@ function localMember({ identity, cluster, server, link }: Opened, { replica }: A
     catalog: replica.catalog,
     completeCatalog: (networkIds) => replica.completeCatalog(networkIds),
     waitForRevision: (revision) => replica.waitForRevision(revision),
+    catchUp: () => catchUp({ cluster, replica, contact, clock }),
     store: server?.store ?? null,
     server: server?.localServer ?? null,
     forwardRequest: requestForwarder(link, clock),

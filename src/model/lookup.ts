@@ -11,6 +11,11 @@ export function notFound(kind: string, reference: string, known: Iterable<string
   return new OvlError(code, `${kind} ${reference}: not found`, { kind: "not_found", hint })
 }
 
+/** True for the errors of `notFound`, and for a capture's target, which may be of several kinds. */
+export function isRecordNotFound({ code }: OvlError): boolean {
+  return [...NOT_FOUND_CODES, "record_not_found", "capture_target_unknown"].includes(code)
+}
+
 /** Four digits at least, so that a short name such as `db` does not select another record by its id. */
 const ID_PREFIX = /^[0-9a-f]{4,64}$/
 

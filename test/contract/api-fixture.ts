@@ -252,6 +252,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
     replication,
     left: false,
     waitForRevision: waitFor,
+    catchUp: async () => true,
     forwardRequest: () => Promise.reject(new Error("a server forwards nothing")),
     emit: (event) => {
       history.push(event)

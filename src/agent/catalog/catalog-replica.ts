@@ -95,6 +95,11 @@ export class CatalogReplica {
     this.#follow()
   }
 
+  /** Call when a server has answered: a stream that waits for its next attempt is opened at once. */
+  reconnect(): void {
+    if (this.#follower === null && this.#retryTimer.isPending) this.#restartStream()
+  }
+
   close(): void {
     this.#closed = true
     this.#follower?.close()

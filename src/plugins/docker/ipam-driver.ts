@@ -31,6 +31,7 @@ export function ipamCalls(
     "IpamDriver.RequestPool": async (params) => {
       const { Pool, Options, V6 } = poolRequestSchema.parse(params)
       const reference = Options?.[NETWORK_OPTION] ?? ""
+      if (reference !== "" && !networkOf(reference)) await node.catchUp()
       const network = networkOf(reference)
       if (network) requireGateway(network, `network ${network.name}`)
       const subnet = await mirror.offerPool({ pool: Pool ?? "", family: V6 ? 6 : 4, network })

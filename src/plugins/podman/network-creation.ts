@@ -58,6 +58,7 @@ type PodmanNetwork = z.infer<typeof networkSchema>
 /** A network that the cluster has already is taken if it fits. Errors: those of a network's creation. */
 export async function createNetwork({ node }: Pick<ContainerHost, "node">, wanted: PodmanNetwork): Promise<object> {
   const spec = specOf(wanted)
+  if (!node.catalog.findNetwork(wanted.name)) await node.catchUp()
   let network = node.catalog.findNetwork(wanted.name)
   if (network?.name === wanted.name) {
     checkEncryption(wanted.options ?? {}, network)

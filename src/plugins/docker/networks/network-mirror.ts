@@ -96,6 +96,7 @@ export class NetworkMirror {
     const { node, state } = this.#c
     const find = () => (reference === "" ? state.pools.get(subnet) : node.catalog.findNetwork(reference)?.id)
     if (find() === undefined) await this.adoptionsDone()
+    if (find() === undefined && reference !== "") await node.catchUp()
     const id = find()
     if (id === undefined) throw networkUnknown(reference || subnet)
     if (reference !== "") requireGateway(node.catalog.get("networks", id), `network ${reference}`)
