@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test containers clean install-deps
+.PHONY: help lab test bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist dist-test firewalls secure-test absent-test containers clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -35,6 +35,7 @@ help:
 	@echo "make dist           build packages in dist: Debian, npm, tarball; ARGS='--only x64'"
 	@echo "make dist-test      install, upgrade and remove the packages in a Debian system of their own (root)"
 	@echo "make secure-test    test the tunnel over IPv6, through restores, rotations, a lost relay and floods (root)"
+	@echo "make absent-test    test takeovers and key rotation beside failed nodes, over IPv6, NAT and reboots (root)"
 	@echo "make firewalls      run ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd (root)"
 	@echo "make containers     run Docker through boots, a current Compose and Podman, LXC and machinectl (root, micromamba)"
 	@echo "make clean          remove build products, labs and processes"
@@ -69,6 +70,12 @@ secure-test:
 	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts test/long/secure test/long/tls-links
+
+absent-test:
+	$(call need-root,network namespaces and WireGuard devices)
+	@$(INSTALL) test
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/test.ts test/long/absent-hosts
 
 firewalls:
 	$(call need-root,network namespaces and firewall rules)

@@ -1,5 +1,5 @@
 /**
- * Types of events, with the description for the reference pages. Every node reports those of networks and nodes;
+ * Types of events, with the description for the reference pages. Every node reports those of networks, nodes and takeovers;
  * endpoints, workloads, repairs and paths are reported by their own node.
  */
 export const EVENT_MEANINGS = {
@@ -13,6 +13,10 @@ export const EVENT_MEANINGS = {
   endpoint_gone: "An endpoint of this node was removed",
   endpoint_freed: "An endpoint of this node was removed because its namespace or workload no longer exists",
   endpoint_renamed: "The interface of an endpoint of this node was renamed",
+  endpoint_taken_over: "An endpoint was taken from a failed node",
+  endpoint_lost: "An endpoint of this node was disconnected, because it was taken over while this node had failed",
+  takeover_ended:
+    "The former node of an endpoint has disconnected it or was removed, so its frames are no longer filtered",
   nodes_lagging: "Other nodes have not applied a change in time",
   workload_started: "A workload of this node was started",
   workload_exited: "The command of a workload of this node exited",

@@ -13,7 +13,8 @@ import { positionalsBeforeCommand, splitLine, optionTablesOf } from "./parse/spl
 const BUILT = `serve, uninstall, install, config show, explain, completion, join, leave, down, status, doctor, node ls, node inspect, node rm,
 node rotate-key, ping, events, wait, graph, metrics, network prune, raft ls, raft transfer, raft rm, raft recover, token create, token ls, token rm,
 network create, network ls, network inspect, network rm, network connect, network disconnect, run, exec, ps, logs, stop, rm, attach, detach,
-endpoint ls, endpoint inspect, reservation ls, version, kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
+endpoint ls, endpoint inspect, endpoint rm, reservation ls, version,
+kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
 snapshot save, snapshot restore, snapshot inspect, trace, capture, ui, backup save, backup inspect, lab up, lab ls, lab exec, lab verify, lab down,
 lab validate, lab link down, lab link up, lab link set, lab partition, lab heal`
 
@@ -56,6 +57,7 @@ const OPTIONS: Record<string, string> = {
   attach: "network netns pid name ifname ip egress",
   "network connect": "ip ip6 mac ifname egress",
   "endpoint ls": "network",
+  "endpoint rm": "network",
   "kv get": "raw detailed recurse keys separator base64",
   "kv put": "flags cas modify-index acquire release session base64",
   "kv del": "recurse cas modify-index",

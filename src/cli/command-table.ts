@@ -36,6 +36,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   "network disconnect": async () => (await import("./commands/network/disconnect.ts")).networkDisconnect,
   "endpoint ls": async () => (await import("./commands/endpoint.ts")).endpointLs,
   "endpoint inspect": async () => (await import("./commands/endpoint.ts")).endpointInspect,
+  "endpoint rm": async () => (await import("./commands/endpoint.ts")).endpointRm,
   "reservation ls": async () => (await import("./commands/reservation.ts")).reservationLs,
   run: async () => (await import("./commands/run.ts")).run,
   exec: async () => (await import("./commands/exec.ts")).exec,

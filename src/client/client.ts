@@ -64,6 +64,11 @@ export class Client {
     return this.#delete(`/api/v1/endpoints/${encode(reference)}`)
   }
 
+  /** Takes an endpoint from a failed node. */
+  async freeEndpoint(reference: string, network?: string): Promise<void> {
+    await this.#text({ method: "POST", target: `/api/v1/endpoints/${encode(reference)}/free${queryText({ network })}` })
+  }
+
   /** Connects a workload of the daemon's node to an additional network. */
   connect(network: string, spec: ConnectSpec): Promise<EndpointView> {
     return this.#post(`/api/v1/networks/${encode(network)}/connect`, spec)

@@ -12,6 +12,7 @@ import { type ClusterContext, type ClusterRecord, clusterRecord } from "./contex
 import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
 import { renameEndpoint } from "./endpoints/rename.ts"
 import { listReservations, reserveAddresses } from "./endpoints/reservations.ts"
+import { acknowledgeTakeovers, freeEndpoints } from "./endpoints/takeover.ts"
 import { createNetwork, restoreNetwork } from "./networks/creation.ts"
 import { removeNetwork } from "./networks/removal.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
@@ -185,6 +186,8 @@ function storedCalls(context: ClusterContext) {
     updateEndpoints: (updates) => updateEndpoints(context, updates),
     removeEndpoints: (ids) => removeEndpoints(context, ids),
     renameEndpoint: (names) => renameEndpoint(context, names),
+    freeEndpoints: (params) => freeEndpoints(context, params),
+    acknowledgeTakeovers: (params) => acknowledgeTakeovers(context, params),
     reserveAddresses: (params) => reserveAddresses(context, params),
     listReservations: (params) => listReservations(context, params),
     updateNode: (params) => updateNode(context, params),

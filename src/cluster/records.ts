@@ -15,7 +15,7 @@ export function encode(value: unknown): Uint8Array {
   return encoder.encode(JSON.stringify(value))
 }
 
-export function decode<T>(entry: Entry): T {
+export function decode<T>(entry: Pick<Entry, "value">): T {
   return JSON.parse(decoder.decode(entry.value)) as T
 }
 

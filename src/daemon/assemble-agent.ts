@@ -18,6 +18,7 @@ import { NetworkConnections } from "../agent/endpoints/network-connections.ts"
 import { PendingRemovals } from "../agent/endpoints/pending-removals.ts"
 import { RestoredEndpoints } from "../agent/endpoints/restored-endpoints.ts"
 import { SecureContainers } from "../agent/endpoints/secure-containers.ts"
+import { TakenEndpoints } from "../agent/endpoints/taken-endpoints.ts"
 import { emitCatalogEvents, emitRepairEvents, EventBus } from "../agent/events/event-bus.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
@@ -166,6 +167,7 @@ function addComponents(common: Common, agent: Agent): void {
     guests,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
+    taken: agent.taken,
     workloads: agent.workloads,
     underlay: agent.underlay,
     prober: agent.prober,
@@ -236,21 +238,24 @@ function createEndpointParts(common: Common, catalogParts: CatalogParts, { datap
   })
   const searchDomains = () => upstreams.searchDomains()
   const restoredEndpoints = new RestoredEndpoints({ ...common, dataplane })
+  const saveCatalog = async () => cache?.flush()
+  const taken: TakenEndpoints = new TakenEndpoints({
+    ...{ ...common, ...offline, saveCatalog, records: endpoints.allocator.records },
+    isInSync: () => dataplane.health().inSync,
+    hasWorkload: (name) => workloads.has(name),
+  })
   const workloads = new WorkloadManager({
-    ...common,
+    ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveCatalog },
     nodeName: common.identity.name,
-    endpoints,
-    restoredEndpoints,
-    searchDomains,
     synced: common.replica.synced,
     waitForRevision: (revision) => common.replica.waitForRevision(revision),
-    saveCatalog: async () => cache?.flush(),
   })
   const guests = new GuestManager({ ...common, endpoints, restoredEndpoints, searchDomains })
   const secureContainers = new SecureContainers(common)
-  const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers })
+  const connections = new NetworkConnections({ ...common, endpoints, workloads, secureContainers, taken })
   const containerNames = { containerAliases: new ContainerAliases(common), dnsRedirects: new DnsRedirects(common) }
-  return { endpoints, former, reservations, names, ...containerNames, workloads, guests, secureContainers, connections }
+  const attached = { workloads, guests, secureContainers, connections }
+  return { endpoints, former, reservations, taken, names, ...containerNames, ...attached }
 }
 
 /** Probes, pings, captures, traces, and the answers to other nodes' requests. */

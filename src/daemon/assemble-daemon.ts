@@ -45,6 +45,7 @@ import { clusterSync, secureDefault } from "./cluster-sync.ts"
 import { NodeFactsReporter } from "./node-facts-reporter.ts"
 import { type Host, warnAboutEgressSubnet } from "./prepare-host.ts"
 import { ServerMovedNotifier } from "./server/server-moved-notifier.ts"
+import { auditTakeovers } from "./audit/audit.ts"
 import { gatewayListener } from "./gateway-listener.ts"
 import type { Startup } from "./startup.ts"
 
@@ -91,6 +92,7 @@ function addComponents(parts: Parts): Services {
   const isLabHost = existsSync(HOST_MARKER_FILE)
   components.add({
     audit,
+    auditedTakeovers: auditTakeovers(audit, node),
     labPage,
     removedNodes: server && disconnectRemovedNodes(server, agent),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),

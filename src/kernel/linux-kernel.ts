@@ -215,8 +215,7 @@ export class LinuxKernel implements Kernel {
     let difference: string[] = []
     const compare = () => {
       difference = this.hostRules.difference(state)
-      if (!sourceFilterMatches(state.egress))
-        difference.push("nf_tables: the table inet ovl is missing or has other rules")
+      if (!sourceFilterMatches(state)) difference.push("nf_tables: the table inet ovl is missing or has other rules")
       return difference.length === 0
     }
     // Rules of iptables-legacy have no generation.
@@ -229,7 +228,7 @@ export class LinuxKernel implements Kernel {
 
   applyFirewall(state: FirewallState): boolean {
     const { wrote, sourceNatWasMissing } = this.hostRules.apply(state)
-    const filtered = applySourceFilter(state.egress)
+    const filtered = applySourceFilter(state)
     const routed = applyReplyRoutes(this.namespaces.host, state.egress)
     if (!wrote && !filtered) return routed
     this.watching?.rulesWritten()

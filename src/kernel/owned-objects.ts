@@ -57,7 +57,7 @@ export class OwnedObjects {
   purge(apply: (operations: readonly Operation[]) => void): string[] {
     const removed = removeGuests(() => true)
     if (removeAntiSpoofTable(HOST_NAMESPACE)) removed.push("nf_tables bridge ovl")
-    if (applySourceFilter(null)) removed.push("nf_tables inet ovl")
+    if (applySourceFilter({ egress: null })) removed.push("nf_tables inet ovl")
     if (applyReplyRoutes(this.sockets.host, null)) removed.push("ip rules")
     for (const { netns } of this.listHiddenNamespaces()) {
       this.removeHidden(netns)

@@ -41,6 +41,8 @@ export const FEATURES = {
   routes: "0.3.0",
   /** Networks without a subnet, a gateway or DHCP. */
   plain_segments: "0.3.0",
+  /** Endpoints that are taken from a failed node, whose frames for them the other nodes then drop. */
+  takeovers: "0.3.0",
   /** Nodes with several addresses, of either family, and pairs that find their own path. */
   paths: "0.3.0",
 } as const

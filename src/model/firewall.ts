@@ -73,12 +73,24 @@ export interface ReplyTable {
   table: number
 }
 
+/** VXLAN packets from a failed node with the frames of an endpoint that was taken from it. */
+export interface FormerOwner {
+  /** The outer source address and UDP destination port. */
+  source: string
+  port: number
+  vni: number
+  /** The frame's source. */
+  mac: string
+}
+
 /** The host's firewall rules. A part that is null has no chains. */
 export interface FirewallState {
   /** VXLAN packets with these VNIs (null: all) are accepted from these VTEPs only. */
   vxlan: { port: number; vnis: readonly number[] | null; members: readonly string[] } | null
   /** Packets from the WireGuard devices are accepted; the table `inet ovl-wg` restricts them. */
   tunnel?: boolean
+  /** These packets are dropped. Default: none. */
+  formerOwners?: readonly FormerOwner[]
   egress: {
     /** `172.18.0.0/16`. */
     subnet: string

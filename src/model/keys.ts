@@ -43,6 +43,10 @@ export const reservedAddressKey = (networkId: string, address: string): string =
 export const networkReservationsPrefix = (networkId: string): string => `ovl/network-reservations/${networkId}/`
 export const nodeReservationsPrefix = (nodeId: string): string => `ovl/node-reservations/${nodeId}/`
 
+/** An address that was taken from this node, until it has acknowledged that. */
+export const takenAddressKey = (nodeId: string, networkId: string, address: string): string =>
+  `ovl/taken-addresses/${nodeId}/${networkId}/${address}`
+
 /** Only a MAC that is not derived from the IPv4 address has a key: the others are as unique as the address. */
 export function hasMacKey({ ip, mac }: Pick<EndpointRecord, "ip" | "mac">): boolean {
   const own = ip === null ? null : parseIpv4(bareIp(ip))

@@ -14,6 +14,7 @@ import { featureOfNode } from "./node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./node.ts"
 import { reservationRecordSchema, reservationViewSchema } from "./reservation.ts"
 import { featureOfNetwork } from "./network-settings.ts"
+import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./takeover.ts"
 
 export interface Identified {
   id: string
@@ -143,6 +144,23 @@ export const RESOURCES = {
     ],
     replicate: "none",
     rights: USUAL_RIGHTS,
+  }),
+  // In every catalog: the former owner may no longer follow the network.
+  takeovers: resource({
+    kind: "takeover",
+    since: "takeovers",
+    record: takeoverRecordSchema,
+    view: takeoverViewSchema,
+    indexKeys: ({ nodeId, networkId, addresses }) =>
+      addresses.map((address) => keys.takenAddressKey(nodeId, networkId, address)),
+    replicate: "all",
+    rights: USUAL_RIGHTS,
+    event(id, takeover): ResourceEvent {
+      if (!takeover) return { type: "takeover_ended", message: `takeover of ${id.slice(0, 10)} ended`, fields: { id } }
+      const { workload: endpoint, network, node, by } = takeover
+      const message = `endpoint ${takenText(takeover)} taken from the failed node ${node} by ${by}`
+      return { type: "endpoint_taken_over", message, fields: { endpoint, network, node, by, id } }
+    },
   }),
   tokens: resource({
     kind: "token",

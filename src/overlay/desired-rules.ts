@@ -4,10 +4,17 @@ import type { Catalog } from "../model/catalog.ts"
 import { bareIp } from "../model/addresses/ip.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import type { EgressState, NetworkState, PortState } from "../model/dataplane.ts"
-import type { EgressSource, FirewallState, AntiSpoofPort, AntiSpoofState, PublishedPort } from "../model/firewall.ts"
+import type {
+  EgressSource,
+  FirewallState,
+  FormerOwner,
+  AntiSpoofPort,
+  AntiSpoofState,
+  PublishedPort,
+} from "../model/firewall.ts"
 import type { HostFacts } from "../model/observed.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
-import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
+import { clusterUsesTunnel, vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /** The frames that a network's ports may send. */
 export function networkAntiSpoof(
@@ -34,6 +41,22 @@ export function egressAntiSpoof({ ports, ipv6 }: Pick<EgressState, "ports" | "ip
 export function antiSpoofPort({ device, workload, linkLocal = [], isRouter }: PortState): AntiSpoofPort {
   const addresses = [...new Set([...workload.addresses.map(bareIp), ...linkLocal])]
   return { device, mac: workload.mac, addresses, ...(isRouter && { isRouter }) }
+}
+
+/**
+ * The senders to drop on this node's networks. A node sends from its tunnel address, and from its underlay address unless
+ * that is not its alone.
+ */
+export function formerOwners(catalog: Catalog, nodeId: string): FormerOwner[] {
+  const takeovers = [...catalog.records("takeovers").values()].sort((a, b) => (a.id < b.id ? -1 : 1))
+  return takeovers.flatMap(({ networkId, nodeId: owner, mac }) => {
+    const [network, node] = [catalog.networks.get(networkId), catalog.nodes.get(owner)]
+    if (!network || node?.state !== "member" || owner === nodeId) return []
+    if (catalog.indexOfNode(nodeId).byNetwork.count(networkId) === 0) return []
+    const underlay = network.secure || node.nat || node.displaced ? [] : [node.address]
+    const sources = node.tunnel ? [...underlay, node.tunnel.address] : underlay
+    return sources.map((source) => ({ source, port: vxlanPortOf(network), vni: network.vni, mac }))
+  })
 }
 
 /** The VXLAN filter exists while a network is on this node, the egress chains while the egress bridge does. */

@@ -13,6 +13,7 @@ import { LISTING_CHORES } from "./steps/listings.ts"
 import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
 import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
 import { NETWORK_CHORES } from "./steps/networks.ts"
+import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
 
 export const CHORES: readonly Chore[] = [
@@ -22,6 +23,7 @@ export const CHORES: readonly Chore[] = [
   ...INSIDE_CHORES,
   ...KEY_CHORES,
   ...HOST_CHORES,
+  ...TAKEOVER_CHORES,
   ...MEMBERSHIP_CHORES,
   ...BACKUP_CHORES,
   ...FAULT_CHORES,

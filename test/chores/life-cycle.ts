@@ -139,7 +139,9 @@ export function startWaiting(model: Model): void {
     const joining = workload.links.filter((link) => link.isAwaited && isUsable(link))
     const hasStarted = workload.state !== "waiting" || workload.mayRun || endpointsOf(workload).length > 0
     const mustWait = !hasStarted && !workload.links.every(current)
-    if (joining.length === 0 || mustWait) {
+    // One that has lost its endpoints in a takeover starts without a network.
+    const startsAlone = workload.state === "waiting" && workload.links.length === 0
+    if ((joining.length === 0 && !startsAlone) || mustWait) {
       if (workload.mayRun) hostOf(model, workload).starts[workload.name] = null
       continue
     }

@@ -33,7 +33,8 @@ async function expectToPass(name: string, plan: Step[]): Promise<void> {
 test(
   `${STEPS} steps of seed ${SEED} agree with the model`,
   async () => {
-    const plan = planSteps(SEED, STEPS, choresWithout(["docker"]))
+    // A takeover waits for a lease to expire.
+    const plan = planSteps(SEED, STEPS, choresWithout(["docker", "take-over", "endpoint rm"]))
     // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
     expect(plan.filter((step) => step.has("server"))).toEqual([])
     await expectToPass(`seed-${SEED}`, plan)

@@ -9,6 +9,7 @@ import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harn
 import { nodesContract } from "./cluster-nodes.ts"
 import { propertiesContract } from "./cluster-properties.ts"
 import { serversContract } from "./cluster-servers.ts"
+import { takeoversContract } from "./cluster-takeovers.ts"
 import { tunnelsContract } from "./cluster-tunnels.ts"
 
 /** `servers`: the implementation under test uses the harness's fake `Replication`. */
@@ -26,6 +27,7 @@ export function clusterContract(name: string, open: () => Promise<Harness>, { se
     endpointsContract(() => h)
     nodesContract(() => h)
     tunnelsContract(() => h)
+    takeoversContract(() => h)
     if (servers) serversContract(() => h)
     propertiesContract(() => h)
   })

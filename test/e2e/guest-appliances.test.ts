@@ -304,17 +304,16 @@ describeAsRoot("guests that are appliances", () => {
       expect([third.ip === first.ip, third.mac === MAC, third.ip6]).toEqual([false, false, first.ip6])
     })
 
-    test("a guest of a node that is down passes on its name, and its addresses only with the node's removal", async () => {
+    test("a guest of a node that is down passes on its name, and its addresses only with both", async () => {
       const before = one.endpoint("db")
       await one.stop("SIGKILL")
       await until(() => two.nodes().some(({ state }) => state === "failed"), "the node is down", 40_000)
-      expect(two.try(`attach --network red --tap db --ip ${before.ip}`).stderr).toContain("`ovl node rm n1`")
+      expect(two.try(`attach --network red --tap other --ip ${before.ip}`).stderr).toContain("`ovl endpoint rm db`")
       const successor = attach(two, "db", "--network red")
       expect([successor.name, successor.ip === before.ip]).toEqual(["db.n2", false])
       expect(two.exec("web", "busybox nslookup -type=a db.")).toContain(`Address: ${bareIp(successor.ip!)}`)
       two.ovl("detach db.n2")
-      two.ovl("node rm n1")
-      expect(identity(attach(two, "db", "--network red"))).toEqual(identity(before))
+      expect(identity(attach(two, "db", `--network red --ip ${before.ip}`))).toEqual(identity(before))
     })
   })
 })

@@ -45,7 +45,7 @@ describeAsRoot("the source filter", () => {
     ["172.18.0.2", "172.18.0.1", "203.0.113.2"],
     ["fd00:18::2", "fd00:18::1", "2001:db8::2"],
   ])("no packet leaves with the workload's address %s", async (source, gateway, destination) => {
-    const apply = (egress: FirewallState["egress"]) => host.enter(() => applySourceFilter(egress))
+    const apply = (egress: FirewallState["egress"]) => host.enter(() => applySourceFilter({ egress }))
     apply(EGRESS)
     expect(await isDropped({ from: workload, source, gateway, to: outside, destination }, () => apply(null))).toBe(true)
   })

@@ -5,7 +5,7 @@
  */
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/firewall.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
-import { desiredFirewall } from "../../overlay/desired-rules.ts"
+import { desiredFirewall, formerOwners } from "../../overlay/desired-rules.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
@@ -90,7 +90,8 @@ export class HostFirewall {
     const { generation, usesTunnel } = this.#clusterInputs()
     const published = egress ? this.#wantedPorts().map(portText) : []
     const ipv6 = egress ? this.#o.egress.wantedIpv6() : null
-    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6} ${this.#foreignDevices}`
+    const dropped = JSON.stringify(formerOwners(this.#o.catalog, this.#o.nodeId))
+    return `${networks} ${egress} ${networks ? generation : usesTunnel} ${published.join()} ${ipv6} ${this.#foreignDevices} ${dropped}`
   }
 
   /** Lists the cluster only after a node or network has changed. `generation` changes whenever `text` does. */
@@ -143,7 +144,9 @@ export class HostFirewall {
           sources: egressSources(facts, nodeAddress),
         }
       : null
-    return desiredFirewall(catalog, networks, bridge, facts, egress ? this.#wantedPorts() : [], ipv6)
+    const rules = desiredFirewall(catalog, networks, bridge, facts, egress ? this.#wantedPorts() : [], ipv6)
+    const dropped = formerOwners(catalog, this.#o.nodeId)
+    return dropped.length > 0 ? { ...rules, formerOwners: dropped } : rules
   }
 }
 

@@ -49,13 +49,17 @@ export class EgressMover {
     return this.#o.replica.catalog
   }
 
-  /** Call with each batch after the catalog has applied it: moves the egress of attached namespaces off removed networks. */
+  /**
+   * Call with each batch after the catalog has applied it: moves the egress of attached namespaces off removed networks
+   * and off endpoints that were taken over.
+   */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const removed = changes.flatMap(({ type, id, value }) => (type === "endpoint" && !value ? id : []))
     for (const id of snapshot ? [...this.#attachedEgress.keys()] : removed) {
       const endpoint = this.#attachedEgress.get(id)
       this.#attachedEgress.delete(id)
-      if (!endpoint || this.#catalog.networks.has(endpoint.networkId)) continue
+      if (!endpoint) continue
+      if (this.#catalog.networks.has(endpoint.networkId) && !this.#catalog.records("takeovers").has(id)) continue
       this.passOn(endpoint).catch((error) =>
         this.#o.log.error("cannot move egress off a removed network", {
           endpoint: endpoint.name,

@@ -14,7 +14,7 @@ import { addressesOf, type Egress, type EndpointRecord } from "../../model/endpo
 import type { NetworkRecord } from "../../model/network.ts"
 import { isIpv6Only, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/port-mapping.ts"
 import { formatHostPorts } from "../../model/port-mapping-text.ts"
-import { requireFeature } from "../../model/features.ts"
+import { nodesWithout, requireFeature } from "../../model/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { addressTaken } from "../../cluster/endpoints/errors.ts"
 import type { AgentContext } from "../components.ts"
@@ -149,7 +149,7 @@ export class EndpointAllocator {
       // A pending removal may still hold the requested name.
       if (pendingRemovals.size > 0) await pendingRemovals.send()
       for (const spec of specs) this.#requireNotUnreported(spec)
-      const records = await this.#withResources(specs, egress, (wanted, reserved) =>
+      const records = await this.#withResources(this.#withKnownFields(specs), egress, (wanted, reserved) =>
         this.records.create(wanted, () => this.egress.reportSubnet(reserved)),
       )
       await tunnel?.awaitHandshakes(networkIds)
@@ -157,6 +157,22 @@ export class EndpointAllocator {
     } finally {
       release()
     }
+  }
+
+  /** An older server rejects `takeOver`. Errors: `nodes_too_old` if the request would take an endpoint over. */
+  #withKnownFields(specs: EndpointSpec[]): EndpointSpec[] {
+    const { catalog, nodeId } = this.#o
+    const mayTakeOver = specs.some(({ takeOver }) => takeOver !== undefined)
+    if (!mayTakeOver || nodesWithout(catalog.nodes.values(), "takeovers").length === 0) return specs
+    return specs.map(({ takeOver: name = "", ...spec }) => {
+      const requested = [spec.ip, spec.ip6].map((each) => each && canonicalIp(each))
+      const isMeant = (each: EndpointRecord) =>
+        each.networkId === spec.networkId && addressesOf(each).some((address) => requested.includes(bareIp(address)))
+      const holder = [...catalog.endpointsOfWorkload(name)].find(isMeant)?.nodeId
+      if (holder && holder !== nodeId && !catalog.alive.has(holder))
+        requireFeature(catalog, "takeovers", `taking over ${name}`)
+      return spec
+    })
   }
 
   /** The cluster lets a node take its own reserved addresses, and does not know that these are in use. */
@@ -198,7 +214,11 @@ export class EndpointAllocator {
 }
 
 /** The record that the cluster would make of a request with all its addresses. */
-function recordOf({ ip, ip6, mac, ...rest }: Identified, { subnets }: NetworkRecord, now: number): EndpointRecord {
+function recordOf(
+  { ip, ip6, mac, takeOver: _, ...rest }: Identified,
+  { subnets }: NetworkRecord,
+  now: number,
+): EndpointRecord {
   const withPrefix = (address: string) => `${address}/${subnetOfAddress(subnets, address)!.subnet.split("/")[1]}`
   return {
     ...rest,

@@ -72,6 +72,8 @@ export interface PlacedEndpoint {
   former?: FormerAddress
   /** The former addresses may be another container's, so they are not used without a server. */
   needsServer?: boolean
+  /** The container's name, if the program has given it with an address. */
+  takeOver?: string
 }
 
 /** Name prefix of interfaces that wait in the host's namespace; 11 random digits follow. */
@@ -99,6 +101,8 @@ export interface WorkloadEndpoints {
   ports: PortMapping[]
   /** Additional DNS names of the workload. */
   aliases: string[]
+  /** A user asks now, so a failed node's endpoint with the name and a requested address is taken over. */
+  mayTakeOver?: boolean
 }
 
 export class EndpointCreator {
@@ -174,6 +178,7 @@ export class EndpointCreator {
         ports: index === egress ? ports : [],
         ...routesField(routes[index]!),
         ...aliasesField(request.aliases),
+        ...takeOverField(request.mayTakeOver ? workload : undefined, { ip, ip6 }),
       }),
     )
     const ipv6 = egress >= 0 && this.allocator.egress.getsIpv6(networks, workload)
@@ -216,6 +221,7 @@ export class EndpointCreator {
       origin: "attach",
       egress: null,
       owner: { program: spec.program, id: "", ifname: "" },
+      ...takeOverField(spec.takeOver, spec),
     }
     return this.allocator.createForContainer(endpoint, null, spec)
   }
@@ -283,6 +289,7 @@ export class EndpointCreator {
         ...aliasesField(aliases.length > 0 ? aliases : this.#aliasesOf(workload, namespace.id)),
         ...(spec.moreAliases ? { moreAliases: spec.moreAliases } : {}),
         ...(owner ? { owner } : {}),
+        ...takeOverField(workload, spec),
         ...(spec.bandwidth ? { bandwidth: spec.bandwidth } : {}),
       }
       const egressName = owner ? CONTAINER_EGRESS_IFNAME : nextFreeIfname([...seen.interfaces, ifname])
@@ -332,6 +339,10 @@ export class EndpointCreator {
 /** Left out without aliases, because an older server rejects the field. */
 function aliasesField(aliases: string[]): Pick<EndpointSpec, "aliases"> {
   return aliases.length > 0 ? { aliases } : {}
+}
+
+function takeOverField(name: string | undefined, { ip, ip6 }: Partial<Pick<EndpointSpec, "ip" | "ip6">>) {
+  return name !== undefined && (ip || ip6) ? { takeOver: name } : {}
 }
 
 function routesField(routes: Route[]): Pick<EndpointSpec, "routes"> {

@@ -84,7 +84,9 @@ export class EndpointManager extends EndpointCreator {
       const node = this.catalog.nameOf("nodes", remote.nodeId)
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {
         kind: "conflict",
-        hint: "run the command on that node",
+        hint: this.catalog.alive.has(remote.nodeId)
+          ? "run the command on that node"
+          : `that node has failed: \`ovl endpoint rm ${reference}\` frees the endpoint`,
       })
     }
     if (own.some((each) => kindOf(each) === "workload"))

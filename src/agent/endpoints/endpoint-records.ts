@@ -18,7 +18,7 @@ import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
 import type { PendingRemovals } from "./pending-removals.ts"
 
 /** How long an attach waits for the other nodes to program the endpoint before it reports them as lagging. */
-const PROGRAMMED_WAIT_MS = 2_000
+export const PROGRAMMED_WAIT_MS = 2_000
 /** An attach of unknown outcome is withdrawn after this time, when no server can still be processing it. */
 const UNKNOWN_OUTCOME_DELAY_MS = 6_000
 /**

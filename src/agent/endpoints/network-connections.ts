@@ -11,12 +11,14 @@ import type { AgentContext } from "../components.ts"
 import type { AttachTarget } from "./target-namespace.ts"
 import type { EndpointManager } from "./endpoint-manager.ts"
 import type { SecureContainers } from "./secure-containers.ts"
+import type { TakenEndpoints } from "./taken-endpoints.ts"
 import type { WorkloadManager } from "../workload/workload-manager.ts"
 
 export interface NetworkConnectionsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
   endpoints: Pick<EndpointManager, "resolveNetworks" | "connect" | "disconnect">
   workloads: Pick<WorkloadManager, "attachTarget" | "settingsOn" | "updateNetworks" | "forgetLostNetwork">
   secureContainers: Pick<SecureContainers, "release">
+  taken: Pick<TakenEndpoints, "dismiss">
 }
 
 export class NetworkConnections {
@@ -44,14 +46,15 @@ export class NetworkConnections {
   }
 
   /**
-   * Also ends the tie of a disconnected workload or container to a secure network of that name. Errors:
-   * network_not_found, workload_not_found, not_connected (not_found), ports_published (conflict).
+   * Also ends the tie of a disconnected workload or container to a secure network of that name, and the
+   * warning about an endpoint that was taken over. Errors: network_not_found, workload_not_found, not_connected (not_found), ports_published (conflict).
    */
   async disconnect(reference: string, workload: string): Promise<void> {
     const network = this.#o.endpoints.resolveNetworks([reference])[0]!
     const own = this.#endpointsOf(workload)
     const endpoint = own.find((each) => each.networkId === network.id)
     const { workloads, secureContainers } = this.#o
+    if (!endpoint && this.#o.taken.dismiss(workload, network.id)) return workloads.updateNetworks(workload)
     if (!endpoint && workloads.forgetLostNetwork(workload, network.name)) return
     if (!endpoint && secureContainers.release(network.name, workload)) return
     if (own.length === 0 && workloads.attachTarget(workload) === null) throw this.#notHere(workload)

@@ -1,5 +1,6 @@
 /** Attaches a tap device whose name is in use: by another device of the same guest, or by a guest of another node. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { waysToTakeOver } from "../../cluster/endpoints/errors.ts"
 import { type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
 import { isGuest } from "../../model/endpoint-kind.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
@@ -17,8 +18,8 @@ export interface GuestNamesOptions extends Pick<AgentContext, "nodeId" | "catalo
 type NamedAttach = ContainerAttach & { name: string }
 
 /**
- * A guest of a node that is down keeps its addresses, as it may still run there. As with containers, its successor is
- * called `<name>.<node>`, and DNS answers the name with it. Errors: those of an attach.
+ * A guest of a node that is down keeps its addresses, unless the request names one of them. As with containers, its
+ * successor is then called `<name>.<node>`, and DNS answers the name with it. Errors: those of an attach.
  */
 export async function attachByName(options: GuestNamesOptions, spec: NamedAttach): Promise<EndpointRecord> {
   const { name } = spec
@@ -35,7 +36,7 @@ export async function attachByName(options: GuestNamesOptions, spec: NamedAttach
     const successor = `${name}.${catalog.nameOf("nodes", options.nodeId)}`.slice(0, NAME_MAX_CHARS)
     return attachDevice(options, { ...spec, name: successor, aliases: [name] }).catch((refusal) => {
       if (!isTaken(refusal)) throw refusal
-      throw withHint(refusal, `${node} is down; if it is off for good, \`ovl node rm ${node}\` frees what ${name} has`)
+      throw withHint(refusal, waysToTakeOver(holder, node))
     })
   }
 }

@@ -18,6 +18,7 @@ export const CATALOG_CACHE_FILE = "catalog.json"
 export const WITHDRAWALS_FILE = "withdrawn.json"
 /** In the data directory: endpoints that no server knows yet, and the last addresses of containers. */
 export const UNREPORTED_FILE = "unreported.json"
+export const TAKEN_ENDPOINTS_FILE = "taken-over.json"
 export const FORMER_ADDRESSES_FILE = "addresses.json"
 /** In the data directory: the private WireGuard keys. */
 export const TUNNEL_KEY_FILE = "wireguard.json"

@@ -65,7 +65,7 @@ export async function reclaim(
   const nodes = [...failures].slice(0, NODES_NAMED_MAX).map(([id, why]) => `${catalog.nameOf("nodes", id)}: ${why}`)
   throw new OvlError(refusal.code, `${refusal.message}; no node gives up a reserved address (${nodes.join("; ")})`, {
     kind: refusal.kind,
-    hint: "start the daemon there, or remove that node with `ovl node rm`; `ovl reservation ls` lists the addresses",
+    hint: "start the daemon there, ask for the container's name as well as its address, or remove that node with `ovl node rm`; `ovl reservation ls` lists both",
   })
 }
 

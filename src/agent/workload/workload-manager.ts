@@ -47,8 +47,9 @@ export class WorkloadManager {
 
   /** Call with each batch after the catalog has applied it. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    if (snapshot || changes.some(({ type }) => type === "network")) this.lifecycle.networksChanged()
-    if (snapshot || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
+    const hasLost = changes.some(({ type, value }) => type === "takeover" && value?.node === this.#options.nodeName)
+    if (snapshot || hasLost || changes.some(({ type }) => type === "network")) this.lifecycle.networksChanged()
+    if (snapshot || hasLost || changes.some(({ type, value }) => type === "network" && !value)) this.#refreshEtcFiles()
   }
 
   list(): WorkloadView[] {
@@ -70,6 +71,7 @@ export class WorkloadManager {
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
     await this.lifecycle.start(record)
+    this.#options.taken.forget(record.name)
     const problems = unforwardedRoutes(record, this.#options.catalog)
     const enter = enterSpec(record, this.#options.runDir)
     return { workload: workloadView(record, this.#options), enter, ...(problems.length > 0 && { problems }) }
@@ -117,6 +119,11 @@ export class WorkloadManager {
       await this.stop(name, { graceMs: 0 })
     }
     this.lifecycle.forget(record)
+    this.#options.taken.forget(record.name)
+  }
+
+  has(name: string): boolean {
+    return this.#records.has(foldName(name))
   }
 
   /** Null if `run` created no workload of that name. Errors: workload_exited. */

@@ -9,6 +9,7 @@ import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import { problemOf } from "../endpoints/secure-successor.ts"
+import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
 import {
   defaultRouteOrder,
   lostSecureSubnets,
@@ -29,6 +30,7 @@ const CATCH_UP_RETRY_MS = 250
 export interface WorkloadNetworksOptions extends Pick<AgentContext, "catalog" | "cluster" | "clock" | "runDir"> {
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
+  taken: Pick<TakenEndpoints, "has" | "forget">
   /** Resolves when the catalog has caught up with the cluster. Until then it may name networks that are gone. */
   synced: Promise<void>
   waitForRevision: (revision: number) => Promise<void>
@@ -160,11 +162,12 @@ export class WorkloadNetworks {
     saveRecord(this.#o.runDir, record)
   }
 
-  /** The networks without an endpoint, except secure ones whose name a plain network has. */
+  /** The networks without an endpoint, except secure ones whose name a plain network has, and those of a takeover. */
   #missing(record: WorkloadRecord): NetworkReference[] {
     const joined = new Set(this.#o.restoredEndpoints.of(record.name).map(({ networkId }) => networkId))
     const refused = refusedNetworks(record, this.#o.catalog)
-    return record.networks.filter((each) => !joined.has(each.id) && !refused.includes(each))
+    const wasTaken = ({ id }: NetworkReference) => hasComeBack(record) && this.#o.taken.has(record.name, id)
+    return record.networks.filter((each) => !joined.has(each.id) && !refused.includes(each) && !wasTaken(each))
   }
 
   /** A network that was removed is looked up by name, because it may have been created again with another id. */
@@ -188,10 +191,11 @@ export class WorkloadNetworks {
     }
     // A workload that comes back starts without its ports if its networks have no egress now; `repair` reports them.
     const wayOut = interfaces.find(isWayOut)
-    const hasNoEgress = record.awaited !== undefined && (!wayOut || routerRoutes(wayOut).length > 0)
+    const hasNoEgress = hasComeBack(record) && (!wayOut || routerRoutes(wayOut).length > 0)
     const ports = hasNoEgress ? [] : record.ports
+    const mayTakeOver = !hasComeBack(record)
     const create = (wanted: typeof interfaces) =>
-      endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted, ports })
+      endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted, ports, mayTakeOver })
     if (!missing.some(({ last }) => last)) return create(interfaces)
     const asBefore = interfaces.map((each) => {
       const last = missing.find(({ id }) => id === each.network.id)?.last
@@ -226,4 +230,9 @@ export class WorkloadNetworks {
     await waitAtMost(this.#o.clock, FIRST_CATALOG_WAIT_MS, this.#o.synced)
     if (!this.#isSynced) throw new OvlError("no_server", "no server of the cluster answers", { kind: "unavailable" })
   }
+}
+
+/** False during the first start, which a user has asked for. */
+function hasComeBack({ awaited }: WorkloadRecord): boolean {
+  return awaited !== undefined
 }

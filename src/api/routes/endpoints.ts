@@ -1,6 +1,10 @@
-/** `/api/v1/endpoints`: lists the endpoints of all nodes; creates and removes those of this node. */
+/** `/api/v1/endpoints`: lists the endpoints of all nodes; creates and removes those of this node; frees those of failed ones. */
 import * as z from "zod"
+import { PROGRAMMED_WAIT_MS } from "../../agent/endpoints/endpoint-records.ts"
 import { attachSpecSchema, type EndpointView } from "../../model/endpoint.ts"
+import { requireFeature } from "../../model/features.ts"
+import { notFound } from "../../model/lookup.ts"
+import { takeoverViewSchema } from "../../model/takeover.ts"
 import { endpointView, endpointViews } from "../../model/views.ts"
 import { type Route, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
@@ -45,5 +49,35 @@ export const endpointRoutes: Route[] = [
     async handle({ endpoints, params }) {
       await endpoints.detach(params.ref!)
     },
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/endpoints/:ref/free",
+    operationId: "freeEndpoint",
+    summary: "Take an endpoint from a failed node; a workload's name stands for all its endpoints",
+    requirement: "full",
+    query: z.strictObject({ network: z.string().optional() }),
+    answer: { status: 204 },
+    change: "endpoint rm",
+    async handle({ node, params, query, waitFor }) {
+      const network = query.network === undefined ? null : node.catalog.get("networks", query.network)
+      const catalog = await node.completeCatalog(null)
+      const named = catalog.endpointsNamed(params.ref!).filter(({ networkId }) => !network || networkId === network.id)
+      const reference = network ? `${params.ref} on network ${network.name}` : params.ref!
+      if (named.length === 0) throw notFound("endpoint", reference, catalog.namesOf("endpoints"))
+      requireFeature(catalog, "takeovers", "endpoint rm")
+      const ids = named.map(({ id }) => id)
+      const { revision } = await node.cluster.freeEndpoints({ ids, by: node.id })
+      await waitFor(revision)
+      // The endpoint is free whether or not the other nodes confirm their rules in time.
+      const networkIds = named.map(({ networkId }) => networkId)
+      await node.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS }).catch(() => {})
+    },
+  }),
+  route({
+    ...standardRoutes("takeovers").list,
+    summary: "List the endpoints that were taken from failed nodes which have not returned",
+    handle: async ({ node }) =>
+      [...node.catalog.records("takeovers").values()].map((each) => takeoverViewSchema.parse(each)),
   }),
 ]

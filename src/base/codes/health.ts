@@ -23,6 +23,14 @@ export const HEALTH_CODES = {
     causes: "A tunnel or router in between.",
     remedy: "Set it with `ip route replace ... mtu N`, or lower the MTU of the interface.",
   },
+  endpoint_taken_over: {
+    kinds: [],
+    problem: "warning",
+    means: "A workload of this node is disconnected from a network, because its endpoint was taken over.",
+    causes:
+      "While this node counted as failed, another one ran `ovl endpoint rm`, or asked for the name and the address.",
+    remedy: "Remove the workload here, or confirm with `ovl network disconnect` that it stays off the network.",
+  },
   endpoints_unreported: {
     kinds: [],
     problem: "warning",

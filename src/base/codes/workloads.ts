@@ -144,6 +144,18 @@ export const WORKLOAD_CODES = {
     causes: "A misspelt name, or the workload is not on this network.",
     remedy: "`ovl endpoint ls` lists the endpoints.",
   },
+  node_not_failed: {
+    kinds: ["conflict"],
+    means: "`ovl endpoint rm` only frees endpoints of a failed node.",
+    causes: "The node is alive, or has been silent for less than 10 s.",
+    remedy: "Remove the workload on its node, or wait until `ovl node ls` lists the node as failed.",
+  },
+  takeovers_exhausted: {
+    kinds: ["conflict"],
+    means: "No further endpoint can be taken from a failed node.",
+    causes: "Nodes that have not returned have lost 1,024 endpoints, whose frames the others filter.",
+    remedy: "Start those nodes again, or remove them with `ovl node rm`.",
+  },
   endpoint_elsewhere: {
     kinds: ["conflict"],
     means: "The endpoint is on another node.",

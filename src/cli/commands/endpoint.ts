@@ -1,7 +1,9 @@
-/** `endpoint ls` and `inspect`. */
+/** `endpoint ls`, `inspect` and `rm`. */
 import type { EndpointView } from "../../model/endpoint.ts"
+import { defineCommand } from "../command.ts"
+import { forEachName } from "../for-each-name.ts"
 import type { Column } from "../render/text.ts"
-import { inspectCommand, listCommand } from "../resource-commands.ts"
+import { inspectCommand, listCommand, referenceTo } from "../resource-commands.ts"
 
 const ENDPOINTS = { plural: "endpoints", kind: "endpoint", task: "Networks" } as const
 
@@ -44,4 +46,24 @@ export const endpointInspect = inspectCommand(ENDPOINTS, {
     { what: "By the workload's name", line: "ovl endpoint inspect namespace_01" },
     { what: "Its endpoint on an additional network", line: "ovl endpoint inspect namespace_01.green" },
   ],
+})
+
+export const endpointRm = defineCommand({
+  path: ["endpoint", "rm"],
+  task: "Networks",
+  summary: "Free an endpoint of a failed node",
+  details:
+    "Its name and addresses become free, and the node stays a member. The other nodes drop the frames that it still sends for the endpoint. When it returns, it disconnects the workload.",
+  examples: [
+    { what: "All endpoints of a workload", line: "ovl endpoint rm web" },
+    { what: "Its endpoint on one network", line: "ovl endpoint rm web --network red" },
+  ],
+  arguments: { names: referenceTo(ENDPOINTS, "many") },
+  options: {
+    network: { kind: "text", value: "NET", description: "Only the endpoint on this network", format: "network" },
+  },
+  async run(context) {
+    const client = await context.client()
+    return forEachName(context, context.arguments.names, (name) => client.freeEndpoint(name, context.options.network))
+  },
 })

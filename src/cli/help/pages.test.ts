@@ -23,7 +23,7 @@ Usage: ovl COMMAND [options]; \`ovl COMMAND --help\` has options and examples`,
   expect(stdout).toContain(`
 Networks
   network             create, ls, inspect, rm, prune, connect, disconnect
-  endpoint            ls, inspect: workload interfaces on all nodes
+  endpoint            ls, inspect, rm: workload interfaces on all nodes
   reservation         ls: addresses of stopped containers
 Workloads on this node
 `)

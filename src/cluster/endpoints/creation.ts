@@ -21,21 +21,24 @@ import { macOfIpv4, macOfIpv6, macOfName } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT, endpointName, foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { mappingsOverlap, type PortMapping, portTaken } from "../../model/port-mapping.ts"
+import type { ReservationRecord } from "../../model/reservation.ts"
 import { isRouter, routeByItself } from "../../model/routes.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
-import { decode, entriesWithPrefix, put, read, readRecord, readVersioned, writeRecord } from "../records.ts"
+import { decode, entriesWithPrefix, put, readRecord, readVersioned, writeRecord } from "../records.ts"
 import type { Decision } from "../transactions.ts"
 import {
   addressOutsideSubnets,
   addressTaken,
+  addressTakenOver,
   macTaken,
   nameTaken,
   stoppedContainer,
+  takeoverHint,
   tooManyNetworks,
 } from "./errors.ts"
 import { checkMacNotReserved } from "./macs.ts"
-import { endpointRecord, type WorkloadName } from "./removal.ts"
-import { reservationAt } from "./reservations.ts"
+import { type Changes, endpointRecord, type WorkloadName } from "./removal.ts"
+import { reservationAt, wasTakenFrom } from "./reservations.ts"
 import * as keys from "../../model/keys.ts"
 import { memberNode } from "../nodes/nodes.ts"
 import type { EndpointSpec } from "../cluster.ts"
@@ -78,15 +81,33 @@ interface NetworkAllocation {
 export class EndpointCreation {
   readonly #store: Store
   readonly #created: string
+  readonly #earlier: Changes
+  /** The last of the earlier operations on each key. */
+  readonly #written: Map<string, Operation>
   readonly #compare: Compare[] = []
   readonly #operations: Operation[] = []
   readonly #allocations = new Map<string, NetworkAllocation>()
   readonly #names = new Map<string, { record: WorkloadName; modRevision: number; created: EndpointRecord[] }>()
   readonly #nodes = new Set<string>()
 
-  constructor(store: Store, created: string) {
+  /** `earlier`: removals that precede the creation in its transaction, and compare what they depend on. */
+  constructor(store: Store, created: string, earlier: Changes = { compare: [], operations: [] }) {
     this.#store = store
     this.#created = created
+    this.#earlier = earlier
+    this.#written = new Map(earlier.operations.flatMap((each) => ("key" in each ? [[each.key, each]] : [])))
+  }
+
+  /** As `readVersioned`, after the earlier changes. */
+  #read<T>(key: string): { value: T | undefined; modRevision: number } {
+    const written = this.#written.get(key)
+    if (!written) return readVersioned<T>(this.#store, key)
+    return { value: written.op === "put" ? decode<T>(written) : undefined, modRevision: 0 }
+  }
+
+  #reservationAt(networkId: string, address: string): ReservationRecord | undefined {
+    const isEnded = this.#written.has(keys.reservedAddressKey(networkId, address))
+    return isEnded ? undefined : reservationAt(this.#store, networkId, address)
   }
 
   /** Reserves requested addresses first, so that none of them is chosen for another endpoint of the same call. */
@@ -106,8 +127,11 @@ export class EndpointCreation {
       this.#operations.push(put(key, record))
     }
     return {
-      compare: this.#compare,
-      operations: this.#operations,
+      compare: [
+        ...this.#earlier.compare,
+        ...this.#compare.filter((each) => !("key" in each && this.#written.has(each.key))),
+      ],
+      operations: [...this.#earlier.operations, ...this.#operations],
       result: requests.map((request) => byId.get(request.id)!),
     }
   }
@@ -116,7 +140,7 @@ export class EndpointCreation {
     const known = this.#allocations.get(networkId)
     if (known) return known
     const network = readRecord(this.#store, "networks", networkId)
-    const { value: cursor, modRevision } = readVersioned<NetworkCursor>(this.#store, keys.addressCursorKey(networkId))
+    const { value: cursor, modRevision } = this.#read<NetworkCursor>(keys.addressCursorKey(networkId))
     if (!network || !cursor) throw notFound("network", networkId)
     const pools = addressPools(network)
     const allocation = { network, pools, cursor, cursorRevision: modRevision, addresses: new Map(), macs: new Map() }
@@ -133,16 +157,20 @@ export class EndpointCreation {
     if (ownRoute) throw routeByItself(ownRoute)
     const reserved = reserve(pool, cursorOf(cursor, pool), address)
     const owner = this.#ownerOf(allocation, address)
-    if (owner !== undefined) throw addressTaken(address, network, this.#nameOf(owner))
-    const reservation = reservationAt(this.#store, network.id, address)
+    if (owner !== undefined) {
+      const hint = takeoverHint(this.#store, readRecord(this.#store, "endpoints", owner))
+      throw addressTaken(address, network, this.#nameOf(owner), hint)
+    }
+    const reservation = this.#reservationAt(network.id, address)
     if (reservation && reservation.nodeId !== request.spec.nodeId)
       throw addressTaken(address, network, stoppedContainer(this.#store, reservation))
+    if (wasTakenFrom(this.#store, request.spec.nodeId, network.id, address)) throw addressTakenOver(address, network)
     allocation.cursor = withCursor(cursor, pool, reserved)
     allocation.addresses.set(address, request.id)
   }
 
   #ownerOf({ network, addresses }: NetworkAllocation, address: string): string | undefined {
-    return addresses.get(address) ?? read<string>(this.#store, keys.addressKey(network.id, address))
+    return addresses.get(address) ?? this.#read<string>(keys.addressKey(network.id, address)).value
   }
 
   /** One address of each family that the network has, IPv4 first: the requested one, or the next in order. */
@@ -162,7 +190,8 @@ export class EndpointCreation {
       isRouter(allocation.network, [address]) ||
       spec.routes?.some(({ via }) => via === address) ||
       this.#ownerOf(allocation, address) !== undefined ||
-      reservationAt(this.#store, allocation.network.id, address) !== undefined
+      this.#reservationAt(allocation.network.id, address) !== undefined ||
+      wasTakenFrom(this.#store, spec.nodeId, allocation.network.id, address)
     const { pool, address, cursors } = allocate(ofFamily, allocation.cursor, isTaken)
     allocation.cursor = cursors
     allocation.addresses.set(address, id)
@@ -174,7 +203,7 @@ export class EndpointCreation {
     const allocation = this.#allocationFor(spec.networkId)
     const { network } = allocation
     this.#compareNode(spec.nodeId)
-    if (this.#store.get(recordKey("endpoints", id)))
+    if (this.#store.get(recordKey("endpoints", id)) || this.#store.get(recordKey("takeovers", id)))
       throw new OvlError("id_taken", `endpoint ${spec.name}: its id is in use`, { kind: "conflict" })
     const endpoint: EndpointRecord = {
       id,
@@ -214,7 +243,7 @@ export class EndpointCreation {
     if (ipv4 !== null) return macOfIpv4(ipv4)
     for (let attempt = 0; attempt < MAC_ATTEMPTS_MAX; attempt++) {
       const mac = address ? macOfIpv6(address, attempt) : macOfName(workload, network.name, attempt)
-      if (!macs.has(mac) && !this.#store.get(keys.macKey(network.id, mac))) return mac
+      if (!macs.has(mac) && !this.#read(keys.macKey(network.id, mac)).value) return mac
     }
     throw new OvlError("macs_exhausted", `workload ${workload}: no free MAC found`, { hint: "choose one with --mac" })
   }
@@ -237,7 +266,7 @@ export class EndpointCreation {
     const { network, macs } = this.#allocationFor(endpoint.networkId)
     checkMacNotReserved(endpoint.mac, network)
     const key = keys.macKey(network.id, endpoint.mac)
-    const owner = macs.get(endpoint.mac) ?? read<string>(this.#store, key)
+    const owner = macs.get(endpoint.mac) ?? this.#read<string>(key).value
     if (owner !== undefined) throw macTaken(endpoint.mac, network, this.#nameOf(owner))
     macs.set(endpoint.mac, endpoint.id)
     this.#compare.push({ key, exists: false })
@@ -264,7 +293,7 @@ export class EndpointCreation {
       reservation.record.nodeId !== endpoint.nodeId ||
       others.some((other) => foldName(other.name) === foldName(name))
     ) {
-      throw nameTaken(name, this.#store, reservation.record.nodeId)
+      throw nameTaken(name, this.#store, reservation.record.nodeId, takeoverHint(this.#store, others[0]))
     }
     if (others.length >= NETWORKS_PER_WORKLOAD_MAX) throw tooManyNetworks(workload)
     reservation.record.endpointIds.push(endpoint.id)
@@ -294,7 +323,7 @@ export class EndpointCreation {
   #nameReservation(name: string, nodeId: string) {
     const known = this.#names.get(name)
     if (known) return known
-    const { value, modRevision } = readVersioned<WorkloadName>(this.#store, keys.workloadKey(DEFAULT_TENANT, name))
+    const { value, modRevision } = this.#read<WorkloadName>(keys.workloadKey(DEFAULT_TENANT, name))
     const reservation = { record: value ?? { nodeId, endpointIds: [] }, modRevision, created: [] }
     this.#names.set(name, reservation)
     return reservation

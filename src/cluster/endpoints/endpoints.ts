@@ -19,12 +19,13 @@ import { EndpointCreation, type EndpointRequest } from "./creation.ts"
 import { withFormerGuest } from "./former-guests.ts"
 import { claimMac } from "./macs.ts"
 import { removableAtOnce, removal } from "./removal.ts"
+import { takenByRequests, takeover, takeoverLocks, withPredecessor } from "./takeover.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 
 /**
  * Errors: network_not_found, node_not_found, name_invalid, name_taken, address_invalid, address_taken,
- * addresses_exhausted, mac_invalid, mac_taken, too_many_endpoints.
+ * addresses_exhausted, mac_invalid, mac_taken, too_many_endpoints, and those of `takeover`.
  */
 export async function createEndpoints(
   context: ClusterContext,
@@ -34,11 +35,18 @@ export async function createEndpoints(
   checkCount(specs.length)
   const requests = specs.map((spec) => checkSpec(spec, spec.id ?? randomHex(context.random, 64)))
   const created = timestamp(context.clock)
-  const locks = [...new Set(specs.map((spec) => networkLock(spec.networkId)))]
-  const decided = await context.transactions.run(locks, () =>
-    new EndpointCreation(context.store, created).decide(requests.map((each) => withFormerGuest(context.store, each))),
-  )
+  const { store } = context
+  const taken = takenByRequests(store, requests)
+  const locks = new Set([...specs.map((spec) => networkLock(spec.networkId)), ...(taken ? takeoverLocks(taken) : [])])
+  const decided = await context.transactions.run([...locks], () => decideCreation(store, requests, created))
   return { endpoints: decided.result, revision: decided.revision }
+}
+
+/** A takeover is part of the transaction, so a request that is refused takes nothing. */
+function decideCreation(store: Store, requests: EndpointRequest[], created: string): Decision<EndpointRecord[]> {
+  const taken = takenByRequests(store, requests)
+  const completed = requests.map((each) => withFormerGuest(store, withPredecessor(store, taken, each)))
+  return new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined).decide(completed)
 }
 
 function checkCount(count: number): void {

@@ -1,11 +1,12 @@
 /** Refusals of endpoints: not found, or in conflict with what the cluster holds. */
 import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { familyOf } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import type { EndpointRecord } from "../../model/endpoint.ts"
 import { isWire, type NetworkRecord } from "../../model/network.ts"
 import type { ReservationRecord } from "../../model/reservation.ts"
 import type { Store } from "../../store/store.ts"
-import { nodeName } from "../nodes/nodes.ts"
+import { hasFailed, nodeName } from "../nodes/nodes.ts"
 
 export function addressOutsideSubnets(address: string, network: NetworkRecord): OvlError {
   if (isWire(network))
@@ -24,11 +25,30 @@ export function addressOutsideSubnets(address: string, network: NetworkRecord): 
   })
 }
 
-export function addressTaken(address: string, network: NetworkRecord, owner: string): OvlError {
+export function addressTaken(address: string, network: NetworkRecord, owner: string, hint?: string): OvlError {
   return new OvlError("address_taken", `address ${address}: in use by ${owner} on network ${network.name}`, {
     kind: "conflict",
-    hint: "leave the address out to get the next free one",
+    hint: hint ?? "leave the address out to get the next free one",
   })
+}
+
+export function addressTakenOver(address: string, network: NetworkRecord): OvlError {
+  return new OvlError("address_taken", `address ${address} on network ${network.name}: taken over from this node`, {
+    kind: "conflict",
+    hint: "see `ovl status`, and try again in a moment",
+  })
+}
+
+/** The ways to get the name or the address of an endpoint; undefined unless its node has failed. */
+export function takeoverHint(store: Store, endpoint: EndpointRecord | undefined): string | undefined {
+  return endpoint && hasFailed(store, endpoint.nodeId)
+    ? waysToTakeOver(endpoint, nodeName(store, endpoint.nodeId))
+    : undefined
+}
+
+export function waysToTakeOver({ workload, ip }: EndpointRecord, node: string): string {
+  const request = ip === null ? "" : `take its place with both --name ${workload} and --ip ${bareIp(ip)}, or `
+  return `node ${node} has failed: ${request}free its endpoint with \`ovl endpoint rm ${workload}\``
 }
 
 export function stoppedContainer(store: Store, { container, nodeId }: ReservationRecord): string {
@@ -42,10 +62,10 @@ export function macTaken(mac: string, network: NetworkRecord, owner: string): Ov
   })
 }
 
-export function nameTaken(name: string, store: Store, nodeId: string): OvlError {
+export function nameTaken(name: string, store: Store, nodeId: string, hint?: string): OvlError {
   return new OvlError("name_taken", `workload ${name}: the name is taken on node ${nodeName(store, nodeId)}`, {
     kind: "conflict",
-    hint: "names are unique in the cluster without regard to case; choose another",
+    hint: hint ?? "names are unique in the cluster without regard to case; choose another",
   })
 }
 

@@ -1,5 +1,6 @@
 /**
- * The reservations in the store. Only its node ends a reservation, unless the node or the network is removed.
+ * The reservations in the store. Only its node ends a reservation, unless the node or the network is removed, or
+ * the address is taken over.
  * Servers of 0.2.0 ignore them, and leave them behind when they remove a node or a network: those have no effect.
  */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
@@ -79,7 +80,8 @@ function mayReserve(store: Store, reservation: ReservationRecord): boolean {
   const reserved = [readRecord(store, "reservations", id) ?? [], withAddressesOf(store, reservation)].flat()
   const others = [...reserved.filter((each) => isHolder(store, each.nodeId)), ...endpointsAt(store, reservation)]
   const isOfOtherNode = others.some((each) => each.nodeId !== nodeId)
-  return !isOfOtherNode && store.get(recordKey("networks", networkId)) !== undefined
+  const wasTaken = reservation.addresses.some((address) => wasTakenFrom(store, nodeId, networkId, address))
+  return !isOfOtherNode && !wasTaken && store.get(recordKey("networks", networkId)) !== undefined
 }
 
 function withAddressesOf(store: Store, { networkId, addresses }: ReservationRecord): ReservationRecord[] {
@@ -96,6 +98,11 @@ function endpointsAt(store: Store, { networkId, addresses }: ReservationRecord) 
 export function reservationAt(store: Store, networkId: string, address: string): ReservationRecord | undefined {
   const found = recordByIndex(store, "reservations", keys.reservedAddressKey(networkId, address))
   return found && isHolder(store, found.nodeId) ? found : undefined
+}
+
+/** True until the node has acknowledged that it lost the address: it must not get it back by a late report. */
+export function wasTakenFrom(store: Store, nodeId: string, networkId: string, address: string): boolean {
+  return store.get(keys.takenAddressKey(nodeId, networkId, address)) !== undefined
 }
 
 /** The reservations of members on a network. */

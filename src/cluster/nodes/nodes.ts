@@ -1,6 +1,7 @@
 /** Node records: which nodes are members, and the facts that each node reports about itself. */
 import { OvlError } from "../../base/errors.ts"
 import { isAddress, parseCidr } from "../../model/addresses/ipv4.ts"
+import { aliveKey } from "../../model/keys.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
@@ -16,6 +17,11 @@ import { notFound } from "../../model/lookup.ts"
 /** Whether the node joined and has neither left nor been removed. Its certificate does not show that. */
 export function isMember(store: Store, nodeId: string): boolean {
   return nodeRecords(store).get(nodeId)?.state === "member"
+}
+
+/** True for a member whose lease has expired. */
+export function hasFailed(store: Store, nodeId: string): boolean {
+  return isMember(store, nodeId) && !store.get(aliveKey(nodeId))
 }
 
 /** A member's record. Errors: `node_not_found`; `not_member` (forbidden) for a node that has left. */

@@ -6,6 +6,7 @@ import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { endpointRecord, removableAtOnce, removal } from "../endpoints/removal.ts"
 import { removeReservations } from "../endpoints/reservations.ts"
+import { removeTakeovers } from "../endpoints/takeover.ts"
 import * as keys from "../../model/keys.ts"
 import { catalogRevision, type Decision, networkLock, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { decode, read, readRecord, remove, versionedRecord, writeRecord } from "../records.ts"
@@ -32,6 +33,7 @@ export async function removeNode(
   const { result: node } = await transactions.run([NODES_LOCK], () => decideLeaving(store, id))
   await withdrawEndpoints(context, id)
   await removeReservations(context, keys.nodeReservationsPrefix(id))
+  await removeTakeovers(context, id)
   if (!leave) await transactions.run([NODES_LOCK], () => decideDeletion(store, id))
   await store.revokeLease(keys.nodeLease(id)).catch(ignoreUnknownLease)
   context.log.info(leave ? "node left" : "node removed", { node: node.name })

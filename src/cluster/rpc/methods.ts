@@ -4,6 +4,7 @@
  * (`peer-handler.ts`) and the forwarding to the leader (`leader-cluster.ts`) are derived from this table.
  */
 import * as z from "zod"
+import { ENDPOINTS_PER_CALL_MAX, NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
 import { MEMBER_CHANGE_WAIT_MS, NETWORKS_MAX, REPORTS_PER_CALL_MAX } from "../limits.ts"
 import { endpointOwnerSchema, endpointRecordSchema, moreAliasesSchema } from "../../model/endpoint.ts"
 import { networkRecordSchema } from "../../model/network.ts"
@@ -103,6 +104,24 @@ export const METHODS = {
     decidedBy: "leader",
     repeatable: true,
     endpoints: (ids) => ids,
+  }),
+  /**
+   * Takes endpoints from a failed node. This and the next call need the feature `takeovers`. Errors: endpoint_not_found,
+   * node_not_failed, nodes_too_old, takeovers_exhausted.
+   */
+  freeEndpoints: method({
+    params: z.strictObject({ ids: z.array(id).min(1).max(NETWORKS_PER_WORKLOAD_MAX), by: id }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    nodes: ({ by }) => [by],
+  }),
+  /** The node no longer sends for these endpoints, which were taken from it. Idempotent. */
+  acknowledgeTakeovers: method({
+    params: z.strictObject({ nodeId: id, ids: z.array(id).max(ENDPOINTS_PER_CALL_MAX) }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+    nodes: ({ nodeId }) => [nodeId],
   }),
   /**
    * Changes the reservations of a node. `refused`: those of `add` whose network is gone or whose address another node

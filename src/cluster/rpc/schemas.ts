@@ -99,6 +99,11 @@ export const endpointSpecSchema = z.strictObject({
   moreAliases: moreAliasesSchema.optional(),
   /** The container runtime that asked for it; an older server rejects the call. */
   owner: endpointOwnerSchema.optional(),
+  /**
+   * The name that a user has given together with `ip` or `ip6`. A workload of a failed node that has both loses its
+   * endpoints. Needs the feature `takeovers`.
+   */
+  takeOver: textSchema.optional(),
 })
 export type EndpointSpec = z.infer<typeof endpointSpecSchema>
 

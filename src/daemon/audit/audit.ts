@@ -2,9 +2,12 @@
  * Outputs of the audit: the daemon's log (lines `audit` of level info) and an optional file. A server also audits changes
  * that other nodes request by calls, independently of the audit on those nodes.
  */
+import type { Component } from "../../agent/components.ts"
 import { type Audit, type AuditScope, type AuditSink, outcomeOf } from "../../api/audit.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
+import type { Role } from "../../model/node.ts"
+import { takenText } from "../../model/takeover.ts"
 import type { PeerHandler } from "../../transport/peer.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { type MethodName, methodNamed } from "../../cluster/rpc/methods.ts"
@@ -43,6 +46,7 @@ const CHANGES: Partial<Record<MethodName, { what: string; object: (params: unkno
   removeNetwork: { what: "network rm", object: (params) => field(params, "id") },
   createEndpoints: { what: "endpoint create", object: (params) => each(params, (one) => field(one, "name")) },
   removeEndpoints: { what: "endpoint rm", object: (params) => each(params, String) },
+  freeEndpoints: { what: "endpoint rm", object: (params) => each((params as { ids?: unknown } | null)?.ids, String) },
   removeNode: { what: "node rm", object: (params) => field(params, "id") },
   requestKeyRotation: { what: "node rotate-key", object: (params) => field(params, "id") },
   setSecureByDefault: { what: "secure-by-default set", object: (params) => field(params, "enabled") },
@@ -76,6 +80,19 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit): PeerHandler 
         const { outcome, limitClass } = outcomeOf(error)
         audit.write(caller, { what: change.what, object }, outcome, peer === undefined ? "refused" : limitClass)
         throw error
+      }
+    },
+  }
+}
+
+/** Any request for an endpoint may cause a takeover, so the servers and the node that asked record it from the catalog. */
+export function auditTakeovers(audit: Audit, self: { name: string; role: Role }): Component {
+  return {
+    applyBatch({ snapshot, changes, revision }) {
+      for (const { type, value } of snapshot ? [] : changes) {
+        if (type !== "takeover" || !value || (self.role !== "server" && value.by !== self.name)) continue
+        const change = { what: "endpoint takeover", object: `${takenText(value)} from node ${value.node}` }
+        audit.write({ who: `node/${value.by}`, from: value.by }, change, { revision }, null)
       }
     },
   }

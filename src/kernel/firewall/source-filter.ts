@@ -1,13 +1,16 @@
 /**
  * The nf_tables table `inet ovl`: no packet leaves the host with an address of the egress bridge's subnet. Source NAT
  * leaves out packets that belong to no tracked connection, such as the FIN of one that the kernel has forgotten. iptables
- * has no chain after source NAT that could drop them.
+ * has no chain after source NAT that could drop them. The table also has the chain of `takeover-filter.ts`.
  */
 import { EGRESS_BRIDGE_NAME } from "../../model/dataplane.ts"
 import type { FirewallState } from "../../model/firewall.ts"
 import { IS_REPLY, not, oif, saddr } from "./matches.ts"
 import { applyHostTable, type Chain, hostTableMatches, type Table } from "./nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
+import { takeoverChains } from "./takeover-filter.ts"
+
+type Filtered = Pick<FirewallState, "egress" | "formerOwners">
 
 /** After source NAT, NF_IP_PRI_NAT_SRC = 100 (include/uapi/linux/netfilter_ipv4.h). */
 const PRIORITY_AFTER_NAT = 150
@@ -18,21 +21,21 @@ const PRIORITY_AFTER_NAT = 150
  */
 const REPLIES = rule([IS_REPLY], ACCEPT)
 
-/** Returns false if the table was as wanted. A null `egress` removes it. */
-export function applySourceFilter(egress: FirewallState["egress"]): boolean {
-  return applyHostTable(tableOf(egress)) ?? false
+/** Returns false if the table was as wanted. A table without chains is removed. */
+export function applySourceFilter(state: Filtered): boolean {
+  return applyHostTable(tableOf(state)) ?? false
 }
 
 /** True on a kernel whose nf_tables lack the family `inet`. The rules of iptables remain there. */
-export function sourceFilterMatches(egress: FirewallState["egress"]): boolean {
-  return hostTableMatches(tableOf(egress)) ?? true
+export function sourceFilterMatches(state: Filtered): boolean {
+  return hostTableMatches(tableOf(state)) ?? true
 }
 
-function tableOf(egress: FirewallState["egress"]): Table {
+function tableOf({ egress, formerOwners }: Filtered): Table {
   const subnets = [egress?.subnet, egress?.ipv6?.subnet].filter((subnet) => subnet !== undefined)
   const rules = [REPLIES, ...subnets.map(dropFrom)]
   const chain: Chain = { name: "private-sources", hook: "postrouting", priority: PRIORITY_AFTER_NAT, rules }
-  return { family: "inet", name: "ovl", chains: egress ? [chain] : [] }
+  return { family: "inet", name: "ovl", chains: [...(egress ? [chain] : []), ...takeoverChains(formerOwners)] }
 }
 
 /** `lo` is left out: the host itself uses the bridge's address there. */

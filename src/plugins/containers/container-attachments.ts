@@ -24,7 +24,7 @@ import { hasGateway } from "../../model/network.ts"
 
 /** The node's services that runtime calls depend on. */
 export interface ContainerHost {
-  node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision">
+  node: Pick<LocalMember, "id" | "catalog" | "cluster" | "waitForRevision" | "catchUp">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth" | "observeInterface" | "applyChangedRecords">
   kernel: Pick<Kernel, "diagnostics">

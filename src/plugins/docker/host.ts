@@ -14,7 +14,7 @@ import type { DockerApi } from "./docker-api.ts"
 import type { SavedState } from "./saved-state.ts"
 
 export interface PluginHost {
-  node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision">
+  node: Pick<LocalMember, "id" | "name" | "catalog" | "completeCatalog" | "cluster" | "waitForRevision" | "catchUp">
   endpoints: Pick<
     EndpointManager,
     "createPlaced" | "recordPlacement" | "recordReturn" | "rename" | "detach" | "allocator"

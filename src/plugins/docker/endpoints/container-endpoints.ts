@@ -67,7 +67,9 @@ export class ContainerEndpoints {
     this.#awaitingIpv6.delete(networkId)
     if (family === 6 && first?.ip6) return address ?? first.ip6
     await this.#freeVanished(networkId)
-    const wanted = address ? { ip: address } : await this.leases.ofRequest(networkId, container)
+    const wanted = address
+      ? { ip: address, takeOver: container ?? undefined }
+      : await this.leases.ofRequest(networkId, container)
     const { id, ip, ip6 } = await this.#create(networkId, wanted)
     assert(ip, "Docker has no mirror of a wire")
     if (family === 4 && ip6) this.#awaitingIpv6.set(networkId, id)

@@ -1,0 +1,189 @@
+/**
+ * Endpoints that were taken from this node while it counted as failed. The node gives up everything that could bring
+ * them back, and only then acknowledges, which ends the other nodes' filters. A file keeps each loss for `ovl status`,
+ * and to keep a restored workload off the network, until the user acts.
+ */
+import { rmSync } from "node:fs"
+import { join } from "node:path"
+import * as z from "zod"
+import { Timer } from "../../base/clock.ts"
+import { asOvlError } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
+import { SharedTasks } from "../../base/keyed-queue.ts"
+import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import { addressesOf, isOfWorkload } from "../../model/endpoint.ts"
+import type { Problem } from "../../model/node.ts"
+import { TAKEOVERS_MAX, type TakeoverRecord, takenText, takeoverRecordSchema } from "../../model/takeover.ts"
+import type { UnreportedEndpoints } from "../catalog/unreported-endpoints.ts"
+import type { AgentContext } from "../components.ts"
+import { readTextIfExists, TAKEN_ENDPOINTS_FILE, writeFileAtomic } from "../host/atomic-files.ts"
+import type { FormerAddresses } from "../reservations/former-addresses.ts"
+import type { EndpointRecords } from "./endpoint-records.ts"
+
+const ACKNOWLEDGE_RETRY_MS = 1_000
+
+const lossSchema = takeoverRecordSchema.extend({ isDismissed: z.boolean().optional() })
+type Loss = z.infer<typeof lossSchema>
+const fileSchema = z.object({ clusterId: z.string(), losses: z.array(lossSchema) })
+
+export interface TakenEndpointsOptions
+  extends Pick<AgentContext, "nodeId" | "clusterId" | "dataDir" | "catalog" | "cluster" | "events" | "clock" | "log"> {
+  records: Pick<EndpointRecords, "remove">
+  unreported: Pick<UnreportedEndpoints, "has">
+  former: Pick<FormerAddresses, "all" | "update" | "save">
+  /** The kernel has no port that the catalog lacks. */
+  isInSync: () => boolean
+  /** Resolves when this node's copy of the catalog is on disk. */
+  saveCatalog: () => Promise<void>
+  /** True if `ovl run` has a workload of that name here. */
+  hasWorkload: (name: string) => boolean
+}
+
+export class TakenEndpoints {
+  readonly #o: TakenEndpointsOptions
+  readonly #path: string
+  readonly #timer: Timer
+  readonly #acknowledging = new SharedTasks<void>()
+  /** Oldest first, at most TAKEOVERS_MAX. */
+  #losses: Loss[]
+  /** Ids of this node's takeovers in the catalog. */
+  #pending = new Set<string>()
+  #isSynced = false
+
+  constructor(options: TakenEndpointsOptions) {
+    this.#o = options
+    this.#path = join(options.dataDir, TAKEN_ENDPOINTS_FILE)
+    this.#timer = new Timer(options.clock, () => this.#acknowledging.run("", () => this.#tryAcknowledge()))
+    const file = parseJson(fileSchema, readTextIfExists(this.#path))
+    this.#losses = file?.clusterId === options.clusterId ? file.losses : []
+  }
+
+  /** True if the workload must not join the network again by itself. */
+  has(workload: string, networkId: string): boolean {
+    return this.#losses.some((each) => each.networkId === networkId && isOfWorkload(each, workload))
+  }
+
+  /** Ends the warning; the workload stays off the network. False if there is none. */
+  dismiss(workload: string, networkId: string): boolean {
+    const shown = this.#losses.filter(
+      (each) => each.networkId === networkId && isOfWorkload(each, workload) && !each.isDismissed,
+    )
+    for (const loss of shown) loss.isDismissed = true
+    if (shown.length > 0) this.#save()
+    return shown.length > 0
+  }
+
+  /** Call when a workload of `run` was removed, or a new one has its name. */
+  forget(workload: string): void {
+    this.#drop((each) => isOfWorkload(each, workload))
+  }
+
+  catalogSynced(): void {
+    this.#isSynced = true
+    if (this.#pending.size > 0) this.#timer.set(0)
+  }
+
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    if (snapshot || changes.some(({ type }) => type === "takeover")) this.#noteTakeovers()
+    this.#drop((each) => !this.#pending.has(each.id) && this.#isConnectedAgain(each))
+  }
+
+  problems(): Problem[] {
+    const shown = this.#losses.filter((each) => !each.isDismissed && this.#o.catalog.networks.has(each.networkId))
+    return shown.map((loss) => {
+      const { workload, network, by, created } = loss
+      const why = `node ${by} took its endpoint over at ${created}, while this node counted as failed`
+      const disconnect = `\`ovl network disconnect ${network} ${workload}\``
+      const hint = this.#o.hasWorkload(workload)
+        ? `remove it with \`ovl rm --force ${workload}\`, or keep it without the network: ${disconnect}`
+        : `stop it here if it still runs; ${disconnect} ends this warning`
+      return {
+        code: "endpoint_taken_over",
+        level: "warning",
+        message: `${takenText(loss)} is disconnected: ${why}`,
+        hint,
+      }
+    })
+  }
+
+  close(): void {
+    this.#timer.close()
+  }
+
+  #takeovers(): TakeoverRecord[] {
+    const { catalog, nodeId } = this.#o
+    return [...catalog.records("takeovers").values()].filter((each) => each.nodeId === nodeId)
+  }
+
+  #noteTakeovers(): void {
+    const { former, events } = this.#o
+    const takeovers = this.#takeovers()
+    for (const takeover of takeovers.filter(({ id }) => !this.#pending.has(id))) {
+      for (const entry of former.all)
+        if (hasAddressOf(takeover, entry)) former.update(entry, { addresses: [], reservation: null })
+      if (this.#losses.some(({ id }) => id === takeover.id)) continue
+      this.#losses = [...this.#losses, { ...takeover }].slice(-TAKEOVERS_MAX)
+      const { workload: endpoint, by } = takeover
+      events.emit("endpoint_lost", `endpoint ${takenText(takeover)} disconnected: ${by} took it over`, { endpoint, by })
+    }
+    this.#pending = new Set(takeovers.map(({ id }) => id))
+    if (this.#pending.size > 0) this.#timer.set(0)
+  }
+
+  #isConnectedAgain({ id, workload, networkId }: Loss): boolean {
+    const { catalog, nodeId, unreported } = this.#o
+    return catalog
+      .endpointsOfWorkloadOn(nodeId, workload)
+      .some((each) => each.networkId === networkId && each.id !== id && !unreported.has(each.id))
+  }
+
+  async #tryAcknowledge(): Promise<void> {
+    const takeovers = this.#takeovers().slice(0, ENDPOINTS_PER_CALL_MAX)
+    if (takeovers.length === 0) return
+    try {
+      await this.#acknowledge(takeovers)
+    } catch (error) {
+      const { kind, message: why } = asOvlError(error)
+      this.#o.log[kind === "unavailable" ? "debug" : "warn"]("cannot acknowledge a takeover, will retry", { why })
+    }
+    this.#timer.setUnlessPending(ACKNOWLEDGE_RETRY_MS)
+  }
+
+  async #acknowledge(takeovers: readonly TakeoverRecord[]): Promise<void> {
+    const { nodeId, catalog, cluster, records, former, saveCatalog, isInSync } = this.#o
+    this.#save()
+    former.save()
+    // These are kept over the catalog: a container has started or changed without a server, or the cluster was restored.
+    const kept = catalog.endpointsOfNode(nodeId).filter((endpoint) => {
+      const held = { networkId: endpoint.networkId, addresses: addressesOf(endpoint).map(bareIp) }
+      const isTaken = (each: TakeoverRecord) => each.id === endpoint.id || hasAddressOf(each, held)
+      return this.#o.unreported.has(endpoint.id) && takeovers.some(isTaken)
+    })
+    await records.remove(kept)
+    // A reboot without a server must not find the endpoints in the cache.
+    await saveCatalog()
+    if (this.#isSynced && isInSync()) await cluster.acknowledgeTakeovers({ nodeId, ids: takeovers.map(({ id }) => id) })
+  }
+
+  #drop(isMeant: (loss: Loss) => boolean): void {
+    if (!this.#losses.some(isMeant)) return
+    this.#losses = this.#losses.filter((each) => !isMeant(each))
+    try {
+      this.#save()
+    } catch (error) {
+      this.#o.log.warn("cannot save the list of endpoints that were taken over", { why: asOvlError(error).message })
+    }
+  }
+
+  /** Throws the system's error. */
+  #save(): void {
+    if (this.#losses.length === 0) return rmSync(this.#path, { force: true })
+    writeFileAtomic(this.#path, JSON.stringify({ clusterId: this.#o.clusterId, losses: this.#losses }), 0o600)
+  }
+}
+
+function hasAddressOf(takeover: TakeoverRecord, held: Pick<TakeoverRecord, "networkId" | "addresses">): boolean {
+  return held.networkId === takeover.networkId && held.addresses.some((each) => takeover.addresses.includes(each))
+}

@@ -1,0 +1,162 @@
+/** Takes endpoints and reservations from failed nodes, and ends the records of that. */
+import { OvlError } from "../../base/errors.ts"
+import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { macOfAddress } from "../../model/addresses/mac.ts"
+import { addressesOf, type EndpointRecord, isOfWorkload } from "../../model/endpoint.ts"
+import { isGuest } from "../../model/endpoint-kind.ts"
+import { requireFeature } from "../../model/features.ts"
+import * as keys from "../../model/keys.ts"
+import { notFound } from "../../model/lookup.ts"
+import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
+import type { ReservationRecord } from "../../model/reservation.ts"
+import { recordKey, recordsPrefix } from "../../model/resources.ts"
+import { isRouter } from "../../model/routes.ts"
+import { TAKEOVERS_MAX, type TakeoverRecord } from "../../model/takeover.ts"
+import type { Store } from "../../store/store.ts"
+import { type ClusterContext, timestamp } from "../context.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
+import { hasFailed, memberNode, nodeName } from "../nodes/nodes.ts"
+import { allRecords, deleteRecord, read, readRecord, recordByIndex, versionedRecord, writeRecord } from "../records.ts"
+import type { Params } from "../rpc/methods.ts"
+import { networkLock, NODES_LOCK, RESERVATIONS_LOCK } from "../transactions.ts"
+import type { EndpointRequest } from "./creation.ts"
+import { type Changes, endpointRecord, removal, type WorkloadName } from "./removal.ts"
+import { reservationAt } from "./reservations.ts"
+
+/** What a failed node loses to the node `by`. The reservations are those of stopped containers. */
+export interface Taken {
+  endpoints: EndpointRecord[]
+  reservations: ReservationRecord[]
+  by: string
+}
+
+/**
+ * What requests name by both its name and an address, if a failed node has it. A name belongs to one node, so a workload
+ * loses its endpoints on all networks. Null if there is nothing.
+ */
+export function takenByRequests(store: Store, requests: readonly EndpointRequest[]): Taken | null {
+  const [endpoints, reservations] = [new Map<string, EndpointRecord>(), new Map<string, ReservationRecord>()]
+  for (const { spec, addresses } of requests) {
+    const { takeOver: name, networkId } = spec
+    if (name === undefined) continue
+    const isAbsent = ({ nodeId }: { nodeId: string }) => nodeId !== spec.nodeId && hasFailed(store, nodeId)
+    for (const address of addresses) {
+      const endpoint = recordByIndex(store, "endpoints", keys.addressKey(networkId, address))
+      const stopped = endpoint ? undefined : reservationAt(store, networkId, address)
+      if (stopped && isAbsent(stopped) && foldName(stopped.container) === foldName(name))
+        reservations.set(stopped.id, stopped)
+      if (!endpoint || !isAbsent(endpoint) || !isOfWorkload(endpoint, name)) continue
+      for (const id of read<WorkloadName>(store, keys.workloadKey(DEFAULT_TENANT, name))!.endpointIds)
+        endpoints.set(id, endpointRecord(store, id))
+    }
+  }
+  if (endpoints.size + reservations.size === 0) return null
+  return { endpoints: [...endpoints.values()], reservations: [...reservations.values()], by: requests[0]!.spec.nodeId }
+}
+
+/** The request with the addresses of its predecessor that it leaves open. A guest also gets the MAC. */
+export function withPredecessor(store: Store, taken: Taken | null, request: EndpointRequest): EndpointRequest {
+  const { takeOver: name = request.spec.workload, networkId } = request.spec
+  const former = taken?.endpoints.find((each) => each.networkId === networkId && isOfWorkload(each, name))
+  if (!former) return request
+  // A router's address is only given on request: the node has already chosen the endpoint's routes.
+  const isOpen = (address: string) =>
+    !request.addresses.some((each) => familyOf(each) === familyOf(address)) &&
+    !isRouter(readRecord(store, "networks", networkId)!, [address])
+  const mac = request.mac ?? (isGuest(request.spec) && keys.hasMacKey(former) ? former.mac : null)
+  return { ...request, addresses: [...request.addresses, ...addressesOf(former).map(bareIp).filter(isOpen)], mac }
+}
+
+/** NODES_LOCK keeps an older node from joining meanwhile. */
+export function takeoverLocks({ endpoints }: Pick<Taken, "endpoints">): string[] {
+  return [NODES_LOCK, RESERVATIONS_LOCK, ...endpoints.map(({ networkId }) => networkLock(networkId))]
+}
+
+/**
+ * Removes what is taken and records it. The commit fails if a former owner has returned meanwhile. Errors:
+ * node_not_failed, nodes_too_old, takeovers_exhausted (all conflict).
+ */
+export function takeover(store: Store, taken: Taken, created: string): Changes {
+  const records = recordsOf(store, taken, created)
+  const alive = records.find(({ nodeId }) => !hasFailed(store, nodeId))
+  if (alive) throw nodeNotFailed(alive)
+  requireFeature({ nodes: nodeRecords(store) }, "takeovers", `taking over ${records[0]!.workload}`)
+  checkRoom(store, records.length)
+  const { compare, operations } = removal(store, taken.endpoints)
+  for (const id of new Set(records.map(({ nodeId }) => nodeId)))
+    compare.push(
+      { key: keys.aliveKey(id), exists: false },
+      { key: recordKey("nodes", id), modRevision: memberNode(store, id).modRevision },
+    )
+  // A running container has a reservation too.
+  const reserved = records.flatMap(({ networkId, addresses }) =>
+    addresses.flatMap((each) => reservationAt(store, networkId, each) ?? []),
+  )
+  for (const reservation of new Map(reserved.map((each) => [each.id, each])).values()) {
+    const { modRevision } = versionedRecord(store, "reservations", reservation.id)
+    compare.push({ key: recordKey("reservations", reservation.id), modRevision })
+    operations.push(...deleteRecord("reservations", reservation))
+  }
+  return { compare, operations: [...operations, ...records.flatMap((each) => writeRecord("takeovers", each))] }
+}
+
+function recordsOf(store: Store, { endpoints, reservations, by }: Taken, created: string): TakeoverRecord[] {
+  const lost = [
+    ...endpoints.map((each) => ({ ...each, addresses: addressesOf(each).map(bareIp) })),
+    ...reservations.map((each) => ({ ...each, workload: each.container, mac: macOfAddress(each.addresses[0]!) })),
+  ]
+  return lost.map(({ id, networkId, nodeId, workload, addresses, mac }) => ({
+    ...{ id, networkId, nodeId, workload, addresses, mac, created },
+    network: readRecord(store, "networks", networkId)?.name ?? networkId,
+    node: nodeName(store, nodeId),
+    by: nodeName(store, by),
+  }))
+}
+
+function checkRoom(store: Store, added: number): void {
+  const { entries } = store.range(recordsPrefix("takeovers"), { limit: TAKEOVERS_MAX })
+  if (entries.length + added <= TAKEOVERS_MAX) return
+  const [first] = allRecords(store, "takeovers")
+  throw new OvlError("takeovers_exhausted", `cannot take over: failed nodes have lost ${entries.length} endpoints`, {
+    kind: "conflict",
+    hint: `start those nodes again, or remove them: \`ovl node rm ${first!.node}\``,
+  })
+}
+
+function nodeNotFailed({ workload, node }: TakeoverRecord): OvlError {
+  return new OvlError("node_not_failed", `cannot remove endpoint ${workload}: its node ${node} has not failed`, {
+    kind: "conflict",
+    hint: `on ${node}, run \`ovl rm --force ${workload}\` or \`ovl detach ${workload}\`, or stop the container`,
+  })
+}
+
+/** `ovl endpoint rm`. Errors: endpoint_not_found, and those of `takeover`. */
+export function freeEndpoints({ store, transactions, clock }: ClusterContext, { ids, by }: Params<"freeEndpoints">) {
+  const unique = [...new Set(ids)]
+  const endpoints = () => unique.flatMap((id) => readRecord(store, "endpoints", id) ?? [])
+  return transactions.change(takeoverLocks({ endpoints: endpoints() }), () => {
+    const missing = unique.find((id) => !store.get(recordKey("endpoints", id)))
+    if (missing) throw notFound("endpoint", missing)
+    return { ...takeover(store, { endpoints: endpoints(), reservations: [], by }, timestamp(clock)), result: null }
+  })
+}
+
+/** Missing records, and those of other nodes, are ignored. */
+export function acknowledgeTakeovers(
+  { store, transactions }: ClusterContext,
+  { nodeId, ids }: Params<"acknowledgeTakeovers">,
+) {
+  return transactions.change([NODES_LOCK], () => {
+    const own = ids.flatMap((id) => readRecord(store, "takeovers", id) ?? []).filter((each) => each.nodeId === nodeId)
+    const compare = own.map(({ id }) => ({ key: recordKey("takeovers", id), exists: true }))
+    return { compare, operations: own.flatMap((each) => deleteRecord("takeovers", each)), result: null }
+  })
+}
+
+/** Call when the node is no longer a member: the source filter and the tunnel then drop all its frames. */
+export async function removeTakeovers(context: ClusterContext, nodeId: string): Promise<void> {
+  const ids = [...allRecords(context.store, "takeovers")].flatMap((each) => (each.nodeId === nodeId ? each.id : []))
+  for (let start = 0; start < ids.length; start += ENDPOINTS_PER_CALL_MAX)
+    await acknowledgeTakeovers(context, { nodeId, ids: ids.slice(start, start + ENDPOINTS_PER_CALL_MAX) })
+}

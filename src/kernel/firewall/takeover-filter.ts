@@ -1,0 +1,34 @@
+/**
+ * Drops the frames that a failed node still sends for an endpoint that was taken from it. The new owner may have the same
+ * MAC, and only the outer header tells the two apart, so the rules see the VXLAN packet and not the bridge's frame.
+ */
+import { VXLAN_PORT } from "../../base/limits.ts"
+import type { FormerOwner } from "../../model/firewall.ts"
+import { SECURE_VXLAN_PORT } from "../../model/tunnel/addresses.ts"
+import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { macBytes } from "../../packets/fields.ts"
+import { dport, l4proto, not, payload, saddr } from "./matches.ts"
+import type { Chain } from "./nft-table.ts"
+import { ACCEPT, DROP, type Rule, rule } from "./rule.ts"
+
+/** From the start of the UDP header (RFC 7348, section 5). */
+const VNI_OFFSET = 12
+const INNER_SOURCE_MAC_OFFSET = 22
+
+/** None without a former owner. At `input` fragments are reassembled, and WireGuard's packets are decrypted. */
+export function takeoverChains(formerOwners: readonly FormerOwner[] = []): Chain[] {
+  if (formerOwners.length === 0) return []
+  const others = [not(l4proto("udp")), not(dport("udp", VXLAN_PORT, SECURE_VXLAN_PORT))]
+  const rules = [...others.map((match) => rule([match], ACCEPT)), ...formerOwners.map(dropFrom)]
+  return [{ name: "taken-over", hook: "input", priority: IP_PRIORITY.filter, rules }]
+}
+
+function dropFrom({ source, port, vni, mac }: FormerOwner): Rule {
+  const matches = [
+    saddr(source),
+    dport("udp", port),
+    payload("transport", VNI_OFFSET, [vni >> 16, (vni >> 8) & 0xff, vni & 0xff]),
+    payload("transport", INNER_SOURCE_MAC_OFFSET, macBytes(mac)),
+  ]
+  return rule(matches, DROP, `from ${source} to port ${port} vni ${vni} ether saddr ${mac} drop`)
+}

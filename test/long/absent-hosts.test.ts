@@ -1,0 +1,138 @@
+/** Failed nodes in rarer situations. Each test waits for a lease to expire. */
+import { expect, test } from "bun:test"
+import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { answers, arrives, untilFailed } from "../support/takeover.ts"
+import { putBehindNat } from "../support/tunnel.ts"
+import { until } from "../support/wait.ts"
+
+const TIMEOUT_MS = 180_000
+const NODES = ["hub", "old", "near"]
+type Three = [TestNode, TestNode, TestNode]
+
+async function overIpv6({ nodes }: TestCluster): Promise<void> {
+  for (const [at, node] of nodes.entries()) {
+    node.machine.sh(`ip -4 addr flush dev eth0; ip addr add fd00:1::${at + 1}/64 dev eth0 nodad`)
+    const first = at === 0 ? ["serve"] : ["join", "fd00:1::1", "--token", nodes[0]!.ovl("token create")]
+    await node.launch([...first, "--name", node.name, "--advertise", `fd00:1::${at + 1}`])
+  }
+}
+
+const behindNat = (name: string) => async (cluster: TestCluster) => {
+  const [hub, ...clients] = cluster.nodes as Three
+  await putBehindNat(cluster, cluster.node(name))
+  await hub.serve()
+  for (const node of clients) await node.launch(["join", hub.address, "--token", hub.ovl("token create")])
+}
+
+const takeovers = (node: TestNode) => node.get<unknown[]>("takeovers")
+
+describeAsRoot("a failed node", () => {
+  test.each([
+    ["on an IPv6 underlay", overIpv6],
+    ["behind NAT", behindNat("old")],
+    ["that sends to a node behind NAT", behindNat("near")],
+  ])(
+    "%s is filtered by a node that joins the network later, also after that node's restart",
+    (_, start) =>
+      withCluster({ nodes: NODES, start: false }, async (cluster) => {
+        await start(cluster)
+        const [hub, old, near] = cluster.nodes as Three
+        hub.ovl("network create red --subnet 10.1.0.0/24 --internal")
+        for (const name of ["web", "other"]) old.ovl(`run -d --network red --name ${name}`)
+        const runPeer = () => near.ovl("run -d --network red --name peer --ip 10.1.0.9")
+        const webArrives = () => arrives([old, "web"], "other", [near, "peer"], "10.1.0.9")
+        runPeer()
+        old.daemon!.signal("SIGSTOP")
+        await untilFailed(hub, old)
+        expect(await webArrives()).toBe(true)
+        near.ovl("rm --force peer")
+        hub.ovl("run -d --network red --name web --ip 10.1.0.2")
+        runPeer()
+        expect(await webArrives()).toBe(false)
+        await near.stop()
+        near.machine.run("nft delete table inet ovl")
+        await near.launch(["join"])
+        expect(await webArrives()).toBe(false)
+        await until(() => answers([hub, "web"], "10.1.0.9"))
+        old.daemon!.signal("SIGCONT")
+        await until(() => takeovers(hub).length === 0)
+        expect(old.exec("web", "ip -o link")).not.toContain("eth0")
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "that reboots without a server restores its endpoint, is filtered by a rebooted node, and gives the endpoint up",
+    () =>
+      withCluster({ nodes: NODES }, async (cluster) => {
+        const [hub, old, near] = cluster.nodes as Three
+        hub.ovl("network create red --subnet 10.1.0.0/24")
+        near.ovl("run -d --network red --name peer --restart always")
+        for (const name of ["web", "other"]) old.ovl(`run -d --network red --name ${name} --restart always`)
+        await cluster.powerOff(old)
+        await untilFailed(hub, old)
+        hub.ovl("endpoint rm web")
+        await near.stop()
+        await hub.stop()
+        await cluster.powerOff(near)
+        for (const node of [old, near]) await cluster.powerOn(node).then(() => node.resume())
+        await until(() => answers([old, "web"], "10.1.0.4") && answers([old, "other"], "10.1.0.2"))
+        expect(await arrives([old, "web"], "other", [near, "peer"], "10.1.0.2")).toBe(false)
+        await hub.serve()
+        await until(() => takeovers(hub).length === 0)
+        expect(old.exec("web", "ip -o link")).not.toContain("eth0")
+        expect(hub.try("endpoint inspect web").status).toBe(3)
+        expect(old.ovl("status")).toContain("web (10.1.0.3) on network red is disconnected")
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "in the middle of its rotation holds up no other, and finishes its own when it returns",
+    () =>
+      withCluster({ nodes: NODES }, async (cluster) => {
+        const [hub, old, near] = cluster.nodes as Three
+        hub.ovl("network create vault --secure --subnet 10.1.0.0/24")
+        for (const node of cluster.nodes) node.ovl(`run -d --network vault --name ${node.name}`)
+        const before = old.status().tunnel!.publicKey
+        // The first step cannot end without a handshake on the standby port.
+        old.machine.run("iptables -I INPUT -p udp --dport 4795 -j DROP")
+        hub.machine.start([...hub.program, "node", "rotate-key", "old"])
+        await until(() => near.machine.try("ip link show ovl-wg-next").status === 0)
+        await old.stop("SIGKILL")
+        old.machine.run("iptables -D INPUT -p udp --dport 4795 -j DROP")
+        await untilFailed(hub, old)
+        const all = hub.try("node rotate-key --all")
+        expect([all.status, all.stdout.match(/^\w+/gm)]).toEqual([4, ["hub", "near"]])
+        expect(answers([hub, "hub"], "10.1.0.4")).toBe(true)
+        await old.resume()
+        await until(
+          () => cluster.nodes.every((each) => each.machine.try("ip link show ovl-wg-next").status !== 0),
+          undefined,
+          60_000,
+        )
+        expect(old.status().tunnel!.publicKey).not.toBe(before)
+        for (const address of ["10.1.0.2", "10.1.0.4"]) await until(() => answers([old, "old"], address))
+      }),
+    TIMEOUT_MS,
+  )
+})
+
+describeAsRoot("a client that lags", () => {
+  test(
+    "waits for a network that the server has just created, and without a server says what it knows",
+    () =>
+      withCluster({ nodes: ["hub", "near"] }, async (cluster) => {
+        const [hub, near] = cluster.nodes as Three
+        const rule = `OUTPUT -d ${near.address} -j DROP`
+        hub.machine.run(`iptables -I ${rule}`)
+        hub.ovl("network create red")
+        hub.machine.start(["sh", "-c", `sleep 1.5; iptables -D ${rule}`])
+        expect(near.ovl("run -d --network red --name web")).toBe("web")
+        await hub.stop()
+        expect(near.try("run -d --network blue").stderr).toContain("no leader answers")
+      }),
+    TIMEOUT_MS,
+  )
+})
