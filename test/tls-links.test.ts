@@ -140,7 +140,8 @@ testUnless(NOT_ROOT)("probes of a raw socket reach the peer's raw socket one by 
   const probes: string[] = []
   const capture = openUdpCapture({
     ...{ family: 4, port: server.main.port, words: [], bufferBytes: 65_536, onFailed: () => {} },
-    onPacket: (payload, source, port) => probes.push(`${Buffer.from(payload)} from ${source!.join(".")}:${port}`),
+    onPacket: (payload, { source, sourcePort }) =>
+      void probes.push(`${Buffer.from(payload)} from ${source.join(".")}:${sourcePort}`),
   })
   opened.push(capture)
   const { address, port } = splitEndpoint(client.to(server)!)

@@ -13,6 +13,7 @@ import type { Capturer } from "./capture/capturer.ts"
 import type { DataPlane } from "./dataplane/dataplane.ts"
 import type { NetworkConnections } from "./endpoints/network-connections.ts"
 import type { EventBus } from "./events/event-bus.ts"
+import type { Paths } from "./reachability/paths.ts"
 import type { Pinger } from "./reachability/pinger.ts"
 import type { ProbeCalls } from "./reachability/probe-calls.ts"
 import type { ForwardRequest } from "./servers/monotonic-reads.ts"
@@ -29,6 +30,7 @@ export interface Services {
   tunnel?: Pick<TunnelManager, "view" | "requireWireguard">
   events: Events
   health: Health
+  paths: Pick<Paths, "views">
   probes: Pick<ProbeCalls, "probe">
   pinger: Pick<Pinger, "ping" | "pingNetwork">
   capturer: Pick<Capturer, "capture">

@@ -19,10 +19,12 @@ interface Listing<View> extends Declaration {
   columns(views: readonly View[], nowMs: number): readonly Column<View>[]
   /** What `-q` prints. */
   word(view: View): string
+  /** Lines for stderr, after the table. */
+  notes?(views: readonly View[]): string[]
 }
 
 export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, listing: Listing<ViewOf<P>>): Command {
-  const { columns, word, options = {}, ...help } = listing
+  const { columns, word, notes, options = {}, ...help } = listing
   return defineCommand({
     ...{ path: [kind, "ls"], aliases: [[kind, "list"]], task, ...help, options },
     async run(context) {
@@ -31,6 +33,8 @@ export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, l
         if (context.settings.quiet) return views.map((view) => `${word(view)}\n`).join("")
         return table(columns(views, context.now()), views)
       })
+      const { json, quiet } = context.settings
+      for (const line of json || quiet ? [] : (notes?.(views) ?? [])) context.notice(line)
     },
   })
 }

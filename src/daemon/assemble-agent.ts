@@ -24,7 +24,7 @@ import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { CATALOG_CACHE_FILE, WITHDRAWALS_FILE } from "../agent/host/atomic-files.ts"
 import type { Identity } from "../agent/host/identity.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
-import { PathMonitor } from "../agent/reachability/path-monitor.ts"
+import { Paths } from "../agent/reachability/paths.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
 import { startCaptureProcess } from "../agent/capture/capture-process.ts"
 import { NodeRequests } from "../agent/requests/node-requests.ts"
@@ -51,7 +51,7 @@ import type { Kernel } from "../kernel/kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Change, ChangeBatch } from "../model/catalog.ts"
 import type { TraceRequest } from "../model/diagnostics/trace.ts"
-import { clusterUsesTunnel } from "../model/tunnel/usage.ts"
+import { clusterUsesTunnel } from "../model/paths.ts"
 import { ContainerAliases } from "../plugins/containers/names/container-aliases.ts"
 import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
@@ -73,6 +73,8 @@ export interface AgentOptions {
   storedSubnets?: () => string[]
   /** Opens a network's DNS listener; null with a fake kernel, which has no addresses to listen on. */
   listenForNames: OpenDnsListener | null
+  /** Whether a pair may leave a blocked path for the tunnel, a relay or a TLS link. Default: true. */
+  fallback?: boolean
   /** Called when new endpoints are in the kernel. */
   afterAttach?: () => void
   log: Log
@@ -81,6 +83,7 @@ export interface AgentOptions {
 interface Common extends AgentOptions, AgentContext {
   replica: CatalogReplica
   requests: NodeRequests
+  fallback: boolean
 }
 
 /** Calls from a part to parts that are created after it. */
@@ -91,6 +94,7 @@ interface Callbacks {
   askDaemons(nodeIds: readonly string[]): Promise<string[]>
 }
 
+type SettlePaths = (networkIds: readonly string[]) => Promise<void>
 type CatalogParts = ReturnType<typeof openCatalog>
 type KernelParts = ReturnType<typeof createKernelParts>
 type EndpointParts = ReturnType<typeof createEndpointParts>
@@ -120,7 +124,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const { catalog, synced } = replica
   const sources = { clock: systemClock, random: systemRandom }
   const context = { ...options, ...sources, nodeId, clusterId, replica, catalog, events }
-  const common: Common = { ...context, requests: new NodeRequests(context) }
+  const common: Common = { ...context, requests: new NodeRequests(context), fallback: options.fallback ?? true }
   const kernelParts = createKernelParts(common, {
     onReconciled: () => {
       const warn = (error: unknown) =>
@@ -136,7 +140,12 @@ export function assembleAgent(options: AgentOptions, components = new Components
     },
     askDaemons: (nodeIds) => agent.requests.answering(nodeIds),
   })
-  const endpointParts = createEndpointParts(common, catalogParts, kernelParts)
+  const endpointParts = createEndpointParts(
+    common,
+    catalogParts,
+    kernelParts,
+    (ids): Promise<void> => agent.paths.settle(ids),
+  )
   const diagnostics = createDiagnostics(common, kernelParts, endpointParts)
   const agent: Agent = { ...catalogParts, ...kernelParts, ...endpointParts, ...diagnostics, components, events, synced }
   addComponents(common, agent)
@@ -221,13 +230,18 @@ function createKernelParts(common: Common, { askDaemons, ...callbacks }: Callbac
 }
 
 /** Endpoints, what is attached through them, and their names. */
-function createEndpointParts(common: Common, catalogParts: CatalogParts, { dataplane, tunnel }: KernelParts) {
+function createEndpointParts(
+  common: Common,
+  catalogParts: CatalogParts,
+  { dataplane, tunnel }: KernelParts,
+  settlePaths: SettlePaths,
+) {
   const { cache, contact, unreported, withdrawals: pendingRemovals } = catalogParts
   const former = new FormerAddresses(common)
   const reservations = new Reservations({ ...common, former, contact })
   common.requests.handle("release", (params) => reservations.release(params))
   const offline = { contact, unreported, pendingRemovals, former, reservations }
-  const endpoints = new EndpointManager({ ...common, ...offline, tunnel, dataplane })
+  const endpoints = new EndpointManager({ ...common, ...offline, tunnel, settlePaths, dataplane })
   const upstreams = new HostResolvers(common.clock)
   const names = new NameServers({
     ...common,
@@ -263,7 +277,7 @@ function createDiagnostics(common: Common, { dataplane, tunnel, underlay }: Kern
   const { replica, requests, log } = common
   const prober = new Prober({ ...common, requests, openWire: (onPacket) => openProbeSocket(onPacket, log) })
   const probes = new ProbeCalls({ ...common, prober })
-  const paths = new PathMonitor({ ...common, prober })
+  const paths = new Paths({ ...common, prober, tunnel })
   const pinger = new Pinger({ ...common, requests, echo: sendEchoRequests })
   const capturer = new Capturer({ ...common, requests, start: startCaptureProcess })
   const problems = () => [

@@ -57,7 +57,7 @@ type Parts = Opened & { agent: Agent; node: LocalMember }
 /** Adds all remaining components to the list. The plugins and the peer listener begin to serve at once. */
 export function assembleDaemon(opened: Opened): Services {
   const { options, components, identity, kernel, cluster } = opened
-  const { runDir, dataDir, egressSubnet, log } = options
+  const { runDir, dataDir, egressSubnet, fallback, log } = options
   const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: gatewayListener(log) }
   const labFaults = faultKeeper(clock, log)
   const connectServer: ConnectServer = (nodeId, limits) => {
@@ -69,7 +69,18 @@ export function assembleDaemon(opened: Opened): Services {
       Promise.reject(new OvlError("no_server", "the server's address is unknown", { kind: "unavailable" })),
     )
   }
-  const agentOptions = { identity, runDir, dataDir, kernel, cluster, connectServer, egressSubnet, log, ...onHost }
+  const agentOptions = {
+    identity,
+    runDir,
+    dataDir,
+    kernel,
+    cluster,
+    connectServer,
+    egressSubnet,
+    fallback,
+    log,
+    ...onHost,
+  }
   const agent: Agent = assembleAgent({ ...agentOptions, afterAttach: () => labFaults?.repair() }, components)
   components.add({ labFaults })
   opened.server?.serveLinks(agent.links)
@@ -134,7 +145,7 @@ function localMember({ identity, cluster, server, link }: Opened, { replica, con
 
 function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupScheduler | null): Services {
   const { agent, node, afterLeaving } = parts
-  const { connections, workloads, dataplane, tunnel, events, probes, pinger, capturer } = agent
+  const { connections, workloads, dataplane, tunnel, paths, events, probes, pinger, capturer } = agent
   const endpoints: Endpoints = {
     attach: (spec) => {
       if (spec.tap !== undefined) return agent.guests.attach(spec.tap, spec)
@@ -145,13 +156,14 @@ function servicesOf(parts: Parts, followed: FollowedContainers, backups: BackupS
   const sections = () => ({
     kernel: dataplane.health(),
     tunnel: tunnel?.view(),
+    paths: paths.views(),
     ...(backups && { backup: { newest: backups.newest() } }),
   })
   const health = nodeHealth({ ...parts, sections })
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
   const trace: Services["trace"] = async (request) =>
     withFaults(await agent.trace(request), faultsOfOwnLab(), node.catalog)
-  const diagnostics = { health, events, probes, pinger, capturer, trace }
+  const diagnostics = { health, events, paths, probes, pinger, capturer, trace }
   return { node, endpoints, connections, workloads, dataplane, tunnel, ...diagnostics, leave }
 }
 

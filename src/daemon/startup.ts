@@ -28,6 +28,8 @@ export interface DaemonOptions {
   nat?: boolean
   /** Where nodes behind NAT reach this one; left out: at its VTEP address. */
   publicAddress?: string
+  /** Whether this node may leave a blocked path for another one. Default: true. */
+  fallback?: boolean
   /** Left out: the cluster keeps its setting. */
   secureByDefault?: boolean
   /** A backup to restore into the empty data directory first. */

@@ -177,6 +177,11 @@ export interface FrameListenerOptions {
   onFailed: () => void
 }
 
+export interface SendOptions {
+  from?: string
+  ttl?: number
+}
+
 export interface FrameListener extends OpenSocket {
   send(frame: Uint8Array): void
   setFilter(filter: Uint8Array): void
@@ -195,8 +200,8 @@ export interface PacketSockets {
   captureUdp(options: UdpCaptureOptions): OpenSocket
   /** From a port of the kernel's choice. */
   sendUdp(from: string, to: string, port: number, payload: Uint8Array): void
-  /** From a port that another socket owns. IPv4 only. */
-  sendUdpFromPort(sourcePort: number, to: string, port: number, payload: Uint8Array, ttl?: number): void
+  /** From a port that another socket owns. `from` is ignored if the host lacks it; `ttl` is for IPv4. */
+  sendUdpFromPort(sourcePort: number, to: string, port: number, payload: Uint8Array, options?: SendOptions): void
   /** Sends packets that begin with the header of this IP protocol, up to the first that is refused. */
   sendIp(ns: NamespacePath, to: string, protocol: number, packets: readonly Uint8Array[]): void
 }

@@ -38,8 +38,10 @@ export const linuxSockets: PacketSockets = {
     sendUnfragmented({ from: ipBytes(from), to: ipBytes(to), port, payload })
   },
 
-  sendUdpFromPort(sourcePort, to, port, payload, ttl) {
-    sendFromPort(sourcePort, { to: ipBytes(to), port, payload, ttl })
+  sendUdpFromPort(sourcePort, to, port, payload, { from, ttl } = {}) {
+    const datagram = { to: ipBytes(to), port, payload, ttl }
+    if (!from || sendFromPort(sourcePort, { ...datagram, from: ipBytes(from) }) === "EADDRNOTAVAIL")
+      sendFromPort(sourcePort, datagram)
   },
 
   sendIp(ns, to, protocol, packets) {

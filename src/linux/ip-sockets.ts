@@ -4,6 +4,7 @@ import { close } from "./libc.ts"
 import {
   bind,
   openSocket,
+  recvfrom,
   sendto,
   setSocketFilter,
   setsockopt,
@@ -14,7 +15,7 @@ import {
   SOL_SOCKET,
 } from "./sockets.ts"
 import type { NamespaceRef } from "./namespaces.ts"
-import { type DatagramReader, readDatagrams } from "./readable.ts"
+import { type DatagramReader, readDatagrams, whenReadable } from "./readable.ts"
 
 const IPPROTO_IP = 0
 const IPPROTO_UDP = 17
@@ -24,6 +25,9 @@ const IP_TTL = 2
 const IP_MTU_DISCOVER = 10
 const IPV6_MTU_DISCOVER = 23
 const PMTUDISC_PROBE = 3
+/** The kernel writes the checksum at this offset of what a raw socket sends. */
+const IPV6_CHECKSUM = 7
+const UDP_CHECKSUM_OFFSET = 6
 const UDP_HEADER_BYTES = 8
 
 export interface Datagram {
@@ -52,13 +56,20 @@ export function sendUnfragmented({ from, to, port, payload, namespace, ttl }: Da
   })
 }
 
-/** Sends one IPv4 UDP packet from a port that another socket owns. The result is that of `sendUnfragmented`. */
-export function sendFromPort(sourcePort: number, { to, port, payload, ttl }: Omit<Datagram, "from" | "namespace">) {
-  // The checksum stays 0, which means none (RFC 768).
+/**
+ * Sends one UDP packet from a port that another socket owns. Without `from`, the route chooses the address. The result
+ * is that of `sendUnfragmented`.
+ */
+export function sendFromPort(sourcePort: number, datagram: Omit<Datagram, "from"> & { from?: Uint8Array }) {
+  const { from, to, port, payload, ttl } = datagram
+  const family = to.length === 4 ? AF_INET : AF_INET6
+  // The checksum stays 0, which IPv4 takes for none (RFC 768).
   const packet = Buffer.concat([Buffer.alloc(UDP_HEADER_BYTES), payload])
   for (const [at, value] of [sourcePort, port, packet.length].entries()) packet.writeUInt16BE(value, 2 * at)
-  return withSocket({ family: AF_INET, type: SOCK_RAW }, (fd) => {
+  return withSocket({ family, type: SOCK_RAW }, (fd) => {
+    if (family === AF_INET6) setsockopt(fd, IPPROTO_IPV6, IPV6_CHECKSUM, UDP_CHECKSUM_OFFSET)
     if (ttl !== undefined) setsockopt(fd, IPPROTO_IP, IP_TTL, ttl)
+    if (from) bind(fd, socketAddress(from))
     sendto(fd, packet, socketAddress(to))
   })
 }
@@ -110,6 +121,13 @@ function withSocket(
 
 export type AddressFamily = 4 | 6
 
+export interface PacketEnds {
+  source: Uint8Array
+  sourcePort: number
+  /** Null for IPv6, where raw sockets do not return the IP header. */
+  destination: Uint8Array | null
+}
+
 export interface UdpCaptureOptions {
   family: AddressFamily
   /** Destination port. */
@@ -117,8 +135,7 @@ export interface UdpCaptureOptions {
   /** 32-bit words that the UDP payload must contain, in network byte order. */
   words: readonly { offset: number; value: number }[]
   bufferBytes: number
-  /** `source` is the sender's address of four bytes; null for IPv6, where raw sockets do not return the IP header. */
-  onPacket: (payload: Uint8Array, source: Uint8Array | null, sourcePort: number) => void
+  onPacket: (payload: Uint8Array, ends: PacketEnds) => void
   /** The socket has failed and receives nothing more. */
   onFailed: (error: unknown) => void
 }
@@ -129,14 +146,39 @@ export function openUdpCapture(options: UdpCaptureOptions): DatagramReader {
   return openSocket({ family, type: SOCK_RAW | SOCK_NONBLOCK, protocol: IPPROTO_UDP }, (fd) => {
     setSocketFilter(fd, filterProgram(options))
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, options.bufferBytes)
-    return readDatagrams(fd, { onDatagram: (bytes) => deliver(options, bytes), onFailed: options.onFailed })
+    const deliver = (udp: Uint8Array, source: Uint8Array, destination: Uint8Array | null) =>
+      options.onPacket(udp.slice(UDP_HEADER_BYTES), { source, sourcePort: (udp[0]! << 8) | udp[1]!, destination })
+    if (family === AF_INET6) return readWithSenders(fd, (udp, sender) => deliver(udp, sender.slice(8, 24), null))
+    const onDatagram = (ip: Uint8Array) => deliver(ip.subarray((ip[0]! & 0xf) * 4), ip.slice(12, 16), ip.slice(16, 20))
+    return readDatagrams(fd, { onDatagram, onFailed: options.onFailed })
   })
 }
 
-function deliver({ family, onPacket }: UdpCaptureOptions, bytes: Uint8Array): void {
-  const headerBytes = family === 6 ? 0 : (bytes[0]! & 0xf) * 4
-  const sourcePort = (bytes[headerBytes]! << 8) | bytes[headerBytes + 1]!
-  onPacket(bytes.slice(headerBytes + UDP_HEADER_BYTES), family === 6 ? null : bytes.slice(12, 16), sourcePort)
+/** Datagrams of one socket before the event loop has its turn. */
+const TURN_MAX_DATAGRAMS = 64
+
+/** Bun's reader does not tell the sender. `onDatagram` gets it as a `struct sockaddr_in6`. Takes over `fd`. */
+function readWithSenders(fd: number, onDatagram: (bytes: Uint8Array, sender: Uint8Array) => void): DatagramReader {
+  let buffer: Uint8Array | undefined
+  const sender = new Uint8Array(28)
+  const read = () => {
+    buffer ??= new Uint8Array(65_536)
+    cancel = whenReadable([fd], read)
+    for (let count = 0; count < TURN_MAX_DATAGRAMS && cancel; count++) {
+      const length = recvfrom(fd, buffer, sender)
+      if (length < 0) return
+      onDatagram(buffer.subarray(0, length), sender)
+    }
+  }
+  let cancel: (() => void) | null = whenReadable([fd], read)
+  return {
+    close() {
+      if (cancel === null) return
+      cancel()
+      cancel = null
+      close(fd)
+    },
+  }
 }
 
 /** `struct sock_filter` of include/uapi/linux/filter.h: code, jump if true, jump if false, value. */

@@ -1,11 +1,36 @@
 /** A node: a host that runs the daemon. Also the cluster's status and join tokens. */
 import type { ErrorCode } from "../base/codes/codes.ts"
 import * as z from "zod"
+import { MTU_MIN_BYTES } from "../base/limits.ts"
 import { nameSchema } from "./names.ts"
 import { tunnelPathSchema, tunnelRecordSchema, tunnelViewSchema } from "./tunnel/schemas.ts"
 
 export const roleSchema = z.enum(["server", "client"])
 export type Role = z.infer<typeof roleSchema>
+
+/** What a node has found wrong with the path to a peer. */
+export const pathFaultSchema = z.object({
+  /** `used`: plain VXLAN does not serve the pair. `kept`: it does again, and the tunnel stays up a little longer. */
+  tunnel: z.enum(["used", "kept"]).optional(),
+  /** The largest MTU of a network whose frames pass, in plain and in the tunnel. */
+  mtu: z.int().min(MTU_MIN_BYTES).optional(),
+  tunnelMtu: z.int().min(MTU_MIN_BYTES).optional(),
+})
+export type PathFault = z.infer<typeof pathFaultSchema>
+
+/** The path of frames from the node that answers to one with which it shares a network. */
+export const pathViewSchema = z.object({
+  node: z.string(),
+  /** From the best to the worst. `relay` and `tls` carry WireGuard too. */
+  kind: z.enum(["vxlan", "wireguard", "relay", "tls", "connecting", "none"]),
+  /** The server that relays. */
+  via: z.string().nullable(),
+  /** `ADDR:PORT` of the peer on a direct path. */
+  endpoint: z.string().nullable(),
+  /** Why a better path is not in use, with the port to open. */
+  why: z.string().nullable(),
+})
+export type PathView = z.infer<typeof pathViewSchema>
 
 export const nodeRecordSchema = z.object({
   id: z.string().length(64),
@@ -39,6 +64,8 @@ export const nodeRecordSchema = z.object({
   mixedFamilies: z.boolean().nullish(),
   /** `--public-address`, if that is a DNS name. `publicAddress` is what the node itself has resolved. */
   publicName: z.string().nullish(),
+  /** By the peer's id. */
+  paths: z.record(z.string(), pathFaultSchema).nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */
   tunnel: tunnelRecordSchema.nullish(),
   joined: z.string(),
@@ -65,8 +92,11 @@ export const nodeViewSchema = z.object({
       publicKey: z.string(),
       path: tunnelPathSchema.optional(),
       relay: z.string().nullable().optional(),
+      tls: z.literal(true).optional(),
     })
     .optional(),
+  /** Only for a node that shares a network with the one that answers. */
+  path: pathViewSchema.optional(),
 })
 export type NodeView = z.infer<typeof nodeViewSchema>
 
@@ -115,6 +145,8 @@ export const statusViewSchema = z.object({
   backup: z.object({ newest: z.string().nullable() }).optional(),
   /** Only while this node has a tunnel. */
   tunnel: tunnelViewSchema.optional(),
+  /** By name. Older daemons do not send it. */
+  paths: z.array(pathViewSchema).optional(),
   health: z.enum(["ok", "degraded"]),
   problems: z.array(problemSchema),
 })

@@ -12,9 +12,12 @@ import { nodesWithout } from "./features.ts"
 import type { NetworkRecord, NetworkView } from "./network.ts"
 import type { NodeRecord, NodeView, Problem } from "./node.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
-import { isMemberBehindNat } from "./tunnel/usage.ts"
+import { pathsAmong } from "./paths.ts"
 
 const VLAN_TAG_BYTES = 4
+/** RFC 8200, section 5, and RFC 2131, section 2. */
+const IPV6_MTU_MIN_BYTES = 1_280
+const DHCP_MTU_MIN_BYTES = 576
 
 /** Size of the outer headers on an underlay of this node's address family, in bytes. The tunnel carries IPv4. */
 export function vxlanOverhead(node: Pick<NodeRecord, "address">, tunnelled = false): number {
@@ -36,26 +39,41 @@ export function narrowestMember(nodes: Iterable<NodeRecord>): NodeRecord | undef
   return narrowest
 }
 
+type SizedNetwork = Pick<NetworkRecord, "id" | "mtu"> & Partial<Pick<NetworkRecord, "secure" | "subnets">>
+
 /**
  * The MTU of a network's interfaces in bytes: the requested one, else what the underlay of every node with an endpoint on
- * the network can carry. `nodeId` is a node that is about to have one. A network without endpoints has the smallest MTU of
- * all members, as have all networks while a member does not know the feature `mtu_by_network`.
+ * the network, and the paths between them, can carry. `nodeId` is a node that is about to have one. A network without
+ * endpoints has the smallest MTU of all members, as have all networks while a member does not know the feature
+ * `mtu_by_network`.
  */
-export function networkMtu(
-  catalog: Catalog,
-  network: Pick<NetworkRecord, "id" | "mtu"> & Partial<Pick<NetworkRecord, "secure" | "subnets">>,
-  nodeId?: string,
-): number {
+export function networkMtu(catalog: Catalog, network: SizedNetwork, nodeId?: string): number {
   if (network.mtu !== 0) return network.mtu
+  const { widest, narrowestPath } = mtuLimits(catalog, network, nodeId)
+  return Math.min(widest, Math.max(narrowestPath, lowestMtu(network)))
+}
+
+/** The MTU that the network would have if no path were narrower than the nodes' own links. */
+export function unhinderedMtu(catalog: Catalog, network: SizedNetwork, nodeId?: string): number {
+  return network.mtu || mtuLimits(catalog, network, nodeId).widest
+}
+
+/** A narrow path does not lower the network's MTU below this. */
+export function lowestMtu({ mtu, subnets = [] }: SizedNetwork): number {
+  const hasIpv6 = subnets.length === 0 || subnets.some(({ subnet }) => isIpv6(subnet))
+  return mtu || (hasIpv6 ? IPV6_MTU_MIN_BYTES : DHCP_MTU_MIN_BYTES)
+}
+
+function mtuLimits(catalog: Catalog, { id, secure = false, subnets }: SizedNetwork, nodeId?: string) {
   const { narrowest, isByNetwork } = underlayOf(catalog)
-  const ids = isByNetwork ? new Set([...catalog.nodesOf(network.id), ...(nodeId === undefined ? [] : [nodeId])]) : []
-  const nodes = [...ids].map((id) => catalog.nodes.get(id)).filter((node) => node !== undefined)
+  const ids = isByNetwork ? new Set([...catalog.nodesOf(id), ...(nodeId === undefined ? [] : [nodeId])]) : []
+  const nodes = [...ids].map((each) => catalog.nodes.get(each)).filter((node) => node !== undefined)
   const decisive = narrowestMember(nodes) ?? narrowest
-  const tunnelled = network.secure || nodes.some(isMemberBehindNat)
-  if (!decisive) return ETHERNET_MTU_BYTES - VXLAN_OVERHEAD_V4_BYTES
+  const { usesTunnel, narrowest: narrowestPath } = pathsAmong(catalog, { secure }, nodes)
+  if (!decisive) return { widest: ETHERNET_MTU_BYTES - VXLAN_OVERHEAD_V4_BYTES, narrowestPath }
   // A VLAN tag comes on top of the MTU. VXLAN over IPv4 is fragmented then; over IPv6 the kernel drops it.
-  const needsTagRoom = network.subnets?.length === 0 && !tunnelled && isIpv6(decisive.address)
-  return overlayMtu(decisive, tunnelled) - (needsTagRoom ? VLAN_TAG_BYTES : 0)
+  const needsTagRoom = subnets?.length === 0 && !usesTunnel && isIpv6(decisive.address)
+  return { widest: overlayMtu(decisive, usesTunnel) - (needsTagRoom ? VLAN_TAG_BYTES : 0), narrowestPath }
 }
 
 interface Underlay {

@@ -56,6 +56,7 @@ export interface RouteSpec {
   source?: string
   metric?: number
   table?: number
+  mtu?: number
 }
 
 export interface Route {
@@ -69,6 +70,8 @@ export interface Route {
   table: number
   protocol: number
   type: RouteType
+  /** Left out: that of the device. */
+  mtu?: number
   /** The paths of a multipath route, whose `via` and `index` are null; empty for others. */
   paths: { via: string | null; index: number }[]
 }
@@ -102,6 +105,11 @@ function put(target: RequestTarget, type: number, flags: number, spec: RouteSpec
   if (spec.index !== undefined) writer.attributeU32(RTA_OIF, spec.index)
   if (spec.source !== undefined) writer.attributeAddress(RTA_PREFSRC, spec.source)
   if (spec.metric !== undefined) writer.attributeU32(RTA_PRIORITY, spec.metric)
+  if (spec.mtu !== undefined) {
+    const metrics = writer.nest(RTA_METRICS, 0)
+    writer.attributeU32(RTAX_MTU, spec.mtu)
+    writer.endNest(metrics)
+  }
   if (table >= 256) writer.attributeU32(RTA_TABLE, table)
   target.end()
 }
@@ -184,8 +192,14 @@ export function decodeRoute(message: ReceivedMessage): Route | null {
     else if (attributes.type === RTA_PRIORITY) route.metric = attributes.u32()
     else if (attributes.type === RTA_TABLE) route.table = attributes.u32()
     else if (attributes.type === RTA_MULTIPATH) route.paths = decodePaths(message, attributes.start, attributes.end)
+    else if (attributes.type === RTA_METRICS) route.mtu = mtuOf(attributes.nested())
   }
   return route
+}
+
+function mtuOf(metrics: AttributeReader): number | undefined {
+  while (metrics.next()) if (metrics.type === RTAX_MTU) return metrics.u32()
+  return undefined
 }
 
 /** `struct rtnexthop`: length, flags, hops, interface index. Its attributes follow. */

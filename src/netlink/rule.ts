@@ -49,7 +49,15 @@ export interface FamilyRule {
   priority: number
 }
 
-type RuleSpec = MarkRule | DestinationRule | FamilyRule
+/** Packets from the IPv4 prefix `source` that come in by `device`, or with `lo` from this host, use `table`. */
+export interface SourceRule {
+  source: string
+  device: string
+  table: number
+  priority: number
+}
+
+type RuleSpec = MarkRule | DestinationRule | SourceRule | FamilyRule
 
 export interface Rule extends Omit<MarkRule, "device"> {
   /** The incoming interface; null: any. */
@@ -65,11 +73,12 @@ export interface Rule extends Omit<MarkRule, "device"> {
 function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec) {
   const { table, priority } = spec
   const dst = "dst" in spec ? splitPrefix(spec.dst) : null
+  const source = "source" in spec ? splitPrefix(spec.source) : null
   const writer = target.begin(type, flags)
   for (const byte of [
     familyNumber("family" in spec ? spec.family : 4),
     dst?.length ?? 0,
-    0,
+    source?.length ?? 0,
     0,
     table < 256 ? table : 0,
     0,
@@ -80,6 +89,7 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
   writer.u32(0)
   writer.attributeU32(FRA_PRIORITY, priority)
   if (dst) writer.attributeAddress(FRA_DST, dst.address)
+  if (source) writer.attributeAddress(FRA_SRC, source.address)
   if ("device" in spec && spec.device !== undefined) writer.attributeString(FRA_IIFNAME, spec.device)
   if ("mark" in spec) {
     writer.attributeU32(FRA_FWMARK, spec.mark)

@@ -93,9 +93,13 @@ function putList<T>(
   writer.endNest(list)
 }
 
-function putPeer(writer: MessageWriter, { publicKey, remove, endpoint, keepaliveSeconds, allowedIps }: PeerChange) {
+function putPeer(writer: MessageWriter, change: PeerChange) {
+  const { publicKey, remove, endpoint, keepaliveSeconds, allowedIps, keepIps } = change
   writer.attributeBytes(PEER.key, Buffer.from(publicKey, "base64"))
-  writer.attributeU32(PEER.flags, (remove ? PEER_FLAG.remove : 0) | (allowedIps ? PEER_FLAG.replaceAllowedIps : 0))
+  writer.attributeU32(
+    PEER.flags,
+    (remove ? PEER_FLAG.remove : 0) | (allowedIps && !keepIps ? PEER_FLAG.replaceAllowedIps : 0),
+  )
   if (endpoint) {
     const { address, port } = splitEndpoint(endpoint)
     writer.attributeBytes(PEER.endpoint, socketAddress(ipBytes(address), port))

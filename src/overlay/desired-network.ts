@@ -18,7 +18,8 @@ import { IPV4_GROUPS, isRouter } from "../model/routes.ts"
 import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
 import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS, WIRE_PORT_FLAGS } from "./operations.ts"
-import { vtepOf, vxlanPortOf } from "../model/tunnel/usage.ts"
+import { vtepOf } from "../model/paths.ts"
+import { vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /**
  * The node that a state is computed for. `absent` names its endpoints whose workload namespace is gone: they get no
@@ -77,7 +78,7 @@ export function networkBase(
   if (!network || !node) return null
   const gateways = gatewayAddresses(network)
   const first = gateways[0]
-  const vtep = vtepOf(network, node, node)
+  const vtep = vtepOf(catalog, network, node, node)
   if (vtep === null) return null
   return {
     networkId,
@@ -110,7 +111,7 @@ export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecor
   const self = catalog.nodes.get(nodeId)
   const network = catalog.networks.get(endpoint.networkId)
   if (node?.state !== "member" || !self || !network) return null
-  const vtep = vtepOf(network, self, node)
+  const vtep = vtepOf(catalog, network, self, node)
   if (vtep === null) return null
   const { mac, linkLocal } = endpoint
   const ips = addressesOf(endpoint).map(bareIp)

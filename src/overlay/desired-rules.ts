@@ -1,7 +1,7 @@
 /** The rules that this node should have: the anti-spoof rules of bridge ports and the host's firewall. */
 import { VXLAN_PORT } from "../base/limits.ts"
 import type { Catalog } from "../model/catalog.ts"
-import { bareIp } from "../model/addresses/ip.ts"
+import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import type { EgressState, NetworkState, PortState } from "../model/dataplane.ts"
 import type {
@@ -14,7 +14,8 @@ import type {
 } from "../model/firewall.ts"
 import type { HostFacts } from "../model/observed.ts"
 import { guardedDevices } from "./egress-ipv4.ts"
-import { clusterUsesTunnel, vxlanPortOf } from "../model/tunnel/usage.ts"
+import { clusterUsesTunnel, usesOnlyTunnel } from "../model/paths.ts"
+import { vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /** The frames that a network's ports may send. */
 export function networkAntiSpoof(
@@ -67,13 +68,18 @@ export function desiredFirewall(
   facts: HostFacts,
   published: readonly PublishedPort[] = [],
   ipv6: NonNullable<FirewallState["egress"]>["ipv6"] = null,
+  /** That of this node's VTEP. */
+  family?: Family,
 ): FirewallState {
   const members = [...catalog.nodes.values()]
-    .filter((node) => node.state === "member" && !node.nat)
+    .filter((node) => node.state === "member" && !usesOnlyTunnel(catalog, node))
     .map((node) => node.address)
+    .filter((address) => family === undefined || familyOf(address) === family)
   const vnis = [...catalog.networks.values()].map(({ vni }) => vni)
   return {
-    vxlan: hasNetworks ? { port: VXLAN_PORT, vnis: vnis.sort((a, b) => a - b), members: members.sort() } : null,
+    vxlan: hasNetworks
+      ? { port: VXLAN_PORT, vnis: vnis.sort((a, b) => a - b), members: [...new Set(members)].sort() }
+      : null,
     ...(clusterUsesTunnel(catalog) && { tunnel: true }),
     egress: egress && {
       subnet: formatCidr(subnetOf(parseInterfaceAddress(egress.address))),

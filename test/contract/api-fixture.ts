@@ -264,6 +264,7 @@ async function makeNode(store: Store, runDir: string): Promise<Pick<Fixture, "no
   }
   const services: Services = {
     node,
+    paths: { views: () => [] },
     probes: { probe: async () => [] },
     pinger: {
       ping: async (request, onLine = () => {}) => {

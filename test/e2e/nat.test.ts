@@ -144,7 +144,7 @@ describeAsRoot("nodes behind NAT", () => {
     await hub.resume({ extra: ["--public-address", address] })
     await until(() => loadIdentity(laptop.dataDir)!.servers.includes(`${address}:8300`), "the node has the address")
     laptopRouter.run(`iptables -A FORWARD -d ${hub.address} -j DROP`)
-    await laptop.launch(["join"])
+    await laptop.launch(["join", "--no-fallback"])
     await until(() => laptop.status().cluster.leader === "hub", "the node is connected")
     const sessionLost = `${laptop.status().tunnel!.publicKey}\t0`
     await until(() => wgShow(hub, "latest-handshakes").includes(sessionLost), "the server begins handshakes")

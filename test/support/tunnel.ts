@@ -88,6 +88,41 @@ export function untilPath(from: TestNode, to: TestNode, path: TunnelPath): Promi
   )
 }
 
+/** Waits until both ends show this path to each other, such as `relay hub`. */
+export async function untilPair(a: TestNode, b: TestNode, wanted: string): Promise<void> {
+  const shown = (from: TestNode, to: TestNode) => {
+    const { kind, via } = from.status().paths?.find(({ node }) => node === to.name) ?? {}
+    return [kind, via].filter(Boolean).join(" ")
+  }
+  await until(
+    () => shown(a, b) === wanted && shown(b, a) === wanted,
+    () =>
+      `${a.name} and ${b.name} use ${wanted}: ${a.try("status").stdout}${b.try("status").stdout}${a.daemon?.stderr}`,
+    WAIT_MS,
+  )
+}
+
+/** Adds a rule to the host's INPUT chain, after ovl's, and returns the function that removes it. */
+export function dropInput({ machine }: TestNode, match: string, program = "iptables"): () => void {
+  machine.run(`${program} -A INPUT ! -i lo ${match} -j DROP`)
+  return () => void machine.run(`${program} -D INPUT ! -i lo ${match} -j DROP`)
+}
+
+/** Whether a megabyte of TCP arrives from one workload at another. */
+export async function carriesTcp(from: TestNode, sender: string, to: TestNode, receiver: string): Promise<boolean> {
+  const inside = (node: TestNode, name: string, script: string) =>
+    node.machine.start(["nsenter", `--net=${node.endpoint(name).netns}`, "timeout", "15", "sh", "-c", script])
+  const port = nextPort++
+  const server = inside(to, receiver, `busybox nc -l -p ${port} < /dev/zero | head -c 1000000 | wc -c`)
+  const send = `head -c 1000000 /dev/zero | busybox nc ${addressOf(to, receiver)} ${port} > /dev/null 2>&1`
+  const client = inside(from, sender, `until ${send}; do sleep 0.05; done`)
+  const { stdout } = await server.ended
+  client.signal("SIGKILL")
+  return stdout.trim() === "1000000"
+}
+
+let nextPort = 7_000
+
 /** The lines of `wg show ovl-wg WHAT`, sorted. */
 export function wgShow({ machine }: TestNode, what: string): string[] {
   return machine.run(`wg show ovl-wg ${what}`).trim().split("\n").sort()

@@ -7,6 +7,7 @@ import { egressDevice, hiddenNamespace, VXLAN_NAME } from "../../model/dataplane
 import type { CapturePart } from "../../model/diagnostics/capture.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoint.ts"
 import type { NetworkRecord } from "../../model/network.ts"
+import { isTunnelled } from "../../model/paths.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { portName } from "../../overlay/port-name.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
@@ -108,8 +109,13 @@ export function hasTunnelledFrames(
   { networkIds, endpointIds }: CapturePart,
 ): boolean {
   const ids = [...networkIds, ...endpointIds.flatMap((id) => catalog.endpoints.get(id)?.networkId ?? [])]
-  const isBehindNat = (id: string) => catalog.nodes.get(id)?.nat
-  return ids.some((id) => catalog.networks.get(id)?.secure || [nodeId, ...catalog.nodesOf(id)].some(isBehindNat))
+  const networks = ids.flatMap((id) => catalog.networks.get(id) ?? [])
+  const self = catalog.nodes.get(nodeId)
+  const isInTunnel = (network: NetworkRecord, id: string) => {
+    const node = catalog.nodes.get(id)
+    return self !== undefined && node !== undefined && isTunnelled(catalog, network, self, node)
+  }
+  return networks.some((network) => [nodeId, ...catalog.nodesOf(network.id)].some((id) => isInTunnel(network, id)))
 }
 
 /** All packets of the tunnel: nothing in them tells their network or content. */

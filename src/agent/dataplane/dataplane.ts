@@ -221,6 +221,7 @@ export class DataPlane {
     if (source === "disk") return this.#restoreFromCache()
     if (batch.snapshot && !this.#reconciler.additiveOnly) this.#followRemoteEndpoints()
     if (batch.snapshot || this.#programmed.needsReconcile(batch.changes)) return this.reconcile()
+    if (this.#programmed.hasNewPaths(batch.changes)) this.#followRemoteEndpoints()
     if (batch.changes.some((change) => this.#isLeftToReconcile(change))) this.#timer.requestReconcile()
     for (const { type, value } of batch.changes) {
       if (type !== "endpoint" || value?.nodeId !== this.#o.nodeId) continue

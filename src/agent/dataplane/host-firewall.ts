@@ -12,7 +12,8 @@ import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
 import type { AgentContext } from "../components.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import type { Repair } from "./repair-tracker.ts"
-import { addressingOf, clusterUsesTunnel } from "../../model/tunnel/usage.ts"
+import { addressingOf, clusterUsesTunnel } from "../../model/paths.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 
 /** Rules listed in the report of one repair. */
 export const REPORTED_RULES_MAX = 5
@@ -99,7 +100,7 @@ export class HostFirewall {
     const { catalog } = this.#o
     const version = catalog.nodesVersion + catalog.networksVersion
     if (version === this.#cluster?.version) return this.#cluster
-    const members = [...catalog.nodes.values()].map(addressingOf)
+    const members = [...catalog.nodes.values()].map((node) => addressingOf(catalog, node))
     const usesTunnel = clusterUsesTunnel(catalog)
     const text = `${members} ${[...catalog.networks.values()].map(({ vni }) => vni)} ${usesTunnel}`
     const generation = text === this.#cluster?.text ? this.#cluster.generation : version
@@ -144,7 +145,8 @@ export class HostFirewall {
           sources: egressSources(facts, nodeAddress),
         }
       : null
-    const rules = desiredFirewall(catalog, networks, bridge, facts, egress ? this.#wantedPorts() : [], ipv6)
+    const published = egress ? this.#wantedPorts() : []
+    const rules = desiredFirewall(catalog, networks, bridge, facts, published, ipv6, familyOf(nodeAddress))
     const dropped = formerOwners(catalog, this.#o.nodeId)
     return dropped.length > 0 ? { ...rules, formerOwners: dropped } : rules
   }

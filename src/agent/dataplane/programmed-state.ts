@@ -25,7 +25,7 @@ import {
   removeNetwork,
   removePort,
 } from "../../overlay/operations.ts"
-import { addressingOf, isTunnelled } from "../../model/tunnel/usage.ts"
+import { addressingOf, isTunnelled } from "../../model/paths.ts"
 import type { NodeRecord } from "../../model/node.ts"
 
 interface ProgrammedNetwork {
@@ -40,6 +40,12 @@ interface ProgrammedNetwork {
   ports: Map<string, string>
   /** FDB and neighbour rows of each remote endpoint. */
   peers: Map<string, PeerState>
+}
+
+interface Addressing {
+  key: string
+  tunnel: string | undefined
+  isPlain: boolean
 }
 
 /** Reads the MTU of an interface in a workload; undefined if it does not exist. */
@@ -57,8 +63,8 @@ export class ProgrammedState {
    */
   egressIpv6: string | null = null
   #egressMtu = 0
-  /** The record of each node when its rows were last written. */
-  readonly #nodes = new Map<string, NodeRecord>()
+  /** How each node was addressed when its rows were last written. */
+  #nodes = new Map<string, Addressing>()
   readonly #catalog: Catalog
   readonly #nodeId: string
   readonly #mtuOf: MtuOf
@@ -100,29 +106,42 @@ export class ProgrammedState {
   }
 
   recordNodes(): void {
-    this.#nodes.clear()
-    for (const node of this.#catalog.nodes.values()) this.#nodes.set(node.id, node)
+    this.#nodes = new Map(this.#catalog.nodes.values().map((node) => [node.id, this.#addressing(node)]))
+  }
+
+  #addressing(node: NodeRecord): Addressing {
+    const self = this.#catalog.nodes.get(this.#nodeId) ?? node
+    const isPlain = !isTunnelled(this.#catalog, { secure: false }, self, node)
+    return { key: addressingOf(this.#catalog, node), tunnel: node.tunnel?.address, isPlain }
   }
 
   /** True for a change that affects many rows: a node's address or membership. */
   needsReconcile(changes: readonly Change[]): boolean {
-    return changes.some((change) => change.type === "node" && this.#nodeMoved(change.id))
+    if (!changes.some(({ type }) => type === "node")) return false
+    return this.#nodes.entries().some(([id, before]) => this.#nodeMoved(id, before))
   }
 
-  #nodeMoved(id: string): boolean {
-    const before = this.#nodes.get(id)
+  #nodeMoved(id: string, before: Addressing): boolean {
     const node = this.#catalog.nodes.get(id)
-    if (before === undefined) return false
-    if (node === undefined || addressingOf(before) !== addressingOf(node)) return true
+    if (node === undefined || before.key !== addressingOf(this.#catalog, node)) return true
     // All nodes get tunnel addresses at once, usually before any row needs them.
-    return before.tunnel?.address !== node.tunnel?.address && this.#hasTunnelledEndpoint(node)
+    return before.tunnel !== node.tunnel?.address && this.#hasTunnelledEndpoint(node)
   }
 
   #hasTunnelledEndpoint(node: NodeRecord): boolean {
     const self = this.#catalog.nodes.get(this.#nodeId) ?? node
     return this.#catalog.endpointsOfNode(node.id).some(({ networkId }) => {
       const network = this.#catalog.networks.get(networkId)
-      return network !== undefined && isTunnelled(network, self, node)
+      return network !== undefined && isTunnelled(this.#catalog, network, self, node)
+    })
+  }
+
+  /** True if the frames to a node enter or leave the tunnel, for which `rowOperations` has the changes. */
+  hasNewPaths(changes: readonly Change[]): boolean {
+    if (!changes.some(({ type }) => type === "node")) return false
+    return this.#catalog.nodes.values().some((node) => {
+      const [before, now] = [this.#nodes.get(node.id), this.#addressing(node)]
+      return before?.key === now.key && before.isPlain !== now.isPlain
     })
   }
 
@@ -194,7 +213,7 @@ export class ProgrammedState {
     return isNodeChange ? [...operations, ...this.#followEgressMtu()] : operations
   }
 
-  /** As `operationsFor`, after a snapshot has replaced the catalog; only for the rows of remote endpoints. */
+  /** As `operationsFor`, after a snapshot or a change of paths; only for the rows of remote endpoints. */
   rowOperations(): Operation[] {
     return [...this.networks].flatMap(([networkId, { peers }]) => {
       const gone = [...peers.keys()].filter((id) => !this.#catalog.endpoints.has(id))

@@ -40,6 +40,8 @@ export interface EndpointOptions
   reservations: Pick<Reservations, "holds">
   /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
   tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
+  /** Waits until the paths to the networks' nodes are chosen. */
+  settlePaths?: (networkIds: readonly string[]) => Promise<void>
 }
 
 export class EndpointAllocator {
@@ -152,6 +154,7 @@ export class EndpointAllocator {
       const records = await this.#withResources(this.#withKnownFields(specs), egress, (wanted, reserved) =>
         this.records.create(wanted, () => this.egress.reportSubnet(reserved)),
       )
+      await this.#o.settlePaths?.(networkIds)
       await tunnel?.awaitHandshakes(networkIds)
       return records
     } finally {

@@ -4,8 +4,7 @@ import { VXLAN_PORT } from "../../base/limits.ts"
 import { openUdpCapture, sendUnfragmented } from "../../linux/ip-sockets.ts"
 import { PROBE_BUFFER_BYTES } from "./limits.ts"
 import type { Log } from "../../base/log.ts"
-import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
-import { formatIpv4 } from "../../model/addresses/ipv4.ts"
+import { type Family, familyOf, ipBytes, ipText } from "../../model/addresses/ip.ts"
 import { PROBE_WORDS } from "../../model/diagnostics/probe-packet.ts"
 import type { DatagramReader } from "../../linux/readable.ts"
 
@@ -17,8 +16,7 @@ export interface ProbeSocket {
   close(): void
 }
 
-/** `source` is null if unknown. */
-export type OnProbePacket = (payload: Uint8Array, source: string | null) => void
+export type OnProbePacket = (payload: Uint8Array, source: string) => void
 
 /** Never throws: without IPv6 or raw sockets, probes of that family are not received, and the log says so. */
 export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket {
@@ -35,7 +33,7 @@ export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket 
           port: VXLAN_PORT,
           words: PROBE_WORDS,
           bufferBytes: PROBE_BUFFER_BYTES,
-          onPacket: (payload, source) => onPacket(payload, source && textOf(source)),
+          onPacket: (payload, { source }) => onPacket(payload, ipText(source)),
           onFailed: failed,
         }),
       ]
@@ -46,6 +44,7 @@ export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket 
   })
   return {
     send: (from, to, payload) => {
+      if (familyOf(from) !== familyOf(to)) return "EAFNOSUPPORT"
       try {
         return sendUnfragmented({ from: ipBytes(from), to: ipBytes(to), port: VXLAN_PORT, payload })
       } catch (error) {
@@ -57,8 +56,4 @@ export function openProbeSocket(onPacket: OnProbePacket, log: Log): ProbeSocket 
       for (const capture of captures) capture.close()
     },
   }
-}
-
-function textOf(source: Uint8Array): string {
-  return formatIpv4(new DataView(source.buffer, source.byteOffset).getUint32(0))
 }

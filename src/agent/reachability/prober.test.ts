@@ -49,7 +49,7 @@ type Packet = { from: string; to: string; size: number; probe: Probe }
 let clock: QuickClock
 let rounds: RequestRelay
 let targets: Map<string, NodeRequests>
-let receivers: Map<string, (payload: Uint8Array, source: string | null) => void>
+let receivers: Map<string, (payload: Uint8Array, source: string) => void>
 let sent: Packet[]
 /** Nodes that cannot receive probes. */
 let deaf: Set<string>
@@ -181,7 +181,7 @@ test("finds the largest frame that passes, whichever direction is the narrower o
 
 test("answers only members, and only packets from their own address", async () => {
   const receiver = receivers.get(ADDRESS[B]!)!
-  const ask = (given: Partial<Probe>, source: string | null) => {
+  const ask = (given: Partial<Probe>, source: string) => {
     sent.length = 0
     const probe: Probe = {
       kind: "ask",
@@ -198,7 +198,6 @@ test("answers only members, and only packets from their own address", async () =
     return sent.map(({ to }) => to)
   }
   expect(ask({}, ADDRESS[A]!)).toEqual([ADDRESS[A]!])
-  expect(ask({}, null)).toEqual([ADDRESS[A]!])
   expect(ask({}, ADDRESS[STRANGER]!)).toEqual([])
   expect(ask({ from: STRANGER }, ADDRESS[STRANGER]!)).toEqual([])
   expect(ask({ to: A }, ADDRESS[A]!)).toEqual([])

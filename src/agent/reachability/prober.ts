@@ -17,6 +17,8 @@ import {
   probeClusterTag,
   probeNodeTag,
 } from "../../model/diagnostics/probe-packet.ts"
+import { mayBePlain } from "../../model/paths.ts"
+import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
 import { overlayMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
@@ -42,10 +44,15 @@ export interface ProbeOptions {
   full?: number
   /** Search the largest payload that passes where full frames are lost. */
   largest?: boolean
+  /** An earlier result of the search, by node id, which is tried first. */
+  known?: (nodeId: string) => number | undefined
+  /** Ids of nodes that are not asked through the leader if they are silent. */
+  withoutRound?: ReadonlySet<string>
 }
 
-/** Tries of each size in the search. */
+/** Tries of each size in the search, and of its result: random loss must not pass for a narrow path. */
 const SEARCH_TRIES = 2
+const CONFIRM_TRIES = 8
 
 export class Prober {
   readonly #o: ProberOptions
@@ -75,12 +82,23 @@ export class Prober {
 
   /** Takes milliseconds if all is well, seconds if not. Never rejects. Views are in the order of the nodes. */
   async probe(all: readonly NodeRecord[], options: ProbeOptions = {}): Promise<ProbeView[]> {
-    // With NAT at either end no VXLAN crosses the underlay. The tunnel checks its own paths.
-    const nodes = this.#o.catalog.nodes.get(this.#o.nodeId)?.nat ? [] : all.filter(({ nat }) => !nat)
+    // The tunnel checks its own paths.
+    const { catalog, nodeId } = this.#o
+    const self = catalog.nodes.get(nodeId)
+    const nodes = all.filter((node) => !self || mayBePlain(catalog, self, node))
     const views: ProbeView[] = []
     for (let at = 0; at < nodes.length && !this.#closed; at += PROBE_PEERS_AT_ONCE_MAX)
       views.push(...(await this.#probeSome(nodes.slice(at, at + PROBE_PEERS_AT_ONCE_MAX), options)))
     return views
+  }
+
+  /** The largest payload that passes the tunnel to the node; null if `full` does, or that is unknown. Never rejects. */
+  async largestInTunnel(node: NodeRecord, full: number, known?: number): Promise<number | null> {
+    if (!node.tunnel) return null
+    const attempt = new ProbeAttempt({ ...node, address: node.tunnel.address }, randomHex(this.#o.random, 16), full)
+    await this.#ask(this.#begin(attempt), SEARCH_TRIES)
+    this.#attempts.delete(attempt.key)
+    return this.#largest(attempt, known)
   }
 
   /** Sends probes to the requester, then returns what was received from it. */
@@ -104,7 +122,7 @@ export class Prober {
     const round = randomHex(this.#o.random, 16)
     const attempts = nodes.map((node) => this.#begin(new ProbeAttempt(node, round, fullFor(node))))
     await Promise.all(attempts.map((attempt) => this.#ask(attempt, PROBE_TRIES_MAX)))
-    const silent = attempts.filter(({ small }) => !small)
+    const silent = attempts.filter(({ small, node }) => !small && !options.withoutRound?.has(node.id))
     if (silent.length > 0) {
       this.#rounds = this.#rounds.then(() => this.#requestProbes(round, silent))
       await this.#rounds
@@ -112,7 +130,7 @@ export class Prober {
     for (const { key } of attempts) this.#attempts.delete(key)
     return Promise.all(
       attempts.map(async (attempt) => {
-        const largest = options.largest ? await this.#largest(attempt) : null
+        const largest = options.largest ? await this.#largest(attempt, options.known?.(attempt.node.id)) : null
         const received = this.#received.get(round, probeNodeTag(attempt.node.id))
         return attempt.view(received, largest, this.#socket.canReceive(attempt.node.address))
       }),
@@ -158,31 +176,37 @@ export class Prober {
     }
   }
 
-  /** Largest payload that passes both ways; null if full frames pass, or not even small ones. */
-  async #largest({ node, full, small, fullThere, fullBack, complete }: ProbeAttempt): Promise<number | null> {
+  /** Largest payload that passes both ways; null if full frames pass, not even small ones, or the result is in doubt. */
+  async #largest({ node, full, small, fullThere, fullBack, complete }: ProbeAttempt, known?: number) {
     if (!small || complete) return null
-    let passes = PROBE_SMALL_BYTES
-    let fails = full
-    while (fails - passes > 1 && !this.#closed) {
-      const attempt = new ProbeAttempt(node, randomHex(this.#o.random, 16), Math.floor((passes + fails) / 2))
+    const passes = async (size: number, tries: number) => {
       // A direction that full-size frames pass needs no search.
-      Object.assign(attempt, { fullThere, fullBack })
-      this.#begin(attempt)
-      await this.#ask(attempt, SEARCH_TRIES)
+      const attempt = Object.assign(new ProbeAttempt(node, randomHex(this.#o.random, 16), size), {
+        fullThere,
+        fullBack,
+      })
+      await this.#ask(this.#begin(attempt), tries)
       this.#attempts.delete(attempt.key)
-      if (attempt.complete) passes = attempt.full
-      else fails = attempt.full
+      return attempt.complete
     }
-    return passes
+    const isLimit = async (size: number) => !(await passes(size + 1, CONFIRM_TRIES)) && passes(size, CONFIRM_TRIES)
+    if (known !== undefined && known < full && (await isLimit(known))) return known
+    let [low, high] = [PROBE_SMALL_BYTES, full]
+    while (high - low > 1 && !this.#closed) {
+      const size = Math.floor((low + high) / 2)
+      if (await passes(size, SEARCH_TRIES)) low = size
+      else high = size
+    }
+    return (await isLimit(low)) ? low : null
   }
 
-  #receive(payload: Uint8Array, source: string | null): void {
+  #receive(payload: Uint8Array, source: string): void {
     const { clusterId, nodeId, clock } = this.#o
     const probe = decodeProbe(payload)
     if (probe === null || this.#closed) return
     if (probe.cluster !== probeClusterTag(clusterId) || probe.to !== probeNodeTag(nodeId)) return
     const node = this.#member(probe.from)
-    if (!node || node.id === nodeId || (source !== null && source !== node.address)) return
+    if (!node || node.id === nodeId || (source !== node.address && source !== node.tunnel?.address)) return
     if (probe.kind === "answer") {
       this.#attempts.get(attemptKey(probe.round, probe.from))?.take(probe, clock.monotonic(), clock.now())
       return
@@ -190,7 +214,8 @@ export class Prober {
     const isFull = probe.size > PROBE_SMALL_BYTES
     this.#received.record(probe.round, probe.from, isFull ? { full: true } : { small: true })
     const { round, size, other } = probe
-    if (this.#answerRate.take()) this.#sendOne(node, { kind: "answer", round, size: other, other: size })
+    if (this.#answerRate.take())
+      this.#sendOne({ ...node, address: source }, { kind: "answer", round, size: other, other: size })
   }
 
   /** Sends a small and a full-size request, and a small one for a full-size answer. Returns the first error. */
@@ -209,7 +234,8 @@ export class Prober {
     const self = catalog.nodes.get(nodeId)
     if (!self) return "this node's record has not arrived yet"
     const probe = { ...what, cluster: clusterId, from: nodeId, to: node.id, time: clock.now() }
-    return this.#socket.send(self.address, node.address, encodeProbe(probe))
+    const from = isInTunnelRange(node.address) && self.tunnel ? self.tunnel.address : self.address
+    return this.#socket.send(from, node.address, encodeProbe(probe))
   }
 
   /** The MTU of a network on which only this node and the other one have endpoints. */

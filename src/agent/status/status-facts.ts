@@ -1,7 +1,7 @@
 /** Input of `statusView`. */
 import type { OvlError } from "../../base/errors.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import type { NodeView, Problem } from "../../model/node.ts"
+import type { NodeView, PathView, Problem } from "../../model/node.ts"
 import type { RaftView } from "../../model/raft.ts"
 import type { ClusterInfo } from "../../cluster/cluster.ts"
 import type { ReplicationStatus } from "../../store/replication.ts"
@@ -36,6 +36,7 @@ export interface StatusFacts {
   components: Record<string, Problem[]>
   /** Null or left out: this node has no tunnel. */
   tunnel?: TunnelView | null
+  paths?: PathView[]
   /** Left out: no backups are scheduled here. */
   backup?: { newest: string | null }
   /** Why the cluster did not answer. */

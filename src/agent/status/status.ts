@@ -2,6 +2,7 @@
 import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Problem, StatusView } from "../../model/node.ts"
+import { networkUsesTunnel } from "../../model/paths.ts"
 import { narrowestMember, nodeView, overlayMtu } from "../../model/views.ts"
 import { encryptionProblems, overlapProblems, versionProblems } from "./catalog-problems.ts"
 import type { StatusFacts } from "./status-facts.ts"
@@ -23,7 +24,7 @@ export interface HealthOptions {
   identity: Identity
   components: Pick<Components, "problems" | "measures">
   /** The parts of the document that components fill in. */
-  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "backup">
+  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "paths" | "backup">
 }
 
 export function nodeHealth(options: HealthOptions): Health {
@@ -103,6 +104,7 @@ export function statusView(facts: StatusFacts): StatusView {
     },
     ...(facts.backup && { backup: facts.backup }),
     ...(facts.tunnel && { tunnel: facts.tunnel }),
+    paths: facts.paths ?? [],
     health:
       leader === null || !facts.kernel.inSync || problems.some(({ level }) => level === "error") ? "degraded" : "ok",
     problems,
@@ -124,9 +126,8 @@ export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
 /** Networks whose MTU has become too large for the underlay. */
 function mtuProblems({ catalog }: StatusFacts): Problem[] {
   const narrowest = narrowestMember(catalog.nodes.values())
-  const isTunnelled = ({ id, secure }: NetworkRecord) =>
-    secure || [...catalog.nodesOf(id)].some((nodeId) => catalog.nodes.get(nodeId)?.nat)
-  const fits = (network: NetworkRecord) => (narrowest ? overlayMtu(narrowest, isTunnelled(network)) : MTU_MAX_BYTES)
+  const fits = (network: NetworkRecord) =>
+    narrowest ? overlayMtu(narrowest, networkUsesTunnel(catalog, network)) : MTU_MAX_BYTES
   const tooWide = [...catalog.networks.values()].filter((network) => network.mtu > 0 && network.mtu > fits(network))
   return tooWide.map(
     (network): Problem => ({

@@ -24,6 +24,7 @@ export class DeviceSync {
   /** Times of the handshakes that the device's previous key made, by peer. */
   #staleHandshakes = new Map<string, number>()
   #observed: ObservedDevice = { privateKey: null, port: 0, peers: [] }
+  #byAddress: Map<string, ObservedPeer> | null = null
   #settings: LinkSettings | null = null
 
   constructor(options: DeviceSyncOptions) {
@@ -34,6 +35,12 @@ export class DeviceSync {
   hasSession(publicKey: string): boolean {
     const time = this.peers.get(publicKey)?.lastHandshake ?? 0
     return time > 0 && time !== this.#staleHandshakes.get(publicKey)
+  }
+
+  /** The peer that has this tunnel address, as last read. */
+  peerAt(address: string): ObservedPeer | undefined {
+    this.#byAddress ??= new Map(this.peers.values().flatMap((peer) => peer.allowedIps.map((prefix) => [prefix, peer])))
+    return this.#byAddress.get(`${address}/32`)
   }
 
   /** Creates the device if it is missing. Reads the kernel only if the settings are new, or with `recheck`. */
@@ -53,6 +60,7 @@ export class DeviceSync {
   /** Call after `syncLink`. */
   async read(): Promise<void> {
     this.#observed = await this.device!.read()
+    this.#byAddress = null
     this.peers = new Map(this.#observed.peers.map((peer) => [peer.publicKey, peer]))
   }
 

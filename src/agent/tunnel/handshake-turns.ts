@@ -8,6 +8,8 @@ import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
 export const SECOND_TURN_MS = 400
 /** Retry times after the first attempt, for a node behind NAT whose peer cannot initiate. */
 export const RESTARTS_AFTER_MS = [400, 1_200, 3_000]
+/** The same after a probe has verified an endpoint. The ends take turns. */
+export const RESTARTS_WHEN_VERIFIED_MS = { first: [0, ...RESTARTS_AFTER_MS], second: [800, 2_000, 4_000] }
 
 interface Attempt {
   since: number
@@ -15,6 +17,7 @@ interface Attempt {
   instance: string
   /** The endpoint for which the peer was created again. */
   redirectedTo?: string | null
+  verified?: { endpoint: string | null; since: number; restarts: number }
 }
 
 export class HandshakeTurns {
@@ -33,9 +36,8 @@ export class HandshakeTurns {
       const attempt = known?.instance === peer.instance ? known : { since: now, restarts: 0, instance: peer.instance }
       this.#attempts.set(peer.publicKey, attempt)
       // A peer whose device was recreated has lost the session and this node's endpoint.
-      if (peer.turn === "only" && known && (known !== attempt || takeRestart(attempt, present, now)))
-        restart.add(peer.publicKey)
-      if (peer.turn === "only" && present && takeRedirect(attempt, peer, present)) restart.add(peer.publicKey)
+      const hasNewDevice = peer.turn === "only" && known && known !== attempt
+      if (hasNewDevice || (present && takeAnyRestart(attempt, peer, present, now))) restart.add(peer.publicKey)
       const waits = peer.turn === "second" && !present?.keepaliveSeconds && now - attempt.since < SECOND_TURN_MS
       return waits ? { ...peer, keepaliveSeconds: 0 } : peer
     })
@@ -43,10 +45,25 @@ export class HandshakeTurns {
   }
 }
 
-function takeRestart(attempt: Attempt, present: ObservedPeer, now: number): boolean {
-  const due = RESTARTS_AFTER_MS.filter((after) => now - attempt.since >= after).length
-  if (present.lastHandshake > 0 || due === attempt.restarts) return false
-  attempt.restarts = due
+function takeAnyRestart(attempt: Attempt, peer: DesiredPeer, present: ObservedPeer, now: number): boolean {
+  const { endpoint, isVerified, turn } = peer
+  if (isVerified) {
+    if (attempt.verified?.endpoint !== endpoint) attempt.verified = { endpoint, since: now, restarts: 0 }
+    const times = RESTARTS_WHEN_VERIFIED_MS[turn === "second" ? turn : "first"]
+    return takeRestart(attempt.verified, times, present, now)
+  }
+  attempt.verified = undefined
+  if (turn !== "only") return false
+  const isDue = takeRestart(attempt, RESTARTS_AFTER_MS, present, now)
+  return (isVerified === undefined && takeRedirect(attempt, peer, present)) || isDue
+}
+
+type Series = Pick<Attempt, "since" | "restarts">
+
+function takeRestart(series: Series, times: readonly number[], present: ObservedPeer, now: number): boolean {
+  const due = times.filter((after) => now - series.since >= after).length
+  if (present.lastHandshake > 0 || due === series.restarts) return false
+  series.restarts = due
   return true
 }
 

@@ -6,7 +6,7 @@ import type { Clock } from "../../base/clock.ts"
 import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import type { DeviceSync } from "./device-sync.ts"
 import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts"
-import type { NatTraversal } from "./nat-traversal.ts"
+import type { PathFinder } from "./path-finder.ts"
 
 const HELLO_INTERVAL_MS = 9_000
 /** Hello interval after an unanswered hello, and during NAT traversal. */
@@ -18,7 +18,7 @@ const FRAME_HEADER_BYTES = 22
 
 export interface HelloExchangeOptions {
   main: Pick<DeviceSync, "peers" | "hasSession">
-  traversal: NatTraversal
+  finder: PathFinder
   /** Sends to a tunnel address. Never throws. */
   send: (address: string, payload: Uint8Array) => void
   clock: Clock
@@ -48,13 +48,19 @@ export class HelloExchange {
     return series.full.lost > HELLOS_LOST_MAX ? "full-size" : null
   }
 
+  /** Whether the last full-size hello was answered. */
+  passesFullSize(nodeId: string): boolean {
+    const full = this.#series.get(nodeId)?.full
+    return full !== undefined && full.lost === 0 && Number.isFinite(full.sentAt)
+  }
+
   /** True if a hello was repeated, so that the next tick should come soon. */
   get isRetrying(): boolean {
     return this.#series.values().some(({ small, full }) => small.lost > 1 || full.lost > 1)
   }
 
   tick(topology: Topology): void {
-    const { main, traversal } = this.#o
+    const { main, finder } = this.#o
     if (topology !== this.#topology)
       this.#byAddress = new Map(topology.peers.map((peer) => [peer.tunnel.address, peer]))
     this.#topology = topology
@@ -65,8 +71,7 @@ export class HelloExchange {
       const known = before.get(peer.id)
       const series = known?.mtu === peer.mtu ? known : { mtu: peer.mtu, small: newSeries(), full: newSeries() }
       this.#series.set(peer.id, series)
-      const isUrgent = traversal.isSearching(peer.id) || (traversal.hasPairs && peer.id === topology.relayId)
-      this.#ask(peer, series, isUrgent)
+      this.#ask(peer, series, finder.needsHellos(peer.id))
     }
   }
 
@@ -86,12 +91,10 @@ export class HelloExchange {
   }
 
   receive(bytes: Uint8Array, source: string): void {
-    const { traversal } = this.#o
     const peer = this.#byAddress.get(source)
     const hello = peer && decodeHello(bytes)
     if (!peer || !hello) return
-    if (hello.seen && peer.id === this.#topology?.relayId) traversal.setPublicEndpoint(hello.seen)
-    if (hello.offer) traversal.takeOffer(peer.id, hello.offer)
+    this.#o.finder.takeHello(peer.id, hello, bytes.length)
     if (hello.kind === "ask")
       return this.#send(peer, { kind: "answer", full: hello.full }, hello.full ? bytes.length : 0)
     const series = this.#series.get(peer.id)?.[hello.full ? "full" : "small"]
@@ -99,11 +102,13 @@ export class HelloExchange {
   }
 
   #send(peer: TunnelPeer, hello: Hello, bytes = 0): void {
-    const { main, traversal, send } = this.#o
+    const { main, finder, send } = this.#o
     const endpoint = peer.nat ? main.peers.get(peer.tunnel.publicKey)?.endpoint : null
     const seen = endpoint && isCandidate(endpoint) ? endpoint : undefined
-    const message = hello.full ? hello : { ...hello, seen, offer: traversal.makeOffer(peer.id) }
-    send(peer.tunnel.address, encodeHello(message, bytes))
+    const message = hello.full ? hello : { ...hello, seen, offer: finder.makeOffer(peer.id) }
+    const payload = encodeHello(message, bytes)
+    finder.countHello(peer.id, payload.length)
+    send(peer.tunnel.address, payload)
   }
 }
 

@@ -1,15 +1,17 @@
 /** The node's private WireGuard keys: `wireguard.json` in its data directory, readable by root only. */
-import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto"
+import { createHmac, createPrivateKey, createPublicKey, diffieHellman, type KeyObject, randomBytes } from "node:crypto"
 import { join } from "node:path"
 import * as z from "zod"
+import { tryOr } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { Log } from "../../base/log.ts"
 import { keySchema } from "../../model/tunnel/schemas.ts"
 import { readTextIfExists, TUNNEL_KEY_FILE, writeFileAtomic } from "../host/atomic-files.ts"
 
 const KEY_BYTES = 32
-/** What precedes an X25519 private key in PKCS #8 (RFC 8410). */
+/** What precedes an X25519 private key in PKCS #8, and a public one in SPKI (RFC 8410). */
 const PKCS8_PREFIX = "302e020100300506032b656e04220420"
+const SPKI_PREFIX = "302a300506032b656e032100"
 
 const pairSchema = keySchema.transform(keyPairOf)
 const fileSchema = z.object({ privateKey: pairSchema, nextKey: pairSchema.nullable() })
@@ -64,10 +66,32 @@ function keyPairOf(privateKey: string): KeyPair {
   const bytes = Buffer.from(privateKey, "base64")
   bytes[0] = bytes[0]! & 248
   bytes[31] = (bytes[31]! & 127) | 64
-  const key = Buffer.concat([Buffer.from(PKCS8_PREFIX, "hex"), bytes])
-  const spki = createPublicKey(createPrivateKey({ key, format: "der", type: "pkcs8" })).export({
-    format: "der",
-    type: "spki",
-  })
+  const spki = createPublicKey(privateKeyOf(bytes)).export({ format: "der", type: "spki" })
   return { privateKey: bytes.toString("base64"), publicKey: spki.subarray(-KEY_BYTES).toString("base64") }
+}
+
+function privateKeyOf(bytes: Uint8Array): KeyObject {
+  const key = Buffer.concat([Buffer.from(PKCS8_PREFIX, "hex"), bytes])
+  return createPrivateKey({ key, format: "der", type: "pkcs8" })
+}
+
+/** Authenticates probes. It follows from the node's identity, so that it stays while the WireGuard key changes. */
+export class ProbeKey {
+  readonly publicKey: string
+  readonly #privateKey: KeyObject
+
+  constructor(identityKeyPem: string) {
+    const pair = keyPairOf(createHmac("sha256", identityKeyPem).update("ovl probe key").digest("base64"))
+    this.publicKey = pair.publicKey
+    this.#privateKey = privateKeyOf(Buffer.from(pair.privateKey, "base64"))
+  }
+
+  /** The same at both ends. Null for a key that yields none (RFC 7748, section 6.1). */
+  secretWith(peerKey: string): string | null {
+    const key = Buffer.concat([Buffer.from(SPKI_PREFIX, "hex"), Buffer.from(peerKey, "base64")])
+    return tryOr(null, () => {
+      const publicKey = createPublicKey({ key, format: "der", type: "spki" })
+      return diffieHellman({ privateKey: this.#privateKey, publicKey }).toString("hex")
+    })
+  }
 }

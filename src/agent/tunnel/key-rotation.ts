@@ -22,6 +22,7 @@ export interface KeyRotationOptions extends Pick<AgentContext, "clock" | "log"> 
   keys: KeyFile
   main: DeviceSync
   standby: DeviceSync
+  standbyEndpoint: (peer: TunnelPeer) => string | null
 }
 
 interface Step {
@@ -64,13 +65,11 @@ export class KeyRotation {
     const own = topology.self.tunnel?.nextKey
     const { privateKey } = own && own !== keys.current.publicKey ? keys.next() : keys.current
     const routed = () => peers.filter((peer) => this.#hasStandbySession(peer) && !this.#isMainReady(topology, peer))
-    await standby.syncLink(standbySettings(topology, routed()), true)
+    const desired = (peer: TunnelPeer) => standbyPeer(topology, peer, this.#o.standbyEndpoint(peer))
+    await standby.syncLink(standbySettings(topology, routed().map(desired)), true)
     await standby.read()
-    await standby.syncPeers(
-      privateKey,
-      peers.map((peer) => standbyPeer(topology, peer)),
-    )
-    await standby.syncLink(standbySettings(topology, routed()), false)
+    await standby.syncPeers(privateKey, peers.map(desired))
+    await standby.syncLink(standbySettings(topology, routed().map(desired)), false)
     this.#routed = new Set(routed().map(({ id }) => id))
   }
 

@@ -1,13 +1,14 @@
-/** Messages between daemons: hellos inside the tunnel, and probes that search a direct path outside of it. */
+/** Messages between daemons: hellos inside the tunnel, and the probes of its paths. */
 import { createHmac, timingSafeEqual } from "node:crypto"
 import * as z from "zod"
 import { parseJson } from "../../base/json.ts"
 import { PORT_MAX } from "../../base/limits.ts"
+import { canonicalIp } from "../../model/addresses/ip.ts"
 import { parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
 import { splitEndpoint } from "../../model/tunnel/wireguard.ts"
 
-const CANDIDATES_MAX = 4
+export const CANDIDATES_MAX = 4
 
 /** An IPv4 endpoint on the underlay. */
 export function isCandidate(endpoint: string): boolean {
@@ -20,7 +21,7 @@ const candidateSchema = z.string().refine(isCandidate)
 const kindSchema = z.enum(["ask", "answer"])
 
 const offerSchema = z.object({
-  /** Authenticates the receiver's probes to the sender. */
+  /** Authenticates the receiver's probes to the sender, unless the pair derives a secret from its keys. */
   secret: z.string().length(32),
   /** Endpoints at which the sender may be reachable. */
   candidates: z.array(candidateSchema).max(CANDIDATES_MAX),
@@ -36,7 +37,7 @@ const helloSchema = z.object({
   full: z.boolean(),
   /** Sent by public nodes: the receiver's endpoint as the sender observes it. */
   seen: candidateSchema.optional(),
-  /** Between nodes behind NAT. */
+  /** Between nodes that may both be behind NAT. */
   offer: offerSchema.optional(),
 })
 export type Hello = z.infer<typeof helloSchema>
@@ -53,10 +54,24 @@ export function decodeHello(bytes: Uint8Array): Hello | null {
 export const PROBE_MAGIC = 0x6f76_6c70
 const MAGIC_BYTES = 4
 const TAG_BYTES = 16
-const PROBE_MAX_BYTES = 256
+const PROBE_MAX_BYTES = 512
 
-/** An answer repeats `target` and `sentAt` of the request. */
-const probeSchema = z.object({ kind: kindSchema, from: z.string(), target: candidateSchema, sentAt: z.number() })
+const endpointSchema = z.string().refine((text) => {
+  const { address, port } = splitEndpoint(text)
+  return canonicalIp(address) !== null && Number.isInteger(port) && port > 0 && port <= PORT_MAX
+})
+
+/** An answer repeats `target` and `sentAt` of the request. Version 0.2 takes only candidates, and lacks the last two. */
+const probeSchema = z.object({
+  kind: kindSchema,
+  from: z.string(),
+  target: endpointSchema,
+  sentAt: z.number(),
+  /** In an answer: the source of the request. */
+  seen: endpointSchema.optional(),
+  /** In an answer through a relay: the sender reaches that relay by a TLS link. */
+  tls: z.boolean().optional(),
+})
 export type PathProbe = z.infer<typeof probeSchema>
 
 export function encodeProbe(probe: PathProbe, secret: string): Buffer {

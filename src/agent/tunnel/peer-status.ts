@@ -1,12 +1,12 @@
 /** The path to each peer, why one is down, and the metrics. Pure. */
-import type { Clock } from "../../base/clock.ts"
 import type { Measure } from "../../base/measures.ts"
-import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
-import type { Problem } from "../../model/node.ts"
-import { isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import type { PathView, Problem } from "../../model/node.ts"
+import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { type TunnelPath, type TunnelPeerView, tunnelPathSchema } from "../../model/tunnel/schemas.ts"
-import type { ObservedPeer } from "../../model/tunnel/wireguard.ts"
-import { needsTraversal, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import { pathText } from "../../model/tunnel/usage.ts"
+import { type ObservedPeer, splitEndpoint } from "../../model/tunnel/wireguard.ts"
+import { needsTraversal, relayOf, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import { type Path, RANK, rankOf } from "./pair-paths.ts"
 
 /** A peer without a session counts as down after this time, which includes WireGuard's first retry. */
 const CONNECTING_MAX_MS = 6_000
@@ -17,6 +17,11 @@ export interface PeerStatus {
   /** How long the active peer has been without a session; null: it has one. */
   waitedMs: number | null
   loss: "all" | "full-size" | null
+  passesFullSize: boolean
+  /** The path that answers probes. */
+  chosen: Path | null
+  /** Why no TLS link to the peer could be opened. */
+  linkFailure: string | null
   /** Handshakes since the daemon started. */
   handshakes: number
 }
@@ -25,11 +30,19 @@ export function pathOf({ peer, observed, waitedMs, loss }: PeerStatus): TunnelPa
   if (!peer.active) return "idle"
   if (waitedMs !== null) return waitedMs < CONNECTING_MAX_MS ? "connecting" : "down"
   if (loss === "all") return "down"
-  return isRelayed(observed.endpoint ?? "") ? "relay" : "direct"
+  return rankOf({ endpoint: observed.endpoint ?? "" }) === RANK.direct ? "direct" : "relay"
 }
 
-function relayName({ peers, relayId }: Topology): string | null {
-  return peers.find(({ id }) => id === relayId)?.name ?? null
+/** The server at which the peer's endpoint is: a relay, or the server's end of a TLS link. */
+function relayName(topology: Topology, { peer, observed }: PeerStatus): string | null {
+  const endpoint = observed.endpoint ?? ""
+  if (isLinkEndpoint(endpoint)) return peer.isServer ? peer.name : topology.self.name
+  const id = (isRelayed(endpoint) ? relayOf(topology, endpoint) : topology.relays[0])?.id
+  return topology.peers.find((each) => each.id === id)?.name ?? null
+}
+
+function usesTls({ observed: { endpoint }, chosen }: PeerStatus): boolean {
+  return isLinkEndpoint(endpoint ?? "") || (chosen?.endpoint === endpoint && chosen.overLink)
 }
 
 export function peerView(topology: Topology, status: PeerStatus): TunnelPeerView {
@@ -39,12 +52,56 @@ export function peerView(topology: Topology, status: PeerStatus): TunnelPeerView
     node: status.peer.name,
     address: status.peer.tunnel.address,
     path,
-    relay: path === "relay" ? relayName(topology) : null,
-    endpoint: isRelayed(endpoint ?? "") ? null : endpoint,
+    relay: path === "relay" ? relayName(topology, status) : null,
+    ...(path === "relay" && usesTls(status) && { tls: true }),
+    endpoint: rankOf({ endpoint: endpoint ?? "" }) === RANK.direct ? endpoint : null,
     lastHandshake: lastHandshake === 0 ? null : new Date(lastHandshake).toISOString(),
     receivedBytes,
     sentBytes,
   }
+}
+
+/** The tunnel's part of the path to a node of a shared network. */
+export interface TunnelPair {
+  view: PathView
+  /** Whether the direct path passes NAT; null without one. */
+  isTranslated: boolean | null
+}
+
+export function tunnelPair(topology: Topology, status: PeerStatus): TunnelPair {
+  const { node, path, relay: via, tls, endpoint } = peerView(topology, status)
+  const kinds = { direct: "wireguard", relay: tls ? "tls" : "relay", connecting: "connecting" } as const
+  const kind = path === "down" || path === "idle" ? "none" : kinds[path]
+  const cause = kind === "none" ? diagnose(topology, status) : path === "relay" ? whyRelayed(topology, status) : null
+  const why = cause && `${cause.why}: ${cause.hint}`
+  const view = { node, kind, via, endpoint: path === "direct" ? endpoint : null, why } as const
+  const { chosen, peer } = status
+  if (!chosen?.seen || rankOf(chosen) !== RANK.direct) return { view, isTranslated: null }
+  const isOwn = (text: string, own: readonly string[]) => own.includes(splitEndpoint(text).address)
+  const { address, addresses } = topology.self
+  const isUntranslated = isOwn(chosen.endpoint, peer.interfaces) && isOwn(chosen.seen, [address, ...(addresses ?? [])])
+  return { view, isTranslated: !isUntranslated }
+}
+
+/** `isFault`: an open port would give the pair a better path. */
+function whyRelayed(topology: Topology, status: PeerStatus): { why: string; hint: string; isFault: boolean } {
+  const { peer, observed } = status
+  const names = `${topology.self.name} and ${peer.name}`
+  const port = `UDP port ${TUNNEL_PORT}`
+  if (usesTls(status) && isRelayed(observed.endpoint ?? "")) {
+    const relay = relayName(topology, status)
+    return {
+      why: `no UDP passes between ${relay} and one of ${names}`,
+      hint: `allow ${port} to ${relay}`,
+      isFault: true,
+    }
+  }
+  if (peer.candidates.length === 0)
+    return { why: `${names} have no address family in common`, hint: "give one of them both", isFault: false }
+  if (needsTraversal(topology, peer))
+    return { why: "no direct path passes both NATs", hint: `forward ${port} to one of the nodes`, isFault: false }
+  const to = peer.nat ? topology.self.name : topology.self.nat ? peer.name : "one of them"
+  return { why: `${port} does not pass between ${names}`, hint: `allow it, or forward it to ${to}`, isFault: true }
 }
 
 /**
@@ -69,26 +126,44 @@ export function peerProblems(
 }
 
 function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): Problem[] {
-  const { name, mtu } = status.peer
+  const { name, mtu, narrowMtu } = status.peer
   if (pathOf(status) === "down") {
     const what = status.waitedMs === null ? `the tunnel to node ${name} is down` : `no handshake with node ${name}`
     const { why, hint } = diagnose(topology, status)
     return [{ code: "handshake_failed", message: `${what}: ${why}`, hint, level: isCutOff ? "error" : "warning" }]
   }
-  if (status.loss !== "full-size") return []
-  const message = `full-size frames (MTU ${mtu}) in the tunnel to node ${name} are lost, small ones pass`
+  const relayed = mtu > 0 && pathOf(status) === "relay" ? whyRelayed(topology, status) : null
+  const detour = `frames to node ${name} go by ${pathText(peerView(topology, status))}: ${relayed?.why}`
+  const problems: Problem[] = relayed?.isFault
+    ? [{ code: "path_relayed", message: detour, hint: relayed.hint, level: "warning" }]
+    : []
+  if (status.loss !== "full-size") return problems
+  const remedy = narrowMtu === null ? "" : `; ovl sends at most ${narrowMtu} bytes there`
+  const message = `full-size frames (MTU ${mtu}) in the tunnel to node ${name} are lost, small ones pass${remedy}`
   const hint = "set the MTU of the network between the hosts on their underlay devices, and ovl follows"
-  return [{ code: "tunnel_mtu", message, hint, level: "warning" }]
+  return [...problems, { code: "tunnel_mtu", message, hint, level: "warning" }]
 }
 
 /** WireGuard counts handshake messages as bytes, which shows the direction that fails. */
-function diagnose(topology: Topology, { peer, observed }: PeerStatus): { why: string; hint: string } {
-  if (needsTraversal(topology, peer)) return diagnoseRelay(relayName(topology))
+function diagnose(topology: Topology, status: PeerStatus): { why: string; hint: string } {
+  const { peer, linkFailure } = status
+  if (peer.candidates.length === 0 && peer.findsPath) {
+    const why = "the nodes have no address family in common, and no server reaches both"
+    return { why, hint: "give a server addresses of both families" }
+  }
+  if (needsTraversal(topology, peer)) return diagnoseRelay(relayName(topology, status))
+  const { why, hint } = diagnoseDirect(topology, status)
+  return { why: linkFailure === null ? why : `${why}, and there is no TLS link: ${linkFailure}`, hint }
+}
+
+function diagnoseDirect(topology: Topology, { peer, observed }: PeerStatus): { why: string; hint: string } {
   const self = topology.self.name
   const allow = (from: string, to: string) => `allow UDP port ${TUNNEL_PORT} from ${from} to ${to}`
   const { endpoint, lastHandshake, receivedBytes, sentBytes } = observed
   if (endpoint === null)
     return { why: "it is behind NAT, and nothing has arrived from it", hint: allow(peer.name, self) }
+  if (rankOf({ endpoint }) !== RANK.direct)
+    return { why: "no answer comes, directly or through a server", hint: `${allow(self, peer.name)} and back` }
   if (sentBytes === 0)
     return { why: `this host cannot send to ${endpoint}`, hint: `check the route there, and ${allow(self, peer.name)}` }
   if (lastHandshake === 0 && receivedBytes > 0)
@@ -136,52 +211,4 @@ export function peerMeasures(statuses: readonly PeerStatus[]): Measure[] {
     perPeer("sent_bytes_total", "Bytes sent to the peer", ({ observed }) => observed.sentBytes),
     perPeer("relayed", "1 if packets to the peer pass through the relay", (each) => Number(pathOf(each) === "relay")),
   ]
-}
-
-// Tells a broken tunnel from a peer whose daemon is stopped or busy. Hellos go unanswered in both cases, but in the
-// second the peer's kernel still forwards. An outage is confirmed when it lasts while the daemon answers through the leader.
-
-/** Time between the two answers of a daemon, in which several hellos are sent. Also the pause after no answer. */
-export const OUTAGE_CONFIRM_MS = 3_000
-
-/** Resolves to the ids of the nodes whose daemon answers through the leader. Never rejects. */
-export type AskDaemons = (nodeIds: readonly string[]) => Promise<string[]>
-
-interface Outage {
-  /** Consecutive answers of the peer's daemon. */
-  answers: number
-  /** On the monotonic clock. */
-  dueAt: number
-}
-
-export class Outages {
-  readonly #ask: AskDaemons
-  readonly #clock: Clock
-  #outages = new Map<string, Outage>()
-  #isAsking = false
-
-  constructor(ask: AskDaemons, clock: Clock) {
-    this.#ask = ask
-    this.#clock = clock
-  }
-
-  isConfirmed(nodeId: string): boolean {
-    return (this.#outages.get(nodeId)?.answers ?? 0) >= 2
-  }
-
-  /** Call after each pass, with the peers whose tunnel is down. Never rejects. */
-  async update(down: readonly string[]): Promise<void> {
-    const now = this.#clock.monotonic()
-    this.#outages = new Map(down.map((id) => [id, this.#outages.get(id) ?? { answers: 0, dueAt: now }]))
-    const due = [...this.#outages].filter(([id, { dueAt }]) => dueAt <= now && !this.isConfirmed(id))
-    if (this.#isAsking || due.length === 0) return
-    const asked = due.sort(([, a], [, b]) => a.dueAt - b.dueAt).slice(0, REQUEST_NODES_MAX)
-    this.#isAsking = true
-    const answering = await this.#ask(asked.map(([id]) => id))
-    this.#isAsking = false
-    for (const [id, outage] of asked) {
-      outage.answers = answering.includes(id) ? outage.answers + 1 : 0
-      outage.dueAt = this.#clock.monotonic() + OUTAGE_CONFIRM_MS
-    }
-  }
 }

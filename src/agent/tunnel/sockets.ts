@@ -1,18 +1,21 @@
-/** The sockets of hellos and of probes for direct paths. */
+/** The sockets of hellos and of probes. */
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { OpenSocket, PacketSockets } from "../../kernel/kernel.ts"
+import type { OpenSocket, PacketSockets, SendOptions } from "../../kernel/kernel.ts"
 import { isErrno } from "../../linux/errno.ts"
-import type { NodeRecord } from "../../model/node.ts"
+import { type Family, familyOf, ipText } from "../../model/addresses/ip.ts"
+import { candidateAddresses } from "../../model/node-addresses.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { formatEndpoint, splitEndpoint } from "../../model/tunnel/wireguard.ts"
+import type { Topology } from "../../overlay/tunnel/topology.ts"
 import { PROBE_MAGIC } from "./messages.ts"
 
 const PROBE_BUFFER_BYTES = 131_072
 
 export interface TunnelSocketsOptions {
   onHello: (bytes: Uint8Array, address: string) => void
-  onProbe: (bytes: Uint8Array, endpoint: string) => void
+  /** `destination` is null for IPv6. */
+  onProbe: (bytes: Uint8Array, endpoint: string, destination: string | null) => void
   sockets: PacketSockets
   log: Log
 }
@@ -20,15 +23,17 @@ export interface TunnelSocketsOptions {
 export class TunnelSockets {
   readonly #o: TunnelSocketsOptions
   #hellos: { address: string; socket: OpenSocket } | null = null
-  #probes: OpenSocket | null = null
+  readonly #probes = new Map<Family, OpenSocket>()
 
   constructor(options: TunnelSocketsOptions) {
     this.#o = options
   }
 
   /** Opens what the node needs now. Call when its tunnel address is on the device. */
-  async ensure({ tunnel, nat }: NodeRecord): Promise<void> {
-    if (nat) this.#probes ??= this.#openProbes()
+  async ensure({ self, findsPaths }: Topology): Promise<void> {
+    const { tunnel, nat } = self
+    const families = findsPaths ? [4 as const, ...candidateAddresses(self).map(familyOf)] : nat ? [4 as const] : []
+    for (const family of families) if (!this.#probes.has(family)) this.#probes.set(family, this.#openProbes(family))
     if (!tunnel || tunnel.address === this.#hellos?.address) return
     const socket = await explainPortInUse({ name: TUNNEL_DEVICE, port: HELLO_PORT }, () =>
       this.#o.sockets.bindUdp(tunnel.address, HELLO_PORT, this.#o.onHello),
@@ -37,16 +42,17 @@ export class TunnelSockets {
     this.#hellos = { address: tunnel.address, socket }
   }
 
-  #openProbes(): OpenSocket {
+  #openProbes(family: Family): OpenSocket {
     return this.#o.sockets.captureUdp({
-      family: 4,
+      family,
       port: TUNNEL_PORT,
       words: [{ offset: 0, value: PROBE_MAGIC }],
       bufferBytes: PROBE_BUFFER_BYTES,
-      onPacket: (payload, source, port) => this.#o.onProbe(payload, formatEndpoint(source!.join("."), port)),
+      onPacket: (payload, { source, sourcePort, destination }) =>
+        this.#o.onProbe(payload, formatEndpoint(ipText(source), sourcePort), destination && ipText(destination)),
       onFailed: (error) => {
-        this.#probes = null
-        this.#o.log.warn("cannot receive probes for direct paths, will retry", { why: messageOf(error) })
+        this.#probes.delete(family)
+        this.#o.log.warn("cannot receive probes of the tunnel's paths, will retry", { why: messageOf(error) })
       },
     })
   }
@@ -55,15 +61,16 @@ export class TunnelSockets {
     if (this.#hellos) this.#o.sockets.sendUdp(this.#hellos.address, address, HELLO_PORT, payload)
   }
 
-  sendProbe(endpoint: string, payload: Uint8Array, ttl?: number): void {
+  sendProbe(endpoint: string, payload: Uint8Array, options: SendOptions): void {
     const { address, port } = splitEndpoint(endpoint)
-    this.#o.sockets.sendUdpFromPort(TUNNEL_PORT, address, port, payload, ttl)
+    this.#o.sockets.sendUdpFromPort(TUNNEL_PORT, address, port, payload, options)
   }
 
   close(): void {
     this.#hellos?.socket.close()
-    this.#probes?.close()
-    this.#hellos = this.#probes = null
+    this.#hellos = null
+    for (const socket of this.#probes.values()) socket.close()
+    this.#probes.clear()
   }
 }
 

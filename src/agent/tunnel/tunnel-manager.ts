@@ -1,6 +1,6 @@
 /**
- * Runs the node's tunnel while the cluster has a secure network or a node behind NAT, and reports its keys to the
- * cluster. Otherwise it has no timer, socket or kernel object.
+ * Runs the node's tunnel while the cluster needs it (`clusterUsesTunnel`), and reports its keys to the cluster.
+ * Otherwise it has no timer, socket or kernel object.
  */
 import { type Clock, sleep, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
@@ -10,13 +10,14 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
-import { clusterUsesTunnel } from "../../model/tunnel/usage.ts"
+import { clusterUsesTunnel, prefersTunnel } from "../../model/paths.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { hasMark, type Identity, setMark } from "../host/identity.ts"
-import { type AskDaemons, Outages, pathOf, peerMeasures, peerProblems } from "./peer-status.ts"
+import { type AskDaemons, Outages } from "./outages.ts"
+import { pathOf, type PeerStatus, peerMeasures, peerProblems, type TunnelPair, tunnelPair } from "./peer-status.ts"
 import type { TlsLinks } from "./tls-links.ts"
 import { Tunnel } from "./tunnel.ts"
 
@@ -37,6 +38,8 @@ export interface TunnelManagerOptions
   cluster: Pick<Cluster, "updateTunnel">
   askDaemons: AskDaemons
   links: TlsLinks
+  /** False: only nodes behind NAT use a relay, and no node a TLS link. */
+  fallback: boolean
 }
 
 export class TunnelManager {
@@ -50,6 +53,8 @@ export class TunnelManager {
   /** The catalog's topology (null while no tunnel is used), and the one that the last complete pass applied. */
   #topology: Topology | null = null
   #applied: Topology | null = null
+  /** As of the last complete pass, by node id. */
+  #lastStatuses = new Map<string, PeerStatus>()
   #presenceVersion = 0
   #recheckAt = 0
   #retryMs = RETRY_MIN_MS
@@ -101,17 +106,24 @@ export class TunnelManager {
     if (this.#topology) void this.#loop.run()
   }
 
+  hasWireguard(): boolean {
+    return this.#applied !== null || this.#o.kernel.tunnel.implementation() !== null
+  }
+
   /** Errors: wireguard_missing. */
   requireWireguard(what: string): void {
-    if (this.#applied === null && this.#o.kernel.tunnel.implementation() === null) throw wireguardMissing(what)
+    if (!this.hasWireguard()) throw wireguardMissing(what)
   }
 
   /** Resolves when this node can have endpoints on the networks. Errors: wireguard_missing, tunnel_failed. */
   async prepare(networkIds: readonly string[]): Promise<void> {
-    const isBehindNat = this.#topology?.self.nat
-    const network = networkIds.map((id) => this.#o.catalog.networks.get(id)).find((each) => each?.secure || isBehindNat)
+    const { catalog } = this.#o
+    const self = this.#topology?.self
     const isReady = () => this.#failure === null && this.#applied?.self.tunnel != null
-    if (!network || isReady()) return
+    if (isReady()) return
+    const network = networkIds.map((id) => catalog.networks.get(id)).find((each) => each?.secure || self?.nat)
+    const isWorthWaiting = self !== undefined && prefersTunnel(catalog, self) && this.hasWireguard()
+    if (!network) return this.#runUntil(() => !isWorthWaiting || isReady() || this.#failure !== null, READY_WAIT_MS)
     const what = `cannot join ${network.secure ? `secure network ${network.name}` : `${network.name} from behind NAT`}`
     this.requireWireguard(what)
     await this.#loop.run()
@@ -144,6 +156,19 @@ export class TunnelManager {
 
   view(): TunnelView | null {
     return this.#applied && (this.#tunnel?.view(this.#applied) ?? null)
+  }
+
+  /** By node id, for the peers with which a network uses the tunnel. */
+  pairs(): Map<string, TunnelPair> {
+    const used = this.#failure === null ? this.#statuses().filter(({ peer }) => peer.mtu > 0) : []
+    return new Map(used.map((status) => [status.peer.id, tunnelPair(this.#applied!, status)]))
+  }
+
+  /** Whether frames of `mtu` bytes pass the tunnel to the node: null while unknown, true if none are sent. */
+  fullSize(nodeId: string): { mtu: number; passes: boolean | null } {
+    const status = this.#lastStatuses.get(nodeId)
+    if (!status?.peer.mtu) return { mtu: 0, passes: this.#applied === this.#topology ? true : null }
+    return { mtu: status.peer.mtu, passes: status.passesFullSize || (status.loss === "full-size" ? false : null) }
   }
 
   measures(): Measure[] {
@@ -185,7 +210,9 @@ export class TunnelManager {
     this.#applied = topology
     this.#failure = null
     this.#retryMs = RETRY_MIN_MS
-    const down = this.#statuses().filter((each) => each.peer.alive && each.peer.mtu > 0 && pathOf(each) === "down")
+    const statuses = this.#statuses()
+    this.#lastStatuses = new Map(statuses.map((status) => [status.peer.id, status]))
+    const down = statuses.filter((each) => each.peer.alive && each.peer.mtu > 0 && pathOf(each) === "down")
     void this.#outages.update(down.map(({ peer }) => peer.id))
     // Do not report facts based on an outdated record: they could cancel a newly requested rotation.
     if (isSynced && Bun.deepEquals(topology.self, this.#topology?.self)) this.#report(facts)
@@ -206,6 +233,7 @@ export class TunnelManager {
     if (!hasMark(identity, "tunnel") && !isRecorded) return null
     this.#tunnel?.close()
     this.#tunnel = this.#applied = this.#failure = null
+    this.#lastStatuses.clear()
     this.#isContained = false
     this.#o.kernel.tunnel.remove()
     if (isRecorded) this.#report(null)

@@ -3,17 +3,19 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import { bootId } from "../../linux/process.ts"
 import { STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
-import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
+import { newObservedPeer, type ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { mainPeer, mainSettings } from "../../overlay/tunnel/desired.ts"
-import { standbyPeers, type Topology } from "../../overlay/tunnel/topology.ts"
+import { standbyPeers, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
+import type { Identity } from "../host/identity.ts"
 import { DeviceSync } from "./device-sync.ts"
 import { HelloExchange } from "./hello-exchange.ts"
-import { KeyFile } from "./key-file.ts"
+import { KeyFile, ProbeKey } from "./key-file.ts"
 import { KeyRotation } from "./key-rotation.ts"
-import { NatTraversal } from "./nat-traversal.ts"
+import { PathFinder } from "./path-finder.ts"
 import { pathOf, type PeerStatus, peerView } from "./peer-status.ts"
 import { TunnelSockets } from "./sockets.ts"
+import type { TlsLinks } from "./tls-links.ts"
 
 /** WireGuard reports no events. Time between two passes during a handshake, while paths are watched, and otherwise. */
 const PASS_INTERVAL_MS = { handshake: 100, watch: 1_000, idle: 5_000 }
@@ -21,7 +23,10 @@ const PASS_INTERVAL_MS = { handshake: 100, watch: 1_000, idle: 5_000 }
 const SESSION_MAX_MS = 180_000
 
 export interface TunnelOptions extends Pick<AgentContext, "nodeId" | "dataDir" | "clock" | "random" | "log"> {
+  identity: Pick<Identity, "keyPem">
   kernel: Pick<Kernel, "tunnel" | "sockets">
+  links: TlsLinks
+  fallback: boolean
   onRepair: (objects: readonly string[]) => void
   /** Requests a pass. */
   wake: () => void
@@ -47,10 +52,13 @@ export class Tunnel {
   readonly #keys: KeyFile
   readonly #main: DeviceSync
   readonly #rotation: KeyRotation
-  readonly #traversal: NatTraversal
+  readonly #probeKey: ProbeKey
+  readonly #finder: PathFinder
   readonly #hellos: HelloExchange
   readonly #sockets: TunnelSockets
   readonly #bootId = bootId()
+  /** The node's address at the last recheck. */
+  #address = ""
   /** By node id. */
   #history = new Map<string, SessionHistory>()
 
@@ -61,20 +69,29 @@ export class Tunnel {
     const standby = new DeviceSync({ ...options, name: STANDBY_DEVICE, port: STANDBY_PORT })
     const sockets = new TunnelSockets({
       onHello: (bytes, address) => this.#hellos.receive(bytes, address),
-      onProbe: (bytes, endpoint) => this.#traversal.receive(bytes, endpoint),
+      onProbe: (...packet) => this.#finder.receive(...packet),
       sockets: options.kernel.sockets,
       log: options.log,
     })
-    const traversal = new NatTraversal({ ...options, send: sockets.sendProbe.bind(sockets), onFound: options.wake })
-    this.#hellos = new HelloExchange({ ...options, main, traversal, send: sockets.sendHello.bind(sockets) })
-    this.#rotation = new KeyRotation({ ...options, keys: this.#keys, main, standby })
+    const probeKey = new ProbeKey(options.identity.keyPem)
+    const finder = new PathFinder({
+      ...options,
+      probeKey,
+      send: sockets.sendProbe.bind(sockets),
+      onChange: options.wake,
+    })
+    this.#hellos = new HelloExchange({ ...options, main, finder, send: sockets.sendHello.bind(sockets) })
+    const standbyEndpoint = finder.standbyEndpoint.bind(finder)
+    this.#rotation = new KeyRotation({ ...options, keys: this.#keys, main, standby, standbyEndpoint })
+    this.#probeKey = probeKey
     this.#main = main
     this.#sockets = sockets
-    this.#traversal = traversal
+    this.#finder = finder
   }
 
   /** Leaves the devices as they are. */
   close(): void {
+    this.#finder.close()
     this.#sockets.close()
   }
 
@@ -85,15 +102,18 @@ export class Tunnel {
     if (isSynced) await this.#rotation.syncStandby(topology)
     const nextKey = isSynced ? this.#rotation.advance(topology) : null
     await main.read()
-    this.#traversal.tick(topology, ({ tunnel }) => main.peers.get(tunnel.publicKey)?.endpoint ?? null)
+    this.#finder.update(topology, (peer) => this.#present(peer))
     const { privateKey, publicKey } = this.#keys.current
-    const hasMoved = recheck && topology.self.nat === true
+    const hasMoved = recheck && (topology.self.nat === true || topology.self.address !== this.#address)
+    if (recheck) this.#address = topology.self.address
     if (isSynced || main.peers.size === 0) await main.syncPeers(privateKey, this.#desiredPeers(topology), hasMoved)
     // After the peers: a port that another program holds must not keep a removed node's key in force.
-    await this.#sockets.ensure(topology.self)
+    await this.#sockets.ensure(topology)
+    this.#finder.probe()
     this.#recordSessions(topology)
     this.#hellos.tick(topology)
-    return { publicKey, nextKey, instance: `${this.#bootId}/${index}` }
+    const probeKey = topology.findsPaths && { probeKey: this.#probeKey.publicKey }
+    return { publicKey, nextKey, instance: `${this.#bootId}/${index}`, ...probeKey }
   }
 
   /** Instead of a pass, while no device may be created: updates the peers of the one that exists. */
@@ -103,13 +123,18 @@ export class Tunnel {
     await this.#main.syncPeers(this.#keys.current.privateKey, this.#desiredPeers(topology))
   }
 
+  /** A peer whose key has just changed is found by its address. */
+  #present({ tunnel }: TunnelPeer): ObservedPeer | undefined {
+    return this.#main.peers.get(tunnel.publicKey) ?? this.#main.peerAt(tunnel.address)
+  }
+
   #desiredPeers(topology: Topology) {
-    const relay = topology.peers.find(({ id }) => id === topology.relayId)
-    const paths = {
-      directEndpoint: (id: string) => this.#traversal.directEndpoint(id),
-      isRelayUp: relay !== undefined && this.#main.hasSession(relay.tunnel.publicKey),
-    }
-    return topology.peers.map((peer) => mainPeer(topology, peer, paths))
+    const relay = topology.peers.find(({ id }) => id === topology.relays[0]?.id)
+    const isRelayUp = relay !== undefined && this.#main.hasSession(relay.tunnel.publicKey)
+    return topology.peers.map((peer) => {
+      const path = { verified: this.#finder.endpoint(peer), isProbed: this.#finder.isProbed(peer.id) }
+      return mainPeer(topology, peer, { ...path, present: this.#present(peer), isRelayUp })
+    })
   }
 
   #recordSessions({ peers }: Topology): void {
@@ -134,16 +159,19 @@ export class Tunnel {
       const { waitingSince = now, handshakes = 0 } = this.#history.get(peer.id) ?? {}
       const observed = this.#main.peers.get(peer.tunnel.publicKey) ?? newObservedPeer(peer.tunnel.publicKey)
       const waitedMs = waitingSince === null ? null : now - waitingSince
-      return { peer, observed, waitedMs, handshakes, loss: this.#hellos.loss(peer.id) }
+      const probed = { chosen: this.#finder.chosen(peer.id), linkFailure: this.#o.links.failure(peer.id) }
+      const hellos = { loss: this.#hellos.loss(peer.id), passesFullSize: this.#hellos.passesFullSize(peer.id) }
+      return { peer, observed, waitedMs, handshakes, ...probed, ...hellos }
     })
   }
 
   nextPassMs(topology: Topology): number {
-    const { self, hasNat, relayId } = topology
+    const { self, peers, relays } = topology
     const isRotating = self.tunnel?.rotating || standbyPeers(topology).some(({ alive }) => alive)
     if (isRotating || this.statuses(topology).some((status) => pathOf(status) === "connecting"))
       return PASS_INTERVAL_MS.handshake
-    const isWatching = this.#traversal.hasPairs || this.#hellos.isRetrying || (hasNat && relayId === self.id)
+    const isRelaying = relays.some(({ id }) => id === self.id) && peers.some(({ active }) => active)
+    const isWatching = this.#finder.hasPairs || this.#hellos.isRetrying || isRelaying
     return isWatching ? PASS_INTERVAL_MS.watch : PASS_INTERVAL_MS.idle
   }
 

@@ -58,16 +58,16 @@ export const nodeRoutes: Route[] = [
   route({
     ...list,
     summary: "List all nodes by name",
-    async handle({ node, tunnel }) {
-      const views = await nodeViews({ node, tunnel }, node.catalog.nodes.values())
+    async handle({ node, tunnel, paths }) {
+      const views = await nodeViews({ node, tunnel, paths }, node.catalog.nodes.values())
       return views.sort((a, b) => (a.name < b.name ? -1 : 1))
     },
   }),
   route({
     ...get,
     summary: "Show a node by id or name",
-    async handle({ node, tunnel, params }) {
-      return (await nodeViews({ node, tunnel }, [node.catalog.get("nodes", params.ref!)]))[0]
+    async handle({ node, tunnel, paths, params }) {
+      return (await nodeViews({ node, tunnel, paths }, [node.catalog.get("nodes", params.ref!)]))[0]
     },
   }),
   route({
@@ -95,17 +95,21 @@ export const nodeRoutes: Route[] = [
   }),
 ]
 
-/** With the path of the tunnel from this node. */
+/** With the paths from this node. */
 async function nodeViews(
-  { node, tunnel }: Pick<Services, "node" | "tunnel">,
+  { node, tunnel, paths }: Pick<Services, "node" | "tunnel" | "paths">,
   records: Iterable<NodeRecord>,
 ): Promise<NodeView[]> {
   const leader = await knownLeader(node)
   const peers = new Map(tunnel?.view()?.peers.map((peer) => [peer.node, peer]))
+  const pairs = new Map(paths.views().map((path) => [path.node, path]))
   return [...records].map((record) => {
-    const view = nodeView(node.catalog, record, leader)
+    const path = pairs.get(record.name)
+    const view = { ...nodeView(node.catalog, record, leader), ...(path && { path }) }
     const peer = peers.get(record.name)
-    return view.tunnel && peer ? { ...view, tunnel: { ...view.tunnel, path: peer.path, relay: peer.relay } } : view
+    return view.tunnel && peer
+      ? { ...view, tunnel: { ...view.tunnel, path: peer.path, relay: peer.relay, tls: peer.tls } }
+      : view
   })
 }
 

@@ -99,7 +99,8 @@ export const HEALTH_CODES = {
   path_blocked: {
     kinds: [],
     problem: "error",
-    means: "VXLAN packets do not arrive in the direction in the message.",
+    means:
+      "VXLAN packets do not arrive in the direction in the message. It is a warning while WireGuard carries the frames.",
     causes: "A firewall on either host, a security group or the network in between drops UDP port 4789.",
     remedy: "Allow UDP 4789 in that direction; `ovl doctor` checks it again.",
   },
@@ -129,7 +130,7 @@ export const HEALTH_CODES = {
   path_mtu: {
     kinds: [],
     problem: "error",
-    means: "Full-size VXLAN packets are lost, while small ones arrive.",
+    means: "Full-size VXLAN packets are lost, while small ones arrive. Networks without --mtu get a lower MTU.",
     causes: "The path between the nodes has a smaller MTU than the hosts.",
     remedy: "Raise it, or set the MTU as the hint says.",
   },

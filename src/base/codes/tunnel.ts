@@ -24,10 +24,17 @@ export const TUNNEL_CODES = {
     causes: "A firewall drops UDP port 4794, or the relay does not reach a node behind NAT.",
     remedy: "Allow the port in the direction that the message names.",
   },
+  path_relayed: {
+    kinds: [],
+    problem: "warning",
+    means: "Frames to another node take a slower path through a server, by UDP or over TLS.",
+    causes: "A firewall drops UDP port 4794 between the nodes or to the server, or a router does not forward it.",
+    remedy: "Open the port that the hint names. The direct path is taken up within seconds.",
+  },
   tunnel_mtu: {
     kinds: [],
     problem: "warning",
-    means: "Full-size frames are lost in the tunnel to another node, while small ones pass.",
+    means: "Full-size frames are lost in the tunnel to another node, while small ones pass. ovl sends smaller ones.",
     causes: "The network between the hosts has a smaller MTU than their devices.",
     remedy: "Lower the MTU of the underlay devices. The networks follow.",
   },

@@ -1,8 +1,8 @@
-import type { StatusView } from "../../model/node.ts"
+import type { PathView, StatusView } from "../../model/node.ts"
 import { defineCommand, DEGRADED } from "../command.ts"
 import type { Style } from "../render/style.ts"
 import { relativeTime, plural, alignedFacts, escapeControls } from "../render/text.ts"
-import { pathText } from "../../model/tunnel/usage.ts"
+import { pairText, pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 
 export const status = defineCommand({
@@ -46,6 +46,7 @@ export function statusText(view: StatusView, style: Style, nowMs: number): strin
     ["kernel", `${inSync}, ${reconciled}, ${plural(kernel.repairs, "repair")}`],
   )
   if (view.tunnel) lines.push(...tunnelLines(view.tunnel, node.nat === true))
+  lines.push(...pathLines(view.paths ?? []))
   if (view.backup) {
     const { newest } = view.backup
     lines.push(["backup", newest === null ? "none yet" : `saved ${relativeTime(newest, nowMs)}`])
@@ -63,5 +64,18 @@ function tunnelLines({ device, implementation, address, port, peers }: TunnelVie
   return [
     ["tunnel", `${device} (${implementation}) at ${address}, UDP port ${port}${nat ? ", behind NAT" : ""}`],
     ...paths.map((text): [string, string] => ["", text]),
+  ]
+}
+
+/** Plain VXLAN is the normal case, and the tunnel's lines have its direct paths. */
+function pathLines(paths: readonly PathView[]): [string, string][] {
+  if (paths.length === 0) return []
+  const counts = [...Map.groupBy(paths, ({ kind }) => pairText({ kind, via: null }))]
+  const explained = paths.filter(({ why }) => why !== null)
+  const lines = explained.slice(0, LISTED_PEERS_MAX).map((path) => `${path.node}: ${pairText(path)}; ${path.why}`)
+  if (explained.length > lines.length) lines.push(`and ${explained.length - lines.length} more: ovl node ls`)
+  return [
+    ["paths", counts.map(([kind, { length }]) => `${length} ${kind}`).join(", ")],
+    ...lines.map((text): [string, string] => ["", escapeControls(text)]),
   ]
 }

@@ -71,6 +71,11 @@ export const DAEMON_OPTIONS = {
     config: "nat",
     description: "Other nodes cannot reach this client, so its networks use WireGuard (default: detected; or --no-nat)",
   },
+  fallback: {
+    kind: "flag",
+    config: "fallback",
+    description: "Where a path to a node is blocked, use WireGuard, a relay or TLS (default: on; or --no-fallback)",
+  },
   "public-address": {
     kind: "text",
     value: "ADDR",

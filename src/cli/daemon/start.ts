@@ -62,6 +62,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     server: request.server,
     publicAddress: options["public-address"],
     nat: givenFlag(context, options, "nat"),
+    fallback: givenFlag(context, options, "fallback"),
     secureByDefault: givenFlag(context, options, "secure-by-default"),
     restore: request.restore,
     backups: backupSchedule(options),
@@ -84,7 +85,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
 }
 
 /** Undefined where the flag is neither switched on nor off. */
-function givenFlag({ origins }: DaemonContext, options: DaemonValues, name: "nat" | "secure-by-default") {
+function givenFlag({ origins }: DaemonContext, options: DaemonValues, name: "nat" | "fallback" | "secure-by-default") {
   return origins[name] === "default" ? undefined : options[name]
 }
 

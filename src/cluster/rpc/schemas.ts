@@ -15,7 +15,8 @@ import {
 } from "../../model/endpoint.ts"
 import { networkSpecSchema } from "../../model/network.ts"
 import { ADDRESSES_MAX, OBSERVED_MAX } from "../../model/node-addresses.ts"
-import { nodeRecordSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
+import { LISTED_PATHS_MAX } from "../../model/paths.ts"
+import { nodeRecordSchema, pathFaultSchema, roleSchema, tokenSpecSchema } from "../../model/node.ts"
 import { portMappingSchema } from "../../model/port-mapping.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workload.ts"
 import { LOCAL_ADDRESSES_MAX } from "../../model/tunnel/usage.ts"
@@ -150,6 +151,10 @@ export const nodeFactsSchema = z.strictObject({
   observed: z.array(ipSchema).max(OBSERVED_MAX).optional(),
   /** Asks for the node's address back. Ignored while another node holds it. */
   displaced: z.literal(false).optional(),
+  paths: z
+    .record(idSchema, pathFaultSchema)
+    .refine((paths) => Object.keys(paths).length <= LISTED_PATHS_MAX)
+    .nullish(),
 })
 export type NodeFacts = z.infer<typeof nodeFactsSchema>
 

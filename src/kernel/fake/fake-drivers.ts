@@ -67,10 +67,11 @@ function fakeDevice(link: FakeLink, index: number): WireguardDevice {
 
 function configure(state: ObservedDevice, { peers, ...own }: DeviceChange): void {
   Object.assign(state, own)
-  for (const { remove, ...change } of peers) {
+  for (const { remove, keepIps, ...change } of peers) {
     const before = state.peers.find(({ publicKey }) => publicKey === change.publicKey)
     state.peers = state.peers.filter((peer) => peer !== before)
     const endpoint = change.endpoint ?? before?.endpoint ?? null
+    if (keepIps) change.allowedIps = [...(before?.allowedIps ?? []), ...(change.allowedIps ?? [])]
     if (!remove) state.peers.push({ ...(before ?? newObservedPeer(change.publicKey)), ...change, endpoint })
   }
 }

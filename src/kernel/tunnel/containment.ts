@@ -8,6 +8,7 @@ import { isErrno } from "../../linux/errno.ts"
 import type { NamespacePath } from "../../model/dataplane.ts"
 import { TUNNEL_TABLE } from "../../model/firewall.ts"
 import {
+  DIRECT_RANGE,
   HELLO_PORT,
   RELAYED_RANGE,
   SECURE_VXLAN_PORT,
@@ -21,7 +22,7 @@ import { link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.
 import { daddr, dport, iif, l4proto, oif, saddr } from "../firewall/matches.ts"
 import { applyHostTable, type Chain, type Table } from "../firewall/nft-table.ts"
 import { ACCEPT, DROP, type Rule, rule } from "../firewall/rule.ts"
-import { removeDevice } from "./wireguard.ts"
+import { removeDevice, setReturnRoute } from "./wireguard.ts"
 import { removeSocket } from "./wireguard-go.ts"
 
 const DEVICES = [STANDBY_DEVICE, TUNNEL_DEVICE]
@@ -66,6 +67,7 @@ export function removeTunnel(): string[] {
     ipRule.del(host, RULE)
     removed.push(NAMES.rule)
   }
+  if (setReturnRoute(host, null)) removed.push(`ip rule from ${DIRECT_RANGE}`)
   if (hasRoute(host)) {
     route.del(host, UNREACHABLE)
     removed.push(NAMES.route)

@@ -93,13 +93,13 @@ export function setRequest({ privateKey, port, peers }: DeviceChange): string {
   return `${[...lines, ...peers.flatMap(peerLines)].join("\n")}\n\n`
 }
 
-function peerLines({ publicKey, remove, endpoint, keepaliveSeconds, allowedIps }: PeerChange): string[] {
+function peerLines({ publicKey, remove, endpoint, keepaliveSeconds, allowedIps, keepIps }: PeerChange): string[] {
   const lines = [`public_key=${toHex(publicKey)}`]
   if (remove) lines.push("remove=true")
   if (endpoint) lines.push(`endpoint=${endpoint}`)
   if (keepaliveSeconds !== undefined) lines.push(`persistent_keepalive_interval=${keepaliveSeconds}`)
-  if (allowedIps) lines.push("replace_allowed_ips=true", ...allowedIps.map((prefix) => `allowed_ip=${prefix}`))
-  return lines
+  if (allowedIps && !keepIps) lines.push("replace_allowed_ips=true")
+  return [...lines, ...(allowedIps ?? []).map((prefix) => `allowed_ip=${prefix}`)]
 }
 
 /** The error number that ends an answer, 0 for success; null while the answer is incomplete. */

@@ -1,10 +1,10 @@
 /** Creates, reads and configures WireGuard devices: the kernel's where it has them, else those of wireguard-go. */
 import { OvlError } from "../../base/errors.ts"
 import { HOST_NAMESPACE } from "../../model/dataplane.ts"
-import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
+import { DIRECT_RANGE, TUNNEL_DEVICE, TUNNEL_MARK, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { WireguardImplementation } from "../../model/tunnel/schemas.ts"
 import { type LinkSettings, wireguardMissing } from "../../model/tunnel/wireguard.ts"
-import { addr, type Link, link, NetlinkSocket, route } from "../../netlink/index.ts"
+import { addr, type Link, link, NetlinkSocket, route, rule as ipRule } from "../../netlink/index.ts"
 import { familyId, getDevice, openGenericSocket, setDevice } from "../../netlink/wireguard.ts"
 import type { WireguardDevice } from "../kernel.ts"
 import { writeSysctl } from "../sysctl.ts"
@@ -93,10 +93,12 @@ function ensureLinkSettings({ name, index }: Link, wanted: LinkSettings): string
   writeSysctl(HOST_NAMESPACE, `net.ipv6.conf.${name}.disable_ipv6`, "1", null)
   writeSysctl(HOST_NAMESPACE, `net.ipv4.conf.${name}.rp_filter`, RP_FILTER_LOOSE, null)
   if (wanted.forwarding) writeSysctl(HOST_NAMESPACE, `net.ipv4.conf.${name}.forwarding`, "1", null)
+  if (wanted.acceptsLocal) writeSysctl(HOST_NAMESPACE, `net.ipv4.conf.${name}.accept_local`, "1", null)
   const found = link.get(host, index)
   const isRight = found?.up && found.mtu === wanted.mtu
   if (!isRight) link.set(host, index, { up: true, mtu: wanted.mtu })
   const changed = [...ensureAddresses(host, index, wanted), ...ensureRoutes(host, index, wanted)]
+  if (name === TUNNEL_DEVICE) setReturnRoute(host, wanted.needsReturnRoute ? index : null)
   return isRight ? changed.map((object) => `${object} dev ${name}`) : [`link ${name}`]
 }
 
@@ -109,14 +111,32 @@ function ensureAddresses(host: NetlinkSocket, index: number, { addresses }: Link
   return [...missing, ...surplus].map((address) => `address ${address}`)
 }
 
+/** New routes come first, so that no packet takes a wrong one in between. */
 function ensureRoutes(host: NetlinkSocket, index: number, { routes }: LinkSettings): string[] {
-  const keyOf = (each: { dst: string; source: string | null; metric: number }) =>
-    `${each.dst} ${each.source} ${each.metric}`
   const present = route.list(host, { index, family: 4 })
-  const [has, wants] = [new Set(present.map(keyOf)), new Set(routes.map(keyOf))]
-  const missing = routes.filter((each) => !has.has(keyOf(each)))
-  const surplus = present.filter((each) => !wants.has(keyOf(each)))
-  for (const { dst, metric } of surplus) route.del(host, { dst, metric, index })
+  const placeOf = ({ dst, metric }: { dst: string; metric: number }) => `${dst} ${metric}`
+  const byPlace = new Map(present.map((each) => [placeOf(each), each]))
+  const missing = routes.filter((each) => {
+    const found = byPlace.get(placeOf(each))
+    return found?.source !== each.source || found.mtu !== each.mtu
+  })
+  const wanted = new Set(routes.map(placeOf))
+  const surplus = present.filter((each) => !wanted.has(placeOf(each)))
   for (const each of missing) route.replace(host, { ...each, index })
+  for (const { dst, metric } of surplus) route.del(host, { dst, metric, index })
   return [...missing, ...surplus].map(({ dst }) => `route ${dst}`)
+}
+
+/** `rp_filter` looks up the way from the receiver's tunnel address to the sender, as if from `lo` (fib_validate_source). */
+const RETURN_RULE = { source: DIRECT_RANGE, device: "lo", table: TUNNEL_PORT, priority: 101 }
+
+/** Leads from the tunnel's addresses to anywhere by the device; null removes that. Returns whether there was a rule. */
+export function setReturnRoute(host: NetlinkSocket, index: number | null): boolean {
+  const { source, table } = RETURN_RULE
+  const hasRule = ipRule.list(host, 4).some((each) => each.source === source && each.table === table)
+  if (index === null && hasRule) ipRule.del(host, RETURN_RULE)
+  if (index === null) return hasRule
+  if (route.list(host, { index, family: 4, table }).length === 0) route.replace(host, { dst: "default", index, table })
+  if (!hasRule) ipRule.add(host, RETURN_RULE)
+  return hasRule
 }

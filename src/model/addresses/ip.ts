@@ -89,6 +89,12 @@ export function ipBytes(text: string): Uint8Array {
   return bytes
 }
 
+/** The reverse of `ipBytes`. */
+export function ipText(bytes: Uint8Array): string {
+  const value = bytes.reduce((sum, byte) => (sum << 8n) | BigInt(byte), 0n)
+  return formatIp({ family: bytes.length === 4 ? 4 : 6, value })
+}
+
 /** The canonical text of an address, or null for anything else. */
 export function canonicalIp(text: string): string | null {
   const ip = parseIp(text)

@@ -25,16 +25,40 @@ export const DIRECT_RANGE = "247.110.0.0/16"
 export const RELAYED_RANGE = "247.111.0.0/16"
 const TUNNEL_PREFIX = "247.110."
 const RELAYED_PREFIX = "247.111."
-export const TUNNEL_NUMBER_MAX = 65_534
+/** Each relay has an eighth of RELAYED_RANGE, its slot, with an address for each node. */
+export const RELAYS_MAX = 8
+const SLOT_SIZE = 8_192
+/** Version 0.2 has assigned numbers up to 65,534. */
+export const TUNNEL_NUMBER_MAX = SLOT_SIZE - 2
 
 /** `number` is from 1 to TUNNEL_NUMBER_MAX. */
 export function tunnelAddress(number: number): string {
   return `${TUNNEL_PREFIX}${number >> 8}.${number & 255}`
 }
 
-/** The address at which other nodes behind NAT reach the WireGuard port of this one through the relay. */
-export function relayedAddress(address: string): string {
-  return address.replace(TUNNEL_PREFIX, RELAYED_PREFIX)
+/** The last two bytes of an address, a prefix or an endpoint. */
+export function tunnelNumber(text: string): number {
+  const [, , high, low] = text.split(".").map((part) => Number.parseInt(part, 10))
+  return high! * 256 + low!
+}
+
+/** The address at which other nodes reach the WireGuard port of this one through a relay. */
+export function relayedAddress(address: string, slot = 0): string {
+  return tunnelAddress(slot * SLOT_SIZE + tunnelNumber(address)).replace(TUNNEL_PREFIX, RELAYED_PREFIX)
+}
+
+export function slotOf(relayed: string): number {
+  return Math.floor(tunnelNumber(relayed) / SLOT_SIZE)
+}
+
+/** The first is the whole range, as in version 0.2; the longer prefixes of the others override it. */
+export function slotRange(slot: number): string {
+  return slot === 0 ? RELAYED_RANGE : `${relayedAddress(tunnelAddress(0), slot)}/19`
+}
+
+/** Takes an endpoint of WireGuard. True for the local end of a TLS link. */
+export function isLinkEndpoint(endpoint: string): boolean {
+  return endpoint.startsWith("127.")
 }
 
 /** The loopback address that stands for the node with this tunnel address while it has a TLS link. */

@@ -11,6 +11,8 @@ export const tunnelFactsSchema = z.object({
   nextKey: keySchema.nullable(),
   /** Changes when the device is created again, which loses its sessions. */
   instance: z.string().max(64),
+  /** An X25519 public key, from which each pair derives the secret of its probes. Needs the feature `paths`. */
+  probeKey: keySchema.optional(),
 })
 export type TunnelFacts = z.infer<typeof tunnelFactsSchema>
 
@@ -32,6 +34,8 @@ const tunnelPeerViewSchema = z.object({
   path: tunnelPathSchema,
   /** Name of the server that relays; null for other paths. */
   relay: z.string().nullable(),
+  /** Only if a part of the relayed path is a TLS connection. */
+  tls: z.literal(true).optional(),
   /** `ADDR:PORT` on the underlay; null while it is unknown or the relay is used. */
   endpoint: z.string().nullable(),
   lastHandshake: z.string().nullable(),

@@ -25,7 +25,12 @@ export interface ObservedDevice {
 }
 
 /** Omitted fields are unchanged. An unknown peer is created. */
-export type PeerChange = Pick<PeerConfig, "publicKey"> & Partial<PeerConfig> & { remove?: true }
+export interface PeerChange extends Partial<PeerConfig> {
+  publicKey: string
+  remove?: true
+  /** The allowed IPs are added to the present ones. While they are replaced, packets are dropped. */
+  keepIps?: true
+}
 
 export interface DeviceChange {
   privateKey?: string
@@ -55,7 +60,11 @@ export interface LinkSettings {
   forwarding: boolean
   /** With prefix length. */
   addresses: readonly string[]
-  routes: readonly { dst: string; source: string; metric: number }[]
+  routes: readonly { dst: string; source: string; metric: number; mtu?: number }[]
+  /** Peers send from their underlay addresses, of which one may be this host's too. */
+  acceptsLocal?: boolean
+  /** The host may have no IPv4 route to those addresses, which `rp_filter` requires. */
+  needsReturnRoute?: boolean
 }
 
 export function wireguardMissing(what: string): OvlError {

@@ -5,6 +5,8 @@ import { desiredNetwork } from "../desired-network.ts"
 import { HOME, LAPTOP, NODE_1, NODE_2, RED, topologyAt, tunnelCatalog } from "../fixture.ts"
 import { mainPeer, planPeers } from "./desired.ts"
 
+const NO_PATH = { present: undefined, verified: null, isProbed: false, isRelayUp: true }
+
 function vxlanOf(catalog: Catalog, nodeId: string): string | null {
   const state = desiredNetwork(catalog, { nodeId }, RED)
   return state && `${state.vtep}:${state.port} to ${[...state.peers.values()].map(({ vtep }) => vtep).join(" ")}`
@@ -28,9 +30,14 @@ test("a secure network has neither a row to a node without a tunnel, nor a devic
   expect(topologyAt(NODE_1, catalog).unreachable).toEqual(["node-2"])
 })
 
-test("the relay is the oldest server that is alive", () => {
+test("with older nodes, the relay is the oldest server that is alive", () => {
   const catalog = tunnelCatalog()
-  const relays = () => [HOME, LAPTOP].map((id) => topologyAt(id, catalog).relayId)
+  const relays = () =>
+    [HOME, LAPTOP].map((id) =>
+      topologyAt(id, catalog)
+        .relays.map((relay) => relay.id)
+        .join(),
+    )
   expect(relays()).toEqual([NODE_1, NODE_1])
   catalog.alive.add(NODE_2)
   expect(relays()).toEqual([NODE_2, NODE_2])
@@ -40,7 +47,7 @@ test("a public address is used from behind NAT only", () => {
   const catalog = tunnelCatalog(true, { [NODE_1]: { publicAddress: "203.0.113.9" } })
   const endpoints = [NODE_2, HOME].map((id) => {
     const topology = topologyAt(id, catalog)
-    return mainPeer(topology, topology.peers[0]!, { directEndpoint: () => null, isRelayUp: true }).endpoint
+    return mainPeer(topology, topology.peers[0]!, NO_PATH).endpoint
   })
   expect(endpoints).toEqual(["192.168.1.51:4794", "203.0.113.9:4794"])
 })
@@ -48,10 +55,7 @@ test("a public address is used from behind NAT only", () => {
 test("a public node expects the keepalives that a peer behind NAT sends, and none of other peers", () => {
   const peerAt = (self: string, id: string) => {
     const topology = topologyAt(self, tunnelCatalog())
-    return mainPeer(topology, topology.peers.find((peer) => peer.id === id)!, {
-      directEndpoint: () => null,
-      isRelayUp: true,
-    })
+    return mainPeer(topology, topology.peers.find((peer) => peer.id === id)!, NO_PATH)
   }
   expect([peerAt(NODE_1, HOME).keepalivesFromPeerSeconds, peerAt(HOME, NODE_1).keepaliveSeconds]).toEqual([2, 2])
   for (const peer of [peerAt(NODE_1, NODE_2), peerAt(HOME, NODE_1), peerAt(HOME, LAPTOP)])

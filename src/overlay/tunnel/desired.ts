@@ -1,11 +1,12 @@
 /** The state that a node's WireGuard devices should have, as a function of its topology. */
+import { VXLAN_OVERHEAD_V4_BYTES } from "../../base/limits.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import {
   DIRECT_RANGE,
   isInTunnelRange,
   isRelayed,
-  RELAYED_RANGE,
   relayedAddress,
+  slotRange,
   STANDBY_PORT,
   TUNNEL_PORT,
   WIREGUARD_OVERHEAD_BYTES,
@@ -17,7 +18,7 @@ import {
   type PeerChange,
   type PeerConfig,
 } from "../../model/tunnel/wireguard.ts"
-import { initiates, needsTraversal, type Topology, type TunnelPeer } from "./topology.ts"
+import { initiates, needsTraversal, type Relay, relayOf, type Topology, type TunnelPeer } from "./topology.ts"
 
 /** Below the 30 s after which Linux forgets a UDP flow. */
 const KEEPALIVE_SECONDS = 25
@@ -34,35 +35,49 @@ export interface DesiredPeer extends PeerConfig {
   instance: string
   /** For a peer that alone can initiate: the interval of its keepalives. */
   keepalivesFromPeerSeconds?: number
+  /** For a pair that finds its path: whether the peer answers probes at `endpoint`. */
+  isVerified?: boolean
 }
 
-/** Path state that is local to this node and not in the catalog. */
+/** What this node knows of the path to a peer, beside the catalog. */
 export interface PathFacts {
-  /** The verified direct endpoint of a peer behind NAT. */
-  directEndpoint(nodeId: string): string | null
-  /** There is a session with the relay. */
+  /** The peer on the main device, with its former key too. */
+  present: ObservedPeer | undefined
+  /** The endpoint at which the peer answers probes. */
+  verified: string | null
+  /** This node probes the peer. */
+  isProbed: boolean
+  /** There is a session with the first relay. */
   isRelayUp: boolean
 }
 
-export function mainPeer(topology: Topology, peer: TunnelPeer, paths: PathFacts): DesiredPeer {
-  const desired = desiredPeer(topology, peer, TUNNEL_PORT)
-  if (peer.nat && !topology.self.nat) return { ...desired, keepalivesFromPeerSeconds: keepaliveFromNat(peer) }
-  if (!needsTraversal(topology, peer)) return desired
-  const direct = paths.directEndpoint(peer.id)
-  if (direct !== null) return { ...desired, endpoint: direct }
-  return paths.isRelayUp ? desired : { ...desired, keepaliveSeconds: 0 }
+export function mainPeer(topology: Topology, peer: TunnelPeer, path: PathFacts): DesiredPeer {
+  const { present, verified } = path
+  const desired = desiredPeer(topology, peer, TUNNEL_PORT, { ...path, verified: verified ?? present?.endpoint ?? null })
+  if (peer.nat && !topology.self.nat) desired.keepalivesFromPeerSeconds = keepaliveFromNat(peer)
+  if (path.isProbed) desired.keepaliveSeconds ||= KEEPALIVE_SECONDS
+  const waitsForRelay = needsTraversal(topology, peer) && verified === null && !path.isRelayUp
+  if (waitsForRelay && !(peer.findsPath && present?.lastHandshake)) desired.keepaliveSeconds = 0
+  if (!peer.findsPath) return { ...desired, endpoint: verified ?? desired.endpoint }
+  // Without an answer the endpoint stays: the peer's kernel works while its daemon is down.
+  const endpoint = verified ?? (present?.endpoint ? null : desired.endpoint)
+  const isOnlyProber = path.isProbed && peer.mtu === 0 && topology.self.role === "client"
+  return { ...desired, endpoint, isVerified: verified !== null, ...(isOnlyProber && { turn: "only" }) }
 }
 
-/** Nodes behind NAT use the relay during a key rotation. */
-export function standbyPeer(topology: Topology, peer: TunnelPeer): DesiredPeer {
+/** `endpoint`: for a pair that finds its path; null if the peer must begin. Otherwise nodes behind NAT use the relay. */
+export function standbyPeer(topology: Topology, peer: TunnelPeer, endpoint: string | null): DesiredPeer {
   const publicKey = peer.tunnel.nextKey ?? peer.tunnel.publicKey
-  return { ...desiredPeer(topology, peer, STANDBY_PORT), publicKey, keepaliveSeconds: KEEPALIVE_SECONDS }
+  const desired = desiredPeer(topology, peer, STANDBY_PORT, { verified: endpoint })
+  return { ...desired, publicKey, keepaliveSeconds: KEEPALIVE_SECONDS, ...(peer.findsPath && { endpoint }) }
 }
 
-function desiredPeer(topology: Topology, peer: TunnelPeer, port: number): DesiredPeer {
+type UsedPath = Pick<PathFacts, "verified"> & Partial<PathFacts>
+
+function desiredPeer(topology: Topology, peer: TunnelPeer, port: number, path: UsedPath): DesiredPeer {
   const { publicKey, instance, address } = peer.tunnel
-  const common = { publicKey, instance, allowedIps: allowedIps(topology, peer) }
-  const endpoint = peer.nat ? null : formatEndpoint(peer.reachedAt, port)
+  const common = { publicKey, instance, allowedIps: allowedIps(topology, peer, path) }
+  const endpoint = peer.nat || peer.reachedAt === null ? null : formatEndpoint(peer.reachedAt, port)
   if (topology.self.nat && !peer.nat)
     return { ...common, endpoint, keepaliveSeconds: keepaliveFromNat(peer), turn: "only" }
   return {
@@ -77,37 +92,66 @@ function keepaliveFromNat({ active }: TunnelPeer): number {
   return active ? ROAMING_KEEPALIVE_SECONDS : KEEPALIVE_SECONDS
 }
 
-/** The peer's tunnel address comes first, and without NAT it is the only one. */
-function allowedIps({ self, relayId }: Topology, peer: TunnelPeer): string[] {
+/** The peer's tunnel address comes first. */
+function allowedIps(topology: Topology, peer: TunnelPeer, { verified, present }: UsedPath): string[] {
   const prefixes = [`${peer.tunnel.address}/32`]
-  if (peer.nat && self.role === "server") prefixes.push(`${relayedAddress(peer.tunnel.address)}/32`)
-  // On plain networks, a peer without NAT sends VXLAN from its underlay address, also through WireGuard.
-  if (self.nat && !peer.nat && !isInTunnelRange(peer.address)) prefixes.push(`${peer.address}/32`)
-  if (self.nat && peer.id === relayId) prefixes.push(RELAYED_RANGE)
-  return prefixes
+  // It stays until the address changes or is another peer's: its removal would drop packets of secure networks.
+  const underlay = `${peer.address}/32`
+  const isSource = peer.sendsFromAddress || (peer.findsPath && present?.allowedIps.includes(underlay))
+  if (isSource && !isInTunnelRange(underlay)) prefixes.push(underlay)
+  // Relayed packets are not relayed again: two relays could pass them to each other for ever.
+  if (peer.findsPath && isRelayed(verified ?? "")) return prefixes
+  const slot = ownSlot(topology)
+  if (slot !== null && (topology.findsPaths || peer.nat))
+    prefixes.push(`${relayedAddress(peer.tunnel.address, slot)}/32`)
+  const relay = usedRelays(topology).find(({ id }) => id === peer.id)
+  return relay ? [...prefixes, slotRange(relay.slot)] : prefixes
+}
+
+/** Null unless this node relays. In version 0.2 every server is ready to become the relay. */
+function ownSlot({ self, relays, findsPaths }: Topology): number | null {
+  if (!findsPaths) return self.role === "server" && relays.length > 0 ? 0 : null
+  return relays.find(({ id }) => id === self.id)?.slot ?? null
+}
+
+function usedRelays({ self, relays, findsPaths }: Topology): Relay[] {
+  return findsPaths || self.nat ? relays.filter(({ id }) => id !== self.id) : []
 }
 
 export function mainSettings(topology: Topology): LinkSettings {
-  return settings(topology, topology.hasNat ? [DIRECT_RANGE, RELAYED_RANGE] : [DIRECT_RANGE], MAIN_METRIC)
+  const { self, peers, relays } = topology
+  const narrow = peers.filter(({ narrowMtu }) => narrowMtu !== null).map(({ tunnel }) => `${tunnel.address}/32`)
+  const prefixes = [DIRECT_RANGE, ...relays.map(({ slot }) => slotRange(slot)), ...narrow]
+  const needsReturnRoute = familyOf(self.address) === 6 && peers.some(({ sendsFromAddress }) => sendsFromAddress)
+  return { ...settings(topology, prefixes, MAIN_METRIC), needsReturnRoute }
 }
 
 /** `routed`: the peers whose traffic the device carries now. */
-export function standbySettings(topology: Topology, routed: readonly TunnelPeer[]): LinkSettings {
-  const prefixes = routed.flatMap((peer) => allowedIps(topology, peer).filter(isInTunnelRange))
+export function standbySettings(topology: Topology, routed: readonly DesiredPeer[]): LinkSettings {
+  const prefixes = routed.flatMap(({ allowedIps }) => allowedIps.filter(isInTunnelRange))
   return settings(topology, prefixes, STANDBY_METRIC)
 }
 
-function settings({ self, hasNat }: Topology, prefixes: readonly string[], metric: number): LinkSettings {
+function settings(topology: Topology, prefixes: readonly string[], metric: number): LinkSettings {
+  const { self, peers } = topology
   const mtu = self.underlayMtu - WIREGUARD_OVERHEAD_BYTES[familyOf(self.address)]
-  const forwarding = hasNat && self.role === "server"
+  const forwarding = ownSlot(topology) !== null
   if (!self.tunnel) return { mtu, forwarding, addresses: [], routes: [] }
   const own = self.tunnel.address
-  const relayed = self.nat ? relayedAddress(own) : own
+  const relayed = new Map(usedRelays(topology).map(({ id, slot }) => [id, relayedAddress(own, slot)]))
+  const sourceOf = (dst: string) => (isRelayed(dst) && relayed.get(relayOf(topology, dst)?.id ?? "")) || own
+  // The kernel tells a workload that sends larger packets, or fragments them (skb_tunnel_check_pmtu).
+  const limits = new Map(
+    peers.flatMap(({ tunnel, narrowMtu }) =>
+      narrowMtu === null ? [] : [[`${tunnel.address}/32`, { mtu: narrowMtu + VXLAN_OVERHEAD_V4_BYTES }]],
+    ),
+  )
   return {
     mtu,
     forwarding,
-    addresses: [...new Set([own, relayed])].map((address) => `${address}/32`),
-    routes: prefixes.map((dst) => ({ dst, source: isRelayed(dst) ? relayed : own, metric })),
+    acceptsLocal: peers.some(({ address, sendsFromAddress }) => sendsFromAddress && address === self.address),
+    addresses: [own, ...relayed.values()].map((address) => `${address}/32`),
+    routes: prefixes.map((dst) => ({ dst, source: sourceOf(dst), metric, ...limits.get(dst) })),
   }
 }
 
@@ -146,7 +190,13 @@ function difference(wanted: PeerConfig, present: PeerConfig, rewriteEndpoint: bo
   const change = {
     ...(endpoint !== null && (rewriteEndpoint || endpoint !== present.endpoint) && { endpoint }),
     ...(keepaliveSeconds !== present.keepaliveSeconds && { keepaliveSeconds }),
-    ...(allowedIps.toSorted().join() !== present.allowedIps.toSorted().join() && { allowedIps }),
+    ...allowedIpsChange(allowedIps, present.allowedIps),
   }
   return Object.keys(change).length === 0 ? [] : [{ publicKey, ...change }]
+}
+
+function allowedIpsChange(wanted: readonly string[], present: readonly string[]): Partial<PeerChange> {
+  if (present.some((prefix) => !wanted.includes(prefix))) return { allowedIps: wanted }
+  const missing = wanted.filter((prefix) => !present.includes(prefix))
+  return missing.length > 0 ? { allowedIps: missing, keepIps: true } : {}
 }

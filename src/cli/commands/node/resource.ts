@@ -1,10 +1,10 @@
 /** `node ls`, `inspect` and `rm`. */
 import type { NodeView } from "../../../model/node.ts"
-import { pathText } from "../../../model/tunnel/usage.ts"
+import { pairText, pathText } from "../../../model/tunnel/usage.ts"
 import { defineCommand } from "../../command.ts"
 import { DRY_RUN_OPTION } from "../../ended-objects.ts"
 import { removeNodes } from "../../removed-nodes.ts"
-import type { Column } from "../../render/text.ts"
+import { type Column, escapeControls } from "../../render/text.ts"
 import { inspectCommand, listCommand, referenceTo } from "../../resource-commands.ts"
 
 const NODES = { plural: "nodes", kind: "node", task: "Nodes" } as const
@@ -23,6 +23,21 @@ const TUNNEL_COLUMN: Column<NodeView> = {
   text: ({ tunnel }) => (tunnel ? pathText(tunnel) || "-" : "none"),
 }
 
+/** Shown as soon as a path to a node of a shared network is not plain VXLAN. */
+const PATH_COLUMN: Column<NodeView> = {
+  title: "PATH",
+  text: ({ path }) => (path ? pairText({ kind: path.kind, via: null }) : "-"),
+}
+
+function columnsOf(nodes: readonly NodeView[]): Column<NodeView>[] {
+  const hasDetour = nodes.some(({ path }) => path && path.kind !== "vxlan")
+  return [
+    ...COLUMNS,
+    ...(hasDetour ? [PATH_COLUMN] : []),
+    ...(nodes.some(({ tunnel }) => tunnel) ? [TUNNEL_COLUMN] : []),
+  ]
+}
+
 /** A server that has no vote yet is a learner. */
 function roleOf({ role, leader, voter, state }: NodeView): string {
   if (role === "client" || state === "left") return role
@@ -38,8 +53,9 @@ export const nodeLs = listCommand(NODES, {
       line: "ovl node ls --json | jq -r '.[] | select(.state == \"failed\") | .name'",
     },
   ],
-  columns: (nodes) => (nodes.some(({ tunnel }) => tunnel) ? [...COLUMNS, TUNNEL_COLUMN] : COLUMNS),
+  columns: columnsOf,
   word: ({ name }) => name,
+  notes: (nodes) => nodes.flatMap(({ name, path }) => (path?.why ? escapeControls(`${name}: ${path.why}`) : [])),
 })
 
 export const nodeInspect = inspectCommand(NODES, {

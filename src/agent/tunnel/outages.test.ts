@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { OUTAGE_CONFIRM_MS, Outages } from "./peer-status.ts"
+import { OUTAGE_CONFIRM_MS, Outages } from "./outages.ts"
 
 /** A letter for each pass: the tunnel is down and the daemon `a`nswers or is `s`ilent, or the tunnel is `u`p. */
 test.each([

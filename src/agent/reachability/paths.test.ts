@@ -6,7 +6,10 @@ import type { Catalog, Change } from "../../model/catalog.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import { catalogOf, endpointRecord, networkRecord, NODE_1, NODE_2, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { EventBus } from "../events/event-bus.ts"
-import { PathMonitor } from "./path-monitor.ts"
+import { TUNNEL_KEPT_MS, UNSHARED_KEPT_MS } from "./path-list.ts"
+import { Paths, type PathsOptions } from "./paths.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import { networkMtu } from "../../model/views.ts"
 
 const OPEN = { small: true, full: true }
 const SHUT = { small: false, full: false }
@@ -20,10 +23,18 @@ let outbound: ProbeView["there"]
 let back: ProbeView["back"]
 /** Results of the next probes, in place of `outbound`. */
 let spoiled: ProbeView["there"][]
-let watch: PathMonitor
+let watch: Paths
+let options: PathsOptions
+let hasWireguard: boolean
+/** Whether full-size frames pass the tunnel. */
+let passes: boolean | null
 
 function change(...changes: Change[]): void {
   catalog.apply({ revision: catalog.revision + 1, snapshot: false, changes })
+}
+
+function changeNode(id: string, facts: Partial<NodeRecord>): void {
+  change({ type: "node", id, value: { ...catalog.nodes.get(id)!, ...facts } })
 }
 
 /** Advances the clock and lets pending promises settle. */
@@ -58,8 +69,18 @@ beforeEach(() => {
         probed.push(`${name} ${full}`)
         return { ...view, node: name, address, there: spoiled.shift() ?? outbound, back, mtu: full }
       }),
+    largestInTunnel: async () => 1200,
   }
-  watch = new PathMonitor({ catalog, nodeId: NODE_1, prober, events, clock })
+  hasWireguard = true
+  passes = true
+  const tunnel = { hasWireguard: () => hasWireguard, fullSize: () => ({ mtu: 1390, passes }), pairs: () => new Map() }
+  const updateNode: PathsOptions["cluster"]["updateNode"] = async ({ id, facts }) => {
+    changeNode(id, facts)
+    return { revision: catalog.revision }
+  }
+  const common = { catalog, nodeId: NODE_1, events, clock, log: silentLog }
+  options = { ...common, prober, tunnel, cluster: { updateNode }, fallback: true }
+  watch = new Paths(options)
   watch.catalogSynced()
 })
 
@@ -156,4 +177,81 @@ test("a turn has a bounded number of probes, and every path gets its turn", asyn
     const all = await pass(4 * PATH_TURN_MS)
     expect([all.length, new Set(all).size]).toEqual([count, count])
   }
+})
+
+const listed = () => catalog.nodes.get(NODE_1)!.paths?.[NODE_2] ?? null
+const mtuOfRed = () => networkMtu(catalog, catalog.networks.get(RED)!)
+
+function upgradeAndShare(): void {
+  for (const id of [NODE_1, NODE_2]) changeNode(id, { version: "0.3.0" })
+  share()
+}
+
+test("a blocked peer is listed until VXLAN passes again, and the tunnel stays a little longer", async () => {
+  upgradeAndShare()
+  back = SHUT
+  await pass(PATH_TURN_MS)
+  expect(listed()).toEqual({ tunnel: "used" })
+  back = OPEN
+  await pass(PATH_TURN_MS)
+  expect(listed()).toEqual({ tunnel: "kept" })
+  await pass(TUNNEL_KEPT_MS)
+  expect(catalog.nodes.get(NODE_1)!.paths).toBeNull()
+})
+
+test.each([
+  ["a node has an older version", () => changeNode(NODE_2, { version: "0.2.0" })],
+  ["the host has no WireGuard", () => (hasWireguard = false)],
+  ["--no-fallback is given", () => (options.fallback = false)],
+])("no peer is listed if %s", async (_, prepare) => {
+  upgradeAndShare()
+  prepare()
+  watch.close()
+  watch = new Paths(options)
+  watch.catalogSynced()
+  back = SHUT
+  await pass(2 * PATH_TURN_MS)
+  expect([listed(), watch.problems().map(({ level }) => level), watch.views()[0]?.kind]).toEqual([
+    null,
+    ["error"],
+    "none",
+  ])
+})
+
+test("an entry outlasts a restart of the daemon while the peer is silent, and the last shared network for a while", async () => {
+  upgradeAndShare()
+  changeNode(NODE_1, { paths: { [NODE_2]: { tunnel: "used" } } })
+  ;[outbound, back] = [
+    { small: null, full: null },
+    { small: null, full: null },
+  ]
+  await pass(2 * UNSHARED_KEPT_MS)
+  change({ type: "endpoint", id: other.id, value: null })
+  await pass(UNSHARED_KEPT_MS - PATH_TURN_MS)
+  expect(listed()).toEqual({ tunnel: "used" })
+  await pass(PATH_TURN_MS)
+  expect(listed()).toBeNull()
+})
+
+test("a narrow path lowers the network's MTU until it is wide again, and is still probed with full frames", async () => {
+  upgradeAndShare()
+  outbound = EATEN
+  await pass(PATH_TURN_MS)
+  expect([listed(), mtuOfRed(), await pass(PATH_TURN_MS)]).toEqual([
+    { mtu: 1300 },
+    1300,
+    ["node-2 1450", "node-2 1450"],
+  ])
+  outbound = OPEN
+  await pass(PATH_TURN_MS)
+  expect([listed(), mtuOfRed()]).toEqual([null, 1450])
+})
+
+test("an explicit MTU stays, and its pair takes the tunnel, whose narrow path is measured too", async () => {
+  change({ type: "network", id: RED, value: networkRecord(RED, 256, { mtu: 1400 }) })
+  upgradeAndShare()
+  outbound = EATEN
+  passes = false
+  await pass(2 * PATH_TURN_MS)
+  expect([listed(), mtuOfRed()]).toEqual([{ tunnel: "used", mtu: 1300, tunnelMtu: 1200 }, 1400])
 })

@@ -1,0 +1,96 @@
+/** The paths to the nodes of shared networks: checks plain VXLAN, lists what fails in the node's record, and shows the result. */
+import { sleep } from "../../base/clock.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
+import type { PathView, Problem } from "../../model/node.ts"
+import { findsPaths, isForwardedTo } from "../../model/paths.ts"
+import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
+import { PathList, type PathListOptions } from "./path-list.ts"
+import { PathMonitor, type PathMonitorOptions } from "./path-monitor.ts"
+import { type PairFacts, pathProblems, pathView } from "./path-status.ts"
+import type { Prober } from "./prober.ts"
+
+/** An attach waits this long for a verdict on plain VXLAN, and for the tunnel of both ends. */
+const SETTLE_WAIT_MS = 6_000
+const WAIT_STEP_MS = 20
+
+export interface PathsOptions
+  extends Omit<PathMonitorOptions, "onTurn" | "prober">,
+    Omit<PathListOptions, "monitor" | "prober" | "tunnel"> {
+  prober: Pick<Prober, "probe" | "largestInTunnel">
+  tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize" | "pairs"> | undefined
+}
+
+export class Paths {
+  readonly #o: PathsOptions
+  readonly #monitor: PathMonitor
+  readonly #list: PathList
+  #presenceVersion = 0
+
+  constructor(options: PathsOptions) {
+    this.#o = options
+    this.#monitor = new PathMonitor({ ...options, onTurn: () => void this.#list.update() })
+    this.#list = new PathList({ ...options, monitor: this.#monitor })
+  }
+
+  catalogSynced(): void {
+    this.#monitor.start()
+  }
+
+  close(): void {
+    this.#monitor.close()
+  }
+
+  applyBatch({ changes }: ChangeBatch): void {
+    const { presenceVersion } = this.#o.catalog
+    if (presenceVersion === this.#presenceVersion) return
+    this.#presenceVersion = presenceVersion
+    const nodeIds = changes.flatMap(({ type, value }) => (type === "endpoint" && value ? value.nodeId : []))
+    const mayBeNew = nodeIds.includes(this.#o.nodeId) || nodeIds.some((id) => this.#isDoubtful(id))
+    if (mayBeNew) this.#monitor.checkAtOnce((id) => this.#isDoubtful(id))
+  }
+
+  /** Whether plain VXLAN to the node probably fails. */
+  #isDoubtful(id: string): boolean {
+    const { catalog, nodeId, fallback } = this.#o
+    const ends = [id, nodeId].flatMap((each) => catalog.nodes.get(each) ?? [])
+    return fallback && ends.some(isForwardedTo) && findsPaths(catalog)
+  }
+
+  /** Waits a limited time until the doubtful paths of these networks are checked and replaced. Never rejects. */
+  async settle(networkIds: readonly string[]): Promise<void> {
+    const { catalog, nodeId, clock, tunnel } = this.#o
+    const others = new Set(networkIds.flatMap((id) => [...catalog.nodesOf(id)]).filter((id) => id !== nodeId))
+    const doubtful = [...others].filter((id) => catalog.alive.has(id) && this.#isDoubtful(id))
+    if (doubtful.length === 0 || !tunnel?.hasWireguard()) return
+    const isOpen = (id: string) => {
+      const [self, peer] = [catalog.nodes.get(nodeId), catalog.nodes.get(id)]
+      if (!this.#monitor.shared().get(id)?.plain) return false
+      if (self?.paths?.[id]?.tunnel === "used") return !(self.tunnel?.probeKey && peer?.tunnel?.probeKey)
+      return this.#monitor.finding(id)?.isBlocked ?? true
+    }
+    const end = clock.monotonic() + SETTLE_WAIT_MS
+    while (doubtful.some(isOpen) && clock.monotonic() < end) await sleep(clock, WAIT_STEP_MS)
+  }
+
+  /** By name, for the nodes that are alive. */
+  views(): PathView[] {
+    return this.#pairs()
+      .map(pathView)
+      .sort((a, b) => (a.node < b.node ? -1 : 1))
+  }
+
+  problems(): Problem[] {
+    return this.#pairs().flatMap(pathProblems)
+  }
+
+  #pairs(): PairFacts[] {
+    const { catalog, nodeId } = this.#o
+    const self = catalog.nodes.get(nodeId)
+    const tunnels = this.#o.tunnel?.pairs()
+    return [...this.#monitor.shared()].flatMap(([id, shared]) => {
+      const peer = catalog.nodes.get(id)
+      if (!self || !peer || !catalog.alive.has(id)) return []
+      return { catalog, self, peer, shared, faults: this.#monitor.faults(id), tunnel: tunnels?.get(id) ?? null }
+    })
+  }
+}

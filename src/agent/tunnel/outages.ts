@@ -1,0 +1,51 @@
+/**
+ * Tells a broken tunnel from a peer whose daemon is stopped or busy. Hellos go unanswered in both cases, but in the second
+ * the peer's kernel still forwards. An outage is confirmed when it lasts while the daemon answers through the leader.
+ */
+import type { Clock } from "../../base/clock.ts"
+import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
+
+/** Time between the two answers of a daemon, in which several hellos are sent. Also the pause after no answer. */
+export const OUTAGE_CONFIRM_MS = 3_000
+
+/** Resolves to the ids of the nodes whose daemon answers through the leader. Never rejects. */
+export type AskDaemons = (nodeIds: readonly string[]) => Promise<string[]>
+
+interface Outage {
+  /** Consecutive answers of the peer's daemon. */
+  answers: number
+  /** On the monotonic clock. */
+  dueAt: number
+}
+
+export class Outages {
+  readonly #ask: AskDaemons
+  readonly #clock: Clock
+  #outages = new Map<string, Outage>()
+  #isAsking = false
+
+  constructor(ask: AskDaemons, clock: Clock) {
+    this.#ask = ask
+    this.#clock = clock
+  }
+
+  isConfirmed(nodeId: string): boolean {
+    return (this.#outages.get(nodeId)?.answers ?? 0) >= 2
+  }
+
+  /** Call after each pass, with the peers whose tunnel is down. Never rejects. */
+  async update(down: readonly string[]): Promise<void> {
+    const now = this.#clock.monotonic()
+    this.#outages = new Map(down.map((id) => [id, this.#outages.get(id) ?? { answers: 0, dueAt: now }]))
+    const due = [...this.#outages].filter(([id, { dueAt }]) => dueAt <= now && !this.isConfirmed(id))
+    if (this.#isAsking || due.length === 0) return
+    const asked = due.sort(([, a], [, b]) => a.dueAt - b.dueAt).slice(0, REQUEST_NODES_MAX)
+    this.#isAsking = true
+    const answering = await this.#ask(asked.map(([id]) => id))
+    this.#isAsking = false
+    for (const [id, outage] of asked) {
+      outage.answers = answering.includes(id) ? outage.answers + 1 : 0
+      outage.dueAt = this.#clock.monotonic() + OUTAGE_CONFIRM_MS
+    }
+  }
+}

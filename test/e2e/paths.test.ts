@@ -1,0 +1,85 @@
+/** Three hosts of one LAN whose firewalls close one path after the other, and open them again. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { carriesTcp, dropInput, PingStream, pings, SECRET, UnderlayTap, untilPair } from "../support/tunnel.ts"
+import { until } from "../support/wait.ts"
+
+const warnings = (node: TestNode) =>
+  node
+    .status()
+    .problems.filter(({ code }) => code !== "single_server")
+    .map(({ level, code, message }) => `${level} ${code}: ${message}`)
+
+describeAsRoot("a pair's path", () => {
+  let cluster: TestCluster
+  let tap: UnderlayTap
+  let hub: TestNode
+  let a: TestNode
+  let b: TestNode
+  let stream: PingStream
+  /** Each opens one firewall again, the last one first. */
+  const open: (() => void)[] = []
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["hub", "a", "b"] })
+    ;[hub, a, b] = cluster.nodes as [TestNode, TestNode, TestNode]
+    open.push(dropInput(b, "-p udp --dport 4789"))
+    tap = await UnderlayTap.start(cluster)
+    hub.ovl("network create red --multicast")
+    for (const node of [a, b]) node.ovl(`run -d --network red --name ${node.name}`)
+  })
+  afterAll(() => cluster.close())
+
+  test("is WireGuard where VXLAN is blocked in one direction, with a warning that names the port", async () => {
+    await untilPair(a, b, "wireguard")
+    expect([pings(a, "a", "b", { mtu: 1390 }), hub.network("red").mtu]).toEqual([true, 1390])
+    const warning = "warning path_blocked: VXLAN from a to b (UDP port 4789) is blocked; frames use WireGuard instead"
+    await until(() => [a, b].every((node) => warnings(node).length > 0), "both ends know the cause")
+    expect([warnings(a), warnings(b)]).toEqual([[warning], [warning]])
+    expect(a.try("node ls")).toMatchObject({
+      stdout: expect.stringMatching(/^b .* WireGuard +direct$/m),
+      stderr: "b: VXLAN from a to b (UDP port 4789) is blocked\n",
+    })
+    stream = new PingStream(a, "a", "b")
+  })
+
+  test("is the server's relay where no UDP passes between the two", async () => {
+    open.push(dropInput(b, `-p udp -s ${a.address}`))
+    await untilPair(a, b, "relay hub")
+    await stream.flows()
+    expect(warnings(a)).toContain(
+      "warning path_relayed: frames to node b go by relay through hub: UDP port 4794 does not pass between a and b",
+    )
+  })
+
+  test("is a TLS link where a host has no UDP at all", async () => {
+    open.push(dropInput(b, `-p udp -s ${hub.address}`))
+    await untilPair(a, b, "tls hub")
+    expect([pings(a, "a", "b", { mtu: 1390 }), await carriesTcp(a, "a", b, "b")]).toEqual([true, true])
+    expect([a.try("status").status, b.try("status").status]).toEqual([0, 0])
+  })
+
+  test("over TLS returns after a restart of either end of the link", async () => {
+    for (const node of [b, hub]) {
+      await node.resume()
+      await stream.flows()
+    }
+    await stream.stop()
+    expect(await tap.contains(SECRET)).toBe(false)
+  })
+
+  test("improves step by step without a lost packet or a repair", async () => {
+    await untilPair(a, b, "tls hub")
+    stream = new PingStream(a, "a", "b")
+    await stream.flows()
+    for (const path of ["relay hub", "wireguard", "vxlan"]) {
+      open.pop()!()
+      await untilPair(a, b, path)
+    }
+    await until(() => cluster.nodes.every((node) => node.status().node.tunnel === undefined), "no tunnel", 60_000)
+    expect(await stream.stop()).toEqual([])
+    expect([pings(a, "a", "b", { mtu: 1450 }), warnings(a), a.status().kernel.repairs]).toEqual([true, [], 0])
+    expect(a.machine.run("ip -o link")).not.toContain("ovl-wg")
+  })
+})
