@@ -24,7 +24,8 @@ export function featureOfNode(node: NodeRecord): FeatureUse | undefined {
 }
 
 function newerUse({ name, displaced, mixedFamilies, publicAddress, paths }: NodeRecord): string | null {
-  if (Object.values(paths ?? {}).some(({ tunnel }) => tunnel === "used")) return `node ${name} with a path around blocked VXLAN`
+  if (Object.values(paths ?? {}).some(({ tunnel }) => tunnel === "used"))
+    return `node ${name} with a path around blocked VXLAN`
   if (displaced) return `node ${name} with the address of another node`
   if (mixedFamilies) return `node ${name} of another address family`
   if (publicAddress?.includes(":")) return `node ${name} with an IPv6 --public-address`

@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { carriesTcp, hideWireguard, pings } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -24,14 +25,17 @@ async function probe(from: TestNode, to?: TestNode): Promise<ProbeView[]> {
 
 const directions = ([view]: ProbeView[]) => ({ there: view!.there, back: view!.back, largest: view!.largest })
 
-describeAsRoot("two hosts with a firewall between them", () => {
+describeAsRoot("two hosts without WireGuard, with a firewall between them", () => {
   let cluster: TestCluster
   let one: TestNode
   let two: TestNode
   const undo: (() => void)[] = []
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
+    cluster = await TestCluster.start({ nodes: ["n1", "n2"], start: false })
     ;[one, two] = [cluster.node("n1"), cluster.node("n2")]
+    const [extra = []] = cluster.nodes.map(hideWireguard)
+    await one.serve({ extra })
+    await two.join(one, { extra })
   })
   afterAll(() => cluster.close())
   afterEach(() => {
@@ -85,22 +89,27 @@ describeAsRoot("two hosts with a firewall between them", () => {
     await until(() => one.nodes().every(({ state }) => state === "alive"), "n2 is alive again")
   })
 
-  test("lost full-size frames between hosts with a shared network are a problem in the status and an event (pain 20)", async () => {
+  test("lost full-size frames between hosts with a shared network lower its MTU, with a warning and an event (pain 20)", async () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
     rule(two, `INPUT ${VXLAN} ${FULL} -j DROP`)
     one.ovl("run -d --network red --name a")
     two.ovl("run -d --network red --name b")
     const found = () => one.status().problems.find(({ code }) => code === "path_mtu")
+    await until(() => cluster.nodes.every((node) => node.network("red").mtu === 1349), "the MTU is lower", 40_000)
     await until(() => found() !== undefined, "the problem is in the status", 20_000)
+    expect([pings(one, "a", "b", { mtu: 1349 }), await carriesTcp(one, "a", two, "b")]).toEqual([true, true])
     expect(found()).toMatchObject({
       level: "warning",
-      message: "full-size frames (MTU 1450) from n1 to n2 are lost, small ones pass; the largest that passes is 1349",
+      message: expect.stringContaining(
+        "full-size frames (MTU 1450) from n1 to n2 are lost, small ones pass; the largest that passes is 1349",
+      ),
     })
     expect(one.status().health).toBe("ok")
     await until(() => one.daemon!.stderr.includes("event=path_mtu"), "the event is logged")
     undo.splice(0)[0]!()
     await until(() => found() === undefined, "the problem is gone", 50_000)
     await until(() => one.daemon!.stderr.includes("event=path_open"), "the event is logged")
+    await until(() => pings(one, "a", "b", { mtu: 1450, waitSeconds: 0.2 }), "the MTU is back")
   })
 
   test("one direction that breaks after it worked makes both nodes degraded, until the repair", async () => {

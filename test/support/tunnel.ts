@@ -1,6 +1,7 @@
 /** Traffic with a marked payload, a tap on the underlay that searches for it, and hosts behind NAT. */
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
+import { availableImplementation } from "../../src/kernel/tunnel/wireguard.ts"
 import type { TunnelPath } from "../../src/model/tunnel/schemas.ts"
 import type { TestCluster, TestNode } from "./cluster.ts"
 import type { Background, TestHost } from "./host.ts"
@@ -100,6 +101,13 @@ export async function untilPair(a: TestNode, b: TestNode, wanted: string): Promi
       `${a.name} and ${b.name} use ${wanted}: ${a.try("status").stdout}${b.try("status").stdout}${a.daemon?.stderr}`,
     WAIT_MS,
   )
+}
+
+/** Takes wireguard-go from the host. The kernel's WireGuard cannot be hidden: the returned options keep a daemon from it. */
+export function hideWireguard({ machine }: TestNode): string[] {
+  const program = Bun.which("wireguard-go")
+  if (program) machine.run(`mount --bind /dev/null ${program}`)
+  return availableImplementation() === "kernel" ? ["--no-fallback"] : []
 }
 
 /** Adds a rule to the host's INPUT chain, after ovl's, and returns the function that removes it. */
