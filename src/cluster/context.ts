@@ -6,6 +6,7 @@ import type { Random } from "../base/random.ts"
 import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
 import { CLUSTER_KEY } from "../model/keys.ts"
+import type { ServerReach } from "../model/raft.ts"
 import { read } from "./records.ts"
 import type { OptimisticTransactions } from "./transactions.ts"
 
@@ -16,6 +17,7 @@ export interface ClusterContext {
   log: Log
   transactions: OptimisticTransactions
   replication: Replication
+  reachOf?: (nodeId: string) => ServerReach
 }
 
 export interface ClusterRecord {

@@ -46,6 +46,8 @@ export interface OpenClusterOptions {
   log: Log
   /** This server's node id. */
   self: string
+  /** How this server reaches another one. */
+  reachOf?: ClusterContext["reachOf"]
 }
 
 /** A server's `Cluster`, plus the methods that its peer handler and listener need. */

@@ -37,7 +37,6 @@ import { Prober } from "../agent/reachability/prober.ts"
 import { FormerAddresses } from "../agent/reservations/former-addresses.ts"
 import { Reservations } from "../agent/reservations/reservations.ts"
 import { LeaderContact } from "../agent/servers/leader-contact.ts"
-import { saveServerAddresses } from "../agent/servers/server-connector.ts"
 import type { ConnectServer } from "../agent/servers/server-dialer.ts"
 import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
 import { TlsLinkManager } from "../agent/tunnel/tls-link-manager.ts"
@@ -300,7 +299,6 @@ function acknowledgeBatch(batch: ChangeBatch, common: Common, { dataplane, withd
   emitCatalogEvents(batch, catalog, events)
   withdrawals.catalogReached(catalog.revision)
   if (batch.opening && withdrawals.size > 0) void withdrawals.send()
-  if (batch.snapshot || batch.changes.some((change) => change.type === "node")) saveServerAddresses(common)
 }
 
 /** The node's copy of the catalog, and what it has changed without a server; on a client also its cache on disk. */

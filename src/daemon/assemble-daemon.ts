@@ -2,12 +2,7 @@
 import { existsSync } from "node:fs"
 import { catchUp } from "../agent/catalog/catch-up.ts"
 import type { Component } from "../agent/components.ts"
-import { clusterIdentity, credentialsOf } from "../agent/host/identity.ts"
-import type { ConnectServer } from "../agent/servers/server-dialer.ts"
-import { OvlError } from "../base/errors.ts"
-import { candidateAddresses } from "../model/node-addresses.ts"
-import { formatAddress, parseAddress } from "../transport/address.ts"
-import { connectTls } from "../transport/tls/connect-tls.ts"
+import { followCatalog } from "../agent/servers/server-directory.ts"
 import { leaveCluster } from "../agent/host/leave.ts"
 import { socketPath } from "../agent/host/run-dir.ts"
 import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
@@ -56,32 +51,12 @@ type Parts = Opened & { agent: Agent; node: LocalMember }
 
 /** Adds all remaining components to the list. The plugins and the peer listener begin to serve at once. */
 export function assembleDaemon(opened: Opened): Services {
-  const { options, components, identity, kernel, cluster } = opened
+  const { options, components, identity, kernel, cluster, connectServer } = opened
   const { runDir, dataDir, egressSubnet, fallback, log } = options
   const onHost = { storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)), listenForNames: gatewayListener(log) }
   const labFaults = faultKeeper(clock, log)
-  const connectServer: ConnectServer = (nodeId, limits) => {
-    const record = agent.replica.catalog.nodes.get(nodeId)
-    const { port } = parseAddress(record?.peerAddress ?? "unknown:1")
-    const common = { ...limits, nodeId, credentials: credentialsOf(identity), expect: clusterIdentity(identity) }
-    return (record ? candidateAddresses(record) : []).reduce<ReturnType<ConnectServer>>(
-      (before, host) => before.catch(() => connectTls({ ...common, address: formatAddress({ host, port }) })),
-      Promise.reject(new OvlError("no_server", "the server's address is unknown", { kind: "unavailable" })),
-    )
-  }
-  const agentOptions = {
-    identity,
-    runDir,
-    dataDir,
-    kernel,
-    cluster,
-    connectServer,
-    egressSubnet,
-    fallback,
-    log,
-    ...onHost,
-  }
-  const agent: Agent = assembleAgent({ ...agentOptions, afterAttach: () => labFaults?.repair() }, components)
+  const agentOptions = { identity, runDir, dataDir, kernel, cluster, connectServer, egressSubnet, fallback, log }
+  const agent = assembleAgent({ ...agentOptions, ...onHost, afterAttach: () => labFaults?.repair() }, components)
   components.add({ labFaults })
   opened.server?.serveLinks(agent.links)
   return addComponents({ ...opened, agent, node: localMember(opened, agent) })
@@ -240,5 +215,5 @@ function addressMonitors(parts: Parts, facts: NodeFactsReporter): Record<string,
   })
   agent.watch.onHostChange(() => vtep.check())
   agent.watch.onHostChange(() => facts.addressesMayHaveChanged())
-  return { movedNotifier, vtep }
+  return { movedNotifier, vtep, directory: followCatalog(parts.directory, catalog, parts.identity) }
 }

@@ -2,11 +2,13 @@
 import type { Components } from "../agent/components.ts"
 import { bootstrap, withPeerPort } from "../agent/host/bootstrap.ts"
 import { defaultNodeName } from "../agent/host/host-facts.ts"
-import { clusterIdentity, credentialsOf, type Identity, loadIdentity, saveIdentity } from "../agent/host/identity.ts"
+import { type Identity, loadIdentity, saveIdentity } from "../agent/host/identity.ts"
 import { NodeAnnouncement, requireOnlyInstance } from "../agent/servers/node-announcement.ts"
 import { ServerConnector } from "../agent/servers/server-connector.ts"
+import { type ConnectServer, ServerDialer } from "../agent/servers/server-dialer.ts"
+import { ServerDirectory } from "../agent/servers/server-directory.ts"
 import { listenForMovedServers } from "../agent/servers/server-moved-listener.ts"
-import { waitForVtep } from "../agent/underlay/choose-vtep.ts"
+import { furtherAddresses, waitForVtep } from "../agent/underlay/choose-vtep.ts"
 import type { Log } from "../base/log.ts"
 import { VERSION } from "../base/version.ts"
 import type { Cluster } from "../cluster/cluster.ts"
@@ -29,6 +31,8 @@ export interface Membership {
   address: string
   announcement: NodeAnnouncement
   cluster: Cluster
+  directory: ServerDirectory
+  connectServer: ConnectServer
   /** Null on a client. */
   server: Server | null
   /** Null on a server. */
@@ -48,11 +52,23 @@ export async function openMembership(startup: Startup, host: Host): Promise<Memb
   if (!embedded) return { ...member, ...openClientAccess({ ...options, ...member, bind }, components), server: null }
 
   await requireOnlyInstance({ ...member, kernel: host.kernel, clock })
-  const named = options.servers.map(withPeerPort)
+  const dialer = openDialer({ ...options, identity })
+  const { publicAddress } = options
+  const ownHosts = () => [...(publicAddress ? [publicAddress] : []), ...furtherAddresses(host.kernel.hostFacts(), "")]
   const onFailure = () => startup.stop(STORE_FAILED_STATUS)
-  const server = await openServer({ ...options, identity, embedded, bind, named, onFailure, stopped }, components)
+  const server = await openServer(
+    { ...options, identity, embedded, bind, dialer, ownHosts, onFailure, stopped },
+    components,
+  )
   await Promise.race([server.checkMembership(), stopped])
-  return { ...member, cluster: server.cluster, server, link: null }
+  return {
+    ...member,
+    cluster: server.cluster,
+    directory: dialer.directory,
+    connectServer: dialer.toServer,
+    server,
+    link: null,
+  }
 }
 
 /** Resumes the node's membership, joins a cluster or creates one. */
@@ -81,12 +97,14 @@ export interface ClientAccessOptions {
 
 export function openClientAccess(options: ClientAccessOptions, components: Components) {
   const { identity, bind, announcement, log } = options
-  const link = openServerConnector(options)
+  const dialer = openDialer(options)
+  const link = openServerConnector(options, dialer)
   components.add({ link })
   const movedServers = listenForMovedServers({
     bind,
     authority: fingerprint(identity.caPem),
     servers: () => identity.servers,
+    candidates: () => dialer.directory.addresses(),
     onCandidates: (addresses) => link.tryAddresses(addresses),
     clock,
     log,
@@ -101,14 +119,19 @@ export function openClientAccess(options: ClientAccessOptions, components: Compo
     switchServer: (connection) => link.switchServer(connection),
     clock,
   })
-  return { cluster, link }
+  return { cluster, link, directory: dialer.directory, connectServer: dialer.toServer }
 }
 
-function openServerConnector({ identity, dataDir, servers, log }: ClientAccessOptions): ServerConnector {
+function openDialer(options: Pick<ClientAccessOptions, "identity" | "dataDir" | "servers" | "log">): ServerDialer {
+  const given = options.servers.map(withPeerPort)
+  return new ServerDialer({ identity: options.identity, directory: new ServerDirectory({ ...options, given }), clock })
+}
+
+function openServerConnector(options: ClientAccessOptions, dialer: ServerDialer): ServerConnector {
+  const { identity, dataDir, announcement, log } = options
   return new ServerConnector({
-    servers: () => [...new Set([...identity.servers, ...servers.map(withPeerPort)])],
-    credentials: credentialsOf(identity),
-    expect: () => clusterIdentity(identity),
+    dialer,
+    isRenumbered: announcement.address !== identity.address,
     onEpoch: (epoch) => {
       identity.recoveryEpoch = epoch
       saveIdentity(dataDir, identity)

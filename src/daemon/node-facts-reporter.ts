@@ -8,7 +8,7 @@ import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
 import type { LocalMember } from "../agent/services.ts"
 import { type Clock, Timer } from "../base/clock.ts"
 import { isIPv4 } from "node:net"
-import { asOvlError, OvlError } from "../base/errors.ts"
+import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { VERSION } from "../base/version.ts"
 import type { NodeFacts } from "../cluster/cluster.ts"
@@ -117,7 +117,8 @@ export class NodeFactsReporter {
     if (!known || !this.#isAnnounced) return
     const hasPaths = this.#allKnow("paths")
     const isDue = this.#isOwed || hasPaths !== this.#hadPaths
-    if (isDue || (hasPaths && Object.keys(this.#addressFacts(known)).length > 0)) this.report().catch(() => {})
+    const hasChanged = () => Object.keys(this.#addressFacts(known)).length > 0
+    if (isDue || (hasPaths && tryOr(false, hasChanged))) this.report().catch(() => {})
   }
 
   #addressFacts(known: NodeRecord): NodeFacts {
@@ -157,7 +158,8 @@ export class NodeFactsReporter {
   async #isBehindNat(self: NodeRecord, hasMoved: boolean): Promise<boolean> {
     const { node, nat } = this.#o
     const before = self.nat ?? false
-    if (!mayBeBehindNat(self) || !this.#allKnow("tunnel")) return before
+    if (!mayBeBehindNat(self)) return false
+    if (!this.#allKnow("tunnel")) return before
     if (nat !== undefined) return nat
     const local = hasMoved ? localAddresses() : null
     if (local === null) return before

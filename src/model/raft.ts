@@ -4,8 +4,12 @@ import * as z from "zod"
 const raftServerViewSchema = z.object({
   id: z.string(),
   name: z.string(),
-  /** `ADDR:PORT` for other servers. */
+  /** `ADDR:PORT` at which the source of the view reaches it, else the one that it advertises. */
   address: z.string(),
+  /** Only while the source cannot connect to it directly: what was tried, with each result. */
+  unreachable: z.string().optional(),
+  /** Only then: the name of the server that relays, or its own if it opens the connections itself. */
+  via: z.string().optional(),
   role: z.enum(["leader", "voter", "learner"]),
   /**
    * `waiting`: it has joined, but is not in the Raft configuration yet. `leaving`: its membership has ended, but it is
@@ -24,6 +28,8 @@ const raftServerViewSchema = z.object({
   version: z.string(),
 })
 export type RaftServerView = z.infer<typeof raftServerViewSchema>
+
+export type ServerReach = Partial<Pick<RaftServerView, "address" | "unreachable" | "via">>
 
 export const raftViewSchema = z.object({
   /** Name of the server whose view this is: the leader, or without one the server that received the request. */

@@ -1,5 +1,5 @@
 /** Text form of TCP addresses: `192.168.1.51:8300`, `[fd00::1]:8300`, `host.example:8300`. */
-import { OvlError } from "../base/errors.ts"
+import { OvlError, tryOr } from "../base/errors.ts"
 
 export interface HostPort {
   host: string
@@ -18,6 +18,10 @@ export function parseAddress(text: string): HostPort {
     })
   }
   return { host, port }
+}
+
+export function isHostPort(text: string): boolean {
+  return tryOr(null, () => parseAddress(text)) !== null
 }
 
 export function formatAddress({ host, port }: HostPort): string {

@@ -4,8 +4,7 @@
  * servers' addresses.
  */
 import { connect } from "node:net"
-import { tryOr } from "../base/errors.ts"
-import { parseAddress } from "./address.ts"
+import { isHostPort, parseAddress } from "./address.ts"
 
 const REQUEST = "ovl servers "
 const ANSWER_MAX_BYTES = 4_096
@@ -27,7 +26,7 @@ export function askForServers(address: string, authority: string, timeoutMs: num
     let answer = ""
     const finish = () => {
       socket.destroy()
-      resolve(answer.endsWith("\n") ? answer.trim().split(" ").filter(isAddress) : [])
+      resolve(answer.endsWith("\n") ? answer.trim().split(" ").filter(isHostPort) : [])
     }
     socket.on("data", (piece) => {
       answer += piece.toString("latin1")
@@ -35,8 +34,4 @@ export function askForServers(address: string, authority: string, timeoutMs: num
     })
     for (const event of ["timeout", "error", "close"]) socket.on(event, finish)
   })
-}
-
-function isAddress(text: string): boolean {
-  return tryOr(null, () => parseAddress(text)) !== null
 }

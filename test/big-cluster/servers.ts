@@ -1,6 +1,8 @@
 /** Three servers as the daemon opens them, each with its LMDB on a disk of simulated speed. */
 import { mkdirSync } from "node:fs"
 import { join } from "node:path"
+import { ServerDialer } from "../../src/agent/servers/server-dialer.ts"
+import { ServerDirectory } from "../../src/agent/servers/server-directory.ts"
 import { Audit } from "../../src/api/audit.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../src/base/limits.ts"
 import { silentLog as log } from "../../src/base/log.ts"
@@ -63,9 +65,9 @@ async function addNodes({ host, store }: SimulatedServer, records: NodeRecord[])
 }
 
 /** `clusterId` null: the first server. */
-async function startServer(record: NodeRecord, directory: string, clusterId: string | null): Promise<SimulatedServer> {
+async function startServer(record: NodeRecord, parent: string, clusterId: string | null): Promise<SimulatedServer> {
   const host = new Host(record.name)
-  const dir = join(directory, record.name)
+  const dir = join(parent, record.name)
   mkdirSync(dir)
   const options = { dir, clock, log, random, self: record.id, joined: clusterId !== null }
   const embedded = await host.run(() => openEmbeddedStore(options, simulatedDisk(host, openLmdbBackend(dir, log))))
@@ -75,8 +77,10 @@ async function startServer(record: NodeRecord, directory: string, clusterId: str
   }
   const bind = { host: record.address, port: PEER_PORT }
   const stopped = new Promise(() => {})
+  const directory = new ServerDirectory({ identity, dataDir: dir, given: [], log })
+  const addresses = { dialer: new ServerDialer({ identity, directory, clock }), ownHosts: () => [record.address] }
   const server = await host.run(() =>
-    openServer({ identity, embedded, bind, dataDir: dir, named: [], log, onFailure, stopped }, new Components(log)),
+    openServer({ identity, embedded, bind, dataDir: dir, ...addresses, log, onFailure, stopped }, new Components(log)),
   )
   const audit = new Audit({ scope: "all", node: record.name, clock, sinks: [] })
   server.serve(() => Promise.reject(new Error("HTTP is not simulated")), audit)

@@ -7,6 +7,9 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import type { Identity } from "../../src/agent/host/identity.ts"
 import { ServerConnector } from "../../src/agent/servers/server-connector.ts"
+import { ServerDialer } from "../../src/agent/servers/server-dialer.ts"
+import { followCatalog, ServerDirectory } from "../../src/agent/servers/server-directory.ts"
+import type { ConnectOptions } from "../../src/transport/peer.ts"
 import type { Log } from "../../src/base/log.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { type Agent, assembleAgent } from "../../src/daemon/assemble-agent.ts"
@@ -57,18 +60,17 @@ export class TestClient {
     const { identity, runDir, dataDir, kernel } = this
     const log: Log = { ...silentLog, warn: (message) => this.warnings.push(message) }
     const credentials = { identity: { nodeId: identity.nodeId, name: identity.name, role: identity.role } }
+    const directory = new ServerDirectory({ identity, dataDir, given: this.named, log })
+    const connect = (options: ConnectOptions) =>
+      network.connect({ ...options, credentials: { ...credentials, signedBy: "ours", trusts: "ours" } })
     this.link = new ServerConnector({
-      servers: () => [...new Set([...identity.servers, ...this.named])],
-      credentials: { cert: "", key: "", ca: "" },
-      expect: () => ({ clusterId: identity.clusterId, recoveryEpoch: identity.recoveryEpoch }),
+      dialer: new ServerDialer({ identity, directory, connect, clock: systemClock }),
       onEpoch: (epoch) => {
         identity.recoveryEpoch = epoch
       },
       start: 0,
       clock: systemClock,
       log,
-      connect: (options) =>
-        network.connect({ ...options, credentials: { ...credentials, signedBy: "ours", trusts: "ours" } }),
     })
     const { link } = this
     const cluster = remoteCluster({
@@ -77,6 +79,7 @@ export class TestClient {
       clock: systemClock,
     })
     this.agent = assembleAgent({ identity, runDir, dataDir, kernel, cluster, listenForNames: null, log })
+    this.agent.components.add({ directory: followCatalog(directory, this.agent.replica.catalog, identity) })
     void this.agent.components.start()
     const restored = this.agent.restore()
     this.agent.replica.start()

@@ -59,8 +59,10 @@ export class ScriptedServers {
     const address = `192.168.1.5${n + 1}:8300`
     const link = new LeaderConnection({
       replication: member.replication,
-      addressOf: (id) => this.servers.find((server) => server.member.nodeId === id)?.address ?? null,
-      connect: (to, timeoutMs) => this.network.connect({ address: to, expect: this.expect, credentials, timeoutMs }),
+      connect: (id, options) => {
+        const to = this.servers.find((server) => server.member.nodeId === id)?.address ?? ""
+        return this.network.connect({ ...options, address: to, nodeId: id, expect: this.expect, credentials })
+      },
       clock: systemClock,
       log: silentLog,
     })

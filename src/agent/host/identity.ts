@@ -32,8 +32,15 @@ const identitySchema = z.object({
   recoveryEpoch: z.int(),
   kvPrefix: z.string(),
   address: z.string(),
-  /** `ADDR:PORT` of the servers, as last received. */
+  /** `ADDR:PORT` that the servers advertise, as last received. */
   servers: z.array(z.string()),
+  /** This and the next field are those of `ServerDirectory`. Older versions drop them. */
+  knownServers: z
+    .array(
+      z.object({ id: z.string(), name: z.string(), addresses: z.array(z.string()), working: z.string().nullable() }),
+    )
+    .optional(),
+  joinAddresses: z.array(z.string()).optional(),
   certPem: z.string(),
   keyPem: z.string(),
   caPem: z.string(),

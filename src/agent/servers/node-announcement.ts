@@ -129,7 +129,10 @@ export async function requireOnlyInstance(options: OnlyInstanceOptions): Promise
   const { identity, address, kernel } = options
   if (identity.address === address) return
   const facts = kernel.hostFacts()
-  const others = identity.servers.filter((server) => deviceWithAddress(facts, parseAddress(server).host) === null)
+  const known = (identity.knownServers ?? []).flatMap(({ addresses }) => addresses)
+  const others = [...new Set([...identity.servers, ...known])].filter(
+    (server) => deviceWithAddress(facts, parseAddress(server).host) === null,
+  )
   await Promise.all(others.map((server) => askServer(server, options)))
 }
 

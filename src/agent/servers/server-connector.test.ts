@@ -1,12 +1,15 @@
-import { beforeEach, expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
+import { connectError } from "../../transport/connection-errors.ts"
 import type { ConnectOptions, PeerConnection } from "../../transport/peer.ts"
+import { openDirectory, removeDataDirs, serverRecord } from "./directory-fixture.ts"
 import { ServerConnector } from "./server-connector.ts"
+import { ServerDialer } from "./server-dialer.ts"
 
 async function settle(): Promise<void> {
-  for (let n = 0; n < 10; n++) await Promise.resolve()
+  for (let n = 0; n < 40; n++) await Promise.resolve()
 }
 
 async function turn(ms: number): Promise<void> {
@@ -15,7 +18,7 @@ async function turn(ms: number): Promise<void> {
 }
 
 /** Behaviour of each server; those not listed never answer. */
-type Manner = "accepts" | "refuses" | "forbids"
+type Manner = "accepts" | "refuses" | "forbids" | "foreign"
 
 let clock: ManualClock
 let dialled: string[]
@@ -23,6 +26,8 @@ let manners: Record<string, Manner>
 let epochs: number[]
 let closed: string[]
 let epoch: number
+/** The servers to which every name resolves. */
+let named: string[]
 const ends = new Map<string, (error?: OvlError) => void>()
 
 beforeEach(() => {
@@ -32,65 +37,77 @@ beforeEach(() => {
   epochs = []
   closed = []
   epoch = 0
+  named = []
 })
 
+afterEach(removeDataDirs)
+
+/** The server `a` is at `fd00::a`. */
+const hostOf = (server: string) => `fd00::${server}`
+const at = (server: string) => `[${hostOf(server)}]:1`
+const serverAt = (address: string) => /::(\w+)/.exec(address)?.[1] ?? address
+
 function connect({ address }: ConnectOptions): Promise<PeerConnection> {
-  dialled.push(address)
-  const manner = manners[address]
+  const server = serverAt(address)
+  dialled.push(server)
+  const manner = manners[server]
+  if (manner === "foreign") return Promise.reject(connectError(address, { code: "SELF_SIGNED_CERT_IN_CHAIN" }))
   if (manner === "refuses") return Promise.reject(new OvlError("peer_refused", "refused", { kind: "unavailable" }))
   if (manner === "forbids") return Promise.reject(new OvlError("not_member", "no member", { kind: "forbidden" }))
   if (manner !== "accepts") return new Promise(() => {})
-  const identity = { nodeId: address, name: address, role: "server" }
+  const identity = { nodeId: server, name: server, role: "server" }
   return Promise.resolve({
     remote: { address, identity, cluster: { clusterId: "c", recoveryEpoch: epoch } },
-    onClose: (callback: () => void) => ends.set(address, callback),
-    close: () => closed.push(address),
+    onClose: (callback: () => void) => ends.set(server, callback),
+    close: () => closed.push(server),
   } as unknown as PeerConnection)
 }
 
-function link(servers: string[], start = 0): ServerConnector {
+function link(servers: string[], start = 0, more: { given?: string[]; clients?: string[] } = {}): ServerConnector {
+  const records = [
+    ...servers.map((id) => serverRecord(id, hostOf(id), { peerAddress: at(id) })),
+    ...(more.clients ?? []).map((id) => serverRecord(id, hostOf(id), { role: "client", peerAddress: null })),
+  ]
+  const resolve = async () => named.map(hostOf)
   return new ServerConnector({
-    servers: () => servers,
-    credentials: { cert: "", key: "", ca: "" },
-    expect: () => ({ clusterId: "c", recoveryEpoch: epochs.at(-1) ?? 0 }),
+    dialer: new ServerDialer({ ...openDirectory("self", "client", records, more.given), clock, connect, resolve }),
     onEpoch: (epoch) => epochs.push(epoch),
     start,
     clock,
     log: silentLog,
-    connect,
   })
 }
 
-const address = async (connection: Promise<PeerConnection>) => (await connection).remote.address
+const address = async (connection: Promise<PeerConnection>) => serverAt((await connection).remote.address)
 
 test("tries a candidate address and switches to a server that answers there", async () => {
-  manners = { "a:1": "accepts", "b:1": "forbids", "c:1": "accepts" }
-  const one = link(["a:1"])
+  manners = { a: "accepts", b: "forbids", c: "accepts" }
+  const one = link(["a"])
   await one.connection()
-  one.tryAddresses(["b:1"])
+  one.tryAddresses([at("b")])
   await settle()
-  expect([(await one.connection()).remote.address, closed]).toEqual(["a:1", []])
+  expect([await address(one.connection()), closed]).toEqual(["a", []])
   // Neither a failed candidate nor the connected server is tried again at once.
-  one.tryAddresses(["b:1"])
-  one.tryAddresses(["c:1", "c:2"])
+  one.tryAddresses([at("b")])
+  one.tryAddresses([at("c"), at("d")])
   await settle()
-  expect([(await one.connection()).remote.address, closed]).toEqual(["c:1", ["a:1"]])
-  one.tryAddresses(["c:1"])
+  expect([await address(one.connection()), closed]).toEqual(["c", ["a"]])
+  one.tryAddresses([at("c")])
   await settle()
-  expect(dialled).toEqual(["a:1", "b:1", "c:1"])
+  expect(dialled).toEqual(["a", "b", "c"])
   one.close()
-  one.tryAddresses(["a:1"])
+  one.tryAddresses([at("a")])
   await settle()
   expect(dialled).toHaveLength(3)
 })
 
 test("a candidate that answers after close is disconnected", async () => {
-  manners = { "b:1": "accepts" }
-  const one = link(["a:1"])
-  one.tryAddresses(["b:1"])
+  manners = { b: "accepts" }
+  const one = link(["a"])
+  one.tryAddresses([at("b")])
   one.close()
   await settle()
-  expect([dialled, closed]).toEqual([["b:1"], ["b:1"]])
+  expect([dialled, closed]).toEqual([["b"], ["b"]])
 })
 
 test("each client starts at its own server and continues with the next after a refusal", async () => {
@@ -168,4 +185,41 @@ test("reports a later recovery epoch", async () => {
   epoch = 3
   await link(["a"]).connection()
   expect(epochs).toEqual([3])
+})
+
+test("another cluster at a server's address is no refusal, and the error names what was tried", async () => {
+  manners = { a: "foreign", b: "refuses" }
+  await expect(link(["a", "b"]).connection()).rejects.toMatchObject({
+    code: "no_server",
+    message: expect.stringMatching(/fd00::a.*not signed by this cluster's authority; refused$/),
+  })
+})
+
+test("the name given to join is resolved at each attempt, and each of its addresses is tried", async () => {
+  manners = { a: "refuses", b: "foreign", c: "accepts" }
+  const connector = link(["a"], 0, { given: ["home.test:1"] })
+  await expect(connector.connection()).rejects.toMatchObject({ code: "no_server" })
+  named = ["b", "c"]
+  await turn(200)
+  expect(await address(connector.connection())).toBe("c")
+})
+
+test("only a client that has moved looks for servers at the former addresses of clients", async () => {
+  manners = { a: "refuses", b: "accepts" }
+  const connector = link(["a"], 0, { clients: ["b"] })
+  for (let round = 0; round < 2; round++) {
+    await expect(connector.connection()).rejects.toMatchObject({ code: "no_server" })
+    await turn(200)
+  }
+  connector.reconnect()
+  expect(await address(connector.connection())).toBe("b")
+})
+
+test("a connection from a server that has not moved does not end the connection to another", async () => {
+  manners = { a: "accepts", b: "accepts" }
+  const connector = link(["a", "b"])
+  await connector.connection()
+  connector.tryAddresses([at("b")])
+  await settle()
+  expect(dialled).toEqual(["a"])
 })

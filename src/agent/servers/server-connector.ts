@@ -1,22 +1,18 @@
 /**
  * A client's connection to a server: one connection to the first server that answers. Each client starts at another
- * server, which spreads them, and slow servers are tried in parallel. A connection attempt takes at most
- * CONNECT_TIMEOUT_MS; between two failed rounds callers are refused at once.
+ * server, which spreads them. Between two failed rounds callers are refused at once.
  */
 import type { Clock } from "../../base/clock.ts"
-import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { Catalog } from "../../model/catalog.ts"
-import { formatAddress, parseAddress } from "../../transport/address.ts"
-import type { ClusterIdentity, ConnectOptions, NodeCredentials, PeerConnection } from "../../transport/peer.ts"
-import { connectTls } from "../../transport/tls/connect-tls.ts"
-import { type Identity, saveIdentity } from "../host/identity.ts"
+import type { PeerConnection } from "../../transport/peer.ts"
+import type { ServerDialer } from "./server-dialer.ts"
+import { rotated, SERVERS_MAX } from "./server-directory.ts"
 
-/** The next server is tried in parallel when a connection takes longer than this. */
-const CONNECT_STAGGER_MS = 250
-const CONNECT_TIMEOUT_MS = 2_000
-/** Servers tried in one round. */
-const SERVERS_PER_ROUND_MAX = 32
+/** Addresses tried in one round. */
+const ADDRESSES_PER_ROUND_MAX = 64
+/** Shortest time between two rounds that also try the former addresses of clients. */
+const SEARCH_PAUSE_MS = 2_000
 /** Shortest time between two switches away from a server that has no leader. */
 const SERVER_SWITCH_PAUSE_MS = 2_000
 /** Candidate addresses tried at the same time. */
@@ -24,24 +20,16 @@ const CANDIDATES_AT_ONCE_MAX = 8
 /** After a round without an answer, callers are refused at once for this time. */
 const RETRY_PAUSE_MS = 200
 
-type Connect = (options: ConnectOptions & { credentials: NodeCredentials }) => Promise<PeerConnection>
-
 export interface ServerConnectorOptions {
-  servers: () => string[]
-  credentials: NodeCredentials
-  /** Called at each try, because the recovery epoch may have risen. */
-  expect: () => ClusterIdentity
+  dialer: ServerDialer
+  /** This host has another address than at its last start. */
+  isRenumbered?: boolean
   /** Called when a server has a later recovery epoch than expected. */
   onEpoch: (epoch: number) => void
   /** Index of the first server to try; any number, best a different one on each client. */
   start: number
   clock: Clock
   log: Log
-  connect?: Connect
-}
-
-function rotated<T>(items: readonly T[], by: number): T[] {
-  return items.map((_, index) => items[(index + by) % items.length]!)
 }
 
 export class ServerConnector {
@@ -50,16 +38,19 @@ export class ServerConnector {
   #connecting: Promise<PeerConnection> | null = null
   #pausedUntil = 0
   #switchAfter = 0
-  /** The server that answered last, and the one that this client switched away from. */
+  /** Ids of the server that answered last, and of the one that this client switched away from. */
   #preferred: string | null = null
   #avoided: string | null = null
   #lastError: OvlError | null = null
   /** Candidate addresses being tried, or tried a moment ago. */
   readonly #candidates = new Set<string>()
+  /** Set from a change of this host's address until a server answers: other nodes may have moved too. */
+  #searchAfter: number | null = null
   #closed = false
 
   constructor(options: ServerConnectorOptions) {
     this.#options = options
+    if (options.isRenumbered) this.reconnect()
   }
 
   get connected(): boolean {
@@ -80,13 +71,22 @@ export class ServerConnector {
 
   /** Call when the connected server has no leader or does not answer. Connects to another server, if there is one. */
   switchServer(connection: PeerConnection): void {
-    const { clock, log } = this.#options
-    const others = this.#serversInOrder().filter((address) => address !== connection.remote.address)
+    const { dialer, clock, log } = this.#options
+    const { address, identity } = connection.remote
+    const own = [address, ...dialer.directory.candidates(identity.nodeId)]
+    const ofOthers = this.#serversInOrder().flatMap((id) =>
+      id === identity.nodeId ? [] : dialer.directory.candidates(id),
+    )
+    const others = this.#addresses().filter(
+      (each) => !own.includes(each) || (each !== address && ofOthers.includes(each)),
+    )
     if (connection !== this.#connection || others.length === 0 || clock.monotonic() < this.#switchAfter) return
     this.#switchAfter = clock.monotonic() + SERVER_SWITCH_PAUSE_MS
-    this.#avoided = connection.remote.address
-    this.#connectFirst(others).then(
+    this.#avoided = identity.nodeId
+    dialer.toAny(others).then(
       (better) => {
+        // A name may lead to the same server, whose connection has calls in progress.
+        if (connection === this.#connection && better.remote.identity.nodeId === identity.nodeId) return better.close()
         if (connection === this.#connection) this.#connection = null
         if (this.#connection === null && !this.#closed) this.#use(better)
         else better.close()
@@ -102,11 +102,15 @@ export class ServerConnector {
    */
   tryAddresses(addresses: readonly string[]): void {
     const [first] = addresses
-    const isKnown = addresses.some((address) => address === this.#connection?.remote.address)
+    const { dialer } = this.#options
+    // A server that has not moved is no reason to give up a connection.
+    const known = this.#connection ? [this.#connection.remote.address, ...dialer.directory.addresses()] : []
+    const isKnown = addresses.some((address) => known.includes(address))
     if (this.#closed || first === undefined || isKnown || this.#candidates.has(first)) return
     if (this.#candidates.size >= CANDIDATES_AT_ONCE_MAX) return
     this.#candidates.add(first)
-    this.#connectFirst(addresses.slice(0, SERVERS_PER_ROUND_MAX))
+    dialer
+      .toAny(addresses.slice(0, ADDRESSES_PER_ROUND_MAX))
       .then(
         (found) => (this.#closed ? found.close() : void this.#use(found)),
         (error) => this.#options.log.debug("no server at the candidate address", { why: asOvlError(error).message }),
@@ -121,6 +125,8 @@ export class ServerConnector {
     const connection = this.#connection
     this.#connection = null
     this.#pausedUntil = 0
+    this.#searchAfter = 0
+    this.#options.dialer.directory.preferAdvertised()
     connection?.close()
   }
 
@@ -131,7 +137,7 @@ export class ServerConnector {
 
   async #connect(): Promise<PeerConnection> {
     try {
-      return this.#use(await this.#connectFirst(this.#serversInOrder()))
+      return this.#use(await this.#options.dialer.toAny([...this.#addresses(), ...this.#searched()]))
     } catch (error) {
       if (!this.#closed) this.#lastError = asOvlError(error)
       this.#pausedUntil = this.#options.clock.monotonic() + RETRY_PAUSE_MS
@@ -139,65 +145,26 @@ export class ServerConnector {
     }
   }
 
-  /** Orders the servers from this client's start index, with the last working one first and the abandoned one last. */
-  #serversInOrder(): string[] {
-    const servers = this.#options.servers().slice(0, SERVERS_PER_ROUND_MAX)
-    const { start } = this.#options
-    const own = rotated(servers, start)
-    // The second choice differs too, so that the clients of a lost server do not all move to the same one.
-    const round = [...own.slice(0, 1), ...rotated(own.slice(1), Math.floor(start / SERVERS_PER_ROUND_MAX))]
-    const rank = (address: string) => (address === this.#avoided ? 2 : address === this.#preferred ? 0 : 1)
-    return round.sort((a, b) => rank(a) - rank(b))
+  #addresses(): string[] {
+    const { dialer, start } = this.#options
+    return dialer.directory.addresses(this.#serversInOrder(), start).slice(0, ADDRESSES_PER_ROUND_MAX)
   }
 
-  /**
-   * Connects to the servers in order, starting the next one when one fails or takes long. Rejects with a server's
-   * refusal, else with the last error.
-   */
-  #connectFirst(servers: readonly string[]): Promise<PeerConnection> {
-    const { credentials, expect, clock, connect = connectTls } = this.#options
-    return new Promise((resolve, reject) => {
-      let [started, failed] = [0, 0]
-      let settled = false
-      let worst: OvlError | null = null
-      let cancelStagger = () => {}
-      const end = () => {
-        settled = true
-        cancelStagger()
-        cancelDeadline()
-      }
-      const fail = () => {
-        end()
-        reject(
-          worst ?? new OvlError("peer_timeout", "no server accepted a connection in time", { kind: "unavailable" }),
-        )
-      }
-      const cancelDeadline = clock.after(CONNECT_TIMEOUT_MS, fail)
-      const next = () => {
-        cancelStagger()
-        const address = servers[started]
-        if (settled || address === undefined) return
-        started++
-        cancelStagger = clock.after(CONNECT_STAGGER_MS, next)
-        connect({ address, credentials, expect: expect(), timeoutMs: CONNECT_TIMEOUT_MS, clock }).then(
-          (connection) => {
-            if (settled) return connection.close()
-            end()
-            resolve(connection)
-          },
-          (thrown) => {
-            const error = asOvlError(thrown)
-            if (worst?.kind !== "forbidden") worst = error
-            failed++
-            if (settled) return
-            if (failed === servers.length) fail()
-            else next()
-          },
-        )
-      }
-      if (servers.length === 0) fail()
-      else next()
-    })
+  #searched(): string[] {
+    const { dialer, clock } = this.#options
+    if (this.#searchAfter === null || this.#lastError === null || clock.monotonic() < this.#searchAfter) return []
+    this.#searchAfter = clock.monotonic() + SEARCH_PAUSE_MS
+    return dialer.directory.nextClientAddresses()
+  }
+
+  /** Orders the servers from this client's start index, with the last working one first and the abandoned one last. */
+  #serversInOrder(): string[] {
+    const { dialer, start } = this.#options
+    const own = rotated(dialer.directory.ids(), start)
+    // The second choice differs too, so that the clients of a lost server do not all move to the same one.
+    const round = [...own.slice(0, 1), ...rotated(own.slice(1), Math.floor(start / SERVERS_MAX))]
+    const rank = (id: string) => (id === this.#avoided ? 2 : id === this.#preferred ? 0 : 1)
+    return round.sort((a, b) => rank(a) - rank(b))
   }
 
   #use(connection: PeerConnection): PeerConnection {
@@ -205,20 +172,22 @@ export class ServerConnector {
       connection.close()
       throw this.#noServer()
     }
-    const { address, cluster } = connection.remote
+    const { address, identity, cluster } = connection.remote
+    const { nodeId } = identity
     const before = this.#connection
     this.#connection = connection
     before?.close()
-    this.#preferred = address
-    if (address === this.#avoided) this.#avoided = null
+    this.#preferred = nodeId
+    this.#searchAfter = null
+    if (nodeId === this.#avoided) this.#avoided = null
     this.#lastError = null
     this.#options.log.info("connected to a server", { address })
-    if (cluster.recoveryEpoch > this.#options.expect().recoveryEpoch) this.#options.onEpoch(cluster.recoveryEpoch)
+    if (cluster.recoveryEpoch > this.#options.dialer.cluster.recoveryEpoch) this.#options.onEpoch(cluster.recoveryEpoch)
     connection.onClose((error) => {
       if (this.#connection === connection) this.#connection = null
       if (error) this.#lastError = error
       // Try the other servers first.
-      if (this.#preferred === address) this.#preferred = null
+      if (this.#preferred === nodeId) this.#preferred = null
     })
     return connection
   }
@@ -232,42 +201,7 @@ export class ServerConnector {
     const why = this.#lastError ? this.#lastError.message : "not connected"
     return new OvlError("no_server", `no server of the cluster answers: ${why}`, {
       kind: "unavailable",
-      hint: `tried ${this.#options.servers().join(", ") || "none"}; check that a server runs and that its port is reachable; if its address has changed: ovl join ADDR`,
+      hint: `tried ${this.#addresses().join(", ") || "none"}; check that a server runs and that its port is reachable; if its address has changed: ovl join ADDR`,
     })
-  }
-}
-
-/** `ADDR:PORT` of every member server, sorted. */
-function serverAddresses(catalog: Pick<Catalog, "nodes">): string[] {
-  const servers = [...catalog.nodes.values()].filter((node) => node.role === "server" && node.state === "member")
-  return servers.flatMap((node) => (node.peerAddress === null ? [] : [node.peerAddress])).sort()
-}
-
-/** The same at the public addresses that servers have. */
-function publicAddresses(catalog: Pick<Catalog, "nodes">): string[] {
-  return [...catalog.nodes.values()].flatMap(({ state, peerAddress, publicAddress: host }) =>
-    state === "member" && peerAddress && host ? [formatAddress({ ...parseAddress(peerAddress), host })] : [],
-  )
-}
-
-/**
- * Saves the servers' addresses from their records in `node.json`, so that a client finds its cluster again as long as
- * one server has kept its address. An empty catalog changes nothing.
- */
-export function saveServerAddresses(options: {
-  identity: Identity
-  dataDir: string
-  catalog: Catalog
-  log: Log
-}): void {
-  const { identity, dataDir, catalog, log } = options
-  const isBehindNat = catalog.nodes.get(identity.nodeId)?.nat
-  const current = [...serverAddresses(catalog), ...(isBehindNat ? publicAddresses(catalog) : [])].sort()
-  if (current.length === 0 || current.join() === identity.servers.toSorted().join()) return
-  identity.servers = current
-  try {
-    saveIdentity(dataDir, identity)
-  } catch (error) {
-    log.warn("cannot save the addresses of the servers", { why: messageOf(error) })
   }
 }

@@ -1,8 +1,71 @@
-/** Connects to a server by its node id. */
-import type { ConnectOptions, PeerConnection } from "../../transport/peer.ts"
+/** Opens every connection of a member to a server, at the addresses of the directory, and notes which one worked. */
+import type { Clock } from "../../base/clock.ts"
+import { connectFirst, resolveAddress } from "../../transport/connect-first.ts"
+import type { ClusterIdentity, ConnectOptions, PeerConnection } from "../../transport/peer.ts"
+import { resolveHost } from "../../transport/resolve.ts"
+import { connectTls } from "../../transport/tls/connect-tls.ts"
+import { clusterIdentity, credentialsOf, type Identity } from "../host/identity.ts"
+import type { ServerDirectory } from "./server-directory.ts"
+
+const CONNECT_TIMEOUT_MS = 2_000
+
+type Limits = Pick<ConnectOptions, "timeoutMs" | "limits">
 
 /** Opens a new connection, which the caller closes. Errors: the server's refusal, else of kind unavailable. */
-export type ConnectServer = (
-  nodeId: string,
-  options?: Pick<ConnectOptions, "timeoutMs" | "limits">,
-) => Promise<PeerConnection>
+export type ConnectServer = (nodeId: string, options?: Limits) => Promise<PeerConnection>
+
+export interface ServerDialerOptions {
+  identity: Identity
+  directory: ServerDirectory
+  clock: Clock
+  /** Default: TLS with the node's certificate. */
+  connect?: (options: ConnectOptions) => Promise<PeerConnection>
+  resolve?: typeof resolveHost
+}
+
+export class ServerDialer {
+  readonly directory: ServerDirectory
+  /** Has the current recovery epoch at each use. */
+  readonly cluster: ClusterIdentity
+  readonly #options: Required<ServerDialerOptions>
+
+  constructor(options: ServerDialerOptions) {
+    const { identity } = options
+    const connect = (to: ConnectOptions) => connectTls({ ...to, credentials: credentialsOf(identity) })
+    this.#options = { connect, resolve: resolveHost, ...options }
+    this.directory = options.directory
+    this.cluster = clusterIdentity(identity)
+  }
+
+  /** A server leaves the addresses of `join` to its search: Raft repeats its attempts too often for them. */
+  readonly toServer: ConnectServer = (nodeId, options) => {
+    const others = this.#options.identity.role === "client" ? this.directory.joinAddresses : []
+    return this.#first([...this.directory.candidates(nodeId), ...others], { ...options, nodeId })
+  }
+
+  /** Connects to whichever server answers first. Errors: as `ConnectServer`. */
+  toAny(addresses: readonly string[]): Promise<PeerConnection> {
+    return this.#first(addresses, {})
+  }
+
+  /** One attempt, of which the directory learns nothing. Errors: those of `connectTls`. */
+  at(address: string, options: Limits & { nodeId?: string }): Promise<PeerConnection> {
+    const { connect, clock } = this.#options
+    return connect({ timeoutMs: CONNECT_TIMEOUT_MS, ...options, address, expect: this.cluster, clock })
+  }
+
+  /** Empty if the name cannot be resolved. */
+  resolve(address: string): Promise<string[]> {
+    return resolveAddress(address, this.#options.resolve).catch(() => [])
+  }
+
+  async #first(addresses: readonly string[], options: Limits & { nodeId?: string }): Promise<PeerConnection> {
+    const { resolve, clock } = this.#options
+    const { timeoutMs = CONNECT_TIMEOUT_MS, nodeId } = options
+    const connect = (address: string) => this.at(address, { ...options, timeoutMs })
+    const isOneServer = nodeId !== undefined
+    const connection = await connectFirst({ addresses, connect, resolve, timeoutMs, isOneServer, clock })
+    this.directory.reached(connection.remote.identity, connection.remote.address)
+    return connection
+  }
+}

@@ -16,6 +16,7 @@ test("names the servers to a node that knows the cluster's authority, and to nob
     bind: { host: "127.0.0.1", port },
     authority: AUTHORITY,
     servers: () => servers,
+    candidates: () => servers,
     onCandidates: () => {},
     clock: systemClock,
     log: silentLog,
@@ -48,6 +49,7 @@ test("a connection is reported and closed; a port in use does no harm", async ()
     bind,
     authority: AUTHORITY,
     servers: () => ["10.0.0.1:8300"],
+    candidates: () => ["10.0.0.1:8300"],
     onCandidates: (all: string[]) => received.push(...all),
     clock: systemClock,
   }

@@ -7,6 +7,7 @@ import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
+import { unmapped } from "../../model/node-addresses.ts"
 import { formatAddress, parseAddress } from "../../transport/address.ts"
 import { referralAnswer } from "../../transport/server-referral.ts"
 
@@ -15,8 +16,9 @@ const REQUEST_WAIT_MS = 500
 
 export interface MovedServerListenerOptions {
   bind: { host: string; port: number }
-  /** `ADDR:PORT` of the known servers. */
+  /** `ADDR:PORT` that the servers advertise, and all at which they may be. */
   servers: () => readonly string[]
+  candidates: () => readonly string[]
   /** Fingerprint of the cluster's authority. */
   authority: string
   /** Called with addresses where a server may be. */
@@ -29,6 +31,7 @@ export interface MovedServerListenerOptions {
 export function listenForMovedServers({
   bind,
   servers,
+  candidates,
   authority,
   onCandidates,
   clock,
@@ -43,7 +46,7 @@ export function listenForMovedServers({
       socket: {
         open: (socket) => {
           clock.after(REQUEST_WAIT_MS, () => socket.terminate())
-          onCandidates(candidateAddresses(socket.remoteAddress, servers()))
+          onCandidates(candidateAddresses(socket.remoteAddress, candidates()))
         },
         data: (socket, request) => {
           const answer = referralAnswer(request, authority, servers())
@@ -65,6 +68,6 @@ export function listenForMovedServers({
 
 /** The server is expected on the ports that it had before. */
 export function candidateAddresses(from: string, servers: readonly string[]): string[] {
-  const host = bareIp(from.replace(/^::ffff:(?=\d+\.)/, ""))
+  const host = bareIp(unmapped(from))
   return [...new Set(servers.map((server) => parseAddress(server).port))].map((port) => formatAddress({ host, port }))
 }

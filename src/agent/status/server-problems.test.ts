@@ -85,7 +85,7 @@ describe("no leader", () => {
   test("on a server: how many are needed, since when, which are missing, and the remedy", () => {
     expect(problemLines({ info: { ...info, leader: null }, servers: view("s1 s2 s3") })).toEqual([
       "error no_leader: no leader: 2 of 3 servers must run and reach each other; last contact with a leader 9 s ago",
-      "hint: existing traffic continues; start s2, s3, or check the connection; if they are permanently lost: `ovl raft recover`",
+      "hint: existing traffic continues; start s2, s3, or check the connection; if they have moved, start this server with `ovl join ADDR`; if they are permanently lost: `ovl raft recover`",
     ])
   })
 

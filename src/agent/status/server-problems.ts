@@ -39,6 +39,8 @@ interface LostVoter {
   address: string
   /** Time since its last message to the leader; null if unknown. */
   silentMs: number | null
+  /** What the leader has tried. */
+  unreachable?: string
 }
 
 /** From the leader's view; without one, from the nodes' records and heartbeats. */
@@ -46,7 +48,13 @@ function lostVoters({ servers, catalog }: ServerFacts): LostVoter[] {
   if (servers?.leader)
     return votersOf(servers)
       .filter(({ state }) => state === "failed")
-      .map(({ id, name, address, lastContactMs }) => ({ id, name, address, silentMs: lastContactMs }))
+      .map(({ id, name, address, lastContactMs, unreachable }) => ({
+        id,
+        name,
+        address,
+        silentMs: lastContactMs,
+        unreachable,
+      }))
   return [...catalog.nodes.values()]
     .filter((node) => node.voter && node.state === "member" && !catalog.alive.has(node.id))
     .map(({ id, name, address, peerAddress }) => ({ id, name, address: peerAddress ?? address, silentMs: null }))
@@ -58,7 +66,10 @@ function votersOf({ servers }: RaftView): RaftServerView[] {
 
 const majority = (voters: number) => Math.floor(voters / 2) + 1
 
-function voterProblem({ name, address, silentMs }: LostVoter, spare: number | null): Omit<Problem, "level"> {
+function voterProblem(
+  { name, address, silentMs, unreachable }: LostVoter,
+  spare: number | null,
+): Omit<Problem, "level"> {
   const since = silentMs === null ? "does not respond" : `has not responded for ${duration(silentMs)}`
   const left =
     spare === null
@@ -68,9 +79,14 @@ function voterProblem({ name, address, silentMs }: LostVoter, spare: number | nu
         : "; the cluster stops if another one fails"
   return {
     code: "voter_lost",
-    message: `server ${name} (${address}) ${since}${left}`,
+    message: `server ${name} (${address}) ${since}${left}${tried([unreachable])}`,
     hint: `start its daemon; if it is permanently lost, \`ovl raft rm ${name}\` and add another with \`ovl join --server\``,
   }
+}
+
+function tried(failures: readonly (string | undefined)[]): string {
+  const known = failures.filter((failure) => failure !== undefined)
+  return known.length > 0 ? ` (${known.join("; ")})` : ""
 }
 
 function lags({ state, lag }: RaftServerView): boolean {
@@ -138,11 +154,11 @@ function noLeader({ refusal, here, servers, catalog }: ServerFacts): Problem {
   const voters = votersOf(servers).length
   return {
     code,
-    message: `no leader: ${majority(voters)} of ${voters} servers must run and reach each other${since}`,
+    message: `no leader: ${majority(voters)} of ${voters} servers must run and reach each other${since}${tried(others.map(({ unreachable }) => unreachable))}`,
     hint:
       names === ""
         ? "this server waits for the server that it joins; check that it runs"
-        : `existing traffic continues; start ${names}, or check the connection; if they are permanently lost: \`ovl raft recover\``,
+        : `existing traffic continues; start ${names}, or check the connection; if they have moved, start this server with \`ovl join ADDR\`; if they are permanently lost: \`ovl raft recover\``,
     level,
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import type { HostFacts } from "../../model/observed.ts"
-import { chooseVtep } from "./choose-vtep.ts"
+import { chooseVtep, furtherAddresses } from "./choose-vtep.ts"
 
 const facts: HostFacts = {
   links: [
@@ -59,4 +59,30 @@ test("a resuming node waits for its address, and takes only the default route's 
   expect(chooseVtep(none, "10.0.0.7", "10.0.0.6").address).toBe("10.0.0.7")
   expect(chooseVtep({ ...facts, routes: [] }, null, "10.0.0.6").address).toBe("10.0.0.6")
   expect(chooseVtep(facts, "10.0.0.7", "10.0.0.5").address).toBe("10.0.0.5")
+})
+
+const ipv6Only = {
+  ...facts,
+  routes: [],
+  addresses: [
+    { device: "docker0", address: "172.17.0.1/16" },
+    { device: "eth0", address: "fe80::1/64" },
+    { device: "eth0", address: "2001:db8::1:abcd/64", transient: true as const },
+    { device: "eth0", address: "2001:db8::5/64" },
+  ],
+}
+
+test("a host with only IPv6 takes its stable address, also after a renumbering", () => {
+  expect(chooseVtep(ipv6Only, null, null).address).toBe("2001:db8::5")
+  expect(chooseVtep(ipv6Only, null, "2001:db8:1::5").address).toBe("2001:db8::5")
+})
+
+test("further addresses are those that other hosts may reach, of both families", () => {
+  const internal = ["br-0123456789ab", "podman1", "ovl_gwbridge"].map((device) => ({ device, address: "10.88.0.1/16" }))
+  expect(
+    furtherAddresses({ addresses: [...facts.addresses, ...ipv6Only.addresses, ...internal] }, "192.168.1.51"),
+  ).toEqual(["10.0.0.5", "2001:db8::5", "fd00::51"])
+  const many = Array.from({ length: 20 }, (_, n) => ({ device: "eth0", address: `10.0.1.${n + 1}/24` }))
+  const chosen = furtherAddresses({ addresses: [...many, ...ipv6Only.addresses] }, "")
+  expect([chosen.length, chosen.at(-1)]).toEqual([8, "2001:db8::5"])
 })

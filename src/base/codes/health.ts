@@ -53,6 +53,14 @@ export const HEALTH_CODES = {
     remedy:
       "Start it. If it is permanently lost, remove it with `ovl raft rm NAME` and add another with `ovl join --server`.",
   },
+  server_unreachable: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "This server cannot connect to another one that runs. That one opens the connections, or a third one relays.",
+    causes: "A firewall, NAT without a forwarded port, or no common address family.",
+    remedy: "Allow or forward the TCP port of --bind. Until then the two may depend on the server that relays.",
+  },
   learner_lagging: {
     kinds: [],
     problem: "warning",

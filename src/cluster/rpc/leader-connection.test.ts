@@ -14,7 +14,7 @@ let link: LeaderLink
 /** The addresses of all connection attempts. */
 let dialled: string[]
 let connections: (PeerConnection & { closed: boolean; end(): void })[]
-/** Node ids of servers that answer at an unexpected address. */
+/** The servers that do not accept a connection. */
 let answers: Record<string, string>
 
 function connection(nodeId: string, address: string) {
@@ -55,12 +55,12 @@ beforeEach(() => {
   replication = new FakeReplication(SELF)
   link = new LeaderConnection({
     replication,
-    addressOf: (nodeId) => (nodeId === "d".repeat(64) ? null : `${nodeId[0]}:1`),
-    connect: async (address) => {
+    connect: async (nodeId) => {
+      const address = `${nodeId[0]}:1`
       dialled.push(address)
       if (answers[address] === "refuses") throw new OvlError("peer_refused", "refused", { kind: "unavailable" })
       if (answers[address] === "forbids") throw new OvlError("not_member", "no", { kind: "forbidden" })
-      return connection(answers[address] ?? address[0]!.repeat(64), address)
+      return connection(nodeId, address)
     },
     clock: systemClock,
     log: silentLog,
@@ -90,17 +90,12 @@ test("a broken connection is replaced", async () => {
   expect(dialled).toEqual(["b:1", "b:1"])
 })
 
-test("a different server at the leader's address is refused", async () => {
-  answers["b:1"] = C
-  lead(B)
-  expect(await gets()).toBe("leader_unreachable")
-  expect(connections.every(({ closed }) => closed)).toBe(true)
+test("a leader that does not answer is unreachable, and its refusal is passed on", async () => {
   answers["b:1"] = "refuses"
+  lead(B)
   expect(await gets()).toBe("leader_unreachable")
   answers["b:1"] = "forbids"
   expect(await gets()).toBe("not_member")
-  lead("d".repeat(64))
-  expect(await gets()).toBe("leader_unreachable")
 })
 
 test("close leaves no connection open", async () => {

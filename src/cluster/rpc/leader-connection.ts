@@ -8,27 +8,18 @@ import { LEADER_GRACE_MS } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { LeaderLink } from "../../store/forwarding/leader-route.ts"
 import { noLeader } from "../../store/errors.ts"
-import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
-import { readRecord } from "../records.ts"
 
 /** Time to connect to the leader. */
 const LEADER_CONNECT_TIMEOUT_MS = 1_000
 
 export interface LeaderLinkOptions {
   replication: Replication
-  /** `host:port` where a server listens, or null where it is not known. */
-  addressOf: (nodeId: string) => string | null
-  /** `connectTls` with this node's credentials. Must settle within `timeoutMs`. */
-  connect: (address: string, timeoutMs: number) => Promise<PeerConnection>
+  /** Connects to this server and no other. */
+  connect: (nodeId: string, options: { timeoutMs: number }) => Promise<PeerConnection>
   clock: Clock
   log: Log
-}
-
-/** `ADDR:PORT` on which a server listens for other nodes, from its record; null where it is not known. */
-export function serverAddress(store: Store, nodeId: string): string | null {
-  return readRecord(store, "nodes", nodeId)?.peerAddress ?? null
 }
 
 export class LeaderConnection implements LeaderLink {
@@ -64,7 +55,7 @@ export class LeaderConnection implements LeaderLink {
     const { leader, self } = this.#options.replication.status()
     if (leader === null) return
     if (this.#open && this.#open.nodeId !== leader) this.#closeLater()
-    if (leader === self || this.#open || this.#options.addressOf(leader) === null) return
+    if (leader === self || this.#open) return
     this.connection().catch((error) => {
       this.#options.log.debug("cannot reach the leader yet", { why: asOvlError(error).message })
     })
@@ -78,9 +69,7 @@ export class LeaderConnection implements LeaderLink {
 
   async #connect(nodeId: string): Promise<PeerConnection> {
     try {
-      const address = this.#options.addressOf(nodeId)
-      if (address === null) throw unreachable(nodeId, "its address is unknown")
-      const connection = await this.#options.connect(address, LEADER_CONNECT_TIMEOUT_MS)
+      const connection = await this.#options.connect(nodeId, { timeoutMs: LEADER_CONNECT_TIMEOUT_MS })
       return this.#adopt(nodeId, connection)
     } catch (thrown) {
       const error = asOvlError(thrown)
@@ -91,9 +80,9 @@ export class LeaderConnection implements LeaderLink {
   }
 
   #adopt(nodeId: string, connection: PeerConnection): PeerConnection {
-    if (this.#closed || connection.remote.identity.nodeId !== nodeId) {
+    if (this.#closed) {
       connection.close()
-      throw unreachable(nodeId, `another server answers at ${connection.remote.address}`)
+      throw unreachable(nodeId, "this server is stopping")
     }
     if (this.#options.replication.status().leader !== nodeId) {
       this.#options.clock.after(2 * LEADER_GRACE_MS, () => connection.close())

@@ -19,9 +19,10 @@ import type { NodeRecord } from "../../model/node.ts"
 import type { ReplicationMember, ReplicationStatus } from "../../store/replication.ts"
 
 /** As `raft` of `Cluster`; on a follower, fields that only the leader knows are null. */
-export function localRaftView({ store, replication }: ClusterContext): RaftView {
+export function localRaftView({ store, replication, reachOf }: ClusterContext): RaftView {
   const nodes = [...nodeRecords(store).values()]
-  return raftView(replication.status(), nodes, (id) => store.get(keys.aliveKey(id)) !== undefined)
+  const view = raftView(replication.status(), nodes, (id) => store.get(keys.aliveKey(id)) !== undefined)
+  return { ...view, servers: view.servers.map((server) => ({ ...server, ...reachOf?.(server.id) })) }
 }
 
 /** As `transferLeader` of `Cluster`; also `not_leader` (unavailable). */

@@ -15,12 +15,14 @@ import type { LocalCluster } from "../../cluster/local-cluster.ts"
 import { clusterHandler } from "../../cluster/rpc/peer-handler.ts"
 import type { StoreHandler } from "../../store/forwarding/handler.ts"
 import { LINK_METHOD, LINK_POST_KIND } from "../../transport/links/packet-link.ts"
-import type { CallContext, PeerHandler, PeerListener } from "../../transport/peer.ts"
+import type { CallContext, PeerHandler } from "../../transport/peer.ts"
 import { type RaftInbound, withRaft } from "../../transport/raft/raft-transport.ts"
+import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
 import { serverStarting } from "../../transport/session/session-errors.ts"
 import { listenTls } from "../../transport/tls/listen-tls.ts"
 import { auditPeerCalls } from "../audit/audit.ts"
 import type { ObservedAddresses } from "./observed-addresses.ts"
+import type { ServerMesh } from "./server-mesh.ts"
 
 /** Handlers of the listener. A starting server has only `raft`, by which it receives the store; the others follow. */
 export interface PeerHandlers {
@@ -38,6 +40,7 @@ export interface PeerListenerOptions {
   identity: Identity
   handlers: PeerHandlers
   observed: ObservedAddresses
+  mesh: Pick<ServerMesh, "serve">
   log: Log
 }
 
@@ -47,13 +50,14 @@ export function listenForPeers({
   identity,
   handlers,
   observed,
+  mesh,
   log,
-}: PeerListenerOptions): Promise<PeerListener> {
+}: PeerListenerOptions): Promise<AdoptingListener> {
   return listenTls({
     ...bind,
     credentials: credentialsOf(identity),
     cluster: clusterIdentity(identity),
-    handler: withLinks(withRaft(handlerOf(handlers), handlers.raft), handlers),
+    handler: mesh.serve(withLinks(withRaft(handlerOf(handlers), handlers.raft), handlers)),
     isMember: (nodeId, role) => isMember(handlers, nodeId, role),
     onDialled: (address) => observed.use(address),
     clock: systemClock,

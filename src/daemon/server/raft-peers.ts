@@ -1,27 +1,27 @@
 /**
- * Connects the replicated store to the Raft transport and keeps the list of the other servers. Their addresses come from
+ * Connects the replicated store to the Raft transport and keeps the list of the other servers. They come from
  * the node records in the store. A server that has just joined has no records yet: it asks a known server, until the
  * leader has sent it the store.
  */
-import { clusterIdentity, credentialsOf, type Identity } from "../../agent/host/identity.ts"
-import { ServerConnector } from "../../agent/servers/server-connector.ts"
+import { clusterIdentity, type Identity } from "../../agent/host/identity.ts"
+import type { ServerDirectory } from "../../agent/servers/server-directory.ts"
 import { Timer } from "../../base/clock.ts"
 import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { serverRecords } from "../../cluster/nodes/node-records.ts"
+import { nodeRecords, serverRecords } from "../../cluster/nodes/node-records.ts"
 import { secureNetworkIn } from "../../cluster/nodes/tunnels.ts"
-import { serverAddress } from "../../cluster/rpc/leader-connection.ts"
-import { remoteCluster } from "../../cluster/rpc/remote-cluster.ts"
+import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import { CLUSTER_KEY } from "../../model/keys.ts"
-import { raftIdOf } from "../../model/node.ts"
+import { type NodeRecord, raftIdOf } from "../../model/node.ts"
 import { recordsPrefix } from "../../model/resources.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { EmbeddedStore } from "../../store/open.ts"
 import type { Store } from "../../store/store.ts"
-import type { ConnectOptions, PeerConnection } from "../../transport/peer.ts"
+import type { PeerConnection } from "../../transport/peer.ts"
 import { RaftTransport } from "../../transport/raft/open-raft-transport.ts"
 import { RAFT_PIECE_METHOD, type RaftPeer } from "../../transport/raft/raft-transport.ts"
+import type { ServerMesh } from "./server-mesh.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -29,9 +29,8 @@ const RAFT_INTRODUCTION_MS = 500
 export interface RaftPeersOptions {
   identity: Identity
   embedded: EmbeddedStore
-  /** Servers from the command line, in addition to those saved in the identity. */
-  named: string[]
-  connect: (to: ConnectOptions) => Promise<PeerConnection>
+  directory: ServerDirectory
+  mesh: ServerMesh
   log: Log
 }
 
@@ -42,17 +41,19 @@ export class RaftPeers {
   readonly #unlisten: () => void
   #cancelWait = () => {}
   #discovered: ReadonlyMap<NodeId, RaftPeer> = new Map()
+  #servers: NodeRecord[] | null = null
   #closed = false
 
   constructor(options: RaftPeersOptions) {
-    const { identity, embedded, connect, log } = options
+    const { identity, embedded, mesh, log } = options
     const { replication, transport } = embedded
     this.#options = options
     this.#oldServers = new OldServerFilter(embedded.store)
     this.transport = new RaftTransport({
       self: { raftId: transport.self, nodeId: identity.nodeId },
       cluster: clusterIdentity(identity),
-      connect: async (to) => this.#oldServers.admit(await connect(to)),
+      connect: async ({ nodeId = "", timeoutMs, limits }) =>
+        this.#oldServers.admit(await mesh.connect(nodeId, { timeoutMs, limits })),
       onMessage: (message) => transport.receive(message),
       onUnreachable: (raftId) => transport.unreachable(raftId),
       onLost: (_, nodeId) => {
@@ -114,46 +115,46 @@ export class RaftPeers {
   }
 
   #updatePeers(): void {
-    const { embedded } = this.#options
-    const peers = new Map(this.#discovered)
-    const note = (nodeId: string, address: string | null) => {
-      if (address !== null) peers.set(raftIdOf(nodeId), { nodeId, address })
-    }
-    for (const { nodeId } of embedded.replication.status().members) note(nodeId, serverAddress(embedded.store, nodeId))
+    const { embedded, directory, mesh } = this.#options
+    const { store, replication } = embedded
+    const members = replication.status().members.flatMap(({ nodeId }) => nodeRecords(store).get(nodeId) ?? [])
     // Joined servers are connected before they become Raft members, so that the first message need not wait.
-    for (const { id, peerAddress } of serverRecords(embedded.store)) note(id, peerAddress)
+    const servers = [...new Set([...serverRecords(store), ...members])]
+    if (!Bun.deepEquals(servers, this.#servers)) {
+      this.#servers = servers
+      directory.update(servers, () => nodeRecords(store).values())
+      mesh.searchSoon()
+    }
+    const peers = new Map(this.#discovered)
+    for (const { id, peerAddress: address } of servers) if (address) peers.set(raftIdOf(id), { nodeId: id, address })
     this.transport.setPeers(peers)
   }
 
-  /** Asks the known addresses for the list of servers, repeatedly. Returns the function that stops it. */
+  /** Asks the servers that answer for the list of servers, repeatedly. Returns the function that stops it. */
   #discoverServers(): () => void {
-    const { identity, named, log } = this.#options
-    const link = new ServerConnector({
-      servers: () => [...new Set([...identity.servers, ...named])],
-      credentials: credentialsOf(identity),
-      expect: () => clusterIdentity(identity),
-      onEpoch: () => {},
-      start: 0,
-      clock: systemClock,
-      log,
-    })
-    const cluster = remoteCluster({ connection: () => link.connection(), clock: systemClock })
-    const ask = async () => {
+    const { identity, directory, mesh, log } = this.#options
+    const ask = async (connection: PeerConnection) => {
       try {
-        const { servers } = await cluster.raft()
+        const { servers } = await callServer(connection, "raft", null)
+        if (timer.isClosed) return
         const known = servers.filter(({ id, address }) => id !== identity.nodeId && address !== "")
-        this.#discovered = new Map(known.map(({ id, address }) => [raftIdOf(id), { nodeId: id, address }]))
+        // A server of an older version has told no addresses.
+        for (const { id, address } of known)
+          if (directory.candidates(id).length === 0) directory.tell(id, [address], id)
+        const added = known.map(({ id, address }) => [raftIdOf(id), { nodeId: id, address }] as const)
+        this.#discovered = new Map([...added, ...this.#discovered])
         this.#updatePeers()
       } catch (error) {
         log.debug("list of servers not received yet", { why: messageOf(error) })
       }
     }
-    const timer = new Timer(systemClock, ask)
+    const timer: Timer = new Timer(systemClock, () => void mesh.connections().map(ask))
+    timer.repeat(RAFT_INTRODUCTION_MS)
+    mesh.onConnected(ask)
     log.info("waiting for the leader to send the store")
-    void ask().then(() => timer.repeat(RAFT_INTRODUCTION_MS))
     return () => {
       timer.close()
-      link.close()
+      mesh.onConnected(() => {})
       this.#discovered = new Map()
     }
   }

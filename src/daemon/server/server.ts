@@ -3,7 +3,8 @@
  * changes of the cluster, forwarding them to the leader.
  */
 import type { AnswerForwardedRequest } from "../../agent/servers/http-forwarding.ts"
-import { clusterIdentity, credentialsOf, type Identity } from "../../agent/host/identity.ts"
+import type { ServerDialer } from "../../agent/servers/server-dialer.ts"
+import type { Identity } from "../../agent/host/identity.ts"
 import type { LocalServer } from "../../agent/services.ts"
 import type { Components } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
@@ -14,19 +15,20 @@ import { systemClock as clock, systemRandom as random } from "../../linux/system
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { allRecords } from "../../cluster/records.ts"
 import { leaderCluster } from "../../cluster/rpc/leader-cluster.ts"
-import { LeaderConnection, serverAddress } from "../../cluster/rpc/leader-connection.ts"
+import { LeaderConnection } from "../../cluster/rpc/leader-connection.ts"
 import { MembershipController } from "../../cluster/servers/membership.ts"
 import type { EmbeddedStore } from "../../store/open.ts"
 import { forwardingStore } from "../../store/forwarding/forwarding-store.ts"
 import { storeHandler } from "../../store/forwarding/handler.ts"
 import type { Store } from "../../store/store.ts"
 import type { Replication } from "../../store/replication.ts"
-import type { ConnectOptions, PeerConnection, PeerListener } from "../../transport/peer.ts"
-import { connectTls } from "../../transport/tls/connect-tls.ts"
+import type { PeerListener } from "../../transport/peer.ts"
+import type { AdoptingListener } from "../../transport/session/connection-manager.ts"
 import { checkMembership } from "./membership-check.ts"
 import { ObservedAddresses } from "./observed-addresses.ts"
 import { listenForPeers, type PeerHandlers } from "./peer-listener.ts"
 import { RaftPeers } from "./raft-peers.ts"
+import { ServerMesh } from "./server-mesh.ts"
 import { isUnfinished } from "../recovery/recover.ts"
 import { openLocalServer, peerMetrics, storeMetrics } from "./local-server.ts"
 
@@ -38,8 +40,11 @@ export interface ServerOptions {
   embedded: EmbeddedStore
   bind: { host: string; port: number }
   dataDir: string
-  /** Servers from the command line, in addition to those saved in the identity. */
-  named: string[]
+  dialer: ServerDialer
+  /** The addresses and names at which other servers may reach this one now. */
+  ownHosts: () => string[]
+  /** False: connections to other servers are never relayed. */
+  fallback?: boolean
   log: Log
   /** The store cannot be written any more; the daemon must stop. */
   onFailure: () => void
@@ -74,8 +79,8 @@ export async function openServer(options: ServerOptions, components: Components)
   const { identity, embedded, log, dataDir } = options
   const { replication } = embedded
   components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
-  const { peers, handlers, listener, observed } = await joinRaft(options, components)
-  const { store, local, cluster } = openLeaderAccess(options, components)
+  const { peers, handlers, listener, observed, mesh } = await joinRaft(options, components)
+  const { store, local, cluster } = openLeaderAccess(options, mesh, components)
   handlers.cluster = cluster
   handlers.store = storeHandler({ local: embedded.store, isMember: (id) => cluster.isMember(id), clock })
   const localServer = openLocalServer({
@@ -116,38 +121,42 @@ export async function openServer(options: ServerOptions, components: Components)
   }
 }
 
-function connector({ identity }: ServerOptions): (to: Omit<ConnectOptions, "expect">) => Promise<PeerConnection> {
-  return (to) => connectTls({ ...to, expect: clusterIdentity(identity), credentials: credentialsOf(identity), clock })
-}
-
 /** Listens for other nodes, with a handler for Raft only, and connects to the other servers. */
 async function joinRaft(options: ServerOptions, components: Components) {
-  const { identity, bind, log } = options
+  const { identity, embedded, bind, dialer, log } = options
   const observed = new ObservedAddresses(clock)
-  const raftPeers = new RaftPeers({ ...options, connect: connector(options) })
+  const { promise: listening, resolve: onListening } = Promise.withResolvers<AdoptingListener>()
+  const mesh = new ServerMesh({
+    ...options,
+    self: identity,
+    port: bind.port,
+    observed,
+    adopt: (wire, peer) => void listening.then((each) => each.adopt(wire, peer)),
+    hasLeader: () => embedded.replication.status().leader !== null,
+    fallback: options.fallback ?? true,
+    clock,
+  })
+  components.add({ mesh })
+  const raftPeers = new RaftPeers({ ...options, directory: dialer.directory, mesh })
   components.add({ raftPeers: { close: () => raftPeers.close() } })
   const { transport } = raftPeers
   const handlers: PeerHandlers = { raft: transport.inbound, store: null, cluster: null, answer: null, audit: null }
-  const listener = await listenForPeers({ bind, identity, handlers, observed, log })
+  const listener = await listenForPeers({ bind, identity, handlers, observed, mesh, log })
+  onListening(listener)
   components.add({ peerListener: listener })
   await raftPeers.start(options.stopped)
-  return { peers: () => transport.peers(), handlers, listener, observed }
+  return { peers: () => transport.peers(), handlers, listener, observed, mesh }
 }
 
 /** `store` and `cluster` forward to the leader; `local` decides on this server. */
-function openLeaderAccess(options: ServerOptions, components: Components) {
+function openLeaderAccess(options: ServerOptions, mesh: ServerMesh, components: Components) {
   const { identity, embedded, log } = options
   const { replication } = embedded
   const common = { replication, clock, log }
-  const connect = connector(options)
-  const leader = new LeaderConnection({
-    ...common,
-    addressOf: (nodeId) => serverAddress(embedded.store, nodeId),
-    connect: (address, timeoutMs) => connect({ address, timeoutMs }),
-  })
+  const leader = new LeaderConnection({ ...common, connect: mesh.connect })
   components.add({ leaderLink: leader })
   const store = forwardingStore({ local: embedded.store, replication, leader, clock })
-  const local = openCluster({ ...common, store, random, self: identity.nodeId })
+  const local = openCluster({ ...common, store, random, self: identity.nodeId, reachOf: (id) => mesh.reachOf(id) })
   const cluster = leaderCluster({ local, store, replication, leader, clock })
   components.add({ cluster })
   const membershipController = new MembershipController({

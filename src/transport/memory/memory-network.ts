@@ -8,17 +8,10 @@ import { systemClock } from "../../linux/system-clock.ts"
 import { formatAddress } from "../address.ts"
 import type { Wire } from "../session/channel.ts"
 import { openSession } from "../session/client-session.ts"
-import { ConnectionManager } from "../session/connection-manager.ts"
+import { type AdoptingListener, ConnectionManager } from "../session/connection-manager.ts"
 import { peerLimits, PEER_CONNECT_TIMEOUT_MS } from "../session/peer-limits.ts"
 import { type Pipe, pipePair } from "./pipe.ts"
-import type {
-  ClusterIdentity,
-  ConnectOptions,
-  ListenOptions,
-  PeerConnection,
-  PeerIdentity,
-  PeerListener,
-} from "../peer.ts"
+import type { ClusterIdentity, ConnectOptions, ListenOptions, PeerConnection, PeerIdentity } from "../peer.ts"
 import { certificateRefused, connectError, connectTimeout, listenError, wrongNode } from "../connection-errors.ts"
 
 /** Replaces a certificate: the node's identity, the authority that signed it, and the authority that the node trusts. */
@@ -77,7 +70,7 @@ export class MemoryNetwork {
   }
 
   /** Like `listenTls`. */
-  async listen(options: MemoryListenOptions): Promise<PeerListener> {
+  async listen(options: MemoryListenOptions): Promise<AdoptingListener> {
     const port = options.port || this.#nextPort++
     const address = formatAddress({ host: options.host, port })
     if (this.#listeners.has(address)) throw listenError(address, { code: "EADDRINUSE" })
@@ -85,6 +78,7 @@ export class MemoryNetwork {
     this.#listeners.set(address, { manager: hub, credentials: options.credentials })
     return {
       port,
+      adopt: (wire, peer) => hub.adopt(wire, peer),
       disconnect: (nodeId) => hub.disconnect(nodeId),
       close: async () => {
         if (this.#listeners.get(address)?.manager === hub) this.#listeners.delete(address)

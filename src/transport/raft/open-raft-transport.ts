@@ -123,7 +123,7 @@ export class RaftTransport {
 }
 
 /** The peer, which must be a server. Throws `server_only` (kind forbidden). */
-function serverOf({ peer }: CallContext): PeerIdentity {
+export function serverOf({ peer }: CallContext): PeerIdentity {
   if (peer?.role === "server") return peer
   throw new OvlError("server_only", `messages between servers: ${peer?.name ?? "the peer"} is not a server`, {
     kind: "forbidden",

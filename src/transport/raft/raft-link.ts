@@ -102,7 +102,7 @@ export class RaftLink {
     if (!this.#control.connected || !this.#entries.connected) return
     this.#lastError = null
     this.#loggedErrors.clear()
-    this.#options.log.info("connected to server", { node: this.peer.nodeId, address: this.peer.address })
+    this.#options.log.info("connected to server", { node: this.peer.nodeId, address: this.#control.address })
   }
 
   #onDisconnected(error: OvlError): void {

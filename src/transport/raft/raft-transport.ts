@@ -16,7 +16,7 @@ import type { CallContext, ClusterIdentity, ConnectOptions, PeerConnection, Peer
 export interface RaftPeer {
   /** As in its certificate. A different node at the address is refused and receives no message. */
   nodeId: string
-  /** `host:port` of its listener. */
+  /** `host:port` that it advertises. `connect` may use another one. */
   address: string
 }
 

@@ -58,6 +58,11 @@ export class RaftSendQueue {
     return this.#connection !== null
   }
 
+  /** The address that is in use. */
+  get address(): string {
+    return this.#connection?.remote.address ?? this.#options.address
+  }
+
   /** Bytes that are not sent yet. */
   get queuedBytes(): number {
     return this.#queuedBytes + (this.#connection?.pendingBytes() ?? 0)

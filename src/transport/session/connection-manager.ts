@@ -7,12 +7,14 @@ import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { Channel, type Wire } from "./channel.ts"
 import { peerLimits } from "./peer-limits.ts"
-import type { ListenOptions, PeerIdentity, PeerLimits } from "../peer.ts"
+import type { ListenOptions, PeerIdentity, PeerLimits, PeerListener } from "../peer.ts"
 import { notMember, ServerSession } from "./server-session.ts"
 import { peerBusy, peerClosed } from "./session-errors.ts"
 
 /** Refused peers that a listener remembers, to log each refusal once. */
 const REFUSALS_REMEMBERED_MAX = 1_024
+
+export type AdoptingListener = PeerListener & Pick<ConnectionManager, "adopt">
 
 /** An accepted connection. */
 export interface IncomingConnection {
@@ -66,6 +68,18 @@ export class ConnectionManager {
         if (this.#connections.size === 0) for (const resolve of this.#onEmpty.splice(0)) resolve()
       },
     }
+  }
+
+  /** Serves a stream whose peer was authenticated elsewhere. */
+  adopt(wire: Wire, peer: PeerIdentity): void {
+    const arrival = this.accept(() => wire.destroy())
+    if (arrival === null) return wire.destroy()
+    const attach: Wire["attach"] = (onBytes, onGone) =>
+      wire.attach(onBytes, (error) => {
+        onGone(error)
+        arrival.closed()
+      })
+    arrival.start({ ...wire, attach }, peer)
   }
 
   /** Closes all connections of a node. */

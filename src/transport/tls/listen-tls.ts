@@ -3,14 +3,15 @@
  * decision is made here: a certificate signed by the cluster's authority identifies a node, without a certificate only
  * `join` is allowed, and any other certificate is refused with an error message.
  */
-import { createServer, type TLSSocket } from "node:tls"
+import { createServer, type Server, type TLSSocket } from "node:tls"
 import { OvlError } from "../../base/errors.ts"
+import { setsockopt } from "../../linux/sockets.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { unmapped } from "../../model/node-addresses.ts"
 import { formatAddress } from "../address.ts"
-import { type IncomingConnection, ConnectionManager } from "../session/connection-manager.ts"
+import { type AdoptingListener, type IncomingConnection, ConnectionManager } from "../session/connection-manager.ts"
 import { identityOf } from "./certificates.ts"
-import type { ListenOptions, NodeCredentials, PeerListener } from "../peer.ts"
+import type { ListenOptions, NodeCredentials } from "../peer.ts"
 import { certificateRefused, listenError } from "../connection-errors.ts"
 import { tlsWire } from "./tls-wire.ts"
 
@@ -22,7 +23,7 @@ export interface ListenTlsOptions extends ListenOptions {
 }
 
 /** Listens for peers. Rejects with `port_in_use`, `address_not_local`, `port_forbidden` or `listen_failed`. */
-export async function listenTls(options: ListenTlsOptions): Promise<PeerListener> {
+export async function listenTls(options: ListenTlsOptions): Promise<AdoptingListener> {
   const { host, port, credentials } = options
   const connections = new ConnectionManager(options, options.clock ?? systemClock)
   const arrivals = new WeakMap<object, IncomingConnection>()
@@ -50,22 +51,13 @@ export async function listenTls(options: ListenTlsOptions): Promise<PeerListener
     options.log?.debug("handshake failed", { address: remoteOf(socket), reason: error.message })
     socket.destroy()
   })
-  try {
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject)
-      server.listen(port, host, () => {
-        server.off("error", reject)
-        resolve()
-      })
-    })
-  } catch (thrown) {
-    throw listenError(formatAddress({ host, port }), thrown)
-  }
+  await listen(server, host, port)
   server.on("error", (error) => options.log?.error("listening failed", { reason: error.message }))
   const bound = server.address()
   let closed: Promise<void> | undefined
   return {
     port: typeof bound === "object" && bound !== null ? bound.port : port,
+    adopt: (wire, peer) => connections.adopt(wire, peer),
     disconnect: (nodeId) => connections.disconnect(nodeId),
     close: () => {
       closed ??= new Promise((resolve) => {
@@ -74,6 +66,36 @@ export async function listenTls(options: ListenTlsOptions): Promise<PeerListener
       })
       return closed
     },
+  }
+}
+
+/**
+ * TCP hangs on a path that drops large packets without an ICMP message. Segments of this size fit into the 1,280 bytes
+ * that every IPv6 path carries, also inside a tunnel. It is Linux's own choice for such paths (`tcp_base_mss`).
+ */
+const SEGMENT_MAX_BYTES = 1_024
+const IPPROTO_TCP = 6
+const TCP_MAXSEG = 2
+
+async function listen(server: Server, host: string, port: number): Promise<void> {
+  try {
+    await new Promise<void>((resolve, reject) => {
+      server.once("error", reject)
+      server.listen(port, host, () => {
+        server.off("error", reject)
+        resolve()
+      })
+    })
+    // Accepted sockets inherit the limit and announce it to the peer, so it holds in both directions.
+    setsockopt(
+      (server as unknown as { _handle: { fd: number } })._handle.fd,
+      IPPROTO_TCP,
+      TCP_MAXSEG,
+      SEGMENT_MAX_BYTES,
+    )
+  } catch (thrown) {
+    server.close()
+    throw listenError(formatAddress({ host, port }), thrown)
   }
 }
 

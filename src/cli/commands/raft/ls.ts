@@ -4,7 +4,7 @@ import { type Column, table } from "../../render/text.ts"
 
 const COLUMNS: readonly Column<RaftServerView>[] = [
   { title: "NAME", text: (server) => server.name },
-  { title: "ADDRESS", text: (server) => server.address },
+  { title: "ADDRESS", text: formatAddress },
   { title: "ROLE", text: (server) => server.role },
   { title: "STATE", text: (server) => (server.progress === "snapshot" ? "loading" : server.state) },
   { title: "MATCH", text: (server) => formatOptional(server.match) },
@@ -40,4 +40,9 @@ function formatOptional(value: number | null): string {
 function formatContact(ms: number | null): string {
   if (ms === null) return "-"
   return ms < 10_000 ? `${Math.round(ms)} ms` : `${Math.round(ms / 1_000)} s`
+}
+
+function formatAddress({ name, address, via }: RaftServerView): string {
+  if (via === undefined) return address
+  return `${address} (${via === name ? "calls back" : `via ${via}`})`
 }

@@ -1,0 +1,221 @@
+/**
+ * Where the servers may be: the addresses of their records, those that servers have told each other, those given to
+ * `join`, and the one that worked last. Any of them may be outdated, and only a certificate tells who answers. What a
+ * restart needs is kept in `node.json`.
+ */
+import { messageOf } from "../../base/errors.ts"
+import { PEER_PORT } from "../../base/limits.ts"
+import type { Log } from "../../base/log.ts"
+import type { Catalog } from "../../model/catalog.ts"
+import { candidateAddresses } from "../../model/node-addresses.ts"
+import type { NodeRecord } from "../../model/node.ts"
+import { formatAddress, isHostPort, parseAddress } from "../../transport/address.ts"
+import type { Component } from "../components.ts"
+import { type Identity, saveIdentity } from "../host/identity.ts"
+
+export const SERVERS_MAX = 32
+/** Addresses of one server. */
+export const CANDIDATES_MAX = 24
+/** Remembered arguments of `join`. Those of the current start are always used. */
+const JOIN_ADDRESSES_MAX = 8
+/** Addresses that one call of `nextClientAddresses` returns. */
+const CLIENT_ADDRESSES_AT_ONCE = 8
+
+interface KnownServer {
+  name: string
+  /** From its record, the advertised address first. */
+  recorded: string[]
+  working: string | null
+  /** By the node that has told them. */
+  told: Map<string, readonly string[]>
+}
+
+export interface ServerDirectoryOptions {
+  identity: Identity
+  dataDir: string
+  /** `HOST:PORT` from the command line. */
+  given: readonly string[]
+  log: Log
+}
+
+export class ServerDirectory {
+  readonly #options: ServerDirectoryOptions
+  readonly #servers = new Map<string, KnownServer>()
+  /** Addresses and names given to `join`, at this start or an earlier one. */
+  readonly joinAddresses: readonly string[]
+  #nodes: () => Iterable<NodeRecord> = () => []
+  #nextClient = 0
+
+  constructor(options: ServerDirectoryOptions) {
+    const { identity, log } = options
+    const given = options.given.filter(isHostPort)
+    for (const address of options.given.filter((each) => !given.includes(each)))
+      log.warn("a server's address is ignored: it must have the form HOST or HOST:PORT", { address })
+    this.#options = options
+    for (const { id, name, addresses, working } of identity.knownServers ?? [])
+      this.#servers.set(id, { name, recorded: addresses, working, told: new Map() })
+    this.joinAddresses = unique([...given, ...(identity.joinAddresses ?? [])], given.length + JOIN_ADDRESSES_MAX)
+    this.#save()
+  }
+
+  /** False on a node that has just joined. It accepts every server that it hears of. */
+  get hasRecords(): boolean {
+    return this.#servers.values().some(({ recorded }) => recorded.length > 0)
+  }
+
+  ids(): string[] {
+    return [...this.#servers.keys()].sort()
+  }
+
+  nameOf(nodeId: string): string {
+    return this.#servers.get(nodeId)?.name || nodeId.slice(0, 12)
+  }
+
+  /** `HOST:PORT`, the likeliest first. `firstHand`: without what third servers have told, which could circle for ever. */
+  candidates(nodeId: string, { firstHand = false } = {}): string[] {
+    const server = this.#servers.get(nodeId)
+    if (!server) return []
+    const { working, recorded, told } = server
+    const best = [...(working ? [working] : []), ...recorded.slice(0, 1), ...(told.get(nodeId) ?? [])]
+    return unique([...best, ...recorded, ...(firstHand ? [] : [...told.values()].flat())], CANDIDATES_MAX)
+  }
+
+  /**
+   * Every address at which some server may be: the best of each of `ids` in their order, then the others.
+   * Without records, the advertised ones begin at the index `start`.
+   */
+  addresses(ids = this.ids(), start = 0): string[] {
+    const lists = ids.map((id) => this.candidates(id))
+    const ranked = Array.from({ length: CANDIDATES_MAX }, (_, rank) => lists.flatMap((list) => list[rank] ?? []))
+    const servers = rotated(this.#options.identity.servers, start)
+    const [best = [], ...others] = ranked
+    return [
+      ...new Set([...best, ...(this.hasRecords ? [] : servers), ...this.joinAddresses, ...others.flat(), ...servers]),
+    ]
+  }
+
+  /** The ports on which servers have been listening. */
+  ports(): number[] {
+    const ports = new Set(this.addresses().map((address) => parseAddress(address).port))
+    return ports.size > 0 ? [...ports] : [PEER_PORT]
+  }
+
+  /** The recorded addresses of a few clients, others at each call. After a renumbering a server may have one of them. */
+  nextClientAddresses(): string[] {
+    const hosts = [...this.#nodes()].flatMap(({ role, state, nat, address }) =>
+      role === "client" && state === "member" && !nat ? [address] : [],
+    )
+    const all = this.ports().flatMap((port) => hosts.map((host) => formatAddress({ host, port })))
+    const start = this.#nextClient < all.length ? this.#nextClient : 0
+    this.#nextClient = start + CLIENT_ADDRESSES_AT_ONCE
+    return all.slice(start, this.#nextClient)
+  }
+
+  /** Replaces the servers by those with these records. An empty list changes nothing. `nodes`: all records. */
+  update(servers: readonly NodeRecord[], nodes: () => Iterable<NodeRecord>): void {
+    const records = servers.filter(({ peerAddress }) => peerAddress !== null).slice(0, SERVERS_MAX)
+    if (records.length === 0) return
+    this.#nodes = nodes
+    for (const id of this.#servers.keys()) if (!records.some((record) => record.id === id)) this.#servers.delete(id)
+    for (const record of records) {
+      const server = this.#servers.get(record.id) ?? unknownServer()
+      this.#servers.set(record.id, { ...server, name: record.name, recorded: recordedAddresses(record) })
+    }
+    this.#save()
+  }
+
+  /** Replaces what `teller` has told about the server before. Returns whether an address is new. */
+  tell(nodeId: string, addresses: readonly string[], teller: string): boolean {
+    const before = this.candidates(nodeId)
+    this.#entry(nodeId)?.told.set(teller, addresses)
+    return this.candidates(nodeId).some((address) => !before.includes(address))
+  }
+
+  /** The server has answered at this address, which goes first from now on. */
+  reached({ nodeId, name }: { nodeId: string; name: string }, address: string): void {
+    const server = this.#entry(nodeId)
+    if (!server) return
+    server.name = name
+    server.working = address
+    this.#save()
+  }
+
+  /** Call when this host has moved: the advertised addresses go first again, as they may need no NAT from here. */
+  preferAdvertised(): void {
+    for (const server of this.#servers.values()) {
+      if (server.working) server.told.set(this.#options.identity.nodeId, [server.working])
+      server.working = null
+    }
+  }
+
+  isAdvertised(address: string): boolean {
+    return this.#options.identity.servers.includes(address)
+  }
+
+  /** Sets `servers` of the identity, the only addresses that older versions and referrals use. */
+  setAdvertised(addresses: readonly string[]): void {
+    if (addresses.length > 0) this.#save(addresses.toSorted())
+  }
+
+  #entry(nodeId: string): KnownServer | undefined {
+    const isAccepted = !this.#servers.has(nodeId) && !this.hasRecords && this.#servers.size < SERVERS_MAX
+    if (isAccepted) this.#servers.set(nodeId, unknownServer())
+    return this.#servers.get(nodeId)
+  }
+
+  #save(servers = this.#options.identity.servers): void {
+    const { identity, dataDir, log } = this.#options
+    const knownServers = [...this.#servers].map(([id, { name, recorded, working }]) => ({
+      id,
+      name,
+      addresses: recorded,
+      working: working === recorded[0] ? null : working,
+    }))
+    const next = { servers, knownServers, joinAddresses: this.joinAddresses.slice(0, JOIN_ADDRESSES_MAX) }
+    const before = [identity.servers, identity.knownServers ?? [], identity.joinAddresses ?? []]
+    if (Bun.deepEquals(Object.values(next), before)) return
+    Object.assign(identity, next)
+    try {
+      saveIdentity(dataDir, identity)
+    } catch (error) {
+      log.warn("cannot save the addresses of the servers", { why: messageOf(error) })
+    }
+  }
+}
+
+/** Keeps the directory current. A server's gets the records from its store, which is open before the catalog. */
+export function followCatalog(directory: ServerDirectory, catalog: Pick<Catalog, "nodes">, self: Identity): Component {
+  return {
+    applyBatch({ snapshot, changes }) {
+      if (!snapshot && !changes.some(({ type }) => type === "node")) return
+      const servers = [...catalog.nodes.values()].filter(({ role, state }) => role === "server" && state === "member")
+      if (self.role === "client") directory.update(servers, () => catalog.nodes.values())
+      const isBehindNat = catalog.nodes.get(self.nodeId)?.nat
+      directory.setAdvertised(servers.flatMap((server) => advertisedAddresses(server, isBehindNat)))
+    },
+  }
+}
+
+function advertisedAddresses({ peerAddress, publicAddress }: NodeRecord, withPublic?: boolean | null): string[] {
+  if (peerAddress === null) return []
+  if (!withPublic || !publicAddress) return [peerAddress]
+  return [peerAddress, formatAddress({ ...parseAddress(peerAddress), host: publicAddress })]
+}
+
+function recordedAddresses(record: NodeRecord): string[] {
+  const { host, port } = parseAddress(record.peerAddress ?? "")
+  const hosts = [host, ...(record.publicName ? [record.publicName] : []), ...candidateAddresses(record)]
+  return [...new Set(hosts)].map((each) => formatAddress({ host: each, port }))
+}
+
+function unknownServer(): KnownServer {
+  return { name: "", recorded: [], working: null, told: new Map() }
+}
+
+function unique(addresses: readonly string[], max: number): string[] {
+  return [...new Set(addresses)].slice(0, max)
+}
+
+export function rotated<T>(items: readonly T[], by: number): T[] {
+  return items.map((_, index) => items[(index + by) % items.length]!)
+}

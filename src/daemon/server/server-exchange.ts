@@ -1,0 +1,44 @@
+/** The call in which two servers tell each other where all servers may be. It needs neither a store nor a leader. */
+import * as z from "zod"
+import { CANDIDATES_MAX, SERVERS_MAX, type ServerDirectory } from "../../agent/servers/server-directory.ts"
+import { isHostPort } from "../../transport/address.ts"
+
+export const EXCHANGE_METHOD = "servers/exchange"
+
+const addressSchema = z.string().max(300).refine(isHostPort)
+
+/** Both the call and its answer. */
+export const exchangeSchema = z.object({
+  /** The port of the sender's listener. */
+  port: z.int().min(1).max(65_535),
+  servers: z
+    .array(z.object({ id: z.string(), addresses: z.array(addressSchema).max(CANDIDATES_MAX) }))
+    .max(SERVERS_MAX + 1),
+  /** Ids of the servers to which the sender can relay. */
+  relayed: z.array(z.string()).max(SERVERS_MAX),
+  /** In the answer: the address that the call came from. */
+  source: z.string().optional(),
+})
+export type Exchange = z.infer<typeof exchangeSchema>
+
+/** `own`: where this server listens now, which its record may not say yet. */
+export function knownServers(directory: ServerDirectory, self: string, own: readonly string[]): Exchange["servers"] {
+  const others = directory.ids().filter((id) => id !== self)
+  return [
+    { id: self, addresses: own.slice(0, CANDIDATES_MAX) },
+    ...others.map((id) => ({ id, addresses: directory.candidates(id, { firstHand: true }) })),
+  ]
+}
+
+/** `source`: where the sender's connection came from, with the port of its listener. Returns whether an address is new. */
+export function learnServers(
+  directory: ServerDirectory,
+  { servers }: Exchange,
+  sender: string,
+  source?: string,
+): boolean {
+  const news = servers.map(({ id, addresses }) =>
+    directory.tell(id, id === sender && source ? [source, ...addresses] : addresses, sender),
+  )
+  return news.includes(true)
+}

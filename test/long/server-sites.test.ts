@@ -1,0 +1,121 @@
+/** Servers behind NAT, in different address families, and behind a path that drops large packets. */
+import { expect, test } from "bun:test"
+import { type TestNode, withCluster } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { allVote, dumpsEqual, raftOf, succeeds } from "../support/servers.ts"
+import { HOME_ADDRESS, putBehindNat } from "../support/tunnel.ts"
+import { until } from "../support/wait.ts"
+
+const SERVERS = { nodes: ["s1", "s2", "s3"], start: false }
+const TIMEOUT_MS = 120_000
+
+function joinAt(node: TestNode, server: TestNode, address: string, ...more: string[]): Promise<void> {
+  const token = server.ovl("token create --role server")
+  return node.launch(["join", address, "--server", "--token", token, "--name", node.name, ...more])
+}
+
+/** Each server leads in turn, and all write through it. */
+async function expectAllCanLead(servers: TestNode[]): Promise<void> {
+  await allVote(servers)
+  for (const leader of servers) {
+    if (raftOf(leader).leader !== leader.name) await succeeds(leader, `raft transfer ${leader.name}`)
+    for (const node of servers) await succeeds(node, `kv put ${leader.name}/${node.name} ${"x".repeat(100_000)}`)
+    await allVote(servers)
+    expect(raftOf(leader).leader).toBe(leader.name)
+  }
+  await dumpsEqual(servers)
+}
+
+const unreachable = (node: TestNode) => node.status().problems.filter(({ code }) => code === "server_unreachable")
+
+describeAsRoot("servers at several sites", () => {
+  test(
+    "with one private address behind forwarded ports, without options, also after a restart",
+    () =>
+      withCluster(SERVERS, async (cluster) => {
+        const servers = [...cluster.nodes]
+        const [s1, s2, s3] = servers as [TestNode, TestNode, TestNode]
+        for (const node of servers) {
+          const router = await putBehindNat(cluster, node)
+          const port = node === s1 ? 9_300 : 8_300
+          router.run(`iptables -t nat -A PREROUTING -i eth0 -p tcp --dport ${port} -j DNAT --to ${HOME_ADDRESS}:8300`)
+        }
+        const outside = servers.map(({ name }) => cluster.node(`${name}-router`).address)
+        await s1.launch(["serve", "--name", "s1"])
+        await joinAt(s2, s1, `${outside[0]}:9300`)
+        await joinAt(s3, s2, outside[1]!)
+        await expectAllCanLead(servers)
+        expect(raftOf(s3).servers.map(({ address }) => address)).toEqual([
+          `${outside[0]}:9300`,
+          `${outside[1]}:8300`,
+          `${HOME_ADDRESS}:8300`,
+        ])
+        await Promise.all(servers.map((node) => node.stop()))
+        await Promise.all(servers.map((node) => node.launch(["join"])))
+        await allVote(servers)
+        expect(servers.flatMap(unreachable)).toEqual([])
+        expect(s1.nodes().filter(({ nat }) => nat)).toEqual([])
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "two of which can only open connections",
+    () =>
+      withCluster(SERVERS, async (cluster) => {
+        const servers = [...cluster.nodes]
+        const [s1, s2, s3] = servers as [TestNode, TestNode, TestNode]
+        await s1.serve()
+        for (const node of [s2, s3]) {
+          await putBehindNat(cluster, node)
+          await joinAt(node, s1, s1.address)
+        }
+        await expectAllCanLead(servers)
+        expect(s3.ovl("raft ls")).toMatch(/^s2 +10.0.0.2:8300 \(via s1\)/m)
+        expect(unreachable(s3)).toMatchObject([
+          {
+            message: expect.stringContaining("s3 cannot connect to server s2, so s1 relays"),
+            hint: expect.stringContaining("TCP port 8300"),
+          },
+        ])
+        expect(unreachable(s1)).toHaveLength(2)
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "one with only IPv4 and one with only IPv6, beside one with both",
+    () =>
+      withCluster(SERVERS, async (cluster) => {
+        const [s1, s2, s3] = cluster.nodes as [TestNode, TestNode, TestNode]
+        s1.machine.run("ip addr add 2001:db8::1/64 dev eth0 nodad")
+        s3.machine.sh("ip -4 addr flush dev eth0; ip addr add 2001:db8::3/64 dev eth0 nodad")
+        await s1.serve()
+        await joinAt(s2, s1, s1.address)
+        await joinAt(s3, s1, "2001:db8::1")
+        await expectAllCanLead(cluster.nodes)
+        expect(s1.nodes().map(({ address }) => address)).toEqual([s1.address, s2.address, "2001:db8::3"])
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "behind a path that silently drops packets above 1,200 bytes",
+    () =>
+      withCluster({ nodes: ["s1", "s2", "c1"], start: false }, async (cluster) => {
+        const [s1, s2, c1] = cluster.nodes as [TestNode, TestNode, TestNode]
+        for (const { machine } of cluster.nodes) {
+          // Otherwise the filter would see segments before they are cut.
+          machine.run("ip link set eth0 gso_max_segs 1")
+          machine.run("iptables -A INPUT -i eth0 -m length --length 1201:65535 -j DROP")
+        }
+        await s1.serve()
+        await joinAt(s2, s1, s1.address)
+        await c1.join(s1)
+        await expectAllCanLead([s1, s2])
+        c1.ovl(`kv put large ${"x".repeat(100_000)}`)
+        await until(() => c1.ovl("kv get large").length === 100_000)
+      }),
+    TIMEOUT_MS,
+  )
+})
