@@ -1,9 +1,12 @@
 /** Servers behind NAT, in different address families, and behind a path that drops large packets. */
 import { expect, test } from "bun:test"
-import { type TestNode, withCluster } from "../support/cluster.ts"
+import { writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { loadIdentity } from "../../src/agent/host/identity.ts"
+import { OUTSIDE_UNDERLAY, type TestNode, withCluster } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, raftOf, succeeds } from "../support/servers.ts"
-import { HOME_ADDRESS, putBehindNat } from "../support/tunnel.ts"
+import { HOME_ADDRESS, putBehindNat, readdress } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
 const SERVERS = { nodes: ["s1", "s2", "s3"], start: false }
@@ -115,6 +118,41 @@ describeAsRoot("servers at several sites", () => {
         await expectAllCanLead([s1, s2])
         c1.ovl(`kv put large ${"x".repeat(100_000)}`)
         await until(() => c1.ovl("kv get large").length === 100_000)
+      }),
+    TIMEOUT_MS,
+  )
+
+  test(
+    "a name of both families that follows the server's router, given to join or as --public-address",
+    () =>
+      withCluster({ nodes: ["s1", "by-name", "by-address"], start: false }, async (cluster) => {
+        const [s1, ...clients] = [...cluster.nodes] as [TestNode, TestNode, TestNode]
+        const hosts = join(cluster.scratch, "hosts")
+        const router = await putBehindNat(cluster, s1)
+        const first = cluster.node("s1-router").address
+        router.run(`iptables -t nat -A PREROUTING -i eth0 -p tcp --dport 8300 -j DNAT --to ${HOME_ADDRESS}`)
+        // The clients have IPv6 too, but nothing answers there.
+        const publish = (address: string) => writeFileSync(hosts, `::1 home.test\n${address} home.test public.test\n`)
+        publish(first)
+        for (const { machine } of [s1, ...clients]) machine.run(`mount --bind ${hosts} /etc/hosts`)
+        for (const node of clients) await putBehindNat(cluster, node)
+        await s1.launch(["serve", "--name", "s1", "--public-address", "public.test"])
+        for (const [node, at] of [
+          [clients[0], "home.test"],
+          [clients[1], first],
+        ] as const) {
+          await node.launch(["join", at, "--token", s1.ovl("token create"), "--name", node.name])
+          await until(() => JSON.stringify(loadIdentity(node.dataDir)?.knownServers).includes("public.test:8300"))
+        }
+        expect(s1.nodes().filter(({ nat }) => nat)).toHaveLength(2)
+        readdress(router, "192.168.1.200", OUTSIDE_UNDERLAY)
+        publish("192.168.1.200")
+        for (const node of clients) await succeeds(node, "kv put follows yes")
+        readdress(router, "192.168.1.201", OUTSIDE_UNDERLAY)
+        await s1.launch(["serve"])
+        writeFileSync(hosts, "192.168.1.201 home.test\n")
+        await clients[0].launch(["join"])
+        await succeeds(clients[0], "kv put remembers yes")
       }),
     TIMEOUT_MS,
   )

@@ -9,7 +9,7 @@ import type { Log } from "../../base/log.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { candidateAddresses } from "../../model/node-addresses.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import { formatAddress, isHostPort, parseAddress } from "../../transport/address.ts"
+import { formatAddress, parseAddress } from "../../transport/address.ts"
 import type { Component } from "../components.ts"
 import { type Identity, saveIdentity } from "../host/identity.ts"
 
@@ -47,10 +47,7 @@ export class ServerDirectory {
   #nextClient = 0
 
   constructor(options: ServerDirectoryOptions) {
-    const { identity, log } = options
-    const given = options.given.filter(isHostPort)
-    for (const address of options.given.filter((each) => !given.includes(each)))
-      log.warn("a server's address is ignored: it must have the form HOST or HOST:PORT", { address })
+    const { identity, given } = options
     this.#options = options
     for (const { id, name, addresses, working } of identity.knownServers ?? [])
       this.#servers.set(id, { name, recorded: addresses, working, told: new Map() })

@@ -160,9 +160,9 @@ test("servers that cannot be dialled call back, reach each other through a third
   expect(meshOf("b").problems()).toEqual([])
 })
 
-test("without the fallback a blocked port is only reported, and a stopped server is no such problem", async () => {
+test("where one of two has no fallback a blocked port is only reported, and a stopped server is no such problem", async () => {
   blocked = ["a>10.0.0.2"]
-  for (const { id, address } of RECORDS) await start(id, address, { fallback: false })
+  for (const { id, address } of RECORDS) await start(id, address, id === "b" ? { fallback: false } : {})
   await pass()
   await expect(meshOf("a").connect("b")).rejects.toMatchObject({ code: "peer_unreachable" })
   expect(meshOf("a").problems()).toMatchObject([{ message: expect.stringContaining("a cannot connect to server b: ") }])

@@ -32,8 +32,6 @@ export interface ServerMeshOptions extends ServerRelayOptions {
   ownHosts: () => string[]
   observed: ObservedAddresses
   hasLeader: () => boolean
-  /** False: only direct connections. */
-  fallback: boolean
 }
 
 interface Direct {
@@ -109,7 +107,8 @@ export class ServerMesh {
     const { directory } = this.#dialer
     const { self } = this.#options
     return [...this.#failures].flatMap(([nodeId, { kind, message }]): Problem[] => {
-      if (kind === "forbidden" || this.#waitsAt(nodeId) === undefined) return []
+      const isRunning = this.#relay.isConnected(nodeId) || this.#waitsAt(nodeId) !== undefined
+      if (kind === "forbidden" || !isRunning) return []
       const name = directory.nameOf(nodeId)
       const via = this.#via(nodeId)
       const detour = via === nodeId ? `${name} opens the connections` : via && `${directory.nameOf(via)} relays`
@@ -134,7 +133,7 @@ export class ServerMesh {
       subscribe: (method, params, context, publisher) => {
         if (method === STREAM_METHOD) return this.#relay.acceptStream(params, context, publisher)
         if (method !== CALLBACKS_METHOD) return handler.subscribe(method, params, context, publisher)
-        this.#relay.acceptWaiting(context, publisher)
+        this.#relay.acceptWaiting(params, context, publisher)
         // It may have just started, so the last attempt says nothing.
         this.#failures.delete(serverOf(context).nodeId)
         this.searchSoon()
@@ -252,9 +251,9 @@ export class ServerMesh {
   }
 
   #known(): Exchange {
-    const { self, port, fallback } = this.#options
+    const { self, port } = this.#options
     const servers = knownServers(this.#dialer.directory, self.nodeId, this.#ownAddresses())
-    return { port, servers, relayed: fallback ? this.#relay.waiting() : [] }
+    return { port, servers, relayed: this.#relay.waiting() }
   }
 
   #ownAddresses(): string[] {

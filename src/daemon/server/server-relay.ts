@@ -30,13 +30,15 @@ export interface ServerRelayOptions {
   dialer: ServerDialer
   /** Passes a stream to this server's listener. */
   adopt: (wire: Wire, peer: PeerIdentity) => void
+  /** False: this server neither calls back nor relays. */
+  fallback: boolean
   clock: Clock
 }
 
 export class ServerRelay {
   readonly #options: ServerRelayOptions
-  /** The servers that wait for call-backs here. */
-  readonly #waiting = new Map<string, Publisher>()
+  /** The servers that are connected here. One without the fallback does not call back. */
+  readonly #waiting = new Map<string, { publisher: Publisher; callsBack: boolean }>()
   /** Each ends within RELAY_TIMEOUT_MS. */
   readonly #callbacks = new Map<number, { nodeId: string; answer: (wire: Wire) => void }>()
   #lastId = 0
@@ -47,14 +49,19 @@ export class ServerRelay {
     this.#options = options
   }
 
-  /** Ids of the servers that this one can call back. */
+  /** Ids of the servers that call back on request. */
   waiting(): string[] {
-    return [...this.#waiting.keys()]
+    return [...this.#waiting].flatMap(([id, { callsBack }]) => (callsBack && this.#options.fallback ? [id] : []))
+  }
+
+  /** Whether the server has a connection to this one, and so is running. */
+  isConnected(nodeId: string): boolean {
+    return this.#waiting.has(nodeId)
   }
 
   /** Lets the server at the other end call this one back, for as long as the connection lasts. */
   waitAt(connection: PeerConnection): void {
-    const { dialer, adopt } = this.#options
+    const { dialer, adopt, fallback } = this.#options
     const { address, identity } = connection.remote
     const callBack = async (message: unknown) => {
       const { id, from } = callbackSchema.parse(message)
@@ -63,7 +70,7 @@ export class ServerRelay {
     }
     // The server that asked notices a failure by its timeout. An older one ends the subscription.
     const ignore = () => {}
-    connection.subscribe(CALLBACKS_METHOD, null, (message) => void callBack(message).catch(ignore), ignore)
+    connection.subscribe(CALLBACKS_METHOD, fallback, (message) => void callBack(message).catch(ignore), ignore)
   }
 
   /** `via`: a server at which the other one waits; the other one itself if it waits here. Errors: as `ConnectServer`. */
@@ -84,10 +91,10 @@ export class ServerRelay {
   }
 
   /** Serves CALLBACKS_METHOD. */
-  acceptWaiting(context: CallContext, publisher: Publisher): void {
+  acceptWaiting(callsBack: unknown, context: CallContext, publisher: Publisher): void {
     const { nodeId } = serverOf(context)
-    this.#waiting.set(nodeId, publisher)
-    publisher.onClose(() => this.#waiting.get(nodeId) === publisher && this.#waiting.delete(nodeId))
+    this.#waiting.set(nodeId, { publisher, callsBack: callsBack === true })
+    publisher.onClose(() => this.#waiting.get(nodeId)?.publisher === publisher && this.#waiting.delete(nodeId))
   }
 
   /** Serves STREAM_METHOD. */
@@ -121,7 +128,7 @@ export class ServerRelay {
     const { self, dialer, clock } = this.#options
     const id = ++this.#lastId
     const { promise, resolve: answer } = Promise.withResolvers<Wire>()
-    const waiting = this.#waiting.get(nodeId)
+    const waiting = this.waiting().includes(nodeId) ? this.#waiting.get(nodeId)?.publisher : undefined
     this.#callbacks.set(id, { nodeId, answer })
     waiting?.send({ id, from: { nodeId: from.nodeId, name: from.name } })
     const wire = waiting && (await waitAtMost(clock, RELAY_TIMEOUT_MS, promise))

@@ -2,10 +2,13 @@
  * Connects to a server over mutual TLS. The server is identified by its certificate, which the cluster's authority must
  * have signed for the role server, and not by its address, which may change.
  */
+import type { LookupFunction } from "node:net"
 import { type ConnectionOptions, connect, type TLSSocket } from "node:tls"
 import type { Clock } from "../../base/clock.ts"
 import { systemClock } from "../../linux/system-clock.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
 import { parseAddress } from "../address.ts"
+import { resolveHost } from "../resolve.ts"
 import { openSession } from "../session/client-session.ts"
 import { identityOf } from "./certificates.ts"
 import { peerLimits, PEER_CONNECT_TIMEOUT_MS } from "../session/peer-limits.ts"
@@ -64,7 +67,14 @@ export function dial<T>(options: DialOptions, then: (socket: TLSSocket) => T | P
   const { address, timeoutMs, clock } = options
   const { host, port } = parseAddress(address)
   return new Promise<T>((resolve, reject) => {
-    const socket = connect({ ...options.tls, host, port, minVersion: "TLSv1.3", checkServerIdentity: () => undefined })
+    const socket = connect({
+      ...options.tls,
+      host,
+      port,
+      lookup,
+      minVersion: "TLSv1.3",
+      checkServerIdentity: () => undefined,
+    })
     const fail = (thrown: unknown) => {
       cancelTimer()
       reject(connectError(address, thrown))
@@ -87,4 +97,15 @@ export function dial<T>(options: DialOptions, then: (socket: TLSSocket) => T | P
       }
     })
   })
+}
+
+/** IPv4 is tried first, because only a connection over IPv4 shows a server whether a joining node is behind NAT. */
+const lookup: LookupFunction = (name, { all }, callback) => {
+  resolveHost(name).then(
+    (addresses) => {
+      const found = addresses.map((address) => ({ address, family: familyOf(address) }))
+      callback(null, all ? found : (addresses[0] ?? ""), found[0]?.family)
+    },
+    (error) => callback(error, ""),
+  )
 }
