@@ -13,7 +13,7 @@ describeAsRoot("frames of two hosts", () => {
   let one: TestNode
   let two: TestNode
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
+    cluster = await TestCluster.start({ nodes: ["n1", "n2"], fallback: false })
     ;[one, two] = [cluster.node("n1"), cluster.node("n2")]
     one.ovl("network create red --subnet 10.65.10.0/24")
     one.ovl("run -d --network red --name web")

@@ -17,7 +17,7 @@ describeAsRoot("three hosts with workloads", () => {
   let three: TestNode
   const undo: (() => void)[] = []
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["n1", "n2", "n3"] })
+    cluster = await TestCluster.start({ nodes: ["n1", "n2", "n3"], fallback: false })
     ;[one, two, three] = [cluster.node("n1"), cluster.node("n2"), cluster.node("n3")]
     one.ovl("network create red --subnet 10.65.10.0/24 --subnet fd65::/64")
     one.ovl("network create green --subnet 10.66.0.0/24")

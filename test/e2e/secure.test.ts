@@ -241,6 +241,7 @@ describeAsRoot("a secure network", () => {
   })
 
   test("names a blocked port and its direction in status and doctor (pain 31)", async () => {
+    await Promise.all([one, two].map((node) => node.resume({ extra: ["--no-fallback"] })))
     two.machine.run("iptables -I INPUT -p udp --dport 4794 -j DROP")
     for (const { machine } of [one, two]) machine.run("ip link del ovl-wg")
     const why = `no handshake with node n2: its packets arrive, but those to ${two.address}:4794 are lost`

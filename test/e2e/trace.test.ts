@@ -14,7 +14,7 @@ import { type Break, OWN_OBJECTS, SURROUNDINGS } from "../support/trace-breaks.t
 
 const PAGE = join(import.meta.dir, "../../docs/guide/trace.md")
 const TABLE = /(?<=\| break \|.*\n\| --- .*\n)(?:\|.*\n)*/
-const NO_REPAIRS = { env: { OVL_REPAIRS: "off" } }
+const NO_REPAIRS = { env: { OVL_REPAIRS: "off" }, extra: ["--no-fallback"] }
 const TIMEOUT_MS = 60_000
 
 describeAsRoot("two hosts that do not repair", () => {

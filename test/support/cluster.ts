@@ -149,6 +149,8 @@ export interface ClusterOptions {
   start?: boolean
   /** Additional arguments for `serve`. */
   serve?: string[]
+  /** False keeps a blocked path blocked. Default: true. */
+  fallback?: boolean
 }
 
 export class TestCluster {
@@ -177,7 +179,7 @@ export class TestCluster {
       outside.run(`ip addr add ${OUTSIDE}/32 dev lo`)
       await Promise.all(options.nodes.map((name) => cluster.addNode(name)))
       cluster.nodes.sort((a, b) => options.nodes.indexOf(a.name) - options.nodes.indexOf(b.name))
-      if (options.start !== false) await cluster.#startDaemons(options.serve ?? [])
+      if (options.start !== false) await cluster.#startDaemons(options)
       return cluster
     } catch (error) {
       await cluster.close()
@@ -185,10 +187,11 @@ export class TestCluster {
     }
   }
 
-  async #startDaemons(serve: string[]): Promise<void> {
+  async #startDaemons({ serve = [], fallback = true }: ClusterOptions): Promise<void> {
     const [server, ...clients] = this.nodes
-    await server!.serve({ extra: serve })
-    await Promise.all(clients.map((client) => client.join(server!)))
+    const extra = fallback ? [] : ["--no-fallback"]
+    await server!.serve({ extra: [...serve, ...extra] })
+    await Promise.all(clients.map((client) => client.join(server!, { extra })))
   }
 
   /** Adds a machine without a daemon; it gets the next underlay address. */
