@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test"
 import type { JoinRequest } from "../../src/cluster/cluster.ts"
 import { memberNode } from "../../src/cluster/nodes/nodes.ts"
+import { nodeLease } from "../../src/model/keys.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
 const key = (byte: number) => Buffer.alloc(32, byte).toString("base64")
@@ -51,6 +52,18 @@ export function tunnelsContract(harness: () => Harness): void {
     }
     await cluster.requestKeyRotation({ id: otherNode })
     expect(memberNode(store, node).node.tunnel).toEqual({ ...facts(3), address: "247.110.0.2", rotating: false })
+  })
+
+  test("a node that fails in its rotation keeps its step, and holds up no other", async () => {
+    const { cluster, local, store, node, otherNode } = await upgraded()
+    await local.updateTunnel({ id: otherNode, facts: facts(1) })
+    await local.updateTunnel({ id: node, facts: facts(2) })
+    for (const nodeId of [otherNode, node]) await local.heartbeat({ nodeId })
+    await cluster.requestKeyRotation({ id: otherNode })
+    await local.updateTunnel({ id: otherNode, facts: facts(1, 3) })
+    await store.revokeLease(nodeLease(otherNode))
+    await cluster.requestKeyRotation({ id: node })
+    expect(memberNode(store, otherNode).node.tunnel).toMatchObject({ ...facts(1, 3), rotating: true })
   })
 
   test("a node is behind NAT if it says so, or calls from an address that it lacks", async () => {

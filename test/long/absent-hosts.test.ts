@@ -1,11 +1,15 @@
 /** Failed nodes in rarer situations. Each test waits for a lease to expire. */
 import { expect, test } from "bun:test"
+import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { whyNoDocker } from "../support/docker-host.ts"
+import { startDockerLab } from "../support/docker-lab.ts"
+import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
 import { answers, arrives, untilFailed } from "../support/takeover.ts"
 import { putBehindNat } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
+const release = isRoot ? releasedProgram(LAST_RELEASE) : null
 const TIMEOUT_MS = 180_000
 const NODES = ["hub", "old", "near"]
 type Three = [TestNode, TestNode, TestNode]
@@ -114,6 +118,60 @@ describeAsRoot("a failed node", () => {
         )
         expect(old.status().tunnel!.publicKey).not.toBe(before)
         for (const address of ["10.1.0.2", "10.1.0.4"]) await until(() => answers([old, "old"], address))
+      }),
+    TIMEOUT_MS,
+  )
+})
+
+describeAsRoot("a takeover", () => {
+  testUnless(whyNoDocker())(
+    "works for containers of Docker, in place of a running and of a stopped one",
+    async () => {
+      const { one, two, close } = await startDockerLab()
+      try {
+        one.node.ovl("network create red --subnet 10.1.0.0/24")
+        for (const host of [one, two]) await host.hasNetwork("red")
+        one.run("peer", "--network red")
+        two.run("web", "--network red --ip 10.1.0.7")
+        two.run("db", "--network red --ip 10.1.0.8")
+        for (const name of ["web", "db"]) await two.endpoint(name)
+        two.docker("stop -t 0 db")
+        await until(() => one.node.ovl("reservation ls").includes("10.1.0.8"))
+        await two.node.stop("SIGKILL")
+        await untilFailed(one.node, two.node)
+        expect(one.refusal("run -d --name other --network red --ip 10.1.0.7 busybox true")).toContain("in use by web")
+        one.run("web", "--network red --ip 10.1.0.7")
+        one.run("db", "--network red --ip 10.1.0.8")
+        await until(() => one.pings("peer", "web") && one.pings("peer", "db"))
+        await two.node.resume()
+        await until(() => takeovers(one.node).length === 0)
+        expect(two.inside("web", "ip -o address").stdout).not.toContain("10.1.0.7")
+        expect(two.refusal("start db")).toContain("in use by db")
+        expect(two.node.ovl("status")).toContain("`ovl network disconnect red web` ends this warning")
+        two.node.ovl("network disconnect red web")
+        expect(two.node.ovl("status")).not.toContain("web (10.1.0.7)")
+        expect(one.node.ovl("reservation ls")).not.toContain("10.1.0.")
+      } finally {
+        await close()
+      }
+    },
+    TIMEOUT_MS,
+  )
+
+  testUnless(release !== null && "missing" in release ? release.missing : null)(
+    "is refused beside a node of the last release, which is named",
+    () =>
+      withCluster({ nodes: NODES, start: false }, async (cluster) => {
+        const [hub, old, near] = cluster.nodes as Three
+        hub.program = [(release as { path: string }).path]
+        await hub.serve()
+        for (const node of [old, near]) await node.join(hub)
+        hub.ovl("network create red --subnet 10.1.0.0/24")
+        old.ovl("run -d --network red --name web --ip 10.1.0.7")
+        await old.stop("SIGKILL")
+        await untilFailed(near, old)
+        for (const line of ["run -d --network red --name web --ip 10.1.0.7", "endpoint rm web"])
+          expect(near.try(line)).toMatchObject({ status: 4, stderr: expect.stringContaining("older: hub (0.2.0)") })
       }),
     TIMEOUT_MS,
   )

@@ -28,9 +28,11 @@ interface Expectation extends Omit<Probe, "isAwaited"> {
 }
 
 const OUTSIDE_PLACE = "outside"
+/** After a takeover, two hosts have a workload of one name. */
+const placeOf = ({ name, host }: Workload) => `${name}@${host}`
 
 const udp = (from: Workload, address: string) =>
-  ({ from: from.name, protocol: "udp", address, port: SERVICE_PORT }) as const
+  ({ from: placeOf(from), protocol: "udp", address, port: SERVICE_PORT }) as const
 
 /** From each workload to every address of the cluster, and to a free one of each of its own networks. */
 function overlay(model: Model, from: Workload): Expectation[] {
@@ -42,13 +44,13 @@ function overlay(model: Model, from: Workload): Expectation[] {
     .map((address) => {
       const to = receiverOf(model, from, address)
       const kind = to === null ? "isolation" : "overlay"
-      return { ...udp(from, address), kind, receiver: to === null ? null : to?.name, isSecret: isSecret(from, address) }
+      return { ...udp(from, address), kind, receiver: to && placeOf(to), isSecret: isSecret(from, address) }
     })
 }
 
 function loopback(from: Workload): Expectation[] {
   if (from.kind === "namespace" || from.exempt.includes("loopback")) return []
-  return [{ ...udp(from, "127.0.0.1"), kind: "loopback", receiver: from.name }]
+  return [{ ...udp(from, "127.0.0.1"), kind: "loopback", receiver: placeOf(from) }]
 }
 
 const hasKnownEgress = (model: Model, workload: Workload) =>
@@ -63,13 +65,13 @@ function egress(model: Model, from: Workload): Expectation[] {
 function portReceiver(site: Site, model: Model, owner: Workload | undefined): string | null | undefined {
   if (owner === undefined) return null
   if (!hasKnownEgress(model, owner) || hasEgress(owner) !== hasEgressInterface(owner)) return undefined
-  if (isContainer(owner)) return hasEgress(owner) ? owner.name : null
-  if (!owner.mayLackPort) return owner.name
+  if (isContainer(owner)) return hasEgress(owner) ? placeOf(owner) : null
+  if (!owner.mayLackPort) return placeOf(owner)
   if (!isRunning(hostOf(model, owner))) return undefined
   const node = site.node(owner.host)
   const isListed = named(node.get<WorkloadView[]>("workloads"), owner.name)?.ports.length !== 0
   const warns = node.status().problems.some(({ message }) => message.includes(owner.name))
-  return isListed && !warns ? owner.name : undefined
+  return isListed && !warns ? placeOf(owner) : undefined
 }
 
 /** From the outside to every port of every member. */
@@ -98,7 +100,7 @@ export const packets: Check = async (site, model) => {
     ...live.flatMap((from) => [...overlay(model, from), ...loopback(from), ...egress(model, from)]),
     ...publishedPorts(site, model),
   ]
-  const places = new Map(live.map((each) => [each.name, namespaceOf(site, each)]))
+  const places = new Map(live.map((each) => [placeOf(each), namespaceOf(site, each)]))
   places.set(OUTSIDE_PLACE, site.cluster.outside.netns)
 
   using tap = new Tap(site.cluster.underlay.netns)

@@ -27,8 +27,8 @@ const BOOTING_AFTER_MS = 500
 /** Compose puts the short id before the name of a container that it is replacing. */
 const TEMPORARY_NAME = /^[0-9a-f]{12}_/
 
-/** A container that may be starting, and the entry that it would get. */
-type Candidate = [containerId: string, entry: FormerAddress]
+/** A container that may be starting, and the entry that it would get, or its name. */
+type Candidate<Entry = FormerAddress> = [containerId: string, entry: Entry]
 
 export class AddressLeases {
   readonly #c: PluginContext
@@ -169,6 +169,23 @@ export class AddressLeases {
     return { former: (await this.#locked(candidates).catch(() => [])).at(-1)?.[1] }
   }
 
+  /**
+   * The name of the starting container that has chosen this address. Only a takeover needs it, so the engine is not asked
+   * unless a node has failed, nor while it boots. Never rejects.
+   */
+  async nameOfRequest(address: string): Promise<string | undefined> {
+    const { api, node } = this.#c
+    const { nodes, alive } = node.catalog
+    if (!nodes.values().some(({ id, state }) => state === "member" && !alive.has(id))) return undefined
+    if (await this.#isBooting()) return undefined
+    const chosen = [canonicalIp(address) ?? address]
+    const candidates = (await api.containers().catch(() => []))
+      .filter((each) => each.State !== "running" && hasChosen(each, chosen))
+      .map(({ Id, Name }): Candidate<string> => [Id, Name])
+    const starting = await this.#locked(candidates.slice(0, INSPECTED_MAX)).catch(() => [])
+    return starting.length === 1 ? starting[0]![1] : undefined
+  }
+
   /** Stopped containers, and new ones that have the name of a former one. */
   async #candidates(entries: readonly FormerAddress[]): Promise<Candidate[]> {
     const { api, contact } = this.#c
@@ -200,11 +217,11 @@ export class AddressLeases {
     return this.#booting
   }
 
-  async #locked(candidates: Candidate[]): Promise<Candidate[]> {
+  async #locked<Entry>(candidates: Candidate<Entry>[]): Promise<Candidate<Entry>[]> {
     const { api } = this.#c
     const blocked = new Set(candidates)
     const done = new AbortController()
-    const inspect = async (candidate: Candidate) => {
+    const inspect = async (candidate: Candidate<Entry>) => {
       const container = await api.container(candidate[0], done.signal).catch(nullIfNotFound)
       if (container === null) this.removed(candidate[0])
       blocked.delete(candidate)

@@ -68,7 +68,7 @@ export class ContainerEndpoints {
     if (family === 6 && first?.ip6) return address ?? first.ip6
     await this.#freeVanished(networkId)
     const wanted = address
-      ? { ip: address, takeOver: container ?? undefined }
+      ? { ip: address, takeOver: container ?? (await this.leases.nameOfRequest(address)) }
       : await this.leases.ofRequest(networkId, container)
     const { id, ip, ip6 } = await this.#create(networkId, wanted)
     assert(ip, "Docker has no mirror of a wire")
