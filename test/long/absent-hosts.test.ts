@@ -158,6 +158,34 @@ describeAsRoot("a takeover", () => {
     TIMEOUT_MS,
   )
 
+  testUnless(whyNoDocker())(
+    "is not undone by a container that has started again on its reservation, without a server",
+    async () => {
+      const { one, two, close } = await startDockerLab()
+      try {
+        one.node.ovl("network create red --subnet 10.1.0.0/24")
+        await two.hasNetwork("red")
+        two.run("web", "--network red --ip 10.1.0.7")
+        await until(() => two.node.ovl("metrics").includes("\novl_reservations 1"))
+        const cut = "OUTPUT -p tcp --dport 8300 -j REJECT --reject-with tcp-reset"
+        two.node.machine.run(`iptables -I ${cut}`)
+        await untilFailed(one.node, two.node)
+        one.node.ovl("endpoint rm web")
+        two.docker("restart -t 0 web")
+        expect(two.inside("web", "ip -o address").stdout).toContain("10.1.0.7")
+        two.node.machine.run(`iptables -D ${cut}`)
+        await until(() => takeovers(one.node).length === 0)
+        expect(two.inside("web", "ip -o address").stdout).not.toContain("10.1.0.7")
+        expect(two.node.status().problems.map(({ code }) => code)).toContain("endpoint_taken_over")
+        expect(two.node.ovl("status")).not.toContain("endpoints_unreported")
+        one.node.ovl("run -d --network red --name web --ip 10.1.0.7")
+      } finally {
+        await close()
+      }
+    },
+    TIMEOUT_MS,
+  )
+
   testUnless(release !== null && "missing" in release ? release.missing : null)(
     "is refused beside a node of the last release, which is named",
     () =>
